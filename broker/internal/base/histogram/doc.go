@@ -1,9 +1,8 @@
-// Package histogram counts how values spread, cheaply enough for every request:
-// an observation is two atomic additions and neither locks nor allocates.
+// Package histogram provides histograms that are cheap enough to update on every request. An observation costs two
+// atomic additions, and neither locks nor allocates.
 //
-// The buckets are fixed, so that histograms of many nodes can be added up.
+// The bucket bounds are fixed, so histograms of different nodes can be aggregated. Package metrics names and exports
+// the histograms.
 //
-// It does not know what its numbers mean or how they are shown; see metrics.
-//
-// In Apache Kafka: com.yammer.metrics.core.Histogram and Timer.
+// Apache Kafka uses com.yammer.metrics.core.Histogram and Timer for this purpose.
 package histogram

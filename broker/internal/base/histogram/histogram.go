@@ -9,7 +9,7 @@ import (
 // use. It is safe for concurrent use, and must not be copied.
 type Durations struct {
 	counts [len(durationBounds) + 1]atomic.Uint64
-	sum    atomic.Int64 // Nanoseconds.
+	sum    atomic.Int64 // sum is in nanoseconds.
 }
 
 // durationBounds are inclusive upper bounds, in nanoseconds.
@@ -17,15 +17,14 @@ var durationBounds = [...]int64{
 	1e5, 25e4, 5e5, 1e6, 25e5, 5e6, 1e7, 25e6, 5e7, 1e8, 25e7, 5e8, 1e9, 25e8, 5e9, 1e10, 3e10,
 }
 
-// Observe counts one duration; negative ones, of a clock that was set back,
-// count as none.
+// Observe records a duration. A negative duration, which a clock adjustment can cause, is recorded as zero.
 func (h *Durations) Observe(d time.Duration) {
 	d = max(d, 0)
 	h.counts[bucket(durationBounds[:], int64(d))].Add(1)
 	h.sum.Add(int64(d))
 }
 
-// Snapshot gives what was observed until now, in milliseconds.
+// Snapshot returns the current state of the histogram, in milliseconds.
 func (h *Durations) Snapshot() Snapshot {
 	const perMs = float64(time.Millisecond)
 	return snapshot(h.counts[:], durationBounds[:], perMs, &h.sum)
@@ -41,33 +40,32 @@ type Sizes struct {
 // sizeBounds are inclusive upper bounds: powers of four from 64 bytes to 64 MiB.
 var sizeBounds = [...]int64{1 << 6, 1 << 8, 1 << 10, 1 << 12, 1 << 14, 1 << 16, 1 << 18, 1 << 20, 1 << 22, 1 << 24, 1 << 26}
 
-// Observe counts one size.
+// Observe records a size in bytes. A negative size is recorded as zero.
 func (h *Sizes) Observe(n int64) {
 	n = max(n, 0)
 	h.counts[bucket(sizeBounds[:], n)].Add(1)
 	h.sum.Add(n)
 }
 
-// Snapshot gives what was observed until now, in bytes.
+// Snapshot returns the current state of the histogram, in bytes.
 func (h *Sizes) Snapshot() Snapshot { return snapshot(h.counts[:], sizeBounds[:], 1, &h.sum) }
 
 // Snapshot is the state of a histogram.
 type Snapshot struct {
 	Buckets []Bucket
-	// Count is the number of all values, Sum their sum.
+	// Count is the number of observed values, and Sum is their sum.
 	Count uint64
 	Sum   float64
 }
 
-// Bucket counts the values that are not above its bound. The last bucket of a
-// Snapshot is below infinity, which Count stands for.
+// Bucket is the cumulative count of the values that are less than or equal to UpperBound. A Snapshot has no +Inf
+// bucket, because Snapshot.Count holds that count.
 type Bucket struct {
 	UpperBound float64
 	Count      uint64
 }
 
-// bucket finds a value's bucket. Most values are small, so that a search from
-// the bottom is over soon.
+// bucket returns the index of the bucket for v. A linear search is fast because most values are small.
 func bucket(bounds []int64, v int64) int {
 	for i, bound := range bounds {
 		if v <= bound {
@@ -77,8 +75,8 @@ func bucket(bounds []int64, v int64) int {
 	return len(bounds)
 }
 
-// snapshot adds the counts up. Each count is read once and the total is their
-// sum, so that it is never less than a bucket.
+// snapshot computes the cumulative counts. It reads each counter once and derives the total from them, so the total is
+// never less than a bucket's count, even during concurrent updates.
 func snapshot(counts []atomic.Uint64, bounds []int64, unit float64, sum *atomic.Int64) Snapshot {
 	s := Snapshot{Buckets: make([]Bucket, len(bounds))}
 	for i := range counts {

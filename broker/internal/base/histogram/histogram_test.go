@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestValuesFallIntoTheBucketOfTheirUpperBound(t *testing.T) {
+func TestBucketUpperBoundsAreInclusive(t *testing.T) {
 	var h Durations
 	for _, d := range []time.Duration{-time.Second, 0, 100 * time.Microsecond, 100*time.Microsecond + 1, time.Second, time.Minute} {
 		h.Observe(d)
@@ -26,7 +26,7 @@ func TestValuesFallIntoTheBucketOfTheirUpperBound(t *testing.T) {
 	}
 }
 
-func TestSizes(t *testing.T) {
+func TestSizesAreCountedCumulatively(t *testing.T) {
 	var h Sizes
 	for _, n := range []int64{64, 65, 1 << 30} {
 		h.Observe(n)
@@ -41,7 +41,7 @@ func TestObserveDoesNotAllocate(t *testing.T) {
 	var d Durations
 	var s Sizes
 	if n := testing.AllocsPerRun(100, func() { d.Observe(time.Millisecond); s.Observe(100) }); n > 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("got %v allocations, want 0", n)
 	}
 }
 

@@ -1,15 +1,14 @@
-// Package loglimit keeps a flood of similar log lines from filling the disk.
+// Package loglimit rate-limits similar log lines so that they cannot fill the disk.
 //
-// Handler wraps a slog.Handler. Lines with the same message are of one kind, since
-// messages are constants and what differs stands in the attributes. Of each kind a
-// burst passes, and then one line a second, which says how many were left out.
-// What was left out of a flood that has ended is told with the next line of any kind.
-// A line about somebody outside has an attribute of the type Source: of each source a few
-// pass, and then one a minute.
+// Handler wraps a slog.Handler. It groups lines by message, because messages are constants and the variable data is in
+// the attributes. For each message, a burst of lines is logged, and after that one line per second, which includes the
+// number of omitted lines. Once a flood has ended, the remaining count is reported together with the next line of any
+// message. Lines about an external party carry an attribute of type Source. For each source, a few lines are logged,
+// and after that one line per minute.
 //
-// It is switched on when clients are let in: before that nobody can cause a flood,
-// and what a start has to say, such as what a recovery has cut off, is all worth
-// reading. Debug lines always pass: who turned them on wants them.
+// Rate limiting starts when the node begins to accept clients. Before that, no client can cause a flood, and all
+// startup messages, such as reports of truncated logs, are important. Debug lines are never limited, because the
+// operator enabled them deliberately.
 //
-// Apache Kafka has nothing like it: there it is left to the logging framework.
+// Apache Kafka has no equivalent and leaves this to the logging framework.
 package loglimit

@@ -9,105 +9,105 @@ import (
 	"time"
 )
 
-// Source is the value of an attribute that says whom or what a line is about, such as a client's
-// address. Of each source a few lines with the same message pass, and then one a minute: one
-// that does the same wrong for ever neither fills the log nor hides the others. Several in a line
-// are one source together.
+// Source is an attribute value that identifies the subject of a log line, such as a client's address. For each source
+// and message, a few lines are logged, and after that one line per minute. A client that repeats an error forever
+// therefore neither fills the log nor hides the errors of other clients. Several Source values in one line are combined
+// into one source.
 type Source string
 
-// allowance is how many lines of a kind may pass at once, how long it takes until one more
-// may, and how long after its last line a flood is over.
-type allowance struct {
-	burst            int
-	perLine, settled time.Duration
+// limit configures a token bucket. burst is the number of lines that may be logged at once, perLine is the time to earn
+// another line, and quietPeriod is the time without lines after which a flood has ended.
+type limit struct {
+	burst                int
+	perLine, quietPeriod time.Duration
 }
 
 var (
-	perMessage = allowance{burst: 20, perLine: time.Second, settled: 10 * time.Second}
-	perSource  = allowance{burst: 3, perLine: time.Minute, settled: 2 * time.Minute}
+	perMessage = limit{burst: 20, perLine: time.Second, quietPeriod: 10 * time.Second}
+	perSource  = limit{burst: 3, perLine: time.Minute, quietPeriod: 2 * time.Minute}
 )
 
 const (
-	// maxKinds bounds the memory. Messages are constants, there are far fewer.
-	maxKinds = 1000
-	// lookInterval is how often floods that are over are looked for.
-	lookInterval = 10 * time.Second
+	// maxBuckets limits the memory use. The number of distinct messages is far lower, because messages are constants.
+	maxBuckets = 1000
+	// scanInterval is the minimum time between scans for floods that have ended.
+	scanInterval = 10 * time.Second
 )
 
-// Handler is a slog.Handler that leaves lines out. It is safe for concurrent use.
+// Handler is a slog.Handler that rate-limits log lines. It is safe for concurrent use.
 type Handler struct {
 	next  slog.Handler
 	state *state
 }
 
-// state is shared by all handlers that came from one New.
+// state is shared by all handlers that derive from one call of New.
 type state struct {
 	on  atomic.Bool
 	now func() time.Time
 
-	mu      sync.Mutex // Guards the fields below; leaf lock.
-	kinds   map[key]*kind
-	looked  time.Time // When floods that are over were looked for.
-	omitted bool      // Some kind has omitted lines.
+	mu       sync.Mutex // mu guards the fields below. It is a leaf lock.
+	buckets  map[key]*bucket
+	lastScan time.Time // lastScan is the time of the last scan for floods that have ended.
+	omitted  bool      // omitted is true if any bucket may have unreported omitted lines.
 }
 
-// key names the lines with one message, or those of them that are about one source.
+// key identifies the lines with one message, or with one message and one source.
 type key struct {
 	message string
 	source  Source
 }
 
-func (k key) allowance() allowance {
+func (k key) limit() limit {
 	if k.source != "" {
 		return perSource
 	}
 	return perMessage
 }
 
-// kind is a bucket of tokens for the lines of one key.
-type kind struct {
+// bucket is the token bucket for the lines of one key.
+type bucket struct {
 	tokens  int
-	filled  time.Time // When the last token was added.
-	last    time.Time // When the last line came, passed or not.
+	filled  time.Time // filled is the time at which the last token was added.
+	last    time.Time // last is the time of the latest line, whether it was logged or omitted.
 	omitted int
 }
 
-// New returns a handler that passes everything to next until Start.
+// New returns a handler that forwards all lines to next until Start is called.
 func New(next slog.Handler) *Handler {
-	return &Handler{next: next, state: &state{now: time.Now, kinds: make(map[key]*kind)}}
+	return &Handler{next: next, state: &state{now: time.Now, buckets: make(map[key]*bucket)}}
 }
 
-// Start begins to leave lines out.
+// Start enables rate limiting.
 func (h *Handler) Start() { h.state.on.Store(true) }
 
-// Enabled asks the handler behind.
+// Enabled reports whether the wrapped handler is enabled for the level.
 func (h *Handler) Enabled(ctx context.Context, level slog.Level) bool {
 	return h.next.Enabled(ctx, level)
 }
 
-// WithAttrs returns a handler that counts its lines together with h's.
+// WithAttrs returns a handler that shares its rate limits with h.
 func (h *Handler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	return &Handler{next: h.next.WithAttrs(attrs), state: h.state}
 }
 
-// WithGroup returns a handler that counts its lines together with h's.
+// WithGroup returns a handler that shares its rate limits with h.
 func (h *Handler) WithGroup(name string) slog.Handler {
 	return &Handler{next: h.next.WithGroup(name), state: h.state}
 }
 
-// Handle passes the line on, or counts it as left out.
+// Handle forwards the record to the wrapped handler, or counts it as omitted.
 func (h *Handler) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level < slog.LevelInfo || !h.state.on.Load() {
 		return h.next.Handle(ctx, r)
 	}
-	pass, omitted, over := h.state.line(key{r.Message, sourceOf(r)})
-	for k, n := range over {
-		told := slog.NewRecord(r.Time, slog.LevelInfo, "similar log lines were left out", r.PC)
-		told.AddAttrs(slog.String("message", k.message), slog.Int("omitted", n))
+	pass, omitted, ended := h.state.admit(key{r.Message, sourceOf(r)})
+	for k, n := range ended {
+		summary := slog.NewRecord(r.Time, slog.LevelInfo, "Similar log lines were omitted", r.PC)
+		summary.AddAttrs(slog.String("message", k.message), slog.Int("omitted", n))
 		if k.source != "" {
-			told.AddAttrs(slog.String("source", string(k.source)))
+			summary.AddAttrs(slog.String("source", string(k.source)))
 		}
-		if err := h.next.Handle(ctx, told); err != nil {
+		if err := h.next.Handle(ctx, summary); err != nil {
 			return err
 		}
 	}
@@ -135,9 +135,9 @@ func sourceOf(r slog.Record) (source Source) {
 	return source
 }
 
-// line decides on one line. omitted counts those of its kind that were left out
-// since the last that passed, over those of floods that have ended.
-func (s *state) line(k key) (pass bool, omitted int, over map[key]int) {
+// admit decides whether to log a line. It also returns the number of similar lines that were omitted since the last
+// logged line, and the omitted counts of floods that have ended.
+func (s *state) admit(k key) (pass bool, omitted int, ended map[key]int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.now()
@@ -145,17 +145,17 @@ func (s *state) line(k key) (pass bool, omitted int, over map[key]int) {
 	if k.source != "" {
 		pass, omitted = s.take(k, now)
 	}
-	if pass { // Many sources are a flood, too.
+	if pass { // Apply the per-message limit too, because many sources together can flood the log.
 		var more int
 		pass, more = s.take(key{message: k.message}, now)
 		omitted += more
 	}
-	return pass, omitted, s.over(now)
+	return pass, omitted, s.endedFloods(now)
 }
 
-// take takes a token if there is one, and then the count of lines that were left out.
+// take consumes a token if one is available, and then returns and resets the count of omitted lines.
 func (s *state) take(which key, now time.Time) (pass bool, omitted int) {
-	k, a := s.kindOf(which, now), which.allowance()
+	k, a := s.bucketFor(which, now), which.limit()
 	for k.tokens < a.burst && now.Sub(k.filled) >= a.perLine {
 		k.filled = k.filled.Add(a.perLine)
 		k.tokens++
@@ -174,40 +174,40 @@ func (s *state) take(which key, now time.Time) (pass bool, omitted int) {
 	return true, omitted
 }
 
-func (s *state) kindOf(which key, now time.Time) *kind {
-	k := s.kinds[which]
+func (s *state) bucketFor(which key, now time.Time) *bucket {
+	k := s.buckets[which]
 	if k != nil {
 		return k
 	}
-	if len(s.kinds) >= maxKinds { // Each begins anew; messages are few.
-		maps.DeleteFunc(s.kinds, func(k key, _ *kind) bool { return k.source != "" })
+	if len(s.buckets) >= maxBuckets { // Drop the per-source buckets, but keep the few per-message buckets.
+		maps.DeleteFunc(s.buckets, func(k key, _ *bucket) bool { return k.source != "" })
 	}
-	if len(s.kinds) >= maxKinds {
-		clear(s.kinds) // It never happens with constants.
+	if len(s.buckets) >= maxBuckets {
+		clear(s.buckets) // This cannot happen if all messages are constants.
 	}
-	k = &kind{tokens: which.allowance().burst, filled: now}
-	s.kinds[which] = k
+	k = &bucket{tokens: which.limit().burst, filled: now}
+	s.buckets[which] = k
 	return k
 }
 
-// over takes the counts of floods that have ended.
-func (s *state) over(now time.Time) map[key]int {
-	if !s.omitted || now.Sub(s.looked) < lookInterval {
+// endedFloods returns and resets the omitted counts of the floods that have ended.
+func (s *state) endedFloods(now time.Time) map[key]int {
+	if !s.omitted || now.Sub(s.lastScan) < scanInterval {
 		return nil
 	}
-	s.looked, s.omitted = now, false
-	var over map[key]int
-	for which, k := range s.kinds {
+	s.lastScan, s.omitted = now, false
+	var ended map[key]int
+	for which, k := range s.buckets {
 		switch {
 		case k.omitted == 0:
-		case now.Sub(k.last) < which.allowance().settled:
+		case now.Sub(k.last) < which.limit().quietPeriod:
 			s.omitted = true
 		default:
-			if over == nil {
-				over = make(map[key]int)
+			if ended == nil {
+				ended = make(map[key]int)
 			}
-			over[which], k.omitted = k.omitted, 0
+			ended[which], k.omitted = k.omitted, 0
 		}
 	}
-	return over
+	return ended
 }

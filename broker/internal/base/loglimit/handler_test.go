@@ -10,56 +10,56 @@ import (
 	"time"
 )
 
-// world is a logger with a clock of its own.
-type world struct {
+// fixture is a rate-limited logger with a fake clock.
+type fixture struct {
 	*slog.Logger
 	*Handler
 	text bytes.Buffer
 	now  time.Time
 }
 
-func newWorld() *world {
-	w := &world{now: time.Unix(1e9, 0)}
-	w.Handler = New(slog.NewTextHandler(&w.text, nil))
-	w.state.now = func() time.Time { return w.now }
-	w.Logger = slog.New(w.Handler)
-	return w
+func newFixture() *fixture {
+	f := &fixture{now: time.Unix(1e9, 0)}
+	f.Handler = New(slog.NewTextHandler(&f.text, nil))
+	f.state.now = func() time.Time { return f.now }
+	f.Logger = slog.New(f.Handler)
+	return f
 }
 
-// lines takes what was logged, from the message on.
-func (w *world) lines() []string {
-	defer w.text.Reset()
+// lines returns and clears the logged lines. Each returned line starts at its message.
+func (f *fixture) lines() []string {
+	defer f.text.Reset()
 	var lines []string
-	for line := range strings.Lines(w.text.String()) {
+	for line := range strings.Lines(f.text.String()) {
 		_, line, _ = strings.Cut(line, "msg=")
 		lines = append(lines, strings.TrimSpace(line))
 	}
 	return lines
 }
 
-func TestEverythingPassesBeforeStart(t *testing.T) {
-	w := newWorld()
+func TestNoLineIsOmittedBeforeStart(t *testing.T) {
+	f := newFixture()
 	for range 1000 {
-		w.Warn("torn")
+		f.Warn("torn")
 	}
-	if n := len(w.lines()); n != 1000 {
-		t.Errorf("%d lines", n)
+	if n := len(f.lines()); n != 1000 {
+		t.Errorf("got %d lines, want 1000", n)
 	}
 }
 
-func TestFloodIsThinnedOut(t *testing.T) {
-	w := newWorld()
-	w.Start()
-	other := w.With("part", "x").WithGroup("g")
-	for i := range 10000 { // Ten seconds.
-		w.now = w.now.Add(time.Millisecond)
-		w.Warn("closing connection", "connection", i)
+func TestRepeatedMessageIsRateLimited(t *testing.T) {
+	f := newFixture()
+	f.Start()
+	other := f.With("part", "x").WithGroup("g")
+	for i := range 10000 { // The loop covers ten seconds.
+		f.now = f.now.Add(time.Millisecond)
+		f.Warn("closing connection", "connection", i)
 		if i%2000 == 0 {
 			other.Info("something else")
 		}
 	}
 	flood, others := 0, 0
-	for _, line := range w.lines() {
+	for _, line := range f.lines() {
 		if strings.Contains(line, "else") {
 			others++
 		} else {
@@ -75,90 +75,90 @@ func TestFloodIsThinnedOut(t *testing.T) {
 }
 
 func TestOmittedLinesAreCounted(t *testing.T) {
-	w := newWorld()
-	w.Start()
+	f := newFixture()
+	f.Start()
 	for range perMessage.burst + 7 {
-		w.Error("produce failed")
+		f.Error("produce failed")
 	}
-	w.lines()
-	w.now = w.now.Add(perMessage.perLine)
-	w.Error("produce failed", "partition", "t-0")
-	if got := w.lines(); len(got) != 1 || got[0] != `"produce failed" partition=t-0 omitted=7` {
+	f.lines()
+	f.now = f.now.Add(perMessage.perLine)
+	f.Error("produce failed", "partition", "t-0")
+	if got := f.lines(); len(got) != 1 || got[0] != `"produce failed" partition=t-0 omitted=7` {
 		t.Errorf("%q", got)
 	}
-	w.now = w.now.Add(time.Hour)
-	w.Error("produce failed")
-	if got := w.lines(); len(got) != 1 || got[0] != `"produce failed"` {
+	f.now = f.now.Add(time.Hour)
+	f.Error("produce failed")
+	if got := f.lines(); len(got) != 1 || got[0] != `"produce failed"` {
 		t.Errorf("%q", got)
 	}
 }
 
-func TestEndOfAFloodIsTold(t *testing.T) {
-	w := newWorld()
-	w.Start()
+func TestOmittedCountIsReportedAfterFloodEnds(t *testing.T) {
+	f := newFixture()
+	f.Start()
 	for range perMessage.burst + 5 {
-		w.Warn("flood")
+		f.Warn("flood")
 	}
-	w.lines()
-	w.now = w.now.Add(perMessage.settled)
-	w.Info("news")
-	w.Info("news")
-	want := []string{`"similar log lines were left out" message=flood omitted=5`, "news", "news"}
-	if got := w.lines(); fmt.Sprint(got) != fmt.Sprint(want) {
+	f.lines()
+	f.now = f.now.Add(perMessage.quietPeriod)
+	f.Info("other")
+	f.Info("other")
+	want := []string{`"Similar log lines were omitted" message=flood omitted=5`, "other", "other"}
+	if got := f.lines(); fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("%q", got)
 	}
 }
 
-// A client that does the same wrong for ever is told of once a minute, and hides no other.
-func TestSourcesHaveAllowancesOfTheirOwn(t *testing.T) {
-	w := newWorld()
-	w.Start()
-	for range 4 * 60 { // Four minutes.
-		w.Warn("garbage", "address", Source("10.0.0.1"))
-		w.now = w.now.Add(time.Second)
+// A client that repeats an error forever is logged once a minute and does not hide other clients.
+func TestEachSourceHasItsOwnLimit(t *testing.T) {
+	f := newFixture()
+	f.Start()
+	for range 4 * 60 { // The loop covers four minutes.
+		f.Warn("garbage", "address", Source("10.0.0.1"))
+		f.now = f.now.Add(time.Second)
 	}
-	w.Warn("garbage", "address", Source("10.0.0.2"))
+	f.Warn("garbage", "address", Source("10.0.0.2"))
 	want := []string{
 		"garbage address=10.0.0.1", "garbage address=10.0.0.1", "garbage address=10.0.0.1",
 		"garbage address=10.0.0.1 omitted=57", "garbage address=10.0.0.1 omitted=59", "garbage address=10.0.0.1 omitted=59",
 		"garbage address=10.0.0.2",
 	}
-	if got := w.lines(); !slices.Equal(got, want) {
+	if got := f.lines(); !slices.Equal(got, want) {
 		t.Errorf("%q", got)
 	}
-	w.now = w.now.Add(perSource.settled)
-	w.Info("news")
-	if got := w.lines(); len(got) != 2 || got[0] != `"similar log lines were left out" message=garbage omitted=59 source=10.0.0.1` {
+	f.now = f.now.Add(perSource.quietPeriod)
+	f.Info("other")
+	if got := f.lines(); len(got) != 2 || got[0] != `"Similar log lines were omitted" message=garbage omitted=59 source=10.0.0.1` {
 		t.Errorf("%q", got)
 	}
 }
 
-func TestManySourcesAreAFlood(t *testing.T) {
-	w := newWorld()
-	w.Start()
-	for i := range 10 * maxKinds {
-		w.Warn("garbage", "address", Source(fmt.Sprint(i)))
+func TestMessageLimitAppliesAcrossSources(t *testing.T) {
+	f := newFixture()
+	f.Start()
+	for i := range 10 * maxBuckets {
+		f.Warn("garbage", "address", Source(fmt.Sprint(i)))
 	}
-	if n := len(w.lines()); n > perMessage.burst {
-		t.Errorf("%d lines of %d sources", n, 10*maxKinds)
+	if n := len(f.lines()); n > perMessage.burst {
+		t.Errorf("%d lines of %d sources", n, 10*maxBuckets)
 	}
-	if n := len(w.state.kinds); n > maxKinds {
-		t.Errorf("%d kinds are remembered", n)
+	if n := len(f.state.buckets); n > maxBuckets {
+		t.Errorf("got %d buckets, want at most maxBuckets", n)
 	}
 }
 
 func TestMemoryIsBounded(t *testing.T) {
-	w := newWorld()
-	w.Start()
-	for i := range 10 * maxKinds {
-		w.Info(fmt.Sprint(i)) //nolint:sloglint // The worst case.
+	f := newFixture()
+	f.Start()
+	for i := range 10 * maxBuckets {
+		f.Info(fmt.Sprint(i)) //nolint:sloglint // Variable messages are the worst case for memory use.
 	}
-	if n := len(w.state.kinds); n > maxKinds {
-		t.Errorf("%d kinds are remembered", n)
+	if n := len(f.state.buckets); n > maxBuckets {
+		t.Errorf("got %d buckets, want at most maxBuckets", n)
 	}
 }
 
-func TestDebugLinesPass(t *testing.T) {
+func TestDebugLinesAreNotLimited(t *testing.T) {
 	var text bytes.Buffer
 	h := New(slog.NewTextHandler(&text, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	h.Start()
@@ -166,7 +166,7 @@ func TestDebugLinesPass(t *testing.T) {
 		slog.New(h).Debug("detail")
 	}
 	if n := strings.Count(text.String(), "\n"); n != 1000 {
-		t.Errorf("%d lines", n)
+		t.Errorf("got %d lines, want 1000", n)
 	}
 }
 
@@ -179,7 +179,7 @@ func BenchmarkFlood(b *testing.B) {
 	}
 }
 
-func TestOneUserDoesNotHideAnotherAtTheSameAddress(t *testing.T) {
+func TestUsersAtSameAddressHaveSeparateLimits(t *testing.T) {
 	var out strings.Builder
 	h := New(slog.NewTextHandler(&out, nil))
 	h.Start()

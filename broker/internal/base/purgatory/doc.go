@@ -1,19 +1,19 @@
-// Package purgatory holds delayed operations: a produce that waits for its
-// replicas, a fetch that waits for bytes, without a goroutine for each.
+// Package purgatory holds delayed operations without a goroutine for each. Examples are a Produce request that waits
+// for replication and a Fetch request that waits for data.
 //
-// An Operation watches keys, typically partitions. Whoever changes the state
-// behind a key calls Check, which tries the operations watching it on that same
-// goroutine; a deadline ends those for which the change does not come. Wait does
-// the same for a handler that has its own goroutine to block.
+// An Operation watches keys, which are typically partitions. After a goroutine has changed the state that a key
+// represents, it calls Check, which tries to complete the key's operations on that same goroutine. An operation that is
+// still incomplete at its deadline expires. Wait offers the same mechanism to a handler that can block its own
+// goroutine.
 //
-// What always holds: an operation completes exactly once, by TryComplete
-// returning true or by OnExpire, however many goroutines race for it. A change
-// followed by a Check is never missed. A completed operation is on no list: it
-// leaves all its keys when it completes, so a hot key never collects the dead.
-// No lock of this package is held while a callback runs.
+// The package maintains these invariants:
+//   - An operation ends exactly once, either because TryComplete returns true or through OnExpire, regardless of how
+//     many goroutines race to end it.
+//   - A state change that is followed by Check is never missed.
+//   - An operation is removed from the lists of all its keys when it ends, so completed operations never accumulate.
+//   - No lock of this package is held while a callback runs.
 //
-// It does not know what operations wait for, nor does it start goroutines: one
-// Run serves all deadlines of a purgatory.
+// The package starts no goroutines. One call of Run serves all deadlines of a purgatory.
 //
-// In Apache Kafka: DelayedOperationPurgatory, DelayedOperation, SystemTimer.
+// The corresponding classes in Apache Kafka are DelayedOperationPurgatory, DelayedOperation and SystemTimer.
 package purgatory

@@ -5,55 +5,53 @@ import (
 	"time"
 )
 
-// Operation is one delayed operation. The caller fills in the exported fields,
-// gives it to Watch once, and does not touch it afterwards.
+// Operation is a delayed operation. The caller sets the exported fields, passes the operation to Watch, and must not
+// modify it until Freed is called.
 type Operation struct {
-	// TryComplete reports whether what the operation waits for has come, and if
-	// so does what is to be done then. It is never called again after it has
-	// returned true, nor after OnExpire, and never twice at the same time. It
-	// runs on the goroutine of whoever calls Watch or Check, must not block, and
-	// must not take a lock that a caller of Check holds. It may call Check.
+	// TryComplete checks the operation's condition. If the condition holds, it completes the operation and returns
+	// true. It is never called concurrently, and never after it has returned true or after OnExpire. It runs on the
+	// goroutine that calls Watch or Check, so it must not block or acquire a lock that a caller of Check holds. It may
+	// call Check.
 	TryComplete func() bool
-	// OnExpire runs instead when the deadline passes first. It runs on the
-	// goroutine of Run, or on that of a TryComplete which was under way at the
-	// deadline and returned false; it must not block. It may be nil.
+	// OnExpire, if not nil, is called if the deadline passes before the operation completes. It runs on the goroutine
+	// of Run, or on the goroutine of a TryComplete call that was in progress at the deadline and returned false. It
+	// must not block.
 	OnExpire func()
-	// Freed is called once when nobody here holds the operation any more, which
-	// may be before Watch returns or long after it is complete: from then on its
-	// memory may be used again, for another Watch too. It may be nil.
+	// Freed, if not nil, is called once when the purgatory has dropped its last reference to the operation. This may
+	// happen before Watch returns or long after the completion. The operation may then be reused, including for another
+	// Watch.
 	Freed func()
-	// Deadline is when to give up. Zero means never.
+	// Deadline is the time at which the operation expires. The zero value means never.
 	Deadline time.Time
 
-	// state has the bits below. It is what keeps the promise of exactly once
-	// without a lock around the callbacks.
+	// state holds the bits defined below. It guarantees exactly-once completion without holding a lock during the
+	// callbacks.
 	state atomic.Uint32
-	// lists is where the operation is to be removed when it is done. It is
-	// written before the operation is listed, and used by whoever of completion
-	// and Watch comes second.
+	// lists removes the operation from its watch lists. It is set before the operation is listed, and is used by finish
+	// or setListed, whichever runs second.
 	lists interface{ leave(op *Operation) }
-	// pins counts who holds the operation: Watch, whoever has found it on a list, and
-	// the lists themselves until it is done.
+	// pins is a reference count. Watch holds one reference, each goroutine that found the operation on a list holds
+	// one, and the lists together hold one until the operation is done.
 	pins atomic.Int32
-	// timerIndex is the place in the heap plus one, and hurried what Hurry has asked
-	// for. Both are guarded by the mutex of timers.
+	// timerIndex is the index in the timer heap plus one, or 0 if the operation is not in the heap. forced records a
+	// ForceComplete call made while the operation was not in the heap. Both are guarded by timers.mu.
 	timerIndex int
-	hurried    bool
+	forced     bool
 }
 
-// The bits of Operation.state. An operation rests with none but listed, and
-// ends with done.
+// These are the bits of Operation.state. A waiting operation has only listed set, and a finished operation has done
+// set.
 const (
 	running  uint32 = 1 << iota // A goroutine is in TryComplete.
-	again                       // Something changed meanwhile: it must be tried once more.
-	expiring                    // The deadline passed meanwhile.
-	listed                      // Watch has finished.
+	retry                       // Check was called during TryComplete, which must therefore run again.
+	expiring                    // The deadline passed during TryComplete.
+	listed                      // Watch has added the operation to all lists.
 	done
 )
 
-// try calls TryComplete unless the operation is done, and returns whether this
-// call completed it. If another goroutine is in TryComplete, that one will
-// call it again: what this goroutine changed may have come too late for it.
+// try calls TryComplete unless the operation is done, and reports whether this call completed it. If another goroutine
+// is already in TryComplete, try makes that goroutine call it again, because the running call may have missed the
+// caller's change.
 func (op *Operation) try() bool {
 	for {
 		state := op.state.Load()
@@ -61,7 +59,7 @@ func (op *Operation) try() bool {
 		case state&done != 0:
 			return false
 		case state&running != 0:
-			if op.state.CompareAndSwap(state, state|again) {
+			if op.state.CompareAndSwap(state, state|retry) {
 				return false
 			}
 		case op.state.CompareAndSwap(state, state|running):
@@ -70,15 +68,15 @@ func (op *Operation) try() bool {
 	}
 }
 
-// run calls TryComplete until it returns true or nothing has changed
-// meanwhile. The caller has set running.
+// run calls TryComplete until it returns true or no retry was requested during the call. The caller must have set the
+// running bit.
 func (op *Operation) run() bool {
 	for {
 		if op.TryComplete() {
 			op.finish()
 			return true
 		}
-		switch op.rest() {
+		switch op.stopRunning() {
 		case expiring:
 			op.expired()
 			op.finish()
@@ -89,15 +87,15 @@ func (op *Operation) run() bool {
 	}
 }
 
-// rest clears running and returns 0, or returns why the operation may not rest:
-// again, which it clears, or expiring.
-func (op *Operation) rest() uint32 {
+// stopRunning clears the running bit and returns 0. If the operation needs more work, it instead leaves the bit set and
+// returns either retry, which it clears, or expiring.
+func (op *Operation) stopRunning() uint32 {
 	for {
 		state := op.state.Load()
 		switch {
-		case state&again != 0:
-			if op.state.CompareAndSwap(state, state&^again) {
-				return again
+		case state&retry != 0:
+			if op.state.CompareAndSwap(state, state&^retry) {
+				return retry
 			}
 		case state&expiring != 0:
 			return expiring
@@ -107,8 +105,8 @@ func (op *Operation) rest() uint32 {
 	}
 }
 
-// expire ends the operation unless it is done, or leaves that to the goroutine
-// that is in TryComplete.
+// expire expires the operation unless it is done. If another goroutine is in TryComplete, that goroutine expires the
+// operation afterwards.
 func (op *Operation) expire() {
 	for {
 		state := op.state.Load()
@@ -133,16 +131,16 @@ func (op *Operation) expired() {
 	}
 }
 
-// finish marks the operation done and takes it off its lists, unless Watch is
-// still putting it there. The caller has set running, and holds a pin of its own.
+// finish marks the operation as done and removes it from its lists, unless Watch is still adding it. The caller must
+// have set the running bit and must hold a pin.
 func (op *Operation) finish() {
 	if op.state.Or(done)&listed != 0 {
 		op.leave()
 	}
 }
 
-// setListed ends putting the operation on lists; it leaves them if it is done
-// already. It returns whether it is.
+// setListed records that the operation is on all its lists. If the operation is already done, setListed removes it from
+// the lists and returns true.
 func (op *Operation) setListed() bool {
 	if op.state.Or(listed)&done == 0 {
 		return false
@@ -156,8 +154,7 @@ func (op *Operation) leave() {
 	op.unpin()
 }
 
-// begin makes the operation ready to be watched, also if it was before. It belongs
-// to the caller, who gets a pin.
+// begin resets the operation for a call of Watch and takes the caller's pin.
 func (op *Operation) begin() {
 	op.state.Store(0)
 	op.pins.Store(1)

@@ -8,11 +8,10 @@ import (
 	"sync/atomic"
 )
 
-// shardCount spreads the keys over locks. A power of two.
+// shardCount is the number of independently locked shards. It is a power of two.
 const shardCount = 64
 
-// Purgatory holds the delayed operations of one kind, watched by keys of type
-// K. It is safe for concurrent use. The zero value is not usable: see New.
+// Purgatory holds delayed operations that watch keys of type K. It is safe for concurrent use. Create it with New.
 type Purgatory[K comparable] struct {
 	name   string
 	seed   maphash.Seed
@@ -21,45 +20,43 @@ type Purgatory[K comparable] struct {
 	shards [shardCount]shard[K]
 }
 
-// New returns an empty purgatory. The name is Kafka's (Produce, Fetch, ...) and
-// labels metrics.
+// New returns an empty purgatory. The name is Kafka's name for the purgatory, such as Produce or Fetch, and is used as
+// a metric label.
 func New[K comparable](name string) *Purgatory[K] {
 	p := &Purgatory[K]{name: name, seed: maphash.MakeSeed()}
 	p.timers.init()
 	return p
 }
 
-// Name is the name given to New.
+// Name returns the name that was passed to New.
 func (p *Purgatory[K]) Name() string { return p.name }
 
-// Size is the number of operations that wait (PurgatorySize in Kafka counts
-// the same operation once per key, and completed ones until they are purged).
+// Size returns the number of waiting operations. Kafka's PurgatorySize instead counts an operation once per key, and
+// includes completed operations until they are purged.
 func (p *Purgatory[K]) Size() int { return int(p.size.Load()) }
 
-// Run expires operations at their deadlines until ctx ends. Then it expires all
-// that have one, and from then on what is watched with one expires at once, so
-// that nothing hangs when a node stops. It returns nil.
+// Run expires operations at their deadlines until ctx is done. It then expires all operations that have a deadline, and
+// later operations with a deadline expire immediately, so that no request hangs when the node stops. Run always returns
+// nil.
 func (p *Purgatory[K]) Run(ctx context.Context) error {
 	p.timers.run(ctx)
 	return nil
 }
 
-// Watch tries the operation, and if it is not complete yet leaves it to be
-// tried by each Check of one of the keys, until its deadline. It returns
-// whether the operation is complete already. No change is missed that is
-// followed by a Check: the operation is tried again once it is on all lists.
+// Watch tries to complete the operation. If that fails, the operation is tried again by every Check of one of the keys
+// until its deadline. Watch reports whether the operation has already ended. It tries the operation a second time after
+// adding it to all lists, so no change that is followed by Check is missed.
 //
-// The caller need not handle the result: an operation completes by its own
-// callbacks in every case. An operation that is Freed may be watched again, which
-// allocates nothing.
+// The caller may ignore the result, because the operation always ends through its own callbacks. Watching an operation
+// again after Freed does not allocate.
 func (p *Purgatory[K]) Watch(op *Operation, keys ...K) bool {
 	op.begin()
 	defer op.unpin()
 	if op.try() {
-		p.timers.remove(op) // It may have been hurried.
+		p.timers.remove(op) // Clear the flag of an earlier ForceComplete call.
 		return true
 	}
-	op.pins.Add(1) // The lists'.
+	op.pins.Add(1) // This pin belongs to the lists.
 	p.enlist(op, keys)
 	if !op.Deadline.IsZero() && !p.timers.add(op) {
 		op.expire()
@@ -68,11 +65,10 @@ func (p *Purgatory[K]) Watch(op *Operation, keys ...K) bool {
 	return op.setListed()
 }
 
-// Hurry makes an operation that has a deadline expire soon, unless it completes
-// before. It may be called under any lock that the callbacks take, from shortly
-// before Watch until a callback completes the operation; not later, when its memory
-// may be another's.
-func (p *Purgatory[K]) Hurry(op *Operation) { p.timers.hurry(op) }
+// ForceComplete makes an operation that has a deadline expire soon, unless it completes first. The caller may hold any
+// lock that the callbacks acquire. ForceComplete may be called from shortly before Watch until a callback ends the
+// operation, but not later, because the operation may have been reused by then.
+func (p *Purgatory[K]) Hurry(op *Operation) { p.timers.expireSoon(op) }
 
 // enlist puts the operation on the list of each key.
 func (p *Purgatory[K]) enlist(op *Operation, keys []K) {
@@ -90,15 +86,14 @@ func (p *Purgatory[K]) enlist(op *Operation, keys []K) {
 	}
 }
 
-// Check tries every operation that watches the key, on the caller's goroutine,
-// and returns how many it completed. It costs an atomic load when nothing is
-// watched in the key's shard.
+// Check tries to complete every operation that watches the key, on the caller's goroutine, and returns the number that
+// it completed. If no key of the shard is watched, it costs only an atomic load.
 func (p *Purgatory[K]) Check(key K) int {
 	s := p.shard(key)
 	if s.nodes.Load() == 0 {
 		return 0
 	}
-	var few [16]*Operation // Most keys have few watchers: no allocation.
+	var few [16]*Operation // Most keys have few watchers, so this avoids an allocation.
 	completed := 0
 	for _, op := range s.pin(key, few[:0]) {
 		if op.try() {
@@ -113,14 +108,15 @@ func (p *Purgatory[K]) shard(key K) *shard[K] {
 	return &p.shards[maphash.Comparable(p.seed, key)%shardCount]
 }
 
-// shard is the lists of the keys that hash to it.
+// shard holds the watch lists of the keys that hash to it.
 type shard[K comparable] struct {
-	// nodes is read without mu by Check: either Check sees the node, or Watch,
-	// which tries again after adding it, sees what Check's caller had changed.
+	// nodes counts the list nodes in the shard. Check reads it without mu. This is safe because either Check sees a new
+	// node, or Watch, which tries the operation again after adding the node, sees the change made by the caller of
+	// Check.
 	nodes atomic.Int64
 
 	mu    sync.Mutex
-	lists map[K]*node[K] // The first of each list.
+	lists map[K]*node[K] // lists maps each key to the head of its list.
 }
 
 // node is one operation on the list of one key.
@@ -162,8 +158,8 @@ func (s *shard[K]) remove(n *node[K]) {
 	s.mu.Unlock()
 }
 
-// pin appends the key's operations, oldest last, each with a pin. An operation that was
-// given the key many times is there once: trying it may take as long as it has keys.
+// pin appends the operations that watch the key to ops, newest first, and pins each of them. An operation that lists
+// the key repeatedly is appended only once, because the cost of trying it may be proportional to its number of keys.
 func (s *shard[K]) pin(key K, ops []*Operation) []*Operation {
 	s.mu.Lock()
 	for n := s.lists[key]; n != nil; n = n.next {
@@ -177,7 +173,7 @@ func (s *shard[K]) pin(key K, ops []*Operation) []*Operation {
 	return ops
 }
 
-// watching is where an operation is listed, to leave from there.
+// watching holds an operation's list nodes, so that the operation can be removed from its lists.
 type watching[K comparable] struct {
 	purgatory *Purgatory[K]
 	nodes     []node[K]
@@ -187,7 +183,7 @@ func (w *watching[K]) leave(op *Operation) {
 	for i := range w.nodes {
 		w.nodes[i].shard.remove(&w.nodes[i])
 	}
-	clear(w.nodes) // Their keys may be large.
+	clear(w.nodes) // Release the keys, which may reference large objects.
 	if !op.Deadline.IsZero() {
 		w.purgatory.timers.remove(op)
 	}

@@ -14,19 +14,20 @@ import (
 
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/race"
+	"moldau.dev/moldau/internal/base/testtier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// counting is an operation that completes when ready is set, and counts.
-type counting struct {
+// countingOp is an operation that completes when ready is set. It counts its completions and expirations.
+type countingOp struct {
 	Operation
 	ready              atomic.Bool
 	completed, expired atomic.Int32
 }
 
-func newCounting(deadline time.Time) *counting {
-	c := &counting{}
+func newCountingOp(deadline time.Time) *countingOp {
+	c := &countingOp{}
 	c.Deadline = deadline
 	c.TryComplete = func() bool {
 		if !c.ready.Load() {
@@ -39,11 +40,11 @@ func newCounting(deadline time.Time) *counting {
 	return c
 }
 
-// empty fails the test unless nothing is left behind anywhere.
-func empty[K comparable](t testing.TB, p *Purgatory[K]) {
+// expectEmpty fails the test if the purgatory still holds an operation, a list or a timer.
+func expectEmpty[K comparable](t testing.TB, p *Purgatory[K]) {
 	t.Helper()
 	if n := p.Size(); n != 0 {
-		t.Errorf("size is %d", n)
+		t.Errorf("got size %d, want 0", n)
 	}
 	for i := range p.shards {
 		if n := len(p.shards[i].lists); n != 0 {
@@ -60,17 +61,17 @@ func empty[K comparable](t testing.TB, p *Purgatory[K]) {
 
 func TestWatchCompletesAtOnceWhenReady(t *testing.T) {
 	p := New[string]("Produce")
-	op := newCounting(time.Now().Add(time.Hour))
+	op := newCountingOp(time.Now().Add(time.Hour))
 	op.ready.Store(true)
 	if !p.Watch(&op.Operation, "a") || op.completed.Load() != 1 {
 		t.Error("not completed")
 	}
-	empty(t, p)
+	expectEmpty(t, p)
 }
 
 func TestCheckCompletesOnAnyKeyOnce(t *testing.T) {
 	p := New[string]("Produce")
-	op := newCounting(time.Now().Add(time.Hour))
+	op := newCountingOp(time.Now().Add(time.Hour))
 	if p.Watch(&op.Operation, "a", "b", "a") {
 		t.Fatal("completed too early")
 	}
@@ -87,36 +88,36 @@ func TestCheckCompletesOnAnyKeyOnce(t *testing.T) {
 	if op.completed.Load() != 1 || op.expired.Load() != 0 {
 		t.Errorf("completed %d, expired %d", op.completed.Load(), op.expired.Load())
 	}
-	empty(t, p)
+	expectEmpty(t, p)
 }
 
-func TestCheckTriesOnceWhoNamesTheKeyManyTimes(t *testing.T) {
+func TestCheckTriesOperationOnceDespiteDuplicateKeys(t *testing.T) {
 	p := New[string]("Produce")
 	tried := 0
 	ready := false
 	p.Watch(&Operation{TryComplete: func() bool { tried++; return ready }}, "a", "b", "a", "b", "a")
 	tried = 0
 	if p.Check("a"); tried != 1 {
-		t.Errorf("tried %d times", tried)
+		t.Errorf("tried %d times, want 1", tried)
 	}
 	ready = true
 	p.Check("b")
-	empty(t, p)
+	expectEmpty(t, p)
 }
 
-// Completed operations must leave the lists of keys that are never checked.
-func TestNothingIsLeftOnHotOrSilentKeys(t *testing.T) {
+// A completed operation must be removed even from the lists of keys that are never checked.
+func TestCompletedOperationsAreRemovedFromAllKeys(t *testing.T) {
 	p := New[int]("Fetch")
 	for i := range 10_000 {
-		op := newCounting(time.Time{})
+		op := newCountingOp(time.Time{})
 		p.Watch(&op.Operation, 0, i+1)
 		op.ready.Store(true)
 		p.Check(i + 1)
 	}
-	empty(t, p)
+	expectEmpty(t, p)
 }
 
-func TestDeadlines(t *testing.T) {
+func TestOperationsExpireAtTheirDeadlines(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := New[string]("Fetch")
 		ctx, cancel := context.WithCancel(t.Context())
@@ -132,7 +133,7 @@ func TestDeadlines(t *testing.T) {
 			}
 			p.Watch(op, "key")
 		}
-		forever := newCounting(time.Time{})
+		forever := newCountingOp(time.Time{})
 		p.Watch(&forever.Operation, "key")
 		time.Sleep(time.Second)
 		synctest.Wait()
@@ -145,20 +146,20 @@ func TestDeadlines(t *testing.T) {
 				t.Errorf("expired at %v, want %v ms", order, want)
 			}
 		}
-		late := newCounting(time.Now().Add(time.Hour))
+		late := newCountingOp(time.Now().Add(time.Hour))
 		p.Watch(&late.Operation, "key")
 		cancel()
 		run.Wait()
 		if late.expired.Load() != 1 {
-			t.Error("the end of Run did not expire what was waiting")
+			t.Error("stopping Run did not expire the waiting operation")
 		}
-		after := newCounting(time.Now().Add(time.Hour))
+		after := newCountingOp(time.Now().Add(time.Hour))
 		if !p.Watch(&after.Operation, "key") || after.expired.Load() != 1 {
 			t.Error("an operation hangs after the end of Run")
 		}
 		forever.ready.Store(true)
 		p.Check("key")
-		empty(t, p)
+		expectEmpty(t, p)
 	})
 }
 
@@ -170,7 +171,7 @@ func TestReentrantCheckIsNotLost(t *testing.T) {
 	op := &Operation{}
 	op.TryComplete = func() bool {
 		if tries++; tries == 3 {
-			p.Check("key") // As if the state had changed just after it was looked at.
+			p.Check("key") // Simulate a state change right after the condition was checked.
 			return false
 		}
 		return tries == 4
@@ -178,14 +179,14 @@ func TestReentrantCheckIsNotLost(t *testing.T) {
 	p.Watch(op, "key")
 	p.Check("key")
 	if tries != 4 {
-		t.Errorf("%d tries", tries)
+		t.Errorf("got %d tries, want 4", tries)
 	}
-	empty(t, p)
+	expectEmpty(t, p)
 }
 
-// Many goroutines change state, check, and expire; each operation must
-// complete exactly once, and each whose condition came must not be left.
-func TestExactlyOnceUnderRaces(t *testing.T) {
+// Many goroutines change state, call Check and expire operations concurrently. Each operation must end exactly once,
+// and none may remain in the purgatory.
+func TestOperationsEndExactlyOnceUnderRaces(t *testing.T) {
 	p := New[int]("Produce")
 	ctx, cancel := context.WithCancel(t.Context())
 	var run, work sync.WaitGroup
@@ -201,13 +202,13 @@ func TestExactlyOnceUnderRaces(t *testing.T) {
 			}
 		})
 	}
-	var ops [4][]*counting
+	var ops [4][]*countingOp
 	for i := range ops {
 		work.Go(func() {
 			for range 1000 {
 				a, b := rand.IntN(keys), rand.IntN(keys)
 				target := marks[a].Load() + rand.Int64N(3)
-				op := newCounting(time.Now().Add(time.Duration(rand.IntN(3)) * time.Millisecond))
+				op := newCountingOp(time.Now().Add(time.Duration(rand.IntN(3)) * time.Millisecond))
 				complete := op.TryComplete
 				op.TryComplete = func() bool {
 					if marks[a].Load() >= target {
@@ -230,10 +231,10 @@ func TestExactlyOnceUnderRaces(t *testing.T) {
 			}
 		}
 	}
-	empty(t, p)
+	expectEmpty(t, p)
 }
 
-func TestWait(t *testing.T) {
+func TestWaitEndsOnConditionDeadlineOrCancel(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := New[string]("Fetch")
 		running, end := context.WithCancel(t.Context())
@@ -248,7 +249,7 @@ func TestWait(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if p.Wait(ctx, time.Time{}, try, "a") {
-			t.Error("completed without cause")
+			t.Error("Wait returned true although the condition is false")
 		}
 		go func() {
 			time.Sleep(time.Second)
@@ -263,18 +264,18 @@ func TestWait(t *testing.T) {
 		}
 		end()
 		run.Wait()
-		empty(t, p)
+		expectEmpty(t, p)
 	})
 }
 
-// reused is an operation that is watched again as soon as it is freed.
-type reused struct {
+// reusedOp is an operation that is watched again as soon as it is freed.
+type reusedOp struct {
 	Operation
-	inside atomic.Bool // Between Watch and Freed.
-	freed  chan struct{}
+	inUse atomic.Bool // inUse is true between Watch and Freed.
+	freed chan struct{}
 }
 
-func TestFreedOperationsAreWatchedAgain(t *testing.T) {
+func TestFreedOperationsCanBeReused(t *testing.T) {
 	p := New[int]("Fetch")
 	ctx, cancel := context.WithCancel(t.Context())
 	var run, watchers, checkers sync.WaitGroup
@@ -296,11 +297,11 @@ func TestFreedOperationsAreWatchedAgain(t *testing.T) {
 	}
 	for i := range 4 {
 		watchers.Go(func() {
-			op := &reused{freed: make(chan struct{}, 1)}
+			op := &reusedOp{freed: make(chan struct{}, 1)}
 			var want int64
 			ended := 0
 			op.TryComplete = func() bool {
-				if !op.inside.Load() {
+				if !op.inUse.Load() {
 					t.Error("tried after it was freed")
 				}
 				if value[i].Load() < want {
@@ -311,17 +312,17 @@ func TestFreedOperationsAreWatchedAgain(t *testing.T) {
 			}
 			op.OnExpire = func() { ended++ }
 			op.Freed = func() {
-				op.inside.Store(false)
+				op.inUse.Store(false)
 				op.freed <- struct{}{}
 			}
-			for n := range 500 {
-				op.inside.Store(true)
+			for n := range testtier.Pick(30, 500) {
+				op.inUse.Store(true)
 				want = value[i].Load() + 2
 				op.Deadline = time.Now().Add(time.Duration(n%3) * time.Millisecond)
 				p.Watch(&op.Operation, i, (i+1)%4)
 				<-op.freed
 				if ended != n+1 {
-					t.Errorf("ended %d times after %d", ended, n+1)
+					t.Errorf("the operation ended %d times after %d calls of Watch", ended, n+1)
 					return
 				}
 			}
@@ -332,17 +333,17 @@ func TestFreedOperationsAreWatchedAgain(t *testing.T) {
 	checkers.Wait()
 	cancel()
 	run.Wait()
-	empty(t, p)
+	expectEmpty(t, p)
 }
 
-func TestHurry(t *testing.T) {
+func TestForceCompleteExpiresOperation(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := New[string]("Fetch")
 		ctx, cancel := context.WithCancel(t.Context())
 		var run sync.WaitGroup
 		run.Go(func() { _ = p.Run(ctx) })
 		for name, before := range map[string]bool{"before Watch": true, "while it waits": false} {
-			op := newCounting(time.Now().Add(time.Hour))
+			op := newCountingOp(time.Now().Add(time.Hour))
 			if before {
 				p.Hurry(&op.Operation)
 			}
@@ -357,23 +358,23 @@ func TestHurry(t *testing.T) {
 				t.Errorf("%s: expired %d times", name, op.expired.Load())
 			}
 		}
-		op := newCounting(time.Now().Add(time.Minute))
+		op := newCountingOp(time.Now().Add(time.Minute))
 		op.ready.Store(true)
 		p.Hurry(&op.Operation)
 		if !p.Watch(&op.Operation, "key") || op.completed.Load() != 1 {
-			t.Error("a hurried operation that is ready does not complete")
+			t.Error("a forced operation whose condition holds did not complete")
 		}
 		if op.ready.Store(false); p.Watch(&op.Operation, "key") {
-			t.Error("hurried once more")
+			t.Error("ForceComplete also affected the next Watch")
 		}
 		cancel()
 		run.Wait()
-		empty(t, p)
+		expectEmpty(t, p)
 	})
 }
 
-// The heap against a sorted list.
-func TestTimersProperty(t *testing.T) {
+// This test compares the timer heap with a simple model after random additions and removals.
+func TestTimerHeapMatchesModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var timers timers
 		timers.init()
@@ -438,6 +439,6 @@ func TestWatchingAgainDoesNotAllocate(t *testing.T) {
 		ready = true
 		p.Check("b")
 	}); n >= 1 && !race.Enabled {
-		t.Errorf("%v allocations", n)
+		t.Errorf("got %v allocations, want 0", n)
 	}
 }

@@ -6,17 +6,17 @@ import (
 	"time"
 )
 
-// minSleep bounds how often the timers wake up: deadlines that are closer
-// together expire together, the earlier ones that much too late.
+// minSleep limits how often the timer goroutine wakes up. Deadlines that are closer together expire in one batch, so an
+// operation may expire up to minSleep late.
 const minSleep = time.Millisecond
 
-// timers is the deadlines of a purgatory's operations, as a heap.
+// timers holds the deadlines of a purgatory's operations in a heap.
 type timers struct {
 	base time.Time
-	wake chan struct{} // Has a token when the earliest deadline came closer.
+	wake chan struct{} // wake is signaled when the earliest deadline has become earlier.
 
 	mu     sync.Mutex
-	heap   []timer // A binary heap by deadline.
+	heap   []timer // heap is a binary min-heap ordered by deadline.
 	closed bool
 }
 
@@ -31,7 +31,7 @@ func (t *timers) init() {
 	t.wake = make(chan struct{}, 1)
 }
 
-// run expires operations until ctx ends, then all.
+// run expires operations at their deadlines. When ctx is done, it expires all remaining operations and returns.
 func (t *timers) run(ctx context.Context) {
 	sleep := time.NewTimer(0)
 	defer sleep.Stop()
@@ -50,7 +50,7 @@ func (t *timers) run(ctx context.Context) {
 	}
 }
 
-// expireDue expires what is due at now, and returns the next deadline.
+// expireDue expires the operations that are due at now, and returns the next deadline, if there is one.
 func (t *timers) expireDue(now time.Duration) (next time.Duration, ok bool) {
 	for {
 		t.mu.Lock()
@@ -87,12 +87,12 @@ func (t *timers) close() {
 	}
 }
 
-// add returns false if the operation has to expire at once: it was hurried, or the
-// timers run no more.
+// add adds the operation to the heap. It returns false if the operation must expire immediately, because ForceComplete
+// was called or run has returned.
 func (t *timers) add(op *Operation) bool {
 	t.mu.Lock()
-	if t.closed || op.hurried {
-		op.hurried = false
+	if t.closed || op.forced {
+		op.forced = false
 		t.mu.Unlock()
 		return false
 	}
@@ -112,11 +112,11 @@ func (t *timers) wakeUp() {
 	}
 }
 
-// hurry makes the operation due, or notes it for add.
-func (t *timers) hurry(op *Operation) {
+// expireSoon makes the operation due immediately. If the operation is not in the heap yet, it sets a flag for add.
+func (t *timers) expireSoon(op *Operation) {
 	t.mu.Lock()
 	if op.timerIndex == 0 {
-		op.hurried = true
+		op.forced = true
 	} else {
 		t.heap[op.timerIndex-1].deadline = 0
 		t.up(op.timerIndex - 1)
@@ -125,10 +125,10 @@ func (t *timers) hurry(op *Operation) {
 	t.wakeUp()
 }
 
-// remove forgets the operation if it is there.
+// remove removes the operation from the heap if it is present.
 func (t *timers) remove(op *Operation) {
 	t.mu.Lock()
-	op.hurried = false
+	op.forced = false
 	if op.timerIndex > 0 {
 		t.removeLocked(op.timerIndex - 1)
 	}
@@ -147,7 +147,7 @@ func (t *timers) removeLocked(i int) {
 	}
 }
 
-// up moves the timer at i towards the root and returns where it ends.
+// up moves the timer at index i towards the root and returns its new index.
 func (t *timers) up(i int) int {
 	moving := t.heap[i]
 	for i > 0 {

@@ -5,20 +5,18 @@ import (
 	"time"
 )
 
-// Wait blocks until try returns true, or the deadline or ctx ends, and returns
-// whether try did. It is for handlers that have a goroutine of their own to block,
-// and rare: it allocates.
+// Wait blocks until try returns true, the deadline passes, or ctx is done. It reports whether try returned true. It
+// allocates, so it is meant for infrequent requests whose handlers may block.
 //
-// try is called at once, and then by each Check of one of the keys on the
-// goroutine of the one that calls Check: the same rules hold as for
-// Operation.TryComplete. It is never called after Wait has returned.
+// try is called immediately, and then by every Check of one of the keys, on the goroutine that calls Check. The rules
+// for Operation.TryComplete apply to it. It is never called after Wait has returned.
 func (p *Purgatory[K]) Wait(ctx context.Context, deadline time.Time, try func() bool, keys ...K) bool {
 	result := make(chan bool, 1)
 	op := &Operation{
 		TryComplete: func() bool {
 			completed := try()
 			if completed {
-				result <- true // There is room: one of the two is said, once.
+				result <- true // This never blocks, because exactly one result is sent.
 			}
 			return completed
 		},
