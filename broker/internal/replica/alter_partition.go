@@ -4,96 +4,47 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/replica/partition"
+	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Controller is what the leaders of partitions ask of the controller.
+// Controller sends a broker's partition-related requests to the active controller.
 type Controller interface {
 	AlterPartition(ctx context.Context, req *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error)
 	AssignReplicasToDirs(ctx context.Context, req *kmsg.AssignReplicasToDirsRequest) (*kmsg.AssignReplicasToDirsResponse, error)
 }
 
-// The pause after a request to the controller that failed as a whole doubles
-// from the first to the last of these.
-const (
-	minControllerBackoff = 50 * time.Millisecond
-	maxControllerBackoff = time.Second
-)
+// controllerBackoff is the delay before a failed controller request is retried.
+var controllerBackoff = backoff.Policy{Min: 50 * time.Millisecond, Max: time.Second}
 
-// backoff is the pause before the next try; the zero value is that of no failure yet.
-type backoff time.Duration
-
-func (b *backoff) failed() {
-	*b = min(max(2*(*b), backoff(minControllerBackoff)), backoff(maxControllerBackoff))
-}
-
-// isrChanges gathers what the leaders on this node ask the controller for, so
-// that a thousand partitions need one request (KIP-497).
+// isrChanges collects the ISR changes that the leaders on this node propose, so that one AlterPartition request can
+// carry the changes of many partitions (KIP-497).
 type isrChanges struct {
-	mu      sync.Mutex // Guards waiting; leaf lock.
-	waiting map[*Replica]*partition.ISRChange
-	wake    chan struct{} // Capacity 1: something waits.
+	*workQueue[*partition.ISRChange]
 }
 
-func newISRChanges() *isrChanges {
-	return &isrChanges{waiting: map[*Replica]*partition.ISRChange{}, wake: make(chan struct{}, 1)}
-}
-
-// add has the change asked for. A partition has at most one in flight; the caller
-// holds the replica's lock, so that changes arrive in the order they are proposed.
-func (c *isrChanges) add(r *Replica, change *partition.ISRChange) {
-	if change == nil {
-		return
-	}
-	c.mu.Lock()
-	c.waiting[r] = change
-	c.mu.Unlock()
-	select {
-	case c.wake <- struct{}{}:
-	default:
+// add queues a change, unless it is nil. A partition has at most one change in flight. The caller must hold the
+// replica's lock, so that changes are queued in the order in which they were proposed.
+func (c isrChanges) add(r *Replica, change *partition.ISRChange) {
+	if change != nil {
+		c.put(change, r)
 	}
 }
 
-// putBack has changes asked for again that could not be, unless the partition
-// asks for something else by now.
-func (c *isrChanges) putBack(changes map[*Replica]*partition.ISRChange) {
-	c.mu.Lock()
-	for r, change := range changes {
-		if _, newer := c.waiting[r]; !newer {
-			c.waiting[r] = change
-		}
-	}
-	c.mu.Unlock()
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
-}
-
-func (c *isrChanges) take() map[*Replica]*partition.ISRChange {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	taken := c.waiting
-	c.waiting = map[*Replica]*partition.ISRChange{}
-	return taken
-}
-
-// runISR asks the controller for changes of ISRs, and looks for followers that
-// have fallen behind, until ctx ends.
+// runISR sends ISR changes to the controller and periodically checks for lagging followers, until ctx is done.
 func (m *Manager) runISR(ctx context.Context) error {
-	// A follower that rested is late by up to one round more, see partition.ProposeShrink: with
-	// two rounds in the time in which Kafka has one, none stays longer than there.
+	// Detecting the lag of an idle follower can take one extra check (see partition.ProposeShrink). Checking twice as
+	// often as Kafka ensures that no follower stays in the ISR longer than it would in Kafka.
 	shrink := time.NewTicker(max(m.options.ReplicaLagTimeMax/4, time.Second))
 	defer shrink.Stop()
-	var wait backoff
+	var retries backoff.Counter
 	for {
 		select {
 		case <-ctx.Done():
@@ -103,19 +54,19 @@ func (m *Manager) runISR(ctx context.Context) error {
 			continue
 		case <-m.isr.wake:
 		}
-		if m.alter(ctx, m.isr.take()) {
-			wait = 0
+		if m.sendAlterPartition(ctx, m.isr.take()) {
+			retries.Reset()
 			continue
 		}
-		if wait.failed(); pause.For(ctx, time.Duration(wait)) != nil {
+		if pause.For(ctx, retries.Next(controllerBackoff)) != nil {
 			return nil
 		}
 	}
 }
 
-// shrinkISRs proposes to drop followers that have been behind for too long, and
-// asks again for what the controller has left undecided. Fetchers hear where the log starts
-// if retention has moved that meanwhile, of which nobody tells.
+// shrinkISRs proposes to remove followers that have lagged for too long, and resends the changes whose outcome is still
+// unknown. It also wakes fetches if retention has advanced the log start offset, because retention causes no wake-up
+// itself.
 func (m *Manager) shrinkISRs() {
 	now := m.now()
 	for _, r := range m.All() {
@@ -124,26 +75,25 @@ func (m *Manager) shrinkISRs() {
 		m.isr.add(r, r.core.ProposeShrink(r.Log().LogEndOffset(), r.limits(), now))
 		m.isr.add(r, r.core.ProposeRecovered())
 		sole, start := r.core.Sole(), r.Log().LogStartOffset()
-		moved := start != r.toldStart
-		r.toldStart = start
+		moved := start != r.lastLogStart
+		r.lastLogStart = start
 		r.mu.Unlock()
 		if moved {
 			r.wakeFetches()
 		}
 		if !sole {
-			// A replica outside the ISR that had been expected to join holds the high
-			// watermark back no longer once it is late.
+			// A joining follower that has missed its deadline no longer holds back the high watermark.
 			r.advance()
 		}
 	}
 }
 
-// alter sends one request for all changes and settles each with its answer. When
-// it fails as a whole, the changes are put back, since nobody else would repeat them.
-func (m *Manager) alter(ctx context.Context, changes map[*Replica]*partition.ISRChange) (ok bool) {
+// sendAlterPartition sends all changes in one request and applies the response. If the whole request fails, it queues
+// the changes again and returns false.
+func (m *Manager) sendAlterPartition(ctx context.Context, changes map[*Replica]*partition.ISRChange) (ok bool) {
 	for r, change := range changes {
-		if !r.asksFor(change) {
-			delete(changes, r) // Newer metadata has settled it.
+		if !r.isPending(change) {
+			delete(changes, r) // Newer metadata has superseded the change.
 		}
 	}
 	if len(changes) == 0 {
@@ -154,17 +104,17 @@ func (m *Manager) alter(ctx context.Context, changes map[*Replica]*partition.ISR
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
 	if err == nil || errors.Is(err, kerr.StaleBrokerEpoch) {
-		m.settle(changes, resp)
+		m.applyAlterResponse(changes, resp)
 		return true
 	}
 	if ctx.Err() == nil {
-		m.options.Logger.Warn("Changing ISRs failed, trying again", "partitions", len(changes), "error", err)
+		m.options.Logger.Warn("AlterPartition request failed, retrying", "partitions", len(changes), "error", err)
 	}
 	m.isr.putBack(changes)
 	return false
 }
 
-func (r *Replica) asksFor(change *partition.ISRChange) bool {
+func (r *Replica) isPending(change *partition.ISRChange) bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return r.core.Pending() == change
@@ -197,19 +147,19 @@ func (m *Manager) alterRequest(changes map[*Replica]*partition.ISRChange) *kmsg.
 	return req
 }
 
-// settle tells every partition what became of its change; resp is nil if nothing.
-func (m *Manager) settle(changes map[*Replica]*partition.ISRChange, resp *kmsg.AlterPartitionResponse) {
-	answers := map[partitionKey]*kmsg.AlterPartitionResponseTopicPartition{}
+// applyAlterResponse passes each partition's result to its replica. resp may be nil.
+func (m *Manager) applyAlterResponse(changes map[*Replica]*partition.ISRChange, resp *kmsg.AlterPartitionResponse) {
+	results := map[partitionKey]*kmsg.AlterPartitionResponseTopicPartition{}
 	if resp != nil {
 		for i := range resp.Topics {
 			for j := range resp.Topics[i].Partitions {
 				p := &resp.Topics[i].Partitions[j]
-				answers[partitionKey{resp.Topics[i].TopidID, p.Partition}] = p
+				results[partitionKey{resp.Topics[i].TopidID, p.Partition}] = p
 			}
 		}
 	}
 	for r, change := range changes {
-		r.isrAnswered(change, answers[partitionKey{r.topicID, r.TopicPartition().Partition}])
+		r.completeISRChange(change, results[partitionKey{r.topicID, r.TopicPartition().Partition}])
 	}
 }
 
@@ -218,22 +168,22 @@ type partitionKey struct {
 	partition int32
 }
 
-func (r *Replica) isrAnswered(change *partition.ISRChange, answer *kmsg.AlterPartitionResponseTopicPartition) {
+func (r *Replica) completeISRChange(change *partition.ISRChange, result *kmsg.AlterPartitionResponseTopicPartition) {
 	r.mu.Lock()
 	switch {
-	case answer == nil:
-	case answer.ErrorCode == 0:
-		isr := make([]kafka.NodeID, len(answer.ISR))
-		for i, id := range answer.ISR {
+	case result == nil:
+	case result.ErrorCode == 0:
+		isr := make([]kafka.NodeID, len(result.ISR))
+		for i, id := range result.ISR {
 			isr[i] = kafka.NodeID(id)
 		}
-		epoch := kafka.PartitionEpoch(answer.PartitionEpoch)
+		epoch := kafka.PartitionEpoch(result.PartitionEpoch)
 		r.core.ISRAnswered(change, slices.Clip(isr), &epoch)
-	case answer.ErrorCode == kerr.IneligibleReplica.Code:
+	case result.ErrorCode == kerr.IneligibleReplica.Code:
 		r.core.ISRAnswered(change, nil, nil)
 	default:
-		// The change may have been made, and its answer lost, so that the controller now
-		// finds the epochs too old. The metadata will tell; without any, shrinkISRs asks again.
+		// The change may have been applied and its response lost, in which case the controller rejects the retry for
+		// its stale epoch. Keep the change pending until new metadata arrives. Until then, shrinkISRs resends it.
 	}
 	r.mu.Unlock()
 	r.advance()

@@ -13,15 +13,15 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Acks says what an acknowledgement promises.
+// Acks is the acks setting of a Produce request.
 type Acks int16
 
 const (
-	// AcksNone asks for no acknowledgement.
+	// AcksNone requests no acknowledgement.
 	AcksNone Acks = 0
-	// AcksLeader asks for the leader's append.
+	// AcksLeader requests an acknowledgement after the leader has appended the batch.
 	AcksLeader Acks = 1
-	// AcksAll asks for the append of all in-sync replicas.
+	// AcksAll requests an acknowledgement after all in-sync replicas have appended the batch.
 	AcksAll Acks = -1
 )
 
@@ -35,23 +35,21 @@ type Appended struct {
 	replica *Replica
 }
 
-// Appends are the appends of one request. The fetches that wait for them go on when
-// all are done: one that waits for several partitions gets the records of all.
+// Appends groups the appends of one request. It delays waking the waiting fetches until Done is called, so that a fetch
+// of several partitions gets the new records of all of them.
 //
-// In Apache Kafka: ActionQueue.
+// The equivalent in Apache Kafka is ActionQueue.
 type Appends struct {
 	appended []*Replica
 }
 
-// Append appends a batch as the partition's leader. The batch's memory is modified in
-// place and not kept. Errors are protocol errors: the partition has another leader, too
-// few in-sync replicas, an invalid batch, or a failed disk.
+// Append appends a batch as the partition's leader. It modifies the batch in place and does not retain it. It returns a
+// protocol error if this node is not the leader, the ISR is too small, the batch is invalid, or the disk has failed.
 func (a *Appends) Append(r *Replica, batch record.Batch, acks Acks, as producerstate.Append) (Appended, error) {
 	return r.append(batch, kafka.NoLeaderEpoch, acks, as, a)
 }
 
-// wakeFetches has the fetches from the replica go on when all appends are done; at
-// once if there are no others.
+// wakeFetches defers waking the replica's fetches until Done. If a is nil, it wakes them immediately.
 func (a *Appends) wakeFetches(r *Replica) {
 	if a == nil {
 		r.wakeFetches()
@@ -60,7 +58,7 @@ func (a *Appends) wakeFetches(r *Replica) {
 	a.appended = append(a.appended, r)
 }
 
-// Done lets the fetches go on.
+// Done wakes the fetches that wait for the appended partitions.
 func (a *Appends) Done() {
 	for _, r := range a.appended {
 		r.wakeFetches()
@@ -69,9 +67,9 @@ func (a *Appends) Done() {
 	a.appended = a.appended[:0]
 }
 
-// append is Append as the leader of that epoch, or of any for kafka.NoLeaderEpoch. It
-// holds no lock while the log validates the batch and writes it, so that neither
-// followers nor other appends wait: the log turns it away if the leader has changed.
+// append implements Append for the given leader epoch, or for the current epoch if it is kafka.NoLeaderEpoch. It does
+// not hold r.mu while the log validates and writes the batch, so followers and other appends are not blocked. The log
+// rejects the batch if the leader has changed in the meantime.
 func (r *Replica) append(
 	batch record.Batch, epoch kafka.LeaderEpoch, acks Acks, as producerstate.Append, appends *Appends,
 ) (Appended, error) {
@@ -84,7 +82,7 @@ func (r *Replica) append(
 	info, err := r.Log().AppendAsLeader(batch, epoch, as)
 	r.writing.RUnlock()
 	if err != nil {
-		r.refused()
+		r.onAppendError()
 		return Appended{AppendInfo: info}, err
 	}
 	if !info.Duplicate {
@@ -92,7 +90,7 @@ func (r *Replica) append(
 	} else if written, ok := r.Log().EpochForOffset(info.LastOffset); ok {
 		epoch = written
 	}
-	// Another request that has moved the high watermark meanwhile may tell of it much later.
+	// Wake fetches even if another request advanced the high watermark, because that request may wake them much later.
 	if _, sole := r.moveHighWatermark(); !sole || r.Log().HighWatermark() != before {
 		appends.wakeFetches(r)
 	}
@@ -103,9 +101,8 @@ func (r *Replica) append(
 	return a, nil
 }
 
-// checkAppend returns the epoch in which this node leads, or why it takes no batch. The
-// ISR may become too small before the batch is in the log, as it may right after: the
-// high watermark stands still then, and Acknowledged tells.
+// checkAppend returns the current leader epoch, or an error if this node cannot accept a batch. The ISR may still
+// become too small after this check. The high watermark then stops advancing, and the batch is not acknowledged.
 func (r *Replica) checkAppend(epoch kafka.LeaderEpoch, acks Acks) (kafka.LeaderEpoch, error) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -122,11 +119,12 @@ func (r *Replica) checkAppend(epoch kafka.LeaderEpoch, acks Acks) (kafka.LeaderE
 	return current, nil
 }
 
-// Acknowledged reports whether what acks asks for has come true; an error is the
-// answer instead: NOT_ENOUGH_REPLICAS_AFTER_APPEND, KAFKA_STORAGE_ERROR, or
-// NOT_LEADER_OR_FOLLOWER when the leader has changed meanwhile. An only replica
-// that does not lead any more, as in the stop of its node, still has the batch when
-// it leads again: it is as committed as the disk makes it.
+// Acknowledged reports whether the outcome of the append is final. A nil error then means that the acks requirement is
+// met. Otherwise the error is NOT_ENOUGH_REPLICAS_AFTER_APPEND, KAFKA_STORAGE_ERROR, or NOT_LEADER_OR_FOLLOWER if the
+// leader has changed.
+//
+// If the partition's only replica loses the leadership, for example while its node stops, it will still have the batch
+// when it leads again. Such a batch is acknowledged as soon as it is durable.
 func (a *Appended) Acknowledged() (bool, error) {
 	r := a.replica
 	if r == nil {
@@ -138,7 +136,7 @@ func (a *Appended) Acknowledged() (bool, error) {
 	switch {
 	case err != nil && !r.core.Alone():
 		return true, err
-	case a.epoch != r.core.LeaderEpoch() && !a.kept():
+	case a.epoch != r.core.LeaderEpoch() && !a.stillInLog():
 		return true, kerr.NotLeaderForPartition
 	case err != nil || a.acks != AcksAll:
 		return r.reached(r.Log().DurableEnd(), a.LastOffset)
@@ -149,14 +147,15 @@ func (a *Appended) Acknowledged() (bool, error) {
 	return true, r.core.CheckCommittedEnough(r.Log().Config().MinInSyncReplicas)
 }
 
-// kept reports whether the log still has the records: a leader that has followed another
-// one meanwhile may have others at their offsets.
-func (a *Appended) kept() bool {
+// stillInLog reports whether the log still contains the batch. If this node was a follower in the meantime, the offsets
+// may now hold other records.
+func (a *Appended) stillInLog() bool {
 	epoch, ok := a.replica.Log().EpochForOffset(a.LastOffset)
 	return ok && epoch == a.epoch
 }
 
-// reached reports whether end has passed the offset, with an error if it never will.
+// reached reports whether end has passed the offset. If the log is offline, so that this will never happen, it returns
+// true and the error.
 func (r *Replica) reached(end, offset kafka.Offset) (bool, error) {
 	if end > offset {
 		return true, nil
@@ -165,12 +164,11 @@ func (r *Replica) reached(end, offset kafka.Offset) (bool, error) {
 	return err != nil, err
 }
 
-// Await calls done once, when every batch is acknowledged or refused, or with
-// expired set when the timeout has passed first (REQUEST_TIMED_OUT for those
-// not acknowledged, although they are appended). done may be called before
-// Await returns, and must not block.
+// Await calls done exactly once, when every batch is acknowledged or has failed. If the timeout passes first, it calls
+// done with expired set. The unacknowledged batches then get REQUEST_TIMED_OUT, although they are in the log. done may
+// be called before Await returns, and must not block.
 func (m *Manager) Await(batches []Appended, timeout time.Duration, done func(expired bool)) {
-	if settled(batches) {
+	if allFinal(batches) {
 		done(false)
 		return
 	}
@@ -182,7 +180,7 @@ func (m *Manager) Await(batches []Appended, timeout time.Duration, done func(exp
 	}
 	m.produces.Watch(&purgatory.Operation{
 		TryComplete: func() bool {
-			if !settled(batches) {
+			if !allFinal(batches) {
 				return false
 			}
 			done(false)
@@ -193,8 +191,8 @@ func (m *Manager) Await(batches []Appended, timeout time.Duration, done func(exp
 	}, keys...)
 }
 
-// settled reports whether every batch is acknowledged or refused.
-func settled(batches []Appended) bool {
+// allFinal reports whether every batch is acknowledged or has failed.
+func allFinal(batches []Appended) bool {
 	for i := range batches {
 		if ok, _ := batches[i].Acknowledged(); !ok {
 			return false
@@ -206,10 +204,10 @@ func settled(batches []Appended) bool {
 // StorageError reports whether err means that the log directory cannot be written.
 func StorageError(err error) bool { return errors.Is(err, kerr.KafkaStorageError) }
 
-// unknown is the answer for partitions that this node does not host.
-func unknown(tp kafka.TopicPartition) error {
+// unknownPartition returns the UNKNOWN_TOPIC_OR_PARTITION error for a partition.
+func unknownPartition(tp kafka.TopicPartition) error {
 	return kafka.Errorf(kerr.UnknownTopicOrPartition, "this broker does not host %v", tp)
 }
 
-// Discard makes an append count as settled: one that was refused, or waits for nothing.
+// Discard excludes the append from waiting, because it has failed or needs no further acknowledgement.
 func (a *Appended) Discard() { a.replica = nil }

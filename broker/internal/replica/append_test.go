@@ -19,50 +19,50 @@ import (
 )
 
 func TestProduceWaitsForAllInSyncReplicas(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		r := w.create(1, 2, 3)
-		answer := w.await(w.append(r, 3, AcksAll), time.Minute)
-		w.follow(2, 0)
-		w.follow(3, 0)
-		w.follow(2, 3)
-		if p := answer(); p.answered || r.Log().HighWatermark() != 0 {
-			t.Fatalf("%+v at high watermark %d, while replica 3 has nothing", p, r.Log().HighWatermark())
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		r := fx.create(1, 2, 3)
+		result := fx.await(fx.append(r, 3, AcksAll), time.Minute)
+		fx.follow(2, 0)
+		fx.follow(3, 0)
+		fx.follow(2, 3)
+		if p := result(); p.completed || r.Log().HighWatermark() != 0 {
+			t.Fatalf("got %+v at high watermark %d, want no response before replica 3 has the records", p, r.Log().HighWatermark())
 		}
-		w.follow(3, 3)
-		if p := answer(); !p.acknowledged || p.err != nil || p.expired || r.Log().HighWatermark() != 3 {
+		fx.follow(3, 3)
+		if p := result(); !p.acknowledged || p.err != nil || p.expired || r.Log().HighWatermark() != 3 {
 			t.Fatalf("%+v at high watermark %d", p, r.Log().HighWatermark())
 		}
-		if p := w.await(w.append(r, 1, AcksLeader), time.Minute)(); !p.acknowledged {
+		if p := fx.await(fx.append(r, 1, AcksLeader), time.Minute)(); !p.acknowledged {
 			t.Fatalf("acks=1: %+v", p)
 		}
 	})
 }
 
 func TestProduceTimesOut(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		answer := w.await(w.append(w.create(1, 2, 3), 1, AcksAll), 5*time.Second)
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		result := fx.await(fx.append(fx.create(1, 2, 3), 1, AcksAll), 5*time.Second)
 		time.Sleep(4 * time.Second)
-		if p := answer(); p.answered {
+		if p := result(); p.completed {
 			t.Fatalf("%+v before the timeout", p)
 		}
 		time.Sleep(2 * time.Second)
-		if p := answer(); !p.expired || p.acknowledged || p.err != nil {
+		if p := result(); !p.expired || p.acknowledged || p.err != nil {
 			t.Fatalf("%+v after the timeout", p)
 		}
 	})
 }
 
 func TestProduceNeedsEnoughReplicas(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		w.configure(events.Topic, func(c *config.Topic) { c.MinInSyncReplicas = 2 })
-		w.controller.refusal = kerr.IneligibleReplica.Code
-		r := w.create(1, 2, 3)
-		answer := w.await(w.append(r, 1, AcksAll), time.Minute)
-		a := w.append(r, 1, AcksAll)
-		w.change(metadata.PartitionChangeRecord{ISR: []kafka.NodeID{1}})
-		w.follow(2, 2)
-		w.follow(3, 2)
-		if p := answer(); p.answered || r.Log().HighWatermark() != 0 {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		fx.configure(events.Topic, func(c *config.Topic) { c.MinInSyncReplicas = 2 })
+		fx.controller.partitionErr = kerr.IneligibleReplica.Code
+		r := fx.create(1, 2, 3)
+		result := fx.await(fx.append(r, 1, AcksAll), time.Minute)
+		a := fx.append(r, 1, AcksAll)
+		fx.change(metadata.PartitionChangeRecord{ISR: []kafka.NodeID{1}})
+		fx.follow(2, 2)
+		fx.follow(3, 2)
+		if p := result(); p.completed || r.Log().HighWatermark() != 0 {
 			t.Fatalf("%+v: committed with too few in-sync replicas", p)
 		}
 		if _, err := produce(r, batch(1), AcksAll); !errors.Is(err, kerr.NotEnoughReplicas) {
@@ -71,40 +71,40 @@ func TestProduceNeedsEnoughReplicas(t *testing.T) {
 		if _, err := produce(r, batch(1), AcksLeader); err != nil {
 			t.Fatalf("acks=1: %v", err)
 		}
-		w.change(metadata.PartitionChangeRecord{ISR: []kafka.NodeID{1, 2}})
-		w.follow(2, 3)
-		if p := answer(); !p.acknowledged || p.err != nil {
+		fx.change(metadata.PartitionChangeRecord{ISR: []kafka.NodeID{1, 2}})
+		fx.follow(2, 3)
+		if p := result(); !p.acknowledged || p.err != nil {
 			t.Fatalf("%+v", p)
 		}
-		w.follow(3, 3)
+		fx.follow(3, 3)
 		synctest.Wait()
-		w.change(metadata.PartitionChangeRecord{ISR: []kafka.NodeID{1}})
+		fx.change(metadata.PartitionChangeRecord{ISR: []kafka.NodeID{1}})
 		if ok, err := a.Acknowledged(); !ok || !errors.Is(err, kerr.NotEnoughReplicasAfterAppend) {
 			t.Fatalf("%v, %v", ok, err)
 		}
-		// An administrator who asks for less lets everything go on.
-		w.configure(events.Topic, func(c *config.Topic) { c.MinInSyncReplicas = 1 })
+		// Lowering min.insync.replicas lets the high watermark advance again.
+		fx.configure(events.Topic, func(c *config.Topic) { c.MinInSyncReplicas = 1 })
 		if r.Log().HighWatermark() != 3 {
 			t.Fatalf("high watermark %d", r.Log().HighWatermark())
 		}
 	})
 }
 
-// TestProduceIsAnsweredWhenTheLeaderGoes covers all that can end a leadership.
-func TestProduceIsAnsweredWhenTheLeaderGoes(t *testing.T) {
-	for name, gone := range map[string]func(w *world){
-		"other leader": func(w *world) { w.change(metadata.PartitionChangeRecord{Leader: 2}) },
-		"no leader":    func(w *world) { w.change(metadata.PartitionChangeRecord{Leader: kafka.NoNode}) },
-		"moved away": func(w *world) {
-			w.change(metadata.PartitionChangeRecord{Leader: 2, Replicas: []kafka.NodeID{2, 3}, Directories: []kafka.UUID{dirA, dirA}})
+// A waiting produce must fail with NOT_LEADER_OR_FOLLOWER, regardless of how the leadership ends.
+func TestProduceFailsWhenLeadershipIsLost(t *testing.T) {
+	for name, loseLeadership := range map[string]func(fx *fixture){
+		"other leader": func(fx *fixture) { fx.change(metadata.PartitionChangeRecord{Leader: 2}) },
+		"no leader":    func(fx *fixture) { fx.change(metadata.PartitionChangeRecord{Leader: kafka.NoNode}) },
+		"moved away": func(fx *fixture) {
+			fx.change(metadata.PartitionChangeRecord{Leader: 2, Replicas: []kafka.NodeID{2, 3}, Directories: []kafka.UUID{dirA, dirA}})
 		},
-		"deleted": func(w *world) { w.apply(&metadata.RemoveTopicRecord{TopicID: w.ids[events.Topic]}) },
+		"deleted": func(fx *fixture) { fx.apply(&metadata.RemoveTopicRecord{TopicID: fx.ids[events.Topic]}) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(t *testing.T, w *world) {
-				answer := w.await(w.append(w.create(1, 2, 3), 1, AcksAll), time.Minute)
-				gone(w)
-				if p := answer(); p.expired || !errors.Is(p.err, kerr.NotLeaderForPartition) {
+			withFixture(t, func(t *testing.T, fx *fixture) {
+				result := fx.await(fx.append(fx.create(1, 2, 3), 1, AcksAll), time.Minute)
+				loseLeadership(fx)
+				if p := result(); p.expired || !errors.Is(p.err, kerr.NotLeaderForPartition) {
 					t.Fatalf("%+v", p)
 				}
 			})
@@ -112,25 +112,25 @@ func TestProduceIsAnsweredWhenTheLeaderGoes(t *testing.T) {
 	}
 }
 
-// A batch of a partition that is deleted is gone, also where it was the only one.
-func TestSoleReplicaThatIsDeletedAcknowledgesNothing(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		w.configure(events.Topic, func(c *config.Topic) { c.FlushMessages = 1 })
-		r := w.create(1)
-		release := w.holdSyncs()
+// A batch of a deleted partition must not be acknowledged, even if this node was the only replica.
+func TestProduceFailsWhenOnlyReplicaIsDeleted(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		fx.configure(events.Topic, func(c *config.Topic) { c.FlushMessages = 1 })
+		r := fx.create(1)
+		release := fx.holdSyncs()
 		defer release()
-		answer := w.await(w.append(r, 1, AcksAll), time.Minute)
-		w.apply(&metadata.RemoveTopicRecord{TopicID: w.ids[events.Topic]})
-		if p := answer(); p.expired || !errors.Is(p.err, kerr.NotLeaderForPartition) {
+		result := fx.await(fx.append(r, 1, AcksAll), time.Minute)
+		fx.apply(&metadata.RemoveTopicRecord{TopicID: fx.ids[events.Topic]})
+		if p := result(); p.expired || !errors.Is(p.err, kerr.NotLeaderForPartition) {
 			t.Fatalf("%+v", p)
 		}
 	})
 }
 
-// holdSyncs has every sync of a segment wait until release is called.
-func (w *world) holdSyncs() (release func()) {
+// holdSyncs blocks every file sync until release is called.
+func (fx *fixture) holdSyncs() (release func()) {
 	held := make(chan struct{})
-	w.fs.SetHook(func(op faultfs.Op) {
+	fx.fs.SetHook(func(op faultfs.Op) {
 		if op.Kind == faultfs.Sync {
 			<-held
 		}
@@ -138,14 +138,14 @@ func (w *world) holdSyncs() (release func()) {
 	return sync.OnceFunc(func() { close(held) })
 }
 
-func TestNothingIsCommittedBeforeItIsOnDisk(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		w.configure(events.Topic, func(c *config.Topic) { c.FlushMessages = 1 })
-		r := w.create(1)
-		release := w.holdSyncs()
+func TestFlushMessagesDelaysCommitUntilSync(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		fx.configure(events.Topic, func(c *config.Topic) { c.FlushMessages = 1 })
+		r := fx.create(1)
+		release := fx.holdSyncs()
 		defer release()
-		all, leader := w.await(w.append(r, 2, AcksAll), time.Minute), w.await(w.append(r, 1, AcksLeader), time.Minute)
-		if all().answered || leader().answered || r.Log().HighWatermark() != 0 {
+		all, leader := fx.await(fx.append(r, 2, AcksAll), time.Minute), fx.await(fx.append(r, 1, AcksLeader), time.Minute)
+		if all().completed || leader().completed || r.Log().HighWatermark() != 0 {
 			t.Fatalf("%+v %+v at high watermark %d", all(), leader(), r.Log().HighWatermark())
 		}
 		release()
@@ -155,21 +155,20 @@ func TestNothingIsCommittedBeforeItIsOnDisk(t *testing.T) {
 	})
 }
 
-// TestSoleReplicaAnswersWhatItAppended has the leader of a partition with one
-// replica stop leading, as at the stop of its node, while appended batches wait for
-// the disk. Nobody else can have them: they are acknowledged, not sent again.
-func TestSoleReplicaAnswersWhatItAppended(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		w.configure(events.Topic, func(c *config.Topic) { c.FlushMessages = 1 })
-		r := w.create(1)
-		release := w.holdSyncs()
+// The only replica of a partition loses the leadership, as during a shutdown, while appended batches wait for a sync.
+// No other leader can overwrite them, so they are acknowledged and the producer does not resend them.
+func TestOnlyReplicaAcknowledgesAfterLosingLeadership(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		fx.configure(events.Topic, func(c *config.Topic) { c.FlushMessages = 1 })
+		r := fx.create(1)
+		release := fx.holdSyncs()
 		defer release()
-		all, leader := w.await(w.append(r, 2, AcksAll), time.Minute), w.await(w.append(r, 1, AcksLeader), time.Minute)
-		w.change(metadata.PartitionChangeRecord{Leader: kafka.NoNode})
+		all, leader := fx.await(fx.append(r, 2, AcksAll), time.Minute), fx.await(fx.append(r, 1, AcksLeader), time.Minute)
+		fx.change(metadata.PartitionChangeRecord{Leader: kafka.NoNode})
 		if _, err := produce(r, batch(1), AcksAll); !errors.Is(err, kerr.NotLeaderForPartition) {
 			t.Fatalf("append without leadership: %v", err)
 		}
-		if all().answered || leader().answered {
+		if all().completed || leader().completed {
 			t.Fatalf("%+v %+v before the sync", all(), leader())
 		}
 		release()
@@ -181,16 +180,16 @@ func TestSoleReplicaAnswersWhatItAppended(t *testing.T) {
 	})
 }
 
-// TestSoleReplicaWhoseDiskFailsAcknowledgesNothing is the same with a sync that fails.
-func TestSoleReplicaWhoseDiskFailsAcknowledgesNothing(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		w.configure(events.Topic, func(c *config.Topic) { c.FlushMessages = 1 })
-		r := w.create(1)
-		w.fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Sync}, Err: fs.ErrInvalid})
-		release := w.holdSyncs()
+// If the only replica loses the leadership and its sync then fails, the waiting batches must fail with a storage error.
+func TestOnlyReplicaDoesNotAcknowledgeAfterFailedSync(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		fx.configure(events.Topic, func(c *config.Topic) { c.FlushMessages = 1 })
+		r := fx.create(1)
+		fx.fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Sync}, Err: fs.ErrInvalid})
+		release := fx.holdSyncs()
 		defer release()
-		all, leader := w.await(w.append(r, 2, AcksAll), time.Minute), w.await(w.append(r, 1, AcksLeader), time.Minute)
-		w.change(metadata.PartitionChangeRecord{Leader: kafka.NoNode})
+		all, leader := fx.await(fx.append(r, 2, AcksAll), time.Minute), fx.await(fx.append(r, 1, AcksLeader), time.Minute)
+		fx.change(metadata.PartitionChangeRecord{Leader: kafka.NoNode})
 		release()
 		for _, p := range []produced{all(), leader()} {
 			if p.expired || !errors.Is(p.err, kerr.KafkaStorageError) {
@@ -200,32 +199,32 @@ func TestSoleReplicaWhoseDiskFailsAcknowledgesNothing(t *testing.T) {
 	})
 }
 
-// TestSyncedLeaderDoesNotWaitForFollowers also sees that followers get records
-// that are not on the leader's disk yet.
-func TestSyncedLeaderDoesNotWaitForFollowers(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		w.configure(events.Topic, func(c *config.Topic) { c.FlushMessages = 1 })
-		r := w.create(1, 2)
+// With acks=1, the leader acknowledges after its own sync without waiting for followers. Followers receive the records
+// before that sync.
+func TestAcksLeaderWaitsForSyncButNotForFollowers(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		fx.configure(events.Topic, func(c *config.Topic) { c.FlushMessages = 1 })
+		r := fx.create(1, 2)
 		params := followerParams(2)
 		params.MaxWait = time.Hour
-		follower := w.poll(t.Context(), params, Wanted{TopicPartition: events, CurrentLeaderEpoch: 5, LastFetchedEpoch: -1})
-		release := w.holdSyncs()
+		follower := fx.poll(t.Context(), params, Wanted{TopicPartition: events, CurrentLeaderEpoch: 5, LastFetchedEpoch: -1})
+		release := fx.holdSyncs()
 		defer release()
-		leader, all := w.await(w.append(r, 1, AcksLeader), time.Minute), w.await(w.append(r, 1, AcksAll), time.Minute)
+		leader, all := fx.await(fx.append(r, 1, AcksLeader), time.Minute), fx.await(fx.append(r, 1, AcksAll), time.Minute)
 		if follower.waiting() || follower.took != 0 {
-			t.Fatal("the follower is not told of a new record")
+			t.Fatal("the follower's fetch was not woken by a new record")
 		}
-		if leader().answered {
+		if leader().completed {
 			t.Fatal("acknowledged before it is on disk")
 		}
 		release()
 		if p := leader(); !p.acknowledged {
 			t.Fatalf("acks=1 waits for more than the disk: %+v", p)
 		}
-		if all().answered {
+		if all().completed {
 			t.Fatal("acknowledged before the follower has it")
 		}
-		w.follow(2, 2)
+		fx.follow(2, 2)
 		if p := all(); !p.acknowledged || p.err != nil {
 			t.Fatalf("%+v", p)
 		}
@@ -233,13 +232,13 @@ func TestSyncedLeaderDoesNotWaitForFollowers(t *testing.T) {
 }
 
 func TestFailedSyncIsNeverAcknowledged(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		w.configure(events.Topic, func(c *config.Topic) { c.FlushMessages = 1 })
-		r := w.create(1)
-		w.fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Sync}, Err: fs.ErrInvalid})
-		release := w.holdSyncs() // Until both are appended.
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		fx.configure(events.Topic, func(c *config.Topic) { c.FlushMessages = 1 })
+		r := fx.create(1)
+		fx.fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Sync}, Err: fs.ErrInvalid})
+		release := fx.holdSyncs() // Delay the sync until both batches are appended.
 		defer release()
-		all, leader := w.await(w.append(r, 1, AcksAll), time.Minute), w.await(w.append(r, 1, AcksLeader), time.Minute)
+		all, leader := fx.await(fx.append(r, 1, AcksAll), time.Minute), fx.await(fx.append(r, 1, AcksLeader), time.Minute)
 		release()
 		for _, p := range []produced{all(), leader()} {
 			if p.expired || !errors.Is(p.err, kerr.KafkaStorageError) {
@@ -255,17 +254,16 @@ func TestFailedSyncIsNeverAcknowledged(t *testing.T) {
 	})
 }
 
-// TestTruncationConcernsOnlyItsWaiters: a leader that lost its records as a
-// follower works when it leads again.
-func TestTruncationConcernsOnlyItsWaiters(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		w.configure(events.Topic, func(c *config.Topic) { c.FlushMessages = 1 })
-		r := w.create(1, 2)
-		release := w.holdSyncs()
+// A former leader that truncated its records as a follower must acknowledge new batches when it leads again.
+func TestProduceSucceedsAfterTruncationAndReelection(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		fx.configure(events.Topic, func(c *config.Topic) { c.FlushMessages = 1 })
+		r := fx.create(1, 2)
+		release := fx.holdSyncs()
 		defer release()
-		first := w.await(w.append(r, 2, AcksLeader), time.Minute)
-		second := w.await(w.append(r, 2, AcksLeader), time.Minute)
-		w.change(metadata.PartitionChangeRecord{Leader: 2})
+		first := fx.await(fx.append(r, 2, AcksLeader), time.Minute)
+		second := fx.await(fx.append(r, 2, AcksLeader), time.Minute)
+		fx.change(metadata.PartitionChangeRecord{Leader: 2})
 		for _, p := range []produced{first(), second()} {
 			if !errors.Is(p.err, kerr.NotLeaderForPartition) {
 				t.Fatalf("%+v", p)
@@ -279,19 +277,18 @@ func TestTruncationConcernsOnlyItsWaiters(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		w.change(metadata.PartitionChangeRecord{Leader: 1, ISR: []kafka.NodeID{1}})
-		again := w.await(w.append(r, 1, AcksAll), time.Minute)
+		fx.change(metadata.PartitionChangeRecord{Leader: 1, ISR: []kafka.NodeID{1}})
+		again := fx.await(fx.append(r, 1, AcksAll), time.Minute)
 		if p := again(); !p.acknowledged || p.err != nil || r.Log().HighWatermark() != 1 {
 			t.Fatalf("%+v at high watermark %d", p, r.Log().HighWatermark())
 		}
 	})
 }
 
-// TestABatchSentAgainIsAcknowledged also where another leader epoch has begun since, or the
-// records are deleted.
-func TestABatchSentAgainIsAcknowledged(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		r := w.create(1, 2)
+// A duplicate batch is acknowledged even if a new leader epoch has started or its records have been deleted.
+func TestDuplicateBatchIsAcknowledged(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		r := fx.create(1, 2)
 		send := func() func() produced {
 			o := record.NewOptions(0)
 			o.ProducerID, o.ProducerEpoch, o.BaseSequence = 7, 0, 0
@@ -301,35 +298,35 @@ func TestABatchSentAgainIsAcknowledged(t *testing.T) {
 			if err != nil || a.LastOffset != 0 {
 				t.Fatalf("%+v, %v", a, err)
 			}
-			return w.await(a, time.Minute)
+			return fx.await(a, time.Minute)
 		}
 		first := send()
-		w.change(metadata.PartitionChangeRecord{Leader: 1})
+		fx.change(metadata.PartitionChangeRecord{Leader: 1})
 		again := send()
-		w.change(metadata.PartitionChangeRecord{Leader: 1})
-		w.fetchAs(2, Wanted{TopicPartition: events, Offset: 1, CurrentLeaderEpoch: 7, LastFetchedEpoch: -1})
+		fx.change(metadata.PartitionChangeRecord{Leader: 1})
+		fx.fetchAs(2, Wanted{TopicPartition: events, Offset: 1, CurrentLeaderEpoch: 7, LastFetchedEpoch: -1})
 		deletion := []Deletion{{TopicPartition: events, Offset: 1}}
-		w.m.DeleteRecords(t.Context(), 0, deletion)
+		fx.m.DeleteRecords(t.Context(), 0, deletion)
 		if r.Log().LogStartOffset() != 1 {
 			t.Fatal(deletion[0].Err)
 		}
-		for name, answer := range map[string]func() produced{"first": first, "again": again, "deleted": send()} {
-			if p := answer(); !p.acknowledged || p.err != nil {
+		for name, result := range map[string]func() produced{"first": first, "again": again, "deleted": send()} {
+			if p := result(); !p.acknowledged || p.err != nil {
 				t.Errorf("%s: %+v", name, p)
 			}
 		}
 	})
 }
 
-func TestOlderCoordinatorCannotAppend(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		r := w.create(1, 2)
-		log := CoordinatorLog{w.m}
+func TestCoordinatorWithStaleEpochCannotAppend(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		r := fx.create(1, 2)
+		log := CoordinatorLog{fx.m}
 		if _, err := log.Append(events, 5, batch(1)); err != nil {
 			t.Fatal(err)
 		}
-		w.change(metadata.PartitionChangeRecord{Leader: 2})
-		w.change(metadata.PartitionChangeRecord{Leader: 1})
+		fx.change(metadata.PartitionChangeRecord{Leader: 2})
+		fx.change(metadata.PartitionChangeRecord{Leader: 1})
 		if _, err := r.append(batch(1), 5, AcksAll, producerstate.Append{Origin: record.Coordinator}, nil); !errors.Is(err, kerr.NotLeaderForPartition) {
 			t.Fatalf("a coordinator of leader epoch 5 appended in epoch 7: %v", err)
 		}

@@ -10,37 +10,38 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// dirAssignments gathers which replicas lie in which log directory where the
-// metadata does not say so yet, so that the controller knows what a failed
-// directory takes with it (KIP-858). A broker with one directory needs none: the
-// controller knows where its replicas are.
+// dirAssignments collects the replicas whose log directory differs from the metadata, so that they can be reported to
+// the controller. The controller needs the assignments to know which replicas a failed directory affects (KIP-858). A
+// broker with a single log directory needs no assignments.
 //
-// Differs from Kafka: a full disk does not take its log directory out of service, but the
-// partitions that cannot be written to are said to be in a lost directory, so that other replicas
-// in sync lead and commit without them. When there is space they are back.
+// Differs from Kafka: a full disk does not take its log directory offline. Instead, the partitions that cannot be
+// written are reported as being in a lost directory, so that the other in-sync replicas take over and commit without
+// them. The assignment is restored when space is available again.
 type dirAssignments struct {
-	mu      sync.Mutex // Guards the fields below; leaf lock.
-	waiting map[*Replica]struct{}
-	// lost are the replicas that the controller is to take for lost.
+	queue *workQueue[struct{}]
+
+	mu sync.Mutex // mu guards the fields below.
+	// lost holds the replicas that are reported as being in a lost directory.
 	lost map[*Replica]struct{}
-	// arriving are the logs that are about to replace those of replicas.
-	arriving map[*Replica]*storage.Future
-	wake     chan struct{} // Capacity 1: something waits.
+	// futures holds the future logs that are about to replace the replicas' current logs.
+	futures map[*Replica]*storage.Future
 }
 
 func newDirAssignments() *dirAssignments {
 	return &dirAssignments{
-		waiting: map[*Replica]struct{}{}, lost: map[*Replica]struct{}{}, arriving: map[*Replica]*storage.Future{},
-		wake: make(chan struct{}, 1),
+		queue:   newWorkQueue[struct{}](),
+		lost:    map[*Replica]struct{}{},
+		futures: map[*Replica]*storage.Future{},
 	}
 }
 
-// lose has others lead the replica's partition, and commit without it.
-func (a *dirAssignments) lose(r *Replica) {
+// markLost reports the replica as lost, so that other replicas lead the partition and commit without it.
+func (a *dirAssignments) markLost(r *Replica) {
 	a.mu.Lock()
 	_, already := a.lost[r]
 	a.lost[r] = struct{}{}
@@ -50,38 +51,38 @@ func (a *dirAssignments) lose(r *Replica) {
 	}
 }
 
-// find takes back what lose said of replicas that can be written to again, and of those that nobody
-// leads instead: all disks may be full at once. It reports whether any are left.
-func (a *dirAssignments) find() (left bool) {
-	var found []*Replica
+// restoreLost undoes markLost for replicas that are writable again. It also does so for partitions without a leader,
+// because all disks may be full at the same time. It reports whether any lost replicas remain.
+func (a *dirAssignments) restoreLost() (remaining bool) {
+	var restored []*Replica
 	a.mu.Lock()
 	for r := range a.lost {
 		if p := r.manager.Image().Partition(r.TopicPartition()); !r.Log().Full() || r.isRetired() || p == nil || p.Leader == kafka.NoNode {
 			delete(a.lost, r)
-			found = append(found, r)
+			restored = append(restored, r)
 		}
 	}
-	left = len(a.lost) > 0
+	remaining = len(a.lost) > 0
 	a.mu.Unlock()
-	if len(found) > 0 {
-		a.add(found...)
+	if len(restored) > 0 {
+		a.add(restored...)
 	}
-	return left
+	return remaining
 }
 
-// announce has the controller told that a replica is where it is about to be.
+// announce reports the destination directory of a move to the controller.
 func (a *dirAssignments) announce(mv move) {
 	a.mu.Lock()
-	a.arriving[mv.replica] = mv.future
+	a.futures[mv.replica] = mv.future
 	a.mu.Unlock()
 	a.add(mv.replica)
 }
 
-// withdraw has the controller told where the replica is after announce, arrived or not.
+// withdraw undoes announce and reports the replica's actual directory, whether or not the move succeeded.
 func (a *dirAssignments) withdraw(mv move) {
 	a.mu.Lock()
-	if a.arriving[mv.replica] == mv.future {
-		delete(a.arriving, mv.replica)
+	if a.futures[mv.replica] == mv.future {
+		delete(a.futures, mv.replica)
 	}
 	if !mv.replica.Log().Full() {
 		delete(a.lost, mv.replica)
@@ -90,11 +91,11 @@ func (a *dirAssignments) withdraw(mv move) {
 	a.add(mv.replica)
 }
 
-// directory is where the controller is told that the replica is.
+// directory returns the log directory to report for the replica.
 func (a *dirAssignments) directory(r *Replica) kafka.UUID {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if future := a.arriving[r]; future != nil {
+	if future := a.futures[r]; future != nil {
 		return future.Log().DirectoryID()
 	}
 	if _, lost := a.lost[r]; lost {
@@ -103,26 +104,12 @@ func (a *dirAssignments) directory(r *Replica) kafka.UUID {
 	return r.Log().DirectoryID()
 }
 
-func (a *dirAssignments) add(replicas ...*Replica) {
-	a.mu.Lock()
-	for _, r := range replicas {
-		a.waiting[r] = struct{}{}
-	}
-	a.mu.Unlock()
-	a.wakeUp()
-}
+// add queues the replicas, so that their directories are reported to the controller.
+func (a *dirAssignments) add(replicas ...*Replica) { a.queue.put(struct{}{}, replicas...) }
 
-// take gives at most maxAssignments of those that wait and are still hosted; the
-// rest comes next.
+// take removes at most maxAssignments replicas from the queue, and returns those that this node still hosts.
 func (a *dirAssignments) take() (taken []*Replica) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for r := range a.waiting {
-		if len(taken) == maxAssignments {
-			a.wakeUp()
-			break
-		}
-		delete(a.waiting, r)
+	for r := range a.queue.takeAtMost(maxAssignments) {
 		if !r.isRetired() {
 			taken = append(taken, r)
 		}
@@ -130,63 +117,56 @@ func (a *dirAssignments) take() (taken []*Replica) {
 	return taken
 }
 
-func (a *dirAssignments) wakeUp() {
-	select {
-	case a.wake <- struct{}{}:
-	default:
-	}
-}
-
-// maxAssignments bounds the partitions of one request, as in Kafka.
+// maxAssignments is the maximum number of partitions in one AssignReplicasToDirs request, as in Kafka.
 const maxAssignments = 2250
 
-// runAssignments tells the controller of assignments until ctx ends.
+// runAssignments sends directory assignments to the controller until ctx is done.
 func (m *Manager) runAssignments(ctx context.Context) error {
-	var wait backoff
+	var retries backoff.Counter
 	for {
-		var space <-chan time.Time
-		if m.assignments.find() {
-			space = time.After(offlineRetry)
+		var recheck <-chan time.Time
+		if m.assignments.restoreLost() {
+			recheck = time.After(offlineRetry)
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-space:
+		case <-recheck:
 			continue
-		case <-m.assignments.wake:
+		case <-m.assignments.queue.wake:
 		}
 		replicas := m.assignments.take()
 		if len(replicas) == 0 || m.assign(ctx, replicas) {
-			wait = 0
+			retries.Reset()
 			continue
 		}
 		m.assignments.add(replicas...)
-		if wait.failed(); pause.For(ctx, time.Duration(wait)) != nil {
+		if pause.For(ctx, retries.Next(controllerBackoff)) != nil {
 			return nil
 		}
 	}
 }
 
-// assign sends one request and reports whether the controller took it. What it
-// refuses for single partitions is left: they have been deleted or moved meanwhile.
+// assign sends one request and reports whether the controller accepted it. It ignores errors for individual partitions,
+// which have been deleted or reassigned in the meantime.
 func (m *Manager) assign(ctx context.Context, replicas []*Replica) (ok bool) {
 	resp, err := m.options.Controller.AssignReplicasToDirs(ctx, m.assignRequest(replicas))
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
 	if err != nil && ctx.Err() == nil {
-		m.options.Logger.Warn("Telling the controller of log directories failed, trying again", "partitions", len(replicas), "error", err)
+		m.options.Logger.Warn("AssignReplicasToDirs request failed, retrying", "partitions", len(replicas), "error", err)
 	}
 	return err == nil
 }
 
 func (m *Manager) assignRequest(replicas []*Replica) *kmsg.AssignReplicasToDirsRequest {
-	type place struct{ dir, topic kafka.UUID }
-	partitions := map[place][]kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{}
+	type location struct{ dir, topic kafka.UUID }
+	partitions := map[location][]kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{}
 	for _, r := range replicas {
 		p := kmsg.NewAssignReplicasToDirsRequestDirectoryTopicPartition()
 		p.Partition = r.TopicPartition().Partition
-		at := place{m.assignments.directory(r), r.topicID}
+		at := location{m.assignments.directory(r), r.topicID}
 		partitions[at] = append(partitions[at], p)
 	}
 	byDir := map[kafka.UUID]*kmsg.AssignReplicasToDirsRequestDirectory{}
@@ -210,9 +190,9 @@ func (m *Manager) assignRequest(replicas []*Replica) *kmsg.AssignReplicasToDirsR
 	return req
 }
 
-// refused takes note that the log has refused an append. If that is for want of space, and there
-// are others in sync, they go on without this replica.
-func (r *Replica) refused() {
+// onAppendError handles a failed append. If the disk is full and the ISR has other members, it reports this replica as
+// lost so that the other members continue without it.
+func (r *Replica) onAppendError() {
 	if !r.Log().Full() {
 		return
 	}
@@ -220,6 +200,6 @@ func (r *Replica) refused() {
 	isr := r.core.Registration().ISR
 	r.mu.RUnlock()
 	if len(isr) > 1 && slices.Contains(isr, r.manager.options.NodeID) {
-		r.manager.assignments.lose(r)
+		r.manager.assignments.markLost(r)
 	}
 }

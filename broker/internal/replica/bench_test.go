@@ -11,15 +11,14 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// BenchmarkAppend is the life of a produce of one record, from its append until it
-// is acknowledged, on a disk in memory.
+// BenchmarkAppend measures a one-record produce from the append to the acknowledgement, on an in-memory file system.
 func BenchmarkAppend(b *testing.B) {
 	for _, bench := range []struct {
 		name          string
 		replicas      []kafka.NodeID
 		acks          Acks
 		flushMessages int64
-		clients       int // For each processor.
+		clients       int // clients is the number of clients per CPU.
 	}{
 		{"one client", []kafka.NodeID{1}, AcksAll, math.MaxInt64, 0},
 		{"many clients", []kafka.NodeID{1}, AcksAll, math.MaxInt64, 32},
@@ -27,12 +26,12 @@ func BenchmarkAppend(b *testing.B) {
 		{"many clients, flush.messages=1", []kafka.NodeID{1}, AcksAll, 1, 32},
 	} {
 		b.Run(bench.name, func(b *testing.B) {
-			w := newWorld(b)
-			w.configure(events.Topic, func(c *config.Topic) { c.FlushMessages = bench.flushMessages })
-			r := w.create(bench.replicas...)
+			fx := newFixture(b)
+			fx.configure(events.Topic, func(c *config.Topic) { c.FlushMessages = bench.flushMessages })
+			r := fx.create(bench.replicas...)
 			b.ReportAllocs()
 			if bench.clients == 0 {
-				one := newProducer(w, r, bench.acks)
+				one := newProducer(fx, r, bench.acks)
 				for b.Loop() {
 					one.produce(b)
 				}
@@ -40,7 +39,7 @@ func BenchmarkAppend(b *testing.B) {
 			}
 			b.SetParallelism(bench.clients)
 			b.RunParallel(func(pb *testing.PB) {
-				one := newProducer(w, r, bench.acks)
+				one := newProducer(fx, r, bench.acks)
 				for pb.Next() {
 					one.produce(b)
 				}
@@ -56,13 +55,13 @@ type producer struct {
 	batch    record.Batch
 	appends  Appends
 	appended [1]Appended
-	settled  func(bool)
+	onDone   func(bool)
 	done     chan struct{}
 }
 
-func newProducer(w *world, r *Replica, acks Acks) *producer {
-	p := &producer{m: w.m, r: r, acks: acks, batch: batch(1), done: make(chan struct{}, 1)}
-	p.settled = func(bool) { p.done <- struct{}{} }
+func newProducer(fx *fixture, r *Replica, acks Acks) *producer {
+	p := &producer{m: fx.m, r: r, acks: acks, batch: batch(1), done: make(chan struct{}, 1)}
+	p.onDone = func(bool) { p.done <- struct{}{} }
 	return p
 }
 
@@ -74,6 +73,6 @@ func (p *producer) produce(b *testing.B) {
 		b.Error(err)
 	}
 	p.appended[0] = a
-	p.m.Await(p.appended[:], time.Minute, p.settled)
+	p.m.Await(p.appended[:], time.Minute, p.onDone)
 	<-p.done
 }

@@ -45,13 +45,12 @@ const clusterID = "a-cluster"
 
 var events = kafka.TopicPartition{Topic: "events", Partition: 0}
 
-// metadataLog is the controller, whose records are committed at once. Brokers follow them
-// at their own pace.
+// metadataLog is a controller whose records are committed immediately. Each broker applies them at its own pace.
 type metadataLog struct {
 	mu      sync.Mutex
 	core    *controller.Core
 	batches []committed
-	grown   chan struct{} // Closed, and replaced, with each batch.
+	grown   chan struct{} // grown is closed and replaced whenever a batch is added.
 }
 
 type committed struct {
@@ -95,7 +94,7 @@ func (l *metadataLog) do(op func(*controller.Core, time.Time) controller.Result)
 	return result.Response, result.Err
 }
 
-// run lets sessions expire.
+// run ticks the controller so that broker sessions expire.
 func (l *metadataLog) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		_, _ = l.do(func(c *controller.Core, now time.Time) controller.Result {
@@ -118,70 +117,70 @@ func (l *metadataLog) since(n int) ([]committed, chan struct{}) {
 	return l.batches[n:], l.grown
 }
 
-// brokers is a cluster: real parts from the disk to the wire, of which disk and network
-// are in memory.
-type brokers struct {
+// testCluster is a cluster of brokers with real storage, replication and network code on in-memory disks and an
+// in-memory network.
+type testCluster struct {
 	t          testing.TB
 	net        *simnet.Network
 	controller *metadataLog
 	topic      config.Topic
-	// lag returns how long the next change of the metadata takes to a broker.
-	lag  func() time.Duration
-	life sync.WaitGroup
-	// replicated is how many replicas the topic has at first, on brokers 1 and on.
-	replicated int32
+	// lag returns the delay with which the next metadata change reaches a broker.
+	lag func() time.Duration
+	wg  sync.WaitGroup
+	// replicationFactor is the topic's initial number of replicas, which are placed on brokers 1, 2 and so on.
+	replicationFactor int32
 
-	mu           sync.Mutex // Guards the fields below, and those of a broker that say so.
+	mu           sync.Mutex // mu guards the fields below and some fields of each broker.
 	running      map[kafka.NodeID]*broker
 	incarnations int
 }
 
-// broker is one life of a broker.
+// broker is one incarnation of a broker, from its start to its stop or crash.
 type broker struct {
-	done   chan struct{}
-	all    *brokers
-	id     kafka.NodeID
-	host   *simnet.Host
-	disk   *memfs.FS
-	stop   context.CancelFunc
-	ctx    context.Context
-	logs   *storage.Manager
-	server *network.Server
-	image  *metadata.Image
-	epoch  kafka.BrokerEpoch
-	// cleanEpoch is the broker epoch whose clean shutdown the broker claims; -1 for none.
+	done    chan struct{}
+	cluster *testCluster
+	id      kafka.NodeID
+	host    *simnet.Host
+	disk    *memfs.FS
+	stop    context.CancelFunc
+	ctx     context.Context
+	logs    *storage.Manager
+	server  *network.Server
+	image   *metadata.Image
+	epoch   kafka.BrokerEpoch
+	// cleanEpoch is the broker epoch for which the broker reports a clean shutdown, or -1.
 	cleanEpoch kafka.BrokerEpoch
 
-	// The lock of all brokers guards these.
-	dead     bool             // It does not exist any more, although its goroutines may not know.
-	isolated bool             // It does not reach the controller.
-	replicas *replica.Manager // Nil until it has started.
+	// testCluster.mu guards the fields below.
+	dead     bool             // dead is true after a stop or crash, although goroutines may still be running.
+	isolated bool             // isolated is true while the broker cannot reach the controller.
+	replicas *replica.Manager // replicas is nil until the broker has started.
 	applied  kafka.Offset
 }
 
-func newBrokers(t testing.TB, topic config.Topic) *brokers {
-	all := &brokers{
-		replicated: 3, t: t, net: simnet.New(), controller: newMetadataLog(t), topic: topic, running: map[kafka.NodeID]*broker{},
+func newTestCluster(t testing.TB, topic config.Topic) *testCluster {
+	tc := &testCluster{
+		replicationFactor: 3, t: t, net: simnet.New(), controller: newMetadataLog(t), topic: topic, running: map[kafka.NodeID]*broker{},
 		lag: func() time.Duration { return time.Millisecond },
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	all.life.Go(func() { all.controller.run(ctx) })
+	tc.wg.Go(func() { tc.controller.run(ctx) })
 	t.Cleanup(func() {
 		cancel()
-		for _, b := range all.live() {
-			b.end()
+		for _, b := range tc.live() {
+			b.kill()
 		}
-		all.life.Wait()
+		tc.wg.Wait()
 	})
-	return all
+	return tc
 }
 
-func (all *brokers) live() []*broker {
-	all.mu.Lock()
-	defer all.mu.Unlock()
+func (tc *testCluster) live() []*broker {
+	tc.mu.Lock()
+	defer tc.mu.Unlock()
 	var live []*broker
 	for id := range kafka.NodeID(10) {
-		if b := all.running[id]; b != nil {
+		if b := tc.running[id]; b != nil {
 			live = append(live, b)
 		}
 	}
@@ -199,87 +198,88 @@ func nthDisk(t testing.TB, id kafka.NodeID, n byte) *memfs.FS {
 	return disk
 }
 
-// start begins a life of a broker on that disk. It takes part when the controller lets it.
-func (all *brokers) start(id kafka.NodeID, disk *memfs.FS) { all.startAfter(-1, id, disk) }
+// start starts a new incarnation of a broker on the given disk. The broker joins once the controller accepts its
+// registration.
+func (tc *testCluster) start(id kafka.NodeID, disk *memfs.FS) { tc.startAfter(-1, id, disk) }
 
-// startAfter is start after a clean shutdown in the given broker epoch.
-func (all *brokers) startAfter(cleanEpoch kafka.BrokerEpoch, id kafka.NodeID, disk *memfs.FS) {
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	all.incarnations++
-	b := &broker{all: all, id: id, disk: disk, host: all.net.Host(fmt.Sprintf("broker-%d-%d", id, all.incarnations)), image: metadata.EmptyImage(), applied: -1, done: make(chan struct{})}
+// startAfter is like start, but the broker reports a clean shutdown in the given broker epoch.
+func (tc *testCluster) startAfter(cleanEpoch kafka.BrokerEpoch, id kafka.NodeID, disk *memfs.FS) {
+	tc.mu.Lock()
+	defer tc.mu.Unlock()
+	tc.incarnations++
+	b := &broker{cluster: tc, id: id, disk: disk, host: tc.net.Host(fmt.Sprintf("broker-%d-%d", id, tc.incarnations)), image: metadata.EmptyImage(), applied: -1, done: make(chan struct{})}
 	b.ctx, b.stop = context.WithCancel(context.Background())
-	all.running[id], b.cleanEpoch = b, cleanEpoch
-	all.life.Go(b.run)
+	tc.running[id], b.cleanEpoch = b, cleanEpoch
+	tc.wg.Go(b.run)
 }
 
-// end lets a broker stop, without a word to the controller.
-func (b *broker) end() {
-	b.all.mu.Lock()
-	defer b.all.mu.Unlock()
+// kill stops a broker without notifying the controller.
+func (b *broker) kill() {
+	b.cluster.mu.Lock()
+	defer b.cluster.mu.Unlock()
 	b.dead = true
-	if b.all.running[b.id] == b {
-		delete(b.all.running, b.id)
+	if b.cluster.running[b.id] == b {
+		delete(b.cluster.running, b.id)
 	}
 	b.stop()
 }
 
-// crash ends brokers all at once, and gives the disks as they are then.
-func (all *brokers) crash(options memfs.CrashOptions, crashed ...*broker) map[kafka.NodeID]*memfs.FS {
-	all.mu.Lock()
+// crash kills the brokers simultaneously and returns the post-crash state of their disks.
+func (tc *testCluster) crash(options memfs.CrashOptions, crashed ...*broker) map[kafka.NodeID]*memfs.FS {
+	tc.mu.Lock()
 	for _, b := range crashed {
 		b.dead = true
-		for _, other := range all.running {
+		for _, other := range tc.running {
 			if other != b {
-				all.net.Cut(b.host, other.host)
+				tc.net.Cut(b.host, other.host)
 			}
 		}
 	}
-	all.mu.Unlock()
+	tc.mu.Unlock()
 	disks := map[kafka.NodeID]*memfs.FS{}
 	for _, b := range crashed {
 		disks[b.id] = b.disk.CrashClone(options)
-		b.end()
+		b.kill()
 	}
 	return disks
 }
 
-// isDead reports whether what a broker does has no effect any more.
+// isDead reports whether the broker has been stopped, so that its actions no longer count.
 func (b *broker) isDead() bool {
-	b.all.mu.Lock()
-	defer b.all.mu.Unlock()
+	b.cluster.mu.Lock()
+	defer b.cluster.mu.Unlock()
 	return b.dead
 }
 
 func (b *broker) manager() *replica.Manager {
-	b.all.mu.Lock()
-	defer b.all.mu.Unlock()
+	b.cluster.mu.Lock()
+	defer b.cluster.mu.Unlock()
 	return b.replicas
 }
 
-// ask has the controller do something, if it can be reached.
-func ask[Resp any](b *broker, op func(*controller.Core, time.Time) controller.Result) (resp Resp, err error) {
-	b.all.mu.Lock()
+// callController runs an operation on the controller, or fails if the broker cannot reach the controller.
+func callController[Resp any](b *broker, op func(*controller.Core, time.Time) controller.Result) (resp Resp, err error) {
+	b.cluster.mu.Lock()
 	out := b.dead || b.isolated
-	b.all.mu.Unlock()
+	b.cluster.mu.Unlock()
 	if out {
 		pause.For(b.ctx, 100*time.Millisecond)
 		return resp, kerr.NotController
 	}
-	answer, err := b.all.controller.do(op)
+	result, err := b.cluster.controller.do(op)
 	if err != nil {
 		return resp, err
 	}
-	return answer.(Resp), nil
+	return result.(Resp), nil
 }
 
-// AlterPartition and AssignReplicasToDirs make a broker a replica.Controller.
+// AlterPartition and AssignReplicasToDirs implement replica.Controller.
 func (b *broker) AlterPartition(_ context.Context, req *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error) {
-	return ask[*kmsg.AlterPartitionResponse](b, func(c *controller.Core, now time.Time) controller.Result { return c.AlterPartition(now, req) })
+	return callController[*kmsg.AlterPartitionResponse](b, func(c *controller.Core, now time.Time) controller.Result { return c.AlterPartition(now, req) })
 }
 
 func (b *broker) AssignReplicasToDirs(_ context.Context, req *kmsg.AssignReplicasToDirsRequest) (*kmsg.AssignReplicasToDirsResponse, error) {
-	return ask[*kmsg.AssignReplicasToDirsResponse](b, func(c *controller.Core, now time.Time) controller.Result { return c.AssignReplicasToDirs(now, req) })
+	return callController[*kmsg.AssignReplicasToDirsResponse](b, func(c *controller.Core, now time.Time) controller.Result { return c.AssignReplicasToDirs(now, req) })
 }
 
 func (b *broker) run() {
@@ -287,10 +287,10 @@ func (b *broker) run() {
 	if !b.register() {
 		return
 	}
-	logs, err := storage.Open(b.ctx, storage.Options{FS: b.disk, Dirs: []string{"/data"}, ConfigFor: func(string) *config.Topic { return &b.all.topic }})
+	logs, err := storage.Open(b.ctx, storage.Options{FS: b.disk, Dirs: []string{"/data"}, ConfigFor: func(string) *config.Topic { return &b.cluster.topic }})
 	if err != nil {
 		if b.ctx.Err() == nil {
-			b.all.t.Errorf("broker %d: %v", b.id, err)
+			b.cluster.t.Errorf("broker %d: %v", b.id, err)
 		}
 		return
 	}
@@ -306,13 +306,13 @@ func (b *broker) run() {
 	})
 	listener, err := b.host.Listen(b.ctx, "tcp", ":9092")
 	if err != nil {
-		b.all.t.Error(err)
+		b.cluster.t.Error(err)
 		return
 	}
 	b.serve(m, logger)
-	b.all.mu.Lock()
+	b.cluster.mu.Lock()
 	b.replicas = m
-	b.all.mu.Unlock()
+	b.cluster.mu.Unlock()
 
 	running, stop := context.WithCancel(context.Background())
 	var parts sync.WaitGroup
@@ -350,14 +350,14 @@ func (b *broker) addressOf(id kafka.NodeID) (string, bool) {
 	return "", false
 }
 
-// register tries until the session of the broker's last life has expired.
+// register registers the broker. It retries until the session of the previous incarnation has expired.
 func (b *broker) register() bool {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.Version, req.BrokerID, req.ClusterID, req.PreviousBrokerEpoch = 4, int32(b.id), clusterID, -1
 	req.PreviousBrokerEpoch = int64(b.cleanEpoch)
 	meta, err := checkpoint.ReadMetaProperties(b.disk, "/data")
 	if err != nil {
-		b.all.t.Error(err)
+		b.cluster.t.Error(err)
 		return false
 	}
 	req.IncarnationID, req.LogDirs = kafka.NewUUID(), [][16]byte{meta.DirectoryID}
@@ -370,13 +370,13 @@ func (b *broker) register() bool {
 		req.Features = append(req.Features, rf)
 	}
 	for b.ctx.Err() == nil {
-		resp, err := ask[*kmsg.BrokerRegistrationResponse](b, func(c *controller.Core, now time.Time) controller.Result { return c.RegisterBroker(now, req) })
+		resp, err := callController[*kmsg.BrokerRegistrationResponse](b, func(c *controller.Core, now time.Time) controller.Result { return c.RegisterBroker(now, req) })
 		if err == nil {
 			b.epoch = kafka.BrokerEpoch(resp.BrokerEpoch)
 			return true
 		}
 		if !errors.Is(err, kerr.DuplicateBrokerRegistration) && !errors.Is(err, kerr.NotController) {
-			b.all.t.Errorf("broker %d: %v", b.id, err)
+			b.cluster.t.Errorf("broker %d: %v", b.id, err)
 			return false
 		}
 		pause.For(b.ctx, time.Second)
@@ -388,22 +388,23 @@ func (b *broker) heartbeat() {
 	for b.ctx.Err() == nil {
 		req := kmsg.NewPtrBrokerHeartbeatRequest()
 		req.BrokerID, req.BrokerEpoch = int32(b.id), int64(b.epoch)
-		b.all.mu.Lock()
+		b.cluster.mu.Lock()
 		req.CurrentMetadataOffset = int64(b.applied)
-		b.all.mu.Unlock()
+		b.cluster.mu.Unlock()
 		logreport.Attach(req, b.manager().LogReports())
-		_, _ = ask[*kmsg.BrokerHeartbeatResponse](b, func(c *controller.Core, now time.Time) controller.Result { return c.BrokerHeartbeat(now, req) })
+		_, _ = callController[*kmsg.BrokerHeartbeatResponse](b, func(c *controller.Core, now time.Time) controller.Result { return c.BrokerHeartbeat(now, req) })
 		pause.For(b.ctx, time.Second)
 	}
 }
 
-// followMetadata has the replicas follow, some changes at a time, the first time all.
+// followMetadata applies metadata changes to the replica manager until the broker stops. The first delta contains the
+// whole log.
 func (b *broker) followMetadata() {
 	for n := 0; b.ctx.Err() == nil; {
-		next, grown := b.all.controller.since(n)
-		b.all.mu.Lock()
+		next, grown := b.cluster.controller.since(n)
+		b.cluster.mu.Lock()
 		isolated := b.isolated
-		b.all.mu.Unlock()
+		b.cluster.mu.Unlock()
 		if isolated {
 			pause.For(b.ctx, 100*time.Millisecond)
 			continue
@@ -411,7 +412,7 @@ func (b *broker) followMetadata() {
 		if len(next) == 0 {
 			select {
 			case <-grown:
-				pause.For(b.ctx, b.all.lag())
+				pause.For(b.ctx, b.cluster.lag())
 			case <-b.ctx.Done():
 			}
 			continue
@@ -435,53 +436,53 @@ func (b *broker) followMetadata() {
 		}
 		n += len(next)
 		b.replicas.Apply(delta, b.image)
-		b.all.mu.Lock()
+		b.cluster.mu.Lock()
 		b.applied = applied
-		b.all.mu.Unlock()
+		b.cluster.mu.Unlock()
 	}
 }
 
-// create makes the topic, with a replica on each of the first brokers.
-func (all *brokers) create() {
-	all.t.Helper()
-	if err := all.tryCreate(); err != nil {
-		all.t.Fatal(err)
+// create creates the test topic with replicas on the first brokers.
+func (tc *testCluster) create() {
+	tc.t.Helper()
+	if err := tc.tryCreate(); err != nil {
+		tc.t.Fatal(err)
 	}
 }
 
-// tryCreate fails while none of the brokers is active.
-func (all *brokers) tryCreate() error {
+// tryCreate is like create, but returns the error, for example if no broker is active.
+func (tc *testCluster) tryCreate() error {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version = req.MaxVersion()
 	t := kmsg.NewCreateTopicsRequestTopic()
 	t.Topic, t.NumPartitions, t.ReplicationFactor = events.Topic, -1, -1
 	a := kmsg.NewCreateTopicsRequestTopicReplicaAssignment()
-	for id := range all.replicated {
+	for id := range tc.replicationFactor {
 		a.Replicas = append(a.Replicas, id+1)
 	}
 	t.ReplicaAssignment = append(t.ReplicaAssignment, a)
 	req.Topics = append(req.Topics, t)
-	resp, err := all.controller.do(func(c *controller.Core, now time.Time) controller.Result { return c.CreateTopics(now, req) })
+	resp, err := tc.controller.do(func(c *controller.Core, now time.Time) controller.Result { return c.CreateTopics(now, req) })
 	if err == nil {
 		err = kerr.ErrorForCode(resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode)
 	}
 	return err
 }
 
-func (all *brokers) deleteTopic() {
+func (tc *testCluster) deleteTopic() {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.Version = req.MaxVersion()
 	t := kmsg.NewDeleteTopicsRequestTopic()
 	t.Topic = kmsg.StringPtr(events.Topic)
 	req.Topics = append(req.Topics, t)
-	if _, err := all.controller.do(func(c *controller.Core, now time.Time) controller.Result { return c.DeleteTopics(now, req) }); err != nil {
-		all.t.Fatal(err)
+	if _, err := tc.controller.do(func(c *controller.Core, now time.Time) controller.Result { return c.DeleteTopics(now, req) }); err != nil {
+		tc.t.Fatal(err)
 	}
 }
 
-// reassign has these be the replicas, the first of them the leader if it can. Without any it
-// cancels a reassignment.
-func (all *brokers) reassign(replicas []int32) {
+// reassign reassigns the partition to the given replicas and triggers a preferred leader election. A nil list cancels
+// the reassignment in progress.
+func (tc *testCluster) reassign(replicas []int32) {
 	reassign := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	reassign.Version = reassign.MaxVersion()
 	rt := kmsg.NewAlterPartitionAssignmentsRequestTopic()
@@ -490,25 +491,25 @@ func (all *brokers) reassign(replicas []int32) {
 	rp.Replicas = replicas
 	rt.Partitions = append(rt.Partitions, rp)
 	reassign.Topics = append(reassign.Topics, rt)
-	_, _ = all.controller.do(func(c *controller.Core, now time.Time) controller.Result {
+	_, _ = tc.controller.do(func(c *controller.Core, now time.Time) controller.Result {
 		return c.AlterPartitionReassignments(now, reassign)
 	})
 	elect := kmsg.NewPtrElectLeadersRequest()
 	elect.Version = elect.MaxVersion()
-	_, _ = all.controller.do(func(c *controller.Core, now time.Time) controller.Result { return c.ElectLeaders(now, elect) })
+	_, _ = tc.controller.do(func(c *controller.Core, now time.Time) controller.Result { return c.ElectLeaders(now, elect) })
 }
 
-// startAll starts brokers with empty disks and waits for them.
-func (all *brokers) startAll(number int) {
-	all.t.Helper()
+// startAll starts brokers with empty disks and waits until they are active.
+func (tc *testCluster) startAll(number int) {
+	tc.t.Helper()
 	for id := range kafka.NodeID(number) {
-		all.start(id+1, newDisk(all.t, id+1))
+		tc.start(id+1, newDisk(tc.t, id+1))
 	}
-	all.await("all brokers", func() bool {
-		all.controller.mu.Lock()
-		defer all.controller.mu.Unlock()
+	tc.await("all brokers", func() bool {
+		tc.controller.mu.Lock()
+		defer tc.controller.mu.Unlock()
 		active := 0
-		for b := range all.controller.core.Image().Brokers() {
+		for b := range tc.controller.core.Image().Brokers() {
 			if b.Active() {
 				active++
 			}
@@ -517,44 +518,44 @@ func (all *brokers) startAll(number int) {
 	})
 }
 
-func (all *brokers) fatalf(format string, args ...any) {
-	all.t.Helper()
-	for _, b := range all.live() {
+func (tc *testCluster) fatalf(format string, args ...any) {
+	tc.t.Helper()
+	for _, b := range tc.live() {
 		if m := b.manager(); m != nil {
 			if r, err := m.Replica(events); err == nil {
-				all.t.Logf("broker %d: %v", b.id, r.Log())
+				tc.t.Logf("broker %d: %v", b.id, r.Log())
 			}
 		}
 	}
-	all.t.Fatalf("%s\n%+v", fmt.Sprintf(format, args...), all.controller.partition())
+	tc.t.Fatalf("%s\n%+v", fmt.Sprintf(format, args...), tc.controller.partition())
 }
 
-func (all *brokers) await(what string, reached func() bool) {
-	all.t.Helper()
+func (tc *testCluster) await(description string, reached func() bool) {
+	tc.t.Helper()
 	for range 3000 {
 		if reached() {
 			return
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	all.fatalf("waited in vain for %s", what)
+	tc.fatalf("timed out waiting for %s", description)
 }
 
-func (all *brokers) inSync() bool {
-	p := all.controller.partition()
+func (tc *testCluster) inSync() bool {
+	p := tc.controller.partition()
 	return p != nil && len(p.ISR) == len(p.Replicas) && !p.Reassigning()
 }
 
-// atRest reports whether all replicas end at the same offset, and know that all is committed, and
-// whether nobody else has a log.
-func (all *brokers) atRest() bool {
+// converged reports whether all replicas are in sync, have the same log end offset and high watermark, and no other
+// broker still has a log.
+func (tc *testCluster) converged() bool {
 	var ends []kafka.Offset
-	for _, b := range all.live() {
+	for _, b := range tc.live() {
 		m := b.manager()
 		if m == nil {
 			return false
 		}
-		if !all.controller.partition().HasReplica(b.id) {
+		if !tc.controller.partition().HasReplica(b.id) {
 			if len(b.logs.Logs()) > 0 {
 				return false
 			}
@@ -566,47 +567,47 @@ func (all *brokers) atRest() bool {
 		}
 		ends = append(ends, r.Log().LogEndOffset(), r.Log().HighWatermark())
 	}
-	return len(slices.Compact(ends)) == 1 && all.inSync()
+	return len(slices.Compact(ends)) == 1 && tc.inSync()
 }
 
-// equalRecords returns the records of all replicas, which must be the same. They may begin at
-// different offsets: a leader can be gone before the others have heard what it has deleted.
-func (all *brokers) equalRecords() []byte {
-	all.t.Helper()
+// equalRecords fails the test unless all replicas have the same records, and returns the records. It compares from the
+// highest log start offset, because a leader may fail before its followers learn of a deletion.
+func (tc *testCluster) equalRecords() []byte {
+	tc.t.Helper()
 	var replicas []*replica.Replica
 	start := kafka.Offset(0)
-	for _, b := range all.live() {
-		if !all.controller.partition().HasReplica(b.id) {
+	for _, b := range tc.live() {
+		if !tc.controller.partition().HasReplica(b.id) {
 			continue
 		}
 		r, err := b.manager().Replica(events)
 		if err != nil {
-			all.fatalf("broker %d: %v", b.id, err)
+			tc.fatalf("broker %d: %v", b.id, err)
 		}
 		start = max(start, r.Log().LogStartOffset())
 		replicas = append(replicas, r)
 	}
-	first := all.readAll(replicas[0], start)
+	first := tc.readAll(replicas[0], start)
 	for _, r := range replicas[1:] {
-		if !bytes.Equal(first, all.readAll(r, start)) {
-			all.fatalf("the replicas differ")
+		if !bytes.Equal(first, tc.readAll(r, start)) {
+			tc.fatalf("the replicas differ")
 		}
 	}
 	return first
 }
 
-func (all *brokers) readAll(r *replica.Replica, start kafka.Offset) []byte {
-	all.t.Helper()
+func (tc *testCluster) readAll(r *replica.Replica, start kafka.Offset) []byte {
+	tc.t.Helper()
 	var read []byte
 	for next, end := start, r.Log().LogEndOffset(); next < end; {
 		slice, err := r.Log().Read(next, 1<<20, end, true)
 		if err != nil {
-			all.fatalf("%v: %v", r.Log(), err)
+			tc.fatalf("%v: %v", r.Log(), err)
 		}
 		records, err := slice.ReadAll(nil)
 		slice.Release()
 		if err != nil || len(records) == 0 {
-			all.fatalf("%v: %d bytes at offset %d, %v", r.Log(), len(records), next, err)
+			tc.fatalf("%v: %d bytes at offset %d, %v", r.Log(), len(records), next, err)
 		}
 		for len(records) > 0 {
 			b := record.Batch(records)

@@ -12,11 +12,10 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// CoordinatorLog is how coordinators use the partitions of their internal
-// topics: it is the coordinator package's Log.
+// CoordinatorLog lets coordinators read and write the partitions of their internal topics. It implements coordinator.Log.
 type CoordinatorLog struct{ *Manager }
 
-// CheckAppend returns the error with which Append would refuse a batch now.
+// CheckAppend returns an error if Append would currently reject a batch because of the leadership or the ISR size.
 func (c CoordinatorLog) CheckAppend(tp kafka.TopicPartition, epoch kafka.LeaderEpoch) error {
 	r, err := c.Replica(tp)
 	if err != nil {
@@ -31,7 +30,7 @@ func (c CoordinatorLog) Append(tp kafka.TopicPartition, epoch kafka.LeaderEpoch,
 	return c.AppendAs(tp, epoch, batch, producerstate.Append{Origin: record.Coordinator})
 }
 
-// AppendAs is Append for the batches and markers of transactions.
+// AppendAs is like Append, but also supports transactional batches and transaction markers.
 func (c CoordinatorLog) AppendAs(tp kafka.TopicPartition, epoch kafka.LeaderEpoch, batch record.Batch, as producerstate.Append) (kafka.Offset, error) {
 	r, err := c.Replica(tp)
 	if err != nil {
@@ -44,7 +43,7 @@ func (c CoordinatorLog) AppendAs(tp kafka.TopicPartition, epoch kafka.LeaderEpoc
 	return a.LastOffset + 1, nil
 }
 
-// coordinatorReadBytes is how much of a coordinator's log is read at once.
+// coordinatorReadBytes is the size of each read while a coordinator loads its log.
 const coordinatorReadBytes = 1 << 20
 
 // Read calls fn with every batch from the log start to the log end.
@@ -69,7 +68,7 @@ func (c CoordinatorLog) Read(ctx context.Context, tp kafka.TopicPartition, fn fu
 			return kafka.UnknownOffset, err
 		}
 		if len(buf) == 0 {
-			break // Compaction has left nothing up to the end.
+			break // Compaction has removed all remaining records.
 		}
 		if next, err = eachBatch(buf, fn); err != nil {
 			return kafka.UnknownOffset, fmt.Errorf("read %v: %w", tp, err)
@@ -78,11 +77,11 @@ func (c CoordinatorLog) Read(ctx context.Context, tp kafka.TopicPartition, fn fu
 	return end, nil
 }
 
-// eachBatch calls fn for every whole batch and gives the offset after the last.
-// The first batch is whole; the last may be cut, and is read again then.
+// eachBatch calls fn for every complete batch in buf and returns the offset that follows the last of them. The first
+// batch must be complete. A truncated last batch is skipped, so that the caller reads it again.
 func eachBatch(buf []byte, fn func(record.Batch) error) (next kafka.Offset, err error) {
 	for read := 0; len(buf) > 0; read++ {
-		batch, rest, err := record.Read(buf)
+		batch, remaining, err := record.Read(buf)
 		if err != nil && read > 0 && errors.Is(err, io.ErrUnexpectedEOF) {
 			break
 		}
@@ -92,13 +91,13 @@ func eachBatch(buf []byte, fn func(record.Batch) error) (next kafka.Offset, err 
 		if err := fn(batch); err != nil {
 			return next, err
 		}
-		next, buf = batch.NextOffset(), rest
+		next, buf = batch.NextOffset(), remaining
 	}
 	return next, nil
 }
 
-// HighWatermark is how far the partition is committed; 0 if it is not here, or if another leader
-// may have committed other records than the coordinator's.
+// HighWatermark returns the partition's high watermark. It returns 0 if this node does not host the partition, or if
+// another leader may have committed records that differ from the coordinator's.
 func (c CoordinatorLog) HighWatermark(tp kafka.TopicPartition) kafka.Offset {
 	r, err := c.Replica(tp)
 	if err != nil {
@@ -121,7 +120,8 @@ func (c CoordinatorLog) OnHighWatermark(tp kafka.TopicPartition, fn func(kafka.O
 	return r.OnHighWatermark(fn)
 }
 
-// MaxBatchSize is the partition's max.message.bytes, or segment.bytes if that is less.
+// MaxBatchSize returns the smaller of the partition's max.message.bytes and segment.bytes, or 0 if this node does not
+// host the partition.
 func (c CoordinatorLog) MaxBatchSize(tp kafka.TopicPartition) int {
 	r, err := c.Replica(tp)
 	if err != nil {
@@ -134,8 +134,8 @@ func (c CoordinatorLog) MaxBatchSize(tp kafka.TopicPartition) int {
 // listener is one registration of OnHighWatermark.
 type listener struct{ fn func(kafka.Offset) }
 
-// OnHighWatermark registers fn, which must not block; it is called without
-// locks, possibly from several goroutines at once.
+// OnHighWatermark calls fn with each new high watermark until cancel is called. fn must not block. It is called without
+// locks held, possibly from several goroutines at once.
 func (r *Replica) OnHighWatermark(fn func(kafka.Offset)) (cancel func()) {
 	l := &listener{fn}
 	r.mu.Lock()

@@ -1,54 +1,52 @@
-// Package replica hosts this node's replicas: it joins each partition's state
-// (package partition) with its log (package storage), follows the metadata, and
-// lets produces and fetches wait.
+// Package replica hosts the partition replicas of this node. It combines each partition's replication state (package
+// partition) with its log (package storage), applies metadata changes, and delays Produce and Fetch requests until they
+// can complete.
 //
-// A Manager holds a Replica for every partition assigned to this node. A
-// Replica appends and reads; when its high watermark moves, it wakes whoever
-// waits for that in the purgatories: acks=all produces, long-polling fetches,
-// DeleteRecords, and the coordinators' listeners.
+// A Manager holds a Replica for every partition that is assigned to this node. A Replica appends and reads records.
+// When its high watermark advances, it wakes the operations that wait for it, which are acks=all produces, long-polling
+// fetches and the coordinators' listeners.
 //
-// What other nodes lead, a replicaFetcher for each leader fetches from there, as package
-// fetcher decides. Whatever comes late, from a leader that has been followed by another
-// one, the log turns away by its epoch, so that fetchers need not be waited for.
+// For partitions that other nodes lead, a replicaFetcher per leader fetches the records as package fetcher directs. The
+// log rejects late responses from a previous leader by their leader epoch, so a leader change does not need to wait for
+// the fetchers.
 //
-// Replicas that are behind, and that their topic names, wait for a throttle, at the leader and at
-// the follower. A replica that moves to another log directory gets another log: see move.
+// Lagging replicas that their topic lists as throttled are subject to a replication quota, on both the leader and the
+// follower. A replica that moves to another log directory gets a new log (see move).
 //
-// What always holds:
-//   - a record is acknowledged with acks=all only when the high watermark has
-//     passed it;
-//   - neither the high watermark nor an acknowledgement goes beyond the end that the
-//     log gives as durable, where flush.messages asks for syncs, and followers report no more;
-//   - a replica that may be in the ISR counts: also one that was proposed, until the
-//     controller has surely refused it;
-//   - one batch, fetch or slow disk makes only those wait who need what it has: a
-//     replica's lock is held for work in memory alone.
+// # Invariants
 //
-// An append first asks the partition for its leader epoch, then validates and writes
-// without a replica's lock. Should the leader change meanwhile, the log turns it away
-// by that epoch.
+// The package maintains these invariants:
+//   - A record is acknowledged with acks=all only after the high watermark has passed it.
+//   - If flush.messages requires syncs, the high watermark, acknowledgements and the offsets that followers report
+//     never exceed the log's durable end offset.
+//   - Every replica that may be in the ISR counts for the high watermark. This includes a proposed member until the
+//     controller has definitely rejected it.
+//   - A replica's lock is held only for in-memory work, so a slow batch, fetch or disk delays only the requests that
+//     depend on it.
 //
-// Who waits looks again whenever something may have changed for it, and whoever brings
-// a change about wakes it afterwards:
+// An append first gets the leader epoch from the partition state, and then validates and writes the batch without
+// holding Replica.mu. If the leader changes in the meantime, the log rejects the batch by its epoch.
 //
-//	append            followers' fetches; all below, if the high watermark moves
-//	high watermark    produces with acks=all, fetches, coordinators
-//	sync, or failure  produces; fetches, if the disk has failed
-//	leader or ISR     everybody
-//	follower's fetch  DeleteRecords
+// # Wake-ups
 //
-// A fetch that has a session waits for the session: there partitions in which nothing happens
-// rest, and are looked at again when Replica.wakeFetches tells of a change. Those of followers
-// rest only in the ISR, since each fetch is an occasion to let one in.
+// A waiting operation checks its condition again whenever it is woken. The goroutine that makes a change wakes the
+// affected operations afterwards:
 //
-// A follower's fetch that has a session is also answered when there is a new high watermark
-// or log start offset to tell.
+//	change              operations woken
+//	append              follower fetches, and the next row if the high watermark advances
+//	high watermark      acks=all produces, fetches, coordinator listeners
+//	sync or disk error  produces, and also fetches after a disk error
+//	leader or ISR       all operations
+//	follower fetch      DeleteRecords
 //
-// Lock order: Manager.mu or Replica.writing, then Replica.mu; replicaFetcher.mu is held only for work in
-// memory, and no lock of the others is taken under it. No lock is held when a purgatory or a
-// listener is called.
+// The comment on Fetch describes how fetches wait, with and without a session.
 //
-// In Apache Kafka: kafka.server.ReplicaManager, the I/O half of
-// kafka.cluster.Partition, DelayedProduce, DelayedFetch, DelayedDeleteRecords,
-// ReplicaFetcherManager, ReplicaFetcherThread, ReplicaAlterLogDirsThread.
+// # Locking
+//
+// Manager.mu or Replica.writing is acquired before Replica.mu. replicaFetcher.mu is held only for in-memory work, and
+// none of the other locks is acquired under it. No lock is held while a purgatory or a listener is called.
+//
+// The corresponding classes in Apache Kafka are kafka.server.ReplicaManager, the I/O half of kafka.cluster.Partition,
+// DelayedProduce, DelayedFetch, DelayedDeleteRecords, ReplicaFetcherManager, ReplicaFetcherThread and
+// ReplicaAlterLogDirsThread.
 package replica

@@ -15,7 +15,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Isolation says up to where a fetcher may read.
+// Isolation selects the offset up to which a fetch may read.
 type Isolation int8
 
 const (
@@ -23,50 +23,50 @@ const (
 	ReadUncommitted Isolation = iota
 	// ReadCommitted reads up to the last stable offset.
 	ReadCommitted
-	// ReadLogEnd reads everything: followers do.
+	// ReadLogEnd reads up to the log end offset. Followers use it.
 	ReadLogEnd
 )
 
-// FetchParams are a fetch request's settings for all its partitions.
+// FetchParams are the parameters of a fetch request that apply to all its partitions.
 type FetchParams struct {
-	// Replica is the follower that fetches, or kafka.NoNode for a consumer.
+	// Replica is the ID of the fetching follower, or kafka.NoNode for a consumer.
 	Replica      kafka.NodeID
 	ReplicaEpoch kafka.BrokerEpoch
 	Isolation    Isolation
-	// LeaderOnly refuses to answer as a follower: for followers, and consumers
-	// that do not know of follower fetching (before version 11).
+	// LeaderOnly rejects the fetch unless this node is the leader. It is set for followers, and for consumers that do
+	// not support follower fetching (before version 11).
 	LeaderOnly bool
-	// Rack is where a consumer is that is to read from a replica nearby, if there is one (KIP-392).
+	// Rack, if not empty, is the consumer's rack. The consumer is redirected to a replica in that rack if there is one
+	// (KIP-392).
 	Rack string
-	// TellNews answers at once if a high watermark or log start offset is not what the
-	// fetcher was told last.
+	// RespondOnOffsetChange ends the wait as soon as a partition's high watermark or log start offset differs from
+	// Wanted.LastSent.
 	TellNews bool
 	MaxWait  time.Duration
 	MinBytes int
 	MaxBytes int
 }
 
-// Wanted is what is fetched from one partition.
+// Wanted holds the fetch parameters for one partition.
 type Wanted struct {
 	TopicPartition kafka.TopicPartition
-	// TopicID makes sure that a topic which has been deleted and created again is
-	// not taken for the old one; the zero id skips.
+	// TopicID, if not zero, prevents reading from a topic that was deleted and re-created with the same name.
 	TopicID            kafka.UUID
 	Offset             kafka.Offset
 	MaxBytes           int
 	CurrentLeaderEpoch kafka.LeaderEpoch
-	// LastFetchedEpoch asks the leader to notice divergence (KIP-595); -1 skips.
+	// LastFetchedEpoch lets the leader detect log divergence (KIP-595). The value -1 disables the check.
 	LastFetchedEpoch kafka.LeaderEpoch
 	LogStartOffset   kafka.Offset
-	// Told is what the fetcher knows from its session, for FetchParams.TellNews.
+	// LastSent is the partition state that the fetch session last sent to the client.
 	Told fetchsession.Told
-	// Err skips reading: the partition is answered with this error. It ends no wait for
-	// the others: they may be refused again and again.
+	// Err, if not nil, is returned for the partition without reading it. Because a client may repeat such a request
+	// indefinitely, the error does not end the wait for the other partitions, except when it is new to a fetch session.
 	Err error
 }
 
-// Fetched is the answer for one partition. When Err is nil and Records is not
-// empty, the caller releases Records.
+// Fetched is the fetch result for one partition. If Err is nil and Records is not empty, the caller must release
+// Records.
 type Fetched struct {
 	Err              error
 	HighWatermark    kafka.Offset
@@ -78,92 +78,162 @@ type Fetched struct {
 	EndsEarly bool
 	// Aborted lists aborted transactions among the records for ReadCommitted; nil otherwise.
 	Aborted []producerstate.AbortedTxn
-	// Diverging is set when the follower's log differs from ours: no records.
+	// Diverging is set if the follower's log has diverged from this log. Records is then empty.
 	Diverging      bool
 	DivergingEpoch kafka.LeaderEpoch
 	DivergingEnd   kafka.Offset
 
-	// Redirected says that the consumer is to read from ReadReplica: no records.
+	// Redirected is set if the consumer should fetch from ReadReplica instead. Records is then empty.
 	Redirected  bool
 	ReadReplica kafka.NodeID
 
-	// leaderEnd is the log's end from before it was read, leaderEpoch that in which the
-	// fetch was accepted.
+	// leaderEnd is the log end offset from before the read, and leaderEpoch is the epoch in which the fetch was
+	// accepted.
 	leaderEnd   kafka.Offset
 	leaderEpoch kafka.LeaderEpoch
-	// settled says that nothing is to be decided about the follower that fetches, rests that its
-	// session leaves the partition out until it changes.
-	settled, rests bool
-	// stats are the topic's; nil after an error.
+	// mayIdle is false for a follower outside the ISR, because each of its fetches may let it join. idle is true if the
+	// session skips the partition until it changes.
+	mayIdle, idle bool
+	// stats holds the topic's counters. It is nil after an error.
 	stats *TopicStats
-	// throttle is what the records count against when they are sent; mostly nil.
+	// throttle is the replication quota to which the records are charged when they are sent, or nil.
 	throttle *throttle
 }
 
-func failed(err error) Fetched {
+func errorResult(err error) Fetched {
 	return Fetched{
 		Err: err, HighWatermark: kafka.UnknownOffset, LastStableOffset: kafka.UnknownOffset, LogStartOffset: kafka.UnknownOffset,
 	}
 }
 
-// Fetch is one fetch from several partitions. Its memory may be used again for
-// another one.
+// Fetch is one fetch request for any number of partitions. A Fetch can be reused for another request, so that fetching
+// does not allocate.
+//
+// # Life cycle
+//
+// A fetch goes through up to three steps:
+//  1. Manager.Fetch reads all partitions. This step alone has side effects on the replicas: it records the positions of
+//     the consumer or follower, which may advance the high watermark or expand the ISR, and it marks partitions as
+//     idle. If the results are sufficient, the caller responds and the fetch is finished.
+//  2. Otherwise the results are released, and the caller passes the fetch to Manager.AwaitFetch, which puts it in the
+//     purgatory. No goroutine waits for it. Each goroutine that changes one of the partitions calls tryComplete, which
+//     only probes the partitions and keeps no records.
+//  3. When the probe succeeds, MaxWait expires or ForceComplete is called, complete reads all partitions again and
+//     calls Done. Freed follows when the purgatory has dropped its last reference.
+//
+// Steps 1 and 2 both describe each partition by a partitionStatus and pass it to shouldRespond, which is the only place
+// that decides whether to stop waiting. A new reason to respond belongs there.
+//
+// # Sessions
+//
+// A fetch without a session watches each of its replicas in the purgatory. A fetch with a session watches only the
+// session, and Wanted holds only the session's active partitions. markIdlePartitions removes a partition from that list
+// if the client already has its current state. The next change of the replica reactivates the partition and wakes the
+// session (Replica.wakeFetches), and the fetch then calls RefreshWanted to get the new list.
+//
+// # Invariants
+//
+// These conditions always hold:
+//   - No change is missed. The fetch registers for a wake-up before it probes a partition, so either the probe sees a
+//     change or the change wakes the fetch.
+//   - A follower's position is recorded only once, on arrival. It may be outdated when the wait ends, because the
+//     follower may have fetched again over another connection.
+//   - A waiting fetch holds no records and therefore keeps no segment file open.
+//   - The purgatory never runs tryComplete and expire concurrently, so a Fetch needs no lock.
+//   - Replica.mu is held only to check the request and to take a snapshot of the offsets, never during a read of the
+//     log.
 type Fetch struct {
 	FetchParams
-	// Consumer is who fetches, unless a follower does.
+	// Consumer identifies the client. It is not used if a follower fetches.
 	Consumer fetchstats.Fetcher
 	Wanted   []Wanted
-	// Results has the answer for each of Wanted, to be let go of with Release.
+	// Results is parallel to Wanted. The caller must free the records with Release.
 	Results []Fetched
-	// Done is called once, when AwaitFetch has an answer; Freed is called once when the
-	// Fetch is not used any more, which may be later. Neither may block.
+	// Done is called once when AwaitFetch has filled in Results. Freed is called once afterwards, when the Fetch may be
+	// reused. Neither function may block.
 	Done, Freed func()
-	// Session is the fetcher's, if it has one. Then Again is called, while the fetch waits,
-	// to have Wanted be what is to be looked at now; false says that a later request of the
-	// session has overtaken this one.
+	// Session is the client's incremental fetch session, or nil. If it is set, RefreshWanted is called while the fetch
+	// waits, and must update Wanted to the session's active partitions. RefreshWanted returns false if a later request
+	// of the session has superseded this request.
 	Session *fetchsession.Fetch
 	Again   func() bool
 
-	manager  *Manager
-	replicas []*Replica
-	wait     purgatory.Operation
-	watched  []any // What wait watches: the session, or else the replicas.
+	manager   *Manager
+	replicas  []*Replica
+	operation purgatory.Operation
+	watched   []any // watched holds the purgatory keys, which are the session or else the replicas.
 }
 
-// Fetch reads from the partitions in order, at most MaxBytes in all but at least
-// one batch from the first that has any. It returns false if there is less than
-// MinBytes, and MaxWait to wait for more in: then there are no results, and AwaitFetch
-// is to be called.
+// Fetch reads the partitions in order. It reads at most MaxBytes in total, but at least one batch from the first
+// partition that has records. It returns true if Results is ready to be sent. Otherwise Results holds no records, and
+// the caller must call AwaitFetch.
 func (m *Manager) Fetch(f *Fetch) bool {
 	f.manager = m
 	if f.Session != nil {
-		m.fetches.Check(f.Session.Session()) // The client waits no more for what it asked before.
+		m.fetches.Check(f.Session.Session()) // End the wait of the session's previous request, which this one supersedes.
 	}
-	f.lookup()
-	size, tell := f.read()
-	f.consumerFetched()
-	f.rest()
-	f.followersFetched()
-	if tell || size >= f.MinBytes || f.MaxWait <= 0 || !f.mayGetMore() {
+	f.lookupReplicas()
+	respond := f.readPartitions()
+	f.recordConsumerFetch()
+	f.markIdlePartitions()
+	f.recordFollowerFetch()
+	if respond || !f.canWait() {
 		return true
 	}
 	f.Release()
 	return false
 }
 
-// mayGetMore reports whether there is anything to wait for.
-func (f *Fetch) mayGetMore() bool {
+// canWait reports whether the request allows waiting and has a partition that could still return records.
+func (f *Fetch) canWait() bool {
+	if f.MaxWait <= 0 || f.MinBytes <= 0 {
+		return false
+	}
 	return f.Session != nil && f.Session.Resting() || slices.ContainsFunc(f.Wanted, func(w Wanted) bool { return w.Err == nil })
 }
 
-// AwaitFetch calls Done when there are MinBytes, something is to be told (an error, a
-// new leader), or MaxWait is over, counted from now: on the goroutine of whoever
-// has brought that about, or on the caller's.
-func (m *Manager) AwaitFetch(f *Fetch) {
-	if f.wait.TryComplete == nil {
-		f.wait.TryComplete, f.wait.OnExpire, f.wait.Freed = f.tryComplete, f.expire, f.Freed
+// partitionStatus summarizes a read or a probe of one partition. It is the input of Fetch.shouldRespond.
+type partitionStatus struct {
+	// size is the number of bytes that were read or are available.
+	size int
+	// failed is true if the partition's result is an error. The other fields are then not set.
+	failed bool
+	// redirected is true if the client must truncate its log or fetch from another replica. Only a read sets it,
+	// so it is checked when the request arrives but does not end a wait.
+	redirected bool
+	// endsEarly is true if the records end at a segment boundary, so that waiting cannot add to them. Only a probe sets
+	// it, because a consumer's read also ends early at a compaction placeholder.
+	endsEarly bool
+
+	highWatermark  kafka.Offset
+	logStartOffset kafka.Offset
+}
+
+// shouldRespond reports whether the fetch should respond now instead of waiting, given the status of partition w and
+// the number of bytes found in the partitions before it.
+func (f *Fetch) shouldRespond(w *Wanted, status partitionStatus, bytesBefore int) bool {
+	switch {
+	case status.failed && w.Err != nil:
+		// The client may repeat a rejected partition in every request, which must not cause a busy loop. Only a session
+		// records whether the error is new to the client.
+		return f.Session != nil && !w.Told.Failed
+	case status.failed, status.redirected, status.endsEarly:
+		return true
+	case f.TellNews && (status.highWatermark != w.Told.HighWatermark || status.logStartOffset != w.Told.LogStartOffset):
+		return true
+	default:
+		return status.size > 0 && bytesBefore+status.size >= f.MinBytes
 	}
-	f.wait.Deadline = m.now().Add(f.MaxWait)
+}
+
+// AwaitFetch waits without blocking until MinBytes are available, another reason to respond arises (see
+// Fetch.shouldRespond), or MaxWait has passed since this call. It then fills in Results and calls Done, either on the
+// goroutine that ended the wait or on the caller's goroutine.
+func (m *Manager) AwaitFetch(f *Fetch) {
+	if f.operation.TryComplete == nil {
+		f.operation.TryComplete, f.operation.OnExpire, f.operation.Freed = f.tryComplete, f.expire, f.Freed
+	}
+	f.operation.Deadline = m.now().Add(f.MaxWait)
 	f.watched = f.watched[:0]
 	if f.Session != nil {
 		f.watched = append(f.watched, f.Session.Session())
@@ -174,53 +244,58 @@ func (m *Manager) AwaitFetch(f *Fetch) {
 			}
 		}
 	}
-	m.fetches.Watch(&f.wait, f.watched...)
+	m.fetches.Watch(&f.operation, f.watched...)
 }
 
-// Hurry has Done called soon, with what there is. It may be called from before
-// AwaitFetch until Done begins, under a lock that Done takes, too.
-func (m *Manager) Hurry(f *Fetch) { m.fetches.Hurry(&f.wait) }
+// ForceComplete makes a waiting fetch complete soon with the records that are available. It may be called from just
+// before AwaitFetch until Done starts, even while holding a lock that Done acquires.
+func (m *Manager) Hurry(f *Fetch) { m.fetches.Hurry(&f.operation) }
 
+// tryComplete is the purgatory's TryComplete callback.
 func (f *Fetch) tryComplete() bool {
-	if !f.ready() {
+	if !f.probePartitions() {
 		return false
 	}
 	f.complete()
 	return true
 }
 
+// expire is the purgatory's OnExpire callback.
 func (f *Fetch) expire() {
-	f.again()
+	f.syncWithSession()
 	f.complete()
 }
 
+// complete reads the final results and calls Done.
 func (f *Fetch) complete() {
-	f.lookup()
-	f.read()
+	f.lookupReplicas()
+	f.readPartitions()
 	f.Done()
 }
 
-// again has a fetch in a session look at what has changed there since. It returns false if
-// the fetch has been overtaken.
-func (f *Fetch) again() bool {
+// syncWithSession updates Wanted and the replicas to the session's active partitions. It returns false if a later
+// request has superseded the fetch. Without a session, it does nothing and returns true.
+func (f *Fetch) syncWithSession() bool {
 	if f.Session == nil {
 		return true
 	}
 	if !f.Again() {
 		return false
 	}
-	f.lookup()
+	f.lookupReplicas()
 	return true
 }
 
-// Release lets go of the results' records.
+// Release releases the records of all results.
 func (f *Fetch) Release() {
 	for i := range f.Results {
 		f.Results[i].Records.Release()
 	}
 }
 
-func (f *Fetch) lookup() {
+// lookupReplicas sets f.replicas to the replicas of Wanted. An entry is nil if this node does not host the partition or
+// Wanted.Err is set.
+func (f *Fetch) lookupReplicas() {
 	f.replicas = slices.Grow(f.replicas[:0], len(f.Wanted))[:len(f.Wanted)]
 	f.manager.mu.RLock()
 	defer f.manager.mu.RUnlock()
@@ -232,59 +307,68 @@ func (f *Fetch) lookup() {
 	}
 }
 
-// read reads from every partition. tell says that there is something to answer at
-// once, whatever the number of bytes.
-func (f *Fetch) read() (size int, tell bool) {
+// readPartitions reads all partitions into Results and reports whether the results should be sent now.
+func (f *Fetch) readPartitions() (respond bool) {
 	f.Results = slices.Grow(f.Results[:0], len(f.Wanted))[:len(f.Wanted)]
-	left := f.MaxBytes
+	size, left := 0, f.MaxBytes
 	for i := range f.Wanted {
-		result := f.manager.readOne(f.FetchParams, &f.Wanted[i], &f.replicas[i], left, size == 0)
+		w, result := &f.Wanted[i], &f.Results[i]
+		*result = f.manager.readPartition(f.FetchParams, w, &f.replicas[i], left, size == 0)
+		respond = respond || f.shouldRespond(w, result.status(), size)
 		size += result.Records.Size
 		left = max(0, left-result.Records.Size)
-		tell = tell || result.Err != nil && f.Wanted[i].Err == nil || result.Diverging || result.Redirected ||
-			result.Err == nil && f.hasNews(&f.Wanted[i], result.HighWatermark, result.LogStartOffset)
-		f.Results[i] = result
 	}
-	return size, tell
+	return respond
 }
 
-func (p *FetchParams) hasNews(w *Wanted, highWatermark, logStartOffset kafka.Offset) bool {
-	return p.TellNews && (highWatermark != w.Told.HighWatermark || logStartOffset != w.Told.LogStartOffset)
+// status returns the status of a partition that has been read.
+func (f *Fetched) status() partitionStatus {
+	if f.Err != nil {
+		return partitionStatus{failed: true}
+	}
+	return partitionStatus{
+		size:           f.Records.Size,
+		redirected:     f.Diverging || f.Redirected,
+		highWatermark:  f.HighWatermark,
+		logStartOffset: f.LogStartOffset,
+	}
 }
 
-// readOne reads from one partition; a replica that was not known yet is filled in.
-func (m *Manager) readOne(params FetchParams, w *Wanted, r **Replica, left int, minOne bool) Fetched {
+// readPartition reads one partition. If *r is nil, it looks up the replica and stores it in *r.
+func (m *Manager) readPartition(params FetchParams, w *Wanted, r **Replica, left int, minOne bool) Fetched {
 	switch {
 	case w.Err != nil:
-		return failed(w.Err)
+		return errorResult(w.Err)
 	case *r == nil:
 		if t := m.image.Load().Topic(w.TopicPartition.Topic); t != nil && !w.TopicID.IsZero() && w.TopicID != t.ID {
-			return failed(kerr.InconsistentTopicID)
+			return errorResult(kerr.InconsistentTopicID)
 		}
 		var err error
 		if *r, err = m.Replica(w.TopicPartition); err != nil {
-			return failed(err)
+			return errorResult(err)
 		}
 	}
-	fetched, err := (*r).read(params, w, left, minOne)
+	fetched, err := (*r).readRecords(params, w, left, minOne)
 	if err != nil {
-		return failed(err)
+		return errorResult(err)
 	}
 	return fetched
 }
 
-// ReadAsLeader reads for a consumer in that leader epoch, without waiting: up to maxBytes, but at
-// least one batch if there is one. The errors are those of a fetch.
+// ReadAsLeader reads records for a consumer in the given leader epoch, without waiting. It reads at most maxBytes, but
+// at least one batch if any is available. It returns the same errors as a fetch.
 func (r *Replica) ReadAsLeader(epoch kafka.LeaderEpoch, isolation Isolation, offset kafka.Offset, maxBytes int) (Fetched, error) {
 	w := Wanted{Offset: offset, MaxBytes: maxBytes, CurrentLeaderEpoch: epoch, LastFetchedEpoch: kafka.NoLeaderEpoch}
-	return r.read(FetchParams{Replica: kafka.NoNode, Isolation: isolation, LeaderOnly: true}, &w, maxBytes, true)
+	return r.readRecords(FetchParams{Replica: kafka.NoNode, Isolation: isolation, LeaderOnly: true}, &w, maxBytes, true)
 }
 
-func (r *Replica) read(params FetchParams, w *Wanted, left int, minOne bool) (Fetched, error) {
+// readRecords validates the request and reads at most left bytes from the log. If minOne is true, it returns the first
+// batch even if that batch exceeds the limit.
+func (r *Replica) readRecords(params FetchParams, w *Wanted, left int, minOne bool) (Fetched, error) {
 	if err := r.Log().Offline(); err != nil {
 		return Fetched{}, err
 	}
-	f, end, err := r.readable(params, w)
+	f, end, err := r.prepareRead(params, w)
 	if err != nil || f.Diverging || f.Redirected {
 		return f, err
 	}
@@ -300,7 +384,7 @@ func (r *Replica) read(params FetchParams, w *Wanted, left int, minOne bool) (Fe
 	if params.Isolation == ReadCommitted && slice.Size > 0 {
 		if f.Aborted, err = r.Log().AbortedIn(&slice, w.Offset); err != nil {
 			f.Records.Release()
-			return Fetched{}, err // Without them aborted records would show.
+			return Fetched{}, err // Without the list, the consumer would see aborted records.
 		}
 	}
 	return f, nil
@@ -311,9 +395,9 @@ func endsEarly(records *storage.Slice, end kafka.Offset) bool {
 	return records.Size > 0 && records.UpperBound < end
 }
 
-// readable returns an answer without records, and up to where there are some to read: all
-// that the lock is needed for.
-func (r *Replica) readable(params FetchParams, w *Wanted) (f Fetched, end kafka.Offset, err error) {
+// prepareRead does the part of a read that needs r.mu. It validates the request, and returns a result without records
+// and the offset up to which records may be read.
+func (r *Replica) prepareRead(params FetchParams, w *Wanted) (f Fetched, end kafka.Offset, err error) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	if err := r.checkFetch(params, w); err != nil {
@@ -322,33 +406,35 @@ func (r *Replica) readable(params FetchParams, w *Wanted) (f Fetched, end kafka.
 	f = Fetched{
 		HighWatermark: r.Log().HighWatermark(), LastStableOffset: r.Log().LastStableOffset(), LogStartOffset: r.Log().LogStartOffset(),
 		leaderEnd: r.Log().LogEndOffset(), leaderEpoch: r.core.LeaderEpoch(), stats: r.stats, throttle: r.leaderThrottle(params),
-		settled: !params.fromFollower() || r.core.Settled(params.Replica),
+		mayIdle: !params.fromFollower() || r.core.Settled(params.Replica),
 	}
 	if w.LastFetchedEpoch >= 0 {
 		err = r.checkDivergence(w, &f)
 	}
 	if params.Rack != "" && r.core.IsLeader() {
-		f.ReadReplica, f.Redirected = r.nearby(params.Rack, w.Offset)
+		f.ReadReplica, f.Redirected = r.preferredReadReplica(params.Rack, w.Offset)
 	}
 	return f, r.fetchEndLocked(params, w), err
 }
 
-// nearby returns a replica in the rack that has the record; none if this node is there itself.
+// preferredReadReplica returns an in-sync follower in the given rack whose log covers the offset. It returns false if
+// there is none, or if this node is in that rack itself.
 //
-// In Apache Kafka: RackAwareReplicaSelector.
-func (r *Replica) nearby(rack string, offset kafka.Offset) (kafka.NodeID, bool) {
+// The equivalent in Apache Kafka is RackAwareReplicaSelector.
+func (r *Replica) preferredReadReplica(rack string, offset kafka.Offset) (kafka.NodeID, bool) {
 	image := r.manager.image.Load()
-	isThere := func(id kafka.NodeID) bool {
+	inRack := func(id kafka.NodeID) bool {
 		b := image.Broker(id)
 		return b != nil && !b.Fenced && b.Rack != nil && *b.Rack == rack
 	}
-	if isThere(r.manager.options.NodeID) {
+	if inRack(r.manager.options.NodeID) {
 		return kafka.NoNode, false
 	}
-	return r.core.ReadReplica(offset, isThere)
+	return r.core.ReadReplica(offset, inRack)
 }
 
-// checkFetch refuses what may not be read at all.
+// checkFetch returns an error if the fetch must be rejected because of its topic ID, its epochs or this node's role.
+// The caller must hold r.mu.
 func (r *Replica) checkFetch(params FetchParams, w *Wanted) error {
 	if !w.TopicID.IsZero() && !r.topicID.IsZero() && w.TopicID != r.topicID {
 		return kerr.InconsistentTopicID
@@ -360,14 +446,14 @@ func (r *Replica) checkFetch(params FetchParams, w *Wanted) error {
 		return nil
 	}
 	if r.manager.superseded(params.Replica, params.ReplicaEpoch) {
-		return kerr.NotLeaderForPartition // The fetch of a broker that has restarted since (KIP-903).
+		return kerr.NotLeaderForPartition // The follower has restarted since it sent this fetch (KIP-903).
 	}
 	return r.core.CheckFollower(params.Replica, w.CurrentLeaderEpoch)
 }
 
 func (p *FetchParams) fromFollower() bool { return p.Replica >= 0 }
 
-// ReadEnd is the offset below which a fetcher may read.
+// ReadEnd returns the exclusive end offset for reads at the given isolation level.
 func (r *Replica) ReadEnd(isolation Isolation) kafka.Offset {
 	switch isolation {
 	case ReadCommitted:
@@ -379,16 +465,16 @@ func (r *Replica) ReadEnd(isolation Isolation) kafka.Offset {
 	}
 }
 
-// checkDivergence notices that the fetcher's last epoch ended earlier in our log: it
-// has records that were never committed and must truncate (KIP-595).
+// checkDivergence sets f.Diverging if the client's last fetched epoch ends earlier in this log than in the client's
+// log. The client then has records that were never committed, and must truncate them (KIP-595).
 func (r *Replica) checkDivergence(w *Wanted, f *Fetched) error {
 	epoch, end := r.Log().EndOffsetForEpoch(w.LastFetchedEpoch)
 	if epoch == kafka.NoLeaderEpoch || end == kafka.UnknownOffset {
 		return kafka.Errorf(kerr.OffsetOutOfRange,
-			"the epoch %d last fetched from %v is not known here", w.LastFetchedEpoch, w.TopicPartition)
+			"the last fetched epoch %d of %v is unknown to this broker", w.LastFetchedEpoch, w.TopicPartition)
 	}
 	if start := r.Log().LogStartOffset(); w.Offset < start {
-		return kafka.Errorf(kerr.OffsetOutOfRange, "offset %d is below %d, the start of %v", w.Offset, start, w.TopicPartition)
+		return kafka.Errorf(kerr.OffsetOutOfRange, "offset %d is below the log start offset %d of %v", w.Offset, start, w.TopicPartition)
 	}
 	if epoch < w.LastFetchedEpoch || end < w.Offset {
 		f.Diverging, f.DivergingEpoch, f.DivergingEnd = true, epoch, end
@@ -396,28 +482,28 @@ func (r *Replica) checkDivergence(w *Wanted, f *Fetched) error {
 	return nil
 }
 
-// rest has the session leave out, until they change, the partitions of which there is nothing
-// to tell and, if a follower fetches, nothing to decide.
-func (f *Fetch) rest() {
+// markIdlePartitions makes the session skip the partitions that have nothing new for the client, until they change. It
+// probes each candidate again after registering for wake-ups, so that a change since the read is not missed.
+func (f *Fetch) markIdlePartitions() {
 	if f.Session == nil {
 		return
 	}
 	for i, r := range f.replicas {
 		w, got := &f.Wanted[i], &f.Results[i]
-		told := fetchsession.Told{HighWatermark: got.HighWatermark, LogStartOffset: got.LogStartOffset}
-		if r == nil || got.Err != nil || got.Diverging || got.Redirected || got.Records.Size > 0 || !got.settled || w.Told != told {
+		current := fetchsession.Told{HighWatermark: got.HighWatermark, LogStartOffset: got.LogStartOffset}
+		if r == nil || got.Err != nil || got.Diverging || got.Redirected || got.Records.Size > 0 || !got.mayIdle || w.Told != current {
 			continue
 		}
 		f.Session.Watch(i, &r.sessions)
-		if size, tell := r.available(f.FetchParams, w, 1); size == 0 && !tell {
-			got.rests = f.Session.Rest(i)
+		if status := f.probePartition(r, w, 1); status.size == 0 && !f.shouldRespond(w, status, 0) {
+			got.idle = f.Session.Rest(i)
 		}
 	}
 }
 
-// followersFetched lets the leaders know how far a follower is: as far as it
-// fetches from, unless it has to truncate first.
-func (f *Fetch) followersFetched() {
+// recordFollowerFetch records the follower's fetch offsets as its log end offsets. It skips partitions that failed or
+// that the follower must truncate first.
+func (f *Fetch) recordFollowerFetch() {
 	if !f.fromFollower() {
 		return
 	}
@@ -433,69 +519,65 @@ func (r *Replica) followerFetched(params FetchParams, w *Wanted, got *Fetched, n
 	r.mu.Lock()
 	r.core.FollowerFetched(partition.Fetch{
 		Replica: params.Replica, BrokerEpoch: params.ReplicaEpoch, LeaderEpoch: got.leaderEpoch,
-		Offset: w.Offset, LogStartOffset: w.LogStartOffset, Rests: got.rests,
+		Offset: w.Offset, LogStartOffset: w.LogStartOffset, Rests: got.idle,
 	}, got.leaderEnd, now)
 	r.manager.isr.add(r, r.core.ProposeExpand(params.Replica, r.Log().HighWatermark(), r.limits()))
 	wait := r.core.BeginJoin(params.Replica, r.limits(), now)
 	r.mu.Unlock()
 	if wait > 0 {
-		time.AfterFunc(wait, r.advance) // In case the follower does not fetch again.
+		time.AfterFunc(wait, r.advance) // Advance the high watermark even if the follower never fetches again.
 	}
 	r.advance()
 	r.manager.deletes.Check(r)
 }
 
-// ready reports whether the fetch would be answered now. It is called whenever a
-// high watermark or leader changes, on the goroutine that changed it.
-func (f *Fetch) ready() bool {
-	if !f.again() {
+// probePartitions reports whether the waiting fetch should respond now. It runs on the goroutine that changed one of
+// the partitions.
+func (f *Fetch) probePartitions() bool {
+	if !f.syncWithSession() {
 		return true
 	}
 	size := 0
 	for i, r := range f.replicas {
-		switch w := &f.Wanted[i]; {
-		case r != nil && f.Session != nil:
+		if r != nil && f.Session != nil {
 			f.Session.Watch(i, &r.sessions)
-		case r != nil:
-		case w.Err == nil, f.Session != nil && !w.Told.Failed:
-			return true // It is somewhere else by now, or gone.
-		default:
-			continue
 		}
-		n, tell := r.available(f.FetchParams, &f.Wanted[i], f.MinBytes-size)
-		if tell {
+		w := &f.Wanted[i]
+		status := f.probePartition(r, w, f.MinBytes-size)
+		if f.shouldRespond(w, status, size) {
 			return true
 		}
-		if size += n; size >= f.MinBytes {
-			return true
-		}
+		size += status.size
 	}
 	return false
 }
 
-// available returns the bytes that could be read, at most about enough of them.
-// tell is set when waiting is useless: there is an error or news, or the records are in an older segment.
-func (r *Replica) available(params FetchParams, w *Wanted, enough int) (size int, tell bool) {
-	if r.Log().Offline() != nil {
-		return 0, true
+// probePartition returns the status of a partition without keeping any records. r is nil if this node does not host
+// the partition or w.Err is set. The size is a lower bound, because counting stops at about enough bytes.
+func (f *Fetch) probePartition(r *Replica, w *Wanted, enough int) partitionStatus {
+	if r == nil || r.Log().Offline() != nil {
+		return partitionStatus{failed: true}
 	}
 	r.mu.RLock()
-	err, end := r.checkFetch(params, w), r.fetchEndLocked(params, w)
+	err, end := r.checkFetch(f.FetchParams, w), r.fetchEndLocked(f.FetchParams, w)
 	r.mu.RUnlock()
+	status := partitionStatus{highWatermark: r.Log().HighWatermark(), logStartOffset: r.Log().LogStartOffset()}
 	switch {
-	case err != nil, params.hasNews(w, r.Log().HighWatermark(), r.Log().LogStartOffset()):
-		return 0, true
-	case w.Offset < r.Log().LogStartOffset() || w.Offset > r.Log().LogEndOffset():
-		return 0, true
+	case err != nil, w.Offset < status.logStartOffset, w.Offset > r.Log().LogEndOffset():
+		return partitionStatus{failed: true}
 	case end <= w.Offset:
-		return 0, false
-	case enough <= 1:
-		return 1, false
+		return status
+	case enough <= 1, f.shouldRespond(w, status, 0):
+		// The exact size does not affect the decision, so avoid reading the log.
+		status.size = 1
+		return status
 	}
 	slice, err := r.Log().Read(w.Offset, min(w.MaxBytes, enough), end, true)
 	if err != nil {
-		return 0, true
+		return partitionStatus{failed: true}
 	}
 	defer slice.Release()
-	return slice.Size, endsEarly(&slice, end)
+	status.size = slice.Size
+	status.endsEarly = endsEarly(&slice, end)
+	return status
 }

@@ -11,31 +11,31 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// FetchOptions say how a node fetches the partitions that it follows.
+// FetchOptions configures how this node replicates the partitions that it follows.
 type FetchOptions struct {
-	// Leaders says how other brokers are reached. Without an Address nothing is fetched.
+	// Leaders configures the connections to other brokers. If its Address is nil, nothing is fetched.
 	Leaders peer.Options
-	// Fetchers is num.replica.fetchers: the connections to each leader.
+	// Fetchers is num.replica.fetchers, the number of connections to each leader.
 	Fetchers int
-	// MaxWait is replica.fetch.wait.max.ms, MinBytes replica.fetch.min.bytes.
+	// MaxWait is replica.fetch.wait.max.ms, and MinBytes is replica.fetch.min.bytes.
 	MaxWait  time.Duration
 	MinBytes int
-	// MaxBytes is replica.fetch.response.max.bytes, PartitionMaxBytes replica.fetch.max.bytes.
+	// MaxBytes is replica.fetch.response.max.bytes, and PartitionMaxBytes is replica.fetch.max.bytes.
 	MaxBytes, PartitionMaxBytes int
-	// Backoff is replica.fetch.backoff.ms: the longest pause of a partition that fails.
+	// Backoff is replica.fetch.backoff.ms, the longest pause of a partition after an error.
 	Backoff time.Duration
 }
 
-// fetchers are all by which this node follows leaders, some for each of them.
+// fetchers manages this node's replica fetchers. There are up to num.replica.fetchers of them per leader.
 //
-// In Apache Kafka: ReplicaFetcherManager.
+// The equivalent in Apache Kafka is ReplicaFetcherManager.
 type fetchers struct {
 	manager *Manager
 
-	mu     sync.Mutex // Guards the fields below; above replicaFetcher.mu.
-	number int        // num.replica.fetchers
-	// clients has one for each number of a fetcher: a connection carries one request at a
-	// time, and a fetch may wait for long.
+	mu     sync.Mutex // mu guards the fields below. It is acquired before replicaFetcher.mu.
+	number int        // number is num.replica.fetchers.
+	// clients holds one client per fetcher number. Fetchers cannot share a connection, because a connection carries one
+	// request at a time and a fetch may wait for a long time.
 	clients []*peer.Client
 	all     map[fetcherID]*replicaFetcher
 	closed  bool
@@ -50,8 +50,9 @@ func newFetchers(m *Manager) *fetchers {
 	return &fetchers{manager: m, number: max(m.options.Fetch.Fetchers, 1), all: map[fetcherID]*replicaFetcher{}}
 }
 
-// of returns the fetcher of a partition, nil if this node fetches nothing.
-func (f *fetchers) of(leader kafka.NodeID, tp kafka.TopicPartition) *replicaFetcher {
+// fetcherFor returns the fetcher for a partition and creates it if necessary. It returns nil if fetching is disabled or
+// has stopped.
+func (f *fetchers) fetcherFor(leader kafka.NodeID, tp kafka.TopicPartition) *replicaFetcher {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	options := f.manager.options.Fetch.Leaders
@@ -62,7 +63,7 @@ func (f *fetchers) of(leader kafka.NodeID, tp kafka.TopicPartition) *replicaFetc
 	if f.all[id] == nil {
 		for len(f.clients) <= id.number {
 			options.ClientID = fmt.Sprintf("broker-%d-fetcher-%d", f.manager.options.NodeID, len(f.clients))
-			options.MaxResponseBytes = math.MaxInt32 // The first batch comes whole, however large max.message.bytes is.
+			options.MaxResponseBytes = math.MaxInt32 // The first batch is always sent whole, regardless of its size.
 			f.clients = append(f.clients, peer.New(options))
 		}
 		f.all[id] = newReplicaFetcher(f.manager, leader, f.clients[id.number])
@@ -70,14 +71,13 @@ func (f *fetchers) of(leader kafka.NodeID, tp kafka.TopicPartition) *replicaFetc
 	return f.all[id]
 }
 
-// fetch has all go on that do not wait for an answer. It is called when a change of the
-// metadata has been followed as a whole: a first request for one partition would hold up
-// the others.
+// fetch makes every fetcher without a request in flight send one. It is called only after a whole metadata change has
+// been applied, because an early long poll for one partition would delay the other partitions.
 func (f *fetchers) fetch(image *metadata.Image) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range f.clients {
-		c.Disconnect(func(leader kafka.NodeID) bool { // It may be a machine that answers nothing any more.
+		c.Disconnect(func(leader kafka.NodeID) bool { // A fenced or removed broker may never respond.
 			b := image.Broker(leader)
 			return b == nil || b.Fenced
 		})
@@ -87,7 +87,7 @@ func (f *fetchers) fetch(image *metadata.Image) {
 	}
 }
 
-// close ends all fetches and waits for what is being appended.
+// close stops all fetchers and waits for the appends that are in progress.
 func (f *fetchers) close() {
 	f.mu.Lock()
 	f.closed = true
@@ -101,7 +101,7 @@ func (f *fetchers) close() {
 	}
 }
 
-// SetFetchers follows a change of num.replica.fetchers, which is at least 1.
+// SetFetchers applies a change of num.replica.fetchers. The number must be at least 1.
 func (m *Manager) SetFetchers(number int) {
 	m.applying.Lock()
 	defer m.applying.Unlock()

@@ -11,13 +11,13 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// follow has the partition fetched from its leader if that is another node, and from
-// nobody else. It is called as update is.
+// follow assigns the replica to the fetcher for its leader, or stops fetching if no other node is the leader. The
+// caller must hold Manager.applying.
 func (r *Replica) follow(registration partition.Registration) {
 	fetchers := r.manager.fetchers
 	var next *replicaFetcher
 	if registration.Leader != kafka.NoNode && registration.Leader != r.manager.options.NodeID && r.Log().Offline() == nil {
-		next = fetchers.of(registration.Leader, r.TopicPartition())
+		next = fetchers.fetcherFor(registration.Leader, r.TopicPartition())
 	}
 	if r.fetcher != nil && r.fetcher != next {
 		r.fetcher.unfollow(r)
@@ -29,7 +29,7 @@ func (r *Replica) follow(registration partition.Registration) {
 	}
 }
 
-// MaxLag is how many committed records at most a replica of this node lacks.
+// MaxLag returns the largest Lag of all replicas on this node.
 func (m *Manager) MaxLag() int64 {
 	lag := int64(0)
 	for _, r := range m.All() {
@@ -38,32 +38,31 @@ func (m *Manager) MaxLag() int64 {
 	return lag
 }
 
-// Lag is how many committed records the replica lacked when its leader last answered.
+// Lag returns the number of offsets by which the replica was behind the leader's high watermark at the last fetch
+// response.
 func (r *Replica) Lag() int64 { return r.lag.Load() }
 
 func (r *Replica) fetchKey() fetcher.Key {
 	return fetcher.Key{TopicID: r.topicID, Partition: r.TopicPartition().Partition}
 }
 
-// fetchState is what the leader is told of the log.
+// fetchState returns the state of the log that fetch requests report to the leader.
 func (r *Replica) fetchState() fetcher.State {
 	return fetcher.State{LogEndOffset: r.Log().LogEndOffset(), LogStartOffset: r.Log().LogStartOffset(), LastFetchedEpoch: r.Log().LastEpoch()}
 }
 
-// isDurable reports whether the leader may take all of the log for replicated. With
-// flush.messages that is what the disk has: then an acknowledged record survives even if all
-// nodes lose their power at once.
+// isDurable reports whether the whole log may be reported to the leader as replicated. With flush.messages, records
+// must be synced first, so that an acknowledged record survives a power failure of all nodes.
 func (r *Replica) isDurable() bool { return r.Log().DurableEnd() >= r.Log().LogEndOffset() }
 
-// appendFetched appends what the leader has answered and takes over its high watermark
-// and log start offset.
-func (r *Replica) appendFetched(asked fetcher.Partition, p *kmsg.FetchResponseTopicPartition) error {
+// appendFetched appends the records of a fetch response, and adopts the leader's high watermark and log start offset.
+func (r *Replica) appendFetched(requested fetcher.Partition, p *kmsg.FetchResponseTopicPartition) error {
 	if len(p.RecordBatches) > 0 {
-		if err := r.startWithin(p.RecordBatches, asked.LeaderEpoch); err != nil {
+		if err := r.alignEmptyLog(p.RecordBatches, requested.LeaderEpoch); err != nil {
 			return err
 		}
 		r.writing.RLock()
-		_, err := r.Log().AppendAsFollower(p.RecordBatches, asked.LeaderEpoch)
+		_, err := r.Log().AppendAsFollower(p.RecordBatches, requested.LeaderEpoch)
 		r.writing.RUnlock()
 		if err != nil {
 			return err
@@ -74,25 +73,25 @@ func (r *Replica) appendFetched(asked fetcher.Partition, p *kmsg.FetchResponseTo
 		}
 	}
 	r.lag.Store(max(p.HighWatermark-int64(r.Log().LogEndOffset()), 0))
-	r.followHighWatermark(asked.LeaderEpoch, kafka.Offset(p.HighWatermark))
-	// Nobody deletes what is not committed, but we may not know yet that it is.
+	r.followHighWatermark(requested.LeaderEpoch, kafka.Offset(p.HighWatermark))
+	// Deleted records are always committed, but the local high watermark may not have reached them yet.
 	return r.write(func(l *storage.Log) error {
 		return l.IncrementLogStartOffset(min(kafka.Offset(p.LogStartOffset), l.HighWatermark()))
 	})
 }
 
-// startWithin makes place for a batch that the leader's log starts within: ours, which has
-// begun anew there, is as yet without it.
-func (r *Replica) startWithin(records []byte, epoch kafka.LeaderEpoch) error {
+// alignEmptyLog handles a leader whose log start offset lies inside a batch. If the local log is empty and starts
+// inside the first fetched batch, it restarts the log at the batch's base offset so that the batch can be appended.
+func (r *Replica) alignEmptyLog(records []byte, epoch kafka.LeaderEpoch) error {
 	b, _, err := record.Read(records)
 	start, end := r.Log().LogStartOffset(), r.Log().LogEndOffset()
 	if err != nil || start < end || b.BaseOffset() >= end || b.NextOffset() <= end {
-		return nil //nolint:nilerr // AppendAsFollower tells what is wrong.
+		return nil //nolint:nilerr // AppendAsFollower reports a corrupt batch.
 	}
 	return r.write(func(l *storage.Log) error { return l.RestartAsFollower(b.BaseOffset(), epoch) })
 }
 
-// followHighWatermark takes over the high watermark that the leader of that epoch has told.
+// followHighWatermark adopts the leader's high watermark, unless the leader epoch has changed.
 func (r *Replica) followHighWatermark(epoch kafka.LeaderEpoch, highWatermark kafka.Offset) {
 	r.mu.RLock()
 	before := r.Log().HighWatermark()
@@ -102,41 +101,41 @@ func (r *Replica) followHighWatermark(epoch kafka.LeaderEpoch, highWatermark kaf
 	}
 	r.mu.RUnlock()
 	if now != before {
-		r.wakeFetches() // Of consumers that read from a follower.
+		r.wakeFetches() // Consumers may be fetching from this follower.
 	}
 }
 
-// truncateDiverging cuts off what the leader does not have. It has told of the largest epoch
-// up to our last one that it knows, and where that ends; the logs are the same up to there,
-// or to where that epoch ends here (KIP-279).
-func (r *Replica) truncateDiverging(asked fetcher.Partition, diverging *kmsg.FetchResponseTopicPartitionDivergingEpoch) error {
+// truncateDiverging removes the records that the leader does not have. The leader reports its largest epoch that does
+// not exceed the follower's last epoch, and the end offset of that epoch. The logs match up to that offset or up to the
+// epoch's end in the local log, whichever is lower (KIP-279).
+func (r *Replica) truncateDiverging(requested fetcher.Partition, diverging *kmsg.FetchResponseTopicPartitionDivergingEpoch) error {
 	offset := kafka.Offset(diverging.EndOffset)
 	if _, ownEnd := r.Log().EndOffsetForEpoch(kafka.LeaderEpoch(diverging.Epoch)); ownEnd != kafka.UnknownOffset {
 		offset = min(offset, ownEnd)
 	}
-	if end := r.Log().LogEndOffset(); offset < 0 || offset >= end { // To cut nothing would have us ask the same again, without a pause.
-		return kafka.Errorf(kerr.InvalidRequest, "the leader of %v says that its log diverges at offset %d, and ours ends at %d", r.TopicPartition(), offset, end)
+	if end := r.Log().LogEndOffset(); offset < 0 || offset >= end { // Truncating nothing would repeat the same request in a tight loop.
+		return kafka.Errorf(kerr.InvalidRequest, "the leader of %v reports divergence at offset %d, but the local log ends at %d", r.TopicPartition(), offset, end)
 	}
 	log := r.manager.options.Logger
 	if highWatermark := r.Log().HighWatermark(); offset < highWatermark {
-		log.Warn("Truncating committed records: a leader was elected that does not have them", "partition", r.TopicPartition().String(),
-			"offset", int64(offset), "highWatermark", int64(highWatermark), "leader.epoch", int32(asked.LeaderEpoch))
+		log.Warn("Truncating committed records because the new leader does not have them", "partition", r.TopicPartition().String(),
+			"offset", int64(offset), "highWatermark", int64(highWatermark), "leader.epoch", int32(requested.LeaderEpoch))
 	} else {
 		log.Info("Truncating records that were never committed", "partition", r.TopicPartition().String(),
-			"offset", int64(offset), "logEndOffset", int64(r.Log().LogEndOffset()), "leader.epoch", int32(asked.LeaderEpoch))
+			"offset", int64(offset), "logEndOffset", int64(r.Log().LogEndOffset()), "leader.epoch", int32(requested.LeaderEpoch))
 	}
-	return r.write(func(l *storage.Log) error { return l.TruncateAsFollower(offset, asked.LeaderEpoch) })
+	return r.write(func(l *storage.Log) error { return l.TruncateAsFollower(offset, requested.LeaderEpoch) })
 }
 
-// beginAnew has the log begin where the leader's does, if that has no record that follows
-// ours: they were deleted there.
-func (r *Replica) beginAnew(asked fetcher.Partition, leaderStart kafka.Offset) error {
+// restartAtLeaderStart empties the log and restarts it at the leader's log start offset. This is necessary if the
+// leader has deleted the records that follow the local log end offset.
+func (r *Replica) restartAtLeaderStart(requested fetcher.Partition, leaderStart kafka.Offset) error {
 	start, end := r.Log().LogStartOffset(), r.Log().LogEndOffset()
 	if leaderStart <= end && start < end {
 		return kafka.Errorf(kerr.OffsetOutOfRange, "the leader of %v has no offset %d, although its log starts at %d",
-			r.TopicPartition(), asked.LogEndOffset, leaderStart)
+			r.TopicPartition(), requested.LogEndOffset, leaderStart)
 	}
-	r.manager.options.Logger.Info("Log begins anew where the leader's does", "partition", r.TopicPartition().String(),
+	r.manager.options.Logger.Info("Restarting the log at the leader's log start offset", "partition", r.TopicPartition().String(),
 		"offset", int64(leaderStart), "logEndOffset", int64(end))
-	return r.write(func(l *storage.Log) error { return l.RestartAsFollower(leaderStart, asked.LeaderEpoch) })
+	return r.write(func(l *storage.Log) error { return l.RestartAsFollower(leaderStart, requested.LeaderEpoch) })
 }

@@ -14,33 +14,33 @@ import (
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// history has a topic live through crashes, cut networks, reassignments among four brokers,
-// deletions, and changes of leaders, while producers write with acks=all to whoever believes to lead. In the end
-// every batch that was acknowledged is where it was said to be, and the replicas are equal.
-type history struct {
-	*brokers
-	random *rand.Rand // The test's goroutine alone uses it.
-	// durable says that followers and leader acknowledge only what is on disk, so that any
-	// number of brokers may lose their power. Otherwise one does at a time, when the others
-	// have everything.
+// clusterSim runs a topic on four brokers through random crashes, network partitions, reassignments, deletions and
+// leader changes. Meanwhile, producers write with acks=all to any broker that considers itself the leader. At the end,
+// every acknowledged batch must be at its acknowledged offset, and all replicas must be equal.
+type clusterSim struct {
+	*testCluster
+	rng *rand.Rand // rng is used only by the test's goroutine.
+	// durable is true if brokers acknowledge only synced records, so that any number of brokers may lose power.
+	// Otherwise only one broker crashes at a time, and only while all replicas are in sync.
 	durable bool
 	trace   []string
-	disks   map[kafka.NodeID]*memfs.FS // Of brokers that are down.
-	// watermarks are the high watermarks of leaders as they were last seen.
+	disks   map[kafka.NodeID]*memfs.FS // disks holds the disks of the brokers that are down.
+	// watermarks holds the last observed high watermark of each leader.
 	watermarks map[*broker]watermark
 
-	acked   sync.Mutex // Guards the fields below.
-	batches map[place]uint32
-	wrong   string
+	ackedMu   sync.Mutex // ackedMu guards the fields below.
+	batches   map[position]uint32
+	violation string
 }
 
-// place is where a batch was acknowledged. A topic may be deleted, and created anew.
-type place struct {
+// position identifies an acknowledged batch. It includes the topic ID, because the topic may be deleted and re-created.
+type position struct {
 	topicID kafka.UUID
 	offset  kafka.Offset
 }
@@ -51,94 +51,90 @@ type watermark struct {
 	offset  kafka.Offset
 }
 
-func TestHistoriesOfACluster(t *testing.T) {
-	seeds := uint64(100)
-	if testing.Short() {
-		seeds = 10
-	}
-	for seed := range seeds {
+func TestAcknowledgedRecordsSurviveRandomClusterFaults(t *testing.T) {
+	for seed := range testtier.Pick[uint64](6, 100) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			bubble.Test(t, func(t *testing.T) { liveThrough(t, seed) })
+			bubble.Test(t, func(t *testing.T) { runClusterSim(t, seed) })
 		})
 	}
 }
 
-func liveThrough(t *testing.T, seed uint64) {
+func runClusterSim(t *testing.T, seed uint64) {
 	topic := topicConfig()
-	h := &history{
-		random: rand.New(rand.NewPCG(seed, 0)), durable: seed%2 == 0, disks: map[kafka.NodeID]*memfs.FS{},
-		watermarks: map[*broker]watermark{}, batches: map[place]uint32{},
+	s := &clusterSim{
+		rng: rand.New(rand.NewPCG(seed, 0)), durable: seed%2 == 0, disks: map[kafka.NodeID]*memfs.FS{},
+		watermarks: map[*broker]watermark{}, batches: map[position]uint32{},
 	}
-	if h.durable {
+	if s.durable {
 		topic.FlushMessages = 1
 	}
-	h.brokers = newBrokers(t, topic)
+	s.testCluster = newTestCluster(t, topic)
 	lags := rand.New(rand.NewPCG(seed, 1))
 	var mu sync.Mutex
-	h.lag = func() time.Duration {
+	s.lag = func() time.Duration {
 		mu.Lock()
 		defer mu.Unlock()
 		return time.Duration(lags.IntN(50)) * time.Millisecond
 	}
-	h.startAll(4)
-	h.create()
-	h.net.SetLatency(time.Duration(h.random.IntN(30)) * time.Millisecond)
+	s.startAll(4)
+	s.create()
+	s.net.SetLatency(time.Duration(s.rng.IntN(30)) * time.Millisecond)
 
 	ctx, cancel := context.WithCancel(context.Background())
 	var producers sync.WaitGroup
 	defer producers.Wait()
 	defer cancel()
 	for i := range 3 {
-		producers.Go(func() { h.produce(ctx, i, rand.New(rand.NewPCG(seed, uint64(2+i)))) })
+		producers.Go(func() { s.produce(ctx, i, rand.New(rand.NewPCG(seed, uint64(2+i)))) })
 	}
 	for range 25 {
-		h.step()
-		for range 1 + h.random.IntN(20) {
-			time.Sleep(time.Duration(h.random.IntN(300)) * time.Millisecond)
-			h.checkWatermarks()
+		s.step()
+		for range 1 + s.rng.IntN(20) {
+			time.Sleep(time.Duration(s.rng.IntN(300)) * time.Millisecond)
+			s.checkWatermarks()
 		}
 	}
-	h.trace = append(h.trace, "the end")
-	for h.restart() {
+	s.trace = append(s.trace, "the end")
+	for s.restart() {
 	}
-	h.heal()
-	h.net.SetLatency(0)
-	h.await("the topic", func() bool { return h.controller.partition() != nil || h.tryCreate() == nil })
-	h.await("the replicas to be in sync", h.inSync)
-	h.await("an acknowledgement", h.hasAcknowledged)
+	s.reconnectAll()
+	s.net.SetLatency(0)
+	s.await("the topic", func() bool { return s.controller.partition() != nil || s.tryCreate() == nil })
+	s.await("the replicas to be in sync", s.inSync)
+	s.await("an acknowledgement", s.hasAcknowledged)
 	cancel()
 	producers.Wait()
-	h.await("the replicas to be at rest", h.atRest)
-	h.check()
+	s.await("the replicas to converge", s.converged)
+	s.check()
 }
 
-func (h *history) fatalf(format string, args ...any) {
-	h.t.Helper()
-	h.t.Logf("after %v", h.trace)
-	h.brokers.fatalf(format, args...)
+func (s *clusterSim) fatalf(format string, args ...any) {
+	s.t.Helper()
+	s.t.Logf("after %v", s.trace)
+	s.testCluster.fatalf(format, args...)
 }
 
-// produce writes to whoever believes to lead, one batch after the other.
-func (h *history) produce(ctx context.Context, producer int, random *rand.Rand) {
+// produce writes batches sequentially to any broker that considers itself the leader.
+func (s *clusterSim) produce(ctx context.Context, producer int, rng *rand.Rand) {
 	for n := 0; ctx.Err() == nil; n++ {
 		b := record.NewBuilder(record.NewOptions(0))
-		for i := range 1 + random.IntN(3) {
+		for i := range 1 + rng.IntN(3) {
 			b.Append(time.Now().UnixMilli(), nil, fmt.Appendf(nil, "record %d of batch %d of producer %d", i, n, producer))
 		}
-		live := h.live()
-		random.Shuffle(len(live), func(i, j int) { live[i], live[j] = live[j], live[i] })
+		live := s.live()
+		rng.Shuffle(len(live), func(i, j int) { live[i], live[j] = live[j], live[i] })
 		for _, leader := range live {
-			if m := leader.manager(); m != nil && h.produceTo(leader, m, b.Build()) {
+			if m := leader.manager(); m != nil && s.produceTo(leader, m, b.Build()) {
 				break
 			}
 		}
-		time.Sleep(time.Duration(random.IntN(100)) * time.Millisecond)
+		time.Sleep(time.Duration(rng.IntN(100)) * time.Millisecond)
 	}
 }
 
-// produceTo returns false if the broker does not lead.
-func (h *history) produceTo(b *broker, m *replica.Manager, batch record.Batch) bool {
+// produceTo produces one batch to the broker. It returns false if the broker rejects the append.
+func (s *clusterSim) produceTo(b *broker, m *replica.Manager, batch record.Batch) bool {
 	r, err := m.Replica(events)
 	if err != nil {
 		return false
@@ -157,19 +153,19 @@ func (h *history) produceTo(b *broker, m *replica.Manager, batch record.Batch) b
 		return true
 	}
 	if ok, err := batches[0].Acknowledged(); ok && err == nil && !b.isDead() {
-		h.acknowledged(place{r.TopicID(), a.FirstOffset}, crc)
+		s.acknowledged(position{r.TopicID(), a.FirstOffset}, crc)
 	}
 	return true
 }
 
-// hasAcknowledged reports whether a batch was acknowledged in the topic that there is now.
-func (h *history) hasAcknowledged() bool {
-	h.controller.mu.Lock()
-	topicID := h.controller.core.Image().Topic(events.Topic).ID
-	h.controller.mu.Unlock()
-	h.acked.Lock()
-	defer h.acked.Unlock()
-	for at := range h.batches {
+// hasAcknowledged reports whether a batch was acknowledged in the current incarnation of the topic.
+func (s *clusterSim) hasAcknowledged() bool {
+	s.controller.mu.Lock()
+	topicID := s.controller.core.Image().Topic(events.Topic).ID
+	s.controller.mu.Unlock()
+	s.ackedMu.Lock()
+	defer s.ackedMu.Unlock()
+	for at := range s.batches {
 		if at.topicID == topicID {
 			return true
 		}
@@ -177,82 +173,83 @@ func (h *history) hasAcknowledged() bool {
 	return false
 }
 
-func (h *history) acknowledged(at place, crc uint32) {
-	h.acked.Lock()
-	defer h.acked.Unlock()
-	if _, twice := h.batches[at]; twice {
-		h.wrong = fmt.Sprintf("two batches were acknowledged at offset %d", at.offset)
+func (s *clusterSim) acknowledged(at position, crc uint32) {
+	s.ackedMu.Lock()
+	defer s.ackedMu.Unlock()
+	if _, twice := s.batches[at]; twice {
+		s.violation = fmt.Sprintf("two batches were acknowledged at offset %d", at.offset)
 	}
-	h.batches[at] = crc
+	s.batches[at] = crc
 }
 
-func (h *history) step() {
-	live := h.live()
+func (s *clusterSim) step() {
+	live := s.live()
 	steps := []struct {
 		weight int
 		name   string
 		do     func() bool
 	}{
-		{3, "crash", func() bool { return len(live) > 0 && h.crashOne(live[h.random.IntN(len(live))]) }},
-		{1, "power failure", h.powerFailure},
-		{5, "restart", h.restart},
-		{3, "cut", func() bool { return h.cutTwo(live) }},
+		{3, "crash", func() bool { return len(live) > 0 && s.crashOne(live[s.rng.IntN(len(live))]) }},
+		{1, "power failure", s.powerFailure},
+		{5, "restart", s.restart},
+		{3, "cut", func() bool { return s.cutTwo(live) }},
 		{2, "isolate", func() bool {
 			if len(live) < 3 {
 				return false
 			}
-			b := live[h.random.IntN(len(live))]
-			h.mu.Lock()
-			defer h.mu.Unlock()
+			b := live[s.rng.IntN(len(live))]
+			s.mu.Lock()
+			defer s.mu.Unlock()
 			b.isolated = true
 			return true
 		}},
-		{3, "heal", func() bool { h.heal(); return true }},
-		{5, "reassignment", func() bool { h.reassign(h.someBrokers()); return true }},
-		{1, "cancelled reassignment", func() bool { h.reassign(nil); return true }},
+		{3, "reconnect", func() bool { s.reconnectAll(); return true }},
+		{5, "reassignment", func() bool { s.reassign(s.someBrokers()); return true }},
+		{1, "cancelled reassignment", func() bool { s.reassign(nil); return true }},
 		{1, "deletion", func() bool {
-			if h.controller.partition() == nil {
+			if s.controller.partition() == nil {
 				return false
 			}
-			h.deleteTopic()
+			s.deleteTopic()
 			return true
 		}},
 		{4, "new topic", func() bool {
-			return h.controller.partition() == nil && h.tryCreate() == nil
+			return s.controller.partition() == nil && s.tryCreate() == nil
 		}},
-		{2, "deleted records", func() bool { return len(live) > 0 && h.deleteRecords(live[h.random.IntN(len(live))]) }},
-		{2, "clean restart", func() bool { return len(live) > 0 && h.restartClean(live[h.random.IntN(len(live))]) }},
-		{1, "latency", func() bool { h.net.SetLatency(time.Duration(h.random.IntN(30)) * time.Millisecond); return true }},
+		{2, "deleted records", func() bool { return len(live) > 0 && s.deleteRecords(live[s.rng.IntN(len(live))]) }},
+		{2, "clean restart", func() bool { return len(live) > 0 && s.restartClean(live[s.rng.IntN(len(live))]) }},
+		{1, "latency", func() bool { s.net.SetLatency(time.Duration(s.rng.IntN(30)) * time.Millisecond); return true }},
 	}
 	total := 0
 	for _, step := range steps {
 		total += step.weight
 	}
-	n := h.random.IntN(total)
+	n := s.rng.IntN(total)
 	for _, step := range steps {
 		if n -= step.weight; n < 0 {
 			if step.do() {
-				h.trace = append(h.trace, step.name)
+				s.trace = append(s.trace, step.name)
 			}
 			return
 		}
 	}
 }
 
-// someBrokers gives replicas to move to. One alone may have what no disk has yet.
-func (h *history) someBrokers() []int32 {
+// someBrokers returns a random target for a reassignment. It returns a single broker only in durable mode, because a
+// single replica could otherwise lose unsynced records.
+func (s *clusterSim) someBrokers() []int32 {
 	brokers := []int32{1, 2, 3, 4}
-	h.random.Shuffle(4, func(i, j int) { brokers[i], brokers[j] = brokers[j], brokers[i] })
+	s.rng.Shuffle(4, func(i, j int) { brokers[i], brokers[j] = brokers[j], brokers[i] })
 	fewest := 2
-	if h.durable {
+	if s.durable {
 		fewest = 1
 	}
-	return brokers[:fewest+h.random.IntN(5-fewest)]
+	return brokers[:fewest+s.rng.IntN(5-fewest)]
 }
 
-// deleteRecords deletes some records if the broker leads, and does not wait for followers: some
-// may be away.
-func (h *history) deleteRecords(b *broker) bool {
+// deleteRecords deletes some records if the broker is the leader. It does not wait for followers, because some of them
+// may be down.
+func (s *clusterSim) deleteRecords(b *broker) bool {
 	m := b.manager()
 	if m == nil {
 		return false
@@ -266,75 +263,75 @@ func (h *history) deleteRecords(b *broker) bool {
 	return deletions[0].LowWatermark >= 0
 }
 
-func (h *history) restartClean(b *broker) bool {
-	b.end()
+func (s *clusterSim) restartClean(b *broker) bool {
+	b.kill()
 	<-b.done
-	h.disks[b.id] = b.disk
+	s.disks[b.id] = b.disk
 	return true
 }
 
-// crashOne takes the power from a broker. Without syncs it may lose what the others have, or
-// its disk, but then the next one must not before it is back in the ISR.
-func (h *history) crashOne(b *broker) bool {
-	options := memfs.CrashOptions{Seed: h.random.Uint64(), KeepPercent: []int{0, 50, 90}[h.random.IntN(3)]}
-	if !h.durable {
-		live := h.live()
-		if len(live) < 4 || !h.inSync() || slices.ContainsFunc(live, func(b *broker) bool { return b.manager() == nil }) {
+// crashOne simulates a power failure of one broker. Without syncs, the broker may lose records or its whole disk, so no
+// other broker may crash until it has rejoined the ISR.
+func (s *clusterSim) crashOne(b *broker) bool {
+	options := memfs.CrashOptions{Seed: s.rng.Uint64(), KeepPercent: []int{0, 50, 90}[s.rng.IntN(3)]}
+	if !s.durable {
+		live := s.live()
+		if len(live) < 4 || !s.inSync() || slices.ContainsFunc(live, func(b *broker) bool { return b.manager() == nil }) {
 			return false
 		}
 	}
-	h.disks[b.id] = h.crash(options, b)[b.id]
-	if !h.durable && h.random.IntN(2) == 0 {
-		h.disks[b.id] = newDisk(h.t, b.id)
+	s.disks[b.id] = s.crash(options, b)[b.id]
+	if !s.durable && s.rng.IntN(2) == 0 {
+		s.disks[b.id] = newDisk(s.t, b.id)
 	}
 	return true
 }
 
-func (h *history) powerFailure() bool {
-	if !h.durable {
+func (s *clusterSim) powerFailure() bool {
+	if !s.durable {
 		return false
 	}
-	for id, disk := range h.crash(memfs.CrashOptions{Seed: h.random.Uint64(), KeepPercent: 50}, h.live()...) {
-		h.disks[id] = disk
+	for id, disk := range s.crash(memfs.CrashOptions{Seed: s.rng.Uint64(), KeepPercent: 50}, s.live()...) {
+		s.disks[id] = disk
 	}
 	return true
 }
 
-func (h *history) restart() bool {
+func (s *clusterSim) restart() bool {
 	for id := range kafka.NodeID(5) {
-		if disk := h.disks[id]; disk != nil {
-			delete(h.disks, id)
-			h.start(id, disk)
+		if disk := s.disks[id]; disk != nil {
+			delete(s.disks, id)
+			s.start(id, disk)
 			return true
 		}
 	}
 	return false
 }
 
-func (h *history) cutTwo(live []*broker) bool {
+func (s *clusterSim) cutTwo(live []*broker) bool {
 	if len(live) < 2 {
 		return false
 	}
-	h.random.Shuffle(len(live), func(i, j int) { live[i], live[j] = live[j], live[i] })
-	h.net.Cut(live[0].host, live[1].host)
+	s.rng.Shuffle(len(live), func(i, j int) { live[i], live[j] = live[j], live[i] })
+	s.net.Cut(live[0].host, live[1].host)
 	return true
 }
 
-func (h *history) heal() {
-	live := h.live()
+func (s *clusterSim) reconnectAll() {
+	live := s.live()
 	for i, a := range live {
-		h.mu.Lock()
+		s.mu.Lock()
 		a.isolated = false
-		h.mu.Unlock()
+		s.mu.Unlock()
 		for _, b := range live[i+1:] {
-			h.net.Heal(a.host, b.host)
+			s.net.Heal(a.host, b.host)
 		}
 	}
 }
 
-// checkWatermarks looks at the high watermark of whoever believes to lead.
-func (h *history) checkWatermarks() {
-	for _, b := range h.live() {
+// checkWatermarks checks that no leader's high watermark decreases within a leader epoch.
+func (s *clusterSim) checkWatermarks() {
+	for _, b := range s.live() {
 		m := b.manager()
 		if m == nil {
 			continue
@@ -345,76 +342,76 @@ func (h *history) checkWatermarks() {
 		}
 		_, epoch, leads := r.Leadership()
 		now := watermark{topicID: r.TopicID(), epoch: epoch, offset: r.Log().HighWatermark()}
-		if last, ok := h.watermarks[b]; leads && ok && last.topicID == now.topicID && last.epoch == now.epoch && now.offset < last.offset {
-			h.fatalf("the high watermark of broker %d goes back from %d to %d in leader epoch %d", b.id, last.offset, now.offset, epoch)
+		if last, ok := s.watermarks[b]; leads && ok && last.topicID == now.topicID && last.epoch == now.epoch && now.offset < last.offset {
+			s.fatalf("the high watermark of broker %d goes back from %d to %d in leader epoch %d", b.id, last.offset, now.offset, epoch)
 		}
-		delete(h.watermarks, b)
+		delete(s.watermarks, b)
 		if _, again, _ := r.Leadership(); leads && again == epoch {
-			h.watermarks[b] = now
+			s.watermarks[b] = now
 		}
 	}
 }
 
-func (h *history) check() {
-	if h.wrong != "" {
-		h.fatalf("%s", h.wrong)
+func (s *clusterSim) check() {
+	if s.violation != "" {
+		s.fatalf("%s", s.violation)
 	}
-	for _, b := range h.live() {
-		h.checkStrays(b)
+	for _, b := range s.live() {
+		s.checkStrays(b)
 	}
-	h.checkBatches(h.equalRecords())
+	s.checkBatches(s.equalRecords())
 }
 
-// checkStrays looks whether replicas were deleted that the broker has left while it was away. A power
-// failure may have taken the id of a topic, and then nobody knows whose directory it is.
-func (h *history) checkStrays(b *broker) {
-	folders, err := b.disk.ReadDir("/data")
+// checkStrays checks that the broker deleted the replicas that it lost while it was down. A stray directory is allowed
+// only if a power failure has destroyed its topic ID.
+func (s *clusterSim) checkStrays(b *broker) {
+	dirs, err := b.disk.ReadDir("/data")
 	if err != nil {
-		h.fatalf("%v", err)
+		s.fatalf("%v", err)
 	}
-	for _, f := range folders {
+	for _, f := range dirs {
 		if !strings.HasSuffix(f.Name(), "-stray") {
 			continue
 		}
 		if c, err := storage.ReadContent(b.disk, "/data/"+f.Name()); err != nil || !c.TopicID.IsZero() {
-			h.fatalf("broker %d has set aside what was deleted or moved away: %+v, %v", b.id, c, err)
+			s.fatalf("broker %d kept a deleted or reassigned replica as a stray directory: %+v, %v", b.id, c, err)
 		}
 	}
 }
 
-// checkBatches looks whether offsets are dense, and whether what was acknowledged is there unless
-// it was deleted.
-func (h *history) checkBatches(all []byte) {
-	leader, err := h.live()[0].manager().Replica(events)
-	for _, b := range h.live() {
+// checkBatches checks that the offsets have no gaps and that every acknowledged batch is present, unless it was
+// deleted.
+func (s *clusterSim) checkBatches(records []byte) {
+	leader, err := s.live()[0].manager().Replica(events)
+	for _, b := range s.live() {
 		if err != nil {
 			leader, err = b.manager().Replica(events)
 		}
 	}
-	at, epoch, found := place{topicID: leader.TopicID()}, kafka.LeaderEpoch(0), 0
-	if len(all) > 0 {
-		at.offset = record.Batch(all).BaseOffset()
+	at, epoch, found := position{topicID: leader.TopicID()}, kafka.LeaderEpoch(0), 0
+	if len(records) > 0 {
+		at.offset = record.Batch(records).BaseOffset()
 	}
 	start, acknowledged := at.offset, 0
-	for len(all) > 0 {
-		b := record.Batch(all)
+	for len(records) > 0 {
+		b := record.Batch(records)
 		if b.BaseOffset() != at.offset || b.LeaderEpoch() < epoch {
-			h.fatalf("%v follows offset %d of epoch %d", b, at.offset, epoch)
+			s.fatalf("%v follows offset %d of epoch %d", b, at.offset, epoch)
 		}
-		if crc, ok := h.batches[at]; ok {
+		if crc, ok := s.batches[at]; ok {
 			if found++; crc != b.CRC() {
-				h.fatalf("at offset %d there is another batch than was acknowledged", at.offset)
+				s.fatalf("the batch at offset %d differs from the acknowledged batch", at.offset)
 			}
 		}
-		at.offset, epoch, all = b.NextOffset(), b.LeaderEpoch(), all[b.Size():]
+		at.offset, epoch, records = b.NextOffset(), b.LeaderEpoch(), records[b.Size():]
 	}
-	for p := range h.batches {
+	for p := range s.batches {
 		if p.topicID == at.topicID && p.offset >= start {
 			acknowledged++
 		}
 	}
 	if found != acknowledged {
-		h.fatalf("%d batches were acknowledged, %d are there", acknowledged, found)
+		s.fatalf("%d batches were acknowledged, but %d were found", acknowledged, found)
 	}
-	h.t.Logf("%d batches acknowledged, %d there, up to offset %d, leader epoch %d, %v", len(h.batches), found, at.offset, epoch, h.trace)
+	s.t.Logf("%d batches acknowledged, %d found, end offset %d, leader epoch %d, steps %v", len(s.batches), found, at.offset, epoch, s.trace)
 }

@@ -7,58 +7,58 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// TestIdlePartition lets a partition to which nobody writes lose a follower, and get it back:
-// the leader looks at it as long as there is something to decide. Hours later all are in sync,
-// and stay so when the first record comes.
-func TestIdlePartition(t *testing.T) {
+// An idle partition loses a follower and gets it back, which requires the leader to keep evaluating a follower that is
+// outside the ISR. Much later, all replicas must still be in sync and must stay in the ISR when a record arrives.
+func TestIdlePartitionKeepsISRCorrect(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		all := newBrokers(t, topicConfig())
-		all.startAll(3)
-		all.create()
-		all.await("the replicas to be at rest", all.atRest)
+		tc := newTestCluster(t, topicConfig())
+		tc.startAll(3)
+		tc.create()
+		tc.await("the replicas to converge", tc.converged)
 		for range 3 {
-			leader := all.controller.partition().Leader
-			for _, b := range all.live() {
+			leader := tc.controller.partition().Leader
+			for _, b := range tc.live() {
 				if b.id != leader {
-					disk := all.crash(memfs.CrashOptions{KeepPercent: 100}, b)[b.id]
-					all.await("the follower to leave", func() bool { return !all.inSync() })
-					all.start(b.id, disk)
+					disk := tc.crash(memfs.CrashOptions{KeepPercent: 100}, b)[b.id]
+					tc.await("the follower to leave", func() bool { return !tc.inSync() })
+					tc.start(b.id, disk)
 					break
 				}
 			}
-			all.await("the follower to be back", all.atRest)
-			time.Sleep(2 * time.Hour)
-			leaderEpoch := all.controller.partition().PartitionEpoch
-			all.append()
+			tc.await("the follower to be back", tc.converged)
+			time.Sleep(testtier.Pick(5*time.Minute, 2*time.Hour))
+			leaderEpoch := tc.controller.partition().PartitionEpoch
+			tc.append()
 			time.Sleep(2 * time.Minute)
-			if p := all.controller.partition(); !all.atRest() || p.PartitionEpoch != leaderEpoch {
-				all.fatalf("a record has come, and the in-sync replicas have changed")
+			if p := tc.controller.partition(); !tc.converged() || p.PartitionEpoch != leaderEpoch {
+				tc.fatalf("the ISR changed after a record was appended to an idle partition")
 			}
 		}
 	})
 }
 
 // append appends one record at the leader.
-func (all *brokers) append() {
-	all.t.Helper()
-	leader := all.controller.partition().Leader
-	for _, b := range all.live() {
+func (tc *testCluster) append() {
+	tc.t.Helper()
+	leader := tc.controller.partition().Leader
+	for _, b := range tc.live() {
 		if b.id != leader {
 			continue
 		}
 		r, err := b.manager().Replica(events)
 		if err != nil {
-			all.fatalf("%v", err)
+			tc.fatalf("%v", err)
 		}
 		batch := record.NewBuilder(record.NewOptions(0))
 		batch.Append(time.Now().UnixMilli(), nil, []byte("record"))
 		var appends replica.Appends
 		if _, err = appends.Append(r, batch.Build(), replica.AcksAll, producerstate.Append{Origin: record.Client}); err != nil {
-			all.fatalf("%v", err)
+			tc.fatalf("%v", err)
 		}
 		appends.Done()
 	}

@@ -9,15 +9,15 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// logReports holds what the controller needs to know about this node's logs, at most one report for each partition.
+// logReports holds the reports about this node's logs that are sent to the controller, at most one per partition.
 type logReports struct {
-	mu      sync.Mutex // Guards reports; leaf lock.
+	mu      sync.Mutex // mu guards reports. It is a leaf lock.
 	reports map[logreport.Key]*logReport
 }
 
 type logReport struct {
 	logreport.Report
-	// ready is false while the sync that the report announces is still under way.
+	// ready is false until the sync that the report announces has finished.
 	ready bool
 }
 
@@ -42,9 +42,8 @@ func (l *logReports) remove(key logreport.Key) {
 	delete(l.reports, key)
 }
 
-// LogReports returns the reports that belong into the next heartbeat. There is one for each replicated partition
-// without a leader, and one for each partition with a former ISR that this node leads and has synced. See also
-// reportOffline.
+// LogReports returns the reports to include in the next heartbeat. There is one for each replicated partition without a
+// leader, and one for each partition with a former ISR that this node leads and has synced. See also reportOffline.
 func (m *Manager) LogReports() []logreport.Report {
 	m.reports.mu.Lock()
 	defer m.reports.mu.Unlock()
@@ -77,15 +76,15 @@ func needsLogReports(p *metadata.Partition) bool {
 	return p.Leader == kafka.NoNode && len(p.Replicas) > 1
 }
 
-// reportLog updates the report of a replica that has just applied p. Without a leader the log is fenced, so its end
-// does not move until the next change of the partition.
+// reportLog updates the report of a replica after the partition metadata p was applied. A log without a leader is
+// fenced, so its end offset cannot change before the partition's metadata changes again.
 func (m *Manager) reportLog(r *Replica, p *metadata.Partition) {
 	log, report := r.Log(), newLogReport(r.topicID, r.TopicPartition().Partition, p)
 	switch {
 	case p.Leader == m.options.NodeID && len(p.FormerISR) > 0:
 		if report.State = logreport.Synced; m.reports.put(report) {
 			log.OnFlushed(func(err error) {
-				if err == nil { // Otherwise this node is about to lose the leadership.
+				if err == nil { // After a failed sync, this node is about to lose the leadership.
 					m.publish(report)
 				}
 			})
@@ -113,8 +112,9 @@ func (m *Manager) reportLog(r *Replica, p *metadata.Partition) {
 	}
 }
 
-// reportOffline is reportLog for a replica whose log cannot be opened. A member of the ELR reports this even while the
-// partition has a leader, because it must not stay eligible without its log.
+// reportOffline is like reportLog, but for a replica whose log cannot be opened. A member of the eligible leader
+// replicas (ELR) sends this report even while the partition has a leader, because it must not stay eligible without its
+// log.
 func (m *Manager) reportOffline(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition) {
 	report := newLogReport(topicID, tp.Partition, p)
 	if !needsLogReports(p) && !slices.Contains(p.ELR, m.options.NodeID) {

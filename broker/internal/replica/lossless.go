@@ -3,48 +3,26 @@ package replica
 import (
 	"context"
 	"slices"
-	"sync"
 
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// losslessMarks queues the replicas whose log must gain or lose its lossless mark (see storage.Log.IsLossless). The
-// mark needs a sync, which must not delay the goroutine that applies the metadata.
+// losslessMarks queues the replicas whose log needs its lossless mark set or removed (see storage.Log.IsLossless).
+// Changing the mark requires a sync, which must not delay the goroutine that applies metadata.
 type losslessMarks struct {
-	mu      sync.Mutex // Guards waiting; leaf lock.
-	waiting map[*Replica]struct{}
-	wake    chan struct{} // Capacity 1: a replica is waiting.
+	*workQueue[struct{}]
 }
 
-func newLosslessMarks() *losslessMarks {
-	return &losslessMarks{waiting: map[*Replica]struct{}{}, wake: make(chan struct{}, 1)}
-}
-
-// check queues the replica if its log's mark is not what it should be.
-func (l *losslessMarks) check(r *Replica) {
-	if r.wantsLosslessMark() == r.Log().IsLossless() {
-		return
-	}
-	l.mu.Lock()
-	l.waiting[r] = struct{}{}
-	l.mu.Unlock()
-	select {
-	case l.wake <- struct{}{}:
-	default:
+// check queues the replica if its log's lossless mark must change.
+func (l losslessMarks) check(r *Replica) {
+	if r.wantsLosslessMark() != r.Log().IsLossless() {
+		l.put(struct{}{}, r)
 	}
 }
 
-func (l *losslessMarks) take() map[*Replica]struct{} {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	taken := l.waiting
-	l.waiting = map[*Replica]struct{}{}
-	return taken
-}
-
-// wantsLosslessMark reports whether the log should have the mark. A log gets it only while the replica is in the ISR,
-// because only then is it known to have recovered what an earlier crash took. Without a leader nothing is written, so
-// the log keeps the mark for the coming election even if flush.messages has been changed.
+// wantsLosslessMark reports whether the log should have the lossless mark. A log gets the mark only while the replica
+// is in the ISR, because only then is it known to have recovered any records lost in an earlier crash. A partition
+// without a leader is not written, so its log keeps the mark for the next election even if flush.messages has changed.
 func (r *Replica) wantsLosslessMark() bool {
 	r.mu.RLock()
 	registration := r.core.Registration()
@@ -57,7 +35,7 @@ func (r *Replica) wantsLosslessMark() bool {
 	return log.Config().FlushMessages == 1 && len(registration.Replicas) > 1 && (inISR || log.IsLossless())
 }
 
-// runLosslessMarks sets and removes marks until ctx ends.
+// runLosslessMarks sets and removes the lossless marks of the queued replicas until ctx is done.
 func (m *Manager) runLosslessMarks(ctx context.Context) error {
 	for {
 		select {

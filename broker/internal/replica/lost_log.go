@@ -12,34 +12,34 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// openLog returns the log of a replica. One that this node has lost, with its disk or its directory,
-// begins empty and is copied from the leader.
+// openLog opens or creates the log of a replica. If this node has lost the log together with its disk or directory,
+// openLog creates an empty log, which is then replicated from the leader.
 //
-// Differs from Kafka: a replica that has lost its log stays offline until another one leads. There
-// it may be elected as the last known leader, and all others then cut their logs to its empty one.
-// It also stays offline until the controller has taken it out of the ELR, which its log report causes.
+// Differs from Kafka: a replica that has lost its log stays offline until another replica is the leader. In Kafka, it
+// may be elected as the last known leader, and all other replicas then truncate their logs to match its empty log. The
+// replica also stays offline until its log report has made the controller remove it from the ELR.
 func (m *Manager) openLog(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition, isNew bool) (*storage.Log, error) {
 	logs, self := m.options.Logs, m.options.NodeID
 	dir, _ := p.Directory(self)
-	elsewhere := slices.ContainsFunc(p.Replicas, func(id kafka.NodeID) bool {
-		theirs, _ := p.Directory(id)
-		return id != self && theirs != kafka.LostDirectory
+	hasOtherCopy := slices.ContainsFunc(p.Replicas, func(id kafka.NodeID) bool {
+		otherDir, _ := p.Directory(id)
+		return id != self && otherDir != kafka.LostDirectory
 	})
 	switch {
 	case isNew:
 		return logs.Create(tp, topicID, m.dirOfNew(tp, dir))
-	case !elsewhere || !logs.Lost(tp, topicID, dir):
+	case !hasOtherCopy || !logs.Lost(tp, topicID, dir):
 		return logs.Resume(tp, topicID, dir)
 	case p.Leader == self || p.Leader == kafka.NoNode || slices.Contains(p.ELR, self):
-		return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v is in none of log.dirs any more, and no other replica leads that it could be copied from: "+
-			"start the other replicas or bring back its disk; 'moldau cluster status' shows what is missing", tp)
+		return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v is missing from all log.dirs, and no other replica is the leader, so it cannot be replicated: "+
+			"start the other replicas or restore the disk; 'moldau cluster status' shows what is missing", tp)
 	}
 	return logs.Resume(tp, topicID, kafka.UnassignedDirectory)
 }
 
-// disownOffline has other replicas lead, and commit, without those of this node that have no usable
-// log: the controller is told that they are in a lost directory. It is called as long as there are any.
-func (m *Manager) disownOffline(ctx context.Context) {
+// reportOfflineAsLost assigns this node's replicas that have no usable log to the lost directory, so that other
+// replicas lead and commit without them. It is called periodically while such replicas exist.
+func (m *Manager) reportOfflineAsLost(ctx context.Context) {
 	image, self := m.image.Load(), m.options.NodeID
 	lost := kmsg.AssignReplicasToDirsRequestDirectory{ID: kafka.LostDirectory}
 	for tp := range m.offline.all() {
@@ -54,12 +54,12 @@ func (m *Manager) disownOffline(ctx context.Context) {
 	if len(lost.Topics) > 0 {
 		req := m.assignRequest(nil)
 		req.Directories = append(req.Directories, lost)
-		_, _ = m.options.Controller.AssignReplicasToDirs(ctx, req) // The metadata tell whether to say it again.
+		_, _ = m.options.Controller.AssignReplicasToDirs(ctx, req) // After a failure, the next call sends the request again.
 	}
 }
 
-// isCountedOn reports whether a partition needs a node's replica to commit, or may elect it later. In
-// the second case the loss must be stored in the metadata, because the node forgets it when it restarts.
+// isCountedOn reports whether a partition needs the node's replica to commit records, or may elect it later. In the
+// second case, the loss of the log must be stored in the metadata, because the node forgets the loss when it restarts.
 func isCountedOn(p *metadata.Partition, id kafka.NodeID) bool {
 	if p.Leader != kafka.NoNode {
 		return slices.Contains(p.ISR, id)

@@ -19,33 +19,33 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// afterEachLoss runs a test for each way in which a broker that has stopped loses a log.
-func afterEachLoss(t *testing.T, test func(all *brokers, lose func(*broker) *memfs.FS)) {
+// afterEachLoss runs a test once for each way in which a stopped broker can lose a log.
+func afterEachLoss(t *testing.T, test func(tc *testCluster, lose func(*broker) *memfs.FS)) {
 	t.Helper()
 	for name, lose := range map[string]func(*broker) *memfs.FS{
-		"disk replaced": func(b *broker) *memfs.FS { return nthDisk(b.all.t, b.id, 2) },
+		"disk replaced": func(b *broker) *memfs.FS { return nthDisk(b.cluster.t, b.id, 2) },
 		"directory removed": func(b *broker) *memfs.FS {
 			if err := b.disk.RemoveAll("/data/" + events.String()); err != nil {
-				b.all.t.Fatal(err)
+				b.cluster.t.Fatal(err)
 			}
 			return b.disk
 		},
 		"directory removed after a crash": func(b *broker) *memfs.FS {
-			// Nothing was synced: only the high watermark tells of records.
+			// Nothing was synced, so only the high watermark checkpoint shows that the log had records.
 			if err := errors.Join(b.disk.RemoveAll("/data/"+events.String()), checkpoint.RemoveCleanShutdown(b.disk, "/data"),
 				checkpoint.WriteOffsets(b.disk, "/data/"+checkpoint.RecoveryPointFile, nil)); err != nil {
-				b.all.t.Fatal(err)
+				b.cluster.t.Fatal(err)
 			}
 			return b.disk
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inCluster(t, topicConfig(), func(t *testing.T, all *brokers) {
-				all.produce(5)
-				want := all.equalRecords()
-				test(all, lose)
-				all.await("the replicas to be at rest", all.atRest)
-				if got := all.equalRecords(); !bytes.Equal(got, want) {
+			inCluster(t, topicConfig(), func(t *testing.T, tc *testCluster) {
+				tc.produce(5)
+				want := tc.equalRecords()
+				test(tc, lose)
+				tc.await("the replicas to converge", tc.converged)
+				if got := tc.equalRecords(); !bytes.Equal(got, want) {
 					t.Errorf("%d of %d bytes are left", len(got), len(want))
 				}
 			})
@@ -53,98 +53,100 @@ func afterEachLoss(t *testing.T, test func(all *brokers, lose func(*broker) *mem
 	}
 }
 
-// leave stops a broker and lets its session end.
-func (b *broker) leave() {
-	b.end()
+// stopAndExpire stops a broker and waits until its session has expired.
+func (b *broker) stopAndExpire() {
+	b.kill()
 	<-b.done
 	time.Sleep(15 * time.Second)
 }
 
 func TestLostLogIsCopiedFromTheLeader(t *testing.T) {
-	afterEachLoss(t, func(all *brokers, lose func(*broker) *memfs.FS) {
-		b := all.leader()
-		b.leave()
-		all.start(b.id, lose(b))
+	afterEachLoss(t, func(tc *testCluster, lose func(*broker) *memfs.FS) {
+		b := tc.leader()
+		b.stopAndExpire()
+		tc.start(b.id, lose(b))
 	})
 }
 
-// The last leader is the controller's best guess, and the others would cut their logs to its.
+// The controller would prefer the last known leader, and the other replicas would then truncate their logs to match its
+// empty log.
 func TestLastLeaderDoesNotLeadWithoutItsLog(t *testing.T) {
-	afterEachLoss(t, func(all *brokers, lose func(*broker) *memfs.FS) {
-		were := all.live()
-		for _, b := range were {
-			b.leave()
+	afterEachLoss(t, func(tc *testCluster, lose func(*broker) *memfs.FS) {
+		previous := tc.live()
+		for _, b := range previous {
+			b.stopAndExpire()
 		}
-		all.start(1, were[0].disk)
-		all.start(2, were[1].disk)
-		all.start(3, lose(were[2]))
+		tc.start(1, previous[0].disk)
+		tc.start(2, previous[1].disk)
+		tc.start(3, lose(previous[2]))
 		time.Sleep(time.Minute)
-		all.electUnclean()
+		tc.electUnclean()
 	})
 }
 
-// The checkpoints that tell of the loss are written anew, while another replica is waited for.
-func TestLossOfALogOutlastsARestart(t *testing.T) {
-	afterEachLoss(t, func(all *brokers, lose func(*broker) *memfs.FS) {
-		were := all.live()
-		for _, b := range were {
-			b.leave()
+// The broker rewrites the checkpoints that prove the loss while it waits for another replica. The loss must still be
+// detected after a restart.
+func TestLogLossIsRememberedAcrossRestart(t *testing.T) {
+	afterEachLoss(t, func(tc *testCluster, lose func(*broker) *memfs.FS) {
+		previous := tc.live()
+		for _, b := range previous {
+			b.stopAndExpire()
 		}
-		disk := lose(were[2])
-		all.start(3, disk)
+		disk := lose(previous[2])
+		tc.start(3, disk)
 		time.Sleep(15 * time.Second)
-		all.live()[0].leave()
-		all.start(3, disk)
+		tc.live()[0].stopAndExpire()
+		tc.start(3, disk)
 		time.Sleep(15 * time.Second)
-		all.start(1, were[0].disk)
-		all.start(2, were[1].disk)
+		tc.start(1, previous[0].disk)
+		tc.start(2, previous[1].disk)
 		time.Sleep(15 * time.Second)
-		all.electUnclean()
+		tc.electUnclean()
 	})
 }
 
-func (all *brokers) electUnclean() {
+func (tc *testCluster) electUnclean() {
 	elect := kmsg.NewPtrElectLeadersRequest()
-	elect.ElectionType = 1 // Unclean.
-	_, _ = all.controller.do(func(c *controller.Core, now time.Time) controller.Result { return c.ElectLeaders(now, elect) })
+	elect.ElectionType = 1 // Type 1 is an unclean election.
+	_, _ = tc.controller.do(func(c *controller.Core, now time.Time) controller.Result { return c.ElectLeaders(now, elect) })
 }
 
-func TestOthersLeadWhatABrokerCannotOpen(t *testing.T) {
+func TestLeadershipMovesIfLogCannotBeOpened(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		all := newBrokers(t, topicConfig())
-		all.startAll(3)
-		full := all.live()[0]
+		tc := newTestCluster(t, topicConfig())
+		tc.startAll(3)
+		full := tc.live()[0]
 		full.disk.SetCapacity(1)
-		all.create()
-		all.await("a leader", func() bool { return all.leader() != nil })
-		all.produce(2)
+		tc.create()
+		tc.await("a leader", func() bool { return tc.leader() != nil })
+		tc.produce(2)
 		full.disk.SetCapacity(-1)
-		all.await("the replicas to be at rest", all.atRest)
+		tc.await("the replicas to converge", tc.converged)
 	})
 }
 
-func TestPartitionThatHasMovedAwayIsOfflineNoMore(t *testing.T) {
+func TestReassignedPartitionIsNoLongerOffline(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		all := newBrokers(t, topicConfig())
-		all.startAll(3)
-		full := all.live()[2]
+		tc := newTestCluster(t, topicConfig())
+		tc.startAll(3)
+		full := tc.live()[2]
 		full.disk.SetCapacity(1)
-		all.create()
-		all.await("the failure", func() bool { return full.manager().NumOffline() == 1 })
-		all.reassign([]int32{1, 2})
-		all.await("clients to be sent on", func() bool {
+		tc.create()
+		tc.await("the failure", func() bool { return full.manager().NumOffline() == 1 })
+		tc.reassign([]int32{1, 2})
+		tc.await("NOT_LEADER_OR_FOLLOWER from the former replica", func() bool {
 			_, err := full.manager().Replica(events)
 			return errors.Is(err, kerr.NotLeaderForPartition)
 		})
 	})
 }
 
-// Disks of one size are full at the same moment, and each replica leaves the partition to the
-// others. Without a leader nobody could read, nor delete records.
+// Disks of equal size fill up at the same time, and each replica then reports itself as lost. The partition must keep a
+// leader, because clients could otherwise neither read nor delete records.
 func TestPartitionHasALeaderWhenAllDisksAreFull(t *testing.T) {
-	inCluster(t, topicConfig(), func(t *testing.T, all *brokers) {
-		all.produce(1)
-		leader := all.leader()
+	inCluster(t, topicConfig(), func(t *testing.T, tc *testCluster) {
+		tc.produce(1)
+		leader := tc.leader()
 		r, err := leader.manager().Replica(events)
 		if err != nil {
 			t.Fatal(err)
@@ -157,7 +159,7 @@ func TestPartitionHasALeaderWhenAllDisksAreFull(t *testing.T) {
 			_, err = appends.Append(r, b.Build(), replica.AcksLeader, producerstate.Append{Origin: record.Client})
 			return err
 		}
-		for _, b := range all.live()[1:] {
+		for _, b := range tc.live()[1:] {
 			b.disk.SetCapacity(1)
 		}
 		if err := errors.Join(write(), write()); err != nil {
@@ -165,43 +167,43 @@ func TestPartitionHasALeaderWhenAllDisksAreFull(t *testing.T) {
 		}
 		leader.disk.SetCapacity(1)
 		if errors.Join(write(), write()) == nil {
-			t.Fatal("a full disk takes records")
+			t.Fatal("an append to a full disk succeeded")
 		}
 		time.Sleep(time.Minute)
-		if all.controller.partition().Leader == kafka.NoNode {
-			all.fatalf("nobody leads")
+		if tc.controller.partition().Leader == kafka.NoNode {
+			tc.fatalf("the partition has no leader")
 		}
 	})
 }
 
-// What a follower knows to be committed may be other records than its coordinator has written.
-func TestCoordinatorIsNotToldTheHighWatermarkOfAnotherLeader(t *testing.T) {
-	inCluster(t, topicConfig(), func(t *testing.T, all *brokers) {
-		all.produce(1)
-		all.await("the replicas to be at rest", all.atRest)
-		for _, b := range all.live() {
-			if got := (replica.CoordinatorLog{Manager: b.manager()}).HighWatermark(events); (got > 0) != (b == all.leader()) {
+// A follower's high watermark may cover records that differ from those that its own coordinator wrote.
+func TestCoordinatorLogHidesHighWatermarkOnFollower(t *testing.T) {
+	inCluster(t, topicConfig(), func(t *testing.T, tc *testCluster) {
+		tc.produce(1)
+		tc.await("the replicas to converge", tc.converged)
+		for _, b := range tc.live() {
+			if got := (replica.CoordinatorLog{Manager: b.manager()}).HighWatermark(events); (got > 0) != (b == tc.leader()) {
 				t.Errorf("broker %d: %d", b.id, got)
 			}
 		}
 	})
 }
 
-func TestOnlyReplicaThatIsLostBeginsElsewhereWhenAsked(t *testing.T) {
+func TestLostOnlyReplicaNeedsUncleanElectionToMove(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		all := newBrokers(t, topicConfig())
-		all.replicated = 1
-		all.startAll(2)
-		all.create()
-		all.live()[0].leave()
-		all.start(1, nthDisk(t, 1, 2))
-		all.reassign([]int32{2})
+		tc := newTestCluster(t, topicConfig())
+		tc.replicationFactor = 1
+		tc.startAll(2)
+		tc.create()
+		tc.live()[0].stopAndExpire()
+		tc.start(1, nthDisk(t, 1, 2))
+		tc.reassign([]int32{2})
 		time.Sleep(time.Minute)
-		if all.leader() != nil {
-			all.fatalf("an empty log leads unasked")
+		if tc.leader() != nil {
+			tc.fatalf("a replica with an empty log became the leader without an unclean election")
 		}
-		all.electUnclean()
-		all.await("the replica to be at rest", all.atRest)
-		all.produce(1)
+		tc.electUnclean()
+		tc.await("the replica to converge", tc.converged)
+		tc.produce(1)
 	})
 }

@@ -21,24 +21,26 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// Options are what a Manager needs to know.
+// Options configures a Manager.
 type Options struct {
 	NodeID kafka.NodeID
 	Logs   *storage.Manager
 	Logger *slog.Logger
 	// ReplicaLagTimeMax is replica.lag.time.max.ms.
 	ReplicaLagTimeMax time.Duration
-	// Controller is asked for changes of ISRs and told of log directories.
+	// Controller receives ISR changes and log directory assignments.
 	Controller Controller
 	// BrokerEpoch returns the epoch of this broker's registration.
 	BrokerEpoch func() kafka.BrokerEpoch
 	// OnLogReport, if not nil, is called when LogReports has a new report. It must not block.
 	OnLogReport func()
-	// Fetch is how the partitions are fetched that this node follows.
+	// Fetch configures the replication of the partitions that this node follows.
 	Fetch FetchOptions
-	// ReplicationWindows and AlterLogDirsWindows are those of the quotas.
+	// ReplicationWindows and AlterLogDirsWindows are the sample windows of the replication quotas and of the quota for
+	// moves between log directories.
 	ReplicationWindows, AlterLogDirsWindows rate.Windows
-	// AlterLogDirsThreads is how many logs are copied between log directories at a time, one at least.
+	// AlterLogDirsThreads is the number of logs that are copied between log directories concurrently. A value below 1
+	// means 1.
 	AlterLogDirsThreads int
 }
 
@@ -46,31 +48,31 @@ type Options struct {
 type Manager struct {
 	options Options
 
-	// applying is held while the metadata is followed, or offline partitions are
-	// tried again; before any other lock.
+	// applying is held while metadata is applied or offline partitions are retried. It is acquired before any other
+	// lock.
 	applying sync.Mutex
 
-	mu       sync.RWMutex // Guards replicas and topics.
+	mu       sync.RWMutex // mu guards replicas and topics.
 	replicas map[kafka.TopicPartition]*Replica
 	topics   topicStats
 
 	image atomic.Pointer[metadata.Image]
 
 	produces *purgatory.Purgatory[*Replica]
-	fetches  *purgatory.Purgatory[any] // Watched by *Replica and *fetchsession.Session.
+	fetches  *purgatory.Purgatory[any] // The keys are of type *Replica or *fetchsession.Session.
 	deletes  *purgatory.Purgatory[*Replica]
-	isr      *isrChanges
+	isr      isrChanges
 
 	assignments *dirAssignments
 	offline     *offlinePartitions
 	reports     logReports
-	lossless    *losslessMarks
+	lossless    losslessMarks
 	fetchers    *fetchers
 	throttles   throttles
 	moves       *moves
 }
 
-// New returns a Manager that hosts nothing yet.
+// New returns a Manager without replicas.
 func New(options Options) *Manager {
 	m := &Manager{
 		options:  options,
@@ -79,11 +81,11 @@ func New(options Options) *Manager {
 		produces: purgatory.New[*Replica]("Produce"),
 		fetches:  purgatory.New[any]("Fetch"),
 		deletes:  purgatory.New[*Replica]("DeleteRecords"),
-		isr:      newISRChanges(),
+		isr:      isrChanges{newWorkQueue[*partition.ISRChange]()},
 
 		assignments: newDirAssignments(),
 		offline:     newOfflinePartitions(),
-		lossless:    newLosslessMarks(),
+		lossless:    losslessMarks{newWorkQueue[struct{}]()},
 		moves:       newMoves(),
 		throttles: throttles{
 			leader: newThrottle(options.ReplicationWindows), follower: newThrottle(options.ReplicationWindows), alterLogDirs: newThrottle(options.AlterLogDirsWindows),
@@ -94,8 +96,8 @@ func New(options Options) *Manager {
 	return m
 }
 
-// Run lets waiting operations expire and asks the controller for changes of
-// ISRs, until ctx ends; then it ends the fetches from leaders, and returns nil.
+// Run performs the manager's background work, such as expiring delayed operations and sending ISR changes, until ctx is
+// done. It then stops the replica fetchers and returns nil.
 func (m *Manager) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	for _, run := range []func(context.Context) error{m.produces.Run, m.fetches.Run, m.deletes.Run} {
@@ -113,13 +115,12 @@ func (m *Manager) Run(ctx context.Context) error {
 
 func (m *Manager) now() time.Time { return time.Now() }
 
-// Image returns the metadata that the replicas follow.
+// Image returns the metadata image that was applied last.
 func (m *Manager) Image() *metadata.Image { return m.image.Load() }
 
-// Replica gives this node's replica of a partition, or an error:
-// NOT_LEADER_OR_FOLLOWER when the partition lives elsewhere, or not here yet,
-// UNKNOWN_TOPIC_OR_PARTITION when there is none, KAFKA_STORAGE_ERROR when its
-// log directory is offline.
+// Replica returns this node's replica of a partition. It returns NOT_LEADER_OR_FOLLOWER if the partition is not or not
+// yet hosted here, UNKNOWN_TOPIC_OR_PARTITION if it does not exist, and KAFKA_STORAGE_ERROR if its log or log directory
+// is offline.
 func (m *Manager) Replica(tp kafka.TopicPartition) (*Replica, error) {
 	m.mu.RLock()
 	r, ok := m.replicas[tp]
@@ -131,7 +132,7 @@ func (m *Manager) Replica(tp kafka.TopicPartition) (*Replica, error) {
 		}
 		return r, nil
 	case m.image.Load().Partition(tp) == nil:
-		return nil, unknown(tp)
+		return nil, unknownPartition(tp)
 	case m.offline.has(tp):
 		return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v is offline", tp)
 	default:
@@ -139,7 +140,7 @@ func (m *Manager) Replica(tp kafka.TopicPartition) (*Replica, error) {
 	}
 }
 
-// All returns the replicas in no order.
+// All returns all replicas of this node, in no particular order.
 func (m *Manager) All() []*Replica {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -152,8 +153,8 @@ func (m *Manager) All() []*Replica {
 
 // isEligible reports whether the controller would accept the node into the ISR.
 //
-// Differs from Kafka: a replica whose log directory is offline is not expected to join either. There
-// a leader waits for it with each record, until replica.lag.time.max.ms are over.
+// Differs from Kafka: a replica whose log directory is offline is not expected to join the ISR. In Kafka, the leader
+// delays every record for such a replica until replica.lag.time.max.ms has passed.
 func (r *Replica) isEligible(id kafka.NodeID, epoch kafka.BrokerEpoch) bool {
 	image := r.manager.image.Load()
 	b := image.Broker(id)
@@ -168,7 +169,7 @@ func (r *Replica) isEligible(id kafka.NodeID, epoch kafka.BrokerEpoch) bool {
 	return ok && b.HasOnlineDirectory(dir)
 }
 
-// superseded reports whether the node has registered anew since that epoch.
+// superseded reports whether the node has registered again with a broker epoch newer than the given one.
 func (m *Manager) superseded(id kafka.NodeID, epoch kafka.BrokerEpoch) bool {
 	b := m.image.Load().Broker(id)
 	return epoch >= 0 && b != nil && b.Epoch > epoch
@@ -179,13 +180,12 @@ func (m *Manager) alive(id kafka.NodeID) bool {
 	return b != nil && !b.Fenced
 }
 
-// Apply follows a change of the metadata: it opens and creates logs, makes
-// replicas leaders and followers, and deletes what has gone. It is called for
-// each change in order, by one goroutine.
+// Apply applies a metadata change. It opens and creates logs, makes replicas leaders or followers, and deletes the logs
+// of removed replicas. One goroutine must call it for each change, in order.
 func (m *Manager) Apply(delta *metadata.Delta, image *metadata.Image) {
 	m.applying.Lock()
 	defer m.applying.Unlock()
-	// What the first image has may have been here before this start.
+	// Partitions in the first image may already have logs from before this start.
 	started := m.image.Swap(image).Offset() >= 0
 	var changed errgroup.Group
 	changed.SetLimit(applyParallel)
@@ -207,8 +207,8 @@ func (m *Manager) Apply(delta *metadata.Delta, image *metadata.Image) {
 	m.fetchers.fetch(image)
 }
 
-// applyParallel bounds how many logs are created at once: file systems gain
-// from some parallelism when directories are made.
+// applyParallel limits how many logs are created concurrently. File systems create directories faster with some
+// parallelism.
 const applyParallel = 4
 
 func (m *Manager) hadReplica(topic *metadata.Topic, id int32) bool {
@@ -219,8 +219,8 @@ func (m *Manager) hadReplica(topic *metadata.Topic, id int32) bool {
 	return p != nil && p.HasReplica(m.options.NodeID)
 }
 
-// applyPartition follows the metadata of one partition. isNew says that this node cannot
-// have had it before.
+// applyPartition applies the metadata of one partition. isNew is true if this node cannot have hosted the partition
+// before.
 func (m *Manager) applyPartition(topic *metadata.Topic, id int32, isNew bool) {
 	tp := kafka.TopicPartition{Topic: topic.Name, Partition: id}
 	p := topic.Partition(id)
@@ -233,7 +233,7 @@ func (m *Manager) applyPartition(topic *metadata.Topic, id int32, isNew bool) {
 		err = r.update(registrationOf(p), m.now())
 	}
 	if dir, _ := p.Directory(m.options.NodeID); err == nil && dir == kafka.LostDirectory {
-		m.assignments.add(r) // It may have been disowned just before it could be opened.
+		m.assignments.add(r) // The replica may have been reported as lost just before its log could be opened.
 	}
 	m.noteOffline(tp, isNew, err)
 	if err != nil {
@@ -251,7 +251,7 @@ func registrationOf(p *metadata.Partition) partition.Registration {
 	}
 }
 
-// host returns the replica, creating it and its log if need be.
+// host returns the replica, and creates the replica and its log if necessary.
 func (m *Manager) host(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition, isNew bool) (*Replica, error) {
 	m.mu.RLock()
 	r, ok := m.replicas[tp]
@@ -266,7 +266,7 @@ func (m *Manager) host(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.
 	r = &Replica{manager: m, topicID: topicID, core: partition.New(m.options.NodeID)}
 	r.log.Store(log)
 	r.eligible = r.isEligible
-	log.OnDurableEnd(r.reconsider)
+	log.OnDurableEnd(r.recheck)
 	m.mu.Lock()
 	r.stats = m.topics.hold(tp.Topic)
 	m.replicas[tp] = r
@@ -294,19 +294,18 @@ func (m *Manager) remove(tp kafka.TopicPartition, topicID kafka.UUID) {
 	switch log, onDisk := m.options.Logs.Log(tp); {
 	case ok && r.topicID == topicID:
 		r.retire()
-	case ok || !onDisk || log.Damage() == nil || !log.IsOf(topicID): // Nobody hosts a damaged log.
+	case ok || !onDisk || log.Damage() == nil || !log.IsOf(topicID): // A damaged log has no replica, but must be deleted too.
 		return
 	}
 	if err := m.options.Logs.Delete(tp); err != nil {
-		m.options.Logger.Error("Log of a deleted partition stays on disk", "partition", tp.String(), "error", err)
+		m.options.Logger.Error("Failed to delete the log of a removed partition", "partition", tp.String(), "error", err)
 	}
 }
 
-// RemoveStrays takes the logs on disk out of service that, by the metadata, are not this node's.
-// Those that the node is known to have left while it was down, since their topic was deleted or
-// the partition moved away, are deleted. Of the others nobody knows: their directories are set aside,
-// for they may be the only copies in a cluster that has lost its metadata. One that cannot be
-// moved stays, and is not taken for that of another topic.
+// RemoveStrays takes out of service the logs on disk that the metadata does not assign to this node. It deletes the
+// logs in left, whose topic was deleted or whose partition was reassigned while the node was down. The other logs are
+// of unknown origin and may be the only copies in a cluster that has lost its metadata, so their directories are
+// renamed with the suffix "-stray". A log that cannot be renamed stays in place, and is never used for another topic.
 func (m *Manager) RemoveStrays(image *metadata.Image, left map[metadata.Replica]struct{}) {
 	for _, log := range append(m.options.Logs.Logs(), m.options.Logs.AbandonedFutures()...) {
 		tp := log.TopicPartition()
@@ -319,18 +318,18 @@ func (m *Manager) RemoveStrays(image *metadata.Image, left map[metadata.Replica]
 			remove = m.options.Logs.Delete
 		}
 		if err := remove(tp); err != nil {
-			m.options.Logger.Error("A log that does not belong to this broker could not be set aside", "partition", tp.String(), "error", err)
+			m.options.Logger.Error("Failed to remove a stray log that is not assigned to this broker", "partition", tp.String(), "error", err)
 		}
 	}
 }
 
-// Waiting returns the number of operations in each purgatory, by Kafka's name.
+// Waiting returns the number of operations in each purgatory, keyed by Kafka's name for the purgatory.
 func (m *Manager) Waiting() map[string]int {
 	return map[string]int{"Produce": m.produces.Size(), "Fetch": m.fetches.Size(), "DeleteRecords": m.deletes.Size()}
 }
 
-// UpdateConfigs returns the logs of the topics, or all logs if topics is nil, the
-// configuration now in force.
+// UpdateConfigs applies the current topic configuration to the logs of the given topics, or to all logs if topics is
+// nil.
 func (m *Manager) UpdateConfigs(topics []string, configFor func(topic string) *config.Topic) {
 	for _, r := range m.All() {
 		topic := r.Log().TopicPartition().Topic
@@ -340,9 +339,9 @@ func (m *Manager) UpdateConfigs(topics []string, configFor func(topic string) *c
 	}
 }
 
-// RaiseMinISR is UpdateConfigs for the logs whose min.insync.replicas rises. It must be called before Apply, and
-// UpdateConfigs after it. Otherwise a leader could for a moment combine the smaller ISR of one metadata version with
-// the lower minimum of another, and commit records that the eligible leader replicas lack.
+// RaiseMinISR is like UpdateConfigs, but only updates logs whose min.insync.replicas increases. It must be called
+// before Apply, and UpdateConfigs after Apply. Otherwise a leader could briefly combine the smaller ISR of one metadata
+// version with the lower minimum of another, and commit records that the eligible leader replicas do not have.
 func (m *Manager) RaiseMinISR(configFor func(topic string) *config.Topic) {
 	for _, r := range m.All() {
 		if c := configFor(r.TopicPartition().Topic); c.MinInSyncReplicas > r.Log().Config().MinInSyncReplicas {
@@ -355,6 +354,6 @@ func (r *Replica) updateConfig(c *config.Topic) {
 	r.writing.RLock()
 	r.Log().UpdateConfig(c)
 	r.writing.RUnlock()
-	r.reconsider()
+	r.recheck()
 	r.manager.lossless.check(r)
 }

@@ -19,114 +19,113 @@ import (
 )
 
 func TestTopicDeletedAndCreatedInOneChange(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		old := w.create(1)
-		w.append(old, 3, AcksAll)
-		gone := &metadata.RemoveTopicRecord{TopicID: w.ids[events.Topic]}
-		w.apply(gone, w.topicRecord(events.Topic), w.partitionRecord(events, 1))
-		r := w.replica(events)
-		if r == old || r.TopicID() != w.ids[events.Topic] || r.Log().LogEndOffset() != 0 {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		old := fx.create(1)
+		fx.append(old, 3, AcksAll)
+		gone := &metadata.RemoveTopicRecord{TopicID: fx.ids[events.Topic]}
+		fx.apply(gone, fx.topicRecord(events.Topic), fx.partitionRecord(events, 1))
+		r := fx.replica(events)
+		if r == old || r.TopicID() != fx.ids[events.Topic] || r.Log().LogEndOffset() != 0 {
 			t.Fatalf("topic id %v, end %d", r.TopicID(), r.Log().LogEndOffset())
 		}
 		if _, err := produce(old, batch(1), AcksAll); !errors.Is(err, kerr.NotLeaderForPartition) {
 			t.Fatalf("append to the deleted topic: %v", err)
 		}
-		if a := w.append(r, 1, AcksAll); a.FirstOffset != 0 {
+		if a := fx.append(r, 1, AcksAll); a.FirstOffset != 0 {
 			t.Fatalf("%+v", a)
 		}
 	})
 }
 
-func TestPartitionsComeAndGo(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		w.create(1)
+func TestReplicasFollowAssignmentChanges(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		fx.create(1)
 		at := func(p int32) kafka.TopicPartition { return kafka.TopicPartition{Topic: events.Topic, Partition: p} }
-		w.apply(w.partitionRecord(at(1), 1, 2), w.partitionRecord(at(2), 2, 3), w.partitionRecord(at(3), 2, 1))
+		fx.apply(fx.partitionRecord(at(1), 1, 2), fx.partitionRecord(at(2), 2, 3), fx.partitionRecord(at(3), 2, 1))
 		for p, want := range map[int32]error{0: nil, 1: nil, 2: kerr.NotLeaderForPartition, 3: nil, 4: kerr.UnknownTopicOrPartition} {
-			if _, err := w.m.Replica(at(p)); !errors.Is(err, want) || want == nil && err != nil {
+			if _, err := fx.m.Replica(at(p)); !errors.Is(err, want) || want == nil && err != nil {
 				t.Errorf("partition %d: %v, want %v", p, err, want)
 			}
 		}
-		if _, epoch, leads := w.replica(at(3)).Leadership(); leads || epoch != 5 {
+		if _, epoch, leads := fx.replica(at(3)).Leadership(); leads || epoch != 5 {
 			t.Error("leads a partition of node 2")
 		}
-		w.append(w.replica(at(1)), 1, AcksLeader)
-		w.apply(&metadata.PartitionChangeRecord{
-			TopicID: w.ids[events.Topic], PartitionID: 1, Leader: 2, Replicas: []kafka.NodeID{2}, ISR: []kafka.NodeID{2}, Directories: []kafka.UUID{dirA},
+		fx.append(fx.replica(at(1)), 1, AcksLeader)
+		fx.apply(&metadata.PartitionChangeRecord{
+			TopicID: fx.ids[events.Topic], PartitionID: 1, Leader: 2, Replicas: []kafka.NodeID{2}, ISR: []kafka.NodeID{2}, Directories: []kafka.UUID{dirA},
 			LeaderRecoveryState: metadata.RecoveryUnchanged,
 		})
-		if _, err := w.m.Replica(at(1)); !errors.Is(err, kerr.NotLeaderForPartition) {
+		if _, err := fx.m.Replica(at(1)); !errors.Is(err, kerr.NotLeaderForPartition) {
 			t.Errorf("moved away: %v", err)
 		}
-		if _, ok := w.logs.Log(at(1)); ok {
+		if _, ok := fx.logs.Log(at(1)); ok {
 			t.Error("the log of a partition that moved away is still there")
 		}
-		if n := len(w.m.All()); n != 2 {
+		if n := len(fx.m.All()); n != 2 {
 			t.Errorf("%d replicas", n)
 		}
 	})
 }
 
-func TestStrays(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		w.create(1)
+func TestRemoveStraysDeletesOrRenamesLogs(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		fx.create(1)
 		ids := map[string]kafka.UUID{}
 		for _, topic := range []string{"unknown", "elsewhere", "deleted", "moved"} {
 			ids[topic] = kafka.NewUUID()
-			if _, err := w.logs.Create(kafka.TopicPartition{Topic: topic}, ids[topic], dirA); err != nil {
+			if _, err := fx.logs.Create(kafka.TopicPartition{Topic: topic}, ids[topic], dirA); err != nil {
 				t.Fatal(err)
 			}
 		}
-		w.apply(w.topicRecord("elsewhere"), w.partitionRecord(kafka.TopicPartition{Topic: "elsewhere"}, 2))
+		fx.apply(fx.topicRecord("elsewhere"), fx.partitionRecord(kafka.TopicPartition{Topic: "elsewhere"}, 2))
 		left := map[metadata.Replica]struct{}{{TopicID: ids["deleted"]}: {}, {TopicID: ids["moved"]}: {}}
-		w.m.RemoveStrays(w.image, left)
-		var folders []string
-		entries, err := w.disk.ReadDir("/data")
+		fx.m.RemoveStrays(fx.image, left)
+		var dirs []string
+		entries, err := fx.disk.ReadDir("/data")
 		for _, e := range entries {
 			if name, _, ok := strings.Cut(e.Name(), "-0."); ok && strings.HasSuffix(e.Name(), "-stray") {
-				folders = append(folders, name)
+				dirs = append(dirs, name)
 			}
 		}
-		if len(w.logs.Logs()) != 1 || err != nil || !slices.Equal(folders, []string{"elsewhere", "unknown"}) {
-			t.Fatalf("set aside: %v, in service: %v, %v", folders, w.logs.Logs(), err)
+		if len(fx.logs.Logs()) != 1 || err != nil || !slices.Equal(dirs, []string{"elsewhere", "unknown"}) {
+			t.Fatalf("got stray directories %v, open logs %v, error %v", dirs, fx.logs.Logs(), err)
 		}
 	})
 }
 
-// TestPartitionWithoutLogIsTriedAgain: a full disk is no reason to restart.
-func TestPartitionWithoutLogIsTriedAgain(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		// The directory of an older topic with that name is in the way.
-		if _, err := w.logs.Create(events, kafka.NewUUID(), dirA); err != nil {
+// A partition whose log cannot be created must come online without a restart once the cause is fixed.
+func TestOfflinePartitionIsRetried(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		// The directory of an older topic with the same name blocks the new log.
+		if _, err := fx.logs.Create(events, kafka.NewUUID(), dirA); err != nil {
 			t.Fatal(err)
 		}
-		w.apply(w.topicRecord(events.Topic), w.partitionRecord(events, 1))
-		if _, err := w.m.Replica(events); !errors.Is(err, kerr.KafkaStorageError) {
+		fx.apply(fx.topicRecord(events.Topic), fx.partitionRecord(events, 1))
+		if _, err := fx.m.Replica(events); !errors.Is(err, kerr.KafkaStorageError) {
 			t.Fatal(err)
 		}
-		if err := w.logs.SetAside(events); err != nil {
+		if err := fx.logs.SetAside(events); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * time.Second)
-		w.append(w.replica(events), 1, AcksAll)
+		fx.append(fx.replica(events), 1, AcksAll)
 	})
 }
 
-// TestControllerIsToldOfDirectories also covers a broker that registers again
-// before it could tell.
-func TestControllerIsToldOfDirectories(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		w.controller.failures = []error{kerr.StaleBrokerEpoch}
-		topic := w.topicRecord(events.Topic)
-		p := w.partitionRecord(events, 1, 2)
+// The first request fails with a stale broker epoch, so the retry must use the broker's new epoch.
+func TestDirectoryAssignmentIsSentToController(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		fx.controller.failures = []error{kerr.StaleBrokerEpoch}
+		topic := fx.topicRecord(events.Topic)
+		p := fx.partitionRecord(events, 1, 2)
 		p.Directories = []kafka.UUID{kafka.UnassignedDirectory, dirA}
-		w.apply(topic, p)
+		fx.apply(topic, p)
 		synctest.Wait()
-		w.apply(registration(self, 201))
+		fx.apply(registration(self, 201))
 		time.Sleep(time.Second)
-		w.controller.mu.Lock()
-		assigned := w.controller.assign
-		w.controller.mu.Unlock()
+		fx.controller.mu.Lock()
+		assigned := fx.controller.assign
+		fx.controller.mu.Unlock()
 		if len(assigned) != 2 {
 			t.Fatalf("%d requests", len(assigned))
 		}
@@ -138,15 +137,15 @@ func TestControllerIsToldOfDirectories(t *testing.T) {
 	})
 }
 
-func TestListOffset(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		r := w.create(1, 2)
+func TestListOffsetResolvesTimestamps(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		r := fx.create(1, 2)
 		const first = 1_700_000_000_000
-		w.append(r, 10, AcksLeader) // Timestamps first to first+9.
-		w.append(r, 10, AcksLeader)
-		w.follow(2, 10)
-		ask := func(timestamp int64, replica kafka.NodeID) (OffsetAnswer, error) {
-			return w.m.ListOffset(events, OffsetQuery{Timestamp: timestamp, CurrentLeaderEpoch: -1, Replica: replica})
+		fx.append(r, 10, AcksLeader) // The timestamps range from first to first+9.
+		fx.append(r, 10, AcksLeader)
+		fx.follow(2, 10)
+		query := func(timestamp int64, replica kafka.NodeID) (OffsetAnswer, error) {
+			return fx.m.ListOffset(events, OffsetQuery{Timestamp: timestamp, CurrentLeaderEpoch: -1, Replica: replica})
 		}
 		for _, test := range []struct {
 			timestamp int64
@@ -165,51 +164,51 @@ func TestListOffset(t *testing.T) {
 			{first + 3, -1, OffsetAnswer{3, first + 3, 5}},
 			{first + 10, -1, noOffset},
 		} {
-			if got, err := ask(test.timestamp, test.replica); err != nil || got != test.want {
+			if got, err := query(test.timestamp, test.replica); err != nil || got != test.want {
 				t.Errorf("timestamp %d for %d: %+v, %v; want %+v", test.timestamp, test.replica, got, err, test.want)
 			}
 		}
-		// The leader of a new epoch does not know yet how far records are committed.
-		w.change(metadata.PartitionChangeRecord{Leader: 1})
+		// The leader of a new epoch has not established its high watermark yet.
+		fx.change(metadata.PartitionChangeRecord{Leader: 1})
 		for timestamp, want := range map[int64]error{
 			LatestTimestamp: kerr.OffsetNotAvailable, first + 10: kerr.OffsetNotAvailable, EarliestTimestamp: nil, first: nil, LatestTieredTimestamp: nil,
 		} {
-			if _, err := ask(timestamp, -1); !errors.Is(err, want) || want == nil && err != nil {
+			if _, err := query(timestamp, -1); !errors.Is(err, want) || want == nil && err != nil {
 				t.Errorf("timestamp %d: %v, want %v", timestamp, err, want)
 			}
 		}
-		if got, err := ask(LatestTimestamp, 2); err != nil || got.Offset != 20 || got.LeaderEpoch != 6 {
-			t.Errorf("a follower asks: %+v, %v", got, err)
+		if got, err := query(LatestTimestamp, 2); err != nil || got.Offset != 20 || got.LeaderEpoch != 6 {
+			t.Errorf("query by a follower: %+v, %v", got, err)
 		}
-		if w.m.AwaitHighWatermark(t.Context(), events, time.Now().Add(time.Second)) {
+		if fx.m.AwaitHighWatermark(t.Context(), events, time.Now().Add(time.Second)) {
 			t.Error("the high watermark is known without the follower")
 		}
 		time.AfterFunc(time.Millisecond, func() {
-			w.fetchAs(2, Wanted{TopicPartition: events, Offset: 20, CurrentLeaderEpoch: 6, LastFetchedEpoch: -1})
+			fx.fetchAs(2, Wanted{TopicPartition: events, Offset: 20, CurrentLeaderEpoch: 6, LastFetchedEpoch: -1})
 		})
-		if !w.m.AwaitHighWatermark(t.Context(), events, time.Now().Add(time.Second)) {
+		if !fx.m.AwaitHighWatermark(t.Context(), events, time.Now().Add(time.Second)) {
 			t.Error("the follower's fetch has not ended the wait")
 		}
-		w.change(metadata.PartitionChangeRecord{Leader: 2})
-		if _, err := ask(LatestTimestamp, -1); !errors.Is(err, kerr.NotLeaderForPartition) {
-			t.Errorf("follower answered: %v", err)
+		fx.change(metadata.PartitionChangeRecord{Leader: 2})
+		if _, err := query(LatestTimestamp, -1); !errors.Is(err, kerr.NotLeaderForPartition) {
+			t.Errorf("query on a follower: got %v, want NOT_LEADER_OR_FOLLOWER", err)
 		}
-		if got, err := ask(LatestTimestamp, -2); err != nil || got.Offset != 20 {
+		if got, err := query(LatestTimestamp, -2); err != nil || got.Offset != 20 {
 			t.Errorf("debugging: %+v, %v", got, err)
 		}
 	})
 }
 
-func TestEpochEnd(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		r := w.create(1)
-		w.append(r, 4, AcksAll)
-		w.change(metadata.PartitionChangeRecord{Leader: 1})
-		w.append(r, 2, AcksAll)
+func TestEpochEndReturnsEndOffsetOfEpoch(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		r := fx.create(1)
+		fx.append(r, 4, AcksAll)
+		fx.change(metadata.PartitionChangeRecord{Leader: 1})
+		fx.append(r, 2, AcksAll)
 		for _, test := range []struct {
-			current, asked, epoch kafka.LeaderEpoch
-			end                   kafka.Offset
-			err                   error
+			current, requested, epoch kafka.LeaderEpoch
+			end                       kafka.Offset
+			err                       error
 		}{
 			{-1, 5, 5, 4, nil},
 			{6, 6, 6, 6, nil},
@@ -218,7 +217,7 @@ func TestEpochEnd(t *testing.T) {
 			{5, 5, -1, -1, kerr.FencedLeaderEpoch},
 			{7, 5, -1, -1, kerr.UnknownLeaderEpoch},
 		} {
-			epoch, end, err := w.m.EpochEnd(events, test.current, test.asked)
+			epoch, end, err := fx.m.EpochEnd(events, test.current, test.requested)
 			if epoch != test.epoch || end != test.end || !errors.Is(err, test.err) || test.err == nil && err != nil {
 				t.Errorf("%+v: %d %d %v", test, epoch, end, err)
 			}
@@ -227,15 +226,15 @@ func TestEpochEnd(t *testing.T) {
 }
 
 func TestCoordinatorReadsItsLog(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		r := w.create(1)
-		log := CoordinatorLog{w.m}
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		r := fx.create(1)
+		log := CoordinatorLog{fx.m}
 		var mu sync.Mutex
-		heard := map[kafka.Offset]bool{}
+		seen := map[kafka.Offset]bool{}
 		cancel := log.OnHighWatermark(events, func(o kafka.Offset) {
 			mu.Lock()
 			defer mu.Unlock()
-			heard[o] = true
+			seen[o] = true
 		})
 		large := batch(3000)
 		for range 5 {
@@ -245,9 +244,9 @@ func TestCoordinatorReadsItsLog(t *testing.T) {
 		}
 		synctest.Wait()
 		cancel()
-		w.append(r, 1, AcksAll)
-		if want := map[kafka.Offset]bool{3000: true, 6000: true, 9000: true, 12000: true, 15000: true}; !maps.Equal(heard, want) {
-			t.Errorf("heard %v", heard)
+		fx.append(r, 1, AcksAll)
+		if want := map[kafka.Offset]bool{3000: true, 6000: true, 9000: true, 12000: true, 15000: true}; !maps.Equal(seen, want) {
+			t.Errorf("the listener saw the high watermarks %v", seen)
 		}
 		var bases []kafka.Offset
 		end, err := log.Read(t.Context(), events, func(b record.Batch) error {
@@ -262,11 +261,11 @@ func TestCoordinatorReadsItsLog(t *testing.T) {
 			t.Errorf("%v", err)
 		}
 		if _, err := eachBatch([]byte(strings.Repeat("garbage ", 20)), func(record.Batch) error { return nil }); err == nil {
-			t.Error("garbage is taken for the end of the log")
+			t.Error("eachBatch treated garbage as the end of the log")
 		}
-		w.fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Read}, Err: errors.New("broken disk")})
+		fx.fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Read}, Err: errors.New("broken disk")})
 		if _, err := log.Read(t.Context(), events, func(record.Batch) error { return nil }); err == nil {
-			t.Error("a log that cannot be read is taken for empty")
+			t.Error("Read treated an unreadable log as empty")
 		}
 	})
 }

@@ -15,39 +15,36 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// move takes a replica to another log directory of this node (KIP-113). The log is copied while
-// it is used, whoever leads. When the copy has caught up the controller is told of the new
-// directory, and only then the logs change places: a start must not look for the records in the
-// old one, find none, and begin empty (KIP-858).
+// move moves a replica to another log directory of this node (KIP-113). The log is copied to a future log while it
+// stays in use, on a leader or a follower. When the future log has caught up, the new directory is reported to the
+// controller, and only then are the logs swapped. Otherwise a restart could look for the log in the old directory, find
+// nothing, and create an empty log (KIP-858).
 //
-// In Apache Kafka: ReplicaAlterLogDirsThread.
+// The equivalent in Apache Kafka is ReplicaAlterLogDirsThread.
 type move struct {
 	replica *Replica
 	future  *storage.Future
 }
 
-// moves are those that have not begun.
+// moves queues the moves that have not started yet.
 type moves struct {
-	mu      sync.Mutex // Guards the fields below; leaf lock.
+	mu      sync.Mutex // mu guards the fields below. It is a leaf lock.
 	waiting []move
-	// preferred are the log directories of replicas that are not here yet.
+	// preferred holds the requested log directories of replicas that this node does not host yet.
 	preferred map[kafka.TopicPartition]string
-	wake      chan struct{} // Capacity 1: something waits.
+	wake      wakeSignal
 }
 
 func newMoves() *moves {
-	return &moves{preferred: map[kafka.TopicPartition]string{}, wake: make(chan struct{}, 1)}
+	return &moves{preferred: map[kafka.TopicPartition]string{}, wake: newWakeSignal()}
 }
 
-// add takes the place of an earlier move of the partition.
+// add queues a move and replaces any queued move of the same partition.
 func (ms *moves) add(mv move) {
 	ms.mu.Lock()
 	defer ms.mu.Unlock()
 	ms.waiting = append(slices.DeleteFunc(ms.waiting, func(other move) bool { return other.replica.TopicPartition() == mv.replica.TopicPartition() }), mv)
-	select {
-	case ms.wake <- struct{}{}:
-	default:
-	}
+	ms.wake.notify()
 }
 
 func (ms *moves) take() []move {
@@ -58,8 +55,8 @@ func (ms *moves) take() []move {
 	return taken
 }
 
-// maxPreferred bounds the wishes for replicas that may never come. Beyond it any one is forgotten:
-// who means it asks again when the replica is there.
+// maxPreferred limits the stored directory preferences, whose replicas may never arrive. At the limit, an arbitrary
+// entry is dropped. The client can repeat its request once the replica exists.
 const maxPreferred = 100_000
 
 func (ms *moves) prefer(tp kafka.TopicPartition, dir string) {
@@ -74,8 +71,8 @@ func (ms *moves) prefer(tp kafka.TopicPartition, dir string) {
 	ms.preferred[tp] = dir
 }
 
-// dirOfNew returns the log directory of a new replica: the one that somebody has asked for, or else
-// the one that the metadata has.
+// dirOfNew returns the log directory for a new replica. A directory requested with AlterLogDir takes precedence over
+// the directory assigned in the metadata.
 func (m *Manager) dirOfNew(tp kafka.TopicPartition, assigned kafka.UUID) kafka.UUID {
 	m.moves.mu.Lock()
 	dir, ok := m.moves.preferred[tp]
@@ -89,9 +86,10 @@ func (m *Manager) dirOfNew(tp kafka.TopicPartition, assigned kafka.UUID) kafka.U
 	return assigned
 }
 
-// AlterLogDir has a replica move to the log directory with that absolute path, and no longer to
-// another one. One that is not here (REPLICA_NOT_AVAILABLE, UNKNOWN_TOPIC_OR_PARTITION) is created
-// there when it comes. Other errors are those of storage.Manager.Move.
+// AlterLogDir starts moving a replica to the log directory with the given absolute path, and cancels any other move of
+// the replica. If this node does not host the replica, AlterLogDir returns REPLICA_NOT_AVAILABLE or
+// UNKNOWN_TOPIC_OR_PARTITION, and the replica is created in that directory if it is assigned later. Other errors come
+// from storage.Manager.Move.
 func (m *Manager) AlterLogDir(tp kafka.TopicPartition, dir string) error {
 	if _, err := m.options.Logs.Destination(tp, dir); err != nil {
 		return err
@@ -109,7 +107,7 @@ func (m *Manager) AlterLogDir(tp kafka.TopicPartition, dir string) error {
 		}
 		return err
 	}
-	return r.write(func(*storage.Log) error { // An earlier move is not to end just now.
+	return r.write(func(*storage.Log) error { // The lock keeps an earlier move from swapping the logs concurrently.
 		future, err := m.options.Logs.Move(tp, dir)
 		if future != nil {
 			m.moves.add(move{r, future})
@@ -118,7 +116,7 @@ func (m *Manager) AlterLogDir(tp kafka.TopicPartition, dir string) error {
 	})
 }
 
-// runMoves carries moves out, some at a time, until ctx ends.
+// runMoves runs the queued moves, at most AlterLogDirsThreads at a time, until ctx is done.
 func (m *Manager) runMoves(ctx context.Context) error {
 	var running errgroup.Group
 	running.SetLimit(max(m.options.AlterLogDirsThreads, 1))
@@ -137,8 +135,8 @@ func (m *Manager) runMoves(ctx context.Context) error {
 	}
 }
 
-// run tries until the move has ended, one way or the other. The next start goes on with it if ctx
-// ends before.
+// run retries the move until it succeeds or fails permanently. If ctx is done first, the move resumes after the next
+// start.
 func (mv move) run(ctx context.Context) {
 	for {
 		err := mv.try(ctx)
@@ -148,14 +146,14 @@ func (mv move) run(ctx context.Context) {
 	}
 }
 
-// assignmentPoll is how often a move looks whether the metadata has its directory.
+// assignmentPoll is how often a move checks whether the metadata contains its new directory.
 const assignmentPoll = 20 * time.Millisecond
 
 func (mv move) try(ctx context.Context) error {
 	if err := mv.catchUp(ctx); err != nil {
 		return err
 	}
-	if err := mv.future.Sync(ctx); err != nil { // Of all there is, which may take long.
+	if err := mv.future.Sync(ctx); err != nil { // This sync covers the whole log and may take long.
 		return err
 	}
 	m := mv.replica.manager
@@ -169,17 +167,18 @@ func (mv move) try(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := mv.future.Sync(ctx); err != nil { // So that little is left for when producers wait.
+	if err := mv.future.Sync(ctx); err != nil { // Sync again, so that little is left to sync while producers are blocked.
 		return err
 	}
 	if err := mv.replaceLog(ctx); err != nil {
 		return err
 	}
-	mv.replica.reconsider()
+	mv.replica.recheck()
 	return nil
 }
 
-// catchUp copies, as fast as the quota allows, until the copy has all that the log had a moment ago.
+// catchUp copies records at the rate that the quota allows, until the future log has reached a recent end offset of the
+// current log.
 func (mv move) catchUp(ctx context.Context) error {
 	throttle := mv.replica.manager.throttles.alterLogDirs
 	for ctx.Err() == nil {
@@ -199,7 +198,8 @@ func (mv move) catchUp(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// isAssigned reports whether the metadata has the replica in the new directory, or knows of none.
+// isAssigned reports whether the metadata assigns the replica to the new directory, or does not support directory
+// assignments.
 func (mv move) isAssigned() bool {
 	m := mv.replica.manager
 	image := m.Image()
@@ -211,8 +211,8 @@ func (mv move) isAssigned() bool {
 	return dir == mv.future.Log().DirectoryID() || !image.MetadataVersion().DirectoriesSupported()
 }
 
-// replaceLog makes the copy the replica's log. Readers go on meanwhile, and those who have the old
-// log in hand finish with it.
+// replaceLog makes the future log the replica's current log. It blocks appends but not reads, and reads in progress
+// finish on the old log.
 func (mv move) replaceLog(ctx context.Context) error {
 	r, next := mv.replica, mv.future.Log()
 	r.writing.Lock()
@@ -220,9 +220,9 @@ func (mv move) replaceLog(ctx context.Context) error {
 	if err := mv.future.Promote(ctx); err != nil {
 		return err
 	}
-	next.OnDurableEnd(r.reconsider)
-	defer r.manager.lossless.check(r) // The copy has no mark yet.
-	r.mu.Lock()                       // The high watermark moves under it.
+	next.OnDurableEnd(r.recheck)
+	defer r.manager.lossless.check(r) // The new log has no lossless mark yet.
+	r.mu.Lock()                       // The lock keeps the high watermark from changing during the swap.
 	defer r.mu.Unlock()
 	next.SetHighWatermark(r.Log().HighWatermark())
 	r.log.Store(next)

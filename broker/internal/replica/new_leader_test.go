@@ -9,41 +9,41 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/controller"
 )
 
-// What a new leader appends is acknowledged at once, although its followers wait for records of
-// another partition that it has led before.
-func TestFollowersTurnToANewLeaderAtOnce(t *testing.T) {
-	inCluster(t, topicConfig(), func(t *testing.T, all *brokers) {
+// A new leader's appends must be acknowledged immediately, even though its followers are in a long poll for another
+// partition of that leader.
+func TestFollowersFetchFromNewLeaderImmediately(t *testing.T) {
+	inCluster(t, topicConfig(), func(t *testing.T, tc *testCluster) {
 		create := kmsg.NewPtrCreateTopicsRequest()
 		create.Version = create.MaxVersion()
-		for other := range int32(3) { // One is led by each.
+		for other := range int32(3) { // Each broker leads one of these topics.
 			topic := kmsg.NewCreateTopicsRequestTopic()
 			topic.Topic, topic.NumPartitions, topic.ReplicationFactor = string(rune('a'+other)), -1, -1
 			topic.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1 + other, 1 + (other+1)%3, 1 + (other+2)%3}}}
 			create.Topics = append(create.Topics, topic)
 		}
-		if _, err := all.controller.do(func(c *controller.Core, now time.Time) controller.Result { return c.CreateTopics(now, create) }); err != nil {
+		if _, err := tc.controller.do(func(c *controller.Core, now time.Time) controller.Result { return c.CreateTopics(now, create) }); err != nil {
 			t.Fatal(err)
 		}
-		all.produce(1)
+		tc.produce(1)
 		for range 5 {
-			time.Sleep(1234 * time.Millisecond) // Some time within what a fetch waits.
-			before := all.leader()
-			if _, err := all.controller.do(func(c *controller.Core, _ time.Time) controller.Result {
-				return c.EndSession(before.id, before.epoch) // The next heartbeat brings it back.
+			time.Sleep(1234 * time.Millisecond) // Change the leader in the middle of a long poll.
+			before := tc.leader()
+			if _, err := tc.controller.do(func(c *controller.Core, _ time.Time) controller.Result {
+				return c.EndSession(before.id, before.epoch) // The next heartbeat unfences the broker.
 			}); err != nil {
 				t.Fatal(err)
 			}
 			var next *broker
 			for next == nil || next == before {
 				time.Sleep(time.Millisecond)
-				next = all.leader()
+				next = tc.leader()
 			}
 			began := time.Now()
-			all.produce(1)
+			tc.produce(1)
 			if took := time.Since(began); took > 50*time.Millisecond {
 				t.Errorf("leader %d after %d: acknowledged after %v", next.id, before.id, took)
 			}
-			all.await("the old leader", all.inSync)
+			tc.await("the old leader", tc.inSync)
 		}
 	})
 }

@@ -10,26 +10,25 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// offlineRetry is how often partitions without a log are tried again.
+// offlineRetry is the interval between attempts to open the logs of offline partitions.
 const offlineRetry = time.Second
 
-// offlinePartitions are those assigned to this node whose log could not be
-// opened or created, because it is damaged or the disk is full. They answer
-// KAFKA_STORAGE_ERROR until a later try succeeds.
+// offlinePartitions holds the partitions of this node whose log could not be opened or created, because it is damaged
+// or the disk is full. Requests for them fail with KAFKA_STORAGE_ERROR until a retry succeeds.
 //
-// Differs from Kafka: there they stay so until the broker is restarted.
+// Differs from Kafka: in Kafka, such partitions stay offline until the broker restarts.
 type offlinePartitions struct {
-	mu sync.Mutex // Guards partitions; leaf lock.
-	// partitions says of each whether it was new on this node.
+	mu sync.Mutex // mu guards partitions. It is a leaf lock.
+	// partitions maps each offline partition to whether it was new on this node.
 	partitions map[kafka.TopicPartition]bool
-	wake       chan struct{} // Capacity 1: something is offline.
+	wake       wakeSignal
 }
 
 func newOfflinePartitions() *offlinePartitions {
-	return &offlinePartitions{partitions: map[kafka.TopicPartition]bool{}, wake: make(chan struct{}, 1)}
+	return &offlinePartitions{partitions: map[kafka.TopicPartition]bool{}, wake: newWakeSignal()}
 }
 
-// set notes whether a partition is offline, and reports whether that is new.
+// set records whether a partition is offline, and reports whether that state has changed.
 func (o *offlinePartitions) set(tp kafka.TopicPartition, isNew, offline bool) (changed bool) {
 	o.mu.Lock()
 	_, was := o.partitions[tp]
@@ -40,10 +39,7 @@ func (o *offlinePartitions) set(tp kafka.TopicPartition, isNew, offline bool) (c
 	}
 	o.mu.Unlock()
 	if offline {
-		select {
-		case o.wake <- struct{}{}:
-		default:
-		}
+		o.wake.notify()
 	}
 	return was != offline
 }
@@ -55,7 +51,7 @@ func (o *offlinePartitions) has(tp kafka.TopicPartition) bool {
 	return ok
 }
 
-// NumOffline is the number of partitions of this node that have no usable log.
+// NumOffline returns the number of partitions of this node that have no usable log.
 func (m *Manager) NumOffline() int {
 	m.offline.mu.Lock()
 	defer m.offline.mu.Unlock()
@@ -68,19 +64,19 @@ func (o *offlinePartitions) all() map[kafka.TopicPartition]bool {
 	return maps.Clone(o.partitions)
 }
 
-// noteOffline takes over how following the metadata went for a partition. What
-// stays offline is not logged again.
+// noteOffline marks a partition as offline if err is not nil, and as online otherwise. It logs only changes of that
+// state.
 func (m *Manager) noteOffline(tp kafka.TopicPartition, isNew bool, err error) {
 	switch changed := m.offline.set(tp, isNew, err != nil); {
 	case !changed:
 	case err != nil:
-		m.options.Logger.Error("Partition is offline: its log cannot be opened", "partition", tp.String(), "error", err)
+		m.options.Logger.Error("Partition is offline because its log cannot be opened", "partition", tp.String(), "error", err)
 	default:
 		m.options.Logger.Info("Partition is online again", "partition", tp.String())
 	}
 }
 
-// runOffline tries offline partitions again until ctx ends.
+// runOffline periodically retries the offline partitions until ctx is done.
 func (m *Manager) runOffline(ctx context.Context) error {
 	for {
 		select {
@@ -92,7 +88,7 @@ func (m *Manager) runOffline(ctx context.Context) error {
 			return nil
 		}
 		m.retryOffline()
-		m.disownOffline(ctx)
+		m.reportOfflineAsLost(ctx)
 	}
 }
 

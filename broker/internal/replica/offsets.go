@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Timestamps of ListOffsets with a meaning of their own.
+// These ListOffsets timestamps have a special meaning.
 const (
 	LatestTimestamp        int64 = -1
 	EarliestTimestamp      int64 = -2
@@ -24,16 +24,16 @@ const (
 	noTimestamp            int64 = -1
 )
 
-// OffsetQuery asks for the offset at a timestamp.
+// OffsetQuery is the part of a ListOffsets request for one partition.
 type OffsetQuery struct {
 	Timestamp          int64
 	CurrentLeaderEpoch kafka.LeaderEpoch
 	Isolation          Isolation
-	// Replica is kafka.NoNode for consumers, -2 for debugging, else a follower.
+	// Replica is kafka.NoNode for a consumer, -2 for a debugging client, or the ID of a follower.
 	Replica kafka.NodeID
 }
 
-// OffsetAnswer is the offset found, or kafka.UnknownOffset.
+// OffsetResult is the result of an OffsetQuery. Offset is kafka.UnknownOffset if no record matches.
 type OffsetAnswer struct {
 	Offset      kafka.Offset
 	Timestamp   int64
@@ -42,9 +42,8 @@ type OffsetAnswer struct {
 
 var noOffset = OffsetAnswer{Offset: kafka.UnknownOffset, Timestamp: noTimestamp, LeaderEpoch: kafka.NoLeaderEpoch}
 
-// ListOffset finds the offset of a timestamp (section "special timestamps" of
-// ListOffsetsRequest). OFFSET_NOT_AVAILABLE comes from a new leader that does not
-// know yet how far records are committed.
+// ListOffset returns the offset for a timestamp, which may be one of the special timestamps. A new leader returns
+// OFFSET_NOT_AVAILABLE if the result depends on a high watermark that it has not established yet.
 func (m *Manager) ListOffset(tp kafka.TopicPartition, q OffsetQuery) (OffsetAnswer, error) {
 	r, err := m.Replica(tp)
 	if err != nil {
@@ -63,20 +62,20 @@ func (m *Manager) ListOffset(tp kafka.TopicPartition, q OffsetQuery) (OffsetAnsw
 	case EarliestTimestamp, EarliestLocalTimestamp:
 		return r.earliest(), nil
 	case LatestTieredTimestamp, EarliestPendingUpload:
-		return noOffset, nil // Nothing is tiered.
+		return noOffset, nil // Tiered storage is not supported.
 	}
-	answer, err := r.search(q.Timestamp)
+	result, err := r.search(q.Timestamp)
 	if err != nil {
 		return noOffset, err
 	}
-	if answer.Offset == kafka.UnknownOffset || answer.Offset >= latest.Offset {
+	if result.Offset == kafka.UnknownOffset || result.Offset >= latest.Offset {
 		return noOffset, unavailable
 	}
-	return answer, nil
+	return result, nil
 }
 
-// AwaitHighWatermark waits, on the caller's goroutine, until the partition has no more cause
-// to answer OFFSET_NOT_AVAILABLE, and reports whether that was so before the deadline.
+// AwaitHighWatermark blocks until ListOffset would no longer return OFFSET_NOT_AVAILABLE for the partition. It returns
+// false if the deadline passes or ctx is done first.
 func (m *Manager) AwaitHighWatermark(ctx context.Context, tp kafka.TopicPartition, deadline time.Time) bool {
 	r, err := m.Replica(tp)
 	return err != nil || m.produces.Wait(ctx, deadline, func() bool {
@@ -86,8 +85,8 @@ func (m *Manager) AwaitHighWatermark(ctx context.Context, tp kafka.TopicPartitio
 	}, r)
 }
 
-// latest is the end of what whoever asks may see. unavailable is the answer where this
-// leader would have to know all that is committed.
+// latest returns the end offset that is visible to the requesting client. unavailable is the error to return if the
+// result depends on a high watermark that this leader has not established yet.
 func (r *Replica) latest(q OffsetQuery) (latest OffsetAnswer, unavailable, err error) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -101,15 +100,15 @@ func (r *Replica) latest(q OffsetQuery) (latest OffsetAnswer, unavailable, err e
 	return OffsetAnswer{Offset: end, Timestamp: noTimestamp, LeaderEpoch: r.core.LeaderEpoch()}, unavailable, nil
 }
 
-// earliest is the log start offset; its epoch is only told when the epoch
-// history reaches back that far.
+// earliest returns the log start offset. The result has a leader epoch only if the epoch history reaches back to that
+// offset.
 func (r *Replica) earliest() OffsetAnswer {
 	start := r.Log().LogStartOffset()
-	answer := OffsetAnswer{Offset: start, Timestamp: noTimestamp, LeaderEpoch: kafka.NoLeaderEpoch}
+	result := OffsetAnswer{Offset: start, Timestamp: noTimestamp, LeaderEpoch: kafka.NoLeaderEpoch}
 	if epoch, ok := r.Log().EpochForOffset(start); ok {
-		answer.LeaderEpoch = epoch
+		result.LeaderEpoch = epoch
 	}
-	return answer
+	return result
 }
 
 func (r *Replica) search(timestamp int64) (OffsetAnswer, error) {
@@ -121,9 +120,9 @@ func (r *Replica) search(timestamp int64) (OffsetAnswer, error) {
 	return OffsetAnswer{Offset: found.Offset, Timestamp: found.Timestamp, LeaderEpoch: found.LeaderEpoch}, err
 }
 
-// EpochEnd answers OffsetForLeaderEpoch: the end of the largest epoch that is
-// not larger than the one asked for (KIP-279).
-func (m *Manager) EpochEnd(tp kafka.TopicPartition, current, asked kafka.LeaderEpoch) (kafka.LeaderEpoch, kafka.Offset, error) {
+// EpochEnd implements OffsetForLeaderEpoch. It returns the largest epoch that does not exceed the requested epoch, and
+// the end offset of that epoch (KIP-279).
+func (m *Manager) EpochEnd(tp kafka.TopicPartition, current, requested kafka.LeaderEpoch) (kafka.LeaderEpoch, kafka.Offset, error) {
 	r, err := m.Replica(tp)
 	if err != nil {
 		return kafka.NoLeaderEpoch, kafka.UnknownOffset, err
@@ -133,11 +132,11 @@ func (m *Manager) EpochEnd(tp kafka.TopicPartition, current, asked kafka.LeaderE
 	if err := r.checkReadable(current, true); err != nil {
 		return kafka.NoLeaderEpoch, kafka.UnknownOffset, err
 	}
-	epoch, end := r.Log().EndOffsetForEpoch(asked)
+	epoch, end := r.Log().EndOffsetForEpoch(requested)
 	return epoch, end, nil
 }
 
-// ActiveProducers lists the producers whose state the partition keeps.
+// ActiveProducers returns the producer state entries of a partition that this node leads.
 func (m *Manager) ActiveProducers(tp kafka.TopicPartition) ([]producerstate.Entry, error) {
 	r, err := m.Replica(tp)
 	if err != nil {
@@ -154,16 +153,15 @@ type Deletion struct {
 	TopicPartition kafka.TopicPartition
 	// Offset is the new log start offset; -1 means the high watermark.
 	Offset kafka.Offset
-	// LowWatermark and Err are the answer.
+	// LowWatermark and Err are the result, which DeleteRecords sets.
 	LowWatermark kafka.Offset
 	Err          error
 
 	replica *Replica
 }
 
-// DeleteRecords moves the partitions' log start offsets and waits, on the
-// caller's goroutine, until all live replicas have followed or the timeout is
-// over (REQUEST_TIMED_OUT). It fills in the answers.
+// DeleteRecords advances the log start offsets of the partitions and stores the results in deletions. It blocks until
+// all live replicas have done the same, or until the timeout passes (REQUEST_TIMED_OUT).
 func (m *Manager) DeleteRecords(ctx context.Context, timeout time.Duration, deletions []Deletion) {
 	for i := range deletions {
 		if d := &deletions[i]; d.Err == nil {
@@ -174,7 +172,7 @@ func (m *Manager) DeleteRecords(ctx context.Context, timeout time.Duration, dele
 	for i := range deletions {
 		d := &deletions[i]
 		if d.Err == nil {
-			d.replica.wakeFetches() // Who waits below the new start must be told.
+			d.replica.wakeFetches() // Fetches below the new log start offset must fail now.
 			d.Err = d.replica.Log().SyncLogStart()
 		}
 		if d.Err != nil {
@@ -223,8 +221,8 @@ func (m *Manager) deleteRecords(d *Deletion) error {
 	return nil
 }
 
-// pending looks how far the replicas are. A leader that has moved away meanwhile
-// cannot tell.
+// pending updates LowWatermark and reports whether a live replica has not deleted the records yet. It sets Err if this
+// node has lost the leadership.
 func (d *Deletion) pending() bool {
 	if d.Err != nil || d.replica == nil || d.LowWatermark >= d.Offset {
 		return false

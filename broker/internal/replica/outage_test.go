@@ -9,116 +9,116 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// keepCache is a crash of the process alone: the kernel keeps what was written.
+// keepCache simulates a process crash, in which the kernel keeps all written data.
 var keepCache = memfs.CrashOptions{KeepPercent: 100}
 
-func (all *brokers) expectNoLeader() {
-	all.t.Helper()
+func (tc *testCluster) expectNoLeader() {
+	tc.t.Helper()
 	time.Sleep(time.Minute)
-	if all.controller.partition().Leader != kafka.NoNode {
-		all.fatalf("a leader was elected while a replica with acknowledged records is missing")
+	if tc.controller.partition().Leader != kafka.NoNode {
+		tc.fatalf("a leader was elected while a replica with acknowledged records is missing")
 	}
 }
 
-func (all *brokers) expectRecords(want []byte) {
-	all.t.Helper()
-	all.await("a leader", func() bool { return all.leader() != nil })
-	r, err := all.leader().manager().Replica(events)
+func (tc *testCluster) expectRecords(want []byte) {
+	tc.t.Helper()
+	tc.await("a leader", func() bool { return tc.leader() != nil })
+	r, err := tc.leader().manager().Replica(events)
 	if err != nil {
-		all.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
-	if got := all.readAll(r, 0); !bytes.Equal(got, want) {
-		all.fatalf("%d of %d bytes are left", len(got), len(want))
+	if got := tc.readAll(r, 0); !bytes.Equal(got, want) {
+		tc.fatalf("%d of %d bytes are left", len(got), len(want))
 	}
 }
 
-func (all *brokers) produceAndRest(batches int) []byte {
-	all.produce(batches)
-	all.await("the replicas to be at rest", all.atRest)
-	return all.equalRecords()
+func (tc *testCluster) produceAndConverge(batches int) []byte {
+	tc.produce(batches)
+	tc.await("the replicas to converge", tc.converged)
+	return tc.equalRecords()
 }
 
-func TestOnlyCompleteReplicaIsWaitedFor(t *testing.T) {
+func TestElectionWaitsForOnlyCompleteReplica(t *testing.T) {
 	for complete := kafka.NodeID(1); complete <= 3; complete++ {
-		inCluster(t, topicConfig(), func(t *testing.T, all *brokers) {
-			want := all.produceAndRest(5)
-			kept := all.live()[complete-1].disk.CrashClone(keepCache)
-			for id, disk := range all.crash(memfs.CrashOptions{}, all.live()...) {
+		inCluster(t, topicConfig(), func(t *testing.T, tc *testCluster) {
+			want := tc.produceAndConverge(5)
+			kept := tc.live()[complete-1].disk.CrashClone(keepCache)
+			for id, disk := range tc.crash(memfs.CrashOptions{}, tc.live()...) {
 				if id != complete {
-					all.start(id, disk)
+					tc.start(id, disk)
 				}
 			}
-			all.expectNoLeader()
-			all.start(complete, kept)
-			all.expectRecords(want)
+			tc.expectNoLeader()
+			tc.start(complete, kept)
+			tc.expectRecords(want)
 		})
 	}
 }
 
-func TestReplicaThatLeftBeforeTheOutageIsNotWaitedFor(t *testing.T) {
-	inCluster(t, topicConfig(), func(t *testing.T, all *brokers) {
-		want := all.produceAndRest(5)
-		all.live()[2].leave()
-		for id, disk := range all.crash(memfs.CrashOptions{}, all.live()...) {
-			all.start(id, disk)
+func TestElectionDoesNotWaitForReplicaThatLeftBeforeOutage(t *testing.T) {
+	inCluster(t, topicConfig(), func(t *testing.T, tc *testCluster) {
+		want := tc.produceAndConverge(5)
+		tc.live()[2].stopAndExpire()
+		for id, disk := range tc.crash(memfs.CrashOptions{}, tc.live()...) {
+			tc.start(id, disk)
 		}
-		all.expectRecords(want)
+		tc.expectRecords(want)
 	})
 }
 
-func TestFlushMessagesEndsTheWaitOnlyIfItWasInForce(t *testing.T) {
-	for _, inForce := range []bool{true, false} {
+func TestElectionTrustsFlushMessagesOnlyIfSetBeforeOutage(t *testing.T) {
+	for _, enabled := range []bool{true, false} {
 		topic := topicConfig()
-		if inForce {
+		if enabled {
 			topic.FlushMessages = 1
 		}
-		inCluster(t, topic, func(t *testing.T, all *brokers) {
-			want := all.produceAndRest(5)
-			were := all.live()
-			disks := all.crash(memfs.CrashOptions{}, were...)
-			for _, b := range were {
+		inCluster(t, topic, func(t *testing.T, tc *testCluster) {
+			want := tc.produceAndConverge(5)
+			previous := tc.live()
+			disks := tc.crash(memfs.CrashOptions{}, previous...)
+			for _, b := range previous {
 				<-b.done
 			}
-			all.topic.FlushMessages = 1
-			all.start(1, disks[1])
-			all.start(2, disks[2])
-			if inForce {
-				all.expectRecords(want)
+			tc.topic.FlushMessages = 1
+			tc.start(1, disks[1])
+			tc.start(2, disks[2])
+			if enabled {
+				tc.expectRecords(want)
 			} else {
-				all.expectNoLeader()
+				tc.expectNoLeader()
 			}
 		})
 	}
 }
 
 func TestEligibleReplicaThatLostItsLogDoesNotLead(t *testing.T) {
-	inCluster(t, topicConfig(), func(t *testing.T, all *brokers) {
-		want := all.produceAndRest(5)
-		were := all.live()
-		were[2].leave()
-		were[1].leave()
-		if err := were[1].disk.RemoveAll("/data/" + events.String()); err != nil {
+	inCluster(t, topicConfig(), func(t *testing.T, tc *testCluster) {
+		want := tc.produceAndConverge(5)
+		previous := tc.live()
+		previous[2].stopAndExpire()
+		previous[1].stopAndExpire()
+		if err := previous[1].disk.RemoveAll("/data/" + events.String()); err != nil {
 			t.Fatal(err)
 		}
-		disks := all.crash(keepCache, were[0]) // The leader is gone before broker 2 has copied the log.
-		all.startAfter(were[1].epoch, 2, were[1].disk)
-		all.expectNoLeader()
-		all.start(1, disks[1])
-		all.expectRecords(want)
+		disks := tc.crash(keepCache, previous[0]) // The leader crashes before broker 2 has replicated the log.
+		tc.startAfter(previous[1].epoch, 2, previous[1].disk)
+		tc.expectNoLeader()
+		tc.start(1, disks[1])
+		tc.expectRecords(want)
 	})
 }
 
-func TestDiskFromAnOldBackupDoesNotLeadAlone(t *testing.T) {
+func TestReplicaRestoredFromOldBackupIsNotElectedAlone(t *testing.T) {
 	topic := topicConfig()
 	topic.FlushMessages = 1
-	inCluster(t, topic, func(t *testing.T, all *brokers) {
-		all.produceAndRest(1)
-		backup := all.live()[2].disk.CrashClone(keepCache)
-		want := all.produceAndRest(9)
-		disks := all.crash(memfs.CrashOptions{}, all.live()...)
-		all.start(3, backup)
-		all.expectNoLeader()
-		all.start(1, disks[1])
-		all.expectRecords(want)
+	inCluster(t, topic, func(t *testing.T, tc *testCluster) {
+		tc.produceAndConverge(1)
+		backup := tc.live()[2].disk.CrashClone(keepCache)
+		want := tc.produceAndConverge(9)
+		disks := tc.crash(memfs.CrashOptions{}, tc.live()...)
+		tc.start(3, backup)
+		tc.expectNoLeader()
+		tc.start(1, disks[1])
+		tc.expectRecords(want)
 	})
 }

@@ -11,8 +11,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// consumerFetched has the partitions that were read remember by whom.
-func (f *Fetch) consumerFetched() {
+// recordConsumerFetch records the consumer's position in the statistics of each partition that was read.
+func (f *Fetch) recordConsumerFetch() {
 	if f.fromFollower() {
 		return
 	}
@@ -23,8 +23,7 @@ func (f *Fetch) consumerFetched() {
 	}
 }
 
-// Throttled has the partitions of a fetch that is being answered remember that a quota makes its
-// consumer wait.
+// Throttled records in the statistics of the fetch's partitions that a quota delays the consumer.
 func (f *Fetch) Throttled(delay time.Duration) {
 	for _, r := range f.replicas {
 		if r != nil {
@@ -33,8 +32,8 @@ func (f *Fetch) Throttled(delay time.Duration) {
 	}
 }
 
-// Observe tells what the replica has seen of its consumers, and what one has yet to read that
-// stands at an offset. It reads a few headers of batches.
+// Observe returns the replica's statistics about its consumers, and describes the unread records of a consumer at
+// offset from. It reads a few batch headers from the log.
 func (r *Replica) Observe(from kafka.Offset) observed.Partition {
 	log, now := r.Log(), r.manager.now()
 	start, stable, end := log.LogStartOffset(), log.LastStableOffset(), log.HighWatermark()
@@ -54,18 +53,18 @@ func (r *Replica) Observe(from kafka.Offset) observed.Partition {
 		Unread: int64(unread), UnreadAge: age(unread), UnstableAge: age(stable),
 	}
 	if c := log.Config(); c.Cleanup.Delete {
-		kept := time.Duration(min(c.RetentionMs, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
-		p.Retention = observed.Retention{Time: kept, Bytes: c.RetentionBytes, SizeBytes: log.Size()}
+		retention := time.Duration(min(c.RetentionMs, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
+		p.Retention = observed.Retention{Time: retention, Bytes: c.RetentionBytes, SizeBytes: log.Size()}
 	}
 	r.readers.Describe(now, &p)
 	return p
 }
 
-// maxInvisible bounds the batches that firstVisible passes.
+// maxInvisible limits the number of batches that firstVisible skips.
 const maxInvisible = 32
 
-// firstVisible passes markers and aborted batches, up to end: many consumers never commit
-// beyond them, and are not behind for that.
+// firstVisible skips transaction markers and aborted batches from offset up to end, and returns the offset reached.
+// Many consumers never commit past such batches, which must not count as lag.
 func firstVisible(log *storage.Log, offset, end kafka.Offset) kafka.Offset {
 	b := make(record.Batch, record.HeaderSize)
 	for n := 0; n < maxInvisible && offset < end; n++ {
@@ -88,6 +87,6 @@ func isAborted(log *storage.Log, b record.Batch) bool {
 	if !b.IsTransactional() {
 		return false
 	}
-	aborted, _ := log.CollectAborted(b.BaseOffset(), b.NextOffset()) // In doubt it is a record to read.
+	aborted, _ := log.CollectAborted(b.BaseOffset(), b.NextOffset()) // After an error, treat the batch as not aborted.
 	return slices.ContainsFunc(aborted, func(txn storage.AbortedTxn) bool { return txn.ProducerID == b.ProducerID() })
 }

@@ -14,42 +14,41 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Replica is this node's replica of one partition. It lives from the
-// assignment to this node until the partition is deleted or moved away.
+// Replica is this node's replica of one partition. It exists from its assignment to this node until the partition is
+// deleted or reassigned.
 type Replica struct {
 	manager *Manager
 	topicID kafka.UUID
-	// log is replaced, under writing and mu, when the replica has moved to another log directory.
+	// log is replaced when the replica moves to another log directory, with both writing and mu held.
 	log   atomic.Pointer[storage.Log]
 	stats *TopicStats
-	// eligible is isEligible, bound once.
+	// eligible is the method value isEligible, stored to avoid allocations.
 	eligible func(kafka.NodeID, kafka.BrokerEpoch) bool
-	// fetcher is what fetches from the leader, nil if nothing does; guarded by Manager.applying.
+	// fetcher replicates the partition from its leader, or is nil. It is guarded by Manager.applying.
 	fetcher *replicaFetcher
-	// lag is how many committed records the leader has told of that are not here yet.
+	// lag is the number of offsets by which the log is behind the leader's high watermark.
 	lag atomic.Int64
-	// sessions are those of fetchers that look here again when something has changed.
+	// sessions holds the fetch sessions to wake when the replica changes.
 	sessions fetchsession.Watchers
 	readers  fetchstats.Table
 
-	// writing is shared by all who change the log, and theirs alone who replace it; above mu.
+	// writing is held in shared mode to modify the log, and in exclusive mode to replace it. It is acquired before mu.
 	writing sync.RWMutex
 
-	// mu guards the fields below. It is held for work in memory only: under it nobody
-	// reads or writes a file, nor waits for the lock of the log, whose holder may write.
+	// mu guards the fields below. It is held only for in-memory work. Its holder must not do file I/O or acquire the
+	// log's lock, which may be held during a write.
 	mu   sync.RWMutex
 	core *partition.Partition
-	// listeners are called, without locks, with each new high watermark. The slice is
-	// replaced as a whole.
+	// listeners are called with each new high watermark, without locks held. The slice is copied on write.
 	listeners []*listener
-	// toldStart is the log start offset when retention was last looked after.
-	toldStart kafka.Offset
+	// lastLogStart is the log start offset at the last run of shrinkISRs.
+	lastLogStart kafka.Offset
 }
 
-// TopicPartition names the partition.
+// TopicPartition returns the replica's topic and partition.
 func (r *Replica) TopicPartition() kafka.TopicPartition { return r.Log().TopicPartition() }
 
-// TopicID returns the topic's id.
+// TopicID returns the topic's ID.
 func (r *Replica) TopicID() kafka.UUID { return r.topicID }
 
 // Stats returns the counters of the replica's topic.
@@ -58,21 +57,22 @@ func (r *Replica) Stats() *TopicStats { return r.stats }
 // Log returns the replica's log, for reading its offsets and sizes.
 func (r *Replica) Log() *storage.Log { return r.log.Load() }
 
-// write is how the log is changed, but for its high watermark: it is not replaced meanwhile.
+// write calls change with the current log and prevents the log from being replaced during the call. Only updates of the
+// high watermark may modify the log without this protection.
 func (r *Replica) write(change func(*storage.Log) error) error {
 	r.writing.RLock()
 	defer r.writing.RUnlock()
 	return change(r.Log())
 }
 
-// fence has the log turn away what comes for leader epochs before that one.
+// fence makes the log reject writes from leader epochs older than the given epoch.
 func (r *Replica) fence(epoch kafka.LeaderEpoch) {
 	r.writing.RLock()
 	defer r.writing.RUnlock()
 	r.Log().Follow(epoch)
 }
 
-// Leadership returns the leader and leader epoch in force, and whether this node leads.
+// Leadership returns the current leader and leader epoch, and reports whether this node is the leader.
 func (r *Replica) Leadership() (leader kafka.NodeID, epoch kafka.LeaderEpoch, isLeader bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -92,19 +92,19 @@ func (r *Replica) isRetired() bool {
 	return r.core.Retired()
 }
 
-// advance moves the high watermark as far as it may go and wakes who waits for it.
+// advance advances the high watermark as far as possible and wakes the operations that wait for it.
 func (r *Replica) advance() {
 	if moved, _ := r.moveHighWatermark(); moved {
 		r.wakeFetches()
 	}
 }
 
-// moveHighWatermark is advance but for the fetches, which are the caller's to wake. sole
-// says that there are no followers, who wait for records above the high watermark.
+// moveHighWatermark is like advance, but leaves waking the fetches to the caller. sole is true if there are no
+// followers, which are the only clients that wait for records above the high watermark.
 func (r *Replica) moveHighWatermark() (moved, sole bool) {
 	now := r.manager.now()
-	// Held throughout: a leader that has become a follower and truncates its log
-	// must not move its high watermark by what it knew before.
+	// Hold the lock until the high watermark is set. Otherwise a leader that has become a follower and truncated its
+	// log could set a high watermark computed from its old state.
 	r.mu.RLock()
 	before := r.Log().HighWatermark()
 	highWatermark := before
@@ -116,7 +116,7 @@ func (r *Replica) moveHighWatermark() (moved, sole bool) {
 	if highWatermark == before {
 		return false, sole
 	}
-	// Of several goroutines at once each that sees a move tells of it.
+	// If several goroutines race here, each one that sees a change notifies the listeners.
 	for _, l := range listeners {
 		l.fn(highWatermark)
 	}
@@ -124,11 +124,11 @@ func (r *Replica) moveHighWatermark() (moved, sole bool) {
 	return true, sole
 }
 
-// reconsider looks at what may be acknowledged after a sync, a failure of the disk, or a
-// change of the configuration.
-func (r *Replica) reconsider() {
+// recheck recomputes the high watermark and checks the waiting requests after a sync, a disk failure or a configuration
+// change.
+func (r *Replica) recheck() {
 	r.advance()
-	r.manager.produces.Check(r) // Some wait for the disk alone, or for nothing any more.
+	r.manager.produces.Check(r) // Some produces wait only for a sync, or no longer need to wait.
 	if r.Log().Offline() != nil {
 		r.wakeFetches()
 	}
@@ -142,8 +142,7 @@ func (r *Replica) limits() partition.Limits {
 	}
 }
 
-// update takes over what the metadata says of the partition. It is called by one
-// goroutine at a time.
+// update applies the partition's metadata. It must not be called concurrently.
 func (r *Replica) update(registration partition.Registration, now time.Time) error {
 	end, err := r.beginEpoch(registration)
 	if err != nil {
@@ -159,8 +158,8 @@ func (r *Replica) update(registration partition.Registration, now time.Time) err
 	return nil
 }
 
-// beginEpoch has the log turn away what was appended for an older leader epoch and is
-// still on its way, before anybody acts on the new one. It gives the log end offset.
+// beginEpoch fences the log if the registration starts a new leader epoch, so that appends in progress from an older
+// epoch are rejected before the new epoch takes effect. It returns the log end offset.
 func (r *Replica) beginEpoch(registration partition.Registration) (end kafka.Offset, err error) {
 	r.mu.RLock()
 	begins := r.core.BeginsEpoch(registration)
@@ -176,7 +175,7 @@ func (r *Replica) beginEpoch(registration partition.Registration) (end kafka.Off
 	return r.Log().LogEndOffset(), nil
 }
 
-// retire ends the life of the replica and answers everybody who waits for it.
+// retire takes the replica out of service and completes all operations that wait for it.
 func (r *Replica) retire() {
 	if r.fetcher != nil {
 		r.fetcher.unfollow(r)
@@ -189,24 +188,23 @@ func (r *Replica) retire() {
 	r.wakeAll()
 }
 
-// wakeFetches has all look again who fetch from the replica.
+// wakeFetches wakes all fetches that wait for the replica.
 func (r *Replica) wakeFetches() {
 	fetches := r.manager.fetches
 	r.sessions.Changed(func(s *fetchsession.Session) { fetches.Check(s) })
 	fetches.Check(r)
 }
 
-// wakeAll has everybody who waits for the replica look again: the leader, the replicas
-// or the ISR may be others.
+// wakeAll wakes all operations that wait for the replica, after its leader, replicas or ISR may have changed.
 func (r *Replica) wakeAll() {
 	r.manager.produces.Check(r)
 	r.wakeFetches()
 	r.manager.deletes.Check(r)
 }
 
-// checkReadable returns an error unless the replica may serve a request that
-// believes in the epoch given: NOT_LEADER_OR_FOLLOWER on a follower when only
-// the leader may answer, and the fencing errors of KIP-320.
+// checkReadable returns an error unless the replica may serve a request with the given leader epoch. The error is one
+// of the fencing errors of KIP-320, or NOT_LEADER_OR_FOLLOWER if the replica is retired or if leaderOnly is set on a
+// follower.
 func (r *Replica) checkReadable(epoch kafka.LeaderEpoch, leaderOnly bool) error {
 	if r.core.Retired() {
 		return kerr.NotLeaderForPartition
@@ -220,8 +218,8 @@ func (r *Replica) checkReadable(epoch kafka.LeaderEpoch, leaderOnly bool) error 
 	return nil
 }
 
-// offsetNotAvailable is non-nil while a new leader cannot tell how far records
-// are committed (KIP-207).
+// offsetNotAvailable returns OFFSET_NOT_AVAILABLE while a new leader's high watermark is below the start offset of its
+// epoch (KIP-207).
 func (r *Replica) offsetNotAvailable() error {
 	if r.core.IsLeader() && r.core.EpochStart() > r.Log().HighWatermark() {
 		return kafka.Errorf(kerr.OffsetNotAvailable,

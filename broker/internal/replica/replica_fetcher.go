@@ -14,28 +14,28 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// replicaFetcher fetches some partitions from one leader. It has no goroutine: what comes
-// is appended on that of the client, which then sends the next request.
+// replicaFetcher replicates a set of partitions from one leader. It has no goroutine of its own. The peer client's
+// goroutine appends the fetched records and then sends the next request.
 //
-// In Apache Kafka: ReplicaFetcherThread.
+// The equivalent in Apache Kafka is ReplicaFetcherThread.
 type replicaFetcher struct {
 	manager *Manager
 	leader  kafka.NodeID
 	client  *peer.Client
 
-	// mu guards the fields below. It is held for work in memory only, above the client's.
+	// mu guards the fields below. It is held only for in-memory work, and is acquired before the client's lock.
 	mu       sync.Mutex
 	core     *fetcher.Fetcher
 	replicas map[fetcher.Key]*Replica
-	// throttled are those of them that may have to wait for the quota.
+	// throttled holds the partitions that may have to wait for the replication quota.
 	throttled map[fetcher.Key]struct{}
-	// asking says that a request is on its way, or its answer being appended.
-	asking bool
-	closed bool
-	// failing says that the last request was lost.
+	// inFlight is true while a request is pending or its response is being processed.
+	inFlight bool
+	closed   bool
+	// failing is true if the last request got no response.
 	failing bool
-	// urgent says that a partition has come from another leader, and the request on its way does
-	// not name it; interrupted that this request was given up for it.
+	// urgent is true if a partition has switched to this leader and is missing from the request in flight. interrupted
+	// is true if that request was aborted for this reason.
 	urgent, interrupted bool
 	timer               *time.Timer
 }
@@ -47,10 +47,10 @@ func newReplicaFetcher(m *Manager, leader kafka.NodeID, client *peer.Client) *re
 	}
 }
 
-// follow has the replica be fetched when fetch is called next.
+// follow adds the replica to the fetcher. Fetching starts with the next call of fetch.
 func (f *replicaFetcher) follow(r *Replica, epoch kafka.LeaderEpoch) {
 	f.mu.Lock()
-	if f.replicas[r.fetchKey()] != r && epoch > 0 { // A new partition has no clients yet that wait.
+	if f.replicas[r.fetchKey()] != r && epoch > 0 { // A new partition (epoch 0) has no waiting producers yet.
 		f.urgent = true
 	}
 	f.replicas[r.fetchKey()] = r
@@ -58,11 +58,11 @@ func (f *replicaFetcher) follow(r *Replica, epoch kafka.LeaderEpoch) {
 	f.followDurable(r, epoch)
 }
 
-// followDurable has the replica be fetched, as soon as all of its log may be reported.
+// followDurable starts fetching for the replica as soon as its whole log is durable.
 func (f *replicaFetcher) followDurable(r *Replica, epoch kafka.LeaderEpoch) {
 	if !r.isDurable() {
 		r.Log().OnFlushed(func(err error) {
-			if err == nil { // Else the log is not used any more.
+			if err == nil { // After a failed sync, the log is offline.
 				f.followDurable(r, epoch)
 				f.fetch()
 			}
@@ -92,12 +92,11 @@ func (f *replicaFetcher) close() {
 	}
 }
 
-// fetch sends the next request unless one is on its way, now or when there is something
-// to fetch again.
+// fetch sends the next request unless one is in flight. If all partitions are paused, it schedules the request for the
+// end of the first pause.
 //
-// Differs from Kafka: a fetch that waits for records of other partitions is given up when a
-// partition gets a new leader. Else what that one appends would not be acknowledged before
-// replica.fetch.wait.max.ms.
+// Differs from Kafka: a long poll for other partitions is aborted when a partition switches to this leader. Otherwise
+// the new leader's appends could remain unacknowledged for up to replica.fetch.wait.max.ms.
 func (f *replicaFetcher) fetch() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -106,7 +105,7 @@ func (f *replicaFetcher) fetch() {
 	}
 	urgent := f.urgent
 	f.urgent = false
-	if f.asking {
+	if f.inFlight {
 		if urgent && !f.interrupted {
 			f.interrupted = true
 			f.client.Disconnect(func(node kafka.NodeID) bool { return node == f.leader })
@@ -122,7 +121,7 @@ func (f *replicaFetcher) fetch() {
 		if pausing {
 			maxWait = min(maxWait, max(resumes.Sub(now), time.Millisecond))
 		}
-		f.asking = f.client.Send(f.leader, f.request(&next, maxWait), f.answered) == nil // Else the client is closed.
+		f.inFlight = f.client.Send(f.leader, f.request(&next, maxWait), f.onResponse) == nil // Send fails only if the client is closed.
 		return
 	}
 	if pausing {
@@ -137,7 +136,7 @@ func (f *replicaFetcher) request(next *fetcher.Request, maxWait time.Duration) *
 	m := f.manager
 	req := kmsg.NewPtrFetchRequest()
 	req.Version = req.MaxVersion()
-	req.ReplicaID = int32(m.options.NodeID) // Before version 15.
+	req.ReplicaID = int32(m.options.NodeID) // Versions before 15 use this field.
 	req.ReplicaState.ID, req.ReplicaState.Epoch = int32(m.options.NodeID), int64(m.options.BrokerEpoch())
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(maxWait.Milliseconds()), int32(m.options.Fetch.MinBytes), int32(m.options.Fetch.MaxBytes)
 	req.SessionID, req.SessionEpoch = next.SessionID, next.SessionEpoch
@@ -167,42 +166,43 @@ func (f *replicaFetcher) request(next *fetcher.Request, maxWait time.Duration) *
 	return req
 }
 
-// answered takes in what became of a request, and has the next one sent.
-func (f *replicaFetcher) answered(resp kmsg.Response, err error) {
+// onResponse processes the response or the failure of a fetch request, and then sends the next request.
+func (f *replicaFetcher) onResponse(resp kmsg.Response, err error) {
 	if err != nil {
-		f.lost(err)
-		f.goOn()
+		f.onRequestLost(err)
+		f.fetchNext()
 		return
 	}
-	answer := resp.(*kmsg.FetchResponse)
-	if refusal := kerr.ErrorForCode(answer.ErrorCode); refusal != nil {
-		f.manager.options.Logger.Debug("A leader refuses a fetch", "leader", int32(f.leader), "error", refusal)
+	fetchResp := resp.(*kmsg.FetchResponse)
+	if respErr := kerr.ErrorForCode(fetchResp.ErrorCode); respErr != nil {
+		f.manager.options.Logger.Debug("Leader rejected a fetch request", "leader", int32(f.leader), "error", respErr)
 		f.mu.Lock()
 		f.core.Refused(f.manager.now())
 		f.mu.Unlock()
-		f.goOn()
+		f.fetchNext()
 		return
 	}
 	f.mu.Lock()
 	f.failing = false
-	f.core.Answered(answer.SessionID)
+	f.core.Answered(fetchResp.SessionID)
 	f.mu.Unlock()
-	if lost := f.take(answer); len(lost) > 0 {
-		f.locate(lost)
+	if outOfRange := f.processResponse(fetchResp); len(outOfRange) > 0 {
+		f.locate(outOfRange)
 		return
 	}
-	f.goOn()
+	f.fetchNext()
 }
 
-func (f *replicaFetcher) goOn() {
+func (f *replicaFetcher) fetchNext() {
 	f.mu.Lock()
-	f.asking, f.interrupted = false, false
+	f.inFlight, f.interrupted = false, false
 	f.mu.Unlock()
 	f.fetch()
 }
 
-// lost notes that a request has no answer. The client itself waits before it connects again.
-func (f *replicaFetcher) lost(err error) {
+// onRequestLost records that a request got no response. No back-off is needed here, because the client waits before it
+// reconnects.
+func (f *replicaFetcher) onRequestLost(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.core.Lost()
@@ -210,100 +210,100 @@ func (f *replicaFetcher) lost(err error) {
 		return
 	}
 	if !f.failing && !f.closed && len(f.replicas) > 0 {
-		f.manager.options.Logger.Warn("Cannot fetch from a leader, trying again", "leader", int32(f.leader), "partitions", len(f.replicas), "error", err)
+		f.manager.options.Logger.Warn("Failed to fetch from the leader, retrying", "leader", int32(f.leader), "partitions", len(f.replicas), "error", err)
 	}
 	f.failing = true
 }
 
-// outcome is what became of the answer for one partition.
+// outcome is the result of processing one partition of a fetch response.
 type outcome struct {
-	replica *Replica
-	asked   fetcher.Partition
-	err     error
+	replica   *Replica
+	requested fetcher.Partition
+	err       error
 }
 
-// take does what is to be done with the answers of all partitions. It gives those whose
-// next record the leader does not have.
-func (f *replicaFetcher) take(answer *kmsg.FetchResponse) (lost []outcome) {
+// processResponse appends or truncates for each partition in the response. It returns the partitions whose fetch offset
+// is out of range on the leader.
+func (f *replicaFetcher) processResponse(fetchResp *kmsg.FetchResponse) (outOfRange []outcome) {
 	var done []outcome
-	for i := range answer.Topics {
-		t := &answer.Topics[i]
+	for i := range fetchResp.Topics {
+		t := &fetchResp.Topics[i]
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
-			refusal := kerr.ErrorForCode(p.ErrorCode)
+			respErr := kerr.ErrorForCode(p.ErrorCode)
 			f.mu.Lock()
 			key := fetcher.Key{TopicID: t.TopicID, Partition: p.Partition}
-			step, asked := f.core.Answer(key, refusal, p.DivergingEpoch.EndOffset >= 0, f.manager.now())
-			o := outcome{replica: f.replicas[key], asked: asked}
+			step, requested := f.core.Answer(key, respErr, p.DivergingEpoch.EndOffset >= 0, f.manager.now())
+			o := outcome{replica: f.replicas[key], requested: requested}
 			f.mu.Unlock()
 			switch step {
 			case fetcher.Ignore:
 				continue
 			case fetcher.Pause:
-				f.logRefusal(o.replica, refusal)
+				f.logPartitionError(o.replica, respErr)
 				continue
 			case fetcher.Locate:
-				lost = append(lost, o)
+				outOfRange = append(outOfRange, o)
 				continue
 			case fetcher.Truncate:
-				o.err = o.replica.truncateDiverging(asked, &p.DivergingEpoch)
+				o.err = o.replica.truncateDiverging(requested, &p.DivergingEpoch)
 			case fetcher.Append:
-				o.err = o.replica.appendFetched(asked, p)
+				o.err = o.replica.appendFetched(requested, p)
 			}
 			done = append(done, o)
 		}
 	}
 	f.report(done)
-	return lost
+	return outOfRange
 }
 
-// logRefusal tells of refusals that do not belong to a change of leaders.
-func (f *replicaFetcher) logRefusal(r *Replica, refusal error) {
-	for _, usual := range []error{kerr.NotLeaderForPartition, kerr.FencedLeaderEpoch, kerr.UnknownLeaderEpoch, kerr.UnknownTopicID, kerr.UnknownTopicOrPartition} {
-		if errors.Is(refusal, usual) {
+// logPartitionError logs a partition's error, unless the error is expected during a leader change.
+func (f *replicaFetcher) logPartitionError(r *Replica, respErr error) {
+	for _, expected := range []error{kerr.NotLeaderForPartition, kerr.FencedLeaderEpoch, kerr.UnknownLeaderEpoch, kerr.UnknownTopicID, kerr.UnknownTopicOrPartition} {
+		if errors.Is(respErr, expected) {
 			return
 		}
 	}
-	f.manager.options.Logger.Warn("The leader refuses to send records of a partition, trying again",
-		"partition", r.TopicPartition().String(), "leader", int32(f.leader), "error", refusal)
+	f.manager.options.Logger.Warn("Leader returned an error for a partition, retrying",
+		"partition", r.TopicPartition().String(), "leader", int32(f.leader), "error", respErr)
 }
 
-// report has the next request ask for what follows.
+// report passes the new log states to the core, which uses them for the next request.
 func (f *replicaFetcher) report(done []outcome) {
 	f.awaitDisk(done)
 	now := f.manager.now()
 	for _, o := range done {
 		state := o.replica.fetchState()
 		if o.err != nil {
-			o.replica.refused()
+			o.replica.onAppendError()
 		}
 		if o.err != nil && !errors.Is(o.err, kerr.NotLeaderForPartition) {
-			f.manager.options.Logger.Warn("Replicating a partition failed, trying again",
+			f.manager.options.Logger.Warn("Failed to replicate a partition, retrying",
 				"partition", o.replica.TopicPartition().String(), "leader", int32(f.leader), "error", o.err)
 		}
 		offline, durable := o.replica.Log().Offline() != nil, o.replica.isDurable()
 		f.mu.Lock()
-		if o.replica.mayWait() {
-			f.throttled[o.asked.Key] = struct{}{}
+		if o.replica.pausesForQuota() {
+			f.throttled[o.requested.Key] = struct{}{}
 		}
 		switch {
 		case offline, !durable:
-			f.core.Suspend(o.asked)
+			f.core.Suspend(o.requested)
 		case o.err != nil:
-			f.core.Failed(o.asked, state, now)
+			f.core.Failed(o.requested, state, now)
 		default:
-			f.core.Advanced(o.asked, state)
+			f.core.Advanced(o.requested, state)
 		}
 		f.mu.Unlock()
 		if !offline && !durable {
-			f.followDurable(o.replica, o.asked.LeaderEpoch)
+			f.followDurable(o.replica, o.requested.LeaderEpoch)
 		}
 	}
 }
 
-// awaitDisk waits for the syncs that flush.messages asks for, so that the next request can
-// report them. A disk that takes longer than a fetch may wait holds up its own partitions only:
-// they are not fetched until it is done.
+// awaitDisk waits for the syncs that flush.messages requires, so that the next request can report the new offsets. It
+// waits for at most replica.fetch.wait.max.ms, so a slow disk delays only its own partitions, which are not fetched
+// until their sync has finished.
 func (f *replicaFetcher) awaitDisk(done []outcome) {
 	var ctx context.Context
 	for _, o := range done {
@@ -314,20 +314,20 @@ func (f *replicaFetcher) awaitDisk(done []outcome) {
 		if ctx == nil {
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeout(context.Background(), f.manager.options.Fetch.MaxWait)
-			defer cancel() //nolint:gocritic // It is made once.
+			defer cancel() // The context is created at most once.
 		}
-		_ = log.Flush(ctx, log.LogEndOffset()) // isDurable tells.
+		_ = log.Flush(ctx, log.LogEndOffset()) // The caller checks the result with isDurable.
 	}
 }
 
-// locate asks the leader where its log starts, for partitions of which it has no record
-// that follows ours.
-func (f *replicaFetcher) locate(lost []outcome) {
+// locate handles partitions whose fetch offset is out of range. It requests the leader's log start offsets and restarts
+// the local logs there.
+func (f *replicaFetcher) locate(outOfRange []outcome) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Version = req.MaxVersion()
 	req.ReplicaID = int32(f.manager.options.NodeID)
 	topics := map[string]int{}
-	for _, o := range lost {
+	for _, o := range outOfRange {
 		tp := o.replica.TopicPartition()
 		i, ok := topics[tp.Topic]
 		if !ok {
@@ -338,7 +338,7 @@ func (f *replicaFetcher) locate(lost []outcome) {
 			req.Topics = append(req.Topics, topic)
 		}
 		p := kmsg.NewListOffsetsRequestTopicPartition()
-		p.Partition, p.CurrentLeaderEpoch, p.Timestamp = tp.Partition, int32(o.asked.LeaderEpoch), EarliestTimestamp
+		p.Partition, p.CurrentLeaderEpoch, p.Timestamp = tp.Partition, int32(o.requested.LeaderEpoch), EarliestTimestamp
 		req.Topics[i].Partitions = append(req.Topics[i].Partitions, p)
 	}
 	err := f.client.Send(f.leader, req, func(resp kmsg.Response, err error) {
@@ -350,8 +350,8 @@ func (f *replicaFetcher) locate(lost []outcome) {
 				}
 			}
 		}
-		for i := range lost {
-			o := &lost[i]
+		for i := range outOfRange {
+			o := &outOfRange[i]
 			switch start := starts[o.replica.TopicPartition()]; {
 			case err != nil:
 				o.err = err
@@ -360,13 +360,13 @@ func (f *replicaFetcher) locate(lost []outcome) {
 			case start.ErrorCode != 0:
 				o.err = kerr.ErrorForCode(start.ErrorCode)
 			default:
-				o.err = o.replica.beginAnew(o.asked, kafka.Offset(start.Offset))
+				o.err = o.replica.restartAtLeaderStart(o.requested, kafka.Offset(start.Offset))
 			}
 		}
-		f.report(lost)
-		f.goOn()
+		f.report(outOfRange)
+		f.fetchNext()
 	})
 	if err != nil { // The client is closed.
-		f.goOn()
+		f.fetchNext()
 	}
 }

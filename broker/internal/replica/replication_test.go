@@ -15,20 +15,20 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// inCluster runs a test in a bubble with three brokers and a topic that each has a replica of.
-func inCluster(t *testing.T, topic config.Topic, test func(t *testing.T, all *brokers)) {
+// inCluster runs a test in virtual time with three brokers and a topic that has a replica on each.
+func inCluster(t *testing.T, topic config.Topic, test func(t *testing.T, tc *testCluster)) {
 	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
-		all := newBrokers(t, topic)
-		all.startAll(3)
-		all.create()
-		all.await("a leader", func() bool { return all.leader() != nil })
-		test(t, all)
+		tc := newTestCluster(t, topic)
+		tc.startAll(3)
+		tc.create()
+		tc.await("a leader", func() bool { return tc.leader() != nil })
+		test(t, tc)
 	})
 }
 
-func (all *brokers) leader() *broker {
-	for _, b := range all.live() {
+func (tc *testCluster) leader() *broker {
+	for _, b := range tc.live() {
 		if m := b.manager(); m != nil {
 			if r, err := m.Replica(events); err == nil {
 				if _, _, leads := r.Leadership(); leads {
@@ -40,58 +40,58 @@ func (all *brokers) leader() *broker {
 	return nil
 }
 
-// produce appends batches of three records with acks=all, one after the other.
-func (all *brokers) produce(batches int) {
-	all.t.Helper()
+// produce sequentially appends batches of three records with acks=all.
+func (tc *testCluster) produce(batches int) {
+	tc.t.Helper()
 	for range batches {
 		b := record.NewBuilder(record.NewOptions(0))
 		for range 3 {
 			b.Append(time.Now().UnixMilli(), nil, make([]byte, 100))
 		}
-		m := all.leader().manager()
+		m := tc.leader().manager()
 		r, err := m.Replica(events)
 		if err != nil {
-			all.t.Fatal(err)
+			tc.t.Fatal(err)
 		}
 		var appends replica.Appends
 		a, err := appends.Append(r, b.Build(), replica.AcksAll, producerstate.Append{Origin: record.Client})
 		appends.Done()
 		if err != nil {
-			all.t.Fatal(err)
+			tc.t.Fatal(err)
 		}
 		expired := make(chan bool, 1)
 		m.Await([]replica.Appended{a}, time.Minute, func(e bool) { expired <- e })
 		if <-expired {
-			all.fatalf("offset %d is not acknowledged", a.LastOffset)
+			tc.fatalf("offset %d is not acknowledged", a.LastOffset)
 		}
 	}
 }
 
-func (all *brokers) deleteBelow(offset kafka.Offset) {
-	all.t.Helper()
+func (tc *testCluster) deleteBelow(offset kafka.Offset) {
+	tc.t.Helper()
 	deletions := []replica.Deletion{{TopicPartition: events, Offset: offset}}
-	all.leader().manager().DeleteRecords(all.t.Context(), time.Minute, deletions)
+	tc.leader().manager().DeleteRecords(tc.t.Context(), time.Minute, deletions)
 	if deletions[0].Err != nil || deletions[0].LowWatermark != offset {
-		all.fatalf("%+v", deletions[0])
+		tc.fatalf("%+v", deletions[0])
 	}
 }
 
-// Followers hear at once of a new high watermark, and of deleted records, although there is
-// nothing for them to fetch.
-func TestFollowersAreToldAtOnce(t *testing.T) {
-	inCluster(t, topicConfig(), func(t *testing.T, all *brokers) {
-		all.produce(1) // All fetch by now.
+// Followers learn of a new high watermark and a new log start offset immediately, even if there are no records to
+// fetch.
+func TestFollowersLearnOffsetChangesImmediately(t *testing.T) {
+	inCluster(t, topicConfig(), func(t *testing.T, tc *testCluster) {
+		tc.produce(1) // Wait until all followers are fetching.
 		began := time.Now()
-		all.produce(4)
+		tc.produce(4)
 		synctest.Wait()
-		if !all.atRest() {
-			all.fatalf("a follower does not know the high watermark")
+		if !tc.converged() {
+			tc.fatalf("a follower does not know the high watermark")
 		}
-		all.deleteBelow(7)
+		tc.deleteBelow(7)
 		if took := time.Since(began); took > 10*time.Millisecond {
 			t.Errorf("it took %v", took)
 		}
-		for _, b := range all.live() {
+		for _, b := range tc.live() {
 			if r, _ := b.manager().Replica(events); r.Log().LogStartOffset() != 7 {
 				t.Errorf("broker %d: %v", b.id, r.Log())
 			}
@@ -99,40 +99,40 @@ func TestFollowersAreToldAtOnce(t *testing.T) {
 	})
 }
 
-// A follower that comes back after all that follows its records was deleted begins anew,
-// here with a batch of which the first records are deleted.
-func TestFollowerBeginsAnewWhereTheLeaderDoes(t *testing.T) {
-	inCluster(t, topicConfig(), func(t *testing.T, all *brokers) {
-		all.produce(3)
-		gone := all.live()[2]
-		disk := all.crash(memfs.CrashOptions{KeepPercent: 100}, gone)[gone.id]
-		all.await("the ISR to shrink", func() bool { return len(all.controller.partition().ISR) == 2 })
-		all.produce(10)
-		all.deleteBelow(22)
-		all.start(gone.id, disk)
-		all.await("the follower", all.inSync)
-		all.produce(1)
-		all.await("the replicas to be at rest", all.atRest)
-		all.equalRecords()
-		if r, _ := all.live()[2].manager().Replica(events); r.Log().LogStartOffset() != 22 || r.Log().LogEndOffset() != 42 {
+// A follower that returns after the leader has deleted the records that it needs must restart its log. In this test,
+// the leader's log start offset lies inside a batch.
+func TestFollowerRestartsAtLeaderLogStartOffset(t *testing.T) {
+	inCluster(t, topicConfig(), func(t *testing.T, tc *testCluster) {
+		tc.produce(3)
+		crashed := tc.live()[2]
+		disk := tc.crash(memfs.CrashOptions{KeepPercent: 100}, crashed)[crashed.id]
+		tc.await("the ISR to shrink", func() bool { return len(tc.controller.partition().ISR) == 2 })
+		tc.produce(10)
+		tc.deleteBelow(22)
+		tc.start(crashed.id, disk)
+		tc.await("the follower", tc.inSync)
+		tc.produce(1)
+		tc.await("the replicas to converge", tc.converged)
+		tc.equalRecords()
+		if r, _ := tc.live()[2].manager().Replica(events); r.Log().LogStartOffset() != 22 || r.Log().LogEndOffset() != 42 {
 			t.Errorf("%v", r.Log())
 		}
 	})
 }
 
-// A leader that comes back cuts off what it alone has.
-func TestOldLeaderTruncatesWhatWasNeverCommitted(t *testing.T) {
-	inCluster(t, topicConfig(), func(t *testing.T, all *brokers) {
-		all.produce(3)
-		old := all.leader()
-		for _, b := range all.live() {
+// A former leader that rejoins must truncate the records that were never replicated.
+func TestOldLeaderTruncatesUncommittedRecords(t *testing.T) {
+	inCluster(t, topicConfig(), func(t *testing.T, tc *testCluster) {
+		tc.produce(3)
+		old := tc.leader()
+		for _, b := range tc.live() {
 			if b != old {
-				all.net.Cut(old.host, b.host)
+				tc.net.Cut(old.host, b.host)
 			}
 		}
-		all.mu.Lock()
+		tc.mu.Lock()
 		old.isolated = true
-		all.mu.Unlock()
+		tc.mu.Unlock()
 		r, err := old.manager().Replica(events)
 		if err != nil {
 			t.Fatal(err)
@@ -146,8 +146,8 @@ func TestOldLeaderTruncatesWhatWasNeverCommitted(t *testing.T) {
 			}
 		}
 		appends.Done()
-		all.await("the others to have another leader", func() bool {
-			return !slices.ContainsFunc(all.live(), func(b *broker) bool {
+		tc.await("the others to have another leader", func() bool {
+			return !slices.ContainsFunc(tc.live(), func(b *broker) bool {
 				r, err := b.manager().Replica(events)
 				if err != nil {
 					return true
@@ -156,18 +156,18 @@ func TestOldLeaderTruncatesWhatWasNeverCommitted(t *testing.T) {
 				return b != old && leader == old.id
 			})
 		})
-		all.mu.Lock()
+		tc.mu.Lock()
 		old.isolated = false
-		all.mu.Unlock()
-		for _, b := range all.live() {
+		tc.mu.Unlock()
+		for _, b := range tc.live() {
 			if b != old {
-				all.net.Heal(old.host, b.host)
+				tc.net.Heal(old.host, b.host)
 			}
 		}
-		all.await("the old leader to follow", func() bool { return all.leader() != nil && all.leader() != old && all.inSync() })
-		all.produce(2)
-		all.await("the replicas to be at rest", all.atRest)
-		all.equalRecords()
+		tc.await("the old leader to follow", func() bool { return tc.leader() != nil && tc.leader() != old && tc.inSync() })
+		tc.produce(2)
+		tc.await("the replicas to converge", tc.converged)
+		tc.equalRecords()
 		if end := r.Log().LogEndOffset(); end != 15 {
 			t.Errorf("the log ends at %d", end)
 		}

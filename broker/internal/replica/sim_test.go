@@ -17,6 +17,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -24,32 +25,31 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// sim has one partition live through a random history: batches that are validated while
-// others overtake them, syncs that take their time, followers that come and go, a consumer
-// that waits for records, changes of the leader and of flush.messages. After each step everything that can
-// go on has done so, and check compares all that is promised with a model of a few lines.
+// sim runs one partition through a random sequence of events. These include appends that overtake each other during
+// validation, slow syncs, follower and consumer fetches, leader changes, and changes of flush.messages. After each
+// step, it waits until all goroutines are blocked, and check compares the replica with a small model.
 type sim struct {
-	*world
-	r      *Replica
-	random *rand.Rand
-	trace  []string
+	*fixture
+	r     *Replica
+	rng   *rand.Rand
+	trace []string
 
 	flushMessages int64
 	leads         bool
-	begun         []*begun
-	later         []*simProduce // Appended, and not waited for yet: their requests have more to append.
+	paused        []*pausedAppend
+	later         []*simProduce // later holds appended batches for which Await has not been called yet.
 	produces      []*simProduce
 	followers     map[kafka.NodeID]*simFetcher
 	consumer      simFetcher
 
-	ends          []kafka.Offset // Of the batches.
+	ends          []kafka.Offset // ends holds the end offset of each batch.
 	highWatermark kafka.Offset
-	// committed is the end of all that was ever acknowledged, and atRisk how much of it may
-	// not be on disk.
+	// committed is the highest acknowledged end offset, and atRisk is the number of acknowledged records that may be
+	// unsynced.
 	committed kafka.Offset
 	atRisk    int64
 
-	syncing sync.Mutex // Guards the fields below.
+	syncing sync.Mutex // syncing guards the fields below.
 	holding bool
 	syncs   []chan struct{}
 }
@@ -59,28 +59,24 @@ type simProduce struct {
 	appended Appended
 	last     kafka.Offset
 	acks     Acks
-	// lost says that another leader's records are in the place of this one's.
+	// lost is true if the records were truncated and replaced by another leader's records.
 	lost bool
 	poll func() produced
 }
 
-// simFetcher fetches from offset on; its end is not known to a new leader before that.
+// simFetcher is a client that fetches from offset. known is false until it has fetched from the current leader.
 type simFetcher struct {
 	offset kafka.Offset
 	known  bool
 	poll   *poll
 }
 
-func TestHistoriesOfAPartition(t *testing.T) {
-	seeds := uint64(300)
-	if testing.Short() {
-		seeds = 30
-	}
-	for seed := range seeds {
+func TestPartitionMatchesModelUnderRandomEvents(t *testing.T) {
+	for seed := range testtier.Pick[uint64](30, 300) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			inWorld(t, func(t *testing.T, w *world) {
-				s := newSim(w, seed)
-				defer s.letGo()
+			withFixture(t, func(t *testing.T, fx *fixture) {
+				s := newSim(fx, seed)
+				defer s.cleanup()
 				for range 80 {
 					s.step()
 					s.check()
@@ -92,36 +88,35 @@ func TestHistoriesOfAPartition(t *testing.T) {
 	}
 }
 
-// TestManyAtOnce has on many goroutines what the histories have one after the other: no
-// produce may wait until its time is over.
-func TestManyAtOnce(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		r := w.create(1, 2, 3)
+// This test runs produces, fetches and leader changes on many goroutines at once. No produce may time out.
+func TestConcurrentProducesNeverMissAWakeUp(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		r := fx.create(1, 2, 3)
 		ctx, cancel := context.WithCancel(t.Context())
 		var producers, others sync.WaitGroup
 		for _, id := range []kafka.NodeID{2, 3} {
-			others.Go(func() { w.replicateTo(ctx, id) })
+			others.Go(func() { fx.replicateTo(ctx, id) })
 		}
 		for i := range 4 {
 			producers.Go(func() {
 				for range 100 {
 					a, err := produce(r, batch(1), []Acks{AcksAll, AcksLeader}[i%2])
 					if errors.Is(err, kerr.NotLeaderForPartition) {
-						continue // Elected again meanwhile.
+						continue // The leader epoch changed during the append.
 					}
-					answered := make(chan bool, 1)
-					w.m.Await([]Appended{a}, time.Minute, func(expired bool) { answered <- expired })
-					if expired := <-answered; err != nil || expired {
-						t.Errorf("offset %d: %v, or nobody has told of the high watermark %d", a.LastOffset, err, r.Log().HighWatermark())
+					completed := make(chan bool, 1)
+					fx.m.Await([]Appended{a}, time.Minute, func(expired bool) { completed <- expired })
+					if expired := <-completed; err != nil || expired {
+						t.Errorf("offset %d: got error %v or a missed wake-up at high watermark %d", a.LastOffset, err, r.Log().HighWatermark())
 					}
 				}
 			})
 		}
 		producers.Go(func() {
 			for i := range 40 {
-				w.configure(events.Topic, func(c *config.Topic) { c.FlushMessages = []int64{1, 3, 50, math.MaxInt64}[i%4] })
+				fx.configure(events.Topic, func(c *config.Topic) { c.FlushMessages = []int64{1, 3, 50, math.MaxInt64}[i%4] })
 				if i%10 == 0 {
-					w.change(metadata.PartitionChangeRecord{Leader: 1})
+					fx.change(metadata.PartitionChangeRecord{Leader: 1})
 				}
 			}
 		})
@@ -131,17 +126,17 @@ func TestManyAtOnce(t *testing.T) {
 	})
 }
 
-// replicateTo fetches as a follower does, until ctx ends.
-func (w *world) replicateTo(ctx context.Context, id kafka.NodeID) {
+// replicateTo fetches like a follower until ctx is done.
+func (fx *fixture) replicateTo(ctx context.Context, id kafka.NodeID) {
 	params := followerParams(id)
 	params.MaxWait = time.Hour
 	next := Wanted{TopicPartition: events, CurrentLeaderEpoch: kafka.NoLeaderEpoch, LastFetchedEpoch: -1, MaxBytes: 1 << 20}
 	for ctx.Err() == nil {
-		got := w.fetch(ctx, params, []Wanted{next})
+		got := fx.fetch(ctx, params, []Wanted{next})
 		records, err := got[0].Records.ReadAll(nil)
 		releaseAll(got)
 		if err = errors.Join(err, got[0].Err); err != nil {
-			w.t.Errorf("follower %d: %v", id, err)
+			fx.t.Errorf("follower %d: %v", id, err)
 			return
 		}
 		for len(records) > 0 {
@@ -151,16 +146,16 @@ func (w *world) replicateTo(ctx context.Context, id kafka.NodeID) {
 	}
 }
 
-func newSim(w *world, seed uint64) *sim {
-	s := &sim{world: w, random: rand.New(rand.NewPCG(seed, 0)), flushMessages: math.MaxInt64, leads: true}
+func newSim(fx *fixture, seed uint64) *sim {
+	s := &sim{fixture: fx, rng: rand.New(rand.NewPCG(seed, 0)), flushMessages: math.MaxInt64, leads: true}
 	replicas := []kafka.NodeID{1, 2, 3}[:1+2*(seed%2)]
-	s.r = w.create(replicas...)
+	s.r = fx.create(replicas...)
 	s.followers = map[kafka.NodeID]*simFetcher{}
 	for _, id := range replicas[1:] {
 		s.followers[id] = &simFetcher{}
 	}
 	s.holding = true
-	w.fs.SetHook(func(op faultfs.Op) {
+	fx.fs.SetHook(func(op faultfs.Op) {
 		if op.Kind != faultfs.Sync || !strings.HasSuffix(op.Path, ".log") {
 			return
 		}
@@ -183,7 +178,7 @@ func (s *sim) step() {
 		name   string
 		do     func()
 	}{
-		{6, "append", func() { s.appended(s.world.append(s.r, s.records(), s.acks())) }},
+		{6, "append", func() { s.appended(s.fixture.append(s.r, s.records(), s.acks())) }},
 		{4, "begin", s.beginAppend},
 		{6, "finish", s.finishAppend},
 		{6, "sync", s.releaseSync},
@@ -199,7 +194,7 @@ func (s *sim) step() {
 	for _, step := range steps {
 		total += step.weight
 	}
-	n := s.random.IntN(total)
+	n := s.rng.IntN(total)
 	for _, step := range steps {
 		if n -= step.weight; n < 0 {
 			s.trace = append(s.trace, step.name)
@@ -215,11 +210,11 @@ func (s *sim) fatalf(format string, args ...any) {
 		fmt.Sprintf(format, args...), s.r.Log(), s.r.Log().RecoveryPoint(), s.flushMessages, s.trace)
 }
 
-func (s *sim) records() int { return 1 + s.random.IntN(3) }
+func (s *sim) records() int { return 1 + s.rng.IntN(3) }
 
-func (s *sim) acks() Acks { return []Acks{AcksAll, AcksLeader}[s.random.IntN(2)] }
+func (s *sim) acks() Acks { return []Acks{AcksAll, AcksLeader}[s.rng.IntN(2)] }
 
-// appended notes a batch of this leader, which waits to be acknowledged unless it is.
+// appended records a batch that the leader has appended, and tracks it until it is acknowledged.
 func (s *sim) appended(a Appended) {
 	s.ends = append(s.ends, a.LastOffset+1)
 	if a.replica == nil {
@@ -227,12 +222,12 @@ func (s *sim) appended(a Appended) {
 		return
 	}
 	s.later = append(s.later, &simProduce{appended: a, last: a.LastOffset, acks: a.acks})
-	if s.random.IntN(4) > 0 {
+	if s.rng.IntN(4) > 0 {
 		s.awaitLater()
 	}
 }
 
-// awaitLater has the oldest produce that does not wait yet do so.
+// awaitLater calls Await for the oldest batch in s.later.
 func (s *sim) awaitLater() {
 	if len(s.later) > 0 {
 		p := s.later[0]
@@ -242,8 +237,8 @@ func (s *sim) awaitLater() {
 	}
 }
 
-// acknowledged checks that a power failure now takes fewer records than flush.messages of
-// all that was acknowledged up to end.
+// acknowledged records that all offsets below end are acknowledged, and checks that fewer than flush.messages of them
+// are unsynced.
 func (s *sim) acknowledged(end kafka.Offset) {
 	if end <= s.committed {
 		return
@@ -254,15 +249,17 @@ func (s *sim) acknowledged(end kafka.Offset) {
 	}
 }
 
-func (s *sim) beginAppend() { s.begun = append(s.begun, s.begin(s.r, batch(s.records()), s.acks())) }
+func (s *sim) beginAppend() {
+	s.paused = append(s.paused, s.startPausedAppend(s.r, batch(s.records()), s.acks()))
+}
 
 func (s *sim) finishAppend() {
-	if len(s.begun) == 0 {
+	if len(s.paused) == 0 {
 		return
 	}
-	i := s.random.IntN(len(s.begun))
-	b := s.begun[i]
-	s.begun = append(s.begun[:i], s.begun[i+1:]...)
+	i := s.rng.IntN(len(s.paused))
+	b := s.paused[i]
+	s.paused = append(s.paused[:i], s.paused[i+1:]...)
 	a, err := b.finish()
 	switch _, epoch, _ := s.r.Leadership(); {
 	case err == nil && b.epoch == epoch:
@@ -275,7 +272,7 @@ func (s *sim) finishAppend() {
 func (s *sim) releaseSync() {
 	s.syncing.Lock()
 	if n := len(s.syncs); n > 0 {
-		i := s.random.IntN(n)
+		i := s.rng.IntN(n)
 		close(s.syncs[i])
 		s.syncs = append(s.syncs[:i], s.syncs[i+1:]...)
 	}
@@ -283,7 +280,7 @@ func (s *sim) releaseSync() {
 	synctest.Wait()
 }
 
-// hold has syncs wait from now on, or lets all go on.
+// hold blocks all future syncs if hold is true, and otherwise releases all blocked syncs.
 func (s *sim) hold(hold bool) {
 	s.syncing.Lock()
 	s.holding = hold
@@ -297,15 +294,15 @@ func (s *sim) hold(hold bool) {
 	synctest.Wait()
 }
 
-// follow has a follower fetch on, after any batch that it may have got by now.
+// follow makes a random follower fetch from the end of a random batch that it may have received.
 func (s *sim) follow() {
 	if len(s.followers) == 0 {
 		return
 	}
-	id := kafka.NodeID(2 + s.random.IntN(len(s.followers)))
+	id := kafka.NodeID(2 + s.rng.IntN(len(s.followers)))
 	from, _ := slices.BinarySearch(s.ends, max(s.followers[id].offset, s.highWatermark))
 	if from < len(s.ends) {
-		s.followFrom(id, s.ends[from+s.random.IntN(len(s.ends)-from)])
+		s.followFrom(id, s.ends[from+s.rng.IntN(len(s.ends)-from)])
 	}
 }
 
@@ -331,25 +328,24 @@ func (s *sim) consume() {
 	s.consumer.poll = s.poll(s.t.Context(), consumerParams(time.Hour, 1), consume(events, s.highWatermark))
 }
 
-// passTime has followers that do not fetch leave the ISR, sooner or later.
+// passTime advances the clock, so that followers that do not fetch eventually leave the ISR.
 func (s *sim) passTime() {
-	if s.random.IntN(3) == 0 {
+	if s.rng.IntN(3) == 0 {
 		s.controller.fail(errors.New("no controller"))
 	}
 	time.Sleep(20 * time.Second)
 }
 
 func (s *sim) configureFlush() {
-	s.flushMessages = []int64{1, 2, 5, math.MaxInt64}[s.random.IntN(4)]
+	s.flushMessages = []int64{1, 2, 5, math.MaxInt64}[s.rng.IntN(4)]
 	s.configure(events.Topic, func(c *config.Topic) { c.FlushMessages = s.flushMessages })
 	synctest.Wait()
 }
 
-// changeLeader has this node elected again, at times after another one that led for a
-// while, of which it gets other records in place of those that were not committed.
+// changeLeader re-elects this node. Sometimes another node leads first and replaces some uncommitted records.
 func (s *sim) changeLeader() {
-	if s.random.IntN(2) == 0 {
-		s.hold(false) // A truncation waits for syncs.
+	if s.rng.IntN(2) == 0 {
+		s.hold(false) // A truncation waits for pending syncs.
 		s.check()
 		s.leads = false
 		if len(s.followers) == 0 {
@@ -369,12 +365,12 @@ func (s *sim) changeLeader() {
 	s.change(metadata.PartitionChangeRecord{Leader: 1})
 }
 
-// replicate makes the end of the log that of another leader.
+// replicate truncates uncommitted records and appends a batch from another leader.
 func (s *sim) replicate() {
-	s.committed = s.highWatermark // acks=1 promises no more.
+	s.committed = s.highWatermark // Records that were acknowledged with acks=1 may be lost.
 	from, _ := slices.BinarySearch(s.ends, s.highWatermark)
 	if from < len(s.ends) {
-		s.ends = s.ends[:from+1+s.random.IntN(len(s.ends)-from)]
+		s.ends = s.ends[:from+1+s.rng.IntN(len(s.ends)-from)]
 		if err := s.r.Log().TruncateTo(s.ends[len(s.ends)-1]); err != nil {
 			s.t.Fatal(err)
 		}
@@ -392,9 +388,9 @@ func (s *sim) replicate() {
 	s.ends = append(s.ends, b.NextOffset())
 }
 
-// settle lets everything end that has begun. Then all is committed and acknowledged.
+// settle finishes all pending appends, syncs and fetches, and checks that all records are committed and acknowledged.
 func (s *sim) settle() {
-	for len(s.begun) > 0 {
+	for len(s.paused) > 0 {
 		s.finishAppend()
 	}
 	for len(s.later) > 0 {
@@ -406,7 +402,7 @@ func (s *sim) settle() {
 	}
 	s.check()
 	if s.r.Log().HighWatermark() != s.r.Log().LogEndOffset() || len(s.produces) > 0 {
-		s.fatalf("all is quiet, and %d produces wait", len(s.produces))
+		s.fatalf("%d produces are still waiting although no work is pending", len(s.produces))
 	}
 	if s.r.Log().IsLossless() && s.flushMessages != 1 {
 		s.fatalf("the log is still marked as lossless")
@@ -414,7 +410,7 @@ func (s *sim) settle() {
 	s.hold(true)
 }
 
-// durable is how far records may be acknowledged without the followers.
+// durable returns the offset up to which flush.messages allows acknowledgements.
 func (s *sim) durable() kafka.Offset {
 	flushMessages := s.flushMessages
 	if s.r.Log().IsLossless() { // A higher flush.messages applies once the removal of the mark is on disk.
@@ -426,8 +422,8 @@ func (s *sim) durable() kafka.Offset {
 	return s.r.Log().RecoveryPoint()
 }
 
-// bounds returns how far the high watermark must be and may be: where all replicas are, and
-// where those in the ISR are. It never goes back.
+// bounds returns the range in which the high watermark must lie. The lower bound is the position of the slowest
+// replica, and the upper bound that of the slowest ISR member. Neither bound is below the previous high watermark.
 func (s *sim) bounds() (lowest, highest kafka.Offset) {
 	if !s.leads {
 		return s.highWatermark, s.highWatermark
@@ -464,7 +460,7 @@ func (s *sim) check() {
 	}
 }
 
-// checkProduces looks who was answered, who was not, and whether they should have been.
+// checkProduces checks that exactly the produces that the model considers complete have completed.
 func (s *sim) checkProduces() {
 	waiting := s.produces[:0]
 	for _, p := range s.produces {
@@ -472,14 +468,14 @@ func (s *sim) checkProduces() {
 		if p.acks == AcksLeader || !s.leads {
 			end = s.durable()
 		}
-		switch answer := p.poll(); {
+		switch result := p.poll(); {
 		case !s.leads && len(s.followers) > 0, p.lost:
-			if !errors.Is(answer.err, kerr.NotLeaderForPartition) {
-				s.fatalf("the leader has changed, and a produce of offset %d got %+v", p.last, answer)
+			if !errors.Is(result.err, kerr.NotLeaderForPartition) {
+				s.fatalf("the leader has changed, and a produce of offset %d got %+v", p.last, result)
 			}
-		case answer.err != nil || answer.answered != (p.last < end):
-			s.fatalf("produce of offset %d with acks %d got %+v", p.last, p.acks, answer)
-		case answer.answered:
+		case result.err != nil || result.completed != (p.last < end):
+			s.fatalf("produce of offset %d with acks %d got %+v", p.last, p.acks, result)
+		case result.completed:
 			s.acknowledged(p.last + 1)
 		default:
 			waiting = append(waiting, p)
@@ -488,14 +484,15 @@ func (s *sim) checkProduces() {
 	s.produces = waiting
 }
 
-// checkFetcher looks whether a fetch waits though there is something to read below end.
-func (s *sim) checkFetcher(who string, f *simFetcher, end kafka.Offset) {
+// checkFetcher fails the test if a fetch is waiting although records below end are available.
+func (s *sim) checkFetcher(name string, f *simFetcher, end kafka.Offset) {
 	if f.poll != nil && f.poll.waiting() && f.offset < end {
-		s.fatalf("the %s waits at offset %d of %d", who, f.offset, end)
+		s.fatalf("the %s waits at offset %d of %d", name, f.offset, end)
 	}
 }
 
-// checkPowerFailure looks what a power failure would leave on the disk now.
+// checkPowerFailure checks that a power failure at this moment would lose no more acknowledged records than
+// flush.messages allows.
 func (s *sim) checkPowerFailure() {
 	disk := s.disk.CrashClone(memfs.CrashOptions{})
 	logs, err := storage.Open(s.t.Context(), storage.Options{FS: disk, Dirs: []string{"/data"}, ConfigFor: s.configFor})
@@ -510,18 +507,18 @@ func (s *sim) checkPowerFailure() {
 		}
 	}
 	if lost := int64(s.committed - left); lost > s.atRisk {
-		s.fatalf("a power failure takes %d records that were acknowledged, at most %d may go", lost, s.atRisk)
+		s.fatalf("a power failure loses %d acknowledged records, want at most %d", lost, s.atRisk)
 	}
 	if err := logs.Close(s.t.Context(), 1); err != nil {
 		s.t.Error(err)
 	}
 }
 
-// letGo ends what has begun.
-func (s *sim) letGo() {
+// cleanup releases the blocked syncs and appends.
+func (s *sim) cleanup() {
 	s.hold(false)
 	s.fs.SetHook(nil)
-	for _, b := range s.begun {
+	for _, b := range s.paused {
 		_, _ = b.finish()
 	}
 }

@@ -11,17 +11,17 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// throttle bounds the bytes of all throttled replicas of this node together (KIP-73). The others
-// never come here.
+// throttle limits the combined byte rate of all throttled replicas of this node (KIP-73). Replicas that are not
+// throttled do not use it.
 //
-// In Apache Kafka: ReplicationQuotaManager.
+// The equivalent in Apache Kafka is ReplicationQuotaManager.
 type throttle struct {
-	mu    sync.Mutex // Guards the fields below; leaf lock.
+	mu    sync.Mutex // mu guards the fields below. It is a leaf lock.
 	rate  *rate.Rate
-	bound int64 // Bytes a second.
+	bound int64 // bound is in bytes per second.
 }
 
-// throttles are for what this node sends as a leader, fetches as a follower, and copies between
+// throttles holds the quotas for the data that this node sends as a leader, fetches as a follower, and copies between
 // its log directories.
 type throttles struct{ leader, follower, alterLogDirs *throttle }
 
@@ -41,10 +41,10 @@ func (t *throttle) record(size int) {
 	t.rate.Record(time.Now(), int64(size))
 }
 
-// throttleRecheck is how soon who waits notices that the bound is another one.
+// throttleRecheck is the longest wait before a throttle is checked again, so that a changed quota takes effect quickly.
 const throttleRecheck = 250 * time.Millisecond
 
-// wait gives when to ask again; 0 if the quota is not exceeded.
+// wait returns how long to wait before checking the quota again, or 0 if the quota is not exceeded.
 func (t *throttle) wait() time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -57,19 +57,19 @@ func (t *throttle) byteRate() float64 {
 	return t.rate.PerSecond(time.Now())
 }
 
-// SetQuotas follows a change of the throttled rates. Until it is called there are no bounds.
+// SetQuotas sets the throttled replication rates. There are no limits before the first call.
 func (m *Manager) SetQuotas(s config.QuotaSettings) {
 	m.throttles.leader.set(s.LeaderReplicationThrottledRate)
 	m.throttles.follower.set(s.FollowerReplicationThrottledRate)
 	m.throttles.alterLogDirs.set(s.ReplicaAlterLogDirsIOMaxBytesPerSecond)
 }
 
-// ThrottledRates returns the bytes a second that count against each of the quotas.
+// ThrottledRates returns the current rates, in bytes per second, that count against each of the quotas.
 func (m *Manager) ThrottledRates() (leader, follower, alterLogDirs float64) {
 	return m.throttles.leader.byteRate(), m.throttles.follower.byteRate(), m.throttles.alterLogDirs.byteRate()
 }
 
-// leaderThrottle gives what the records of a fetch count against, nil if nothing.
+// leaderThrottle returns the throttle that applies to the records of a fetch, or nil.
 func (r *Replica) leaderThrottle(params FetchParams) *throttle {
 	if params.fromFollower() && r.Log().Config().LeaderThrottledReplicas.Has(r.TopicPartition().Partition, r.manager.options.NodeID) {
 		return r.manager.throttles.leader
@@ -77,11 +77,11 @@ func (r *Replica) leaderThrottle(params FetchParams) *throttle {
 	return nil
 }
 
-// fetchEndLocked gives up to where a fetch gets records. A follower that is throttled gets none
-// while the quota is exceeded, unless producers would wait with it.
+// fetchEndLocked returns the offset up to which a fetch may read. A throttled follower gets no records while the quota
+// is exceeded, unless the high watermark waits for that follower.
 //
-// Differs from Kafka: beside those in the ISR, a follower that is about to join it is not held back
-// either, since the high watermark waits for it already.
+// Differs from Kafka: a follower that is about to join the ISR is exempt like an ISR member, because the high watermark
+// already waits for it.
 func (r *Replica) fetchEndLocked(params FetchParams, w *Wanted) kafka.Offset {
 	end := r.ReadEnd(params.Isolation)
 	if t := r.leaderThrottle(params); t != nil && !r.core.WaitsFor(params.Replica, r.manager.now()) && t.wait() > 0 {
@@ -90,14 +90,14 @@ func (r *Replica) fetchEndLocked(params FetchParams, w *Wanted) kafka.Offset {
 	return end
 }
 
-// isThrottledFollower reports whether what the replica fetches counts against the quota.
+// isThrottledFollower reports whether the replica's fetches count against the follower quota.
 func (r *Replica) isThrottledFollower() bool {
 	return r.Log().Config().FollowerThrottledReplicas.Has(r.TopicPartition().Partition, r.manager.options.NodeID)
 }
 
-// mayWait reports whether the replica is not fetched while the quota is exceeded: it is throttled,
-// and records are committed without it. It takes no lock.
-func (r *Replica) mayWait() bool {
+// pausesForQuota reports whether fetching for the replica pauses while the quota is exceeded. This is the case if the
+// replica is throttled, lags, and is not in the ISR. It acquires no lock.
+func (r *Replica) pausesForQuota() bool {
 	if !r.isThrottledFollower() || r.Lag() == 0 {
 		return false
 	}
@@ -105,7 +105,7 @@ func (r *Replica) mayWait() bool {
 	return p != nil && !slices.Contains(p.ISR, r.manager.options.NodeID)
 }
 
-// throttleLocked leaves those out of the next request that have to wait.
+// throttleLocked omits the throttled partitions from the next request if the quota is exceeded.
 func (f *replicaFetcher) throttleLocked(now time.Time) {
 	if len(f.throttled) == 0 {
 		return
@@ -113,7 +113,7 @@ func (f *replicaFetcher) throttleLocked(now time.Time) {
 	wait := f.manager.throttles.follower.wait()
 	for key := range f.throttled {
 		switch r := f.replicas[key]; {
-		case r == nil || !r.mayWait():
+		case r == nil || !r.pausesForQuota():
 			delete(f.throttled, key)
 		case wait > 0:
 			f.core.Throttle(key, now, wait)

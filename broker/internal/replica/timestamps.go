@@ -5,8 +5,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// Timestamps tells how old the committed records from each of these offsets on are. It reads the header of one batch
-// for each, and leaves out what has no record, no timestamp, or cannot be read.
+// Timestamps returns the timestamp of the first committed batch at or after each of the offsets. It reads one batch
+// header per offset. It omits offsets that have no record or no timestamp, or that cannot be read.
 func (m *Manager) Timestamps(tp kafka.TopicPartition, offsets observed.Offsets) observed.Timestamps {
 	r, err := m.Replica(tp)
 	if err != nil {
@@ -14,7 +14,7 @@ func (m *Manager) Timestamps(tp kafka.TopicPartition, offsets observed.Offsets) 
 	}
 	found := observed.Timestamps{}
 	for _, offset := range offsets {
-		first := max(kafka.Offset(offset), r.Log().LogStartOffset()) // Retention may have overtaken the group.
+		first := max(kafka.Offset(offset), r.Log().LogStartOffset()) // Retention may have deleted the record at the group's offset.
 		if _, done := found[offset]; done || first >= r.Log().HighWatermark() {
 			continue
 		}

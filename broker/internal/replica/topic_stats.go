@@ -6,25 +6,24 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// TopicStats counts what happens to the partitions of one topic on this node
-// (BrokerTopicMetrics in Kafka). Each replica holds that of its topic, so that
-// counting takes neither lock nor lookup. The counts only grow.
+// TopicStats holds the counters of one topic on this node, like Kafka's BrokerTopicMetrics. Each replica points to the
+// counters of its topic, so counting needs no lock and no lookup. The counters never decrease.
 type TopicStats struct {
 	MessagesIn, BytesIn, BytesRejected atomic.Int64
-	// BytesOut counts what consumers got, ReplicationBytesOut what followers got, and
-	// ReplicationBytesIn what this node got as one.
+	// BytesOut counts the bytes sent to consumers, ReplicationBytesOut the bytes sent to followers, and
+	// ReplicationBytesIn the bytes that this node received as a follower.
 	BytesOut, ReplicationBytesOut, ReplicationBytesIn atomic.Int64
-	// Produces and Fetches count partitions of requests, as in Kafka.
+	// Produces and Fetches are incremented once per partition in a request, as in Kafka.
 	Produces, FailedProduces, Fetches, FailedFetches atomic.Int64
-	// ShareFetches and ShareAcknowledgements count partitions of responses.
+	// ShareFetches and ShareAcknowledgements are incremented once per partition in a response.
 	ShareFetches, FailedShareFetches, ShareAcknowledgements, FailedShareAcknowledgements atomic.Int64
-	// InvalidSchemaRecords counts records that have failed schema validation, refused or not.
+	// InvalidSchemaRecords counts the records that failed schema validation, whether or not they were rejected.
 	InvalidSchemaRecords atomic.Int64
 
-	replicas int // That hold it; guarded by Manager.mu.
+	replicas int // replicas is a reference count, guarded by Manager.mu.
 }
 
-// add adds the counts of other.
+// add adds the counters of other to s.
 func (s *TopicStats) add(other *TopicStats) {
 	from, to := other.counters(), s.counters()
 	for i := range to {
@@ -40,14 +39,14 @@ func (s *TopicStats) counters() [15]*atomic.Int64 {
 	}
 }
 
-// topicStats are those of all topics.
+// topicStats holds the counters of all topics.
 type topicStats struct {
 	byName map[string]*TopicStats
-	// others counts for topics that were deleted since, or never existed.
+	// others holds the counters of topics that were deleted or never existed.
 	others TopicStats
 }
 
-// hold returns a replica the stats of its topic.
+// hold returns the counters of a topic and adds a reference for a new replica.
 func (t *topicStats) hold(topic string) *TopicStats {
 	s := t.byName[topic]
 	if s == nil {
@@ -58,7 +57,8 @@ func (t *topicStats) hold(topic string) *TopicStats {
 	return s
 }
 
-// drop forgets a topic's stats with its last replica; their counts stay in the total.
+// drop removes a replica's reference. After the last reference, the topic's counters are merged into others, so they
+// remain in the total.
 func (t *topicStats) drop(topic string, s *TopicStats) {
 	if s.replicas--; s.replicas > 0 {
 		return
@@ -67,8 +67,8 @@ func (t *topicStats) drop(topic string, s *TopicStats) {
 	delete(t.byName, topic)
 }
 
-// TopicStats returns the stats of every topic that has replicas here, and the sum of
-// these and of all other topics, ever.
+// TopicStats returns the counters of every topic that has replicas on this node, and the total over all topics since
+// the node started.
 func (m *Manager) TopicStats() (byName map[string]*TopicStats, total *TopicStats) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -81,7 +81,7 @@ func (m *Manager) TopicStats() (byName map[string]*TopicStats, total *TopicStats
 	return byName, total
 }
 
-// StatsFor returns the stats that a request for the topic counts in; never nil.
+// StatsFor returns the counters in which to count a request for the topic. It never returns nil.
 func (m *Manager) StatsFor(topic string) *TopicStats {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -91,18 +91,17 @@ func (m *Manager) StatsFor(topic string) *TopicStats {
 	return &m.topics.others
 }
 
-// appended counts a batch that is in the log. messages are offsets: in a batch of
-// a client there are as many as records.
+// appended counts an appended batch. It derives the message count from the offset range, because a client's batch has
+// one offset per record.
 func (s *TopicStats) appended(size int, first, last kafka.Offset) {
 	s.BytesIn.Add(int64(size))
 	s.MessagesIn.Add(int64(last - first + 1))
 }
 
-// Count counts the partition of a fetch that this is the answer to, and the records
-// that are sent.
+// Count adds this fetch result and its records to the topic's counters and to the replication quota.
 func (f *Fetched) Count(follower bool) {
 	if f.stats == nil {
-		return // It failed: there is no replica.
+		return // A failed fetch has no counters.
 	}
 	f.stats.Fetches.Add(1)
 	switch {

@@ -7,7 +7,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// StartVerification is producerstate.Manager's, for a partition that this node leads.
+// StartVerification calls producerstate.Manager.StartVerification for a partition that this node leads.
 func (m *Manager) StartVerification(tp kafka.TopicPartition, v producerstate.Verification) (producerstate.Guard, error) {
 	r, err := m.Replica(tp)
 	if err == nil {
@@ -16,13 +16,13 @@ func (m *Manager) StartVerification(tp kafka.TopicPartition, v producerstate.Ver
 	if err != nil {
 		return producerstate.NoGuard, err
 	}
-	r.writing.RLock() // A log that is about to take this one's place must learn of the guard.
+	r.writing.RLock() // The lock ensures that a future log that replaces this log inherits the guard.
 	defer r.writing.RUnlock()
 	return r.Log().StartVerification(v)
 }
 
-// OpenTransactions returns the producers with an open transaction, of those partitions that this node
-// leads and whose readers one holds back.
+// OpenTransactions returns the producers with an open transaction in the partitions that this node leads and whose last
+// stable offset is below the high watermark.
 func (m *Manager) OpenTransactions() iter.Seq2[kafka.TopicPartition, producerstate.Entry] {
 	return func(yield func(kafka.TopicPartition, producerstate.Entry) bool) {
 		for _, r := range m.All() {

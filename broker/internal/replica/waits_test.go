@@ -16,44 +16,44 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// others are all that may be done to a partition with one record while somebody else's
-// batch is on its way. None may wait for it: a test in which one does never ends.
-func others(t *testing.T, w *world, r *Replica) {
+// runOtherOperations runs every other kind of operation on a partition that has one record, while an append is in
+// progress. If one of them waits for that append, the test hangs.
+func runOtherOperations(t *testing.T, fx *fixture, r *Replica) {
 	t.Helper()
-	w.follow(2, 1)
-	w.follow(3, 1)
+	fx.follow(2, 1)
+	fx.follow(3, 1)
 	if r.Log().HighWatermark() != 1 {
-		t.Fatalf("high watermark %d, and every replica has the record", r.Log().HighWatermark())
+		t.Fatalf("got high watermark %d, want 1", r.Log().HighWatermark())
 	}
-	got := w.fetch(t.Context(), consumerParams(0, 1), []Wanted{consume(events, 0)})
+	got := fx.fetch(t.Context(), consumerParams(0, 1), []Wanted{consume(events, 0)})
 	if got[0].Err != nil || got[0].Records.Size == 0 {
 		t.Fatalf("consumer: %+v", got[0])
 	}
 	releaseAll(got)
 	for _, timestamp := range []int64{LatestTimestamp, EarliestTimestamp, 0} {
-		if _, err := w.m.ListOffset(events, OffsetQuery{Timestamp: timestamp, CurrentLeaderEpoch: -1, Replica: kafka.NoNode}); err != nil {
+		if _, err := fx.m.ListOffset(events, OffsetQuery{Timestamp: timestamp, CurrentLeaderEpoch: -1, Replica: kafka.NoNode}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, _, err := w.m.EpochEnd(events, 5, 5); err != nil {
+	if _, _, err := fx.m.EpochEnd(events, 5, 5); err != nil {
 		t.Fatal(err)
 	}
-	w.configure(events.Topic, func(c *config.Topic) { c.MinInSyncReplicas = 2 })
-	w.change(metadata.PartitionChangeRecord{ISR: []kafka.NodeID{1, 2}})
+	fx.configure(events.Topic, func(c *config.Topic) { c.MinInSyncReplicas = 2 })
+	fx.change(metadata.PartitionChangeRecord{ISR: []kafka.NodeID{1, 2}})
 }
 
-// A batch that takes long to decompress keeps nobody waiting, whatever else is asked of
-// the partition: other batches overtake it, and the leader may change.
-func TestNobodyWaitsForAValidation(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		r := w.create(1, 2, 3)
-		w.append(r, 1, AcksLeader)
-		large := w.begin(r, batch(10), AcksLeader)
-		others(t, w, r)
-		if a := w.append(r, 1, AcksLeader); a.FirstOffset != 1 {
+// A batch that is slow to validate must not block other operations on the partition, including other appends and
+// metadata changes.
+func TestSlowValidationDoesNotBlockOtherOperations(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		r := fx.create(1, 2, 3)
+		fx.append(r, 1, AcksLeader)
+		large := fx.startPausedAppend(r, batch(10), AcksLeader)
+		runOtherOperations(t, fx, r)
+		if a := fx.append(r, 1, AcksLeader); a.FirstOffset != 1 {
 			t.Fatalf("appended at offset %d, want 1", a.FirstOffset)
 		}
-		if _, err := w.m.ActiveProducers(events); err != nil {
+		if _, err := fx.m.ActiveProducers(events); err != nil {
 			t.Fatal(err)
 		}
 		if a, err := large.finish(); err != nil || a.FirstOffset != 2 {
@@ -62,11 +62,11 @@ func TestNobodyWaitsForAValidation(t *testing.T) {
 	})
 }
 
-// While a batch is written to a disk that takes its time, followers go on, and so does who
-// reads. A transaction is open, which must not make a difference.
+// Follower and consumer fetches must not block while a batch is being written to a slow disk, even if a transaction is
+// open.
 func TestFollowersAndReadersDoNotWaitForTheDisk(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
-		r := w.create(1, 2, 3)
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		r := fx.create(1, 2, 3)
 		o := record.NewOptions(0)
 		o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional = 7, 0, 0, true
 		b := record.NewBuilder(o)
@@ -75,28 +75,28 @@ func TestFollowersAndReadersDoNotWaitForTheDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 		writing, written := make(chan struct{}), make(chan struct{})
-		w.fs.SetHook(func(op faultfs.Op) {
+		fx.fs.SetHook(func(op faultfs.Op) {
 			if op.Kind == faultfs.Write && strings.HasSuffix(op.Path, ".log") {
 				close(writing)
 				<-written
 			}
 		})
 		var append sync.WaitGroup
-		append.Go(func() { w.append(r, 1, AcksLeader) })
+		append.Go(func() { fx.append(r, 1, AcksLeader) })
 		<-writing
-		others(t, w, r)
+		runOtherOperations(t, fx, r)
 		if r.Log().LastStableOffset() != 0 {
-			t.Errorf("last stable offset %d, and a transaction is open from 0", r.Log().LastStableOffset())
+			t.Errorf("got last stable offset %d, want 0 because of the open transaction", r.Log().LastStableOffset())
 		}
-		w.fs.SetHook(nil)
+		fx.fs.SetHook(nil)
 		close(written)
 		append.Wait()
 	})
 }
 
-// The leader changes while a batch is validated: it is not appended in the name of the old
-// one, not even when this node leads again by then.
-func TestABatchComesTooLateForItsLeader(t *testing.T) {
+// If the leader epoch changes while a batch is being validated, the batch must be rejected, even if this node is the
+// leader again.
+func TestAppendIsRejectedIfLeaderChangesDuringValidation(t *testing.T) {
 	for name, changes := range map[string][]metadata.PartitionChangeRecord{
 		"other leader":  {{Leader: 2}},
 		"leads again":   {{Leader: 2}, {Leader: 1}},
@@ -104,11 +104,11 @@ func TestABatchComesTooLateForItsLeader(t *testing.T) {
 		"moved away":    {{Leader: 2, Replicas: []kafka.NodeID{2, 3}, Directories: []kafka.UUID{dirA, dirA}}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, func(t *testing.T, w *world) {
-				r := w.create(1, 2, 3)
-				late := w.begin(r, batch(1), AcksLeader)
+			withFixture(t, func(t *testing.T, fx *fixture) {
+				r := fx.create(1, 2, 3)
+				late := fx.startPausedAppend(r, batch(1), AcksLeader)
 				for _, change := range changes {
-					w.change(change)
+					fx.change(change)
 				}
 				if _, err := late.finish(); !errors.Is(err, kerr.NotLeaderForPartition) || r.Log().LogEndOffset() != 0 {
 					t.Fatalf("%v, %v", err, r.Log())
@@ -118,20 +118,20 @@ func TestABatchComesTooLateForItsLeader(t *testing.T) {
 	}
 }
 
-// Who waits for followers hears at once that the disk of the leader has failed, also if it
-// failed for another partition.
-func TestAFailedDiskAnswersAllWhoWait(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+// Waiting requests must fail immediately when the leader's disk fails, even if the failed write was for another
+// partition.
+func TestDiskFailureFailsAllWaitingRequests(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
 		other := kafka.TopicPartition{Topic: events.Topic, Partition: 1}
-		r := w.create(1, 2)
-		w.apply(w.partitionRecord(other, 1))
-		answer := w.await(w.append(r, 1, AcksAll), time.Minute)
-		consumer := w.poll(t.Context(), consumerParams(time.Minute, 1), consume(events, 0))
-		w.fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write}, Err: errors.New("input/output error")})
-		if _, err := produce(w.replica(other), batch(1), AcksAll); !errors.Is(err, kerr.KafkaStorageError) {
+		r := fx.create(1, 2)
+		fx.apply(fx.partitionRecord(other, 1))
+		result := fx.await(fx.append(r, 1, AcksAll), time.Minute)
+		consumer := fx.poll(t.Context(), consumerParams(time.Minute, 1), consume(events, 0))
+		fx.fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write}, Err: errors.New("input/output error")})
+		if _, err := produce(fx.replica(other), batch(1), AcksAll); !errors.Is(err, kerr.KafkaStorageError) {
 			t.Fatal(err)
 		}
-		if p := answer(); p.expired || !errors.Is(p.err, kerr.KafkaStorageError) {
+		if p := result(); p.expired || !errors.Is(p.err, kerr.KafkaStorageError) {
 			t.Errorf("produce: %+v", p)
 		}
 		if consumer.waiting() || !errors.Is(consumer.results[0].Err, kerr.KafkaStorageError) {

@@ -35,18 +35,17 @@ var (
 	dirA   = kafka.UUID{0xa, 0xa}
 )
 
-// world is node 1 of three, on a disk in memory, with a controller of which the
-// test plays the part.
-type world struct {
+// fixture is the replica manager of node 1 in a three-node cluster, with an in-memory disk and a fake controller.
+type fixture struct {
 	t          testing.TB
 	disk       *memfs.FS
-	fs         *faultfs.FS // Before disk.
+	fs         *faultfs.FS // fs wraps disk to inject faults.
 	logs       *storage.Manager
 	m          *Manager
 	controller *fakeController
 	image      *metadata.Image
 	ids        map[string]kafka.UUID
-	// validated is what the next batch waits for before it is validated; see begin.
+	// validated, if set, blocks the validation of the next batch until the channel is closed. See startPausedAppend.
 	validated atomic.Pointer[chan struct{}]
 
 	mu      sync.Mutex
@@ -62,70 +61,70 @@ func defaultConfig() config.Topic {
 	}
 }
 
-// inWorld runs the test in a bubble with a clock of its own.
-func inWorld(t *testing.T, test func(t *testing.T, w *world)) {
+// withFixture runs a test with a new fixture in virtual time.
+func withFixture(t *testing.T, test func(t *testing.T, fx *fixture)) {
 	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
-		test(t, newWorld(t))
+		test(t, newFixture(t))
 	})
 }
 
-func newWorld(t testing.TB, moreDirs ...string) *world {
+func newFixture(t testing.TB, moreDirs ...string) *fixture {
 	t.Helper()
 	disk := memfs.New()
-	w := &world{
+	fx := &fixture{
 		t: t, disk: disk, fs: faultfs.New(disk), controller: &fakeController{}, image: metadata.EmptyImage(),
 		ids: map[string]kafka.UUID{}, configs: map[string]config.Topic{},
 	}
-	if err := errors.Join(w.fs.MkdirAll("/data", 0o755), w.fs.SyncDir("/")); err != nil {
+	if err := errors.Join(fx.fs.MkdirAll("/data", 0o755), fx.fs.SyncDir("/")); err != nil {
 		t.Fatal(err)
 	}
 	meta := checkpoint.MetaProperties{Version: 1, ClusterID: "c", NodeID: self, DirectoryID: dirA}
-	if err := checkpoint.WriteMetaProperties(w.fs, "/data", meta, time.Now()); err != nil {
+	if err := checkpoint.WriteMetaProperties(fx.fs, "/data", meta, time.Now()); err != nil {
 		t.Fatal(err)
 	}
-	logs, err := storage.Open(t.Context(), storage.Options{FS: w.fs, Dirs: append([]string{"/data"}, moreDirs...), ConfigFor: w.configFor, Now: w.now})
+	logs, err := storage.Open(t.Context(), storage.Options{FS: fx.fs, Dirs: append([]string{"/data"}, moreDirs...), ConfigFor: fx.configFor, Now: fx.now})
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.logs = logs
-	w.m = New(Options{
+	fx.logs = logs
+	fx.m = New(Options{
 		NodeID: self, Logs: logs, Logger: slog.New(slog.DiscardHandler), ReplicaLagTimeMax: 30 * time.Second,
-		Controller: w.controller, BrokerEpoch: func() kafka.BrokerEpoch { return w.m.Image().Broker(self).Epoch },
+		Controller: fx.controller, BrokerEpoch: func() kafka.BrokerEpoch { return fx.m.Image().Broker(self).Epoch },
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
-	go func() { done <- w.m.Run(ctx) }()
+	go func() { done <- fx.m.Run(ctx) }()
 	t.Cleanup(func() {
 		cancel()
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
-		w.fs.SetHook(nil)
-		_ = logs.Close(context.Background(), 1) // Disks that failed cannot be closed cleanly.
+		fx.fs.SetHook(nil)
+		_ = logs.Close(context.Background(), 1) // A failed disk cannot be closed cleanly.
 	})
 	var brokers []metadata.Record
 	for id := range kafka.NodeID(3) {
 		brokers = append(brokers, registration(id+1, kafka.BrokerEpoch(101+id)))
 	}
-	w.apply(brokers...)
-	return w
+	fx.apply(brokers...)
+	return fx
 }
 
 func registration(id kafka.NodeID, epoch kafka.BrokerEpoch) *metadata.RegisterBrokerRecord {
 	return &metadata.RegisterBrokerRecord{BrokerID: id, BrokerEpoch: epoch, IncarnationID: kafka.UUID{byte(id), byte(epoch)}}
 }
 
-// now is the clock of the logs. They ask it before they validate a batch.
-func (w *world) now() time.Time {
-	if validated := w.validated.Swap(nil); validated != nil {
+// now is the clock of the logs. A log reads it before it validates a batch, which lets tests pause an append.
+func (fx *fixture) now() time.Time {
+	if validated := fx.validated.Swap(nil); validated != nil {
 		<-*validated
 	}
 	return time.Now()
 }
 
-// begun is a produce on its own goroutine, whose batch is being validated.
-type begun struct {
+// pausedAppend is an append that runs on its own goroutine and is paused during validation.
+type pausedAppend struct {
 	epoch     kafka.LeaderEpoch
 	validated chan struct{}
 	done      chan struct{}
@@ -133,108 +132,109 @@ type begun struct {
 	err       error
 }
 
-// begin has a batch validated until finish is called, and waits until it is.
-func (w *world) begin(r *Replica, b record.Batch, acks Acks) *begun {
-	w.t.Helper()
+// startPausedAppend starts an append and waits until it is paused in validation. The append continues when finish is
+// called.
+func (fx *fixture) startPausedAppend(r *Replica, b record.Batch, acks Acks) *pausedAppend {
+	fx.t.Helper()
 	_, epoch, _ := r.Leadership()
-	p := &begun{epoch: epoch, validated: make(chan struct{}), done: make(chan struct{})}
-	w.validated.Store(&p.validated)
+	p := &pausedAppend{epoch: epoch, validated: make(chan struct{}), done: make(chan struct{})}
+	fx.validated.Store(&p.validated)
 	go func() {
 		defer close(p.done)
 		p.appended, p.err = produce(r, b, acks)
 	}()
 	synctest.Wait()
-	if w.validated.Load() != nil {
-		w.t.Fatal("the batch is not validated")
+	if fx.validated.Load() != nil {
+		fx.t.Fatal("the append did not reach validation")
 	}
 	return p
 }
 
-// finish lets the batch go on to the log.
-func (p *begun) finish() (Appended, error) {
+// finish resumes the append and returns its result.
+func (p *pausedAppend) finish() (Appended, error) {
 	close(p.validated)
 	<-p.done
 	return p.appended, p.err
 }
 
-func (w *world) configFor(topic string) *config.Topic {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	c, ok := w.configs[topic]
+func (fx *fixture) configFor(topic string) *config.Topic {
+	fx.mu.Lock()
+	defer fx.mu.Unlock()
+	c, ok := fx.configs[topic]
 	if !ok {
 		c = defaultConfig()
 	}
 	return &c
 }
 
-// configure sets a topic's configuration, also of one that exists.
-func (w *world) configure(topic string, change func(c *config.Topic)) {
-	c := *w.configFor(topic)
+// configure changes the configuration of a topic, which may already exist.
+func (fx *fixture) configure(topic string, change func(c *config.Topic)) {
+	c := *fx.configFor(topic)
 	change(&c)
-	w.mu.Lock()
-	w.configs[topic] = c
-	w.mu.Unlock()
-	w.m.UpdateConfigs([]string{topic}, w.configFor)
+	fx.mu.Lock()
+	fx.configs[topic] = c
+	fx.mu.Unlock()
+	fx.m.UpdateConfigs([]string{topic}, fx.configFor)
 }
 
-// apply has the manager follow the records, as one change of the metadata.
-func (w *world) apply(records ...metadata.Record) {
-	w.t.Helper()
-	delta := metadata.NewDelta(w.image)
+// apply applies the records to the manager as one metadata change.
+func (fx *fixture) apply(records ...metadata.Record) {
+	fx.t.Helper()
+	delta := metadata.NewDelta(fx.image)
 	for _, r := range records {
 		if err := delta.Replay(r); err != nil {
-			w.t.Fatal(err)
+			fx.t.Fatal(err)
 		}
 	}
-	w.image = delta.Apply(w.image.Offset()+kafka.Offset(len(records)), 1)
-	w.m.Apply(delta, w.image)
+	fx.image = delta.Apply(fx.image.Offset()+kafka.Offset(len(records)), 1)
+	fx.m.Apply(delta, fx.image)
 }
 
-func (w *world) topicRecord(name string) *metadata.TopicRecord {
-	w.ids[name] = kafka.NewUUID()
-	return &metadata.TopicRecord{Name: name, TopicID: w.ids[name]}
+func (fx *fixture) topicRecord(name string) *metadata.TopicRecord {
+	fx.ids[name] = kafka.NewUUID()
+	return &metadata.TopicRecord{Name: name, TopicID: fx.ids[name]}
 }
 
-// partitionRecord is a partition led by the first of its replicas, all in sync,
-// in leader epoch 5.
-func (w *world) partitionRecord(tp kafka.TopicPartition, replicas ...kafka.NodeID) *metadata.PartitionRecord {
+// partitionRecord returns the record of a partition in leader epoch 5. All replicas are in sync, and the first is the
+// leader.
+func (fx *fixture) partitionRecord(tp kafka.TopicPartition, replicas ...kafka.NodeID) *metadata.PartitionRecord {
 	dirs := make([]kafka.UUID, len(replicas))
 	for i := range dirs {
 		dirs[i] = dirA
 	}
 	return &metadata.PartitionRecord{
-		PartitionID: tp.Partition, TopicID: w.ids[tp.Topic], Replicas: replicas, ISR: replicas, Leader: replicas[0], LeaderEpoch: 5, PartitionEpoch: 10,
+		PartitionID: tp.Partition, TopicID: fx.ids[tp.Topic], Replicas: replicas, ISR: replicas, Leader: replicas[0], LeaderEpoch: 5, PartitionEpoch: 10,
 		Directories: dirs,
 	}
 }
 
-// create makes the partition events-0 with these replicas.
-func (w *world) create(replicas ...kafka.NodeID) *Replica {
-	w.t.Helper()
-	w.apply(w.topicRecord(events.Topic), w.partitionRecord(events, replicas...))
-	return w.replica(events)
+// create creates the partition events-0 with the given replicas.
+func (fx *fixture) create(replicas ...kafka.NodeID) *Replica {
+	fx.t.Helper()
+	fx.apply(fx.topicRecord(events.Topic), fx.partitionRecord(events, replicas...))
+	return fx.replica(events)
 }
 
-// change is a change of events-0 that leaves the leader alone unless it is set.
-func (w *world) change(change metadata.PartitionChangeRecord) {
-	w.t.Helper()
-	change.TopicID, change.LeaderRecoveryState = w.ids[events.Topic], metadata.RecoveryUnchanged
+// change applies a partition change to events-0. The leader stays the same if change.Leader is zero.
+func (fx *fixture) change(change metadata.PartitionChangeRecord) {
+	fx.t.Helper()
+	change.TopicID, change.LeaderRecoveryState = fx.ids[events.Topic], metadata.RecoveryUnchanged
 	if change.Leader == 0 {
 		change.Leader = metadata.LeaderUnchanged
 	}
-	w.apply(&change)
+	fx.apply(&change)
 }
 
-func (w *world) replica(tp kafka.TopicPartition) *Replica {
-	w.t.Helper()
-	r, err := w.m.Replica(tp)
+func (fx *fixture) replica(tp kafka.TopicPartition) *Replica {
+	fx.t.Helper()
+	r, err := fx.m.Replica(tp)
 	if err != nil {
-		w.t.Fatal(err)
+		fx.t.Fatal(err)
 	}
 	return r
 }
 
-// batch has that many records of about a hundred bytes.
+// batch returns a batch with the given number of records, each about 100 bytes long.
 func batch(records int) record.Batch {
 	b := record.NewBuilder(record.NewOptions(0))
 	for i := range records {
@@ -243,41 +243,41 @@ func batch(records int) record.Batch {
 	return b.Build()
 }
 
-// produce appends as a Produce request with one partition does.
+// produce appends a batch like a Produce request with one partition.
 func produce(r *Replica, b record.Batch, acks Acks) (Appended, error) {
 	var appends Appends
 	defer appends.Done()
 	return appends.Append(r, b, acks, producerstate.Append{})
 }
 
-func (w *world) append(r *Replica, records int, acks Acks) Appended {
-	w.t.Helper()
+func (fx *fixture) append(r *Replica, records int, acks Acks) Appended {
+	fx.t.Helper()
 	a, err := produce(r, batch(records), acks)
 	if err != nil {
-		w.t.Fatal(err)
+		fx.t.Fatal(err)
 	}
 	return a
 }
 
-// produced is what became of a produce that waits.
+// produced is the state of a produce that waits for its acknowledgement.
 type produced struct {
-	answered, expired bool
-	acknowledged      bool
-	err               error
+	completed, expired bool
+	acknowledged       bool
+	err                error
 }
 
-// await waits for a batch as a Produce request does.
-func (w *world) await(a Appended, timeout time.Duration) func() produced {
+// await waits for a batch like a Produce request, and returns a function that reports the current state.
+func (fx *fixture) await(a Appended, timeout time.Duration) func() produced {
 	var mu sync.Mutex
 	var p produced
 	batches := []Appended{a}
-	w.m.Await(batches, timeout, func(expired bool) {
+	fx.m.Await(batches, timeout, func(expired bool) {
 		mu.Lock()
 		defer mu.Unlock()
-		if p.answered {
-			w.t.Error("answered twice")
+		if p.completed {
+			fx.t.Error("the produce completed twice")
 		}
-		p.answered, p.expired = true, expired
+		p.completed, p.expired = true, expired
 		p.acknowledged, p.err = batches[0].Acknowledged()
 	})
 	return func() produced {
@@ -288,16 +288,16 @@ func (w *world) await(a Appended, timeout time.Duration) func() produced {
 	}
 }
 
-// follow is a fetch by a follower that does not wait.
-func (w *world) follow(id kafka.NodeID, offset kafka.Offset) Fetched {
-	return w.fetchAs(id, Wanted{TopicPartition: events, Offset: offset, CurrentLeaderEpoch: 5, LastFetchedEpoch: -1})
+// follow performs a follower's fetch that does not wait.
+func (fx *fixture) follow(id kafka.NodeID, offset kafka.Offset) Fetched {
+	return fx.fetchAs(id, Wanted{TopicPartition: events, Offset: offset, CurrentLeaderEpoch: 5, LastFetchedEpoch: -1})
 }
 
-func (w *world) fetchAs(id kafka.NodeID, wanted Wanted) Fetched {
+func (fx *fixture) fetchAs(id kafka.NodeID, wanted Wanted) Fetched {
 	if wanted.MaxBytes == 0 {
 		wanted.MaxBytes = 1 << 20
 	}
-	results := w.fetch(context.Background(), followerParams(id), []Wanted{wanted})
+	results := fx.fetch(context.Background(), followerParams(id), []Wanted{wanted})
 	results[0].Records.Release()
 	return results[0]
 }
@@ -312,18 +312,18 @@ func consumerParams(wait time.Duration, minBytes int) FetchParams {
 	return FetchParams{Replica: kafka.NoNode, ReplicaEpoch: -1, MaxWait: wait, MinBytes: minBytes, MaxBytes: 1 << 20}
 }
 
-// fetch waits for the answer; ctx hurries it.
-func (w *world) fetch(ctx context.Context, params FetchParams, wanted []Wanted) []Fetched {
+// fetch performs a fetch and waits for its results. Canceling ctx forces the fetch to complete.
+func (fx *fixture) fetch(ctx context.Context, params FetchParams, wanted []Wanted) []Fetched {
 	done := make(chan struct{})
 	f := &Fetch{FetchParams: params, Wanted: wanted, Done: func() { close(done) }}
-	if w.m.Fetch(f) {
+	if fx.m.Fetch(f) {
 		return f.Results
 	}
-	w.m.AwaitFetch(f)
+	fx.m.AwaitFetch(f)
 	select {
 	case <-done:
 	case <-ctx.Done():
-		w.m.Hurry(f)
+		fx.m.Hurry(f)
 		<-done
 	}
 	return f.Results
@@ -335,14 +335,14 @@ func releaseAll(results []Fetched) {
 	}
 }
 
-// poll is a fetch on its own goroutine.
+// poll is a fetch that runs on its own goroutine.
 type poll struct {
 	done    chan struct{}
 	results []Fetched
 	took    time.Duration
 }
 
-func (w *world) poll(ctx context.Context, params FetchParams, wanted ...Wanted) *poll {
+func (fx *fixture) poll(ctx context.Context, params FetchParams, wanted ...Wanted) *poll {
 	for i := range wanted {
 		if wanted[i].MaxBytes == 0 {
 			wanted[i].MaxBytes = 1 << 20
@@ -352,7 +352,7 @@ func (w *world) poll(ctx context.Context, params FetchParams, wanted ...Wanted) 
 	started := time.Now()
 	go func() {
 		defer close(p.done)
-		p.results = w.fetch(ctx, params, wanted)
+		p.results = fx.fetch(ctx, params, wanted)
 		p.took = time.Since(started)
 		releaseAll(p.results)
 	}()
@@ -374,19 +374,19 @@ func consume(tp kafka.TopicPartition, offset kafka.Offset) Wanted {
 	return Wanted{TopicPartition: tp, Offset: offset, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1}
 }
 
-// fakeController records what it is asked and answers as it is told; it accepts
-// everything by default.
+// fakeController records the requests that it receives and returns the configured errors. By default it accepts every
+// request.
 type fakeController struct {
 	mu     sync.Mutex
 	alters []*kmsg.AlterPartitionRequest
 	assign []*kmsg.AssignReplicasToDirsRequest
 	// failures are returned for the next requests.
 	failures []error
-	// refusal is the error code for each partition of AlterPartition.
-	refusal int16
+	// partitionErr is the error code for every partition in an AlterPartition response.
+	partitionErr int16
 }
 
-// fail has the next request fail.
+// fail makes the next request fail with err.
 func (c *fakeController) fail(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -414,13 +414,13 @@ func (c *fakeController) AlterPartition(_ context.Context, req *kmsg.AlterPartit
 		topic := kmsg.NewAlterPartitionResponseTopic()
 		topic.TopidID = t.TopicID
 		for _, p := range t.Partitions {
-			answer := kmsg.NewAlterPartitionResponseTopicPartition()
-			answer.Partition, answer.ErrorCode = p.Partition, c.refusal
-			answer.LeaderID, answer.LeaderEpoch, answer.PartitionEpoch = int32(self), p.LeaderEpoch, p.PartitionEpoch+1
+			result := kmsg.NewAlterPartitionResponseTopicPartition()
+			result.Partition, result.ErrorCode = p.Partition, c.partitionErr
+			result.LeaderID, result.LeaderEpoch, result.PartitionEpoch = int32(self), p.LeaderEpoch, p.PartitionEpoch+1
 			for _, member := range p.NewEpochISR {
-				answer.ISR = append(answer.ISR, member.BrokerID)
+				result.ISR = append(result.ISR, member.BrokerID)
 			}
-			topic.Partitions = append(topic.Partitions, answer)
+			topic.Partitions = append(topic.Partitions, result)
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}
@@ -437,8 +437,8 @@ func (c *fakeController) AssignReplicasToDirs(_ context.Context, req *kmsg.Assig
 	return req.ResponseKind().(*kmsg.AssignReplicasToDirsResponse), nil
 }
 
-// asked returns the AlterPartition requests so far.
-func (c *fakeController) asked() []*kmsg.AlterPartitionRequest {
+// alterRequests returns the AlterPartition requests that were received so far.
+func (c *fakeController) alterRequests() []*kmsg.AlterPartitionRequest {
 	synctest.Wait()
 	c.mu.Lock()
 	defer c.mu.Unlock()

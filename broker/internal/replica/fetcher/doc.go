@@ -1,20 +1,19 @@
-// Package fetcher decides what a follower fetches from one leader, and what it does with
-// the answers.
+// Package fetcher decides which partitions a follower fetches from one leader, and how it handles the responses.
 //
-// A Fetcher is a pure state machine without lock, clock, file or socket. Follow and
-// Unfollow say which partitions it fetches, Next gives the next request, Answered and Lost
-// take in what became of it, and Answer says for each partition that the leader names what
-// is to be done with its log: append, truncate, or find out where the leader's begins. The
-// shell does so, in package replica, and reports with Advanced or Failed.
+// A Fetcher is a pure state machine without locks, clocks or I/O. Follow and Unfollow select the partitions, and Next
+// returns the next request. RequestSucceeded, RequestRejected and RequestLost report the outcome of that request. For
+// each partition in a response, HandlePartition returns the step to apply to the log, which is to append, to truncate,
+// or to look up the leader's log start offset. Package replica performs the step and reports the result with Advanced
+// or Failed.
 //
-// What always holds:
-//   - a request names only what the leader's session does not know yet (KIP-227): a
-//     partition in which nothing happens costs nothing, neither bytes nor work;
-//   - a partition that fails pauses, longer each time, and is out of the session
-//     meanwhile, so that it holds up no other; so is one that is throttled;
-//   - an answer that was asked for under a leader epoch which is over changes nothing;
-//   - after a lost request the leader's session counts as unknown: all is named again.
+// The package maintains these invariants:
+//   - A request lists only the changes to the leader's fetch session (KIP-227), so an unchanged partition costs neither
+//     bytes nor CPU time.
+//   - A partition that fails is paused with exponential back-off. Paused and throttled partitions are removed from the
+//     session, so they do not delay other partitions.
+//   - A response to a request from an earlier leader epoch has no effect.
+//   - After a lost request, the state of the leader's session is unknown, so the next request lists all partitions.
 //
-// In Apache Kafka: the decisions of AbstractFetcherThread, PartitionFetchState,
-// FetchSessionHandler. KIPs: 227, 595 (truncation on fetch).
+// In Apache Kafka, this logic is in AbstractFetcherThread, PartitionFetchState and FetchSessionHandler. See also
+// KIP-595 for truncation on fetch.
 package fetcher

@@ -8,16 +8,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/replica/fetchsession"
+	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Key names a partition in requests and answers.
+// Key identifies a partition in requests and responses.
 type Key struct {
 	TopicID   kafka.UUID
 	Partition int32
 }
 
-// State is what the leader has to know of the follower's log.
+// State is the state of the follower's log that is sent to the leader.
 type State struct {
 	LogEndOffset   kafka.Offset
 	LogStartOffset kafka.Offset
@@ -26,53 +27,53 @@ type State struct {
 	LastFetchedEpoch kafka.LeaderEpoch
 }
 
-// Partition is what a request says of a partition.
+// Partition is the entry for one partition in a fetch request.
 type Partition struct {
 	Key
 	LeaderEpoch kafka.LeaderEpoch
 	State
 }
 
-// Request is what to fetch. The partitions belong to the leader's session from then on,
-// those that are forgotten do not any more.
+// Request is a fetch request. It adds or updates Partitions in the leader's session, and removes the Forgotten
+// partitions from it.
 type Request struct {
 	SessionID, SessionEpoch int32
 	Partitions              []Partition
 	Forgotten               []Key
 }
 
-// Fetcher fetches partitions from one leader, one request at a time. It belongs to its
-// shell, which guards it.
+// Fetcher tracks the partitions that are fetched from one leader, with one request in flight at a time. It is not safe
+// for concurrent use.
 type Fetcher struct {
-	// backoff is the longest pause of a partition that fails.
-	backoff    time.Duration
+	// maxBackoff is the longest pause of a partition that fails.
+	maxBackoff time.Duration
 	partitions map[Key]*partition
-	// order has the partitions for requests that name them all; those before first have
-	// had their turn last time.
+	// order is the order of the partitions in a full request, starting at index first. The start rotates so that no
+	// partition is starved.
 	order []*partition
 	first int
-	// changed are those of which the leader's session may know something else.
+	// changed holds the partitions whose state may differ from the leader's session.
 	changed []*partition
-	// paused are those that pause, the first to go on first. An entry counts only while
-	// its partition still has that time.
+	// paused holds the pauses, sorted by end time. An entry is stale if its time no longer equals the partition's
+	// resumes field.
 	paused []pause
 
 	sessionID, sessionEpoch int32
-	members                 int // Partitions in the leader's session.
-	refusals                int
-	refusedUntil            time.Time
+	members                 int // members is the number of partitions in the leader's session.
+	rejections              int
+	retryAt                 time.Time
 }
 
 type partition struct {
-	place    int // In order.
+	index    int // index is the position in Fetcher.order.
 	followed bool
 	wanted   Partition
-	// told is what the leader's session has, if inSession.
-	told      Partition
+	// sent is the partition's state in the leader's session. It is valid only if inSession is true.
+	sent      Partition
 	inSession bool
 	changed   bool
 	failures  int
-	resumes   time.Time // Zero unless it pauses.
+	resumes   time.Time // resumes is the end of the pause, or zero if the partition is not paused.
 }
 
 type pause struct {
@@ -80,17 +81,17 @@ type pause struct {
 	partition *partition
 }
 
-// New returns a Fetcher of no partitions. backoff is replica.fetch.backoff.ms.
-func New(backoff time.Duration) *Fetcher {
-	return &Fetcher{backoff: backoff, partitions: map[Key]*partition{}}
+// New returns a Fetcher without partitions. maxBackoff is replica.fetch.backoff.ms.
+func New(maxBackoff time.Duration) *Fetcher {
+	return &Fetcher{maxBackoff: maxBackoff, partitions: map[Key]*partition{}}
 }
 
-// Follow has a partition fetched from where its log ends, in the name of that leader
-// epoch. It changes nothing if that is the case already.
+// Follow starts fetching a partition from the end of its log in the given leader epoch. It does nothing if the
+// partition is already followed in that epoch or a later one.
 func (f *Fetcher) Follow(key Key, epoch kafka.LeaderEpoch, state State) {
 	p := f.partitions[key]
 	if p == nil {
-		p = &partition{place: len(f.order)}
+		p = &partition{index: len(f.order)}
 		f.partitions[key] = p
 		f.order = append(f.order, p)
 	}
@@ -102,7 +103,7 @@ func (f *Fetcher) Follow(key Key, epoch kafka.LeaderEpoch, state State) {
 	f.change(p)
 }
 
-// Unfollow ends the fetches of a partition.
+// Unfollow stops fetching a partition.
 func (f *Fetcher) Unfollow(key Key) {
 	if p := f.partitions[key]; p != nil && p.followed {
 		p.followed = false
@@ -110,15 +111,14 @@ func (f *Fetcher) Unfollow(key Key) {
 	}
 }
 
-// Suspend is Unfollow after a step for an answer: it changes nothing if the partition is followed
-// under a newer leader epoch by now.
-func (f *Fetcher) Suspend(asked Partition) {
-	if p := f.partitions[asked.Key]; p != nil && p.wanted.LeaderEpoch == asked.LeaderEpoch {
-		f.Unfollow(asked.Key)
+// Suspend is like Unfollow, but does nothing if the partition's leader epoch has changed since it was requested.
+func (f *Fetcher) Suspend(requested Partition) {
+	if p := f.partitions[requested.Key]; p != nil && p.wanted.LeaderEpoch == requested.LeaderEpoch {
+		f.Unfollow(requested.Key)
 	}
 }
 
-// Throttle leaves a partition out of the requests for a while, unless it pauses anyway.
+// Throttle omits a partition from requests for the given duration, unless it is already paused.
 func (f *Fetcher) Throttle(key Key, now time.Time, wait time.Duration) {
 	if p := f.partitions[key]; p != nil && p.followed && !p.resumes.After(now) {
 		f.pauseUntil(p, now.Add(wait))
@@ -132,19 +132,19 @@ func (f *Fetcher) change(p *partition) {
 	}
 }
 
-// Next returns the request to send now; ok is false if there is nothing to fetch until
-// Resumes, or until Follow.
+// Next returns the next request to send. ok is false if there is nothing to fetch until the time that Resumes returns,
+// or until the next call of Follow.
 func (f *Fetcher) Next(now time.Time) (r Request, ok bool) {
-	if now.Before(f.refusedUntil) {
+	if now.Before(f.retryAt) {
 		return Request{}, false
 	}
-	f.refusedUntil = time.Time{}
+	f.retryAt = time.Time{}
 	f.resume(now)
 	r = Request{SessionID: f.sessionID, SessionEpoch: f.sessionEpoch}
 	for _, p := range f.changed {
 		p.changed = false
 		if f.sessionEpoch != fetchsession.InitialEpoch {
-			f.tell(&r, p)
+			f.addToRequest(&r, p)
 		}
 		if !p.followed {
 			f.drop(p)
@@ -153,7 +153,7 @@ func (f *Fetcher) Next(now time.Time) (r Request, ok bool) {
 	clear(f.changed)
 	f.changed = f.changed[:0]
 	if f.sessionEpoch == fetchsession.InitialEpoch {
-		f.tellAll(&r)
+		f.addAllToRequest(&r)
 	}
 	if f.members == 0 {
 		f.forgetSession()
@@ -162,27 +162,27 @@ func (f *Fetcher) Next(now time.Time) (r Request, ok bool) {
 	return r, true
 }
 
-// resume ends the pauses that are over.
+// resume reactivates the partitions whose pause has ended.
 func (f *Fetcher) resume(now time.Time) {
-	over := 0
-	for over < len(f.paused) && !now.Before(f.paused[over].until) {
-		if p := f.paused[over].partition; p.resumes.Equal(f.paused[over].until) {
+	expired := 0
+	for expired < len(f.paused) && !now.Before(f.paused[expired].until) {
+		if p := f.paused[expired].partition; p.resumes.Equal(f.paused[expired].until) {
 			p.resumes = time.Time{}
 			f.change(p)
 		}
-		over++
+		expired++
 	}
-	f.paused = slices.Delete(f.paused, 0, over)
+	f.paused = slices.Delete(f.paused, 0, expired)
 }
 
-// tell has the request say what the leader's session does not know of the partition.
-func (f *Fetcher) tell(r *Request, p *partition) {
+// addToRequest adds the partition to the request if its state differs from the leader's session.
+func (f *Fetcher) addToRequest(r *Request, p *partition) {
 	switch fetched := p.fetched(); {
 	case fetched && !p.inSession:
 		f.members++
 		fallthrough
-	case fetched && p.told != p.wanted:
-		p.told, p.inSession = p.wanted, true
+	case fetched && p.sent != p.wanted:
+		p.sent, p.inSession = p.wanted, true
 		r.Partitions = append(r.Partitions, p.wanted)
 	case !fetched && p.inSession:
 		f.members--
@@ -191,43 +191,43 @@ func (f *Fetcher) tell(r *Request, p *partition) {
 	}
 }
 
-// tellAll has the request name all partitions, for a new session.
-func (f *Fetcher) tellAll(r *Request) {
+// addAllToRequest adds all active partitions to the request, to create a new session.
+func (f *Fetcher) addAllToRequest(r *Request) {
 	f.members = 0
 	for i := range f.order {
 		p := f.order[(f.first+i)%len(f.order)]
 		if p.inSession = false; p.fetched() {
-			f.tell(r, p)
+			f.addToRequest(r, p)
 		}
 	}
 }
 
-// fetched reports whether the partition is part of requests.
+// fetched reports whether the partition is followed and not paused.
 func (p *partition) fetched() bool { return p.followed && p.resumes.IsZero() }
 
 func (f *Fetcher) drop(p *partition) {
 	last := f.order[len(f.order)-1]
-	last.place, f.order[p.place] = p.place, last
+	last.index, f.order[p.index] = p.index, last
 	f.order = slices.Delete(f.order, len(f.order)-1, len(f.order))
 	delete(f.partitions, p.wanted.Key)
 	p.resumes = time.Time{}
 }
 
-// Resumes tells when something that pauses goes on, if anything does.
+// Resumes returns the time at which the next pause ends. ok is false if nothing is paused.
 func (f *Fetcher) Resumes() (at time.Time, ok bool) {
 	switch {
-	case !f.refusedUntil.IsZero():
-		return f.refusedUntil, true
+	case !f.retryAt.IsZero():
+		return f.retryAt, true
 	case len(f.paused) > 0:
 		return f.paused[0].until, true
 	}
 	return time.Time{}, false
 }
 
-// Answered takes note that the leader has answered the last request, in that session or,
-// if it keeps none, fetchsession.NoSession.
+// RequestSucceeded records that the leader responded to the last request. sessionID is the ID in the response, which is
+// fetchsession.NoSession if the leader keeps no session.
 func (f *Fetcher) Answered(sessionID int32) {
-	f.refusals, f.refusedUntil = 0, time.Time{}
+	f.rejections, f.retryAt = 0, time.Time{}
 	if sessionID == fetchsession.NoSession {
 		f.sessionID, f.sessionEpoch = sessionID, fetchsession.InitialEpoch
 		return
@@ -235,81 +235,78 @@ func (f *Fetcher) Answered(sessionID int32) {
 	f.sessionID, f.sessionEpoch = sessionID, fetchsession.NextEpoch(f.sessionEpoch)
 }
 
-// Lost takes note that the last request has no answer: the leader may have seen it or not.
+// RequestLost records that the last request got no response, so the leader may or may not have processed it.
 func (f *Fetcher) Lost() { f.forgetSession() }
 
-// Refused takes note that the leader has refused the last request as a whole. Mostly it
-// has lost the session, and gets to hear all again at once; if it refuses that, too, there
-// is a pause.
+// RequestRejected records that the leader rejected the last request with a top-level error. Usually the leader has lost
+// the session, so a full request follows immediately. If the leader rejects that too, the fetcher backs off.
 func (f *Fetcher) Refused(now time.Time) {
 	f.forgetSession()
-	if f.refusals > 0 {
-		f.refusedUntil = now.Add(f.pauseAfter(f.refusals))
+	if f.rejections > 0 {
+		f.retryAt = now.Add(f.pauseAfter(f.rejections))
 	}
-	f.refusals++
+	f.rejections++
 }
 
-// forgetSession has the next request name all partitions. It ends the old session.
+// forgetSession makes the next request a full request, which closes the old session.
 func (f *Fetcher) forgetSession() { f.sessionEpoch = fetchsession.InitialEpoch }
 
-// pauseAfter returns how long to pause after so many failures, the last one included. It
-// begins short: a follower that hears of a new leader before that one itself is not to wait
-// for a second.
+// pauseAfter returns the back-off after the given number of consecutive failures, which is at least 1. The first delay
+// is short, because a follower often learns of a new leader just before that leader does.
 func (f *Fetcher) pauseAfter(failures int) time.Duration {
-	return min(f.backoff/32<<min(failures-1, 5), f.backoff)
+	return backoff.Policy{Min: f.maxBackoff / 32, Max: f.maxBackoff}.Delay(failures - 1)
 }
 
-// Step is what is to be done with the answer for a partition.
+// Step is the action to take for one partition of a fetch response.
 type Step int8
 
 const (
-	// Ignore it: the partition is not fetched any more, or under a newer leader epoch.
+	// Ignore means that the partition is no longer fetched, or is fetched in a newer leader epoch.
 	Ignore Step = iota
-	// Append its records, if there are any, and take over high watermark and log start offset.
+	// Append means that the caller appends any records and adopts the leader's high watermark and log start offset.
 	Append
-	// Truncate the log to where it diverges from the leader's.
+	// Truncate means that the caller truncates the log to the offset at which it diverges from the leader's log.
 	Truncate
-	// Locate the beginning of the leader's log: it has no record that follows ours.
+	// Locate means that the fetch offset is out of range, so the caller looks up the leader's log start offset.
 	Locate
-	// Pause says that nothing is to be done: the leader has refused, and the partition is
-	// fetched again after a while.
+	// Pause means that the leader returned an error. The partition is fetched again after a back-off, and the caller
+	// does nothing.
 	Pause
 )
 
-// Answer decides what is to be done with the answer for a partition. asked is what the
-// leader has answered: in the name of which epoch, and from where. Unless the step is Ignore
-// or Pause, Advanced or Failed must follow.
-func (f *Fetcher) Answer(key Key, refusal error, diverging bool, now time.Time) (step Step, asked Partition) {
+// HandlePartition returns the step to take for one partition of a response, and the request entry to which the response
+// belongs. Unless the step is Ignore or Pause, the caller must then call Advanced or Failed.
+func (f *Fetcher) Answer(key Key, partitionErr error, diverging bool, now time.Time) (step Step, requested Partition) {
 	p := f.partitions[key]
-	if p == nil || !p.fetched() || !p.inSession || p.told.LeaderEpoch != p.wanted.LeaderEpoch {
+	if p == nil || !p.fetched() || !p.inSession || p.sent.LeaderEpoch != p.wanted.LeaderEpoch {
 		return Ignore, Partition{}
 	}
 	switch {
-	case errors.Is(refusal, kerr.OffsetOutOfRange):
-		return Locate, p.told
-	case refusal != nil:
+	case errors.Is(partitionErr, kerr.OffsetOutOfRange):
+		return Locate, p.sent
+	case partitionErr != nil:
 		f.pause(p, now)
-		return Pause, p.told
+		return Pause, p.sent
 	case diverging:
-		return Truncate, p.told
+		return Truncate, p.sent
 	}
-	return Append, p.told
+	return Append, p.sent
 }
 
-// Advanced says how the log is after a step for an answer.
-func (f *Fetcher) Advanced(asked Partition, state State) {
-	p := f.partitions[asked.Key]
-	if p == nil || !p.followed || p.wanted.LeaderEpoch != asked.LeaderEpoch {
+// Advanced records the state of the log after a successful step.
+func (f *Fetcher) Advanced(requested Partition, state State) {
+	p := f.partitions[requested.Key]
+	if p == nil || !p.followed || p.wanted.LeaderEpoch != requested.LeaderEpoch {
 		return
 	}
 	p.failures = 0
 	f.move(p, state)
 }
 
-// Failed says how the log is after a step that failed, and has the partition pause.
-func (f *Fetcher) Failed(asked Partition, state State, now time.Time) {
-	p := f.partitions[asked.Key]
-	if p == nil || !p.followed || p.wanted.LeaderEpoch != asked.LeaderEpoch {
+// Failed records the state of the log after a failed step, and pauses the partition.
+func (f *Fetcher) Failed(requested Partition, state State, now time.Time) {
+	p := f.partitions[requested.Key]
+	if p == nil || !p.followed || p.wanted.LeaderEpoch != requested.LeaderEpoch {
 		return
 	}
 	f.move(p, state)
@@ -319,7 +316,7 @@ func (f *Fetcher) Failed(asked Partition, state State, now time.Time) {
 func (f *Fetcher) move(p *partition, state State) {
 	if state != p.wanted.State {
 		p.wanted.State = state
-		f.first = (p.place + 1) % len(f.order) // The others come first.
+		f.first = (p.index + 1) % len(f.order) // Let the other partitions go first in the next full request.
 		f.change(p)
 	}
 }

@@ -13,19 +13,18 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// script runs the commands of testdata against a Fetcher, with a clock that only the
-// script moves.
+// script runs the commands in testdata against a Fetcher, with a fake clock.
 type script struct {
-	f     *Fetcher
-	began time.Time
-	now   time.Time
-	asked map[Key]Partition
+	f         *Fetcher
+	began     time.Time
+	now       time.Time
+	requested map[Key]Partition
 }
 
-func TestScripts(t *testing.T) {
+func TestFetcherScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		now := time.Unix(1000, 0)
-		s := &script{f: New(time.Second), began: now, now: now, asked: map[Key]Partition{}}
+		s := &script{f: New(time.Second), began: now, now: now, requested: map[Key]Partition{}}
 		datadriven.RunTest(t, path, s.run)
 	})
 }
@@ -34,8 +33,8 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 	var out strings.Builder
 	for _, line := range strings.Split(d.Cmd+" "+argsOf(d)+"\n"+d.Input, "\n") {
 		if words := strings.Fields(line); len(words) > 0 {
-			if said := s.do(t, words[0], numbers(t, words[1:]), words[1:]); said != "" {
-				fmt.Fprintln(&out, said)
+			if output := s.do(t, words[0], numbers(t, words[1:]), words[1:]); output != "" {
+				fmt.Fprintln(&out, output)
 			}
 		}
 	}
@@ -69,62 +68,62 @@ func stateOf(end, epoch int) State {
 	return State{LogEndOffset: kafka.Offset(end), LastFetchedEpoch: kafka.LeaderEpoch(epoch)}
 }
 
-// do runs one command. The first number is the partition, or the time in ms.
+// do runs one command and returns its output. n holds the command's numeric arguments.
 func (s *script) do(t *testing.T, command string, n []int, words []string) string {
 	switch command {
-	case "follow": // partition, leader epoch, log end offset, last epoch
+	case "follow": // The arguments are partition, leader epoch, log end offset and last epoch.
 		s.f.Follow(keyOf(n[0]), kafka.LeaderEpoch(n[1]), stateOf(n[2], n[3]))
 	case "unfollow":
 		s.f.Unfollow(keyOf(n[0]))
 	case "next":
 		return s.next()
-	case "answered": // session
+	case "succeeded": // The argument is the session ID.
 		s.f.Answered(int32(n[0]))
 	case "lost":
 		s.f.Lost()
-	case "refused":
+	case "rejected":
 		s.f.Refused(s.now)
-	case "wait": // ms
+	case "wait": // The argument is in milliseconds.
 		s.now = s.now.Add(time.Duration(n[0]) * time.Millisecond)
-	case "answer": // partition, what
-		return s.answer(t, n[0], words[1])
-	case "advanced": // partition, log end offset, last epoch
-		s.f.Advanced(s.asked[keyOf(n[0])], stateOf(n[1], n[2]))
+	case "result": // The arguments are the partition and "records", "diverging" or an error name.
+		return s.result(t, n[0], words[1])
+	case "advanced": // The arguments are partition, log end offset and last epoch.
+		s.f.Advanced(s.requested[keyOf(n[0])], stateOf(n[1], n[2]))
 	case "failed":
-		s.f.Failed(s.asked[keyOf(n[0])], stateOf(n[1], n[2]), s.now)
+		s.f.Failed(s.requested[keyOf(n[0])], stateOf(n[1], n[2]), s.now)
 	default:
 		t.Fatalf("unknown command %s", command)
 	}
 	return ""
 }
 
-func (s *script) answer(t *testing.T, partition int, what string) string {
-	var refusal error
-	switch what {
+func (s *script) result(t *testing.T, partition int, kind string) string {
+	var partitionErr error
+	switch kind {
 	case "records", "diverging":
 	default:
 		for _, e := range []*kerr.Error{kerr.OffsetOutOfRange, kerr.NotLeaderForPartition, kerr.UnknownLeaderEpoch} {
-			if e.Message == what {
-				refusal = e
+			if e.Message == kind {
+				partitionErr = e
 			}
 		}
-		if refusal == nil {
-			t.Fatalf("unknown answer %s", what)
+		if partitionErr == nil {
+			t.Fatalf("unknown result %s", kind)
 		}
 	}
-	step, asked := s.f.Answer(keyOf(partition), refusal, what == "diverging", s.now)
+	step, requested := s.f.Answer(keyOf(partition), partitionErr, kind == "diverging", s.now)
 	if step == Ignore {
 		return "ignore"
 	}
-	s.asked[asked.Key] = asked
-	return fmt.Sprintf("%s what epoch %d has from %d", []string{"ignore", "append", "truncate to", "locate", "pause after"}[step], asked.LeaderEpoch, asked.LogEndOffset)
+	s.requested[requested.Key] = requested
+	return fmt.Sprintf("%s (requested in epoch %d from offset %d)", []string{"ignore", "append", "truncate", "locate", "pause"}[step], requested.LeaderEpoch, requested.LogEndOffset)
 }
 
 func (s *script) next() string {
 	r, ok := s.f.Next(s.now)
 	resumes := ""
 	if at, pausing := s.f.Resumes(); pausing {
-		resumes = fmt.Sprintf(", something goes on after %v", at.Sub(s.now))
+		resumes = fmt.Sprintf(", next pause ends in %v", at.Sub(s.now))
 	}
 	if !ok {
 		return "nothing to fetch" + resumes
@@ -140,21 +139,20 @@ func (s *script) next() string {
 	return out.String() + resumes
 }
 
-// TestTheSessionIsWhatIsFollowed keeps a leader's session beside a Fetcher through random
-// histories: after each request the session has exactly what is followed and does not pause,
-// as it is.
-func TestTheSessionIsWhatIsFollowed(t *testing.T) {
+// This test applies random operations to a Fetcher and to a model of the leader's session. After each request, the
+// session must contain exactly the followed partitions that are not paused, with their current state.
+func TestLeaderSessionMatchesFollowedPartitions(t *testing.T) {
 	for seed := range uint64(200) {
-		random := rand.New(rand.NewPCG(seed, 0))
+		rng := rand.New(rand.NewPCG(seed, 0))
 		f, now := New(time.Second), time.Unix(1000, 0)
 		session, wanted, epoch := map[Key]Partition{}, map[Key]Partition{}, 0
 		pausing := map[Key]bool{}
 		for range 300 {
-			key := keyOf(random.IntN(5))
-			switch random.IntN(9) {
+			key := keyOf(rng.IntN(5))
+			switch rng.IntN(9) {
 			case 0, 1:
 				epoch++
-				wanted[key] = Partition{Key: key, LeaderEpoch: kafka.LeaderEpoch(epoch), State: stateOf(random.IntN(9), 0)}
+				wanted[key] = Partition{Key: key, LeaderEpoch: kafka.LeaderEpoch(epoch), State: stateOf(rng.IntN(9), 0)}
 				f.Follow(key, kafka.LeaderEpoch(epoch), wanted[key].State)
 				delete(pausing, key)
 			case 2:
@@ -165,20 +163,20 @@ func TestTheSessionIsWhatIsFollowed(t *testing.T) {
 				now = now.Add(time.Hour)
 				clear(pausing)
 			case 4:
-				if step, asked := f.Answer(key, kerr.NotLeaderForPartition, false, now); step == Pause {
-					pausing[asked.Key] = true
+				if step, requested := f.Answer(key, kerr.NotLeaderForPartition, false, now); step == Pause {
+					pausing[requested.Key] = true
 				}
 			case 5:
-				if step, asked := f.Answer(key, nil, false, now); step == Append {
-					state := stateOf(random.IntN(9), 0)
-					f.Advanced(asked, state)
-					wanted[key] = Partition{Key: key, LeaderEpoch: asked.LeaderEpoch, State: state}
+				if step, requested := f.Answer(key, nil, false, now); step == Append {
+					state := stateOf(rng.IntN(9), 0)
+					f.Advanced(requested, state)
+					wanted[key] = Partition{Key: key, LeaderEpoch: requested.LeaderEpoch, State: state}
 				}
 			default:
 				r, ok := f.Next(now)
 				if !ok {
 					if len(wanted) > len(pausing) {
-						t.Fatalf("seed %d: nothing to fetch, and %v is followed, of which %v pauses", seed, wanted, pausing)
+						t.Fatalf("seed %d: no request, but followed partitions are %v and paused partitions are %v", seed, wanted, pausing)
 					}
 					continue
 				}
@@ -192,14 +190,14 @@ func TestTheSessionIsWhatIsFollowed(t *testing.T) {
 					delete(session, key)
 				}
 				if len(session) != len(wanted)-len(pausing) {
-					t.Fatalf("seed %d: the session has %v, followed is %v, of which %v pauses", seed, session, wanted, pausing)
+					t.Fatalf("seed %d: the session has %v, but followed partitions are %v and paused partitions are %v", seed, session, wanted, pausing)
 				}
 				for key, p := range session {
 					if wanted[key] != p || pausing[key] {
-						t.Fatalf("seed %d: the session has %v for %v", seed, p, wanted[key])
+						t.Fatalf("seed %d: the session has %v, want %v", seed, p, wanted[key])
 					}
 				}
-				if random.IntN(8) == 0 {
+				if rng.IntN(8) == 0 {
 					f.Lost()
 				} else {
 					f.Answered(7)
@@ -209,7 +207,7 @@ func TestTheSessionIsWhatIsFollowed(t *testing.T) {
 	}
 }
 
-// An idle partition costs a request nothing.
+// Idle partitions must not add to the cost of a request.
 func BenchmarkNextIdle(b *testing.B) {
 	f, now := New(time.Second), time.Unix(1000, 0)
 	for i := range 10_000 {
@@ -226,8 +224,9 @@ func BenchmarkNextIdle(b *testing.B) {
 	}
 }
 
-// Else the partition would be fetched, and refused, under the old epoch for ever.
-func TestLateSuspensionLeavesANewerEpochAlone(t *testing.T) {
+// If a stale Suspend removed the partition, it could be followed again in the old leader epoch, which the leader would
+// reject forever.
+func TestStaleSuspendDoesNotAffectNewerEpoch(t *testing.T) {
 	f := New(time.Second)
 	f.Follow(Key{}, 2, State{})
 	f.Suspend(Partition{LeaderEpoch: 1})

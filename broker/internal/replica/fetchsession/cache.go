@@ -10,47 +10,47 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// Session ids and epochs with a meaning of their own.
+// These session IDs and epochs have a special meaning.
 const (
-	// NoSession is the session id of a fetch outside of any session.
+	// NoSession is the session ID of a fetch without a session.
 	NoSession int32 = 0
-	// InitialEpoch asks for a full fetch and, if there is room, a new session.
+	// InitialEpoch requests a full fetch and, if the cache has space, a new session.
 	InitialEpoch int32 = 0
-	// FinalEpoch asks for a full fetch and closes the session named.
+	// FinalEpoch requests a full fetch and closes the given session.
 	FinalEpoch int32 = -1
 )
 
-// evictionAge is how long a session must have existed, or been idle, before
-// another one may take its place.
+// evictionAge is how long a session must have existed or been unused before another session may evict it.
 const evictionAge = 2 * time.Minute
 
-// maxPartitions bounds those of a session. Who wants more names them in each request.
+// maxPartitions limits the partitions of one session. A client that fetches more must send full requests.
 //
-// Differs from Kafka: a session grows with each request, whether there are such
-// partitions or not, until the smallest fetch takes more memory than the node has.
+// Differs from Kafka: in Kafka, each request can add partitions to a session, even partitions that do not exist, until
+// a small fetch needs more memory than the broker has.
 const maxPartitions = 100_000
 
-// maxConsumed bounds the partitions of all consumers' sessions together: it takes no right to have some.
-const maxConsumed = 10 * maxPartitions
+// maxConsumerPartitions limits the total number of partitions in all consumer sessions, because creating a session
+// requires no permission.
+const maxConsumerPartitions = 10 * maxPartitions
 
 // Cache holds the fetch sessions of a broker. It is safe for concurrent use.
 type Cache struct {
 	mu sync.Mutex
 	// slots is max.incremental.fetch.session.cache.slots.
 	slots int
-	// consumed is maxConsumed, but in tests.
-	consumed int
-	sessions map[int32]*Session
-	// evictions counts sessions that lost their place.
+	// consumerLimit is maxConsumerPartitions, except in tests.
+	consumerLimit int
+	sessions      map[int32]*Session
+	// evictions counts the evicted sessions.
 	evictions int64
 }
 
-// NewCache returns a cache of that many sessions.
+// NewCache returns a cache that holds at most the given number of sessions.
 func NewCache(slots int) *Cache {
-	return &Cache{slots: slots, consumed: maxConsumed, sessions: make(map[int32]*Session)}
+	return &Cache{slots: slots, consumerLimit: maxConsumerPartitions, sessions: make(map[int32]*Session)}
 }
 
-// Stats counts sessions, the partitions in them, and evictions so far.
+// Stats returns the number of sessions, the total number of partitions in them, and the number of evictions so far.
 func (c *Cache) Stats() (sessions, partitions int, evictions int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -60,31 +60,31 @@ func (c *Cache) Stats() (sessions, partitions int, evictions int64) {
 	return len(c.sessions), partitions, c.evictions
 }
 
-// Request is the part of a fetch request that sessions are about.
+// Request holds the fields of a fetch request that concern sessions.
 type Request struct {
 	SessionID, Epoch int32
-	// Principal is who asks.
+	// Principal is the authenticated user that sent the request.
 	//
-	// Differs from Kafka: a fetch session is found only by the principal that has begun it, and is a
-	// follower's only with CLUSTER_ACTION. There who guesses its id can close it, or learn its topics.
+	// Differs from Kafka: only the principal that created a fetch session can use it, and a follower session requires
+	// CLUSTER_ACTION. In Kafka, any client that guesses a session ID can close the session or learn its topics.
 	Principal string
-	// UsesTopicIDs tells that partitions are named by topic id (version 13 and up).
+	// UsesTopicIDs is true if partitions are identified by topic ID (version 13 and later).
 	UsesTopicIDs bool
-	// FromReplica tells that the fetcher is a follower: its session is privileged.
+	// FromReplica is true if the request comes from a follower, whose session is privileged.
 	FromReplica bool
-	// Partitions are those named in the request, in order.
+	// Partitions are the partitions listed in the request, in order.
 	Partitions []Partition
-	// Forgotten are those to drop from the session.
+	// Forgotten are the partitions to remove from the session.
 	Forgotten []Key
 }
 
-// Begin has f, which is new or was reset, be what a request fetches. Its errors stand at
-// the top of the response: FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH,
-// FETCH_SESSION_TOPIC_ID_ERROR.
+// Begin initializes f, which must be new or reset, with the partitions that the request fetches. It returns one of the
+// top-level errors FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH and FETCH_SESSION_TOPIC_ID_ERROR if the
+// request does not match its session.
 func (c *Cache) Begin(f *Fetch, r Request, now time.Time) error {
 	f.cache, f.request = c, r
 	if r.Epoch == InitialEpoch || r.Epoch == FinalEpoch {
-		f.nameOnce()
+		f.deduplicate()
 		if s := c.find(&r); s != nil {
 			c.close(s.id)
 		}
@@ -95,12 +95,12 @@ func (c *Cache) Begin(f *Fetch, r Request, now time.Time) error {
 	if s == nil {
 		return kerr.FetchSessionIDNotFound
 	}
-	// Without the cache's lock: a session may have many partitions.
+	// Do not hold the cache's lock here, because a session may have many partitions.
 	if err := s.begin(f); err != nil {
 		return err
 	}
 	if f.session == nil {
-		f.nameOnce()
+		f.deduplicate()
 		c.close(s.id)
 		return nil
 	}
@@ -111,7 +111,8 @@ func (c *Cache) Begin(f *Fetch, r Request, now time.Time) error {
 	return nil
 }
 
-// hasLongName reports whether a name is longer than any topic's, and so not to be kept.
+// hasLongName reports whether the request has a topic name that exceeds the maximum length. Such names are not stored
+// in a session.
 func (r *Request) hasLongName() bool {
 	const longest = 249
 	return !r.UsesTopicIDs && slices.ContainsFunc(r.Partitions, func(p Partition) bool { return len(p.Topic) > longest })
@@ -129,7 +130,7 @@ func (c *Cache) find(r *Request) *Session {
 	return nil
 }
 
-// use notes that a session has so many partitions now, unless there is no room for them.
+// use updates the session's size and last-use time. It returns false if the cache has no space for the new size.
 func (c *Cache) use(s *Session, size int, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -140,7 +141,7 @@ func (c *Cache) use(s *Session, size int, now time.Time) bool {
 	return true
 }
 
-// hasRoomLocked reports whether there may be n more partitions.
+// hasRoomLocked reports whether the cache has space for n more partitions.
 func (c *Cache) hasRoomLocked(privileged bool, n int) bool {
 	if privileged || n <= 0 {
 		return true
@@ -150,7 +151,7 @@ func (c *Cache) hasRoomLocked(privileged bool, n int) bool {
 			n += s.cachedSize
 		}
 	}
-	return n <= c.consumed
+	return n <= c.consumerLimit
 }
 
 func (c *Cache) close(id int32) {
@@ -163,7 +164,7 @@ func (c *Cache) close(id int32) {
 	}
 }
 
-// create returns the request a session if there is room; nil otherwise.
+// create creates a session for the request. It returns nil if the cache has no space.
 func (c *Cache) create(r Request, now time.Time) *Session {
 	if len(r.Partitions) > maxPartitions || r.hasLongName() {
 		return nil
@@ -190,8 +191,9 @@ func (c *Cache) create(r Request, now time.Time) *Session {
 	return s
 }
 
-// evictFor makes room for a session of that size: an idle one goes first, else
-// the smallest one that is old enough, unless it outranks the newcomer.
+// evictFor evicts and returns a session to make space for a new session of the given size, or returns nil. It prefers
+// an unused session. Otherwise it picks the smallest session that is old enough and has a lower priority than the new
+// session.
 func (c *Cache) evictFor(privileged bool, size int, now time.Time) *Session {
 	var victim *Session
 	for _, s := range c.sessions {
@@ -216,8 +218,8 @@ func (c *Cache) evictFor(privileged bool, size int, now time.Time) *Session {
 	return victim
 }
 
-// NextEpoch follows an epoch: after the largest comes 1, since 0 and -1 have a
-// meaning of their own.
+// NextEpoch returns the session epoch that follows epoch. It wraps from math.MaxInt32 to 1, because 0 and -1 are
+// reserved.
 func NextEpoch(epoch int32) int32 {
 	if epoch == math.MaxInt32 {
 		return 1

@@ -1,24 +1,25 @@
-// Package fetchsession remembers what a client is fetching, so that it need not
-// name every partition in every request, nor be told of partitions in which
-// nothing happened (KIP-227).
+// Package fetchsession implements incremental fetch sessions (KIP-227). A session stores the partitions that a client
+// fetches, so that requests and responses need to list only the partitions that have changed.
 //
-// A Cache holds the sessions of one broker. Begin turns a fetch request into
-// the partitions to look at; Fetch.Finish tells which of them belong into the response.
+// A Cache holds the sessions of one broker. Cache.Begin resolves a fetch request to the partitions to read, and
+// Fetch.Finish selects the partitions to include in the response.
 //
-// A partition of which there is nothing to tell rests: whoever reads it gives a Watchers,
-// where the session hears of the next change, and until then no fetch looks at it. So a
-// session costs what happens in it, not what belongs to it.
+// A partition with nothing to report can be marked idle. The session then registers with the partition's Watchers, and
+// fetches skip the partition until it changes. The cost of a fetch therefore depends on the number of active
+// partitions, not on the size of the session.
 //
-// What always holds:
-//   - a session's epoch rises with each request, so that a lost or repeated
-//     request is noticed instead of served with stale state;
-//   - a partition that failed is told of again when it works again;
-//   - a change that Watchers.Changed follows is missed by nobody who watched before looking;
-//   - partitions that returned records go to the end of the session's order, so
-//     that a response's byte limit does not starve the others;
-//   - there are at most as many sessions as slots: a new one takes the place of
-//     an idle or smaller one, or stays without session; nor does one grow without end.
+// The package maintains these invariants:
+//   - The session epoch increases with each request, so a lost or repeated request is detected instead of being served
+//     from stale state.
+//   - A partition that returned an error is included in a response again when it recovers.
+//   - A change that is followed by Watchers.Changed is never missed by a fetch that calls Watch before it checks the
+//     partition.
+//   - Partitions that returned records move to the end of the session's order, so the response size limit does not
+//     starve other partitions.
+//   - The number of sessions and their sizes are bounded. If the cache is full, a new session evicts an unused or
+//     smaller session, or the client fetches without a session.
 //
-// It reads no records and knows no leaders: that is package replica.
-// In Apache Kafka: FetchManager, FetchContext, FetchSession, FetchSessionCacheShard.
+// Package replica reads the records and checks the leadership.
+//
+// The corresponding classes in Apache Kafka are FetchManager, FetchContext, FetchSession and FetchSessionCacheShard.
 package fetchsession

@@ -9,30 +9,30 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Fetch is one fetch request under way. It belongs to the request's goroutine, and its
-// memory can be used for another one, see Reset.
+// Fetch is the session state of one fetch request in progress. It is not safe for concurrent use, and can be reused
+// after Reset.
 type Fetch struct {
 	cache      *Cache
 	request    Request
 	session    *Session
 	epoch      int32
-	size       int // Partitions of the session, with those that rest.
+	size       int // size counts all partitions of the session, including idle partitions.
 	mayCreate  bool
 	partitions []Partition
 
-	// Memory for what Partitions and Finish return.
+	// all and include are the reusable buffers behind the results of Partitions and Finish.
 	all     []Partition
 	include []bool
-	// seen has the places of the partitions that a request without session names.
+	// seen maps the partitions of a full request to their index, to detect duplicates.
 	seen map[Key]int
 }
 
-// keepSeen is how many partitions a map has at most that is kept: to clear it takes as
-// long as the largest request did, whatever the next one is.
+// keepSeen is the maximum size of a seen map that is reused. Clearing a map takes time proportional to its largest
+// size, which would slow down all later requests.
 const keepSeen = 100
 
-// Reset lets go of everything but memory, before another Cache.Begin. What Partitions
-// and Finish have returned is not valid any more.
+// Reset prepares f for another Cache.Begin and keeps its buffers. It invalidates the slices that Partitions and Finish
+// have returned.
 func (f *Fetch) Reset() {
 	clear(f.all)
 	if len(f.seen) > keepSeen {
@@ -42,47 +42,45 @@ func (f *Fetch) Reset() {
 	*f = Fetch{all: f.all[:0], include: f.include[:0], seen: f.seen}
 }
 
-// nameOnce has the request fetch each partition once, as a session does: of those that it
-// names again the last mention counts. Otherwise a small request could wait for one
-// partition a hundred thousand times, and hold up everybody who writes there.
-func (f *Fetch) nameOnce() {
+// deduplicate removes duplicate partitions from the request. As in a session, the last entry for a partition wins.
+// Without this, a small request could watch one partition a hundred thousand times and slow down all of its producers.
+func (f *Fetch) deduplicate() {
 	if f.seen == nil {
 		f.seen = make(map[Key]int, len(f.request.Partitions))
 	}
-	once := f.request.Partitions[:0]
+	unique := f.request.Partitions[:0]
 	for _, p := range f.request.Partitions {
-		if i, again := f.seen[p.Key]; again {
-			once[i] = p
+		if i, duplicate := f.seen[p.Key]; duplicate {
+			unique[i] = p
 			continue
 		}
-		f.seen[p.Key] = len(once)
-		once = append(once, p)
+		f.seen[p.Key] = len(unique)
+		unique = append(unique, p)
 	}
-	f.request.Partitions, f.partitions = once, once
+	f.request.Partitions, f.partitions = unique, unique
 }
 
-// Incremental tells, until Finish, whether the client has a session already: then it
-// knows what Told says.
+// Incremental reports whether the request belongs to an existing session, in which case Partition.LastSent is
+// meaningful. The result is valid until Finish.
 func (f *Fetch) Incremental() bool { return f.session != nil }
 
-// Partitions lists what to read, in the order in which the response's byte
-// limit is to be spent: of a session all that does not rest. The caller does not modify it.
+// Partitions returns the partitions to read, in the order in which they use up the response size limit. Idle partitions
+// of a session are omitted. The caller must not modify the slice.
 func (f *Fetch) Partitions() []Partition { return f.partitions }
 
-// Result is what a response would say of one partition.
+// Result summarizes the response for one partition.
 type Result struct {
 	Failed     bool
 	HasRecords bool
-	// Redirected tells of a preferred read replica or a diverging epoch.
+	// Redirected is true if the response has a preferred read replica or a diverging epoch.
 	Redirected     bool
 	HighWatermark  kafka.Offset
 	LogStartOffset kafka.Offset
 }
 
-// Finish decides which partitions go into the response. results are parallel to
-// Partitions; include[i] is false for a partition the client need not hear of.
-// It fails with INVALID_FETCH_SESSION_EPOCH when another request has used the
-// session meanwhile: the client sent the same request twice.
+// Finish selects the partitions to include in the response. results must be parallel to Partitions, and include[i] is
+// false if partition i has nothing new for the client. Finish returns INVALID_FETCH_SESSION_EPOCH if a later request
+// has used the session in the meantime.
 func (f *Fetch) Finish(results []Result, now time.Time) (sessionID int32, include []bool, err error) {
 	f.include = slices.Grow(f.include[:0], len(results))[:len(results)]
 	include = f.include
@@ -99,7 +97,7 @@ func (f *Fetch) Finish(results []Result, now time.Time) (sessionID int32, includ
 		f.session.mu.Lock()
 		defer f.session.mu.Unlock()
 		for i := range results {
-			f.note(i, &results[i])
+			f.recordResult(i, &results[i])
 		}
 		return f.session.id, include, nil
 	}
@@ -109,13 +107,13 @@ func (f *Fetch) Finish(results []Result, now time.Time) (sessionID int32, includ
 		return f.session.id, nil, kerr.InvalidFetchSessionEpoch
 	}
 	for i := range results {
-		include[i] = f.note(i, &results[i])
+		include[i] = f.recordResult(i, &results[i])
 	}
 	return f.session.id, include, nil
 }
 
-// Withhold ends a fetch of which the client is told nothing, instead of Finish: the next one of its
-// session looks at these partitions again. No session is begun.
+// Withhold is called instead of Finish if the response will contain no partitions. The session's next fetch checks the
+// partitions again. Withhold never creates a session.
 func (f *Fetch) Withhold() (sessionID int32) {
 	if f.session == nil {
 		return NoSession
@@ -124,28 +122,29 @@ func (f *Fetch) Withhold() (sessionID int32) {
 	defer f.session.mu.Unlock()
 	for i := range f.partitions {
 		if e := f.entry(i); e != nil {
-			f.session.rouse(e)
+			f.session.activate(e)
 		}
 	}
 	return f.session.id
 }
 
-// note remembers what the client is told and says whether it has to be told.
-func (f *Fetch) note(i int, r *Result) bool {
+// recordResult stores the state that is sent to the client for partition i, and reports whether the partition must be
+// included in the response.
+func (f *Fetch) recordResult(i int, r *Result) bool {
 	e, ok := f.session.byKey[f.partitions[i].Key]
 	if !ok {
 		return false
 	}
-	told := Told{HighWatermark: r.HighWatermark, LogStartOffset: r.LogStartOffset}
-	news := r.Failed || r.HasRecords || r.Redirected || e.Told != told
-	if e.Told = told; r.Failed || r.Redirected {
-		e.Told = toldNothing // The client takes no more from such an answer.
+	sent := Told{HighWatermark: r.HighWatermark, LogStartOffset: r.LogStartOffset}
+	changed := r.Failed || r.HasRecords || r.Redirected || e.Told != sent
+	if e.Told = sent; r.Failed || r.Redirected {
+		e.Told = nothingSent // Clients ignore the offsets in such a response.
 	}
 	e.Told.Failed = r.Failed
 	if r.HasRecords {
-		f.session.rouse(e)
+		f.session.activate(e)
 		e.unlink()
 		f.session.pushBack(e)
 	}
-	return news
+	return changed
 }

@@ -29,20 +29,20 @@ func names(ps []Partition) string {
 	return s
 }
 
-// begin begins a fetch with memory of its own.
+// begin calls Cache.Begin with a newly allocated Fetch.
 func begin(c *Cache, r Request, now time.Time) (*Fetch, error) {
 	f := new(Fetch)
 	return f, c.Begin(f, r, now)
 }
 
-// start opens a session over the named topics, all answered as quiet at high watermark 5.
+// start opens a session for the given topics. Its first response reports high watermark 5 and no records for each.
 func start(t *testing.T, c *Cache, topics ...string) int32 {
 	t.Helper()
 	f, err := begin(c, Request{Partitions: wants(topics...)}, now)
 	if err != nil {
 		t.Fatal(err)
 	}
-	id, include, err := f.Finish(quiet(len(topics)), now)
+	id, include, err := f.Finish(unchangedResults(len(topics)), now)
 	if err != nil || id == NoSession {
 		t.Fatalf("session %d, %v", id, err)
 	}
@@ -54,7 +54,7 @@ func start(t *testing.T, c *Cache, topics ...string) int32 {
 	return id
 }
 
-func quiet(n int) []Result {
+func unchangedResults(n int) []Result {
 	all := make([]Result, n)
 	for i := range all {
 		all[i] = Result{HighWatermark: 5}
@@ -62,26 +62,27 @@ func quiet(n int) []Result {
 	return all
 }
 
-func TestIncrementalFetchTellsOnlyNews(t *testing.T) {
+func TestIncrementalFetchIncludesOnlyChangedPartitions(t *testing.T) {
 	c := NewCache(10)
 	id := start(t, c, "a", "b", "c")
 	f, err := begin(c, Request{SessionID: id, Epoch: 1}, now)
 	if err != nil || names(f.Partitions()) != "abc" {
 		t.Fatalf("partitions %q, %v", names(f.Partitions()), err)
 	}
-	results := quiet(3)
+	results := unchangedResults(3)
 	results[0] = Result{HighWatermark: 6, HasRecords: true}
 	results[2] = Result{HighWatermark: 5, Failed: true}
 	_, include, _ := f.Finish(results, now)
 	if !include[0] || include[1] || !include[2] {
 		t.Fatalf("include %v", include)
 	}
-	// a had records and goes last; c failed and is told of again although nothing changed.
+	// Partition a returned records and moves to the end. Partition c failed, so it is included again although its
+	// offsets are unchanged.
 	f, _ = begin(c, Request{SessionID: id, Epoch: 2}, now)
 	if names(f.Partitions()) != "bca" {
 		t.Fatalf("order %q, want bca", names(f.Partitions()))
 	}
-	results = quiet(3)
+	results = unchangedResults(3)
 	results[2].HighWatermark = 6
 	_, include, _ = f.Finish(results, now)
 	if include[0] || !include[1] || include[2] {
@@ -89,11 +90,11 @@ func TestIncrementalFetchTellsOnlyNews(t *testing.T) {
 	}
 }
 
-// A fetch that was reset is as good as a new one, and takes no memory.
-func TestFetchIsUsedAgain(t *testing.T) {
+// A Fetch that was reset behaves like a new one, and reusing it does not allocate.
+func TestFetchCanBeReusedAfterReset(t *testing.T) {
 	c := NewCache(10)
 	three, one := start(t, c, "a", "b", "c"), start(t, c, "d")
-	sessions, results := map[int32]string{three: "abc", one: "d"}, quiet(3)
+	sessions, results := map[int32]string{three: "abc", one: "d"}, unchangedResults(3)
 	f := new(Fetch)
 	epoch := int32(0)
 	again := func() {
@@ -114,19 +115,19 @@ func TestFetchIsUsedAgain(t *testing.T) {
 	}
 	again()
 	if n := testing.AllocsPerRun(100, again); n > 0 {
-		t.Fatalf("%v allocations", n)
+		t.Fatalf("got %v allocations, want 0", n)
 	}
 	f.Reset()
 	if err := c.Begin(f, Request{Partitions: wants("e")}, now); err != nil || names(f.Partitions()) != "e" {
 		t.Fatalf("a full fetch after it: %q, %v", names(f.Partitions()), err)
 	}
-	if _, include, err := f.Finish(quiet(1), now); err != nil || !include[0] {
+	if _, include, err := f.Finish(unchangedResults(1), now); err != nil || !include[0] {
 		t.Fatalf("include %v, %v", include, err)
 	}
 }
 
-// As in a session, the last mention counts, in the place of the first.
-func TestPartitionsAreFetchedOnce(t *testing.T) {
+// As in a session, the last entry of a duplicated partition wins and keeps the position of the first entry.
+func TestDuplicatePartitionsAreFetchedOnce(t *testing.T) {
 	for name, epoch := range map[string]int32{"new session": InitialEpoch, "without session": FinalEpoch} {
 		wanted := wants("a", "b", "a", "c", "a")
 		wanted[4].FetchOffset = 7
@@ -140,7 +141,7 @@ func TestPartitionsAreFetchedOnce(t *testing.T) {
 	}
 }
 
-func TestSessionsDoNotGrowWithoutEnd(t *testing.T) {
+func TestSessionSizeIsBounded(t *testing.T) {
 	many := func(from, n int) []Partition {
 		all := make([]Partition, n)
 		for i := range all {
@@ -153,12 +154,12 @@ func TestSessionsDoNotGrowWithoutEnd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	id, _, err := f.Finish(quiet(maxPartitions), now)
+	id, _, err := f.Finish(unchangedResults(maxPartitions), now)
 	if err != nil || id == NoSession {
 		t.Fatalf("session %d, %v", id, err)
 	}
 	if _, err := begin(c, Request{SessionID: id, Epoch: 1, Partitions: many(maxPartitions, 1)}, now); !errors.Is(err, kerr.FetchSessionIDNotFound) {
-		t.Errorf("one more: %v", err)
+		t.Errorf("adding a partition above the limit: got %v, want FETCH_SESSION_ID_NOT_FOUND", err)
 	}
 	if n, _, _ := c.Stats(); n != 0 {
 		t.Errorf("%d sessions are left", n)
@@ -167,7 +168,7 @@ func TestSessionsDoNotGrowWithoutEnd(t *testing.T) {
 	if err != nil || len(f.Partitions()) != maxPartitions+1 {
 		t.Fatalf("all at once: %d partitions, %v", len(f.Partitions()), err)
 	}
-	if id, _, err := f.Finish(quiet(maxPartitions+1), now); err != nil || id != NoSession {
+	if id, _, err := f.Finish(unchangedResults(maxPartitions+1), now); err != nil || id != NoSession {
 		t.Errorf("session %d, %v", id, err)
 	}
 }
@@ -199,7 +200,7 @@ func TestSessionAddsUpdatesAndForgets(t *testing.T) {
 	}
 }
 
-func TestWrongEpochsAndIDsAreRefused(t *testing.T) {
+func TestWrongEpochsAndIDsAreRejected(t *testing.T) {
 	c := NewCache(10)
 	id := start(t, c, "a")
 	if _, err := begin(c, Request{SessionID: id, Epoch: 2}, now); !errors.Is(err, kerr.InvalidFetchSessionEpoch) {
@@ -219,14 +220,14 @@ func TestWrongEpochsAndIDsAreRefused(t *testing.T) {
 	}
 }
 
-func TestRepeatedRequestIsNoticedAtTheEnd(t *testing.T) {
+func TestFinishRejectsSupersededRequest(t *testing.T) {
 	c := NewCache(10)
 	id := start(t, c, "a")
 	first, _ := begin(c, Request{SessionID: id, Epoch: 1}, now)
 	if _, err := begin(c, Request{SessionID: id, Epoch: 2}, now); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := first.Finish(quiet(1), now); !errors.Is(err, kerr.InvalidFetchSessionEpoch) {
+	if _, _, err := first.Finish(unchangedResults(1), now); !errors.Is(err, kerr.InvalidFetchSessionEpoch) {
 		t.Fatal(err)
 	}
 }
@@ -240,25 +241,24 @@ func TestFullCacheEvictsIdleThenSmaller(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		id, _, _ := f.Finish(quiet(len(topics)), at)
+		id, _, _ := f.Finish(unchangedResults(len(topics)), at)
 		return id
 	}
 	if id := begin(now, false, "e", "f"); id != NoSession {
-		t.Fatal("a young session lost its place")
+		t.Fatal("a recently created session was evicted")
 	}
 	if id := begin(now, true, "e"); id == NoSession {
-		t.Fatal("a replica found no place")
+		t.Fatal("a follower did not get a session")
 	}
 	if id := begin(now.Add(evictionAge+time.Second), false, "e"); id == NoSession {
-		t.Fatal("an idle session kept its place")
+		t.Fatal("an unused session was not evicted")
 	}
 	if _, _, evictions := c.Stats(); evictions != 2 {
 		t.Fatalf("%d evictions, want 2", evictions)
 	}
 }
 
-// TestConcurrentClients has more clients than there are slots use sessions, and
-// repeat requests, at once.
+// TestConcurrentClients runs more concurrent clients than the cache has slots.
 func TestConcurrentClients(t *testing.T) {
 	c := NewCache(4)
 	var clients sync.WaitGroup
@@ -276,7 +276,7 @@ func TestConcurrentClients(t *testing.T) {
 				if names(f.Partitions()) != "ab" {
 					t.Errorf("fetches %q", names(f.Partitions()))
 				}
-				if id, _, err = f.Finish(quiet(2), at); err != nil {
+				if id, _, err = f.Finish(unchangedResults(2), at); err != nil {
 					t.Error(err)
 				}
 				if epoch = NextEpoch(epoch); id == NoSession {
@@ -293,13 +293,13 @@ func TestConcurrentClients(t *testing.T) {
 
 func TestEpochWrapsToOne(t *testing.T) {
 	if NextEpoch(math.MaxInt32) != 1 || NextEpoch(1) != 2 {
-		t.Fatal("epochs do not wrap as the clients'")
+		t.Fatal("NextEpoch does not wrap from MaxInt32 to 1")
 	}
 }
 
-// A follower drops what it is told of while its leader is elected again: it names the
-// partition with the new leader epoch, and has to hear all of it once more.
-func TestANewLeaderEpochIsToldEverything(t *testing.T) {
+// A follower discards responses from an older leader epoch. When it lists the partition with the new epoch, the session
+// must send the partition's offsets again.
+func TestOffsetsAreResentAfterLeaderEpochChange(t *testing.T) {
 	c := NewCache(10)
 	id := start(t, c, "a", "b")
 	named := wants("a", "b")
@@ -308,13 +308,13 @@ func TestANewLeaderEpochIsToldEverything(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, include, _ := f.Finish(quiet(2), now); !include[0] || include[1] {
-		t.Fatalf("told of %v", include)
+	if _, include, _ := f.Finish(unchangedResults(2), now); !include[0] || include[1] {
+		t.Fatalf("got include %v, want [true false]", include)
 	}
 }
 
-// A follower whose log diverges truncates it, and takes no high watermark from that answer.
-func TestAHighWatermarkIsToldAgainAfterADivergence(t *testing.T) {
+// A follower whose log diverges truncates the log and ignores the high watermark in that response.
+func TestHighWatermarkIsResentAfterDivergence(t *testing.T) {
 	c := NewCache(10)
 	id := start(t, c, "a")
 	for epoch, redirected := range []bool{true, false} {
@@ -323,29 +323,29 @@ func TestAHighWatermarkIsToldAgainAfterADivergence(t *testing.T) {
 			t.Fatal(err)
 		}
 		if _, include, _ := f.Finish([]Result{{HighWatermark: 6, Redirected: redirected}}, now); !include[0] {
-			t.Fatalf("not told in epoch %d", epoch+1)
+			t.Fatalf("the partition was not included in session epoch %d", epoch+1)
 		}
 	}
 }
 
-func TestWhatConsumersHaveKeptIsBounded(t *testing.T) {
+func TestConsumerSessionMemoryIsBounded(t *testing.T) {
 	c, long := NewCache(10), strings.Repeat("x", 250)
-	c.consumed = 3
+	c.consumerLimit = 3
 	open := func(r Request, at time.Time) int32 {
 		f, _ := begin(c, r, at)
-		id, _, _ := f.Finish(quiet(len(r.Partitions)), at)
+		id, _, _ := f.Finish(unchangedResults(len(r.Partitions)), at)
 		return id
 	}
 	start(t, c, "a")
 	for what, more := range map[string][]Partition{"many partitions": wants("x", "y", "z"), "a long name": wants(long)} {
 		if open(Request{Partitions: more}, now) != NoSession {
-			t.Errorf("a session begins with %s", what)
+			t.Errorf("a session was created with %s", what)
 		}
 		if _, err := begin(c, Request{SessionID: start(t, c, "b"), Epoch: 1, Partitions: more}, now); !errors.Is(err, kerr.FetchSessionIDNotFound) {
-			t.Errorf("a session grows by %s: %v", what, err)
+			t.Errorf("adding %s: got %v, want FETCH_SESSION_ID_NOT_FOUND", what, err)
 		}
 	}
-	for _, follower := range []bool{false, true} { // The first takes the place of the idle one.
+	for _, follower := range []bool{false, true} { // The consumer's session evicts the unused session.
 		if open(Request{FromReplica: follower, Partitions: wants("x", "y", "z")}, now.Add(time.Hour)) == NoSession {
 			t.Errorf("follower %v: no session", follower)
 		}

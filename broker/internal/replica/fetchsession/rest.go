@@ -5,25 +5,25 @@ import (
 	"sync/atomic"
 )
 
-// Watchers are the sessions that are to hear of the next change in a partition. Whoever
-// changes it calls Changed afterwards. The zero value has none.
+// Watchers is the set of sessions to notify of the next change in a partition. The code that changes the partition must
+// call Changed afterwards. The zero value is an empty set.
 //
-// A session with ten thousand partitions, in which nothing happens, so costs nothing: those
-// of which there is nothing to tell rest until they change.
+// Watchers lets sessions skip idle partitions, so that a fetch in a session with ten thousand unchanged partitions
+// costs almost nothing.
 type Watchers struct {
-	number atomic.Int64 // Read without mu by Changed, as in package purgatory.
-	mu     sync.Mutex   // Guards the list that begins with first; below a session's.
+	number atomic.Int64 // number is the list length. Changed reads it without holding mu.
+	mu     sync.Mutex   // mu guards the list that starts at first. It is acquired after Session.mu.
 	first  *entry
 }
 
-// Changed has the sessions that watch look at the partition again, and calls wake for each,
-// without locks. They watch no more.
+// Changed reactivates the partition in all watching sessions and removes them from the set. It calls wake for each
+// session, without holding a lock.
 func (w *Watchers) Changed(wake func(*Session)) {
 	if w.number.Load() == 0 {
 		return
 	}
 	var few [16]*entry
-	all := few[:0] // Of now: who looks again, finds nothing and watches anew is not woken anew.
+	all := few[:0] // Take a snapshot, so that a session that registers again during this call is not woken twice.
 	w.mu.Lock()
 	for e := w.first; e != nil; e = e.nextWatcher {
 		all = append(all, e)
@@ -40,10 +40,10 @@ func (s *Session) changed(e *entry, in *Watchers) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e.watches != in {
-		return false // Somebody else was faster.
+		return false // Another goroutine has already removed the entry.
 	}
 	e.unwatch()
-	s.rouse(e)
+	s.activate(e)
 	return true
 }
 
@@ -80,11 +80,11 @@ func (e *entry) unwatch() {
 	w.number.Add(-1)
 }
 
-// Session names the session to wake, nil if there is none yet.
+// Session returns the session of the fetch, or nil if it has none yet.
 func (f *Fetch) Session() *Session { return f.session }
 
-// Watch has the session woken by the next change of partition i. What has changed before
-// wakes nobody, so that the caller looks at the partition afterwards.
+// Watch registers the session to be woken by the next change of partition i. Earlier changes cause no wake-up, so the
+// caller must check the partition after calling Watch.
 func (f *Fetch) Watch(i int, w *Watchers) {
 	f.session.mu.Lock()
 	defer f.session.mu.Unlock()
@@ -93,8 +93,8 @@ func (f *Fetch) Watch(i int, w *Watchers) {
 	}
 }
 
-// Rest leaves partition i out of this session's fetches until it changes or the client names
-// it again. It returns false if it has changed since Watch.
+// MarkIdle omits partition i from the session's fetches until the partition changes or the client lists it again. It
+// returns false if the partition has changed since Watch.
 func (f *Fetch) Rest(i int) bool {
 	f.session.mu.Lock()
 	defer f.session.mu.Unlock()
@@ -104,13 +104,13 @@ func (f *Fetch) Rest(i int) bool {
 	}
 	if e.prev != nil {
 		e.unlink()
-		f.session.resting++
+		f.session.numIdle++
 	}
 	return true
 }
 
-// entry gives partition i while this is the session's last fetch: a later one may want
-// something else of it.
+// entry returns the session entry of partition i. It returns nil if the session is closed or a later request has
+// superseded this fetch.
 func (f *Fetch) entry(i int) *entry {
 	if f.session.closed || f.session.epoch != f.epoch {
 		return nil
@@ -118,8 +118,8 @@ func (f *Fetch) entry(i int) *entry {
 	return f.session.byKey[f.partitions[i].Key]
 }
 
-// Again has Partitions be what does not rest now. It returns false if a later request has
-// overtaken this one.
+// Refresh updates Partitions to the partitions that are currently not idle. It returns false if a later request of the
+// session has superseded this fetch.
 func (f *Fetch) Again() bool {
 	f.session.mu.Lock()
 	defer f.session.mu.Unlock()
@@ -130,9 +130,9 @@ func (f *Fetch) Again() bool {
 	return true
 }
 
-// Resting reports whether there are partitions that may have something to tell later.
+// HasIdle reports whether the session has idle partitions, which may become active later.
 func (f *Fetch) Resting() bool {
 	f.session.mu.Lock()
 	defer f.session.mu.Unlock()
-	return f.session.resting > 0
+	return f.session.numIdle > 0
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestPartitionsRestUntilTheyChange(t *testing.T) {
+func TestIdlePartitionsAreSkippedUntilTheyChange(t *testing.T) {
 	c := NewCache(10)
 	id, epoch := start(t, c, "a", "b", "c"), int32(0)
 	var b, other Watchers
@@ -19,10 +19,10 @@ func TestPartitionsRestUntilTheyChange(t *testing.T) {
 		}
 		return f
 	}
-	rest := func(f *Fetch, i int, w *Watchers) {
+	markIdle := func(f *Fetch, i int, w *Watchers) {
 		t.Helper()
 		if f.Watch(i, w); !f.Rest(i) {
-			t.Fatalf("partition %d does not rest", i)
+			t.Fatalf("partition %d was not marked idle", i)
 		}
 	}
 	woken := func(w *Watchers) (sessions int) {
@@ -32,36 +32,36 @@ func TestPartitionsRestUntilTheyChange(t *testing.T) {
 	f := next(Request{})
 	f.Watch(1, &b)
 	if woken(&b) != 1 || f.Rest(1) {
-		t.Fatal("what has changed since the session watches does not rest")
+		t.Fatal("a change after Watch must wake the session and prevent MarkIdle")
 	}
-	rest(f, 1, &b)
+	markIdle(f, 1, &b)
 	if f = next(Request{}); names(f.Partitions()) != "ac" || !f.Resting() {
 		t.Fatalf("%q", names(f.Partitions()))
 	}
 	if woken(&other) != 0 || woken(&b) != 1 || woken(&b) != 0 || !f.Again() || names(f.Partitions()) != "acb" {
 		t.Fatalf("%q after the change", names(f.Partitions()))
 	}
-	rest(f, 2, &b)
+	markIdle(f, 2, &b)
 	if f = next(Request{Partitions: wants("b")}); names(f.Partitions()) != "acb" {
-		t.Fatalf("%q: the client has named b", names(f.Partitions()))
+		t.Fatalf("got partitions %q after the client listed b, want acb", names(f.Partitions()))
 	}
-	rest(f, 2, &b)
-	rest(f, 0, &other)
+	markIdle(f, 2, &b)
+	markIdle(f, 0, &other)
 	old := f
 	if f = next(Request{Forgotten: []Key{{Topic: "b"}}}); names(f.Partitions()) != "c" || woken(&b) != 0 {
-		t.Fatalf("%q: the client has forgotten b", names(f.Partitions()))
+		t.Fatalf("got partitions %q after the client removed b, want c", names(f.Partitions()))
 	}
 	if old.Again() || old.Rest(0) {
-		t.Fatal("an overtaken request goes on")
+		t.Fatal("a superseded request can still use the session")
 	}
 	if _, err := begin(c, Request{SessionID: id, Epoch: FinalEpoch}, now); err != nil || woken(&other) != 0 {
-		t.Fatalf("%v: a session that is closed watches", err)
+		t.Fatalf("closing the session failed (%v) or left it watching a partition", err)
 	}
 }
 
-// TestNoChangeIsMissed has partitions change while a session looks at them: whoever changes
-// one either wakes the session, or the session sees the change.
-func TestNoChangeIsMissed(t *testing.T) {
+// Partitions change concurrently while a session checks them. Each change must either wake the session or be seen by
+// its check.
+func TestConcurrentPartitionChangesAreNotMissed(t *testing.T) {
 	const changes = 20_000
 	c := NewCache(10)
 	id := start(t, c, "a", "b", "c")

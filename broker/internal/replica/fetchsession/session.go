@@ -9,38 +9,39 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Key names a partition within a session: by topic id, or by name when the
-// session does not use topic ids.
+// Key identifies a partition within a session. It uses the topic ID, or the topic name if the session does not use
+// topic IDs.
 type Key struct {
 	TopicID   kafka.UUID
 	Topic     string
 	Partition int32
 }
 
-// Partition is what a client wants of one partition.
+// Partition holds a client's fetch parameters for one partition.
 type Partition struct {
 	Key
 	FetchOffset        kafka.Offset
 	MaxBytes           int32
 	CurrentLeaderEpoch kafka.LeaderEpoch
 	LastFetchedEpoch   kafka.LeaderEpoch
-	// LogStartOffset is a follower's own; kafka.UnknownOffset for consumers.
+	// LogStartOffset is the follower's log start offset, or kafka.UnknownOffset for a consumer.
 	LogStartOffset kafka.Offset
-	// Told is what the client knows from the session; Begin fills it in.
+	// LastSent is the state that the session last sent to the client. Cache.Begin sets it.
 	Told Told
 }
 
-// Told is what a session has last told of a partition, kafka.UnknownOffset for nothing.
+// SentState is the partition state that a session last sent to its client. The offsets are kafka.UnknownOffset if none
+// were sent.
 type Told struct {
 	HighWatermark, LogStartOffset kafka.Offset
-	// Failed says that it was an error.
+	// Failed is true if the last response for the partition was an error.
 	Failed bool
 }
 
-var toldNothing = Told{HighWatermark: kafka.UnknownOffset, LogStartOffset: kafka.UnknownOffset}
+var nothingSent = Told{HighWatermark: kafka.UnknownOffset, LogStartOffset: kafka.UnknownOffset}
 
-// Session is one client's memory; to others it is the name of whom to wake, see Watchers.
-// Its lock and the cache's are not held together.
+// Session is the fetch session of one client. Other packages use it only as the key under which a waiting fetch is
+// woken (see Watchers). Its lock is never held together with the cache's lock.
 type Session struct {
 	id           int32
 	principal    string
@@ -54,9 +55,9 @@ type Session struct {
 	mu    sync.Mutex
 	epoch int32
 	byKey map[Key]*entry
-	// root is that of the ring of partitions that do not rest: root.next is fetched first.
+	// root is the sentinel of the circular list of active partitions. root.next is fetched first.
 	root    entry
-	resting int
+	numIdle int
 	closed  bool
 }
 
@@ -64,9 +65,9 @@ type Session struct {
 type entry struct {
 	Partition
 	session *Session
-	// prev and next are nil while the partition rests.
+	// prev and next are nil while the partition is idle.
 	prev, next *entry
-	// watches is what will wake the partition, or nil. Its lock guards the places there.
+	// watches is the Watchers set that contains this entry, or nil. Its lock guards prevWatcher and nextWatcher.
 	watches                  *Watchers
 	prevWatcher, nextWatcher *entry
 }
@@ -96,20 +97,20 @@ func (s *Session) update(wanted []Partition, forgotten []Key) {
 	for _, w := range wanted {
 		if e, ok := s.byKey[w.Key]; ok {
 			if w.Told = e.Told; w.CurrentLeaderEpoch != e.CurrentLeaderEpoch {
-				w.Told = toldNothing // A follower ignores what it was told in the name of an older one.
+				w.Told = nothingSent // A follower discards responses from an older leader epoch, so send the offsets again.
 			}
 			e.Partition = w
-			s.rouse(e)
+			s.activate(e)
 			continue
 		}
-		w.Told = toldNothing
+		w.Told = nothingSent
 		e := &entry{Partition: w, session: s}
 		s.byKey[w.Key] = e
 		s.pushBack(e)
 	}
 	for _, key := range forgotten {
 		if e, ok := s.byKey[key]; ok {
-			s.rouse(e)
+			s.activate(e)
 			e.unwatch()
 			delete(s.byKey, key)
 			e.unlink()
@@ -117,8 +118,8 @@ func (s *Session) update(wanted []Partition, forgotten []Key) {
 	}
 }
 
-// begin takes in a request and has f fetch what it wants; without a session if
-// nothing is left in it.
+// begin applies an incremental request to the session and sets the partitions of f. If the session becomes empty, f is
+// left without a session.
 func (s *Session) begin(f *Fetch) error {
 	r := &f.request
 	s.mu.Lock()
@@ -139,7 +140,7 @@ func (s *Session) begin(f *Fetch) error {
 	return nil
 }
 
-// list has f look at the partitions that do not rest.
+// list sets the partitions of f to the session's active partitions.
 func (s *Session) list(f *Fetch) {
 	clear(f.all)
 	f.all = f.all[:0]
@@ -149,8 +150,8 @@ func (s *Session) list(f *Fetch) {
 	f.partitions = f.all
 }
 
-// close lets go of what the session watches. A fetch that waits in it hears of nothing more,
-// and ends when its time is over.
+// close removes the session from all Watchers sets. A fetch that is waiting in the session gets no more wake-ups and
+// ends at its deadline.
 func (s *Session) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -160,10 +161,10 @@ func (s *Session) close() {
 	}
 }
 
-// rouse ends the rest of a partition.
-func (s *Session) rouse(e *entry) {
+// activate moves an idle partition back to the list of active partitions.
+func (s *Session) activate(e *entry) {
 	if e.prev == nil {
-		s.resting--
+		s.numIdle--
 		s.pushBack(e)
 	}
 }

@@ -1,9 +1,10 @@
-// Package fetchstats remembers who fetches from a partition, so that a group's lag can be explained.
+// Package fetchstats records which consumers fetch from a partition, so that the lag of a consumer group can be
+// explained.
 //
-// A partition that nobody fetches from costs an empty Table; a fetch costs a lock and a few stores,
-// and allocates nothing once its connection is known. Nothing is written to disk.
+// A partition without consumers costs only an empty Table. A fetch costs one lock and a few stores, and does not
+// allocate once its connection is known. Nothing is written to disk.
 //
-// Apache Kafka has nothing like it.
+// Apache Kafka has no equivalent.
 package fetchstats
 
 import (
@@ -16,33 +17,33 @@ import (
 )
 
 const (
-	// maxReaders bounds the connections that a partition remembers.
+	// maxReaders limits the number of connections that are tracked per partition.
 	maxReaders = 32
-	// A reader gives its place to a new one when it has been silent for forgetAfter; for yieldAfter,
-	// if there is no other place.
+	// A new reader replaces a reader that has not fetched for forgetAfter. If the table is full, it also replaces a
+	// reader that has not fetched for evictAfter.
 	forgetAfter = time.Hour
-	yieldAfter  = time.Minute
-	// The high watermark is noted every markEvery at most, and the last maxMarks are kept.
+	evictAfter  = time.Minute
+	// The high watermark is sampled at most once per markEvery, and the last maxMarks samples are kept.
 	markEvery = 15 * time.Second
 	maxMarks  = 8
 )
 
-// Fetcher is a consumer's request, as far as it is the same for all its partitions.
+// Fetcher describes the parts of a consumer's fetch request that are the same for all its partitions.
 type Fetcher struct {
-	// Connection tells apart clients that have one name and one host.
+	// Connection distinguishes clients that have the same client ID and host.
 	Connection     string
 	ClientID, Host string
 	ReadCommitted  bool
-	// AtMs is when the request came, in Unix milliseconds.
+	// AtMs is the arrival time of the request, in Unix milliseconds.
 	AtMs int64
 }
 
 // Table holds the readers of one partition. The zero value is empty; it is safe for concurrent use.
 type Table struct {
-	mu        sync.Mutex // Guards all; nothing is called under it.
+	mu        sync.Mutex // mu guards all fields. It is a leaf lock.
 	readers   []reader
 	growth    []mark
-	crowdedMs int64 // When a reader last found no place, or took that of another.
+	crowdedMs int64 // crowdedMs is the last time at which a new reader found the table full.
 }
 
 type mark struct {
@@ -60,7 +61,7 @@ type reader struct {
 	readCommitted bool
 }
 
-// Fetched notes a fetch at an offset.
+// Fetched records a fetch at the given offset.
 func (t *Table) Fetched(f *Fetcher, offset, highWatermark kafka.Offset) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -70,7 +71,7 @@ func (t *Table) Fetched(f *Fetcher, offset, highWatermark kafka.Offset) {
 	r := t.findLocked(f)
 	begins := r == nil || offset < r.last.offset
 	if r == nil {
-		if r = t.placeLocked(f.AtMs); r == nil {
+		if r = t.slotLocked(f.AtMs); r == nil {
 			return
 		}
 		*r = reader{connection: f.Connection, client: observed.NewClient(f.ClientID, f.Host)}
@@ -87,7 +88,7 @@ func (t *Table) Fetched(f *Fetcher, offset, highWatermark kafka.Offset) {
 	}
 }
 
-// Throttled notes that a quota has a fetcher wait.
+// Throttled records that a quota has delayed the consumer.
 func (t *Table) Throttled(f *Fetcher, delay time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -96,18 +97,18 @@ func (t *Table) Throttled(f *Fetcher, delay time.Duration) {
 	}
 }
 
-// Describe fills in Growth, Readers and Crowded.
+// Describe sets the Growth, Readers and Crowded fields of p.
 func (t *Table) Describe(now time.Time, p *observed.Partition) {
 	ago := func(ms int64) time.Duration { return max(0, now.Sub(time.UnixMilli(ms))) }
-	told := func(m mark) observed.Mark { return observed.Mark{Ago: ago(m.atMs), Offset: int64(m.offset)} }
+	convert := func(m mark) observed.Mark { return observed.Mark{Ago: ago(m.atMs), Offset: int64(m.offset)} }
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p.Crowded = ago(t.crowdedMs) < forgetAfter
 	for _, m := range t.growth {
-		p.Growth = append(p.Growth, told(m))
+		p.Growth = append(p.Growth, convert(m))
 	}
 	for _, r := range t.readers {
-		o := observed.Reader{Client: r.client, Last: told(r.last), Start: told(r.start), Starts: int(r.starts), ReadCommitted: r.readCommitted}
+		o := observed.Reader{Client: r.client, Last: convert(r.last), Start: convert(r.start), Starts: int(r.starts), ReadCommitted: r.readCommitted}
 		if r.throttle > 0 {
 			o.Throttle, o.ThrottledAgo = r.throttle, ago(r.throttledMs)
 		}
@@ -124,8 +125,8 @@ func (t *Table) findLocked(f *Fetcher) *reader {
 	return nil
 }
 
-// placeLocked finds room for a new reader; nil if all are in use.
-func (t *Table) placeLocked(nowMs int64) *reader {
+// slotLocked returns a slot for a new reader, or nil if all slots belong to active readers.
+func (t *Table) slotLocked(nowMs int64) *reader {
 	var oldest *reader
 	var silentMs int64
 	for i := range t.readers {
@@ -140,7 +141,7 @@ func (t *Table) placeLocked(nowMs int64) *reader {
 		t.readers = append(t.readers, reader{})
 		return &t.readers[len(t.readers)-1]
 	}
-	if t.crowdedMs = nowMs; silentMs < yieldAfter.Milliseconds() {
+	if t.crowdedMs = nowMs; silentMs < evictAfter.Milliseconds() {
 		return nil
 	}
 	return oldest

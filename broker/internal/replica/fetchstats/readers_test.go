@@ -17,16 +17,16 @@ func describe(t *Table) (p observed.Partition) {
 	return p
 }
 
-func TestStartsAreCountedAtOneOffset(t *testing.T) {
+func TestRestartsFromSameOffsetAreCounted(t *testing.T) {
 	for name, c := range map[string]struct {
 		offsets       []kafka.Offset
 		start, starts int
 	}{
-		"reading on":           {[]kafka.Offset{3, 5, 9}, 3, 1},
-		"asking again":         {[]kafka.Offset{3, 3, 3}, 3, 1},
-		"going back each time": {[]kafka.Offset{0, 9, 4, 9, 4, 9, 4}, 4, 3},
-		"going back elsewhere": {[]kafka.Offset{3, 9, 3, 9, 5}, 5, 1},
-		"waiting at the end":   {[]kafka.Offset{10}, 10, 0},
+		"sequential reads":              {[]kafka.Offset{3, 5, 9}, 3, 1},
+		"repeated offset":               {[]kafka.Offset{3, 3, 3}, 3, 1},
+		"repeated rewind to one offset": {[]kafka.Offset{0, 9, 4, 9, 4, 9, 4}, 4, 3},
+		"rewind to another offset":      {[]kafka.Offset{3, 9, 3, 9, 5}, 5, 1},
+		"waiting at the end":            {[]kafka.Offset{10}, 10, 0},
 	} {
 		var table Table
 		for _, offset := range c.offsets {
@@ -38,7 +38,7 @@ func TestStartsAreCountedAtOneOffset(t *testing.T) {
 	}
 }
 
-func TestAFloodIsBoundedAndDisplacesNobodyWhoReads(t *testing.T) {
+func TestTableIsBoundedAndKeepsActiveReaders(t *testing.T) {
 	var table Table
 	for i := range 1000 {
 		at := beginMs + int64(i)*1000
@@ -50,15 +50,15 @@ func TestAFloodIsBoundedAndDisplacesNobodyWhoReads(t *testing.T) {
 		t.Errorf("%d readers, %d marks, crowded %v, a name of %d bytes", len(p.Readers), len(p.Growth), p.Crowded, len(p.Readers[1].Client.ID))
 	}
 	if r := p.Readers[0]; r.Client.ID != "steady" || r.Start.Offset != 0 {
-		t.Errorf("the steady reader has become %+v", r)
+		t.Errorf("the active reader was replaced by %+v", r)
 	}
 }
 
-func TestAKnownReaderAllocatesNothing(t *testing.T) {
+func TestFetchByKnownReaderDoesNotAllocate(t *testing.T) {
 	var table Table
 	f := &Fetcher{Connection: "c", AtMs: beginMs}
 	if n := testing.AllocsPerRun(100, func() { table.Fetched(f, 1, 2) }); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("got %v allocations, want 0", n)
 	}
 }
 

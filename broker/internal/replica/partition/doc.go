@@ -1,20 +1,19 @@
-// Package partition decides for one replica of one partition: who leads, which
-// replicas are in sync, and how far records are committed.
+// Package partition holds the replication state of one replica of one partition. It tracks the leader and the in-sync
+// replicas (ISR), and computes the high watermark.
 //
-// A Partition is a pure state machine without lock, clock, file or socket. The
-// replica manager feeds it with metadata changes, log end offsets and fetches
-// of followers, and acts on what it answers.
+// A Partition is a pure state machine without locks, clocks or I/O. The replica manager passes it metadata changes, log
+// end offsets and follower fetches, and acts on the results.
 //
-// What always holds:
-//   - the high watermark is the smallest log end offset of the maximal ISR (the
-//     committed ISR plus replicas that are about to join) and never moves back
-//     under one leader epoch;
-//   - it does not move while the ISR is smaller than min.insync.replicas, bounded
-//     by the number of replicas (strict min ISR, since Kafka 4.0);
-//   - there is at most one change of the ISR in flight, and a replica that is
-//     about to leave still counts until the controller has agreed.
+// The package maintains these invariants:
+//   - The high watermark is the smallest log end offset in the maximal ISR, which is the committed ISR plus the
+//     replicas that a pending change adds. It never decreases within a leader epoch.
+//   - The high watermark does not advance while the ISR is smaller than min.insync.replicas, capped at the number of
+//     replicas (strict min ISR, since Kafka 4.0).
+//   - At most one ISR change is in flight. A replica that is being removed still counts until the controller has
+//     accepted the change.
 //
-// It does not append, read or talk to the controller: that is package replica.
-// KIPs: 497 (AlterPartition), 903 (stale broker epochs), 966 (strict min ISR).
-// In Apache Kafka: kafka.cluster.Partition, Replica and PartitionState.
+// Package replica does the appending, the reading and the communication with the controller.
+//
+// See KIP-497 (AlterPartition), KIP-903 (stale broker epochs) and KIP-966 (strict min ISR). The corresponding classes
+// in Apache Kafka are kafka.cluster.Partition, Replica and PartitionState.
 package partition

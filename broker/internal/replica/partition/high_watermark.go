@@ -7,22 +7,20 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Limits are what a decision about the ISR and the high watermark rests on beside the
-// partition itself.
+// Limits holds the settings and the broker state on which ISR and high watermark decisions depend.
 type Limits struct {
 	// MinInSyncReplicas is min.insync.replicas of the topic.
 	MinInSyncReplicas int
 	// ReplicaLagTimeMax is replica.lag.time.max.ms.
 	ReplicaLagTimeMax time.Duration
-	// Eligible reports whether the controller would let a replica join the ISR now: not
-	// fenced, not shutting down, and fetching under its current broker epoch (KIP-903).
+	// Eligible reports whether the controller would admit a replica to the ISR now. The broker must not be fenced or
+	// shutting down, and must have fetched with its current broker epoch (KIP-903).
 	Eligible func(id kafka.NodeID, fetchedUnder kafka.BrokerEpoch) bool
 }
 
-// HighWatermark computes how far records are committed, given the end of the
-// local log. ok is false when it may not move: too few in-sync replicas, or a
-// replica that is about to count has not fetched yet. The caller never lets the
-// log's high watermark go back.
+// HighWatermark computes the high watermark from the local log end offset and the followers' positions. ok is false if
+// the high watermark must not advance, because this node is not the leader, the ISR is too small, or a follower that
+// counts has not fetched yet. The caller must never decrease the log's high watermark.
 func (p *Partition) HighWatermark(logEndOffset kafka.Offset, limits Limits, now time.Time) (offset kafka.Offset, ok bool) {
 	if p.role != leader || len(p.registration.ISR) < p.effectiveMinISR(limits.MinInSyncReplicas) {
 		return 0, false
@@ -41,7 +39,7 @@ func (p *Partition) HighWatermark(logEndOffset kafka.Offset, limits Limits, now 
 	return offset, true
 }
 
-// WaitsFor reports whether nothing is committed before that follower has it.
+// WaitsFor reports whether the high watermark waits for the given follower.
 func (p *Partition) WaitsFor(id kafka.NodeID, now time.Time) bool {
 	f := p.follower(id)
 	return f != nil && p.holdsBack(f, now)
@@ -53,7 +51,7 @@ func (p *Partition) holdsBack(f *follower, now time.Time) bool {
 	return p.inMaximalISR(f.id) || now.Before(f.joinBy)
 }
 
-// maximalISR is the committed ISR plus the replicas that a change in flight adds.
+// maximalISR returns the committed ISR plus the replicas that the pending change adds.
 func (p *Partition) maximalISR() []kafka.NodeID {
 	if p.pending == nil {
 		return p.registration.ISR
@@ -71,12 +69,12 @@ func (p *Partition) inMaximalISR(id kafka.NodeID) bool {
 	return slices.Contains(p.registration.ISR, id) || p.pending != nil && slices.Contains(p.pending.ISR, id)
 }
 
-// Sole reports whether this node is the whole maximal ISR and no other replica
-// could hold the high watermark back: every append is committed at once.
+// IsSoleLeader reports whether this node is the leader and the only replica, so that no follower can hold back the high
+// watermark.
 func (p *Partition) Sole() bool { return p.role == leader && p.Alone() }
 
-// Alone reports whether this node is the only replica, leading or not: nobody else
-// has the records, or can have others in their place.
+// IsOnlyReplica reports whether this node is the partition's only replica, whether or not it is the leader. No other
+// broker can then have different records at the same offsets.
 func (p *Partition) Alone() bool {
 	return p.role != retired && len(p.registration.Replicas) == 1 && p.registration.Replicas[0] == p.self
 }

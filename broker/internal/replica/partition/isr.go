@@ -12,24 +12,26 @@ import (
 // follower is the leader's view of one other replica.
 type follower struct {
 	id kafka.NodeID
-	// logEndOffset is the follower's end as told by its last fetch, or kafka.UnknownOffset.
+	// logEndOffset is the follower's log end offset as of its last fetch, or kafka.UnknownOffset.
 	logEndOffset kafka.Offset
-	// logStartOffset is the follower's start as told by its last fetch.
+	// logStartOffset is the follower's log start offset as of its last fetch.
 	logStartOffset kafka.Offset
-	// leaderEndAtLastFetch and lastFetch tell when the follower was last caught up:
-	// whoever fetches from the leader's previous end was caught up at that time.
+	// leaderEndAtLastFetch and lastFetch are used to compute lastCaughtUp. A follower that fetches from the log end
+	// offset that the leader had at the previous fetch was caught up at the time of that fetch.
 	leaderEndAtLastFetch kafka.Offset
 	lastFetch            time.Time
 	lastCaughtUp         time.Time
-	// brokerEpoch is the registration under which the follower fetched; -1 unknown.
+	// brokerEpoch is the broker epoch in the follower's last fetch, or -1 if it is unknown.
 	brokerEpoch kafka.BrokerEpoch
-	// rests says that it had everything and fetches again when there is more: until then
-	// lastCaughtUp falls behind.
-	rests bool
-	// joinBy is how long the high watermark waits for a follower that is about to join the ISR. See BeginJoin.
+	// idle is true if the follower had all records and its fetch session skips the partition until more arrive.
+	// lastCaughtUp is not updated in the meantime.
+	idle bool
+	// joinBy is the time until which the high watermark waits for a follower that is about to join the ISR. See
+	// BeginJoin.
 	joinBy time.Time
-	// roundTrips are the times between the last three fetches. One is negative if its fetch asked for less than the
-	// leader had at the fetch before, which means that the follower is more than one fetch behind.
+	// roundTrips are the intervals between the last three fetches. An interval is negative if its fetch offset was
+	// below the leader's log end offset at the previous fetch, which means that the follower is more than one fetch
+	// behind.
 	roundTrips [2]time.Duration
 }
 
@@ -42,27 +44,26 @@ func newFollower(id kafka.NodeID, inISR bool, now time.Time) follower {
 	return f
 }
 
-// caughtUp: at the leader's end now, or not behind for longer than lagMax.
+// caughtUp reports whether the follower is at the leader's log end offset, or was caught up within the last lagMax.
 func (f *follower) caughtUp(leaderEnd kafka.Offset, lagMax time.Duration, now time.Time) bool {
 	return f.logEndOffset == leaderEnd || now.Sub(f.lastCaughtUp) <= lagMax
 }
 
-// Fetch is what a follower's fetch request tells the leader.
+// Fetch is the information that the leader takes from a follower's fetch request.
 type Fetch struct {
 	Replica     kafka.NodeID
 	BrokerEpoch kafka.BrokerEpoch
-	// LeaderEpoch is the one in which the leader has accepted the fetch.
+	// LeaderEpoch is the epoch in which the leader accepted the fetch.
 	LeaderEpoch kafka.LeaderEpoch
-	// Offset is the follower's log end offset: it has everything below.
+	// Offset is the fetch offset, which equals the follower's log end offset.
 	Offset         kafka.Offset
 	LogStartOffset kafka.Offset
-	// Rests says that the follower has everything, and that its fetches do not tell so again
-	// until there is more.
+	// Idle is true if the follower has all records and its fetch session will skip the partition until more arrive.
 	Rests bool
 }
 
-// CheckFollower returns an error for a fetch of a node that is no replica under
-// the epoch it fetches with: the leader, or the follower, has older metadata.
+// CheckFollower returns an error if the fetching node is not a follower of the partition. This happens when the leader
+// or the fetching node has stale metadata.
 func (p *Partition) CheckFollower(id kafka.NodeID, current kafka.LeaderEpoch) error {
 	switch {
 	case p.follower(id) != nil:
@@ -83,17 +84,17 @@ func (p *Partition) follower(id kafka.NodeID) *follower {
 	return nil
 }
 
-// FollowerFetched takes in a follower's fetch; one of a node that is no replica
-// changes nothing, nor one that was accepted in an earlier leader epoch: the follower's
-// records may be others by now. leaderEnd is the leader's end from before the fetch was
-// served: records that came later must not make the follower look late.
+// FollowerFetched records a follower's fetch. It ignores fetches from nodes that are not replicas. It also ignores
+// fetches that were accepted in an earlier leader epoch, because the follower may have truncated its log since then.
+// leaderEnd must be the leader's log end offset from before the fetch was served, so that later appends do not make the
+// follower appear to lag.
 func (p *Partition) FollowerFetched(f Fetch, leaderEnd kafka.Offset, now time.Time) {
 	state := p.follower(f.Replica)
 	if state == nil || f.LeaderEpoch != p.registration.LeaderEpoch {
 		return
 	}
 	if p.inMaximalISR(f.Replica) {
-		state.wake(now) // A follower that has left the ISR may have been away for any time.
+		state.endIdle(now) // Only ISR members get this credit, because other followers may have been absent for any length of time.
 	}
 	state.roundTrips = [2]time.Duration{-1, state.roundTrips[0]}
 	if f.Offset >= state.leaderEndAtLastFetch && !state.lastFetch.IsZero() {
@@ -107,23 +108,23 @@ func (p *Partition) FollowerFetched(f Fetch, leaderEnd kafka.Offset, now time.Ti
 	}
 	state.logEndOffset, state.logStartOffset = f.Offset, f.LogStartOffset
 	state.leaderEndAtLastFetch, state.lastFetch = max(leaderEnd, state.leaderEndAtLastFetch), now
-	state.brokerEpoch, state.rests = f.BrokerEpoch, f.Rests
+	state.brokerEpoch, state.idle = f.BrokerEpoch, f.Rests
 }
 
-// wake counts the time from now on: the follower had everything until shortly before.
-func (f *follower) wake(now time.Time) {
-	if f.rests {
-		f.rests, f.lastCaughtUp = false, now
+// endIdle treats an idle follower as caught up at now, because it had all records until just before.
+func (f *follower) endIdle(now time.Time) {
+	if f.idle {
+		f.idle, f.lastCaughtUp = false, now
 	}
 }
 
-// ISRMember is one member of a proposed ISR, with the broker epoch it fetched under.
+// ISRMember is a member of a proposed ISR, with the broker epoch of its last fetch.
 type ISRMember struct {
 	ID          kafka.NodeID
 	BrokerEpoch kafka.BrokerEpoch
 }
 
-// ISRChange is what the controller is asked for by AlterPartition.
+// ISRChange is a proposed ISR, which the leader sends to the controller in an AlterPartition request.
 type ISRChange struct {
 	LeaderEpoch    kafka.LeaderEpoch
 	PartitionEpoch kafka.PartitionEpoch
@@ -131,9 +132,8 @@ type ISRChange struct {
 	Members        []ISRMember
 }
 
-// ProposeExpand asks for the follower to join the ISR once it has everything up
-// to the high watermark and to the start of this leader's epoch. It returns nil
-// when it may not join, or a change is in flight already.
+// ProposeExpand proposes to add the follower to the ISR if it has reached both the high watermark and the start offset
+// of the current leader epoch. It returns nil if the follower may not join or another change is in flight.
 func (p *Partition) ProposeExpand(id kafka.NodeID, highWatermark kafka.Offset, limits Limits) *ISRChange {
 	f := p.follower(id)
 	if p.role != leader || p.pending != nil || f == nil || slices.Contains(p.registration.ISR, id) {
@@ -146,17 +146,17 @@ func (p *Partition) ProposeExpand(id kafka.NodeID, highWatermark kafka.Offset, l
 	return p.propose(append(slices.Clone(p.registration.ISR), id))
 }
 
-// joinSlack is what BeginJoin allows beyond two round trips, for scheduling delays.
+// joinSlack is the time that BeginJoin adds to two round trips to allow for scheduling delays.
 const joinSlack = 50 * time.Millisecond
 
-// BeginJoin lets a follower join the ISR of a leader that is written to without pause. Such a follower is always one
-// fetch behind the high watermark, so the high watermark waits for its next fetch. BeginJoin is called after a fetch
-// for which ProposeExpand has returned nil. It returns the longest time that this takes, after which the caller must
-// compute the high watermark again. It returns 0 if the follower is not waited for.
+// BeginJoin lets a follower join the ISR while the leader is written to continuously. Such a follower is always one
+// fetch behind the high watermark, so the high watermark must wait for its next fetch. Call BeginJoin after a fetch for
+// which ProposeExpand returned nil. It returns the maximum wait, after which the caller must recompute the high
+// watermark, or 0 if the high watermark does not wait for the follower.
 //
-// Differs from Kafka: there a follower outside the ISR holds up acks=all for up to replica.lag.time.max.ms after it
-// was last caught up. Here it must have been only one fetch behind twice in a row, and it has two of its own round
-// trips to fetch again.
+// Differs from Kafka: in Kafka, a follower outside the ISR delays acks=all for up to replica.lag.time.max.ms after it
+// was last caught up. In Moldau, the follower must have been only one fetch behind twice in a row, and must fetch again
+// within two of its own round trips.
 func (p *Partition) BeginJoin(id kafka.NodeID, limits Limits, now time.Time) time.Duration {
 	f := p.follower(id)
 	if f == nil || p.inMaximalISR(id) {
@@ -172,9 +172,9 @@ func (p *Partition) BeginJoin(id kafka.NodeID, limits Limits, now time.Time) tim
 	return wait
 }
 
-// ProposeShrink asks for every follower to leave that has been behind for longer
-// than replica.lag.time.max.ms; nil when there is none or a change is in flight. For those
-// that rested, the time begins with the first call that finds them behind.
+// ProposeShrink proposes to remove all followers that have lagged for longer than replica.lag.time.max.ms. It returns
+// nil if there are none or another change is in flight. For an idle follower, the lag time starts at the first call
+// that finds it behind.
 func (p *Partition) ProposeShrink(leaderEnd kafka.Offset, limits Limits, now time.Time) *ISRChange {
 	if p.role != leader || p.pending != nil {
 		return nil
@@ -182,7 +182,7 @@ func (p *Partition) ProposeShrink(leaderEnd kafka.Offset, limits Limits, now tim
 	isr := slices.DeleteFunc(slices.Clone(p.registration.ISR), func(id kafka.NodeID) bool {
 		f := p.follower(id)
 		if f != nil && f.logEndOffset != leaderEnd {
-			f.wake(now)
+			f.endIdle(now)
 		}
 		return f != nil && !f.caughtUp(leaderEnd, limits.ReplicaLagTimeMax, now)
 	})
@@ -192,9 +192,9 @@ func (p *Partition) ProposeShrink(leaderEnd kafka.Offset, limits Limits, now tim
 	return p.propose(isr)
 }
 
-// ProposeRecovered asks for the end of the recovery after an unclean election.
-// The leader's log, as it is, is the truth by then, so that there is nothing to
-// do before. nil when there is nothing to recover from or a change is in flight.
+// ProposeRecovered proposes to end the leader recovery after an unclean election. The leader's log is authoritative as
+// it is, so no recovery work is needed first. It returns nil if the leader is not recovering or another change is in
+// flight.
 func (p *Partition) ProposeRecovered() *ISRChange {
 	if p.role != leader || p.pending != nil || !p.registration.Recovering {
 		return nil
@@ -202,8 +202,7 @@ func (p *Partition) ProposeRecovered() *ISRChange {
 	return p.propose(p.registration.ISR)
 }
 
-// propose asks for an ISR, and by that for the end of a recovery: the leader's
-// log is the truth as it is.
+// propose creates the pending change for the given ISR. Every change also ends a leader recovery.
 func (p *Partition) propose(isr []kafka.NodeID) *ISRChange {
 	change := &ISRChange{
 		LeaderEpoch: p.registration.LeaderEpoch, PartitionEpoch: p.registration.PartitionEpoch, ISR: isr,
@@ -222,12 +221,12 @@ func (p *Partition) brokerEpoch(id kafka.NodeID) kafka.BrokerEpoch {
 	return -1
 }
 
-// Settled reports whether the follower is in the ISR: then there is nothing to decide about it
-// until it, or the leader's log, moves.
+// InISR reports whether the replica is in the committed ISR. The leader has no decision to make about such a follower
+// until the follower's position or the leader's log changes.
 func (p *Partition) Settled(id kafka.NodeID) bool { return slices.Contains(p.registration.ISR, id) }
 
-// ReadReplica returns the follower that a consumer may read from at the offset, among those that
-// near accepts: in sync, and with the record. Of several it is the one that has most.
+// ReadReplica returns the preferred read replica for a consumer at the given offset. The candidates are the in-sync
+// followers that near accepts and whose log covers the offset. The candidate with the highest log end offset wins.
 func (p *Partition) ReadReplica(offset kafka.Offset, near func(kafka.NodeID) bool) (id kafka.NodeID, ok bool) {
 	best := offset - 1
 	for i := range p.followers {
@@ -239,16 +238,16 @@ func (p *Partition) ReadReplica(offset kafka.Offset, near func(kafka.NodeID) boo
 	return id, ok
 }
 
-// Pending is the change of the ISR that is in flight, or nil.
+// Pending returns the ISR change that is in flight, or nil.
 func (p *Partition) Pending() *ISRChange { return p.pending }
 
-// ISRAnswered settles the change in flight: an accepted one comes with the new
-// partition epoch, a refused one (newEpoch nil) falls back to the committed ISR. Only a
-// controller that has surely not made the change refuses it. Until one has, or newer
-// metadata has come, the change may be in force, and the replicas that it adds count.
+// CompleteISRChange applies the controller's response to the pending change. An accepted change comes with the new ISR
+// and partition epoch. If newEpoch is nil, the change was rejected and the committed ISR remains. The caller may report
+// a rejection only if the controller definitely did not apply the change. Until then, or until newer metadata arrives,
+// the change may be in effect, so the replicas that it adds count for the high watermark.
 func (p *Partition) ISRAnswered(change *ISRChange, isr []kafka.NodeID, newEpoch *kafka.PartitionEpoch) {
 	if p.pending != change {
-		return // Newer metadata has settled it already.
+		return // Newer metadata has already superseded the change.
 	}
 	p.pending = nil
 	if newEpoch != nil && *newEpoch > p.registration.PartitionEpoch {
@@ -257,8 +256,8 @@ func (p *Partition) ISRAnswered(change *ISRChange, isr []kafka.NodeID, newEpoch 
 	}
 }
 
-// LowWatermark is the smallest log start offset of the replicas that are alive:
-// DeleteRecords waits for it.
+// LowWatermark returns the smallest log start offset of all live replicas. DeleteRecords waits for it to reach the
+// requested offset.
 func (p *Partition) LowWatermark(logStartOffset kafka.Offset, alive func(kafka.NodeID) bool) kafka.Offset {
 	low := logStartOffset
 	for i := range p.followers {

@@ -10,30 +10,30 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Registration is what the metadata says of a partition.
+// Registration is the state of a partition in the cluster metadata.
 type Registration struct {
 	Leader         kafka.NodeID
 	LeaderEpoch    kafka.LeaderEpoch
 	PartitionEpoch kafka.PartitionEpoch
-	// Replicas and ISR are the assigned and the in-sync replicas; neither is modified.
+	// Replicas and ISR are the assigned replicas and the in-sync replicas. The slices must not be modified.
 	Replicas []kafka.NodeID
 	ISR      []kafka.NodeID
-	// Recovering says that the leader was elected uncleanly and has not recovered yet.
+	// Recovering is true if the leader was elected uncleanly and has not finished its recovery.
 	Recovering bool
 }
 
-// Partition is this node's view of one partition that it hosts a replica of.
-// It is owned by the replica manager, which guards it by the partition's lock.
+// Partition is this node's view of a partition of which it hosts a replica. It is not safe for concurrent use. Package
+// replica guards it with the replica's lock.
 type Partition struct {
 	self         kafka.NodeID
 	registration Registration
-	// role is what this node is for the partition under registration.LeaderEpoch.
+	// role is this node's role in registration.LeaderEpoch.
 	role role
-	// epochStart is the log end offset at which this leader took over.
+	// epochStart is the log end offset at the time this node became the leader.
 	epochStart kafka.Offset
 	// followers is the leader's view of the other replicas.
 	followers []follower
-	// pending is the change of the ISR that the controller is asked for, or nil.
+	// pending is the ISR change that is in flight, or nil.
 	pending *ISRChange
 }
 
@@ -46,23 +46,21 @@ const (
 	retired
 )
 
-// New returns a partition of which nothing is known yet.
+// New returns a partition that has no metadata yet. self is the ID of this node.
 func New(self kafka.NodeID) *Partition { return &Partition{self: self} }
 
-// BeginsEpoch reports whether Update will make this node leader or follower anew. The log
-// must know of it before: it notes where the epoch starts, and turns away what still
-// comes from older ones.
+// BeginsEpoch reports whether Update(r) would start a new leader epoch on this node. The caller must then notify the
+// log first, so that the log records the epoch's start offset and rejects appends from older epochs.
 func (p *Partition) BeginsEpoch(r Registration) bool {
 	return p.role == noRole || r.LeaderEpoch > p.registration.LeaderEpoch
 }
 
-// Update takes over what the metadata says. logEndOffset is the end of the
-// local log at this moment. A change of the ISR in flight is settled by any
-// newer partition epoch, since the controller has answered or overruled it.
+// Update applies the partition's metadata. logEndOffset is the current end of the local log. Any newer partition epoch
+// clears the pending ISR change, because the controller has either applied or superseded it.
 func (p *Partition) Update(r Registration, logEndOffset kafka.Offset, now time.Time) {
 	begins := p.BeginsEpoch(r)
 	if !begins && r.PartitionEpoch <= p.registration.PartitionEpoch {
-		return // Older than what is known.
+		return // The metadata is not newer than the current state.
 	}
 	p.registration, p.pending = r, nil
 	if r.Leader != p.self {
@@ -76,16 +74,15 @@ func (p *Partition) Update(r Registration, logEndOffset kafka.Offset, now time.T
 	}
 }
 
-// Retire ends this node's part in the partition, which was deleted or moved away: it
-// neither leads nor follows any more.
+// Retire marks the replica as neither leader nor follower, after the partition was deleted or reassigned to other
+// brokers.
 func (p *Partition) Retire() { p.role, p.followers, p.pending = retired, nil, nil }
 
 // Retired reports whether Retire was called.
 func (p *Partition) Retired() bool { return p.role == retired }
 
-// refreshFollowers keeps what is known of replicas that stay. A new leader
-// knows nothing of its followers' positions and gives them the benefit of the
-// doubt for one replica.lag.time.max.ms.
+// refreshFollowers rebuilds the follower list and keeps the state of existing followers unless reset is true. A new
+// leader does not know its followers' positions, so it treats ISR members as caught up for one replica.lag.time.max.ms.
 func (p *Partition) refreshFollowers(reset bool, now time.Time) {
 	old := p.followers
 	p.followers = nil
@@ -110,20 +107,18 @@ func (p *Partition) Follows(epoch kafka.LeaderEpoch) bool {
 	return p.role == followerOf && p.registration.LeaderEpoch == epoch
 }
 
-// Registration returns the metadata in force.
+// Registration returns the partition's current metadata.
 func (p *Partition) Registration() Registration { return p.registration }
 
-// LeaderEpoch returns the leader epoch in force.
+// LeaderEpoch returns the current leader epoch.
 func (p *Partition) LeaderEpoch() kafka.LeaderEpoch { return p.registration.LeaderEpoch }
 
-// EpochStart is the log end offset at which this leader took over. While the
-// high watermark is below it, the leader cannot tell clients how far records
-// are committed (OFFSET_NOT_AVAILABLE, KIP-207).
+// EpochStart returns the log end offset at the time this node became the leader. While the high watermark is below that
+// offset, the leader cannot report the latest committed offset to clients (OFFSET_NOT_AVAILABLE, KIP-207).
 func (p *Partition) EpochStart() kafka.Offset { return p.epochStart }
 
-// CheckEpoch compares the epoch a client believes in with ours. A client with an
-// older one is fenced, one with a newer one is ahead of our metadata;
-// kafka.NoLeaderEpoch skips the check (KIP-320).
+// CheckEpoch compares the leader epoch of a request with the local one (KIP-320). It returns FENCED_LEADER_EPOCH for an
+// older epoch and UNKNOWN_LEADER_EPOCH for a newer one. kafka.NoLeaderEpoch skips the check.
 func (p *Partition) CheckEpoch(current kafka.LeaderEpoch) error {
 	switch {
 	case current == kafka.NoLeaderEpoch || current == p.registration.LeaderEpoch:
@@ -143,13 +138,13 @@ func (p *Partition) CheckLeader() error {
 	return nil
 }
 
-// effectiveMinISR bounds min.insync.replicas by the replicas there are: a topic
-// with one replica accepts acks=all whatever the setting.
+// effectiveMinISR returns min.insync.replicas, capped at the number of replicas. A topic with one replica therefore
+// accepts acks=all regardless of the setting.
 func (p *Partition) effectiveMinISR(minInSyncReplicas int) int {
 	return min(minInSyncReplicas, len(p.registration.Replicas))
 }
 
-// CheckEnoughReplicas says whether a produce with acks=all may be appended.
+// CheckEnoughReplicas returns NOT_ENOUGH_REPLICAS if the ISR is too small to accept a batch with acks=all.
 func (p *Partition) CheckEnoughReplicas(minInSyncReplicas int) error {
 	if isr, need := len(p.registration.ISR), p.effectiveMinISR(minInSyncReplicas); isr < need {
 		return kafka.Errorf(kerr.NotEnoughReplicas,
@@ -158,9 +153,8 @@ func (p *Partition) CheckEnoughReplicas(minInSyncReplicas int) error {
 	return nil
 }
 
-// CheckCommittedEnough is asked when the high watermark has passed the records
-// of an acks=all produce: NOT_ENOUGH_REPLICAS_AFTER_APPEND when the maximal ISR
-// has become too small meanwhile.
+// CheckCommittedEnough returns NOT_ENOUGH_REPLICAS_AFTER_APPEND if the maximal ISR is too small. Call it when the high
+// watermark has passed a batch that was produced with acks=all.
 func (p *Partition) CheckCommittedEnough(minInSyncReplicas int) error {
 	if len(p.maximalISR()) < p.effectiveMinISR(minInSyncReplicas) {
 		return kerr.NotEnoughReplicasAfterAppend
@@ -168,7 +162,7 @@ func (p *Partition) CheckCommittedEnough(minInSyncReplicas int) error {
 	return nil
 }
 
-// assertISR checks that the ISR is part of the replicas.
+// assertISR asserts that the ISR is a subset of the replicas.
 func (p *Partition) assertISR() {
 	for _, id := range p.registration.ISR {
 		invariant.Assert(slices.Contains(p.registration.Replicas, id),

@@ -28,7 +28,7 @@ func newLeader(t *testing.T, r Registration, logEnd kafka.Offset) *Partition {
 	t.Helper()
 	p := New(1)
 	if !p.BeginsEpoch(r) {
-		t.Fatal("a first registration begins no epoch")
+		t.Fatal("the first registration does not begin an epoch")
 	}
 	if p.Update(r, logEnd, start); !p.IsLeader() || p.EpochStart() != logEnd {
 		t.Fatalf("leader %v, from offset %d", p.IsLeader(), p.EpochStart())
@@ -40,10 +40,10 @@ func fetch(p *Partition, id kafka.NodeID, offset, leaderEnd kafka.Offset, now ti
 	p.FollowerFetched(Fetch{Replica: id, BrokerEpoch: 7, LeaderEpoch: p.registration.LeaderEpoch, Offset: offset}, leaderEnd, now)
 }
 
-func TestHighWatermarkIsSmallestEndOfISR(t *testing.T) {
+func TestHighWatermarkIsMinimumLogEndOffsetOfISR(t *testing.T) {
 	p := newLeader(t, threeReplicas(1, 2, 3), 100)
 	if _, ok := p.HighWatermark(100, limits, start); ok {
-		t.Fatal("moved before the followers had fetched")
+		t.Fatal("the high watermark advanced before the followers had fetched")
 	}
 	fetch(p, 2, 90, 100, start)
 	fetch(p, 3, 70, 100, start)
@@ -55,7 +55,7 @@ func TestHighWatermarkIsSmallestEndOfISR(t *testing.T) {
 func TestHighWatermarkStopsBelowMinISR(t *testing.T) {
 	p := newLeader(t, threeReplicas(1), 100)
 	if hw, ok := p.HighWatermark(100, limits, start); ok {
-		t.Fatalf("moved to %d with one in-sync replica of two needed", hw)
+		t.Fatalf("the high watermark advanced to %d with one in-sync replica, but the minimum is two", hw)
 	}
 	if err := p.CheckEnoughReplicas(2); !errors.Is(err, kerr.NotEnoughReplicas) {
 		t.Fatalf("append allowed: %v", err)
@@ -94,11 +94,11 @@ func TestFollowerJoinsAtHighWatermarkAndEpochStart(t *testing.T) {
 	}
 	p.ISRAnswered(c, nil, nil)
 	if hw, _ := p.HighWatermark(120, limits, start.Add(time.Hour)); hw != 120 {
-		t.Fatalf("high watermark %d after the refusal, want 120", hw)
+		t.Fatalf("high watermark %d after the rejection, want 120", hw)
 	}
 }
 
-func TestShrinkCountsOldMembersUntilAgreed(t *testing.T) {
+func TestRemovedMemberCountsUntilShrinkIsAccepted(t *testing.T) {
 	p := newLeader(t, threeReplicas(1, 2, 3), 100)
 	fetch(p, 2, 100, 100, start)
 	fetch(p, 3, 50, 100, start)
@@ -118,9 +118,9 @@ func TestShrinkCountsOldMembersUntilAgreed(t *testing.T) {
 	}
 }
 
-// TestCaughtUpIsMeasuredAtTheFetch: whoever fetches from where the log ended at
-// its last fetch was caught up then, however much has come since.
-func TestCaughtUpIsMeasuredAtTheFetch(t *testing.T) {
+// A follower that fetches from the log end offset of its previous fetch was caught up at that time, regardless of how
+// many records have been appended since.
+func TestFollowerLagIsMeasuredAgainstPreviousFetch(t *testing.T) {
 	p := newLeader(t, threeReplicas(1, 2), 0)
 	for i := range 100 {
 		now := start.Add(time.Duration(i) * time.Second)
@@ -129,7 +129,7 @@ func TestCaughtUpIsMeasuredAtTheFetch(t *testing.T) {
 			t.Fatalf("after %d s: %+v", i, c)
 		}
 	}
-	// One that gets less than was there falls behind.
+	// A follower that fetches less than was available falls behind.
 	for i := range 60 {
 		now := start.Add(time.Duration(100+i) * time.Second)
 		fetch(p, 2, kafka.Offset(1000+i), kafka.Offset(2000+10*i), now)
@@ -139,18 +139,18 @@ func TestCaughtUpIsMeasuredAtTheFetch(t *testing.T) {
 	}
 }
 
-func TestFetchesOfStrangersChangeNothing(t *testing.T) {
+func TestFetchFromNonReplicaIsIgnored(t *testing.T) {
 	p := newLeader(t, threeReplicas(1, 2), 100)
 	fetch(p, 9, 100, 100, start)
 	if _, ok := p.HighWatermark(100, limits, start); ok {
-		t.Fatal("a stranger moved the high watermark")
+		t.Fatal("a fetch from a non-replica advanced the high watermark")
 	}
 	if p.CheckFollower(2, 5) != nil || !errors.Is(p.CheckFollower(9, 5), kerr.UnknownLeaderEpoch) || !errors.Is(p.CheckFollower(9, -1), kerr.NotLeaderForPartition) {
-		t.Fatal("followers are not told from strangers")
+		t.Fatal("CheckFollower does not distinguish followers from non-replicas")
 	}
 }
 
-func TestAnUncleanLeaderRecoversWithItsNextChange(t *testing.T) {
+func TestAcceptedISRChangeEndsLeaderRecovery(t *testing.T) {
 	r := threeReplicas(1)
 	r.Recovering = true
 	p := newLeader(t, r, 100)
@@ -160,11 +160,11 @@ func TestAnUncleanLeaderRecoversWithItsNextChange(t *testing.T) {
 	}
 	p.ISRAnswered(c, nil, nil)
 	if c = p.ProposeRecovered(); c == nil {
-		t.Fatal("a refusal ended the recovery")
+		t.Fatal("a rejected change ended the recovery")
 	}
 	epoch := kafka.PartitionEpoch(11)
 	if p.ISRAnswered(c, c.ISR, &epoch); p.ProposeRecovered() != nil || p.Registration().Recovering {
-		t.Fatal("the recovery has no end")
+		t.Fatal("an accepted change did not end the recovery")
 	}
 }
 
@@ -185,7 +185,7 @@ func TestOlderMetadataIsIgnored(t *testing.T) {
 	}
 	moved := Registration{Leader: 2, LeaderEpoch: 6, PartitionEpoch: 12, Replicas: []kafka.NodeID{1, 2, 3}}
 	if !p.BeginsEpoch(moved) {
-		t.Fatal("another leader begins no epoch")
+		t.Fatal("a leader change does not begin an epoch")
 	}
 	p.Update(moved, 120, start)
 	if !errors.Is(p.CheckLeader(), kerr.NotLeaderForPartition) || !errors.Is(p.CheckEpoch(5), kerr.FencedLeaderEpoch) ||
@@ -194,7 +194,7 @@ func TestOlderMetadataIsIgnored(t *testing.T) {
 	}
 }
 
-func TestARetiredReplicaHasNoPart(t *testing.T) {
+func TestRetiredReplicaIsNotLeader(t *testing.T) {
 	p := newLeader(t, Registration{Leader: 1, Replicas: []kafka.NodeID{1}, ISR: []kafka.NodeID{1}}, 5)
 	p.Retire()
 	if _, ok := p.HighWatermark(9, limits, start); ok || !p.Retired() || p.Alone() || !errors.Is(p.CheckLeader(), kerr.NotLeaderForPartition) {
@@ -245,9 +245,9 @@ func TestHighWatermarkNeverPassesAnInSyncReplica(t *testing.T) {
 	})
 }
 
-// A fetch that was accepted before another leader led for a while says nothing of what the
-// follower has now.
-func TestFetchOfAnOlderEpochIsForgotten(t *testing.T) {
+// A fetch that was accepted in an earlier leader epoch must be ignored, because the follower may have truncated its log
+// since then.
+func TestFetchFromOlderLeaderEpochIsIgnored(t *testing.T) {
 	p := newLeader(t, threeReplicas(1, 2), 100)
 	fetch(p, 3, 0, 100, start)
 	again := threeReplicas(1, 2)
@@ -257,25 +257,25 @@ func TestFetchOfAnOlderEpochIsForgotten(t *testing.T) {
 	p.FollowerFetched(Fetch{Replica: 2, BrokerEpoch: 7, LeaderEpoch: 5, Offset: 100}, 100, start)
 	fetch(p, 3, 100, 100, start)
 	if hw, ok := p.HighWatermark(100, limits, start); !ok || hw != 90 {
-		t.Fatalf("high watermark %d %v, and replica 2 has 90", hw, ok)
+		t.Fatalf("high watermark %d %v, want 90", hw, ok)
 	}
 }
 
-// TestRestingFollowerIsNotLate: a session does not repeat that a follower has everything.
-func TestRestingFollowerIsNotLate(t *testing.T) {
+// A fetch session skips an idle partition, so the missing fetches must not count as follower lag.
+func TestIdleFollowerStaysInISR(t *testing.T) {
 	p := newLeader(t, threeReplicas(1, 2), 100)
 	at := func(after time.Duration) time.Time { return start.Add(time.Hour + after) }
 	p.FollowerFetched(Fetch{Replica: 2, BrokerEpoch: 7, LeaderEpoch: p.LeaderEpoch(), Offset: 100, Rests: true}, 100, start)
 	if c := p.ProposeShrink(100, limits, at(0)); c != nil {
-		t.Fatalf("%+v, and nothing has happened", c)
+		t.Fatalf("got change %+v for an idle partition, want none", c)
 	}
 	for _, after := range []time.Duration{time.Second, 31 * time.Second} {
 		if c := p.ProposeShrink(110, limits, at(after)); c != nil {
-			t.Fatalf("%v after records have come: %+v", after, c)
+			t.Fatalf("%v after new records: got change %+v, want none", after, c)
 		}
 	}
 	if c := p.ProposeShrink(110, limits, at(32*time.Second)); c == nil || !slices.Equal(c.ISR, []kafka.NodeID{1}) {
-		t.Fatalf("%+v, and the follower has not fetched", c)
+		t.Fatalf("got change %+v, want removal of the follower that did not fetch", c)
 	}
 }
 

@@ -1,0 +1,77 @@
+package replica
+
+import (
+	"math"
+	"sync"
+)
+
+// wakeSignal wakes a background goroutine. Signals that are sent before the goroutine receives are merged into one.
+type wakeSignal chan struct{}
+
+func newWakeSignal() wakeSignal { return make(wakeSignal, 1) }
+
+// notify sends the signal without blocking.
+func (s wakeSignal) notify() {
+	select {
+	case s <- struct{}{}:
+	default:
+	}
+}
+
+// workQueue is a set of replicas that have work pending for a background goroutine, with one value per replica. The
+// goroutine receives from wake and then calls take. A workQueue is safe for concurrent use.
+type workQueue[V any] struct {
+	wake wakeSignal
+
+	mu      sync.Mutex // mu guards pending. It is a leaf lock.
+	pending map[*Replica]V
+}
+
+func newWorkQueue[V any]() *workQueue[V] {
+	return &workQueue[V]{wake: newWakeSignal(), pending: map[*Replica]V{}}
+}
+
+// put queues the replicas with the given value, which replaces any value that is already queued.
+func (q *workQueue[V]) put(value V, replicas ...*Replica) {
+	q.mu.Lock()
+	for _, r := range replicas {
+		q.pending[r] = value
+	}
+	q.mu.Unlock()
+	q.wake.notify()
+}
+
+// putBack queues work again after a failure. Values that were queued in the meantime are newer and take precedence.
+func (q *workQueue[V]) putBack(work map[*Replica]V) {
+	q.mu.Lock()
+	for r, value := range work {
+		if _, newer := q.pending[r]; !newer {
+			q.pending[r] = value
+		}
+	}
+	q.mu.Unlock()
+	q.wake.notify()
+}
+
+// take removes and returns all pending work.
+func (q *workQueue[V]) take() map[*Replica]V { return q.takeAtMost(math.MaxInt) }
+
+// takeAtMost removes and returns the work of at most limit replicas. If work remains, it signals wake again.
+func (q *workQueue[V]) takeAtMost(limit int) map[*Replica]V {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	taken := map[*Replica]V{}
+	if len(q.pending) <= limit {
+		taken, q.pending = q.pending, taken
+		return taken
+	}
+	for r, value := range q.pending {
+		if len(taken) == limit {
+			break
+		}
+		taken[r] = value
+		delete(q.pending, r)
+	}
+	q.wake.notify()
+	return taken
+}
