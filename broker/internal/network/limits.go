@@ -8,7 +8,7 @@ import (
 
 // Limits are the configurable bounds of a server. Start from DefaultLimits.
 type Limits struct {
-	// MaxRequestBytes is socket.request.max.bytes: a larger frame closes its connection.
+	// MaxRequestBytes is socket.request.max.bytes. A larger frame causes its connection to be closed.
 	MaxRequestBytes int
 	// QueuedMaxRequestBytes is queued.max.request.bytes, the limit on the memory of all in-flight frames. At the limit,
 	// the server stops reading from connections. Zero or less means no limit.

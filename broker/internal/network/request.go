@@ -51,7 +51,7 @@ type Request struct {
 	completed     bool
 	parked        bool
 	forceComplete func() // forceComplete is the callback passed to Suspend.
-	// respondedAt is zero without an Observer.
+	// respondedAt is the completion time. It is set only if there is an Observer.
 	respondedAt   time.Time
 	responseBytes int64
 	throttle      time.Duration
@@ -115,7 +115,7 @@ func (r *Request) Suspend(forceComplete func()) {
 	c := r.Conn
 	c.mu.Lock()
 	r.forceComplete = forceComplete
-	// The context alone is not enough: close cancels it a little later, and Evict does not cancel it.
+	// Checking the context is not enough, because close cancels it only later and Evict never does.
 	if c.ctx.Err() != nil || c.phase.Load() >= phaseClosing || c.reason == ClosedAuthentication {
 		c.forceCompleteLocked()
 	}
@@ -180,7 +180,7 @@ func (r *Request) times(started, sent time.Time) RequestTimes {
 type Response struct {
 	// Message is encoded in the version it carries, which must be the request's.
 	Message kmsg.Response
-	// Parts are the body if Message is nil, in the request's version.
+	// Parts is the encoded body, in the request's version. It is used if Message is nil.
 	Parts []Part
 	// Throttle mutes the connection for this long, starting now, to enforce a quota. The response is sent immediately,
 	// but no further request is read until the time has passed. If throttles overlap, the latest end time applies.
@@ -190,7 +190,7 @@ type Response struct {
 	Done func()
 }
 
-// Part is a piece of a body: Bytes, or a range of a file.
+// Part is a piece of a response body, either Bytes or a range of a file.
 type Part struct {
 	Bytes []byte
 	// File, Position and Size describe a byte range if File is not nil. The file must stay open until Release is

@@ -43,7 +43,7 @@ type Options struct {
 	// Login, if not nil, returns the handler for a new connection. The result is either next, or a handler that
 	// authenticates the client and then delegates to next.
 	Login func(c *Conn, next Handler) Handler
-	// Observer may be nil.
+	// Observer, if not nil, receives events for metrics.
 	Observer Observer
 	// Pollers, if not nil, serves the TCP connections and must keep running until Shutdown has returned. Connections
 	// without a poller are served by their own goroutines.
@@ -75,7 +75,7 @@ type Server struct {
 	// lifetime.
 	handlers context.Context
 	cancel   context.CancelFunc
-	// wg counts connections, and the idle sweeper.
+	// wg tracks the open connections and the server's background goroutines.
 	wg sync.WaitGroup
 
 	mu        sync.Mutex
