@@ -38,8 +38,8 @@ type recovery struct {
 // These are the reasons for which a recovery waits for a broker. They appear in log messages.
 const (
 	waitForReport = "the broker has not reported its log yet"
-	waitForBroker = "the broker is down or fenced, and may have acknowledged records that the other replicas lack"
-	waitForLog    = "the broker's log is offline, and may have acknowledged records that the other replicas lack"
+	waitForBroker = "the broker is down or fenced, and may have acknowledged records that the other replicas do not have"
+	waitForLog    = "the broker's log is offline, and may have acknowledged records that the other replicas do not have"
 	waitForDisk   = "the broker has lost its log, and no other replica is known to have had all acknowledged records"
 )
 

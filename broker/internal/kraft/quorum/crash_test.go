@@ -13,6 +13,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -93,7 +94,7 @@ func TestAcknowledgedOperationsSurviveCrashes(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	fsys := formatted(t)
 	var acked []string
-	for round := range 120 {
+	for round := range testtier.Pick(40, 120) {
 		q := open(t, smallSegments(testOptions(t, fsys)))
 		if err := q.lead(); err != nil {
 			t.Fatal(err)

@@ -63,7 +63,7 @@ func TestDamagedFilesLoseNothing(t *testing.T) {
 	}
 
 	starts, rejected := 0, 0
-	start := func(name, what string, damaged []byte) {
+	start := func(name, desc string, damaged []byte) {
 		t.Helper()
 		starts++
 		copied := fsys.CrashClone(memfs.CrashOptions{})
@@ -88,32 +88,32 @@ func TestDamagedFilesLoseNothing(t *testing.T) {
 		if err != nil {
 			rejected++
 			if !strings.Contains(err.Error(), filepath.Join(testDir, metadatalog.Folder)) {
-				t.Errorf("%s %s: the error does not name the directory: %v", name, what, err)
+				t.Errorf("%s %s: the error does not name the directory: %v", name, desc, err)
 			}
 			after := contents(t, copied)
 			for n, data := range before {
 				// All other files can be rebuilt.
 				if ext := filepath.Ext(n); (ext == ".log" || ext == snapshot.Suffix || n == StateFile) && !bytes.Equal(data, after[n]) {
-					t.Errorf("%s %s: the failed start changed %s from %d to %d bytes", name, what, n, len(data), len(after[n]))
+					t.Errorf("%s %s: the failed start changed %s from %d to %d bytes", name, desc, n, len(data), len(after[n]))
 				}
 			}
 			return
 		}
 		s := &stepped{t, q}
 		if err := s.lead(); err != nil {
-			t.Errorf("%s %s: %v", name, what, err)
+			t.Errorf("%s %s: %v", name, desc, err)
 			return
 		}
 		for i := range 30 { // Appends, snapshots and retention must keep working.
 			if err := s.do(setConfig(fmt.Sprint("more", i), "v")); err != nil {
-				t.Errorf("%s %s: %v", name, what, err)
+				t.Errorf("%s %s: %v", name, desc, err)
 				return
 			}
 			s.background()
 		}
 		for i := range keys {
 			if configOf(q.Metadata.Image(), fmt.Sprint(i)) != "v" {
-				t.Errorf("%s %s: silently lost key %d", name, what, i)
+				t.Errorf("%s %s: silently lost key %d", name, desc, i)
 				return
 			}
 		}
@@ -122,7 +122,7 @@ func TestDamagedFilesLoseNothing(t *testing.T) {
 		start(name, "is missing", nil)
 		start(name, "is empty", []byte{})
 		for at := range data {
-			if at%testtier.Pick(127, 31) == 0 || at == len(data)-1 {
+			if at%testtier.Pick(251, 31) == 0 || at == len(data)-1 {
 				flipped := bytes.Clone(data)
 				flipped[at] ^= 1 << (at % 8)
 				start(name, fmt.Sprintf("with a flipped bit at %d of %d", at, len(data)), flipped)

@@ -11,6 +11,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/kraft/metadatalog"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/testtier"
 )
 
 // upkeep is an operation with the priority of an ISR change, and about 30 KB of records.
@@ -73,6 +74,7 @@ func (s *simulation) try(decide Operation) error {
 // TestDisksAreFullForDays fills the disks, and then lets clients and brokers retry for ten days, which is longer
 // than metadata.log.segment.ms. The simulation's segments are also due by size.
 func TestDisksAreFullForDays(t *testing.T) {
+	testtier.RequireFull(t)
 	for name, fillsLeader := range map[string]bool{"all disks": true, "the disks of the followers": false} {
 		t.Run(name, func(t *testing.T) {
 			s := newSimulation(t, 1, 3, 3)

@@ -239,7 +239,7 @@ func finished(op *operation) bool {
 	}
 }
 
-// checkCommitted compares the newly committed batches with what other nodes have
+// checkCommitted compares the newly committed batches with the batches that other nodes have
 // committed at these offsets.
 func (s *simulation) checkCommitted(n *simNode) {
 	s.t.Helper()
@@ -549,7 +549,7 @@ func (s *simulation) checkEnd() {
 // may be lost, no node's applied offset may decrease, and all nodes must have the same bytes at the same offsets. When
 // all nodes are running again, the quorum must work.
 func TestControllersAgree(t *testing.T) {
-	seeds := testtier.Pick[uint64](4, 30)
+	seeds := testtier.Pick[uint64](2, 30)
 	acked, snapshots, epochs, changed := 0, 0, 0, 0
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -104,13 +104,13 @@ func TestIncompleteSnapshotIsNeverInstalled(t *testing.T) {
 		}
 		return s.Install(received.Header, keepLog)
 	}
-	check := func(fsys *memfs.FS, what string, n int) {
+	check := func(fsys *memfs.FS, desc string, n int) {
 		t.Helper()
 		crashed := fsys.CrashClone(memfs.CrashOptions{Seed: uint64(n), KeepPercent: 50})
 		for _, fsys := range []*memfs.FS{fsys, crashed} {
 			if have, _ := vfs.Exists(fsys, kafkaSnapshot.path(testDir)); have {
 				if _, err := Read(fsys, testDir, kafkaSnapshot); err != nil {
-					t.Fatalf("%s %d: %v", what, n, err)
+					t.Fatalf("%s %d: %v", desc, n, err)
 				}
 			}
 		}
