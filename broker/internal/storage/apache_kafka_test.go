@@ -12,6 +12,7 @@ import (
 // When Apache Kafka is killed, it leaves index files that are padded with zeros up to segment.index.bytes. Opening the
 // log must trim them even if nothing is appended, because Kafka's tools would read the zeros as entries.
 func TestPreallocatedIndexesAreTrimmed(t *testing.T) {
+	t.Parallel()
 	for _, batches := range []int{0, 40} {
 		dir := t.TempDir()
 		o := testOptions(vfs.Default, topicConfig(1<<30), dir)
@@ -53,6 +54,7 @@ func TestPreallocatedIndexesAreTrimmed(t *testing.T) {
 // A new segment must have index files immediately. Otherwise Apache Kafka would recover that segment before the
 // preceding ones.
 func TestRolledSegmentHasIndexFiles(t *testing.T) {
+	t.Parallel()
 	m := mustOpen(t, testOptions(vfs.Default, topicConfig(1<<30), t.TempDir()))
 	defer mustClose(t, m)
 	l := mustCreate(t, m, testPartition)

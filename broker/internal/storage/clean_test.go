@@ -252,7 +252,7 @@ func (fx *compactionFixture) truncateModel() {
 }
 
 func TestCleaningMatchesModel(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	checkProperty(t, 15, func(t *rapid.T) {
 		fx := newCompactionFixture(t)
 		defer func() { fx.close() }()
 		t.Repeat(map[string]func(*rapid.T){
@@ -315,10 +315,12 @@ func TestCleaningAndItsRecoverySurvivePowerFailure(t *testing.T) {
 	for _, first := range crashes(fx.mem, fx.fs, []int{50, 100}, func() { fx.must(fx.clean(1000, nil)) }) {
 		fs := faultfs.New(first)
 		for _, second := range crashes(first, fs, []int{60}, func() { fx.must(finishSwaps(&logDir{disk: vfs.NewDisk(fs)}, fx.l.Dir())) }) {
+			if tried++; tried%faultStride(7) != 0 {
+				continue
+			}
 			after := fx.startOn(second)
 			after.check()
 			after.checkTidy()
-			tried++
 		}
 	}
 	if fx.check(); fx.l.Size() >= before || tried < 500 {
@@ -330,7 +332,7 @@ func TestCleaningAndItsRecoverySurvivePowerFailure(t *testing.T) {
 
 func TestCleaningSurvivesAnyIOError(t *testing.T) {
 	for _, cause := range []error{syscall.ENOSPC, syscall.EMFILE, syscall.EIO} {
-		for n, hit := 0, true; hit; n++ {
+		for n, hit := 0, true; hit; n += faultStride(7) {
 			fx := newCompactionFixture(t).dirty()
 			fault := faultfs.Fault{Skip: n, Err: cause, Times: 1}
 			if vfs.Heals(cause) {
@@ -382,7 +384,7 @@ func TestConcurrentLogChangeAbortsCleaning(t *testing.T) {
 			fx.check()
 		},
 	} {
-		for n := 1; ; n++ {
+		for n := 1; ; n += faultStride(3) {
 			fx, steps := newCompactionFixture(t).dirty(), 0
 			var want []record.Batch
 			err := fx.clean(1000, func(int) {

@@ -13,6 +13,7 @@ import (
 // after the next startup, and corrupts the oldest bytes of the segment. Only a recovery that reads below the recovery
 // point would notice the corruption.
 func TestRecoverySkipsRecordsBelowRecoveryPoint(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	o := testOptions(vfs.Default, topicConfig(1<<30), dir)
 	m := mustOpen(t, o)

@@ -15,6 +15,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/internal/base/race"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -26,6 +27,7 @@ import (
 // Concurrent appends to one partition get consecutive offsets, concurrent readers see only complete batches, and group
 // commit needs fewer syncs than appends.
 func TestConcurrentAppendsReadsAndGroupCommit(t *testing.T) {
+	t.Parallel()
 	fs := faultfs.New(memfs.New())
 	c := topicConfig(50_000)
 	c.FlushMessages = 1
@@ -208,6 +210,7 @@ func TestLogAppendTimeIsStampedByTheBroker(t *testing.T) {
 }
 
 func TestOpenRejectsLockedDirectory(t *testing.T) {
+	t.Parallel()
 	o := testOptions(vfs.Default, topicConfig(1<<20), t.TempDir())
 	m := mustOpen(t, o)
 	var locked *LockedError
@@ -219,7 +222,7 @@ func TestOpenRejectsLockedDirectory(t *testing.T) {
 }
 
 func TestOpenFilesAreBounded(t *testing.T) {
-	o := testOptions(vfs.Default, topicConfig(1<<20), t.TempDir())
+	o := testOptions(memfs.New(), topicConfig(1<<20), "/data")
 	o.MaxOpenFiles = 10
 	m := mustOpen(t, o)
 	defer mustClose(t, m)
@@ -470,7 +473,7 @@ func TestWholeDiskSyncAndCheckpointDoNotDeadlock(t *testing.T) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for round := range kafka.Offset(50) {
+		for round := range testtier.Pick[kafka.Offset](10, 50) {
 			for _, l := range logs {
 				mustAppend(t, l, newBatch(1, 10, 1))
 				commitAll(l)

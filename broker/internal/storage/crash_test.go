@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -163,6 +164,7 @@ func verify(fs *memfs.FS, acked kafka.Offset) error {
 // The test simulates a power failure before every write operation. Synced records must always survive, and any unsynced
 // records that survive must follow them without a gap.
 func TestSyncedRecordsSurviveAPowerFailureAtAnyMoment(t *testing.T) {
+	t.Parallel()
 	for _, flushMessages := range []int64{1, 7, math.MaxInt64} {
 		t.Run(fmt.Sprintf("flush.messages=%d", flushMessages), func(t *testing.T) {
 			c := crashConfig()
@@ -190,7 +192,7 @@ func failPowerAtAnyMoment(t *testing.T, config *config.Topic) {
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		for _, keep := range []int{0, 50, 50, 90, 100} {
+		for _, keep := range testtier.Pick([]int{50}, []int{0, 50, 50, 90, 100}) {
 			seed++
 			crashes = append(crashes, crash{op, mem.CrashClone(memfs.CrashOptions{Seed: seed, KeepPercent: keep, TearPercent: 30}), acked})
 		}
@@ -218,9 +220,10 @@ func failPowerAtAnyMoment(t *testing.T, config *config.Topic) {
 // The test fails each file operation in turn. Every acknowledged record must exist after a restart, and no operation
 // may panic or hang.
 func TestAcknowledgedRecordsSurviveAnyIOError(t *testing.T) {
+	t.Parallel()
 	for _, cause := range []error{errors.New("input/output error"), errNoSpace} {
 		t.Run(cause.Error(), func(t *testing.T) {
-			for n := 1; ; n++ {
+			for n := 1; ; n += faultStride(11) {
 				mem := memfs.New()
 				fs := faultfs.New(mem)
 				injected := fs.FailNth(n, cause)
@@ -251,6 +254,7 @@ func TestAcknowledgedRecordsSurviveAnyIOError(t *testing.T) {
 
 // A failed sync takes its log directory offline permanently and does not affect the other directory.
 func TestFailedSyncTakesItsDirectoryOfflineOnly(t *testing.T) {
+	t.Parallel()
 	fs := faultfs.New(memfs.New())
 	o := testOptions(fs, crashConfig(), "/a", "/b")
 	var failed []string
@@ -292,6 +296,7 @@ func TestFailedSyncTakesItsDirectoryOfflineOnly(t *testing.T) {
 // A failed roll leaves an empty segment file while appends continue in the previous segment. Recovery must not treat
 // that file as lost writes and must keep the later segments.
 func TestRecordsAfterAFailedRollSurviveACrash(t *testing.T) {
+	t.Parallel()
 	mem := memfs.New()
 	fs := faultfs.New(mem)
 	m := mustOpen(t, testOptions(fs, crashConfig(), "/data"))

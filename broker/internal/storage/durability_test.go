@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -245,13 +246,14 @@ var durabilityCases = map[string]durabilityCase{
 }
 
 func TestLogStateSurvivesPowerFailure(t *testing.T) {
+	t.Parallel()
 	for name, test := range durabilityCases {
 		t.Run(name, func(t *testing.T) {
 			mem := memfs.New()
 			fs := faultfs.New(mem)
 			c := topicConfig(cmp.Or(test.segmentBytes, 1<<20))
 			test.do(t, mustOpen(t, testOptions(fs, c, "/data")), fs)
-			for seed := range uint64(100) {
+			for seed := range testtier.Pick[uint64](21, 100) {
 				crashed := mem.CrashClone(memfs.CrashOptions{Seed: seed, KeepPercent: int(seed % 3 * 50)})
 				if _, l := reopen(t, crashed, testOptions(nil, c, "/data")); l.Damage() != nil || !test.check(t, l) {
 					t.Fatalf("seed %d: %v, %v", seed, l, l.Damage())
@@ -264,6 +266,7 @@ func TestLogStateSurvivesPowerFailure(t *testing.T) {
 // A topic that is deleted and recreated with the same name must not inherit the old checkpoint entries. Otherwise
 // recovery would truncate or hide its records.
 func TestRecreatedTopicDoesNotInheritCheckpoints(t *testing.T) {
+	t.Parallel()
 	for _, restarted := range []bool{false, true} {
 		mem := memfs.New()
 		o := testOptions(mem, topicConfig(1<<20), "/data")
@@ -304,6 +307,7 @@ func TestRecreatedTopicDoesNotInheritCheckpoints(t *testing.T) {
 // An aborted transaction must stay in the transaction index even if the disk was full when its entry should have been
 // written.
 func TestAbortedTransactionSurvivesAFullDisk(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct {
 		name string
 		stop func(t *testing.T, m *Manager, l *Log)
@@ -352,6 +356,7 @@ func TestAbortedTransactionSurvivesAFullDisk(t *testing.T) {
 
 // An index that is rebuilt after a clean shutdown must be as durable as the original.
 func TestRebuiltIndexesOfASealedSegmentSurviveAPowerFailure(t *testing.T) {
+	t.Parallel()
 	mem := memfs.New()
 	c := topicConfig(3000)
 	c.IndexIntervalBytes = 100
@@ -385,6 +390,7 @@ func TestRebuiltIndexesOfASealedSegmentSurviveAPowerFailure(t *testing.T) {
 // A recovery point checkpoint must not cover records whose aborted transactions were not yet durable when the
 // checkpoint began.
 func TestTransactionAbortedDuringCheckpointSurvivesCrash(t *testing.T) {
+	t.Parallel()
 	mem := memfs.New()
 	fs := faultfs.New(mem)
 	m := mustOpen(t, testOptions(fs, topicConfig(1<<20), "/data"))
@@ -432,8 +438,9 @@ func TestTransactionAbortedDuringCheckpointSurvivesCrash(t *testing.T) {
 // Segments that recovery removes after a power failure must not reappear after a second power failure and overlap new
 // records.
 func TestRecoverySurvivesSecondPowerFailure(t *testing.T) {
+	t.Parallel()
 	c := topicConfig(15_000) // A segment holds two large batches.
-	for seed := range uint64(300) {
+	for seed := range testtier.Pick[uint64](40, 300) {
 		mem := memfs.New()
 		l := mustCreate(t, mustOpen(t, testOptions(mem, c, "/data")), testPartition)
 		mustAppend(t, l, newBatch(1, 100, 1))

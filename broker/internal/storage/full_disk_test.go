@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -20,7 +21,7 @@ import (
 // returned disks have unlimited capacity.
 func powerFailures(mem *memfs.FS, fs *faultfs.FS, do func()) (left []*memfs.FS) {
 	fs.SetHook(func(op faultfs.Op) {
-		for range 10 {
+		for range testtier.Pick(1, 10) {
 			if op.Kind.Changes() {
 				crashed := mem.CrashClone(memfs.CrashOptions{Seed: uint64(len(left)), KeepPercent: 60, TearPercent: 30})
 				crashed.SetCapacity(-1)
@@ -36,6 +37,7 @@ func powerFailures(mem *memfs.FS, fs *faultfs.FS, do func()) (left []*memfs.FS) 
 // A truncation needs no free space. After a power failure the log ends between its new and its old end offset. The
 // recovery points of other logs must survive, because recovery needs them to distinguish damage from lost writes.
 func TestTruncationOnAFullDisk(t *testing.T) {
+	t.Parallel()
 	for name, truncate := range map[string]func(*Log) error{
 		"partial":    func(l *Log) error { return l.TruncateTo(4) },
 		"everything": func(l *Log) error { return l.TruncateFullyAndStartAt(1) },
@@ -88,6 +90,7 @@ func TestTruncationOnAFullDisk(t *testing.T) {
 // Retention frees space on a full disk even if the log start offset checkpoint cannot be written and files cannot be
 // renamed. A power failure during this must not leave a log that is reported as damaged.
 func TestRetentionOnAFullDisk(t *testing.T) {
+	t.Parallel()
 	for _, rejected := range []faultfs.Kind{faultfs.Lock, faultfs.Rename} { // Retention never locks a file, so faultfs.Lock stands for no fault.
 		for _, full := range []bool{false, true} { // If full is set, the disk stays full after the first segment is removed.
 			name := fmt.Sprintf("%v rejected, full=%v", rejected, full)
@@ -133,6 +136,7 @@ func TestRetentionOnAFullDisk(t *testing.T) {
 // After a full truncation, a log may reuse the base offset of a segment whose removal is still pending. The pending
 // removal must not delete the new files.
 func TestPendingDeletionDoesNotRemoveNewSegments(t *testing.T) {
+	t.Parallel()
 	mem := memfs.New()
 	fs := faultfs.New(mem)
 	o := testOptions(fs, topicConfig(200), "/data")
@@ -170,6 +174,7 @@ func TestPendingDeletionDoesNotRemoveNewSegments(t *testing.T) {
 // If an append fails and its partial write cannot be truncated immediately, the bytes must not remain in the sealed
 // segment.
 func TestTornAppendIsNotPartOfASealedSegment(t *testing.T) {
+	t.Parallel()
 	mem := memfs.New()
 	fs := faultfs.New(mem)
 	o := testOptions(fs, topicConfig(1<<20), "/data")
@@ -199,6 +204,7 @@ func TestTornAppendIsNotPartOfASealedSegment(t *testing.T) {
 // The time index of a sealed segment must end with its largest timestamp. If that entry cannot be written on a full
 // disk, the log must not roll.
 func TestRollOnAFullDiskLeavesNoIncompleteTimeIndex(t *testing.T) {
+	t.Parallel()
 	mem := memfs.New()
 	fs := faultfs.New(mem)
 	c := topicConfig(1 << 20)
@@ -227,6 +233,7 @@ func TestRollOnAFullDiskLeavesNoIncompleteTimeIndex(t *testing.T) {
 
 // On a full disk, appends are rejected while reads and restarts still work. Appends succeed again once there is space.
 func TestFullDiskRejectsAppendsUntilSpaceIsFreed(t *testing.T) {
+	t.Parallel()
 	mem := memfs.New()
 	c := topicConfig(5000)
 	c.FileDeleteDelayMs = 0
@@ -268,6 +275,7 @@ func TestFullDiskRejectsAppendsUntilSpaceIsFreed(t *testing.T) {
 }
 
 func TestFailedCreateLeavesNoDirectory(t *testing.T) {
+	t.Parallel()
 	mem := memfs.New()
 	m := mustOpen(t, testOptions(mem, topicConfig(5000), "/data"))
 	mem.SetCapacity(0)

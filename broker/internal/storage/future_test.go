@@ -17,6 +17,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -79,7 +80,8 @@ func promote(t *testing.T, f *Future) *Log {
 // The test applies random operations and crashes to a log while it is being moved. The promoted copy must equal the
 // source log.
 func TestFutureLogMatchesSourceAfterRandomOperations(t *testing.T) {
-	for seed := range uint64(60) {
+	t.Parallel()
+	for seed := range testtier.Pick[uint64](6, 60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng, fs, epoch := rand.New(rand.NewPCG(seed, 0)), memfs.New(), kafka.LeaderEpoch(0)
 			m, l := openMoving(t, fs)
@@ -186,6 +188,7 @@ func verifyMoved(t *testing.T, fs *memfs.FS, acked int64, after any) {
 }
 
 func TestMoveSurvivesAPowerFailureAtAnyMoment(t *testing.T) {
+	t.Parallel()
 	mem := memfs.New()
 	fs := faultfs.New(mem)
 	m, _ := openMoving(t, fs)
@@ -205,16 +208,17 @@ func TestMoveSurvivesAPowerFailureAtAnyMoment(t *testing.T) {
 	})
 	must(t, moveWorkload(m, &acked))
 	mustClose(t, m)
-	for _, verify := range crashes {
-		verify()
+	for i := 0; i < len(crashes); i += faultStride(7) {
+		crashes[i]()
 	}
-	t.Log(len(crashes), "power failures")
+	t.Log(len(crashes)/faultStride(7), "power failures")
 }
 
 func TestMoveSurvivesAnyIOError(t *testing.T) {
+	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
 		for _, cause := range []error{syscall.EIO, syscall.ENOSPC, syscall.EMFILE} {
-			for n := 1; ; n++ {
+			for n := 1; ; n += faultStride(19) {
 				mem := memfs.New()
 				fs := faultfs.New(mem)
 				m, _ := openMoving(t, fs)
@@ -228,7 +232,7 @@ func TestMoveSurvivesAnyIOError(t *testing.T) {
 				verifyMoved(t, mem, acked.Load(), fmt.Sprint(cause, " of operation ", n))
 				if injected.Hits() == 0 {
 					must(t, err)
-					t.Log(n, "times", cause)
+					t.Log(n/faultStride(19), "times", cause)
 					break
 				}
 			}
@@ -237,6 +241,7 @@ func TestMoveSurvivesAnyIOError(t *testing.T) {
 }
 
 func TestMovePreservesLeaderEpochAndProducerState(t *testing.T) {
+	t.Parallel()
 	fs := memfs.New()
 	m, l := openMoving(t, fs)
 	idempotent := func() record.Batch {
@@ -265,6 +270,7 @@ func TestMovePreservesLeaderEpochAndProducerState(t *testing.T) {
 }
 
 func TestFutureLogIsNotPromotedWhileSourceDirectoryIsOffline(t *testing.T) {
+	t.Parallel()
 	fs := faultfs.New(memfs.New())
 	m, l := openMoving(t, fs)
 	mustAppend(t, l, newBatch(1, 10, 1))
@@ -284,6 +290,7 @@ func TestFutureLogIsNotPromotedWhileSourceDirectoryIsOffline(t *testing.T) {
 }
 
 func TestMissingLogIsReportedAsLostUnlessDeleted(t *testing.T) {
+	t.Parallel()
 	for name, test := range map[string]struct {
 		remove func(*Manager, vfs.FS, *Log) error
 		lost   bool
@@ -316,6 +323,7 @@ func TestMissingLogIsReportedAsLostUnlessDeleted(t *testing.T) {
 }
 
 func TestRemovingLogCancelsItsMove(t *testing.T) {
+	t.Parallel()
 	for want, remove := range map[string]func(*Manager, kafka.TopicPartition) error{"": (*Manager).Delete, "/a-stray": (*Manager).SetAside} {
 		fs := memfs.New()
 		m, _ := openMoving(t, fs)

@@ -396,7 +396,7 @@ func (lm *logModel) checkTimestamp(t *rapid.T, timestamp int64) {
 }
 
 func TestLogMatchesInMemoryModel(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	checkProperty(t, 40, func(t *rapid.T) {
 		c := topicConfig(rapid.SampledFrom([]int{900, 3000, 1 << 20}).Draw(t, "segment.bytes"))
 		c.IndexIntervalBytes = rapid.SampledFrom([]int{0, 100, 500, 4096}).Draw(t, "index.interval.bytes")
 		c.SegmentIndexBytes = rapid.SampledFrom([]int{48, 200, 1 << 20}).Draw(t, "segment.index.bytes")

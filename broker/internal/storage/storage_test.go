@@ -124,6 +124,7 @@ func readAll(t testing.TB, l *Log, from kafka.Offset) []record.Batch {
 }
 
 func TestAppendedRecordsAreReadBackAfterRestart(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	for _, segmentBytes := range []int{1 << 30, 5000} {
 		t.Run(fmt.Sprint(segmentBytes), func(t *testing.T) {
@@ -199,6 +200,7 @@ func (m *Manager) removeAllDeleted() {
 
 // A partition directory may be a symbolic link to another disk.
 func TestSymlinkedPartitionDirectoryIsOpened(t *testing.T) {
+	t.Parallel()
 	dir, elsewhere := t.TempDir(), t.TempDir()
 	o := testOptions(vfs.Default, topicConfig(1<<20), dir)
 	m := mustOpen(t, o)

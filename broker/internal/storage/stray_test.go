@@ -51,6 +51,7 @@ func checkRecords(t *testing.T, l *Log, want kafka.Offset) {
 
 // A log becomes stray if the cluster metadata is temporarily lost. It is restored when its topic ID reappears.
 func TestStrayLogIsRestoredForItsTopicID(t *testing.T) {
+	t.Parallel()
 	o := testOptions(memfs.New(), topicConfig(400), "/a", "/b")
 	id := createStray(t, o)
 	m := mustOpen(t, o)
@@ -76,6 +77,7 @@ func TestStrayLogIsRestoredForItsTopicID(t *testing.T) {
 
 // A startup without the metadata log directory may have created an empty log for the partition.
 func TestStrayLogReplacesEmptyLog(t *testing.T) {
+	t.Parallel()
 	for _, empty := range []string{"/a/orders-3", "/b/orders-3"} {
 		fs := memfs.New()
 		id := createStray(t, testOptions(fs, topicConfig(400), "/a"))
@@ -97,6 +99,7 @@ func TestStrayLogReplacesEmptyLog(t *testing.T) {
 
 // If both the current and the stray log have records, only an operator can decide which one to keep.
 func TestStrayLogDoesNotReplaceLogWithRecords(t *testing.T) {
+	t.Parallel()
 	fs := memfs.New()
 	id := createStray(t, testOptions(fs, topicConfig(400), "/a"))
 	o := testOptions(fs, topicConfig(400), "/b")
@@ -127,6 +130,7 @@ func TestStrayLogDoesNotReplaceLogWithRecords(t *testing.T) {
 // After any I/O error or power failure during the restore of a stray log, the next attempt must find every record
 // exactly once.
 func TestStrayLogRestoreIsIdempotent(t *testing.T) {
+	t.Parallel()
 	base := memfs.New()
 	id := createStray(t, testOptions(base, topicConfig(400), "/a"))
 	base = base.CrashClone(memfs.CrashOptions{KeepPercent: 100})
@@ -134,7 +138,7 @@ func TestStrayLogRestoreIsIdempotent(t *testing.T) {
 	for cause, kinds := range map[error][]faultfs.Kind{ // The transient errors are not injected into syncs, because a failed sync is always permanent.
 		syscall.EIO: nil, syscall.ENOSPC: {faultfs.Create, faultfs.Write, faultfs.Rename}, syscall.EMFILE: {faultfs.Open, faultfs.Create},
 	} {
-		for n, hit := 1, true; hit; n++ {
+		for n, hit := 1, true; hit; n += faultStride(3) {
 			fs := base.CrashClone(memfs.CrashOptions{KeepPercent: 100})
 			faulty := faultfs.New(fs)
 			m := mustOpen(t, testOptions(faulty, topicConfig(400), "/a"))
@@ -176,6 +180,7 @@ func TestStrayLogRestoreIsIdempotent(t *testing.T) {
 // Logs are marked as stray during startup, which must succeed on a full disk. The directory is renamed later, when a
 // new topic with the same name needs it.
 func TestMarkStrayOnFullDisk(t *testing.T) {
+	t.Parallel()
 	for _, cause := range []error{syscall.ENOSPC, syscall.EMFILE} {
 		mem := memfs.New()
 		fs := faultfs.New(mem)
@@ -207,6 +212,7 @@ func TestMarkStrayOnFullDisk(t *testing.T) {
 }
 
 func TestIsSystemDir(t *testing.T) {
+	t.Parallel()
 	for name, want := range map[string]bool{
 		"lost+found": true, ".snapshot": true, ".Trash": true, ".Trash-1000": true, "..data": true, "..2026_12_17_20_57_40.123": true,
 		"orders-0": false, ".orders-0": false, ".Trash-0": false, "photos": false, "__cluster_metadata-0": false, "orders-0.0123456789abcdef0123456789abcdef-stray": false,

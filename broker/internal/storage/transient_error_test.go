@@ -200,10 +200,11 @@ func (p *retryingClient) run() {
 // The test injects a transient error into each file operation in turn. Retries must succeed, the log directory must
 // stay online, and the log must have only valid records, also after a power failure.
 func TestOperationsSucceedAfterTransientIOError(t *testing.T) {
+	t.Parallel()
 	for _, cause := range []error{syscall.EMFILE, syscall.ENOSPC} {
 		for _, times := range []int{1, 3} {
 			t.Run(fmt.Sprintf("%v, %d times", cause, times), func(t *testing.T) {
-				for n := 0; ; n++ {
+				for n := 0; ; n += faultStride(7) {
 					if !runWithTransientFault(t, n, times, cause) || t.Failed() {
 						return
 					}

@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -170,7 +171,7 @@ func TestLowerOffsets(t *testing.T) {
 	}
 	seed := uint64(0)
 	fsys.SetHook(func(op faultfs.Op) {
-		for range 20 {
+		for range testtier.Pick(3, 20) {
 			seed++
 			got, err := ReadOffsets(mem.CrashClone(memfs.CrashOptions{Seed: seed, KeepPercent: 60, TearPercent: 60}), path)
 			check(op, got, err, false)

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/compress"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -237,6 +238,7 @@ func BenchmarkPass(b *testing.B) {
 // Record timestamps are encoded relative to the delete horizon, so compaction can make a batch larger than a producer
 // is allowed to send.
 func TestBatchEnlargedByDeleteHorizonCanBeCleaned(t *testing.T) {
+	testtier.RequireFull(t)
 	build := func(codec compress.Codec, horizonMs int64, value []byte) record.Batch {
 		o := record.NewOptions(0)
 		o.Codec, o.HasDeleteHorizon, o.DeleteHorizonMs = codec, horizonMs > 0, horizonMs
