@@ -18,11 +18,11 @@ func newACLs(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "acls",
 		Aliases: []string{"acl"},
-		Short:   "Say who may do what, and find out why",
-		Long: `Say who may do what, and find out why.
+		Short:   "Manage ACLs and explain authorization decisions",
+		Long: `Manage ACLs and explain authorization decisions.
 
 An ACL allows or denies an operation on some resources to a principal: User:alice, or
-just alice; 'User:*' is everybody. What one ACL denies, no other allows. A producer
+just alice; 'User:*' is any user. A deny ACL overrides allow ACLs. A producer
 needs write on its topics and its transactional id, a consumer read on its topics and
 its group. Both imply describe.`,
 		Example: `  moldau acls allow shop write --topic orders
@@ -30,19 +30,18 @@ its group. Both imply describe.`,
   moldau acls list --topic orders
   moldau acls explain billing write --topic orders`,
 	}
-	t := newNoun(env, cmd)
+	t := newCommandGroup(env, cmd)
 	cmd.AddCommand(t.newACLsList(), t.newACLsAdd(acl.Allow), t.newACLsAdd(acl.Deny), t.newACLsRemove(), t.newACLsExplain())
 	return cmd
 }
 
-func (t *tool) newACLsList() *cobra.Command {
-	var on aclResources
+func (t *commandGroup) newACLsList() *cobra.Command {
+	var on aclResourceFlags
 	cmd := &cobra.Command{
 		Use:     "list [PRINCIPAL]",
 		Aliases: []string{"ls"},
-		Short:   "List ACLs: all, or those that bear on a principal or a resource",
-		Long: `List ACLs: all, or those that bear on a principal or a resource. These include the ones
-for everybody, for all resources, and for prefixes of the name.`,
+		Short:   "List all ACLs, or those that apply to a principal or a resource",
+		Long:    "List all ACLs, or those that apply to a principal or a resource. This includes ACLs\nfor any user, for all resources, and for prefixes of the name.",
 		Example: `  moldau acls list
   moldau acls list alice --topic orders -o json`,
 		Args: cmdline.Args(0, 1),
@@ -60,13 +59,13 @@ for everybody, for all resources, and for prefixes of the name.`,
 	return cmd
 }
 
-// aclResources are the flags that name resources.
-type aclResources struct {
+// aclResourceFlags holds the flags that name ACL resources.
+type aclResourceFlags struct {
 	names             [kmsg.ACLResourceTypeUser + 1][]string
 	cluster, prefixed bool
 }
 
-func (r *aclResources) addFlags(cmd *cobra.Command) {
+func (r *aclResourceFlags) addFlags(cmd *cobra.Command) {
 	for t, what := range map[kmsg.ACLResourceType]string{
 		kmsg.ACLResourceTypeTopic: "the topic of this `name`", kmsg.ACLResourceTypeGroup: "the group of this `name`",
 		kmsg.ACLResourceTypeTransactionalId: "the transactions of this `id`", kmsg.ACLResourceTypeDelegationToken: "the delegation token of this `id`",
@@ -77,7 +76,7 @@ func (r *aclResources) addFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&r.cluster, "cluster", false, "on the cluster as a whole")
 }
 
-func (r *aclResources) patterns() (all []acl.Pattern) {
+func (r *aclResourceFlags) patterns() (all []acl.Pattern) {
 	for t, names := range r.names {
 		for _, name := range names {
 			p := acl.Pattern{Type: kmsg.ACLResourceType(t), Name: name, PatternType: acl.Literal}
@@ -96,15 +95,15 @@ func (r *aclResources) patterns() (all []acl.Pattern) {
 	return all
 }
 
-// covering keeps the ACLs that cover one of the resources; all, if none is named.
-func (r *aclResources) covering(all []acl.Binding) []acl.Binding {
+// covering returns the ACLs that cover at least one of the resources. If no resource is named, it returns all ACLs.
+func (r *aclResourceFlags) covering(all []acl.Binding) []acl.Binding {
 	named := r.patterns()
 	return slices.DeleteFunc(all, func(b acl.Binding) bool {
 		return named != nil && !slices.ContainsFunc(named, func(p acl.Pattern) bool { return b.Type == p.Type && b.Covers(p.Name) })
 	})
 }
 
-// aclPrincipal takes a name without a type for a user's.
+// aclPrincipal adds the type "User:" to a principal name that has no type.
 func aclPrincipal(name string) string {
 	if strings.Contains(name, ":") {
 		return name
@@ -112,21 +111,21 @@ func aclPrincipal(name string) string {
 	return "User:" + name
 }
 
-// aclOperations reads a list such as read,DescribeConfigs,ALTER_CONFIGS.
-func aclOperations(list string) (ops []kmsg.ACLOperation, err error) {
-	bare, words := strings.NewReplacer("-", "", "_", "").Replace, operationWords(-1)
+// parseACLOperations parses a list such as "read,DescribeConfigs,ALTER_CONFIGS".
+func parseACLOperations(list string) (ops []kmsg.ACLOperation, err error) {
+	bare, words := strings.NewReplacer("-", "", "_", "").Replace, ACLOperationNames(-1)
 	for word := range strings.SplitSeq(list, ",") {
 		i := slices.IndexFunc(words, func(w string) bool { return strings.EqualFold(bare(w), bare(word)) })
 		if i < 0 {
-			return nil, cmdline.Usagef("%q is no operation: there are %s", word, strings.Join(words, ", "))
+			return nil, cmdline.Usagef("%q is not an operation: use %s", word, strings.Join(words, ", "))
 		}
 		ops = append(ops, kmsg.ACLOperationAll+kmsg.ACLOperation(i))
 	}
 	return ops, nil
 }
 
-// operationWords names the operations whose bits are set.
-func operationWords(bits int32) (words []string) {
+// ACLOperationNames returns the names of the operations whose bits are set. Pass -1 to get all names.
+func ACLOperationNames(bits int32) (words []string) {
 	for op := kmsg.ACLOperationAll; op <= acl.TwoPhaseCommit; op++ {
 		if bits&(1<<op) != 0 {
 			words = append(words, acl.Word(op))
@@ -135,7 +134,7 @@ func operationWords(bits int32) (words []string) {
 	return words
 }
 
-// readACLs returns all ACLs, in order.
+// readACLs returns all ACLs, sorted.
 func readACLs(ctx context.Context, from kmsg.Requestor) ([]acl.Binding, error) {
 	resp, err := acl.Everything().Request().RequestWith(ctx, from)
 	if err == nil {
@@ -147,8 +146,8 @@ func readACLs(ctx context.Context, from kmsg.Requestor) ([]acl.Binding, error) {
 	return slices.SortedFunc(slices.Values(acl.Described(resp)), acl.Binding.Compare), nil
 }
 
-// listedACL is an ACL in JSON.
-type listedACL struct {
+// ACL is an access control entry together with its resource pattern.
+type ACL struct {
 	Permission   string `json:"permission"`
 	Principal    string `json:"principal"`
 	Operation    string `json:"operation"`
@@ -158,16 +157,16 @@ type listedACL struct {
 	Host         string `json:"host"`
 }
 
-func listACLs(all []acl.Binding) []listedACL {
-	listed := []listedACL{}
+func toACLs(all []acl.Binding) []ACL {
+	listed := []ACL{}
 	for _, b := range all {
-		listed = append(listed, listedACL{b.Permission.String(), b.Principal, acl.Name(b.Operation), b.Type.String(), b.Name, b.PatternType.String(), b.Host})
+		listed = append(listed, ACL{b.Permission.String(), b.Principal, acl.Name(b.Operation), b.Type.String(), b.Name, b.PatternType.String(), b.Host})
 	}
 	return listed
 }
 
 func (s *session) writeACLs(all []acl.Binding) error {
-	return s.out.Write(listACLs(all), s.aclTable(all).Write)
+	return s.out.Write(toACLs(all), s.aclTable(all).Write)
 }
 
 func (s *session) aclTable(all []acl.Binding) *cmdline.Table {

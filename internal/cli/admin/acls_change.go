@@ -16,15 +16,15 @@ import (
 	"moldau.dev/moldau/internal/kafka/acl"
 )
 
-// aclChange are the flags of the commands that change ACLs.
+// aclChange holds the flags of the commands that change ACLs.
 type aclChange struct {
-	aclResources
+	aclResourceFlags
 	hosts  []string
 	dryRun bool
 }
 
 func (c *aclChange) addFlags(cmd *cobra.Command) {
-	c.aclResources.addFlags(cmd)
+	c.aclResourceFlags.addFlags(cmd)
 	cmd.Flags().BoolVar(&c.prefixed, "prefixed", false, "the names are prefixes")
 	named := func([]string) bool { return !c.cluster || len(c.patterns()) > 1 }
 	cmdline.OnlyIf(cmd, named, "on --cluster, which has no name", "prefixed")
@@ -32,14 +32,14 @@ func (c *aclChange) addFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&c.dryRun, "dry-run", false, "show the ACLs, and change nothing")
 }
 
-func (t *tool) newACLsAdd(permission kmsg.ACLPermissionType) *cobra.Command {
+func (t *commandGroup) newACLsAdd(permission kmsg.ACLPermissionType) *cobra.Command {
 	var c aclChange
 	verb := acl.Word(permission)
 	cmd := &cobra.Command{
 		Use:   verb + " PRINCIPAL OPERATION[,OPERATION]...",
 		Short: "Add ACLs that " + verb + " operations on resources",
 		Long: "Add an ACL for each operation on each resource, and wait until the brokers have them.\n" +
-			"The name '*' stands for all resources of a type. Flags may be repeated.\n\n" + human.Wrap("Operations: "+strings.Join(operationWords(-1), ", ")+".", 88, ""),
+			"The name '*' stands for all resources of a type. Flags may be repeated.\n\n" + human.Wrap("Operations: "+strings.Join(ACLOperationNames(-1), ", ")+".", 88, ""),
 		Example: strings.ReplaceAll(`  moldau acls VERB billing read --topic orders --group billing
   moldau acls VERB shop write --topic shop. --transactional-id shop- --prefixed
   moldau acls VERB '*' describe,describe-configs --cluster --host 10.1.0.0/16`, "VERB", verb),
@@ -49,7 +49,7 @@ func (t *tool) newACLsAdd(permission kmsg.ACLPermissionType) *cobra.Command {
 	cmd.RunE = t.run(func(ctx context.Context, s *session, args []string) error {
 		principal := aclPrincipal(args[0])
 		if !strings.HasPrefix(principal, "User:") {
-			s.env.Notef("moldau: %s is nobody, unless brokers of Apache Kafka have a principal.builder.class: a user is User:NAME, also if the name has colons", principal)
+			s.env.Notef("%s matches no user, unless brokers of Apache Kafka have a principal.builder.class: a user is User:NAME, even if the name has colons", principal)
 		}
 		wanted, err := c.bindings(permission, principal, args[1])
 		switch {
@@ -63,9 +63,9 @@ func (t *tool) newACLsAdd(permission kmsg.ACLPermissionType) *cobra.Command {
 	return cmd
 }
 
-// bindings returns the ACLs that are meant, and refuses those that brokers would take and never apply.
+// bindings expands the request into ACLs. It rejects ACLs that the brokers would accept but never apply.
 func (c *aclChange) bindings(permission kmsg.ACLPermissionType, principal, operations string) (all []acl.Binding, err error) {
-	ops, err := aclOperations(operations)
+	ops, err := parseACLOperations(operations)
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +85,7 @@ func (c *aclChange) bindings(permission kmsg.ACLPermissionType, principal, opera
 		}
 	}
 	if all == nil {
-		return nil, cmdline.Usagef("say on what: --topic, --group, --transactional-id, --cluster, --user or --delegation-token")
+		return nil, cmdline.Usagef("name a resource: --topic, --group, --transactional-id, --cluster, --user or --delegation-token")
 	}
 	return all, nil
 }
@@ -93,16 +93,16 @@ func (c *aclChange) bindings(permission kmsg.ACLPermissionType, principal, opera
 func checkEffect(b acl.Binding) error {
 	has := acl.Operations(b.Type) | 1<<kmsg.ACLOperationAll
 	if b.Type == kmsg.ACLResourceTypeCluster {
-		has |= 1 << kmsg.ACLOperationDelete // Of any topic. Answers never tell of it.
+		has |= 1 << kmsg.ACLOperationDelete // Delete on the cluster allows deleting any topic, although brokers never list that operation.
 	}
-	_, noAddress := netip.ParseAddr(b.Host)
+	_, addrErr := netip.ParseAddr(b.Host)
 	switch {
 	case has&(1<<b.Operation) == 0:
-		return cmdline.Usagef("a %s has no operation %s, only %s", acl.Word(b.Type), acl.Word(b.Operation), strings.Join(operationWords(has), ", "))
+		return cmdline.Usagef("a %s has no operation %s, only %s", acl.Word(b.Type), acl.Word(b.Operation), strings.Join(ACLOperationNames(has), ", "))
 	case strings.HasSuffix(b.Name, "*") && (b.Name != acl.Wildcard || b.PatternType == acl.Prefixed):
-		return cmdline.Usagef("the * of %q would be taken as it stands: give the beginning of the names and --prefixed, or '*' alone", b.Name)
-	case noAddress != nil && b.Host != acl.Wildcard && !b.HasRange():
-		return cmdline.Usagef("brokers do not look up names such as %q: give an IP address, or a range such as 10.0.0.0/8", b.Host)
+		return cmdline.Usagef("the * in %q would be matched literally: give the prefix and --prefixed, or '*' alone", b.Name)
+	case addrErr != nil && b.Host != acl.Wildcard && !b.HasRange():
+		return cmdline.Usagef("brokers do not resolve host names such as %q: give an IP address, or a range such as 10.0.0.0/8", b.Host)
 	}
 	return nil
 }
@@ -121,16 +121,13 @@ func (s *session) createACLs(ctx context.Context, wanted []acl.Binding) error {
 	})
 }
 
-func (t *tool) newACLsRemove() *cobra.Command {
+func (t *commandGroup) newACLsRemove() *cobra.Command {
 	var r aclsRemove
 	cmd := &cobra.Command{
 		Use:     "remove [PRINCIPAL [OPERATION[,OPERATION]...]]",
 		Aliases: []string{"rm", "delete"},
 		Short:   "Remove ACLs",
-		Long: `Remove the ACLs that allow, or with --deny those that deny, as they were given: removing
-read leaves all, and removing a name leaves its prefixes. What is not said selects any.
-
-At a terminal it shows them and asks; elsewhere it wants -y.`,
+		Long:    "Remove allow ACLs, or deny ACLs with --deny. ACLs must match exactly: removing the\noperation read keeps an ACL for the operation all, and removing a name keeps ACLs for its\nprefixes. An omitted argument matches any value.\n\nAt a terminal the command shows the ACLs and asks for confirmation. Elsewhere it needs -y.",
 		Example: `  moldau acls remove billing read --topic orders
   moldau acls remove alice -y
   moldau acls remove --deny --topic shop. --prefixed --dry-run`,
@@ -155,15 +152,15 @@ func (r *aclsRemove) run(ctx context.Context, s *session, args []string) error {
 	case err != nil:
 		return err
 	case len(selected) == 0:
-		return cmdline.WithHint(errors.New("there is no such ACL"), "'moldau acls list' lists them; mind --deny and --prefixed")
+		return cmdline.WithHint(errors.New("there is no such ACL"), "'moldau acls list' lists them; check --deny and --prefixed")
 	case r.dryRun:
 		return s.writeACLs(selected)
 	}
 	req, texts := kmsg.NewPtrDeleteACLsRequest(), []string{}
-	for _, b := range selected { // Just what was shown, whatever has been added since.
+	for _, b := range selected { // Exact filters keep ACLs that were added after planning.
 		req.Filters, texts = append(req.Filters, kmsg.DeleteACLsRequestFilter(b.Filter())), append(texts, b.String())
 	}
-	if err := r.confirm.Ask(ctx, "Remove %s (%s)?", human.Count(len(selected), "ACL"), some(texts)); err != nil {
+	if err := r.confirm.Ask(ctx, "Remove %s (%s)?", human.Count(len(selected), "ACL"), abbreviateList(texts)); err != nil {
 		return err
 	}
 	resp, err := req.RequestWith(ctx, s.client)
@@ -182,7 +179,7 @@ func (r *aclsRemove) selected(ctx context.Context, s *session, args []string) (_
 	}
 	var ops []kmsg.ACLOperation
 	if len(args) > 1 {
-		if ops, err = aclOperations(args[1]); err != nil {
+		if ops, err = parseACLOperations(args[1]); err != nil {
 			return nil, err
 		}
 	}
@@ -190,27 +187,27 @@ func (r *aclsRemove) selected(ctx context.Context, s *session, args []string) (_
 	return slices.DeleteFunc(all, func(b acl.Binding) bool {
 		return r.deny != (b.Permission == acl.Deny) || r.prefixed && patterns == nil && b.PatternType != acl.Prefixed ||
 			len(args) > 0 && b.Principal != aclPrincipal(args[0]) ||
-			leavesOut(ops, b.Operation) || leavesOut(patterns, b.Pattern) || leavesOut(r.hosts, b.Host)
+			excludes(ops, b.Operation) || excludes(patterns, b.Pattern) || excludes(r.hosts, b.Host)
 	}), err
 }
 
-// leavesOut reports whether some are named, and this is not among them.
-func leavesOut[T comparable](named []T, this T) bool {
-	return len(named) > 0 && !slices.Contains(named, this)
+// excludes reports whether filter is not empty and does not contain value.
+func excludes[T comparable](named []T, value T) bool {
+	return len(named) > 0 && !slices.Contains(named, value)
 }
 
-// finishACLs tells what came of each ACL that it was to add or remove, once the brokers know.
-func (s *session) finishACLs(ctx context.Context, asked []acl.Binding, verb string, result func(i int) (code int16, message *string)) error {
+// finishACLs waits until the brokers have applied the changes, and returns the ACLs that were added or removed.
+func (s *session) finishACLs(ctx context.Context, requested []acl.Binding, verb string, result func(i int) (code int16, message *string)) error {
 	var done []acl.Binding
 	var failed failures
-	for i, b := range asked {
+	for i, b := range requested {
 		code, message := result(i)
-		if failed.add(cmdline.KafkaError(kerr.ErrorForCode(code), pointee(message)), "%s %v", verb, b); code == 0 {
+		if failed.add(cmdline.KafkaError(kerr.ErrorForCode(code), orEmpty(message)), "%s %v", verb, b); code == 0 {
 			done = append(done, b)
 		}
 	}
-	awaitListed(ctx, s, readACLs, func(has []acl.Binding) bool {
+	awaitAllBrokers(ctx, s, readACLs, func(has []acl.Binding) bool {
 		return !slices.ContainsFunc(done, func(b acl.Binding) bool { return slices.Contains(has, b) != (verb == "add") })
 	})
-	return s.finish(s.out.Write(listACLs(done), s.aclTable(done).WriteDone), failed)
+	return s.finish(s.out.Write(toACLs(done), s.aclTable(done).WriteDone), failed)
 }

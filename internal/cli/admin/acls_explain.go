@@ -16,14 +16,12 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-func (t *tool) newACLsExplain() *cobra.Command {
+func (t *commandGroup) newACLsExplain() *cobra.Command {
 	var e aclsExplain
 	cmd := &cobra.Command{
 		Use:   "explain PRINCIPAL OPERATION",
-		Short: "Say whether a principal may do something, and which rule decides",
-		Long: `Say whether a principal may do an operation on a resource, which rule decides, and what
-would change a denial; then list the resource's ACLs. It decides with the brokers' own
-code, by the cluster's ACLs and the settings of its first broker.`,
+		Short: "Show whether a principal may do an operation, and which rule decides",
+		Long:  "Show whether a principal may do an operation on a resource, which rule decides, and how\nto change a denial. Then list the ACLs of the resource. The decision uses the brokers' own\ncode, the cluster's ACLs and the settings of its first broker.",
 		Example: `  moldau acls explain billing read --topic orders
   moldau acls explain User:CN=ops alter --cluster --host 10.1.2.3 -o json`,
 		Args: cmdline.Args(2, 2),
@@ -35,17 +33,17 @@ code, by the cluster's ACLs and the settings of its first broker.`,
 }
 
 type aclsExplain struct {
-	aclResources
+	aclResourceFlags
 	host string
 }
 
-// explanation is a decision in JSON.
-type explanation struct {
-	Allowed bool        `json:"allowed"`
-	Rule    string      `json:"rule"`
-	Hint    string      `json:"hint,omitempty"`
-	Notes   []string    `json:"notes,omitempty"`
-	ACLs    []listedACL `json:"acls"`
+// ACLExplanation is an authorization decision, with the rule that decided and the ACLs of the resource.
+type ACLExplanation struct {
+	Allowed bool     `json:"allowed"`
+	Rule    string   `json:"rule"`
+	Hint    string   `json:"hint,omitempty"`
+	Notes   []string `json:"notes,omitempty"`
+	ACLs    []ACL    `json:"acls"`
 }
 
 func (e *aclsExplain) run(ctx context.Context, s *session, args []string) error {
@@ -66,17 +64,17 @@ func (e *aclsExplain) run(ctx context.Context, s *session, args []string) error 
 		notes = append(notes, "it may depend on the client's address: give --host")
 	}
 	if d.Reason == acl.NoneAllows && policy.AllowIfNoACL {
-		notes = append(notes, config.AllowIfNoACLKey+" opens only resources that have no ACL for anybody")
+		notes = append(notes, config.AllowIfNoACLKey+" applies only to resources that have no ACL at all")
 	}
-	told, verdict := explanation{Allowed: d.Allowed, Rule: d.String(), Notes: notes, ACLs: listACLs(all)}, "Allowed"
+	result, decision := ACLExplanation{Allowed: d.Allowed, Rule: d.String(), Notes: notes, ACLs: toACLs(all)}, "Allowed"
 	if !d.Allowed {
-		told.Hint, verdict = s.env.Suggest(action.Hint(d)), "Denied"
+		result.Hint, decision = s.env.Suggest(action.Hint(d)), "Denied"
 	}
-	return s.out.Write(told, func() error {
+	return s.out.Write(result, func() error {
 		facts := cmdline.NewFacts(s.env)
-		facts.Add(verdict, fmt.Sprintf("%s %s on %v", action.Principal, acl.Name(action.Operation), action.Resource))
-		if facts.Add("Rule", told.Rule); !d.Allowed {
-			facts.Add("To change", told.Hint)
+		facts.Add(decision, fmt.Sprintf("%s %s on %v", action.Principal, acl.Name(action.Operation), action.Resource))
+		if facts.Add("Rule", result.Rule); !d.Allowed {
+			facts.Add("To change", result.Hint)
 		}
 		for _, note := range notes {
 			facts.Add("Note", note)
@@ -89,7 +87,7 @@ func (e *aclsExplain) run(ctx context.Context, s *session, args []string) error 
 }
 
 func (e *aclsExplain) action(args []string) (none acl.Action, err error) {
-	ops, err := aclOperations(args[1])
+	ops, err := parseACLOperations(args[1])
 	if err != nil {
 		return none, err
 	}
@@ -98,14 +96,15 @@ func (e *aclsExplain) action(args []string) (none acl.Action, err error) {
 		return none, cmdline.Usagef("name one operation and one resource, as in: read --topic orders")
 	}
 	if _, err := netip.ParseAddr(e.host); err != nil && e.host != "" {
-		return none, cmdline.Usagef("--host %s is no IP address", e.host)
+		return none, cmdline.Usagef("--host %s is not an IP address", e.host)
 	}
 	return acl.Action{Principal: aclPrincipal(args[0]), Host: e.host, Operation: ops[0], Resource: acl.Resource{Type: on[0].Type, Name: on[0].Name}}, nil
 }
 
-// readPolicy gives what the first broker was started with, and notes of what it does not tell.
+// readPolicy returns the authorizer settings with which the first broker was started, and notes about settings that
+// cannot be read.
 func (s *session) readPolicy(ctx context.Context) (_ acl.Policy, notes []string) {
-	unknown := []string{"super.users and " + config.AllowIfNoACLKey + " are left out: to read them takes describe-configs on the cluster"}
+	unknown := []string{"super.users and " + config.AllowIfNoACLKey + " are ignored: reading them requires describe-configs on the cluster"}
 	brokers, err := s.admin.ListBrokers(ctx)
 	if err != nil || len(brokers) == 0 {
 		return acl.Policy{}, unknown
@@ -117,11 +116,11 @@ func (s *session) readPolicy(ctx context.Context) (_ acl.Policy, notes []string)
 	set := map[string]string{}
 	for _, c := range described[0].Configs {
 		if c.Sensitive && (c.Key == config.SuperUsersKey || c.Key == config.AllowIfNoACLKey) {
-			notes = append(notes, c.Key+" is left out: the broker hides its value")
+			notes = append(notes, c.Key+" is ignored: the broker hides its value")
 		}
 		for _, synonym := range c.Synonyms {
-			if synonym.Source == kmsg.ConfigSourceStaticBrokerConfig { // Dynamic values are taken, and do nothing.
-				set[synonym.Key] = pointee(synonym.Value)
+			if synonym.Source == kmsg.ConfigSourceStaticBrokerConfig { // Brokers accept dynamic values for these keys, but ignore them.
+				set[synonym.Key] = orEmpty(synonym.Value)
 			}
 		}
 	}

@@ -25,38 +25,39 @@ func New(env *cmdline.Env) []*cobra.Command {
 	}
 }
 
-// tool is what the commands of one noun share: the world, and their flags.
-type tool struct {
+// commandGroup holds the environment and the flags that the subcommands of one top-level command share.
+type commandGroup struct {
 	env  *cmdline.Env
 	conn *cmdline.Connection
 	out  *cmdline.Output
-	// groupType is the only type of groups that the noun is about; empty is all.
+	// groupType restricts the subcommands to one group type. Empty means all types.
 	groupType string
 }
 
-// newNoun makes the command of a noun, which has only children, and their tool.
-func newNoun(env *cmdline.Env, cmd *cobra.Command) *tool {
+// newCommandGroup sets up cmd as a parent that only has subcommands, and adds the connection and output flags to it.
+func newCommandGroup(env *cmdline.Env, cmd *cobra.Command) *commandGroup {
 	cmd.Args = cmdline.Args(0, 0)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
-	return &tool{env: env, conn: cmdline.NewConnection(env, cmd), out: cmdline.NewOutput(env, cmd)}
+	return &commandGroup{env: env, conn: cmdline.NewConnection(env, cmd), out: cmdline.NewOutput(env, cmd)}
 }
 
-// namedBy has the children of a noun take its names by a flag too.
-func namedBy(noun *cobra.Command, flag string) {
-	for _, cmd := range noun.Commands() {
+// namedBy lets each subcommand of parent also accept its positional names through a flag, as Kafka's tools do.
+func namedBy(parent *cobra.Command, flag string) {
+	for _, cmd := range parent.Commands() {
 		cmdline.NamedBy(cmd, flag)
 	}
 }
 
-// session is a tool with a connection, for the time of one command.
+// session is a commandGroup that is connected to the cluster for the duration of one command.
 type session struct {
-	*tool
+	*commandGroup
 	client *kgo.Client
-	admin  uncached
+	admin  uncachedClient
 }
 
-// run makes the function of a command that works with the cluster.
-func (t *tool) run(f func(ctx context.Context, s *session, args []string) error) func(*cobra.Command, []string) error {
+// run wraps f as the RunE function of a command that needs the cluster. It connects, calls f, and converts the error of
+// f for the terminal.
+func (t *commandGroup) run(f func(ctx context.Context, s *session, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		client := t.env.Client
 		if client == nil {
@@ -72,28 +73,27 @@ func (t *tool) run(f func(ctx context.Context, s *session, args []string) error)
 		}
 		admin := kadm.NewClient(client)
 		admin.SetTimeoutMillis(int32(timeout.Milliseconds()))
-		s := &session{tool: t, client: client, admin: uncached{admin, client}}
+		s := &session{commandGroup: t, client: client, admin: uncachedClient{admin, client}}
 		if t.env.Client == nil { // Else nobody reads along.
-			defer s.watchController(cmd.Context())()
+			defer s.WatchController(cmd.Context())()
 		}
 		return t.conn.Explain(f(cmd.Context(), s, args))
 	}
 }
 
-// may reports whether it is worth asking for an extra that takes this right.
-func (s *session) may(ctx context.Context, kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) bool {
+// allowed reports whether the user has the permission for an optional request. See Options.Allowed.
+func (s *session) allowed(ctx context.Context, kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) bool {
 	return s.env.May == nil || s.env.May(ctx, kind, name, op)
 }
 
 func (s *session) mayDescribeCluster(ctx context.Context) bool {
-	return s.may(ctx, kmsg.ACLResourceTypeCluster, acl.ClusterName, kmsg.ACLOperationDescribe)
+	return s.allowed(ctx, kmsg.ACLResourceTypeCluster, acl.ClusterName, kmsg.ACLOperationDescribe)
 }
 
-// failures are the errors of the things of a command of which others may have
-// succeeded.
+// failures collects the errors of individual items in an operation whose other items may succeed.
 type failures []error
 
-// add notes that something failed, by what was tried; nil is no failure.
+// add records err, prefixed with a description of the failed step. It ignores a nil error.
 func (f *failures) add(err error, format string, args ...any) {
 	if err != nil {
 		*f = append(*f, fmt.Errorf(format+": %w", append(args, err)...))
@@ -122,9 +122,9 @@ func (s *session) finish(written error, f failures) error {
 	return s.report(f)
 }
 
-// writeNames is what -q prints of a list.
-func writeNames[T any](env *cmdline.Env, things []T, name func(T) string) error {
-	for _, thing := range things {
+// writeNames prints one name per line, for the --quiet flag.
+func writeNames[T any](env *cmdline.Env, items []T, name func(T) string) error {
+	for _, thing := range items {
 		if err := env.Printf("%s", name(thing)); err != nil {
 			return err
 		}
@@ -133,8 +133,8 @@ func writeNames[T any](env *cmdline.Env, things []T, name func(T) string) error 
 }
 
 // addQuiet adds the flag -q, --quiet to a command that lists things.
-func (t *tool) addQuiet(cmd *cobra.Command, quiet *bool) {
-	cmd.Flags().BoolVarP(quiet, "quiet", "q", false, "names only, one a line")
+func (t *commandGroup) addQuiet(cmd *cobra.Command, quiet *bool) {
+	cmd.Flags().BoolVarP(quiet, "quiet", "q", false, "print only the names, one per line")
 	cmdline.Check(cmd, func([]string) error {
 		if *quiet && t.out.JSON() {
 			return cmdline.Usagef("--quiet and -o json exclude each other")
@@ -146,12 +146,12 @@ func (t *tool) addQuiet(cmd *cobra.Command, quiet *bool) {
 // selection picks things by name or, with --regex, by regular expressions.
 type selection struct{ regex bool }
 
-func (sel *selection) addFlags(cmd *cobra.Command, things string) {
-	cmd.Flags().BoolVarP(&sel.regex, "regex", "r", false, "the arguments are regular expressions, each for whole names of "+things)
+func (sel *selection) addFlags(cmd *cobra.Command, items string) {
+	cmd.Flags().BoolVarP(&sel.regex, "regex", "r", false, "treat the arguments as regular expressions that match whole names of "+items)
 }
 
-// pick returns the names that exist and were meant, sorted, and an error for each
-// argument that means none.
+// pick returns the existing names that the selection matches, sorted, and a failure for each entry that matches none.
+// noun names the kind of resource in errors.
 func (sel *selection) pick(args, names []string, thing string) ([]string, failures, error) {
 	var picked []string
 	var failed failures
@@ -161,7 +161,7 @@ func (sel *selection) pick(args, names []string, thing string) ([]string, failur
 	for _, arg := range args {
 		if !sel.regex {
 			if !slices.Contains(names, arg) {
-				failed = append(failed, missing(thing, arg, names))
+				failed = append(failed, unknownName(thing, arg, names))
 				continue
 			}
 			picked = append(picked, arg)
@@ -193,8 +193,8 @@ type missingError struct{ text string }
 func (e missingError) Error() string        { return e.text }
 func (e missingError) Is(target error) bool { return target == ErrMissing }
 
-// missing is the error for a name that does not exist, with the nearest one.
-func missing(thing, name string, names []string) error {
+// unknownName returns the error for a name that does not exist. The hint suggests the most similar name.
+func unknownName(thing, name string, names []string) error {
 	err := missingError{fmt.Sprintf("there is no %s %q", thing, name)}
 	if near, ok := cmdline.Nearest(name, names); ok {
 		return cmdline.WithHint(err, "did you mean %s?", near)
@@ -202,8 +202,8 @@ func missing(thing, name string, names []string) error {
 	return cmdline.WithHint(err, "'moldau %ss list' lists them", thing)
 }
 
-// ids writes ids of brokers as a list.
-func ids(nodes []int32) string {
+// joinIDs formats node or partition IDs as a comma-separated list.
+func joinIDs(nodes []int32) string {
 	texts := make([]string, len(nodes))
 	for i, id := range nodes {
 		texts[i] = fmt.Sprint(id)
@@ -211,7 +211,7 @@ func ids(nodes []int32) string {
 	return strings.Join(texts, ",")
 }
 
-// topicNames are the topics there are; internal ones only if asked for.
+// topicNames returns the sorted topic names. It includes internal topics only if internal is true.
 func topicNames(details kadm.TopicDetails, internal bool) []string {
 	var names []string
 	for _, d := range details.Sorted() {

@@ -8,29 +8,29 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// nextBrokerAfter is how long a broker may be silent before the next one is asked as well.
+// nextBrokerAfter is how long requestAnyBroker waits for a response before it also tries the next broker.
 const nextBrokerAfter = time.Second
 
-// askAny returns the first answer of any broker to a request that changes nothing. The client alone
-// insists on the one that the metadata name, and without a controller those name the dead.
-// What is still under way ends with the client at the latest.
-func askAny[Req, Resp any](ctx context.Context, client *kgo.Client, req *Req, ask func(*Req, context.Context, kmsg.Requestor) (*Resp, error)) (*Resp, error) {
-	type answer struct {
+// requestAnyBroker sends a read-only request to one broker after another and returns the first successful response.
+// franz-go would insist on the broker that the metadata names, and without an active controller the metadata still
+// names dead brokers. Requests that are still in flight end when the client is closed, at the latest.
+func requestAnyBroker[Req, Resp any](ctx context.Context, client *kgo.Client, req *Req, send func(*Req, context.Context, kmsg.Requestor) (*Resp, error)) (*Resp, error) {
+	type result struct {
 		resp *Resp
 		err  error
 	}
 	brokers := append(client.DiscoveredBrokers(), client.SeedBrokers()...)
-	answers := make(chan answer, len(brokers))
+	results := make(chan result, len(brokers))
 	for next, failed := 0, 0; ; next++ {
 		if next < len(brokers) {
-			broker, own := brokers[next], *req // The client sets its version.
+			broker, reqCopy := brokers[next], *req // Copy the request, because the client sets its version.
 			go func() {
-				resp, err := ask(&own, ctx, broker)
-				answers <- answer{resp, err}
+				resp, err := send(&reqCopy, ctx, broker)
+				results <- result{resp, err}
 			}()
 		}
 		select {
-		case a := <-answers:
+		case a := <-results:
 			if failed++; a.err == nil || failed == len(brokers) {
 				return a.resp, a.err
 			}

@@ -13,8 +13,8 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-func TestTopicPartitions(t *testing.T) {
-	got, err := topicPartitions([]string{"a", "b:0,3-4"})
+func TestParseTopicPartitions(t *testing.T) {
+	got, err := ParseTopicPartitions([]string{"a", "b:0,3-4"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -22,14 +22,14 @@ func TestTopicPartitions(t *testing.T) {
 		t.Error(diff)
 	}
 	for _, args := range [][]string{{":1"}, {"a:"}, {"a:x"}, {"a:-1"}, {"a:1,"}, {"a", "a:1"}, {"a:99999999999"}} {
-		if got, err := topicPartitions(args); cmdline.ExitCode(err) != cmdline.ExitUsage {
-			t.Errorf("%q became %v, %v", args, got, err)
+		if got, err := ParseTopicPartitions(args); cmdline.ExitCode(err) != cmdline.ExitUsage {
+			t.Errorf("%q: got %v, %v, want an invalid request", args, got, err)
 		}
 	}
 }
 
-func TestParseChanges(t *testing.T) {
-	changes, err := parseChanges([]string{"a=1", "b+=x,y", "c-=z", "d=", "e=x=y"})
+func TestParseConfigChanges(t *testing.T) {
+	changes, err := ParseConfigChanges([]string{"a=1", "b+=x,y", "c-=z", "d=", "e=x=y"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,14 +41,14 @@ func TestParseChanges(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	for _, args := range [][]string{{"a"}, {"=1"}, {"+=1"}, {"a=1", "a+=2"}} {
-		if _, err := parseChanges(args); cmdline.ExitCode(err) != cmdline.ExitUsage {
-			t.Errorf("%q: %v", args, err)
+		if _, err := ParseConfigChanges(args); cmdline.ExitCode(err) != cmdline.ExitUsage {
+			t.Errorf("%q: got %v, want an invalid request", args, err)
 		}
 	}
 }
 
-func TestReadOffsetsFile(t *testing.T) {
-	got, err := readOffsetsFile("f", strings.NewReader("# plan\n\n a , 0, 5\na,1,6\n"))
+func TestParseOffsets(t *testing.T) {
+	got, err := ParseOffsets("f", strings.NewReader("# plan\n\n a , 0, 5\na,1,6\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,13 +56,13 @@ func TestReadOffsetsFile(t *testing.T) {
 		t.Error(diff)
 	}
 	for _, text := range []string{"", "# nothing", "a,0", "a,0,1,2", "a,x,1", "a,-1,1", "a,0,-1", "a,0,x"} {
-		if _, err := readOffsetsFile("f", strings.NewReader(text)); cmdline.ExitCode(err) != cmdline.ExitUsage {
-			t.Errorf("%q: %v", text, err)
+		if _, err := ParseOffsets("f", strings.NewReader(text)); cmdline.ExitCode(err) != cmdline.ExitUsage {
+			t.Errorf("%q: got %v, want an invalid request", text, err)
 		}
 	}
 }
 
-func TestSelectionsAreOfWholeNames(t *testing.T) {
+func TestSelectionMatchesWholeNames(t *testing.T) {
 	names := []string{"orders", "orders-2", "payments"}
 	for _, test := range []struct {
 		regex  bool
@@ -79,16 +79,16 @@ func TestSelectionsAreOfWholeNames(t *testing.T) {
 		sel := selection{regex: test.regex}
 		got, failed, err := sel.pick(test.args, names, "topic")
 		if err != nil || !slices.Equal(got, test.want) || len(failed) != test.failed {
-			t.Errorf("%q: got %q, %v, %v", test.args, got, failed, err)
+			t.Errorf("%q: got %q, failures %v and error %v", test.args, got, failed, err)
 		}
 	}
 	sel := selection{regex: true}
 	if _, _, err := sel.pick([]string{"("}, names, "topic"); cmdline.ExitCode(err) != cmdline.ExitUsage {
-		t.Errorf("a wrong expression: %v", err)
+		t.Errorf("invalid expression: got %v, want an invalid request", err)
 	}
 }
 
-func TestGloss(t *testing.T) {
+func TestReadableSuffixFormatsDurationsAndSizes(t *testing.T) {
 	for _, test := range []struct{ key, value, want string }{
 		{"retention.ms", "604800000", " (7d)"},
 		{"retention.ms", "-1", ""},
@@ -98,20 +98,20 @@ func TestGloss(t *testing.T) {
 		{"min.insync.replicas", "100000", ""},
 		{"retention.ms", "soon", ""},
 	} {
-		if got := gloss(test.key, test.value); got != test.want {
+		if got := readableSuffix(test.key, test.value); got != test.want {
 			t.Errorf("%s=%s: got %q, want %q", test.key, test.value, got, test.want)
 		}
 	}
 }
 
-func TestPlainText(t *testing.T) {
+func TestPlainTextStripsHTML(t *testing.T) {
 	const doc = "How <code>long</code>:\n<ul><li>a &lt; b</li><li>c</li></ul>"
 	if got, want := plainText(doc), "How long: - a < b - c"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
-func TestHealth(t *testing.T) {
+func TestTopicHealthText(t *testing.T) {
 	env := cmdline.NewEnv(nil, new(bytes.Buffer), new(bytes.Buffer))
 	partition := func(p, leader int32, isr ...int32) kadm.PartitionDetail {
 		return kadm.PartitionDetail{Partition: p, Leader: leader, Replicas: []int32{1, 2}, ISR: isr}
@@ -135,22 +135,22 @@ func TestHealth(t *testing.T) {
 	}
 }
 
-func TestWhatDiffers(t *testing.T) {
+func TestConfigEntryOverridesDefault(t *testing.T) {
 	value, other := "1", "2"
 	const topic = kmsg.ConfigResourceTypeTopic
 	for _, test := range []struct {
 		name string
-		e    entry
+		e    ConfigEntry
 		want bool
 	}{
-		{"a default", entry{Value: &value, Default: &value, source: kmsg.ConfigSourceDefaultConfig}, false},
-		{"set on the topic to the default", entry{Value: &value, Default: &value, source: kmsg.ConfigSourceDynamicTopicConfig}, true},
-		{"set on the broker to the default", entry{Value: &value, Default: &value, source: kmsg.ConfigSourceStaticBrokerConfig}, false},
-		{"set on the broker", entry{Value: &other, Default: &value, source: kmsg.ConfigSourceStaticBrokerConfig}, true},
-		{"hidden", entry{Sensitive: true, source: kmsg.ConfigSourceStaticBrokerConfig}, true},
+		{"default value", ConfigEntry{Value: &value, Default: &value, SourceCode: kmsg.ConfigSourceDefaultConfig}, false},
+		{"set on the topic to the default", ConfigEntry{Value: &value, Default: &value, SourceCode: kmsg.ConfigSourceDynamicTopicConfig}, true},
+		{"set on the broker to the default", ConfigEntry{Value: &value, Default: &value, SourceCode: kmsg.ConfigSourceStaticBrokerConfig}, false},
+		{"set on the broker", ConfigEntry{Value: &other, Default: &value, SourceCode: kmsg.ConfigSourceStaticBrokerConfig}, true},
+		{"hidden", ConfigEntry{Sensitive: true, SourceCode: kmsg.ConfigSourceStaticBrokerConfig}, true},
 	} {
-		if got := test.e.differs(topic); got != test.want {
-			t.Errorf("%s: %v", test.name, got)
+		if got := test.e.overridesDefault(topic); got != test.want {
+			t.Errorf("%s: got %v, want the opposite", test.name, got)
 		}
 	}
 }

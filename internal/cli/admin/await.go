@@ -15,33 +15,32 @@ import (
 )
 
 const (
-	// settleTimeout bounds how long a command waits for brokers to know what the
-	// controller has done.
-	settleTimeout = 30 * time.Second
-	// pollInterval is the pause between two looks.
+	// propagationTimeout limits how long an operation waits for brokers to learn of a change that the controller has
+	// made.
+	propagationTimeout = 30 * time.Second
+	// pollInterval is the delay between two polls of the cluster.
 	pollInterval = 50 * time.Millisecond
 )
 
-// awaitTopics waits until what a broker says of topics is as it should be, so
-// that the next command can rely on it. That it does not come to be is no failure
-// of this command: it says so and ends.
-func (s *session) awaitTopics(ctx context.Context, topics []string, what string, done func(kadm.TopicDetails) bool) error {
+// awaitTopics polls the metadata of the topics until done reports true, so that the next operation can rely on the
+// change. state describes the expected state in messages. A timeout causes a warning, not an error.
+func (s *session) awaitTopics(ctx context.Context, topics []string, state string, done func(kadm.TopicDetails) bool) error {
 	if len(topics) == 0 {
 		return nil
 	}
 	progress := s.env.NewProgress()
 	defer progress.Done()
-	deadline := s.env.Now().Add(settleTimeout)
+	deadline := s.env.Now().Add(propagationTimeout)
 	for {
 		details, err := s.admin.ListTopicsWithInternal(ctx, topics...)
 		if err == nil && done(details) {
 			return nil
 		}
 		if s.env.Now().After(deadline) {
-			s.env.Notef("moldau: %s still not %s after %v; 'moldau topics list' shows them", human.Count(len(topics), "topic"), what, settleTimeout)
+			s.env.Notef("%s still not %s after %v; 'moldau topics list' shows them", human.Count(len(topics), "topic"), state, propagationTimeout)
 			return nil
 		}
-		progress.Update("waiting for %s to be %s", human.Count(len(topics), "topic"), what)
+		progress.Update("waiting for %s to be %s", human.Count(len(topics), "topic"), state)
 		if err := pause.For(ctx, pollInterval); err != nil {
 			return err
 		}
@@ -61,8 +60,8 @@ func (s *session) awaitLeaders(ctx context.Context, partitions map[string]int) e
 	})
 }
 
-// awaitGone waits until deleted topics are not listed any more.
-func (s *session) awaitGone(ctx context.Context, topics []string) error {
+// awaitDeleted waits until the metadata no longer lists the deleted topics.
+func (s *session) awaitDeleted(ctx context.Context, topics []string) error {
 	return s.awaitTopics(ctx, topics, "gone", func(details kadm.TopicDetails) bool {
 		for _, topic := range topics {
 			if d, ok := details[topic]; ok && d.Err == nil {
@@ -73,15 +72,15 @@ func (s *session) awaitGone(ctx context.Context, topics []string) error {
 	})
 }
 
-// awaitListed waits until every broker lists what the controller has done, so that the next client can
-// rely on it. One that cannot be asked, or lags, is no failure of this command. done is called concurrently.
-func awaitListed[T any](ctx context.Context, s *session, list func(context.Context, kmsg.Requestor) (T, error), done func(T) bool) {
-	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
+// awaitAllBrokers polls each broker with list until done reports true, so that the next client can rely on a change. It
+// ignores brokers that fail or lag. done is called concurrently.
+func awaitAllBrokers[T any](ctx context.Context, s *session, list func(context.Context, kmsg.Requestor) (T, error), done func(T) bool) {
+	ctx, cancel := context.WithTimeout(ctx, propagationTimeout)
 	defer cancel()
-	var asking sync.WaitGroup
-	brokers, _ := s.admin.ListBrokers(ctx) // The change is made, whoever fails to confirm it.
+	var wg sync.WaitGroup
+	brokers, _ := s.admin.ListBrokers(ctx) // The change has been made, even if it cannot be confirmed.
 	for _, broker := range brokers {
-		asking.Go(func() {
+		wg.Go(func() {
 			for {
 				if listed, err := list(ctx, s.client.Broker(int(broker.NodeID))); err != nil || done(listed) || pause.For(ctx, pollInterval) != nil {
 					return
@@ -89,13 +88,13 @@ func awaitListed[T any](ctx context.Context, s *session, list func(context.Conte
 			}
 		})
 	}
-	asking.Wait()
+	wg.Wait()
 }
 
-// patiently repeats what fails because a coordinator is not there yet: the
-// offsets topic is created when the first group needs it, and read after a start. It
-// also waits for a transaction that is being ended.
-func (s *session) patiently(ctx context.Context, f func() error) error {
+// retryCoordinator repeats f while it fails because the coordinator is not ready. That happens when the first group
+// creates the offsets topic, and while a coordinator loads after a restart. It also retries while a transaction is
+// being completed. It gives up after the request timeout.
+func (s *session) retryCoordinator(ctx context.Context, f func() error) error {
 	timeout, err := s.conn.RequestTimeout()
 	if err != nil {
 		return err
@@ -104,7 +103,7 @@ func (s *session) patiently(ctx context.Context, f func() error) error {
 	defer progress.Done()
 	for deadline := s.env.Now().Add(timeout); ; {
 		err := f()
-		if !coordinatorMoves(err) && !errors.Is(err, kerr.ConcurrentTransactions) || s.env.Now().After(deadline) {
+		if !isCoordinatorError(err) && !errors.Is(err, kerr.ConcurrentTransactions) || s.env.Now().After(deadline) {
 			return err
 		}
 		progress.Update("waiting for the coordinator: %v", err)
@@ -114,11 +113,11 @@ func (s *session) patiently(ctx context.Context, f func() error) error {
 	}
 }
 
-func coordinatorMoves(err error) bool {
+func isCoordinatorError(err error) bool {
 	return errors.Is(err, kerr.CoordinatorNotAvailable) || errors.Is(err, kerr.CoordinatorLoadInProgress) || errors.Is(err, kerr.NotCoordinator)
 }
 
-// onlyIf returns an error if it is of a kind.
+// onlyIf returns err if is(err) reports true, and nil otherwise.
 func onlyIf(is func(error) bool, err error) error {
 	if is(err) {
 		return err

@@ -22,14 +22,13 @@ func newCluster(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster",
 		Short: "Show health, nodes, versions, features and disks of a cluster",
-		Long: `Show what a cluster is made of: its nodes and their health, the APIs and features it
-has, and its log directories.`,
+		Long:  "Show the nodes of a cluster and their health, its APIs and features, and its log\ndirectories.",
 		Example: `  moldau cluster status
   moldau cluster health --wait 30s
   moldau cluster nodes
   moldau cluster log-dirs`,
 	}
-	t := newNoun(env, cmd)
+	t := newCommandGroup(env, cmd)
 	cmd.AddCommand(
 		t.newClusterStatus(), t.newClusterHealth(), t.newClusterDescribe(), t.newClusterNodes(), t.newClusterFeatures(), t.newClusterAPIVersions(), t.newClusterLogDirs(),
 		t.newClusterUnregister(), t.newClusterCheckMigration(),
@@ -37,29 +36,29 @@ has, and its log directories.`,
 	return cmd
 }
 
-// node is a node of the cluster, in JSON.
-type node struct {
+// Node describes a broker or a controller.
+type Node struct {
 	NodeID     int32   `json:"nodeId"`
 	Host       string  `json:"host"`
 	Port       int32   `json:"port"`
 	Rack       *string `json:"rack"`
 	Broker     bool    `json:"broker"`
 	Controller bool    `json:"controller"`
-	// Active says that it leads the quorum of the controllers.
+	// Active indicates that the node is the active controller.
 	Active bool `json:"activeController"`
 	Fenced bool `json:"fenced"`
-	// Unreachable says that the cluster takes the broker for up, and it does not answer.
+	// Unreachable indicates that the broker is not fenced but does not respond.
 	Unreachable bool `json:"unreachable,omitempty"`
-	// Version is the release of Kafka that the broker is like.
+	// Version is the Kafka release that the broker is compatible with.
 	Version string `json:"kafkaVersion"`
 	Leaders int    `json:"leaders"`
-	// PreferredLeaders are the partitions that it leads if all brokers are up.
+	// PreferredLeaders is the number of partitions that the broker leads when all brokers are up.
 	PreferredLeaders int    `json:"preferredLeaders"`
 	Replicas         int    `json:"replicas"`
 	SizeBytes        *int64 `json:"sizeBytes"`
 }
 
-func (n *node) roles() string {
+func (n *Node) roles() string {
 	switch {
 	case n.Broker && n.Active:
 		return "broker, active controller"
@@ -74,14 +73,15 @@ func (n *node) roles() string {
 	}
 }
 
-func (n *node) address() string {
+// Address returns the node's host:port, or "" if it is unknown.
+func (n *Node) Address() string {
 	if n.Host == "" {
 		return ""
 	}
 	return net.JoinHostPort(n.Host, strconv.Itoa(int(n.Port)))
 }
 
-func (n *node) paintState(env *cmdline.Env) string {
+func (n *Node) paintState(env *cmdline.Env) string {
 	switch {
 	case n.Fenced:
 		return env.Bad("fenced")
@@ -94,22 +94,21 @@ func (n *node) paintState(env *cmdline.Env) string {
 	}
 }
 
-// overview is what a cluster says of itself.
+// overview is the information that a cluster reports about itself.
 type overview struct {
 	ClusterID string
-	Nodes     []node
+	Nodes     []Node
 	Topics    kadm.TopicDetails
-	// Features are nil where the cluster has none.
-	Features []feature
-	// Quorum is nil where the cluster does not tell.
-	Quorum *quorum
-	// MinISR is min.insync.replicas of the topics of which not all replicas are in sync, as
-	// far as it is known.
+	// Features is nil if no broker reported its features.
+	Features []Feature
+	// Quorum is nil if the cluster does not report its quorum.
+	Quorum *Quorum
+	// MinISR holds min.insync.replicas of the under-replicated topics, as far as it could be read.
 	MinISR map[string]int
 }
 
-// readOverview asks for all of it. What only newer clusters tell, or only some
-// people may know, is left out where it is not to be had.
+// readOverview reads the nodes, topics, features and quorum. It omits information that the cluster is too old to
+// provide or that the user may not read.
 func (s *session) readOverview(ctx context.Context) (*overview, error) {
 	metadata, err := s.admin.Metadata(ctx)
 	if err != nil {
@@ -120,13 +119,13 @@ func (s *session) readOverview(ctx context.Context) (*overview, error) {
 		return nil, err
 	}
 	versions, err := s.admin.ApiVersions(ctx)
-	if partial(err) != nil {
+	if ignorePartial(err) != nil {
 		return nil, err
 	}
 	for i := range o.Nodes {
 		if v, ok := versions[o.Nodes[i].NodeID]; ok && v.Err == nil {
-			o.Nodes[i].Version = release(v.Raw())
-			o.Features = features(v.Raw())
+			o.Nodes[i].Version = kafkaRelease(v.Raw())
+			o.Features = parseFeatures(v.Raw())
 		} else if ok {
 			o.Nodes[i].Unreachable = !o.Nodes[i].Fenced
 		}
@@ -136,29 +135,29 @@ func (s *session) readOverview(ctx context.Context) (*overview, error) {
 	}
 	if o.Quorum, err = s.readQuorum(ctx); err == nil {
 		o.addControllers()
-	} else if errors.Is(err, errNoController) {
-		o.Quorum = &quorum{LeaderID: -1, LeaderEpoch: -1, HighWatermark: -1, Replicas: []quorumReplica{}}
+	} else if errors.Is(err, ErrNoController) {
+		o.Quorum = &Quorum{LeaderID: -1, LeaderEpoch: -1, HighWatermark: -1, Replicas: []QuorumReplica{}}
 	}
 	return o, nil
 }
 
-// brokers are the brokers of the cluster, with those that are fenced where the
-// cluster tells (Kafka 4.0).
-func (s *session) brokers(ctx context.Context, metadata kadm.Metadata) ([]node, error) {
+// brokers returns the brokers of the cluster, sorted by ID. It includes fenced brokers if the cluster reports them
+// (Kafka 4.0 and later).
+func (s *session) brokers(ctx context.Context, metadata kadm.Metadata) ([]Node, error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.EndpointType, req.IncludeFencedBrokers = 1, true
-	resp, err := askAny(ctx, s.client, req, (*kmsg.DescribeClusterRequest).RequestWith)
+	resp, err := requestAnyBroker(ctx, s.client, req, (*kmsg.DescribeClusterRequest).RequestWith)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
-	var nodes []node
+	var nodes []Node
 	if err == nil {
 		for _, b := range resp.Brokers {
-			nodes = append(nodes, node{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack, Broker: true, Fenced: b.IsFenced})
+			nodes = append(nodes, Node{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack, Broker: true, Fenced: b.IsFenced})
 		}
 	} else {
 		for _, b := range metadata.Brokers {
-			nodes = append(nodes, node{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack, Broker: true})
+			nodes = append(nodes, Node{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack, Broker: true})
 		}
 	}
 	if len(nodes) == 0 {
@@ -173,27 +172,26 @@ func (s *session) brokers(ctx context.Context, metadata kadm.Metadata) ([]node, 
 				if slices.Contains(p.Replicas, nodes[i].NodeID) {
 					nodes[i].Replicas++
 				}
-				if preferred(p) == nodes[i].NodeID {
+				if preferredLeader(p) == nodes[i].NodeID {
 					nodes[i].PreferredLeaders++
 				}
 			}
 		}
 	}
-	slices.SortFunc(nodes, func(a, b node) int { return int(a.NodeID) - int(b.NodeID) })
+	slices.SortFunc(nodes, func(a, b Node) int { return int(a.NodeID) - int(b.NodeID) })
 	return nodes, nil
 }
 
-// addControllers marks the nodes that are controllers, and adds those that are
-// nothing else.
+// addControllers marks the nodes that are controllers, and adds the controllers that are not brokers.
 func (o *overview) addControllers() {
 	for _, r := range o.Quorum.Replicas {
 		if !r.Voter {
 			continue
 		}
-		at := slices.IndexFunc(o.Nodes, func(n node) bool { return n.NodeID == r.NodeID })
+		at := slices.IndexFunc(o.Nodes, func(n Node) bool { return n.NodeID == r.NodeID })
 		if at < 0 {
 			at = len(o.Nodes)
-			controller := node{NodeID: r.NodeID}
+			controller := Node{NodeID: r.NodeID}
 			if len(r.Endpoints) > 0 {
 				controller.Host, controller.Port = r.Endpoints[0].Host, int32(r.Endpoints[0].Port)
 			}
@@ -203,7 +201,7 @@ func (o *overview) addControllers() {
 	}
 }
 
-func (o *overview) health() (partitions int, h health) {
+func (o *overview) health() (partitions int, h TopicHealth) {
 	for _, d := range o.Topics {
 		partitions += len(d.Partitions)
 		one := healthOf(d)
@@ -213,10 +211,10 @@ func (o *overview) health() (partitions int, h health) {
 	return partitions, h
 }
 
-// release is the release of Kafka that a broker is like: that of the newest
-// metadata.version it supports or, before there was any, of the requests it has.
-func release(r *kmsg.ApiVersionsResponse) string {
-	for _, f := range features(r) {
+// kafkaRelease returns the Kafka release that a broker is compatible with. It uses the highest supported
+// metadata.version or, for brokers without that feature, the supported request versions.
+func kafkaRelease(r *kmsg.ApiVersionsResponse) string {
+	for _, f := range parseFeatures(r) {
 		if f.Feature != metadataVersion {
 			continue
 		}
@@ -227,16 +225,16 @@ func release(r *kmsg.ApiVersionsResponse) string {
 	return kversion.FromApiVersionsResponse(r).VersionGuess()
 }
 
-// metadataVersion is the feature that says which records the metadata holds.
+// metadataVersion is the feature that determines which records the metadata log may contain.
 const metadataVersion = "metadata.version"
 
-func (t *tool) newClusterDescribe() *cobra.Command {
+func (t *commandGroup) newClusterDescribe() *cobra.Command {
 	return &cobra.Command{
 		Use:     "describe",
 		Aliases: []string{"desc", "info", "show", "id"},
 		Short:   "Show the cluster in a few lines: id, controller, versions, health",
 		Long: `Show the cluster in a few lines: its id, the active controller, brokers, versions,
-the number of topics and partitions, and whether all of them are well.
+the number of topics and partitions, and whether all partitions are healthy.
 
 The version of Kafka is the release that the newest metadata.version which the
 brokers support belongs to.`,
@@ -247,18 +245,18 @@ brokers support belongs to.`,
 	}
 }
 
-// describedCluster is a cluster in JSON.
-type describedCluster struct {
-	ClusterID    string `json:"clusterId"`
-	Controller   *int32 `json:"activeController"`
-	Brokers      int    `json:"brokers"`
-	Fenced       int    `json:"fencedBrokers"`
-	Controllers  int    `json:"controllers"`
-	KafkaVersion string `json:"kafkaVersion"`
-	Metadata     *int16 `json:"metadataVersion"`
-	Topics       int    `json:"topics"`
-	Partitions   int    `json:"partitions"`
-	Health       health `json:"health"`
+// ClusterDescription summarizes a cluster. Controller and Metadata are nil if they are unknown.
+type ClusterDescription struct {
+	ClusterID    string      `json:"clusterId"`
+	Controller   *int32      `json:"activeController"`
+	Brokers      int         `json:"brokers"`
+	Fenced       int         `json:"fencedBrokers"`
+	Controllers  int         `json:"controllers"`
+	KafkaVersion string      `json:"kafkaVersion"`
+	Metadata     *int16      `json:"metadataVersion"`
+	Topics       int         `json:"topics"`
+	Partitions   int         `json:"partitions"`
+	Health       TopicHealth `json:"health"`
 }
 
 func clusterDescribe(ctx context.Context, s *session, _ []string) error {
@@ -267,7 +265,7 @@ func clusterDescribe(ctx context.Context, s *session, _ []string) error {
 		return err
 	}
 	partitions, health := o.health()
-	d := describedCluster{ClusterID: o.ClusterID, Topics: len(o.Topics), Partitions: partitions, Health: health}
+	d := ClusterDescription{ClusterID: o.ClusterID, Topics: len(o.Topics), Partitions: partitions, Health: health}
 	if o.Quorum != nil && o.Quorum.LeaderID >= 0 {
 		d.Controller = &o.Quorum.LeaderID
 	}
@@ -308,16 +306,12 @@ func clusterDescribe(ctx context.Context, s *session, _ []string) error {
 	})
 }
 
-func (t *tool) newClusterNodes() *cobra.Command {
+func (t *commandGroup) newClusterNodes() *cobra.Command {
 	return &cobra.Command{
 		Use:     "nodes",
 		Aliases: []string{"brokers", "ls", "list"},
 		Short:   "List brokers and controllers with their partitions and sizes",
-		Long: `List the brokers of the cluster and its controllers: address, rack, role, how many
-partitions each leads and has a replica of, and the size of those.
-
-A fenced broker is registered and does not serve, because it starts, stops, or
-does not reach the controller.`,
+		Long:    "List the brokers and controllers of the cluster with address, rack and role. For each\nbroker, show how many partitions it leads, how many replicas it has, and their size.\n\nA fenced broker is registered but does not serve clients, because it is starting, is\nstopping, or cannot reach the controller.",
 		Example: `  moldau cluster nodes
   moldau cluster nodes -o json | jq '.[] | select(.fenced)'`,
 		Args: cmdline.Args(0, 0),
@@ -330,7 +324,7 @@ func clusterNodes(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	if dirs, err := s.admin.DescribeAllLogDirs(ctx, nil); partial(err) == nil {
+	if dirs, err := s.admin.DescribeAllLogDirs(ctx, nil); ignorePartial(err) == nil {
 		for i := range o.Nodes {
 			if described, ok := dirs[o.Nodes[i].NodeID]; ok && described.Error() == nil {
 				size := int64(0)
@@ -346,7 +340,7 @@ func clusterNodes(ctx context.Context, s *session, _ []string) error {
 			if !n.Broker {
 				leaders, replicas = "", ""
 			}
-			table.Row(n.NodeID, n.address(), pointee(n.Rack), n.roles(), n.paintState(s.env), leaders, replicas, knownSize(orUnknown(n.SizeBytes)), n.Version)
+			table.Row(n.NodeID, n.Address(), orEmpty(n.Rack), n.roles(), n.paintState(s.env), leaders, replicas, knownSize(orUnknown(n.SizeBytes)), n.Version)
 		}
 		return table.Write()
 	})

@@ -11,57 +11,55 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-func (t *tool) newClusterCheckMigration() *cobra.Command {
+func (t *commandGroup) newClusterCheckMigration() *cobra.Command {
 	return &cobra.Command{
-		Use:   "check-migration",
-		Short: "List what an Apache Kafka cluster uses that Moldau does not have yet",
-		Long: `List what a cluster of Apache Kafka uses that Moldau does not have yet, and what would
-become of it. The exit code is 1 if there is anything, or if the cluster does not tell.
-It changes nothing. Run it before the first node of Moldau joins.`,
+		Use:     "check-migration",
+		Short:   "List features of an Apache Kafka cluster that Moldau does not support yet",
+		Long:    "List the features that an Apache Kafka cluster uses and Moldau does not support yet, with\nthe effect of a migration. The exit code is 1 if there are any, or if the check fails.\nThe command changes nothing. Run it before the first Moldau node joins.",
 		Example: `  moldau cluster check-migration -b kafka1:9092`,
 		Args:    cmdline.Args(0, 0),
 		RunE:    t.run(checkMigration),
 	}
 }
 
-// obstacle is something that does not move over to Moldau, in JSON.
-type obstacle struct {
+// MigrationObstacle is a feature that a cluster uses and Moldau does not support.
+type MigrationObstacle struct {
 	What   string   `json:"what"`
 	UsedBy []string `json:"usedBy"`
 	Effect string   `json:"effect"`
 }
 
 func checkMigration(ctx context.Context, s *session, _ []string) error {
-	found := []obstacle{}
+	found := []MigrationObstacle{}
 	var failed failures
-	for _, look := range []struct {
+	for _, check := range []struct {
 		what, effect string
 		users        func(context.Context) ([]string, error)
 	}{
-		{"tiered storage", "what is only there cannot be read", s.topicsWith("remote.storage.enable", "true")},
+		{"tiered storage", "records that exist only in remote storage cannot be read", s.topicsWith("remote.storage.enable", "true")},
 	} {
-		users, err := look.users(ctx)
-		failed.add(err, "look for %s", look.what)
+		users, err := check.users(ctx)
+		failed.add(err, "look for %s", check.what)
 		if slices.Sort(users); len(users) > 0 {
-			found = append(found, obstacle{look.what, slices.Compact(users), look.effect})
+			found = append(found, MigrationObstacle{check.what, slices.Compact(users), check.effect})
 		}
 	}
 	if len(found) > 0 {
-		failed = append(failed, cmdline.WithHint(errors.New("the cluster uses what Moldau does not have yet"), "do without it, or stay with Apache Kafka; docs/ops/migrate.md says more"))
+		failed = append(failed, cmdline.WithHint(errors.New("the cluster uses features that Moldau does not support yet"), "stop using them, or stay with Apache Kafka; see docs/ops/migrate.md"))
 	}
 	return s.finish(s.out.Write(found, func() error {
 		if len(failed) == 0 {
-			return s.env.Printf("Nothing was found that Moldau does not have")
+			return s.env.Printf("The cluster uses no feature that Moldau does not support")
 		}
 		table := cmdline.NewTable(s.env, "WHAT", "USED BY", "WITH MOLDAU")
 		for _, o := range found {
-			table.Row(o.What, some(o.UsedBy), o.Effect)
+			table.Row(o.What, abbreviateList(o.UsedBy), o.Effect)
 		}
 		return table.Write()
 	}), failed)
 }
 
-// topicsWith finds the topics, but for the cluster's own, that have a value among those of a key.
+// topicsWith returns a function that lists the non-internal topics whose configuration key contains value.
 func (s *session) topicsWith(key, value string) func(context.Context) ([]string, error) {
 	return func(ctx context.Context) (names []string, err error) {
 		topics, err := s.admin.ListTopics(ctx)

@@ -17,25 +17,20 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-// healthAgain is how often a cluster is looked at that is not well yet.
-const healthAgain = 250 * time.Millisecond
+// healthPollInterval is the delay between two health checks with --wait.
+const healthPollInterval = 250 * time.Millisecond
 
-func (t *tool) newClusterHealth() *cobra.Command {
+func (t *commandGroup) newClusterHealth() *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use:   "health",
-		Short: "Tell whether the cluster is well, by the exit code too",
-		Long: `Tell whether the cluster is well: a controller is active and hears of the others, no
-broker is fenced, every partition has a leader that can serve it and all of its replicas
-in sync, and no disk is full. The exit code is 1 if not, or if there is no cluster.
-'moldau cluster status' shows the whole page.
-
-With --wait it looks again until the cluster is well, for scripts that start one.`,
+		Short: "Check whether the cluster is healthy, and exit with 1 if not",
+		Long:  "Check whether the cluster is healthy: a controller is active and in contact with the other\ncontrollers, no broker is fenced, every partition has a working leader and all replicas\nin sync, and no disk is full. The exit code is 1 if the cluster is unhealthy or\nunreachable. 'moldau cluster status' shows the details.\n\nWith --wait the check is repeated until the cluster is healthy. Use this in scripts that\nstart a cluster.",
 		Example: `  moldau cluster health
   moldau cluster health --wait 30s && ./run-tests`,
 		Args: cmdline.Args(0, 0),
 	}
-	cmd.Flags().DurationVarP(&wait, "wait", "w", 0, "how `long` to wait for a cluster that is not well, such as 30s")
+	cmd.Flags().DurationVarP(&wait, "wait", "w", 0, "how `long` to wait for the cluster to become healthy, such as 30s")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if wait < 0 {
 			return cmdline.Usagef("--wait %v: want a time such as 30s", wait)
@@ -47,127 +42,128 @@ With --wait it looks again until the cluster is well, for scripts that start one
 		if err := t.out.Write(h, func() error { return h.facts(t.env).Write() }); err != nil {
 			return err
 		}
-		return h.err()
+		return h.Err()
 	}
 	return cmd
 }
 
-// awaitHealth looks at the cluster until it is well, or for so long. It gives what
-// it saw last, or the last error if it saw nothing.
-func (t *tool) awaitHealth(cmd *cobra.Command, args []string, wait time.Duration) (*clusterHealth, error) {
-	var seen *clusterHealth
-	look := t.run(func(ctx context.Context, s *session, _ []string) error {
+// awaitHealth checks the cluster until it is healthy or wait has elapsed. It returns the result of the last check, or
+// the error of that check.
+func (t *commandGroup) awaitHealth(cmd *cobra.Command, args []string, wait time.Duration) (*ClusterHealth, error) {
+	var health *ClusterHealth
+	check := t.run(func(ctx context.Context, s *session, _ []string) error {
 		o, err := s.readOverview(ctx)
 		if err == nil {
-			seen = s.readHealth(ctx, o)
+			health = s.readHealth(ctx, o)
 		}
 		return err
 	})
 	progress := t.env.NewProgress()
 	defer progress.Done()
 	for end := t.env.Now().Add(wait); ; {
-		seen = nil
-		err := look(cmd, args)
-		if err == nil && seen.Healthy || cmdline.ExitCode(err) == cmdline.ExitUsage || !t.env.Now().Before(end) {
-			return seen, err
+		health = nil
+		err := check(cmd, args)
+		if err == nil && health.Healthy || cmdline.ExitCode(err) == cmdline.ExitUsage || !t.env.Now().Before(end) {
+			return health, err
 		}
 		why := err
 		if why == nil {
-			why = seen.err()
+			why = health.Err()
 		}
 		progress.Update("waiting: %s", strings.ReplaceAll(why.Error(), "\n", " "))
 		select {
-		case <-time.After(healthAgain):
+		case <-time.After(healthPollInterval):
 		case <-cmd.Context().Done():
 			return nil, cmd.Context().Err()
 		}
 	}
 }
 
-// clusterHealth is how well a cluster is, in JSON.
-type clusterHealth struct {
+// ClusterHealth is the result of a health check. Partitions are named as TOPIC-PARTITION.
+type ClusterHealth struct {
 	Healthy    bool   `json:"healthy"`
 	Controller *int32 `json:"activeController"`
-	// Brokers serve, and Fenced do not.
+	// Brokers lists the brokers that serve clients, and Fenced lists the fenced brokers.
 	Brokers []int32 `json:"brokers"`
 	Fenced  []int32 `json:"fencedBrokers"`
-	// SilentVoters are controllers that the active one does not hear of.
+	// SilentVoters lists the controllers that have not recently fetched from the active controller.
 	SilentVoters []int32 `json:"silentVoters"`
-	// Offline are the partitions without a leader, or whose leader's log is offline.
+	// Offline lists the partitions that have no leader, or whose leader's log is offline.
 	Offline         []string `json:"offline"`
 	UnderReplicated []string `json:"underReplicated"`
-	// UnderMinISR are those of them that take no records with acks=all.
+	// UnderMinISR lists the under-replicated partitions that reject writes with acks=all.
 	UnderMinISR []string `json:"underMinIsr"`
-	// FullLogDirs are the log directories that take no writes for want of space.
-	FullLogDirs []fullLogDir `json:"fullLogDirs"`
+	// FullLogDirs lists the log directories that reject writes because the disk is full.
+	FullLogDirs []FullLogDir `json:"fullLogDirs"`
 
-	leaderless bool // The quorum is.
-	troubled   []troubledPartition
+	leaderless bool // leaderless indicates that the controller quorum has no leader.
+	unhealthy  []UnhealthyPartition
 }
 
-// troubledPartition is a partition that is not well, in JSON.
-type troubledPartition struct {
+// UnhealthyPartition describes a partition that is offline or under-replicated.
+type UnhealthyPartition struct {
 	Topic     string  `json:"topic"`
 	Partition int32   `json:"partition"`
 	Leader    int32   `json:"leader"`
 	Replicas  []int32 `json:"replicas"`
 	ISR       []int32 `json:"isr"`
 	State     string  `json:"state"`
-	// WaitingFor lists the unavailable replicas that may have acknowledged records which the others lack. It is set
-	// only for a partition without a leader.
+	// WaitingFor lists the unavailable replicas that may have acknowledged records which the others do not have. It is
+	// set only for a partition without a leader.
 	WaitingFor []int32 `json:"waitingFor,omitempty"`
 }
 
-// States of partitions, the worst first.
+// Values of UnhealthyPartition.State, from most to least severe.
 const (
-	stateOffline         = "offline"
-	stateUnderMinISR     = "under min ISR"
-	stateUnderReplicated = "under-replicated"
+	StateOffline         = "offline"
+	StateUnderMinISR     = "under min ISR"
+	StateUnderReplicated = "under-replicated"
 )
 
-// readHealth judges a cluster, with what only its brokers know.
-func (s *session) readHealth(ctx context.Context, o *overview) *clusterHealth {
+// readHealth evaluates the health of a cluster. It reads the topic configurations and disk states that the overview
+// does not have.
+func (s *session) readHealth(ctx context.Context, o *overview) *ClusterHealth {
 	o.MinISR = map[string]int{}
-	var troubled []resource
+	var unhealthy []ConfigResource
 	for _, d := range o.Topics {
 		if healthOf(d).UnderReplicated > 0 {
-			troubled = append(troubled, resource{kmsg.ConfigResourceTypeTopic, d.Topic})
+			unhealthy = append(unhealthy, ConfigResource{kmsg.ConfigResourceTypeTopic, d.Topic})
 		}
 	}
-	if len(troubled) > 0 { // Who may not read configurations is told less.
-		configs, _, _ := s.describe(ctx, []string{minISR}, troubled...)
+	if len(unhealthy) > 0 { // A user who may not read configurations gets no UnderMinISR information.
+		configs, _, _ := s.describeConfigs(ctx, []string{minISR}, unhealthy...)
 		for topic, entries := range configs {
 			for _, e := range entries {
-				if n, err := strconv.Atoi(pointee(e.Value)); err == nil && e.Key == minISR {
-					o.MinISR[topic.name] = n
+				if n, err := strconv.Atoi(orEmpty(e.Value)); err == nil && e.Key == minISR {
+					o.MinISR[topic.Name] = n
 				}
 			}
 		}
 	}
-	h := o.clusterHealth(s.readDisks(ctx))
+	h := o.evaluateHealth(s.readDisks(ctx))
 	s.readAwaitedReplicas(ctx, h)
 	return h
 }
 
 // readAwaitedReplicas fills in WaitingFor. A cluster older than Kafka 3.8 does not provide the information.
-func (s *session) readAwaitedReplicas(ctx context.Context, h *clusterHealth) {
-	req, leaderless := kmsg.NewPtrDescribeTopicPartitionsRequest(), map[place]*troubledPartition{}
-	for i := range h.troubled {
-		if p := &h.troubled[i]; p.Leader < 0 {
-			leaderless[place{topic: p.Topic, partition: p.Partition}] = p
+func (s *session) readAwaitedReplicas(ctx context.Context, h *ClusterHealth) {
+	req, leaderless := kmsg.NewPtrDescribeTopicPartitionsRequest(), map[replicaKey]*UnhealthyPartition{}
+	for i := range h.unhealthy {
+		if p := &h.unhealthy[i]; p.Leader < 0 {
+			leaderless[replicaKey{topic: p.Topic, partition: p.Partition}] = p
 			if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != p.Topic {
 				req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: p.Topic})
 			}
 		}
 	}
 	for len(req.Topics) > 0 {
-		resp, err := askAny(ctx, s.client, req, (*kmsg.DescribeTopicPartitionsRequest).RequestWith)
+		resp, err := requestAnyBroker(ctx, s.client, req, (*kmsg.DescribeTopicPartitionsRequest).RequestWith)
 		if err != nil {
 			return
 		}
 		for _, t := range resp.Topics {
 			for _, described := range t.Partitions {
-				if p := leaderless[place{topic: pointee(t.Topic), partition: described.Partition}]; p != nil {
+				if p := leaderless[replicaKey{topic: orEmpty(t.Topic), partition: described.Partition}]; p != nil {
 					p.WaitingFor = h.awaitedReplicas(&described)
 				}
 			}
@@ -182,26 +178,27 @@ func (s *session) readAwaitedReplicas(ctx context.Context, h *clusterHealth) {
 
 const minISR = "min.insync.replicas"
 
-type fullLogDir struct {
+// FullLogDir identifies a log directory whose disk is full.
+type FullLogDir struct {
 	Broker int32  `json:"broker"`
 	Dir    string `json:"dir"`
 }
 
-// place is a partition on a broker.
-type place struct {
+// replicaKey identifies the replica of a partition on a broker. Maps that are keyed by partition leave broker at zero.
+type replicaKey struct {
 	topic             string
 	partition, broker int32
 }
 
-// disks is what brokers tell of their log directories.
-type disks struct {
-	offline map[place]bool // The replicas whose log is.
-	full    []fullLogDir
+// diskStatus is the state of the log directories, as reported by the brokers.
+type diskStatus struct {
+	offline map[replicaKey]bool // offline holds the replicas whose log is offline.
+	full    []FullLogDir
 }
 
-// readDisks asks all brokers. What they do not tell is left out.
-func (s *session) readDisks(ctx context.Context) disks {
-	d := disks{offline: map[place]bool{}, full: []fullLogDir{}}
+// readDisks reads the log directories of all brokers. It skips brokers that do not respond.
+func (s *session) readDisks(ctx context.Context) diskStatus {
+	d := diskStatus{offline: map[replicaKey]bool{}, full: []FullLogDir{}}
 	if !s.mayDescribeCluster(ctx) {
 		return d
 	}
@@ -209,21 +206,21 @@ func (s *session) readDisks(ctx context.Context) disks {
 	for _, dir := range described.Sorted() {
 		dir.Topics.Each(func(p kadm.DescribedLogDirPartition) {
 			if p.OffsetLag < 0 && !p.IsFuture {
-				d.offline[place{p.Topic, p.Partition, p.Broker}] = true
+				d.offline[replicaKey{p.Topic, p.Partition, p.Broker}] = true
 			}
 		})
 		if dir.Err == nil && isFull(dir.TotalBytes, dir.UsableBytes) {
-			d.full = append(d.full, fullLogDir{dir.Broker, dir.Dir})
+			d.full = append(d.full, FullLogDir{dir.Broker, dir.Dir})
 		}
 	}
 	return d
 }
 
-// isFull reports whether a log directory takes no writes for want of space.
+// isFull reports whether a log directory has no usable space left.
 func isFull(totalBytes, usableBytes int64) bool { return totalBytes > 0 && usableBytes == 0 }
 
-func (o *overview) clusterHealth(d disks) *clusterHealth {
-	h := &clusterHealth{Brokers: []int32{}, Fenced: []int32{}, SilentVoters: []int32{}, Offline: []string{}, UnderReplicated: []string{}, UnderMinISR: []string{}, FullLogDirs: d.full}
+func (o *overview) evaluateHealth(d diskStatus) *ClusterHealth {
+	h := &ClusterHealth{Brokers: []int32{}, Fenced: []int32{}, SilentVoters: []int32{}, Offline: []string{}, UnderReplicated: []string{}, UnderMinISR: []string{}, FullLogDirs: d.full}
 	for _, n := range o.Nodes {
 		switch {
 		case n.Broker && n.Fenced:
@@ -236,38 +233,39 @@ func (o *overview) clusterHealth(d disks) *clusterHealth {
 		for _, p := range t.Partitions.Sorted() {
 			name, state := fmt.Sprintf("%s-%d", t.Topic, p.Partition), ""
 			switch {
-			case offline(p), d.offline[place{t.Topic, p.Partition, p.Leader}]:
-				state = stateOffline
+			case offline(p), d.offline[replicaKey{t.Topic, p.Partition, p.Leader}]:
+				state = StateOffline
 				h.Offline = append(h.Offline, name)
 			case underReplicated(p):
-				state = stateUnderReplicated
+				state = StateUnderReplicated
 				h.UnderReplicated = append(h.UnderReplicated, name)
-				// As for brokers: a partition with fewer replicas than that needs all of them.
+				// The brokers apply the same rule: a partition with fewer replicas than min.insync.replicas needs all
+				// of them.
 				if len(p.ISR) < min(o.MinISR[t.Topic], len(p.Replicas)) {
-					state = stateUnderMinISR
+					state = StateUnderMinISR
 					h.UnderMinISR = append(h.UnderMinISR, name)
 				}
 			default:
 				continue
 			}
-			h.troubled = append(h.troubled, troubledPartition{
+			h.unhealthy = append(h.unhealthy, UnhealthyPartition{
 				Topic: t.Topic, Partition: p.Partition, Leader: p.Leader, State: state,
-				Replicas: list(p.Replicas), ISR: list(p.ISR),
+				Replicas: nonNil(p.Replicas), ISR: nonNil(p.ISR),
 			})
 		}
 	}
-	// A cluster that does not tell of its quorum, as before KRaft, may have one.
+	// A cluster that does not report its quorum, such as one that uses ZooKeeper, is assumed to have a controller.
 	led := o.Quorum == nil || o.Quorum.LeaderID >= 0
 	if o.Quorum != nil && led {
-		h.Controller, h.SilentVoters = &o.Quorum.LeaderID, o.Quorum.silent()
+		h.Controller, h.SilentVoters = &o.Quorum.LeaderID, o.Quorum.SilentVoters()
 	}
 	h.leaderless = !led
 	h.Healthy = led && len(h.Fenced)+len(h.SilentVoters)+len(h.Offline)+len(h.UnderReplicated)+len(h.FullLogDirs) == 0
 	return h
 }
 
-// err says what is wrong, nil if nothing is.
-func (h *clusterHealth) err() error {
+// Err returns nil if the cluster is healthy, and otherwise an error with a hint that lists the problems.
+func (h *ClusterHealth) Err() error {
 	if h.Healthy {
 		return nil
 	}
@@ -275,12 +273,11 @@ func (h *clusterHealth) err() error {
 	if h.leaderless {
 		hint = noControllerHint
 	} else if awaited := h.awaited(); len(awaited) > 0 {
-		hint = fmt.Sprintf(awaitedHint, ids(awaited))
+		hint = fmt.Sprintf(awaitedHint, joinIDs(awaited))
 	} else if len(h.FullLogDirs) > 0 {
-		hint = "a broker with a full disk goes on to serve reads, and takes writes again by itself when there is space: delete topics or records,\n" +
-			"lower retention.ms or retention.bytes, or enlarge the disk"
+		hint = "a broker with a full disk still serves reads, and accepts writes again as soon as there is space: delete topics or records,\n" + "lower retention.ms or retention.bytes, or enlarge the disk"
 	}
-	return cmdline.WithHint(errors.New("the cluster is not well: "+strings.Join(h.wrong(), ", ")), "%s", hint)
+	return cmdline.WithHint(errors.New("the cluster is unhealthy: "+strings.Join(h.Problems(), ", ")), "%s", hint)
 }
 
 const awaitedHint = "partitions are waiting for broker %s, which may have the only copy of some records;\n" +
@@ -288,7 +285,7 @@ const awaitedHint = "partitions are waiting for broker %s, which may have the on
 
 // awaitedReplicas returns the recovery candidates of a partition that are fenced. If there is none, it returns those
 // whose broker is running without the log. The controller does not wait for an unregistered broker.
-func (h *clusterHealth) awaitedReplicas(p *kmsg.DescribeTopicPartitionsResponseTopicPartition) []int32 {
+func (h *ClusterHealth) awaitedReplicas(p *kmsg.DescribeTopicPartitionsResponseTopicPartition) []int32 {
 	candidates := slices.Concat(p.EligibleLeaderReplicas, p.LastKnownELR)
 	among := func(brokers []int32) []int32 {
 		return slices.DeleteFunc(slices.Clone(p.OfflineReplicas), func(id int32) bool {
@@ -302,27 +299,27 @@ func (h *clusterHealth) awaitedReplicas(p *kmsg.DescribeTopicPartitionsResponseT
 }
 
 // awaited returns the brokers that partitions without a leader are waiting for.
-func (h *clusterHealth) awaited() (brokers []int32) {
-	for _, p := range h.troubled {
+func (h *ClusterHealth) awaited() (brokers []int32) {
+	for _, p := range h.unhealthy {
 		brokers = append(brokers, p.WaitingFor...)
 	}
 	slices.Sort(brokers)
 	return slices.Compact(brokers)
 }
 
-// text says in one line how well the cluster is.
-func (h *clusterHealth) text(env *cmdline.Env) string {
+// healthSummary formats the health of the cluster as one line.
+func (h *ClusterHealth) text(env *cmdline.Env) string {
 	if h.Healthy {
 		return env.Good("ok")
 	}
-	return env.Bad(strings.Join(h.wrong(), ", "))
+	return env.Bad(strings.Join(h.Problems(), ", "))
 }
 
-// wrong lists what is.
-func (h *clusterHealth) wrong() []string {
+// Problems returns a short description of each problem.
+func (h *ClusterHealth) Problems() []string {
 	var wrong []string
 	if h.leaderless {
-		wrong = append(wrong, errNoController.Error())
+		wrong = append(wrong, ErrNoController.Error())
 	}
 	if len(h.Fenced) > 0 {
 		wrong = append(wrong, human.Count(len(h.Fenced), "broker")+" fenced")
@@ -346,33 +343,33 @@ func (h *clusterHealth) wrong() []string {
 	return wrong
 }
 
-func (h *clusterHealth) facts(env *cmdline.Env) *cmdline.Facts {
+func (h *ClusterHealth) facts(env *cmdline.Env) *cmdline.Facts {
 	facts := cmdline.NewFacts(env)
-	state := env.Bad("not well")
+	state := env.Bad("unhealthy")
 	if h.Healthy {
 		state = env.Good("ok")
 	}
 	facts.Add("Health", state)
 	facts.Add("Controller", number(h.Controller))
-	facts.Add("Brokers", ids(h.Brokers))
-	facts.Add("Fenced", env.Bad(ids(h.Fenced)))
-	facts.Add("Silent controllers", env.Bad(ids(h.SilentVoters)))
-	facts.Add("Offline", env.Bad(some(h.Offline)))
-	facts.Add("Under-replicated", env.Warn(some(h.UnderReplicated)))
-	facts.Add("Under min ISR", env.Bad(some(h.UnderMinISR)))
+	facts.Add("Brokers", joinIDs(h.Brokers))
+	facts.Add("Fenced", env.Bad(joinIDs(h.Fenced)))
+	facts.Add("Silent controllers", env.Bad(joinIDs(h.SilentVoters)))
+	facts.Add("Offline", env.Bad(abbreviateList(h.Offline)))
+	facts.Add("Under-replicated", env.Warn(abbreviateList(h.UnderReplicated)))
+	facts.Add("Under min ISR", env.Bad(abbreviateList(h.UnderMinISR)))
 	var full []string
 	for _, d := range h.FullLogDirs {
 		full = append(full, fmt.Sprintf("%s on broker %d", d.Dir, d.Broker))
 	}
-	facts.Add("Full disks", env.Bad(some(full)))
+	facts.Add("Full disks", env.Bad(abbreviateList(full)))
 	return facts
 }
 
-// some names the first of a list that may be long.
-func some(names []string) string {
-	const most = 10
-	if len(names) <= most {
+// abbreviateList joins the first ten names and counts the remaining ones.
+func abbreviateList(names []string) string {
+	const limit = 10
+	if len(names) <= limit {
 		return strings.Join(names, ", ")
 	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
 }

@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-func (t *tool) newClusterLogDirs() *cobra.Command {
+func (t *commandGroup) newClusterLogDirs() *cobra.Command {
 	var show clusterLogDirs
 	cmd := &cobra.Command{
 		Use:     "log-dirs",
@@ -29,8 +29,8 @@ its size, and how far a replica is behind.`,
 		Args: cmdline.Args(0, 0),
 		RunE: t.run(show.run),
 	}
-	cmd.Flags().Int32SliceVar(&show.brokers, "broker", nil, "only brokers with these `ids`, with commas between")
-	cmd.Flags().StringSliceVarP(&show.topics, "topic", "t", nil, "the partitions of these `topics`, with commas between")
+	cmd.Flags().Int32SliceVar(&show.brokers, "broker", nil, "only brokers with these comma-separated `ids`")
+	cmd.Flags().StringSliceVarP(&show.topics, "topic", "t", nil, "show the partitions of these comma-separated `topics`")
 	t.env.CompleteFlag(cmd, "broker", t.conn.CompleteBrokers)
 	t.env.CompleteFlag(cmd, "topic", t.conn.CompleteTopics)
 	return cmd
@@ -41,8 +41,9 @@ type clusterLogDirs struct {
 	topics  []string
 }
 
-// logDir is a log directory in JSON.
-type logDir struct {
+// LogDir describes a log directory of a broker. TotalBytes and UsableBytes are nil if the broker does not report them.
+// Error is set if the directory is offline.
+type LogDir struct {
 	Broker      int32   `json:"broker"`
 	Dir         string  `json:"dir"`
 	Partitions  int     `json:"partitions"`
@@ -53,8 +54,8 @@ type logDir struct {
 	Error       *string `json:"error"`
 }
 
-// logDirPartition is a replica in a log directory, in JSON.
-type logDirPartition struct {
+// ReplicaLog describes the log of one replica. Future indicates a copy that is being created in another log directory.
+type ReplicaLog struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	Broker    int32  `json:"broker"`
@@ -69,9 +70,9 @@ func (c *clusterLogDirs) run(ctx context.Context, s *session, _ []string) error 
 	if len(c.topics) > 0 {
 		_, failed, details, err := s.pickTopics(ctx, &selection{}, c.topics)
 		if err != nil || len(failed) > 0 {
-			return firstOf(err, failed)
+			return firstError(err, failed)
 		}
-		set = only(details, c.topics).TopicsSet()
+		set = filterTopics(details, c.topics).TopicsSet()
 	}
 	described, err := s.admin.DescribeAllLogDirs(ctx, set)
 	var failed failures
@@ -86,12 +87,12 @@ func (c *clusterLogDirs) run(ctx context.Context, s *session, _ []string) error 
 	if len(c.topics) > 0 {
 		return c.writePartitions(s, described, failed)
 	}
-	dirs := []logDir{}
+	dirs := []LogDir{}
 	for _, d := range described.Sorted() {
 		if len(c.brokers) > 0 && !slices.Contains(c.brokers, d.Broker) {
 			continue
 		}
-		dir := logDir{
+		dir := LogDir{
 			Broker: d.Broker, Dir: d.Dir, Partitions: len(d.Topics.Sorted()), SizeBytes: d.Size(), Cordoned: d.IsCordoned,
 			TotalBytes: knownOrNil(d.TotalBytes), UsableBytes: knownOrNil(d.UsableBytes),
 		}
@@ -121,16 +122,16 @@ func (c *clusterLogDirs) run(ctx context.Context, s *session, _ []string) error 
 }
 
 func (c *clusterLogDirs) writePartitions(s *session, described kadm.DescribedAllLogDirs, failed failures) error {
-	rows := []logDirPartition{}
+	rows := []ReplicaLog{}
 	for _, d := range described.Sorted() {
 		if len(c.brokers) > 0 && !slices.Contains(c.brokers, d.Broker) {
 			continue
 		}
 		for _, p := range d.Topics.Sorted() {
-			rows = append(rows, logDirPartition{p.Topic, p.Partition, p.Broker, p.Dir, p.Size, p.OffsetLag, p.IsFuture})
+			rows = append(rows, ReplicaLog{p.Topic, p.Partition, p.Broker, p.Dir, p.Size, p.OffsetLag, p.IsFuture})
 		}
 	}
-	slices.SortStableFunc(rows, func(a, b logDirPartition) int { return comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition) })
+	slices.SortStableFunc(rows, func(a, b ReplicaLog) int { return comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition) })
 	return s.finish(s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">BROKER", ">SIZE", ">LAG", "~DIRECTORY")
 		for _, r := range rows {

@@ -11,17 +11,11 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-func (t *tool) newClusterStatus() *cobra.Command {
+func (t *commandGroup) newClusterStatus() *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
-		Short: "Show nodes, quorum and whatever is wrong, and tell by the exit code",
-		Long: `Show the whole cluster on one page: its health, every node with its part in the quorum
-and its partitions, and the partitions that are not well. The exit code is 1 if
-anything is wrong, as with 'moldau cluster health'.
-
-LEADERS are the partitions that a broker leads, and PREFERRED those that it leads when all
-are up: 'moldau partitions elect' gives them back. LAG is how many records of the
-metadata a node is behind.`,
+		Short: "Show nodes, quorum and problems, and exit with 1 if the cluster is unhealthy",
+		Long:  "Show the whole cluster on one page: its health, every node with its role and partitions,\nand the unhealthy partitions. The exit code is 1 if the cluster is unhealthy, as with\n'moldau cluster health'.\n\nLEADERS counts the partitions that a broker leads. PREFERRED counts those that it leads\nwhen all brokers are up; 'moldau partitions elect' restores them. LAG is the number of\nmetadata records that a node is behind.",
 		Example: `  moldau cluster status
   watch -n1 moldau cluster status
   moldau cluster status -o json | jq .health.underReplicated`,
@@ -30,13 +24,13 @@ metadata a node is behind.`,
 	}
 }
 
-// clusterState is the whole of it, in JSON.
-type clusterState struct {
-	ClusterID string              `json:"clusterId"`
-	Health    *clusterHealth      `json:"health"`
-	Quorum    *quorum             `json:"quorum"`
-	Nodes     []node              `json:"nodes"`
-	Troubled  []troubledPartition `json:"troubledPartitions"`
+// ClusterStatus combines the health, quorum and nodes of a cluster. Quorum is nil if the cluster does not report it.
+type ClusterStatus struct {
+	ClusterID string               `json:"clusterId"`
+	Health    *ClusterHealth       `json:"health"`
+	Quorum    *Quorum              `json:"quorum"`
+	Nodes     []Node               `json:"nodes"`
+	Unhealthy []UnhealthyPartition `json:"unhealthyPartitions"`
 }
 
 func clusterStatus(ctx context.Context, s *session, _ []string) error {
@@ -44,19 +38,19 @@ func clusterStatus(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	state := s.readState(ctx, o)
+	state := s.readStatus(ctx, o)
 	if err := s.out.Write(state, func() error { return state.write(s) }); err != nil {
 		return err
 	}
-	return state.Health.err()
+	return state.Health.Err()
 }
 
-func (s *session) readState(ctx context.Context, o *overview) clusterState {
+func (s *session) readStatus(ctx context.Context, o *overview) ClusterStatus {
 	h := s.readHealth(ctx, o)
-	return clusterState{ClusterID: o.ClusterID, Health: h, Quorum: o.Quorum, Nodes: o.Nodes, Troubled: list(h.troubled)}
+	return ClusterStatus{ClusterID: o.ClusterID, Health: h, Quorum: o.Quorum, Nodes: o.Nodes, Unhealthy: nonNil(h.unhealthy)}
 }
 
-func (c *clusterState) write(s *session) error {
+func (c *ClusterStatus) write(s *session) error {
 	facts := cmdline.NewFacts(s.env)
 	facts.Add("Cluster id", s.env.Bold(c.ClusterID))
 	if c.Quorum != nil {
@@ -73,50 +67,50 @@ func (c *clusterState) write(s *session) error {
 			leaders, preferred, replicas = "", "", ""
 		}
 		if c.Quorum != nil {
-			if r := c.Quorum.replica(n.NodeID); r != nil {
+			if r := c.Quorum.Replica(n.NodeID); r != nil {
 				lag = number(r.Lag)
 			}
 		}
-		nodes.Row(n.NodeID, n.address(), pointee(n.Rack), n.roles(), n.paintState(s.env), leaders, preferred, replicas, lag)
+		nodes.Row(n.NodeID, n.Address(), orEmpty(n.Rack), n.roles(), n.paintState(s.env), leaders, preferred, replicas, lag)
 	}
-	if err := s.section(nodes); err != nil || len(c.Troubled) == 0 {
+	if err := s.section(nodes); err != nil || len(c.Unhealthy) == 0 {
 		return err
 	}
-	return s.writeTroubled(c.Troubled)
+	return s.writeUnhealthy(c.Unhealthy)
 }
 
-func (c *clusterState) quorumText(env *cmdline.Env) string {
+func (c *ClusterStatus) quorumText(env *cmdline.Env) string {
 	if c.Quorum.LeaderID < 0 {
 		return env.Bad("no leader")
 	}
-	return fmt.Sprintf("led by %d in epoch %d, voters %s", c.Quorum.LeaderID, c.Quorum.LeaderEpoch, ids(c.Quorum.voters()))
+	return fmt.Sprintf("led by %d in epoch %d, voters %s", c.Quorum.LeaderID, c.Quorum.LeaderEpoch, joinIDs(c.Quorum.Voters()))
 }
 
-// writeTroubled shows the first of the partitions that are not well.
-func (s *session) writeTroubled(troubled []troubledPartition) error {
-	const most = 20
+// writeUnhealthy prints the first 20 unhealthy partitions.
+func (s *session) writeUnhealthy(unhealthy []UnhealthyPartition) error {
+	const limit = 20
 	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">LEADER", "REPLICAS", "ISR", "STATE")
-	// The worst first, and of those that are alike the cluster's own last: they alone would fill the page.
-	rank := func(p troubledPartition) int {
-		r := 2 * slices.Index([]string{stateOffline, stateUnderMinISR, stateUnderReplicated}, p.State)
+	// Sort by severity. Within one severity, put internal topics last, because they alone would fill the table.
+	rank := func(p UnhealthyPartition) int {
+		r := 2 * slices.Index([]string{StateOffline, StateUnderMinISR, StateUnderReplicated}, p.State)
 		if strings.HasPrefix(p.Topic, "__") {
 			r++
 		}
 		return r
 	}
-	slices.SortStableFunc(troubled, func(a, b troubledPartition) int { return rank(a) - rank(b) })
-	for _, p := range troubled[:min(most, len(troubled))] {
+	slices.SortStableFunc(unhealthy, func(a, b UnhealthyPartition) int { return rank(a) - rank(b) })
+	for _, p := range unhealthy[:min(limit, len(unhealthy))] {
 		state := s.env.Bad(p.State)
-		if p.State == stateUnderReplicated {
+		if p.State == StateUnderReplicated {
 			state = s.env.Warn(p.State)
 		} else if len(p.WaitingFor) > 0 {
-			state = s.env.Bad(p.State + ", waiting for broker " + ids(p.WaitingFor))
+			state = s.env.Bad(p.State + ", waiting for broker " + joinIDs(p.WaitingFor))
 		}
-		table.Row(p.Topic, p.Partition, known(int64(p.Leader)), ids(p.Replicas), ids(p.ISR), state)
+		table.Row(p.Topic, p.Partition, known(int64(p.Leader)), joinIDs(p.Replicas), joinIDs(p.ISR), state)
 	}
-	if err := s.section(table); err != nil || len(troubled) <= most {
+	if err := s.section(table); err != nil || len(unhealthy) <= limit {
 		return err
 	}
 	command := s.env.Suggest("moldau topics list --unhealthy")
-	return s.env.Printf("and %d more: '%s' and -o json show them", len(troubled)-most, command)
+	return s.env.Printf("and %d more: '%s' and -o json show them", len(unhealthy)-limit, command)
 }

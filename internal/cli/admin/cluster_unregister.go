@@ -14,21 +14,19 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-func (t *tool) newClusterUnregister() *cobra.Command {
+func (t *commandGroup) newClusterUnregister() *cobra.Command {
 	var controller bool
 	cmd := &cobra.Command{
 		Use:   "unregister NODE",
-		Short: "Have the cluster forget a node that is gone for good",
-		Long: `Have the cluster forget a broker that is stopped and has no replicas, or a controller that
-has no vote. Until then a broker counts as fenced and may be given new partitions, and
-both hold back the features that they do not support.`,
+		Short: "Unregister a node that is permanently gone",
+		Long:  "Unregister a broker that is stopped and has no replicas, or a controller that is not a\nvoter. Until then, a broker counts as fenced and may be assigned new partitions. A\nregistered node also blocks upgrades to features that it does not support.",
 		Example: `  moldau cluster unregister 3
   moldau cluster unregister --controller 3`,
 		Args: cmdline.Args(1, 1),
 	}
-	cmd.Flags().BoolVar(&controller, "controller", false, "forget the controller of that id, not the broker")
+	cmd.Flags().BoolVar(&controller, "controller", false, "unregister the controller with this ID, not the broker")
 	cmd.RunE = t.run(func(ctx context.Context, s *session, args []string) error {
-		id, err := nodeArgument(args[0])
+		id, err := parseNodeID(args[0])
 		if err != nil {
 			return err
 		}
@@ -36,8 +34,8 @@ both hold back the features that they do not support.`,
 		if err != nil {
 			return err
 		}
-		n := node{NodeID: id}
-		if i := slices.IndexFunc(o.Nodes, func(other node) bool { return other.NodeID == n.NodeID }); i >= 0 {
+		n := Node{NodeID: id}
+		if i := slices.IndexFunc(o.Nodes, func(other Node) bool { return other.NodeID == n.NodeID }); i >= 0 {
 			n = o.Nodes[i]
 		}
 		role, unregister := "broker", s.unregisterBroker
@@ -52,12 +50,12 @@ both hold back the features that they do not support.`,
 	return cmd
 }
 
-func (s *session) unregisterBroker(ctx context.Context, n *node) error {
+func (s *session) unregisterBroker(ctx context.Context, n *Node) error {
 	switch {
 	case n.Replicas > 0:
-		return cmdline.WithHint(fmt.Errorf("it has %s", human.Count(n.Replicas, "replica")), "'moldau partitions move --from %d' takes them away", n.NodeID)
+		return cmdline.WithHint(fmt.Errorf("it has %s", human.Count(n.Replicas, "replica")), "'moldau partitions move --from %d' moves them to other brokers", n.NodeID)
 	case n.Broker && !n.Fenced:
-		return cmdline.WithHint(fmt.Errorf("it serves at %s", n.address()), "stop it first")
+		return cmdline.WithHint(fmt.Errorf("it serves at %s", n.Address()), "stop it first")
 	}
 	req := kmsg.NewPtrUnregisterBrokerRequest()
 	req.BrokerID = n.NodeID
@@ -68,9 +66,9 @@ func (s *session) unregisterBroker(ctx context.Context, n *node) error {
 	return kerr.ErrorForCode(resp.ErrorCode)
 }
 
-func (s *session) unregisterController(ctx context.Context, n *node) error {
+func (s *session) unregisterController(ctx context.Context, n *Node) error {
 	if n.Controller {
-		return cmdline.WithHint(errors.New("it is a voter"), "'moldau quorum remove %d' takes its vote", n.NodeID)
+		return cmdline.WithHint(errors.New("it is a voter"), "'moldau quorum remove %d' removes it from the voters", n.NodeID)
 	}
 	req := kmsg.NewPtrUnregisterControllerRequest()
 	req.ControllerID = n.NodeID

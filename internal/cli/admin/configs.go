@@ -15,7 +15,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// resourceHelp tells how resources are named.
+// resourceHelp is the part of the help text that explains how to name a resource.
 const resourceHelp = `A resource is named by its kind and its name:
 
   topic NAME            a topic
@@ -41,30 +41,30 @@ func newConfigs(env *cmdline.Env) *cobra.Command {
   moldau configs unset topic orders retention.ms
   moldau configs set client-metrics producers metrics=org.apache.kafka.producer. interval.ms=30000`,
 	}
-	t := newNoun(env, cmd)
+	t := newCommandGroup(env, cmd)
 	cmd.AddCommand(t.newConfigsDescribe(), t.newConfigsGet(), t.newConfigsSet(), t.newConfigsUnset(), t.newConfigsSubscriptions())
 	return cmd
 }
 
-// defaultBroker names all brokers, where none has its own configuration.
-const defaultBroker = "default"
+// DefaultBroker is the name under which users address the default configuration of all brokers.
+const DefaultBroker = "default"
 
-// parseResource reads the kind and the name of a resource.
-func parseResource(kind, name string) (resource, error) {
+// ParseConfigResource parses a resource as users write it: a kind such as "topic" or "broker", and a name.
+func ParseConfigResource(kind, name string) (ConfigResource, error) {
 	kinds := make([]string, 0, len(kindNames))
 	for k, text := range kindNames {
 		kinds = append(kinds, text)
 		if kind != text && kind != text+"s" {
 			continue
 		}
-		r := resource{k, name}
-		if k == kmsg.ConfigResourceTypeBroker && name == defaultBroker {
-			r.name = ""
+		r := ConfigResource{k, name}
+		if k == kmsg.ConfigResourceTypeBroker && name == DefaultBroker {
+			r.Name = ""
 			return r, nil
 		}
 		if k == kmsg.ConfigResourceTypeBroker || k == kmsg.ConfigResourceTypeBrokerLogger {
 			if id, err := strconv.ParseInt(name, 10, 32); err != nil || id < 0 {
-				return resource{}, cmdline.WithHint(cmdline.Usagef("%q is no broker id", name), "'moldau cluster nodes' lists the brokers; 'broker default' is all of them")
+				return ConfigResource{}, cmdline.WithHint(cmdline.Usagef("%q is not a broker ID", name), "'moldau cluster nodes' lists the brokers; 'broker default' is all of them")
 			}
 		}
 		return r, nil
@@ -72,30 +72,30 @@ func parseResource(kind, name string) (resource, error) {
 	slices.Sort(kinds)
 	err := cmdline.Usagef("unknown kind of resource %q: want one of %s", kind, strings.Join(kinds, ", "))
 	if near, ok := cmdline.Nearest(kind, kinds); ok {
-		return resource{}, cmdline.WithHint(err, "did you mean %s?", near)
+		return ConfigResource{}, cmdline.WithHint(err, "did you mean %s?", near)
 	}
-	return resource{}, err
+	return ConfigResource{}, err
 }
 
 // readResource reads the resource of arguments and, where that can be missing
 // without the cluster's saying so, looks whether it is there.
-func (s *session) readResource(ctx context.Context, args []string) (resource, error) {
-	r, err := parseResource(args[0], args[1])
-	if err != nil || r.kind != kmsg.ConfigResourceTypeTopic {
+func (s *session) readResource(ctx context.Context, args []string) (ConfigResource, error) {
+	r, err := ParseConfigResource(args[0], args[1])
+	if err != nil || r.Type != kmsg.ConfigResourceTypeTopic {
 		return r, err
 	}
 	details, err := s.admin.ListTopicsWithInternal(ctx)
 	if err != nil {
 		return r, err
 	}
-	if !details.Has(r.name) {
-		return r, missing("topic", r.name, details.Names())
+	if !details.Has(r.Name) {
+		return r, unknownName("topic", r.Name, details.Names())
 	}
 	return r, nil
 }
 
-// completeResource completes the kind, then the name, then keys with an end such as "=".
-func (t *tool) completeResource(end string) cobra.CompletionFunc {
+// completeResource completes the kind, then the name, then configuration keys followed by end, such as "=".
+func (t *commandGroup) completeResource(end string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 		switch len(args) {
 		case 0:
@@ -106,7 +106,7 @@ func (t *tool) completeResource(end string) cobra.CompletionFunc {
 		case 1:
 			return t.completeName(cmd, args[0], typed)
 		}
-		r, err := parseResource(args[0], args[1])
+		r, err := ParseConfigResource(args[0], args[1])
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
@@ -114,11 +114,11 @@ func (t *tool) completeResource(end string) cobra.CompletionFunc {
 		if end != "" {
 			directive |= cobra.ShellCompDirectiveNoSpace
 		}
-		return cmdline.CompleteKeys(keys(r.kind), end), directive
+		return cmdline.CompleteKeys(ConfigKeys(r.Type), end), directive
 	}
 }
 
-func (t *tool) completeName(cmd *cobra.Command, kind, typed string) ([]string, cobra.ShellCompDirective) {
+func (t *commandGroup) completeName(cmd *cobra.Command, kind, typed string) ([]string, cobra.ShellCompDirective) {
 	switch strings.TrimSuffix(kind, "s") {
 	case "topic":
 		return t.conn.CompleteTopics(cmd, nil, typed)
@@ -126,7 +126,7 @@ func (t *tool) completeName(cmd *cobra.Command, kind, typed string) ([]string, c
 		return t.conn.CompleteGroups(cmd, nil, typed)
 	case "broker":
 		brokers, directive := t.conn.CompleteBrokers(cmd, nil, typed)
-		return append(brokers, defaultBroker+"\tall brokers"), directive
+		return append(brokers, DefaultBroker+"\tall brokers"), directive
 	case "broker-logger":
 		return t.conn.CompleteBrokers(cmd, nil, typed)
 	default:
@@ -134,7 +134,7 @@ func (t *tool) completeName(cmd *cobra.Command, kind, typed string) ([]string, c
 	}
 }
 
-func (t *tool) newConfigsDescribe() *cobra.Command {
+func (t *commandGroup) newConfigsDescribe() *cobra.Command {
 	var describe configsDescribe
 	cmd := &cobra.Command{
 		Use:     "describe KIND NAME [KEY]...",
@@ -162,11 +162,11 @@ With keys it shows those, with --all every one.
 
 type configsDescribe struct{ all, doc bool }
 
-// describedResource is a resource in JSON.
-type describedResource struct {
-	Kind    string  `json:"kind"`
-	Name    string  `json:"name"`
-	Configs []entry `json:"configs"`
+// ResourceConfigs holds the configuration entries of one resource.
+type ResourceConfigs struct {
+	Kind    string        `json:"kind"`
+	Name    string        `json:"name"`
+	Configs []ConfigEntry `json:"configs"`
 }
 
 func (d *configsDescribe) run(ctx context.Context, s *session, args []string) error {
@@ -179,59 +179,59 @@ func (d *configsDescribe) run(ctx context.Context, s *session, args []string) er
 		return err
 	}
 	if len(args) == 2 && !d.all {
-		entries = slices.DeleteFunc(entries, func(e entry) bool { return !e.differs(r.kind) })
+		entries = slices.DeleteFunc(entries, func(e ConfigEntry) bool { return !e.overridesDefault(r.Type) })
 	}
-	described := describedResource{Kind: kindNames[r.kind], Name: quotable(r), Configs: entries}
+	described := ResourceConfigs{Kind: kindNames[r.Type], Name: displayName(r), Configs: entries}
 	return s.out.Write(described, func() error {
 		switch {
 		case len(entries) == 0 && !d.all:
 			s.env.Notef("%s has no configuration of its own; --all shows every one", upperFirst(r.String()))
 			return nil
 		case d.doc:
-			return s.explain(entries)
+			return s.writeConfigDocs(entries)
 		default:
 			return s.configTable(entries).Write()
 		}
 	})
 }
 
-// describeKeys asks for configurations of a resource; a key that it does not
-// have is an error.
-func (s *session) describeKeys(ctx context.Context, r resource, names []string) ([]entry, error) {
-	described, failed, err := s.describe(ctx, names, r)
+// describeKeys returns the named configuration entries of a resource, or all entries if names is empty. An unknown key
+// is an error.
+func (s *session) describeKeys(ctx context.Context, r ConfigResource, names []string) ([]ConfigEntry, error) {
+	described, failed, err := s.describeConfigs(ctx, names, r)
 	if err != nil {
 		return nil, err
 	}
 	if err := failed[r]; err != nil {
 		return nil, fmt.Errorf("describe the configurations of %v: %w", r, err)
 	}
-	entries := list(described[r])
+	entries := nonNil(described[r])
 	for _, name := range names {
-		if slices.ContainsFunc(entries, func(e entry) bool { return e.Key == name }) {
+		if slices.ContainsFunc(entries, func(e ConfigEntry) bool { return e.Key == name }) {
 			continue
 		}
 		err := missingError{fmt.Sprintf("%s has no configuration %q", r, name)}
-		if near, ok := cmdline.Nearest(name, keyNames(r.kind)); ok {
+		if near, ok := cmdline.Nearest(name, keyNames(r.Type)); ok {
 			return nil, cmdline.WithHint(err, "did you mean %s?", near)
 		}
 		return nil, cmdline.WithHint(err, "'moldau configs describe %s %s --all' lists them",
-			kindNames[r.kind], human.Word(quotable(r)))
+			kindNames[r.Type], human.Word(displayName(r)))
 	}
 	return entries, nil
 }
 
-// quotable is the name of a resource as it is written on the command line.
-func quotable(r resource) string {
-	if r.name == "" {
-		return defaultBroker
+// displayName returns the name of a resource as users write it.
+func displayName(r ConfigResource) string {
+	if r.Name == "" {
+		return DefaultBroker
 	}
-	return r.name
+	return r.Name
 }
 
 func upperFirst(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
 
-// explain writes configurations below one another, with their documentation.
-func (s *session) explain(entries []entry) error {
+// writeConfigDocs prints configuration entries one below another, each with its documentation.
+func (s *session) writeConfigDocs(entries []ConfigEntry) error {
 	for i, e := range entries {
 		if i > 0 {
 			if err := s.env.Printf(""); err != nil {
@@ -242,7 +242,7 @@ func (s *session) explain(entries []entry) error {
 			return err
 		}
 		facts := fmt.Sprintf("%s, %s", e.Type, e.Source)
-		if e.set() && e.Default != nil {
+		if e.IsSet() && e.Default != nil {
 			facts += ", default " + e.defaultText()
 		}
 		if e.ReadOnly {
@@ -251,7 +251,7 @@ func (s *session) explain(entries []entry) error {
 		if err := s.env.Printf("  %s", s.env.Faint(facts)); err != nil {
 			return err
 		}
-		if doc := plainText(pointee(e.Documentation)); doc != "" {
+		if doc := plainText(orEmpty(e.Documentation)); doc != "" {
 			if err := s.env.Printf("%s", human.Wrap(doc, 80, "  ")); err != nil {
 				return err
 			}
@@ -260,7 +260,7 @@ func (s *session) explain(entries []entry) error {
 	return nil
 }
 
-func (t *tool) newConfigsGet() *cobra.Command {
+func (t *commandGroup) newConfigsGet() *cobra.Command {
 	var get configsGet
 	return &cobra.Command{
 		Use:   "get KIND NAME KEY",
@@ -289,19 +289,19 @@ func (configsGet) run(ctx context.Context, s *session, args []string) error {
 	}
 	e := entries[0]
 	if e.Sensitive {
-		return fmt.Errorf("%s is sensitive: the cluster does not show it to anybody", e.Key)
+		return fmt.Errorf("%s is sensitive: the cluster never reveals its value", e.Key)
 	}
-	return s.out.Write(e, func() error { return s.env.Printf("%s", pointee(e.Value)) })
+	return s.out.Write(e, func() error { return s.env.Printf("%s", orEmpty(e.Value)) })
 }
 
-func (t *tool) newConfigsSet() *cobra.Command {
+func (t *commandGroup) newConfigsSet() *cobra.Command {
 	var set configsSet
 	cmd := &cobra.Command{
 		Use:     "set KIND NAME KEY=VALUE...",
 		Aliases: []string{"alter"},
 		Short:   "Set configurations",
 		Long: `Set configurations of a resource. All of them are set, or none. KEY+=VALUE adds to
-a list, KEY-=VALUE takes out of it.
+a list, KEY-=VALUE removes from it.
 
 ` + resourceHelp,
 		Example: `  moldau configs set topic orders retention.ms=604800000 cleanup.policy+=compact
@@ -311,14 +311,14 @@ a list, KEY-=VALUE takes out of it.
 		ValidArgsFunction: t.completeResource("="),
 		RunE:              t.run(set.run),
 	}
-	cmd.Flags().BoolVar(&set.dryRun, "dry-run", false, "let the cluster check it, and change nothing")
+	cmd.Flags().BoolVar(&set.dryRun, "dry-run", false, "validate the request, and change nothing")
 	return cmd
 }
 
 type configsSet struct{ dryRun bool }
 
 func (c *configsSet) run(ctx context.Context, s *session, args []string) error {
-	changes, err := parseChanges(args[2:])
+	changes, err := ParseConfigChanges(args[2:])
 	if err != nil {
 		return err
 	}
@@ -326,12 +326,12 @@ func (c *configsSet) run(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	return s.alterAll(ctx, c.dryRun, changes, []resource{r}, nil)
+	return s.alterAll(ctx, c.dryRun, changes, []ConfigResource{r}, nil)
 }
 
-// parseChanges reads KEY=VALUE, KEY+=VALUE and KEY-=VALUE.
-func parseChanges(args []string) ([]change, error) {
-	var changes []change
+// ParseConfigChanges parses KEY=VALUE (set), KEY+=VALUE (append) and KEY-=VALUE (subtract). Each key may occur once.
+func ParseConfigChanges(args []string) ([]ConfigChange, error) {
+	var changes []ConfigChange
 	seen := map[string]bool{}
 	for _, arg := range args {
 		key, value, ok := strings.Cut(arg, "=")
@@ -348,19 +348,19 @@ func parseChanges(args []string) ([]change, error) {
 			return nil, cmdline.Usagef("%s is given twice", key)
 		}
 		seen[key] = true
-		changes = append(changes, change{key, op, &value})
+		changes = append(changes, ConfigChange{key, op, &value})
 	}
 	return changes, nil
 }
 
-func (t *tool) newConfigsUnset() *cobra.Command {
+func (t *commandGroup) newConfigsUnset() *cobra.Command {
 	var unset configsUnset
 	cmd := &cobra.Command{
 		Use:     "unset KIND NAME KEY...",
 		Aliases: []string{"delete", "rm", "reset"},
-		Short:   "Unset configurations, so that the default holds",
-		Long: `Unset configurations of a resource: what holds then is the broker's, or Kafka's
-default.
+		Short:   "Unset configurations, so that the default applies",
+		Long: `Unset configurations of a resource: the broker's value or Kafka's default then
+applies.
 
 ` + resourceHelp,
 		Example: `  moldau configs unset topic orders retention.ms
@@ -369,7 +369,7 @@ default.
 		ValidArgsFunction: t.completeResource(""),
 		RunE:              t.run(unset.run),
 	}
-	cmd.Flags().BoolVar(&unset.dryRun, "dry-run", false, "let the cluster check it, and change nothing")
+	cmd.Flags().BoolVar(&unset.dryRun, "dry-run", false, "validate the request, and change nothing")
 	return cmd
 }
 
@@ -380,9 +380,9 @@ func (c *configsUnset) run(ctx context.Context, s *session, args []string) error
 	if err != nil {
 		return err
 	}
-	var changes []change
+	var changes []ConfigChange
 	for _, key := range args[2:] {
-		changes = append(changes, change{key, kmsg.IncrementalAlterConfigOpDelete, nil})
+		changes = append(changes, ConfigChange{key, kmsg.IncrementalAlterConfigOpDelete, nil})
 	}
-	return s.alterAll(ctx, c.dryRun, changes, []resource{r}, nil)
+	return s.alterAll(ctx, c.dryRun, changes, []ConfigResource{r}, nil)
 }

@@ -13,13 +13,13 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-func (t *tool) newConfigsSubscriptions() *cobra.Command {
+func (t *commandGroup) newConfigsSubscriptions() *cobra.Command {
 	return &cobra.Command{
 		Use:     "subscriptions",
 		Aliases: []string{"client-metrics"},
 		Short:   "List the subscriptions to metrics of clients",
 		Long: `List which clients push which of their metrics to the brokers (KIP-714). A subscription
-is there while one of its keys is set.`,
+exists as long as one of its keys is set.`,
 		Example: `  moldau configs set client-metrics billing 'metrics=*' interval.ms=30000 'match=client_id=billing-.*'
   moldau configs subscriptions
   moldau configs unset client-metrics billing metrics interval.ms match`,
@@ -37,21 +37,21 @@ func listSubscriptions(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return fmt.Errorf("list the subscriptions: %w", err)
 	}
-	rows := []describedResource{}
+	rows := []ResourceConfigs{}
 	for _, r := range listed.ConfigResources {
-		entries, err := s.describeKeys(ctx, resource{kind, r.Name}, nil)
+		entries, err := s.describeKeys(ctx, ConfigResource{kind, r.Name}, nil)
 		if err != nil {
 			return err
 		}
-		rows = append(rows, describedResource{kindNames[kind], r.Name, entries})
+		rows = append(rows, ResourceConfigs{kindNames[kind], r.Name, entries})
 	}
-	slices.SortFunc(rows, func(a, b describedResource) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(rows, func(a, b ResourceConfigs) int { return strings.Compare(a.Name, b.Name) })
 	return s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "~NAME", "~METRICS", ">INTERVAL.MS", "~MATCH")
 		for _, r := range rows {
 			values := map[string]string{}
 			for _, e := range r.Configs {
-				values[e.Key] = pointee(e.Value)
+				values[e.Key] = orEmpty(e.Value)
 			}
 			table.Row(r.Name, values["metrics"], values["interval.ms"], values["match"])
 		}

@@ -31,11 +31,11 @@ All of it works for every type: classic, consumer (KIP-848), share and streams.`
   moldau groups reset billing --to-time 1h --dry-run
   moldau groups delete billing`,
 	}
-	newNoun(env, cmd).addGroupVerbs(cmd)
+	newCommandGroup(env, cmd).addGroupVerbs(cmd)
 	return cmd
 }
 
-func (t *tool) addGroupVerbs(noun *cobra.Command) {
+func (t *commandGroup) addGroupVerbs(noun *cobra.Command) {
 	noun.AddCommand(
 		t.newGroupsList(), t.newGroupsDescribe(), t.newGroupsExplain(), t.newGroupsMembers(),
 		t.newGroupsReset(), t.newGroupsDelete(), t.newGroupsDeleteOffsets(),
@@ -45,18 +45,18 @@ func (t *tool) addGroupVerbs(noun *cobra.Command) {
 
 type group = client.Group
 
-// checkType refuses a group that the command's noun is not about.
-func (t *tool) checkType(g *group) error {
+// checkGroupType returns an error if groupType is not empty and g has another type.
+func (t *commandGroup) checkType(g *group) error {
 	if t.groupType == "" || g.Type == t.groupType {
 		return nil
 	}
 	return cmdline.WithHint(fmt.Errorf("%q is a %s group, not a %s group", g.Group, g.Type, t.groupType), "'moldau groups' is for groups of every type")
 }
 
-// listGroups asks every broker for its groups. Members are not told.
+// listGroups returns the groups of all brokers by name, without their members.
 func (s *session) listGroups(ctx context.Context) (map[string]*group, error) {
 	var groups map[string]*group
-	err := s.patiently(ctx, func() error {
+	err := s.retryCoordinator(ctx, func() error {
 		var err error
 		groups, err = client.ListGroups(ctx, s.client)
 		return err
@@ -64,7 +64,7 @@ func (s *session) listGroups(ctx context.Context) (map[string]*group, error) {
 	return groups, err
 }
 
-// pickGroups asks for the groups that arguments mean, with their members.
+// pickGroups returns the selected groups with their members, sorted by name.
 func (s *session) pickGroups(ctx context.Context, sel *selection, args []string) ([]*group, failures, error) {
 	all, err := s.listGroups(ctx)
 	if err != nil {
@@ -89,34 +89,34 @@ func (s *session) pickGroups(ctx context.Context, sel *selection, args []string)
 }
 
 func (s *session) readMembers(ctx context.Context, groups ...*group) error {
-	return s.patiently(ctx, func() error { return client.DescribeGroups(ctx, s.client, groups...) })
+	return s.retryCoordinator(ctx, func() error { return client.DescribeGroups(ctx, s.client, groups...) })
 }
 
-// progress asks how far groups have come, by their names.
-func (s *session) progress(ctx context.Context, groups ...*group) (all map[string]client.Progress, err error) {
-	err = s.patiently(ctx, func() (moves error) {
+// fetchProgress returns the offsets of the groups, keyed by group name.
+func (s *session) fetchProgress(ctx context.Context, groups ...*group) (all map[string]client.Progress, err error) {
+	err = s.retryCoordinator(ctx, func() (retryErr error) {
 		all = client.FetchProgress(ctx, s.client, groups...)
 		for _, p := range all {
-			moves = cmp.Or(moves, onlyIf(coordinatorMoves, cmp.Or(p.Err, p.Offsets.Error())))
+			retryErr = cmp.Or(retryErr, onlyIf(isCoordinatorError, cmp.Or(p.Err, p.Offsets.Error())))
 		}
-		return moves
+		return retryErr
 	})
 	return all, err
 }
 
-// committed asks for the offsets of one group.
+// committed returns the committed offsets of one group.
 func (s *session) committed(ctx context.Context, g *group) (kadm.OffsetResponses, error) {
-	all, err := s.progress(ctx, g)
+	all, err := s.fetchProgress(ctx, g)
 	if err = cmp.Or(err, all[g.Group].Err); err != nil {
 		return nil, fmt.Errorf("offsets of group %q: %w", g.Group, err)
 	}
 	return all[g.Group].Offsets, nil
 }
 
-// groupPartition is a partition of a group, in JSON. What a group has not
-// committed, or nobody consumes, is null. Of a share group the committed offset is the start
-// offset, and the member the first of those that have the partition.
-type groupPartition struct {
+// GroupPartition is the position of a group in one partition. CommittedOffset is nil if the group has not committed,
+// and the member fields are nil if the partition is unassigned. For a share group, CommittedOffset is the start offset,
+// and the member fields describe the first assigned member.
+type GroupPartition struct {
 	Topic           string  `json:"topic"`
 	Partition       int32   `json:"partition"`
 	CommittedOffset *int64  `json:"committedOffset"`
@@ -128,15 +128,15 @@ type groupPartition struct {
 	Host            *string `json:"host"`
 	Error           *string `json:"error,omitempty"`
 
-	members []*client.Member
+	// Members lists all members that the partition is assigned to.
+	Members []*client.Member
 }
 
-// partitions says of groups how far they are, by group: what they have
-// committed, and what their members have.
-func (s *session) partitions(ctx context.Context, groups []*group) (map[string][]groupPartition, failures, error) {
+// groupPartitions returns the committed and the assigned partitions of each group with their lag, keyed by group name.
+func (s *session) groupPartitions(ctx context.Context, groups []*group) (map[string][]GroupPartition, failures, error) {
 	var failed failures
-	rows, topics := map[string][]groupPartition{}, map[string]bool{}
-	all, err := s.progress(ctx, groups...)
+	rows, topics := map[string][]GroupPartition{}, map[string]bool{}
+	all, err := s.fetchProgress(ctx, groups...)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -145,7 +145,7 @@ func (s *session) partitions(ctx context.Context, groups []*group) (map[string][
 			failed.add(cmdline.KafkaError(fetched.Err, ""), "offsets of group %q", name)
 		}
 		for _, o := range fetched.Offsets.Sorted() {
-			row := groupPartition{Topic: o.Topic, Partition: o.Partition, CommittedOffset: knownOrNil(o.At), Metadata: o.Metadata}
+			row := GroupPartition{Topic: o.Topic, Partition: o.Partition, CommittedOffset: knownOrNil(o.At), Metadata: o.Metadata}
 			if o.Err != nil {
 				row.Error = errorText(cmdline.KafkaError(o.Err, ""))
 			}
@@ -164,26 +164,25 @@ func (s *session) partitions(ctx context.Context, groups []*group) (map[string][
 	}
 	names := slices.Sorted(maps.Keys(topics))
 	ends, err := s.admin.ListEndOffsets(ctx, names...)
-	if partial(err) != nil {
+	if ignorePartial(err) != nil {
 		return nil, nil, err
 	}
 	starts, err := s.admin.ListStartOffsets(ctx, names...)
-	if partial(err) != nil {
+	if ignorePartial(err) != nil {
 		return nil, nil, err
 	}
 	for _, g := range groups {
 		name := g.Group
 		rows[name] = addUncommitted(rows[name], ends)
 		for i := range rows[name] {
-			rows[name][i].setEnd(g, all[name], starts, ends)
+			rows[name][i].setLag(g, all[name], starts, ends)
 		}
 	}
 	return rows, failed, nil
 }
 
-// addUncommitted adds the partitions in which a group has committed nothing, of the
-// topics that it reads.
-func addUncommitted(rows []groupPartition, ends kadm.ListedOffsets) []groupPartition {
+// addUncommitted adds the partitions without a committed offset, for the topics that the group reads.
+func addUncommitted(rows []GroupPartition, ends kadm.ListedOffsets) []GroupPartition {
 	known := map[string]map[int32]bool{}
 	for _, r := range rows {
 		if known[r.Topic] == nil {
@@ -194,7 +193,7 @@ func addUncommitted(rows []groupPartition, ends kadm.ListedOffsets) []groupParti
 	for topic, partitions := range known {
 		for p := range ends[topic] {
 			if !partitions[p] {
-				rows = append(rows, groupPartition{Topic: topic, Partition: p})
+				rows = append(rows, GroupPartition{Topic: topic, Partition: p})
 			}
 		}
 	}
@@ -202,15 +201,15 @@ func addUncommitted(rows []groupPartition, ends kadm.ListedOffsets) []groupParti
 	return rows
 }
 
-func sortPartitions(rows []groupPartition) {
-	slices.SortFunc(rows, func(a, b groupPartition) int {
+func sortPartitions(rows []GroupPartition) {
+	slices.SortFunc(rows, func(a, b GroupPartition) int {
 		return comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition)
 	})
 }
 
-// addAssigned adds to the committed partitions who has them, and those that are
-// assigned without being committed.
-func addAssigned(rows []groupPartition, g *group) []groupPartition {
+// addAssigned sets the members of the committed partitions, and adds the partitions that are assigned but have no
+// committed offset.
+func addAssigned(rows []GroupPartition, g *group) []GroupPartition {
 	// The group's leader chooses the assignment, which may name any number of partitions.
 	index := make(map[kafka.TopicPartition]int, len(rows))
 	for i, r := range rows {
@@ -225,9 +224,9 @@ func addAssigned(rows []groupPartition, g *group) []groupPartition {
 				if !known {
 					at = len(rows)
 					index[id] = at
-					rows = append(rows, groupPartition{Topic: topic, Partition: p})
+					rows = append(rows, GroupPartition{Topic: topic, Partition: p})
 				}
-				if rows[at].members = append(rows[at].members, m); rows[at].MemberID == nil {
+				if rows[at].Members = append(rows[at].Members, m); rows[at].MemberID == nil {
 					rows[at].MemberID, rows[at].ClientID, rows[at].Host = &m.MemberID, &m.ClientID, &m.Host
 				}
 			}
@@ -236,10 +235,9 @@ func addAssigned(rows []groupPartition, g *group) []groupPartition {
 	return rows
 }
 
-// setEnd says how far the partition goes, and how much of it the group has not
-// committed: all that there is, where it has committed nothing. Where a share group will begin
-// is not known before it does.
-func (r *groupPartition) setEnd(g *group, progress client.Progress, starts, ends kadm.ListedOffsets) {
+// setLag sets the end offset and the lag. Without a committed offset, all records of the partition count as lag. The
+// lag of a share group stays unknown until the group has a start offset.
+func (r *GroupPartition) setLag(g *group, progress client.Progress, starts, ends kadm.ListedOffsets) {
 	l, ok := ends.Lookup(r.Topic, r.Partition)
 	switch {
 	case !ok:
@@ -256,8 +254,8 @@ func (r *groupPartition) setEnd(g *group, progress client.Progress, starts, ends
 	}
 }
 
-// totalLag adds up the known lags; -1 if there is none.
-func totalLag(rows []groupPartition) int64 {
+// totalLag returns the sum of the known lags, or -1 if no lag is known.
+func totalLag(rows []GroupPartition) int64 {
 	total := int64(-1)
 	for _, r := range rows {
 		if r.Lag != nil {
@@ -267,7 +265,7 @@ func totalLag(rows []groupPartition) int64 {
 	return total
 }
 
-// paintState writes the state of a group.
+// paintState colours the state of a group.
 func (s *session) paintState(state string) string {
 	switch state {
 	case "Stable":
@@ -281,12 +279,12 @@ func (s *session) paintState(state string) string {
 	}
 }
 
-// topicPartitions reads TOPIC or TOPIC:PARTITIONS. No partitions means
-// all of them.
-func topicPartitions(args []string) (map[string][]int32, error) {
+// ParseTopicPartitions parses arguments of the form TOPIC or TOPIC:PARTITIONS. A topic without partitions maps to nil,
+// which means all partitions.
+func ParseTopicPartitions(args []string) (map[string][]int32, error) {
 	wanted := map[string][]int32{}
 	for _, arg := range args {
-		topic, numbers, some := strings.Cut(arg, ":")
+		topic, numbers, hasPartitions := strings.Cut(arg, ":")
 		if topic == "" {
 			return nil, cmdline.Usagef("%q: want TOPIC or TOPIC:PARTITIONS, such as orders:0,3-5", arg)
 		}
@@ -294,7 +292,7 @@ func topicPartitions(args []string) (map[string][]int32, error) {
 			return nil, cmdline.Usagef("topic %s is given twice", topic)
 		}
 		wanted[topic] = nil
-		if !some {
+		if !hasPartitions {
 			continue
 		}
 		var partitions cmdline.Partitions

@@ -10,16 +10,13 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-func (t *tool) newGroupsDelete() *cobra.Command {
+func (t *commandGroup) newGroupsDelete() *cobra.Command {
 	var remove groupsDelete
 	cmd := &cobra.Command{
 		Use:     "delete NAME...",
 		Aliases: []string{"rm", "remove"},
 		Short:   "Delete groups with their committed offsets",
-		Long: `Delete groups without members, with their committed offsets. A consumer that comes
-back with that name starts where its auto.offset.reset says.
-
-At a terminal it asks first; elsewhere it wants -y.`,
+		Long:    "Delete groups that have no members, with their committed offsets. A consumer that later\nuses the same group starts at the position that its auto.offset.reset selects.\n\nAt a terminal the command asks for confirmation. Elsewhere it needs -y.",
 		Example: `  moldau groups delete billing
   moldau groups delete -r 'test-.*' --dry-run
   moldau groups delete -r 'test-.*' -y`,
@@ -39,8 +36,8 @@ type groupsDelete struct {
 	dryRun  bool
 }
 
-// deletedGroup is what became of a group, in JSON.
-type deletedGroup struct {
+// DeletedGroup is the planned or actual outcome of deleting a group.
+type DeletedGroup struct {
 	Group   string  `json:"group"`
 	State   string  `json:"state"`
 	Members int     `json:"members"`
@@ -53,13 +50,13 @@ func (d *groupsDelete) run(ctx context.Context, s *session, args []string) error
 	if err != nil {
 		return err
 	}
-	rows := []deletedGroup{}
+	rows := []DeletedGroup{}
 	var empty []string
 	for _, g := range groups {
-		row := deletedGroup{Group: g.Group, State: g.State, Members: len(g.Members), Status: "would be deleted"}
+		row := DeletedGroup{Group: g.Group, State: g.State, Members: len(g.Members), Status: "would be deleted"}
 		if len(g.Members) > 0 {
 			err := s.busy(g)
-			row.Status, row.Error = statusFailed, errorText(err)
+			row.Status, row.Error = StatusFailed, errorText(err)
 			failed.add(err, "delete group %q", g.Group)
 		} else {
 			empty = append(empty, g.Group)
@@ -67,32 +64,32 @@ func (d *groupsDelete) run(ctx context.Context, s *session, args []string) error
 		rows = append(rows, row)
 	}
 	if !d.dryRun && len(empty) > 0 {
-		question := human.Count(len(empty), "group")
+		subject := human.Count(len(empty), "group")
 		if len(empty) == 1 {
-			question = "group " + empty[0]
+			subject = "group " + empty[0]
 		}
-		if err := d.confirm.Ask(ctx, "Delete %s with all committed offsets?", question); err != nil {
+		if err := d.confirm.Ask(ctx, "Delete %s with all committed offsets?", subject); err != nil {
 			return err
 		}
 		var responses kadm.DeleteGroupResponses
-		err := s.patiently(ctx, func() error {
+		err := s.retryCoordinator(ctx, func() error {
 			var err error
 			responses, err = s.admin.DeleteGroups(ctx, empty...)
-			if partial(err) != nil {
+			if ignorePartial(err) != nil {
 				return err
 			}
-			return onlyIf(coordinatorMoves, responses.Error())
+			return onlyIf(isCoordinatorError, responses.Error())
 		})
 		if err != nil {
 			return err
 		}
 		for i := range rows {
-			response, asked := responses[rows[i].Group]
+			response, requested := responses[rows[i].Group]
 			switch {
-			case !asked:
+			case !requested:
 			case response.Err != nil:
 				err := cmdline.KafkaError(response.Err, response.ErrMessage)
-				rows[i].Status, rows[i].Error = statusFailed, errorText(err)
+				rows[i].Status, rows[i].Error = StatusFailed, errorText(err)
 				failed.add(err, "delete group %q", rows[i].Group)
 			default:
 				rows[i].Status = "deleted"

@@ -13,22 +13,19 @@ import (
 	"moldau.dev/moldau/internal/client"
 )
 
-func (t *tool) newGroupsDeleteOffsets() *cobra.Command {
+func (t *commandGroup) newGroupsDeleteOffsets() *cobra.Command {
 	var remove groupsDeleteOffsets
 	cmd := &cobra.Command{
 		Use:   "delete-offsets NAME --topic TOPIC[:PARTITIONS]...",
-		Short: "Remove what a group has committed for topics",
-		Long: `Remove the committed offsets of a group for topics that no member consumes, for
-example those that it has stopped to consume and whose lag is in the way.
-
-At a terminal it asks first; elsewhere it wants -y.`,
+		Short: "Remove the committed offsets of a group for some topics",
+		Long:  "Remove the committed offsets of a group for topics that no member consumes. Use it\nwhen the group has stopped reading a topic, whose lag would otherwise keep growing.\n\nAt a terminal the command asks for confirmation. Elsewhere it needs -y.",
 		Example: `  moldau groups delete-offsets billing --topic old-orders
   moldau groups delete-offsets billing -t orders:0,1 -y`,
 		Args:              cmdline.Args(1, 1),
 		ValidArgsFunction: t.conn.CompleteGroups,
 		RunE:              t.run(remove.run),
 	}
-	cmd.Flags().StringArrayVarP(&remove.topics, "topic", "t", nil, "`topic[:partitions]` to forget, as orders or orders:0,3-5 (repeatable)")
+	cmd.Flags().StringArrayVarP(&remove.topics, "topic", "t", nil, "`topic[:partitions]` whose offsets to remove, as orders or orders:0,3-5 (repeatable)")
 	cmd.Flags().BoolVar(&remove.dryRun, "dry-run", false, "show what would be removed, and remove nothing")
 	_ = cmd.MarkFlagRequired("topic")
 	t.env.CompleteFlag(cmd, "topic", t.conn.CompleteTopics)
@@ -42,8 +39,8 @@ type groupsDeleteOffsets struct {
 	dryRun  bool
 }
 
-// deletedOffset is what became of a committed offset, in JSON.
-type deletedOffset struct {
+// DeletedOffset is the planned or actual outcome of deleting a committed offset.
+type DeletedOffset struct {
 	Group     string  `json:"group"`
 	Topic     string  `json:"topic"`
 	Partition int32   `json:"partition"`
@@ -53,29 +50,29 @@ type deletedOffset struct {
 }
 
 func (d *groupsDeleteOffsets) run(ctx context.Context, s *session, args []string) error {
-	wanted, err := topicPartitions(d.topics)
+	wanted, err := ParseTopicPartitions(d.topics)
 	if err != nil {
 		return err
 	}
 	groups, failed, err := s.pickGroups(ctx, &selection{}, args)
 	if err != nil || len(failed) > 0 {
-		return firstOf(err, failed)
+		return firstError(err, failed)
 	}
 	g, name := groups[0], groups[0].Group
 	for topic, partitions := range wanted {
 		if g.Type == client.ShareGroup && partitions != nil {
-			return cmdline.Usagef("a share group forgets only whole topics: give -t %s", topic)
+			return cmdline.Usagef("the offsets of a share group can be removed only for whole topics: give -t %s", topic)
 		}
 	}
 	fetched, err := s.committed(ctx, g)
 	if err != nil {
 		return err
 	}
-	rows := []deletedOffset{}
+	rows := []DeletedOffset{}
 	set := kadm.TopicsSet{}
 	for _, o := range fetched.Sorted() {
 		if partitions, ok := wanted[o.Topic]; ok && (partitions == nil || slices.Contains(partitions, o.Partition)) {
-			rows = append(rows, deletedOffset{Group: name, Topic: o.Topic, Partition: o.Partition, Offset: o.At, Status: "would be removed"})
+			rows = append(rows, DeletedOffset{Group: name, Topic: o.Topic, Partition: o.Partition, Offset: o.At, Status: "would be removed"})
 			set.Add(o.Topic, o.Partition)
 		}
 	}
@@ -88,7 +85,7 @@ func (d *groupsDeleteOffsets) run(ctx context.Context, s *session, args []string
 			return err
 		}
 		var errs partitionErrors
-		err := s.patiently(ctx, func() error {
+		err := s.retryCoordinator(ctx, func() error {
 			var err error
 			errs, err = s.deleteOffsets(ctx, g, set)
 			return err
@@ -101,7 +98,7 @@ func (d *groupsDeleteOffsets) run(ctx context.Context, s *session, args []string
 			r.Status = "removed"
 			if err := errs[r.Topic][r.Partition]; err != nil {
 				err = cmdline.KafkaError(err, "")
-				r.Status, r.Error = statusFailed, errorText(err)
+				r.Status, r.Error = StatusFailed, errorText(err)
 				failed.add(err, "remove the offset of %s-%d", r.Topic, r.Partition)
 			}
 		}
@@ -115,8 +112,8 @@ func (d *groupsDeleteOffsets) run(ctx context.Context, s *session, args []string
 	}), failed)
 }
 
-// firstOf is the error of a command for a single thing.
-func firstOf(err error, failed failures) error {
+// firstError returns err or, if that is nil, the first failure. It is for operations on a single item.
+func firstError(err error, failed failures) error {
 	if err == nil && len(failed) > 0 {
 		return failed[0]
 	}

@@ -10,17 +10,13 @@ import (
 	"moldau.dev/moldau/internal/client"
 )
 
-func (t *tool) newGroupsDescribe() *cobra.Command {
+func (t *commandGroup) newGroupsDescribe() *cobra.Command {
 	var describe groupsDescribe
 	cmd := &cobra.Command{
 		Use:     "describe NAME...",
 		Aliases: []string{"desc", "show", "lag"},
-		Short:   "Show how far a group is in each partition, and who consumes it",
-		Long: `Show groups: state, coordinator and lag of the whole, and for each partition the
-committed offset, the end of the log, the lag between, and the member that has it.
-
-Where the group has committed nothing, COMMITTED is "-" and all records count.
-A share group has START in its place: below it every record is done with.`,
+		Short:   "Show the offset, lag and consumer of each partition of a group",
+		Long:    "Show the state, coordinator and total lag of groups. For each partition, show the\ncommitted offset, the end of the log, the lag, and the assigned member.\n\nWithout a committed offset, COMMITTED is \"-\" and all records count as lag.\nA share group has START instead: all records below that offset are processed.",
 		Example: `  moldau groups describe billing
   moldau groups describe billing --lag-only
   moldau groups describe -r 'billing-.*' -o json`,
@@ -38,11 +34,11 @@ type groupsDescribe struct {
 	lagOnly bool
 }
 
-// describedGroup is a group in JSON.
-type describedGroup struct {
+// GroupDescription describes a group with its members and partitions. Lag is the total lag, or nil if it is unknown.
+type GroupDescription struct {
 	group
 	Lag        *int64           `json:"lag"`
-	Partitions []groupPartition `json:"partitions"`
+	Partitions []GroupPartition `json:"partitions"`
 }
 
 func (d *groupsDescribe) run(ctx context.Context, s *session, args []string) error {
@@ -50,20 +46,20 @@ func (d *groupsDescribe) run(ctx context.Context, s *session, args []string) err
 	if err != nil {
 		return err
 	}
-	partitions, unread, err := s.partitions(ctx, groups)
+	partitions, unread, err := s.groupPartitions(ctx, groups)
 	if err != nil {
 		return err
 	}
 	failed = append(failed, unread...)
-	described := []describedGroup{}
+	described := []GroupDescription{}
 	for _, g := range groups {
-		rows := []groupPartition{}
+		rows := []GroupPartition{}
 		for _, r := range partitions[g.Group] {
 			if !d.lagOnly || r.Lag != nil && *r.Lag > 0 {
 				rows = append(rows, r)
 			}
 		}
-		described = append(described, describedGroup{*g, knownOrNil(totalLag(partitions[g.Group])), rows})
+		described = append(described, GroupDescription{*g, knownOrNil(totalLag(partitions[g.Group])), rows})
 	}
 	return s.finish(s.out.Write(described, func() error {
 		for i, g := range described {
@@ -80,7 +76,7 @@ func (d *groupsDescribe) run(ctx context.Context, s *session, args []string) err
 	}), failed)
 }
 
-func (s *session) writeGroup(g describedGroup) error {
+func (s *session) writeGroup(g GroupDescription) error {
 	facts := cmdline.NewFacts(s.env)
 	facts.Add("Group", s.env.Bold(g.Group))
 	facts.Add("Type", typeText(&g.group))
@@ -98,18 +94,17 @@ func (s *session) writeGroup(g describedGroup) error {
 	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", offsetColumn(&g.group), ">END", ">LAG", "~MEMBER", "~CLIENT", "HOST")
 	for _, p := range g.Partitions {
 		cells := []any{p.Topic, p.Partition, number(p.CommittedOffset), number(p.EndOffset), s.paintLag(p.Lag)}
-		if n := len(p.members); n > 1 {
+		if n := len(p.Members); n > 1 {
 			cells = append(cells, human.Count(n, "member"))
 		} else if n == 1 {
-			cells = append(cells, p.members[0].Name(), *p.ClientID, *p.Host)
+			cells = append(cells, p.Members[0].Name(), *p.ClientID, *p.Host)
 		}
 		table.Row(cells...)
 	}
 	return s.section(table)
 }
 
-// typeText writes the type with the protocol that the members of a classic group
-// speak among themselves.
+// typeText formats the group type. It adds the protocol type of a classic group, such as "consumer" or "connect".
 func typeText(g *group) string {
 	if g.ProtocolType == "" || g.ProtocolType == g.Type {
 		return g.Type

@@ -13,20 +13,13 @@ import (
 	"moldau.dev/moldau/internal/client/lag"
 )
 
-func (t *tool) newGroupsExplain() *cobra.Command {
+func (t *commandGroup) newGroupsExplain() *cobra.Command {
 	var explain groupsExplain
 	cmd := &cobra.Command{
 		Use:     "explain NAME...",
 		Aliases: []string{"why"},
-		Short:   "Say why a group lags: one sentence, its evidence, a hint",
-		Long: `Say why a group lags, from what the brokers have seen of its fetches, commits and
-rebalances: nobody reads; a member is busy with one batch; one record stops it each
-time; rebalances without end; reads without commits; an open transaction; one
-partition or key gets most; a quota; too few members; retention is about to overtake.
-Of share groups also: locks run out; records are given back. Of streams groups: not ready.
-
-It needs Describe on the group and Read on its topics, and for retention
-DescribeConfigs on them. Apache Kafka's brokers do not tell what they see.`,
+		Short:   "Explain why a group lags, with evidence and a hint",
+		Long:    "Explain why a group lags, based on the fetches, commits and rebalances that the brokers\nhave observed. The command detects: no active consumer, a member that is busy with one\nbatch, a poison record, repeated rebalances, reads without commits, an open transaction,\na skewed partition or key, a quota, too few members, and retention that is about to delete\nunread records. For share groups it also detects expiring locks and released records, and\nfor streams groups the state NotReady.\n\nIt needs Describe on the group and Read on its topics, and DescribeConfigs on the topics\nto check retention. Brokers of Apache Kafka do not provide these observations.",
 		Example: `  moldau groups explain billing
   moldau groups explain billing --tolerance 5m
   moldau groups explain -r '.*' -o json`,
@@ -35,7 +28,7 @@ DescribeConfigs on them. Apache Kafka's brokers do not tell what they see.`,
 		RunE:              t.run(explain.run),
 	}
 	cmd.Flags().DurationVar(&explain.tolerance, "tolerance", lag.DefaultTolerance, "how `long` a record may wait for its commit before the group counts as behind")
-	cmd.Flags().BoolVar(&explain.noKeys, "no-keys", false, "read no records, and so name no key that gets most of them")
+	cmd.Flags().BoolVar(&explain.noKeys, "no-keys", false, "do not read records, and so do not name the most frequent key")
 	explain.addFlags(cmd, "groups")
 	return cmd
 }
@@ -46,15 +39,15 @@ type groupsExplain struct {
 	noKeys    bool
 }
 
-// explainedGroup is why a group lags, in JSON.
-type explainedGroup struct {
+// LagExplanation explains why a group lags. Events lists the group's recent events, newest first.
+type LagExplanation struct {
 	Group string `json:"group"`
 	lag.Explanation
-	Events []groupEvent `json:"events"`
+	Events []GroupEvent `json:"events"`
 }
 
-// groupEvent is something that has happened to a group, in JSON.
-type groupEvent struct {
+// GroupEvent is an event in the history of a group, such as a member that joined or left.
+type GroupEvent struct {
 	Time string `json:"time"`
 	What string `json:"what"`
 }
@@ -67,7 +60,7 @@ func (e *groupsExplain) run(ctx context.Context, s *session, args []string) erro
 	if err != nil {
 		return err
 	}
-	explained := []explainedGroup{}
+	explained := []LagExplanation{}
 	for _, g := range groups {
 		one, err := e.explain(ctx, s, g)
 		if failed.add(err, "explain group %q", g.Group); err == nil {
@@ -88,35 +81,35 @@ func (e *groupsExplain) run(ctx context.Context, s *session, args []string) erro
 	}), failed)
 }
 
-func (e *groupsExplain) explain(ctx context.Context, s *session, g *group) (explainedGroup, error) {
-	seen, err := s.observe(ctx, g)
+func (e *groupsExplain) explain(ctx context.Context, s *session, g *group) (LagExplanation, error) {
+	obs, err := s.observe(ctx, g)
 	if err != nil {
-		return explainedGroup{}, err
+		return LagExplanation{}, err
 	}
-	// What costs more to learn is asked for only where a first look leads to it.
-	for _, f := range lag.Explain(&seen.Group, e.tolerance).Findings {
-		switch p := seen.partitions[f.Topic][f.Partition]; {
+	// Key samples and transactional IDs cost extra requests, so fetch them only if a first analysis needs them.
+	for _, f := range lag.Explain(&obs.Group, e.tolerance).Findings {
+		switch p := obs.partitions[f.Topic][f.Partition]; {
 		case f.Cause == lag.Skew && !e.noKeys:
-			s.sampleKeys(ctx, seen.topics[f.Topic], p)
+			s.sampleKeys(ctx, obs.topics[f.Topic], p)
 		case f.Cause == lag.OpenTransaction:
-			listed, _ := s.admin.ListTransactions(ctx, []int64{p.Producer}, nil) // Else its number names it.
+			listed, _ := s.admin.ListTransactions(ctx, []int64{p.Producer}, nil) // After an error, the producer ID names the transaction.
 			for id := range listed {
 				p.TransactionalID = id
 			}
 		}
 	}
-	explained := explainedGroup{g.Group, lag.Explain(&seen.Group, e.tolerance), []groupEvent{}}
+	explained := LagExplanation{g.Group, lag.Explain(&obs.Group, e.tolerance), []GroupEvent{}}
 	for i := range explained.Findings {
 		f := &explained.Findings[i]
 		f.Hint, f.Command = s.env.SuggestIn(f.Hint), s.env.Suggest(f.Command)
 	}
-	for _, event := range slices.Backward(seen.Events) {
-		explained.Events = append(explained.Events, groupEvent{human.Time(seen.at.Add(-event.Ago)), lag.Tell(event)})
+	for _, event := range slices.Backward(obs.Events) {
+		explained.Events = append(explained.Events, GroupEvent{human.Time(obs.at.Add(-event.Ago)), lag.Tell(event)})
 	}
 	return explained, nil
 }
 
-func (g *explainedGroup) text(env *cmdline.Env) string {
+func (g *LagExplanation) text(env *cmdline.Env) string {
 	text := env.Bold(g.Group) + ": "
 	if len(g.Findings) == 0 {
 		return text + env.Good(g.Sentence)

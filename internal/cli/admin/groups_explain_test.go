@@ -24,54 +24,54 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// stage is where one group plays: it has a topic of its name, with four partitions, into which
-// twenty records come each second.
-type stage struct {
+// groupFixture runs the clients of one group. The group reads a topic with the same name, which has four partitions and
+// receives twenty records per second.
+type groupFixture struct {
 	t       *testing.T
 	ctx     context.Context
 	cluster *moldautest.Cluster
 	name    string
-	// protocol are the options of members that make the group's type.
+	// protocol holds the client options that select the group type.
 	protocol []kgo.Opt
 }
 
-func (s stage) join(clientID string, opts ...kgo.Opt) *kgo.Client {
+func (s groupFixture) join(clientID string, opts ...kgo.Opt) *kgo.Client {
 	return s.cluster.Client(append(slices.Concat(opts, s.protocol), kgo.ClientID(clientID), kgo.ConsumerGroup(s.name), kgo.ConsumeTopics(s.name),
 		kgo.Balancers(kgo.RangeBalancer()), kgo.DisableAutoCommit())...)
 }
 
-func (s stage) sleep(d time.Duration) bool { return pause.For(s.ctx, d) == nil }
+func (s groupFixture) sleep(d time.Duration) bool { return pause.For(s.ctx, d) == nil }
 
-// work reads and commits so many records a second, for so many seconds.
-func (s stage) work(cl *kgo.Client, records, seconds int) {
+// consume reads and commits up to the given number of records per second, for the given number of seconds.
+func (s groupFixture) consume(cl *kgo.Client, records, seconds int) {
 	for ; seconds > 0 && s.sleep(time.Second); seconds-- {
 		cl.CommitRecords(s.ctx, cl.PollRecords(s.ctx, records).Records()...)
 	}
 }
 
-func (s stage) must(err error) {
+func (s groupFixture) must(err error) {
 	if err != nil {
 		s.t.Errorf("%s: %v", s.name, err)
 	}
 }
 
-const plenty = 10_000
+const unlimited = 10_000
 
-// repertoire has for each cause what brings it about, and words of the sentence that tells it.
-type repertoire map[lag.Cause]struct {
-	says string
-	play func(stage)
+// scenarios maps each cause of lag to a function that produces it and to text that its explanation must contain.
+type scenarios map[lag.Cause]struct {
+	wantText string
+	run      func(groupFixture)
 }
 
-var plays = repertoire{
-	"healthy": {"It keeps up", func(s stage) { s.work(s.join("worker"), plenty, plenty) }},
-	lag.NobodyReads: {"since the last member, worker at", func(s stage) {
+var groupScenarios = scenarios{
+	"healthy": {"It keeps up", func(s groupFixture) { s.consume(s.join("worker"), unlimited, unlimited) }},
+	lag.NobodyReads: {"since the last member, worker at", func(s groupFixture) {
 		cl := s.join("worker")
-		s.work(cl, plenty, 10)
+		s.consume(cl, unlimited, 10)
 		cl.Close()
 	}},
-	lag.BusyMember: {"has been busy with the records from offset", func(s stage) { s.work(s.join("worker"), plenty, 10) }},
-	lag.PoisonRecord: {"77 of poison-record-2", func(s stage) {
+	lag.BusyMember: {"has been busy with the records from offset", func(s groupFixture) { s.consume(s.join("worker"), unlimited, 10) }},
+	lag.PoisonRecord: {"77 of poison-record-2", func(s groupFixture) {
 		for s.sleep(10 * time.Second) {
 			cl := s.join("worker")
 			for at := -1; at < 0 && s.ctx.Err() == nil; {
@@ -84,8 +84,8 @@ var plays = repertoire{
 			cl.Close()
 		}
 	}},
-	lag.Rebalances: {"left (consumer poll timeout has expired)", func(s stage) {
-		for s.ctx.Err() == nil { // As Java's client does when a batch takes longer than max.poll.interval.ms.
+	lag.Rebalances: {"left (consumer poll timeout has expired)", func(s groupFixture) {
+		for s.ctx.Err() == nil { // Leave the group as the Java client does when a batch takes longer than max.poll.interval.ms.
 			cl := s.join("worker")
 			cl.PollFetches(s.ctx)
 			s.sleep(15 * time.Second)
@@ -96,46 +96,47 @@ var plays = repertoire{
 			cl.Close()
 		}
 	}},
-	lag.NoCommits: {"but has committed nothing new for", func(s stage) {
+	lag.NoCommits: {"but has committed nothing new for", func(s groupFixture) {
 		cl := s.join("worker")
-		for s.work(cl, plenty, 10); s.sleep(time.Second); {
+		for s.consume(cl, unlimited, 10); s.sleep(time.Second); {
 			cl.PollFetches(s.ctx)
 		}
 	}},
-	lag.OpenTransaction: {"of producer payments-7", func(s stage) {
+	lag.OpenTransaction: {"of producer payments-7", func(s groupFixture) {
 		producer := s.cluster.Client(kgo.TransactionalID("payments-7"), kgo.TransactionTimeout(10*time.Minute))
 		s.sleep(5 * time.Second)
 		s.must(producer.BeginTransaction())
 		s.must(producer.ProduceSync(s.ctx, &kgo.Record{Topic: s.name}).FirstErr())
-		s.work(s.join("worker", kgo.FetchIsolationLevel(kgo.ReadCommitted())), plenty, plenty)
+		s.consume(s.join("worker", kgo.FetchIsolationLevel(kgo.ReadCommitted())), unlimited, unlimited)
 	}},
-	lag.Skew: {`Partition 0 gets 85 % of the records of skew; key "eu" alone 8`, func(s stage) {
+	lag.Skew: {`Partition 0 gets 85 % of the records of skew; key "eu" alone 8`, func(s groupFixture) {
 		var members sync.WaitGroup
 		for range 4 {
-			members.Go(func() { s.work(s.join("worker"), 6, plenty) })
+			members.Go(func() { s.consume(s.join("worker"), 6, unlimited) })
 		}
 		members.Wait()
 	}},
-	lag.Quota: {"A quota slows limited", func(s stage) {
+	lag.Quota: {"A quota slows limited", func(s groupFixture) {
 		_, err := kadm.NewClient(s.cluster.Client()).AlterClientQuotas(s.ctx, []kadm.AlterClientQuotaEntry{{
 			Entity: kadm.ClientQuotaEntity{{Type: "client-id", Name: new("limited")}},
 			Ops:    []kadm.AlterClientQuotaOp{{Key: "consumer_byte_rate", Value: 150}},
 		}})
 		s.must(err)
-		s.work(s.join("limited"), plenty, plenty)
+		s.consume(s.join("limited"), unlimited, unlimited)
 	}},
-	lag.TooFewMembers: {"20 records/s come in, and with 1 member it reads", func(s stage) {
-		s.work(s.join("worker", kgo.FetchMaxPartitionBytes(1)), 7, plenty)
+	lag.TooFewMembers: {"20 records/s come in, and with 1 member it reads", func(s groupFixture) {
+		s.consume(s.join("worker", kgo.FetchMaxPartitionBytes(1)), 7, unlimited)
 	}},
-	lag.Retention: {"Retention may delete unread records of retention-", func(s stage) {
+	lag.Retention: {"Retention may delete unread records of retention-", func(s groupFixture) {
 		_, err := kadm.NewClient(s.cluster.Client()).AlterTopicConfigs(s.ctx, []kadm.AlterConfig{{Name: "retention.ms", Value: new("160000")}}, s.name)
 		s.must(err)
-		s.work(s.join("worker", kgo.FetchMaxPartitionBytes(1)), 1, plenty)
+		s.consume(s.join("worker", kgo.FetchMaxPartitionBytes(1)), 1, unlimited)
 	}},
 }
 
-// serve is a member of a share group, which takes so many records at a time, and has handle acknowledge them.
-func (s stage) serve(records int32, handle func(*kgo.Client)) {
+// consumeShared runs a share group member that fetches the given number of records at a time and calls handle to
+// acknowledge them.
+func (s groupFixture) consumeShared(records int32, handle func(*kgo.Client)) {
 	cl := s.cluster.Client(kgo.ClientID("worker"), kgo.ShareGroup(s.name), kgo.ConsumeTopics(s.name), kgo.ShareMaxRecords(records), kgo.ShareMaxRecordsStrict(),
 		kgo.FetchMaxWait(500*time.Millisecond), kgo.ConnIdleTimeout(10*time.Minute))
 	defer cl.Close()
@@ -145,35 +146,35 @@ func (s stage) serve(records int32, handle func(*kgo.Client)) {
 	}
 }
 
-func (s stage) after(d time.Duration, ack kgo.AckStatus) func(*kgo.Client) {
+func (s groupFixture) ackAfter(d time.Duration, ack kgo.AckStatus) func(*kgo.Client) {
 	return func(cl *kgo.Client) {
 		s.sleep(d)
 		cl.MarkAcks(ack)
 	}
 }
 
-var sharePlays = repertoire{
-	"healthy":         {"It keeps up", func(s stage) { s.serve(500, s.after(time.Second, kgo.AckAccept)) }},
-	lag.TooFewMembers: {"With 1 member it works on", func(s stage) { s.serve(4, s.after(time.Second, kgo.AckAccept)) }},
-	lag.LocksExpire:   {"run out before they are acknowledged", func(s stage) { s.serve(500, s.after(32*time.Second, kgo.AckAccept)) }},
-	lag.Released:      {"back", func(s stage) { s.serve(4, s.after(time.Second, kgo.AckRelease)) }},
-	lag.BusyMember: {"does not fetch", func(s stage) {
+var shareScenarios = scenarios{
+	"healthy":         {"It keeps up", func(s groupFixture) { s.consumeShared(500, s.ackAfter(time.Second, kgo.AckAccept)) }},
+	lag.TooFewMembers: {"With 1 member it works on", func(s groupFixture) { s.consumeShared(4, s.ackAfter(time.Second, kgo.AckAccept)) }},
+	lag.LocksExpire:   {"run out before they are acknowledged", func(s groupFixture) { s.consumeShared(500, s.ackAfter(32*time.Second, kgo.AckAccept)) }},
+	lag.Released:      {"back", func(s groupFixture) { s.consumeShared(4, s.ackAfter(time.Second, kgo.AckRelease)) }},
+	lag.BusyMember: {"does not fetch", func(s groupFixture) {
 		began := time.Now()
-		s.serve(500, func(cl *kgo.Client) {
+		s.consumeShared(500, func(cl *kgo.Client) {
 			if cl.MarkAcks(kgo.AckAccept); time.Since(began) > 20*time.Second {
 				s.sleep(time.Hour)
 			}
 		})
 	}},
-	lag.NobodyReads: {"since the last member, worker at", func(s stage) {
+	lag.NobodyReads: {"since the last member, worker at", func(s groupFixture) {
 		var cancel context.CancelFunc
 		s.ctx, cancel = context.WithTimeout(s.ctx, 20*time.Second)
 		defer cancel()
-		s.serve(500, s.after(time.Second, kgo.AckAccept))
+		s.consumeShared(500, s.ackAfter(time.Second, kgo.AckAccept))
 	}},
 }
 
-func (s stage) feed(producer *kgo.Client) {
+func (s groupFixture) produce(producer *kgo.Client) {
 	for s.sleep(time.Second) {
 		for i := range int32(20) {
 			r := &kgo.Record{Topic: s.name, Partition: i % 4, Key: []byte{byte(i)}, Value: make([]byte, 100)}
@@ -185,19 +186,19 @@ func (s stage) feed(producer *kgo.Client) {
 	}
 }
 
-// TestEachCauseOfLagIsNamed has real clients misbehave for some minutes of a bubble's time, on three
-// nodes. The tag has them wait in ways that a bubble understands: `make sim` runs it.
+// TestEachCauseOfLagIsNamed runs misbehaving real clients against three nodes for some minutes of virtual time. The
+// build tag makes franz-go block in ways that synctest supports. `make sim` runs this test.
 func TestEachCauseOfLagIsNamed(t *testing.T) {
-	t.Run("classic", func(t *testing.T) { perform(t, plays) })
+	t.Run("classic", func(t *testing.T) { runScenarios(t, groupScenarios) })
 	t.Run("consumer", func(t *testing.T) {
-		plays := maps.Clone(plays)
-		delete(plays, lag.Rebalances) // Only in the classic protocol does a member say why it leaves.
-		perform(t, plays, kgo.ServerSideBalancer())
+		plays := maps.Clone(groupScenarios)
+		delete(plays, lag.Rebalances) // Only the classic protocol lets a member report why it leaves.
+		runScenarios(t, plays, kgo.ServerSideBalancer())
 	})
-	t.Run("share", func(t *testing.T) { perform(t, sharePlays) })
+	t.Run("share", func(t *testing.T) { runScenarios(t, shareScenarios) })
 }
 
-func perform(t *testing.T, plays repertoire, protocol ...kgo.Opt) {
+func runScenarios(t *testing.T, plays scenarios, protocol ...kgo.Opt) {
 	bubble.Test(t, func(t *testing.T) {
 		cluster := moldautest.StartCluster(t, 3, moldautest.WithVirtualNetwork())
 		producer := cluster.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
@@ -205,13 +206,13 @@ func perform(t *testing.T, plays repertoire, protocol ...kgo.Opt) {
 			cluster.CreateTopic(string(cause), 4)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
-		var players sync.WaitGroup
-		defer players.Wait()
+		var wg sync.WaitGroup
+		defer wg.Wait()
 		defer cancel()
 		for cause, p := range plays {
-			s := stage{t, ctx, cluster, string(cause), protocol}
-			players.Go(func() { s.feed(producer) })
-			players.Go(func() { p.play(s) })
+			s := groupFixture{t, ctx, cluster, string(cause), protocol}
+			wg.Go(func() { s.produce(producer) })
+			wg.Go(func() { p.run(s) })
 		}
 		time.Sleep(150*time.Second + 500*time.Millisecond)
 
@@ -223,7 +224,7 @@ func perform(t *testing.T, plays repertoire, protocol ...kgo.Opt) {
 		if err := cmd.ExecuteContext(ctx); err != nil {
 			t.Fatal(err)
 		}
-		var groups []explainedGroup
+		var groups []LagExplanation
 		if err := json.Unmarshal(out.Bytes(), &groups); err != nil || len(groups) != len(plays) {
 			t.Fatalf("%v: %s", err, &out)
 		}
@@ -233,12 +234,12 @@ func perform(t *testing.T, plays repertoire, protocol ...kgo.Opt) {
 			if len(g.Findings) > 0 {
 				got = g.Findings[0].Cause
 			}
-			// A refused acknowledgement must not end a member's session with a leader.
+			// A rejected acknowledgement must not end the member's share session with a leader.
 			if want == lag.LocksExpire && strings.Contains(g.text(env), "no member fetches") {
 				t.Errorf("%s: the member has lost a partition", want)
 			}
-			if got != want || !strings.Contains(g.Sentence, plays[want].says) {
-				t.Errorf("%s is taken for %s: %q, want %q in it", want, got, g.Sentence, plays[want].says)
+			if got != want || !strings.Contains(g.Sentence, plays[want].wantText) {
+				t.Errorf("%s is diagnosed as %s: got %q, want it to contain %q", want, got, g.Sentence, plays[want].wantText)
 			}
 		}
 	})

@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/client"
 )
 
-func (t *tool) newGroupsList() *cobra.Command {
+func (t *commandGroup) newGroupsList() *cobra.Command {
 	var list groupsList
 	cmd := &cobra.Command{
 		Use:     "list [PATTERN]...",
@@ -30,32 +30,35 @@ records count.`,
 		ValidArgsFunction: t.conn.CompleteGroups,
 		RunE:              t.run(list.run),
 	}
-	cmd.Flags().StringSliceVar(&list.states, "state", nil, "only groups in one of these `states`, with commas between")
+	cmd.Flags().StringSliceVar(&list.states, "state", nil, "only groups in one of these comma-separated `states`")
 	t.addQuiet(cmd, &list.quiet)
 	complete := func(values ...string) cobra.CompletionFunc {
 		return cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)
 	}
-	t.env.CompleteFlag(cmd, "state", complete(groupStates...))
+	t.env.CompleteFlag(cmd, "state", complete(GroupStates...))
 	if t.groupType == "" {
 		cmd.Flags().StringSliceVar(&list.types, "type", nil, "only groups of one of these `types`: classic, consumer, share, streams")
-		t.env.CompleteFlag(cmd, "type", complete(groupTypes...))
+		t.env.CompleteFlag(cmd, "type", complete(GroupTypes...))
 	}
 	return cmd
 }
 
-var groupStates = []string{
+// GroupStates lists the states that a group can have.
+var GroupStates = []string{
 	"Stable", "Empty", "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling", "NotReady", "Dead",
 }
 
-var groupTypes = []string{client.ClassicGroup, client.ConsumerGroup, client.ShareGroup, client.StreamsGroup}
+// GroupTypes lists the types of groups.
+var GroupTypes = []string{client.ClassicGroup, client.ConsumerGroup, client.ShareGroup, client.StreamsGroup}
 
 type groupsList struct {
 	states, types []string
 	quiet         bool
 }
 
-// listedGroup is a group in JSON. A lag of null says that nothing is committed.
-type listedGroup struct {
+// GroupSummary is one entry in a list of groups. Lag is nil if it is unknown, for example because the group has no
+// partitions.
+type GroupSummary struct {
 	Group        string `json:"group"`
 	Type         string `json:"type"`
 	ProtocolType string `json:"protocolType"`
@@ -65,8 +68,8 @@ type listedGroup struct {
 	Coordinator  int32  `json:"coordinator"`
 }
 
-func newListedGroup(g *group, partitions []groupPartition) listedGroup {
-	return listedGroup{
+func summarizeGroup(g *group, partitions []GroupPartition) GroupSummary {
+	return GroupSummary{
 		Group: g.Group, Type: g.Type, ProtocolType: g.ProtocolType, State: g.State, Members: len(g.Members),
 		Lag: knownOrNil(totalLag(partitions)), Coordinator: g.Coordinator,
 	}
@@ -74,13 +77,13 @@ func newListedGroup(g *group, partitions []groupPartition) listedGroup {
 
 func (l *groupsList) run(ctx context.Context, s *session, args []string) error {
 	for _, state := range l.states {
-		if !matches(groupStates, state) {
-			return cmdline.Usagef("--state %s: want %s", state, strings.Join(groupStates, ", "))
+		if !matches(GroupStates, state) {
+			return cmdline.Usagef("--state %s: want %s", state, strings.Join(GroupStates, ", "))
 		}
 	}
 	for _, t := range l.types {
-		if !matches(groupTypes, t) {
-			return cmdline.Usagef("--type %s: want %s", t, strings.Join(groupTypes, ", "))
+		if !matches(GroupTypes, t) {
+			return cmdline.Usagef("--type %s: want %s", t, strings.Join(GroupTypes, ", "))
 		}
 	}
 	all, err := s.listGroups(ctx)
@@ -105,13 +108,13 @@ func (l *groupsList) run(ctx context.Context, s *session, args []string) error {
 	if err := s.readMembers(ctx, groups...); err != nil {
 		return err
 	}
-	partitions, failed, err := s.partitions(ctx, groups)
+	partitions, failed, err := s.groupPartitions(ctx, groups)
 	if err != nil {
 		return err
 	}
-	rows := []listedGroup{}
+	rows := []GroupSummary{}
 	for _, g := range groups {
-		rows = append(rows, newListedGroup(g, partitions[g.Group]))
+		rows = append(rows, summarizeGroup(g, partitions[g.Group]))
 	}
 	return s.finish(s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "~GROUP", "TYPE", "STATE", ">MEMBERS", ">LAG", ">COORDINATOR")
@@ -122,8 +125,7 @@ func (l *groupsList) run(ctx context.Context, s *session, args []string) error {
 	}), failed)
 }
 
-// matches reports whether a value is one of those asked for, in any case; none
-// asks for all.
+// matches reports whether wanted is empty or contains value, ignoring case.
 func matches(wanted []string, value string) bool {
 	return len(wanted) == 0 || slices.ContainsFunc(wanted, func(w string) bool { return strings.EqualFold(w, value) })
 }

@@ -12,13 +12,12 @@ import (
 	"moldau.dev/moldau/internal/client"
 )
 
-func (t *tool) newGroupsMembers() *cobra.Command {
+func (t *commandGroup) newGroupsMembers() *cobra.Command {
 	var members groupsMembers
 	cmd := &cobra.Command{
 		Use:   "members NAME...",
 		Short: "Show the members of groups and what they consume",
-		Long: `Show the members of groups and what they consume. Where the coordinator is moving
-partitions, the target stands behind what a member has; in a streams group, its tasks.`,
+		Long:  "Show the members of groups and their assignments. While the coordinator is moving\npartitions, the target assignment follows. Members of a streams group also show tasks.",
 		Example: `  moldau groups members billing
   moldau groups members billing -o json | jq '.[].members[].host'`,
 		Args:              cmdline.Args(1, cmdline.Many),
@@ -36,12 +35,12 @@ func (m *groupsMembers) run(ctx context.Context, s *session, args []string) erro
 	if err != nil {
 		return err
 	}
-	return s.finish(s.out.Write(list(groups), func() error {
+	return s.finish(s.out.Write(nonNil(groups), func() error {
 		table := cmdline.NewTable(s.env, "~GROUP", "~MEMBER", "~CLIENT", "HOST", ">PARTITIONS", "~ASSIGNMENT")
 		for _, g := range groups {
 			for i := range g.Members {
 				m := &g.Members[i]
-				table.Row(g.Group, m.Name(), m.ClientID, m.Host, partitionCount(m.Assigned), work(m))
+				table.Row(g.Group, m.Name(), m.ClientID, m.Host, partitionCount(m.Assigned), memberAssignmentText(m))
 			}
 		}
 		return table.Write()
@@ -55,8 +54,8 @@ func partitionCount(a client.Assignment) (n int) {
 	return n
 }
 
-// work writes what a member has: "orders:0,1 payments:3; target orders:0".
-func work(m *client.Member) string {
+// memberAssignmentText formats the assignment of a member, such as "orders:0,1 payments:3; target orders:0".
+func memberAssignmentText(m *client.Member) string {
 	text := assignmentText(m.Assigned)
 	if target := assignmentText(m.Target); m.Target != nil && target != text {
 		text += "; target " + cmp.Or(target, "nothing")
@@ -73,12 +72,12 @@ func work(m *client.Member) string {
 func assignmentText(a client.Assignment) string {
 	var topics []string
 	for _, topic := range sortedKeys(a) {
-		topics = append(topics, topic+":"+ids(a[topic]))
+		topics = append(topics, topic+":"+joinIDs(a[topic]))
 	}
 	return strings.Join(topics, " ")
 }
 
-// tasksText names tasks as Kafka Streams does: "; active 0_1 0_2".
+// tasksText formats tasks in the notation of Kafka Streams, such as "; active 0_1 0_2".
 func tasksText(role string, tasks client.Assignment) (text string) {
 	for _, subtopology := range sortedKeys(tasks) {
 		for _, p := range tasks[subtopology] {

@@ -20,29 +20,30 @@ import (
 )
 
 const (
-	// observeTimeout is how long a replica has to tell what it has seen.
+	// observeTimeout limits how long the replicas may take to report their observations.
 	observeTimeout = 10 * time.Second
-	// Keys are counted in the newest sampleRecords records, as far as they fit into sampleBytes.
+	// sampleKeys reads the newest sampleRecords records, but at most sampleBytes.
 	sampleRecords = 1000
 	sampleBytes   = 1 << 20
 )
 
-// observation is what all brokers have seen of a group.
+// observation combines what the coordinator and the replicas have observed of a group.
 type observation struct {
 	lag.Group
 	at         time.Time
 	topics     kadm.TopicDetails
 	partitions map[string]map[int32]*lag.Partition
-	clients    map[string]observed.Client // By member id.
-	starts     client.Progress            // Of a share group.
+	clients    map[string]observed.Client // clients is keyed by member ID.
+	starts     client.Progress            // starts holds the start offsets of a share group.
 }
 
-func untold(broker int32) error {
-	return cmdline.WithHint(fmt.Errorf("broker %d does not tell what it sees of consumers: only Moldau's do", broker),
+func errNoObservations(broker int32) error {
+	return cmdline.WithHint(fmt.Errorf("broker %d does not report observations of consumers: only Moldau brokers do", broker),
 		"'moldau groups describe' shows the lag of each partition")
 }
 
-// observe asks the group's coordinator, and then every replica of what the group reads.
+// observe collects the observations of the group's coordinator, and then those of every in-sync replica of the
+// partitions that the group reads.
 func (s *session) observe(ctx context.Context, g *group) (*observation, error) {
 	seen, err := s.observeGroup(ctx, g)
 	if err != nil {
@@ -53,7 +54,7 @@ func (s *session) observe(ctx context.Context, g *group) (*observation, error) {
 		partitions: map[string]map[int32]*lag.Partition{}, clients: map[string]observed.Client{},
 	}
 	if o.Share {
-		all, err := s.progress(ctx, g)
+		all, err := s.fetchProgress(ctx, g)
 		if err = cmp.Or(err, all[g.Group].Err); err != nil {
 			return nil, err
 		}
@@ -63,14 +64,14 @@ func (s *session) observe(ctx context.Context, g *group) (*observation, error) {
 	for topic := range seen.Commits {
 		o.partitions[topic] = map[int32]*lag.Partition{}
 	}
-	owners := map[place]*observed.Client{}
+	owners := map[replicaKey]*observed.Client{}
 	for _, m := range g.Members {
 		client := observed.NewClient(m.ClientID, m.Host)
 		o.Members, o.clients[m.MemberID] = append(o.Members, client), client
 		for topic, partitions := range m.Assigned {
 			o.partitions[topic] = map[int32]*lag.Partition{}
 			for _, p := range partitions {
-				owners[place{topic: topic, partition: p}] = &client
+				owners[replicaKey{topic: topic, partition: p}] = &client
 			}
 		}
 	}
@@ -88,9 +89,9 @@ func (s *session) observe(ctx context.Context, g *group) (*observation, error) {
 			o.Missing = append(o.Missing, t.Topic)
 		}
 		for _, d := range t.Partitions.Sorted() {
-			p := &lag.Partition{Topic: t.Topic, Index: d.Partition, Committed: -1, Owner: owners[place{topic: t.Topic, partition: d.Partition}], Problem: "it has no leader"}
+			p := &lag.Partition{Topic: t.Topic, Index: d.Partition, Committed: -1, Owner: owners[replicaKey{topic: t.Topic, partition: d.Partition}], Problem: "it has no leader"}
 			if d.Leader >= 0 {
-				p.Problem = fmt.Sprintf("its leader, broker %d, does not answer for it", d.Leader)
+				p.Problem = fmt.Sprintf("its leader, broker %d, does not respond for it", d.Leader)
 			}
 			if marks := seen.Commits[t.Topic][d.Partition]; len(marks) > 0 {
 				p.Committed = marks[len(marks)-1].Offset
@@ -107,7 +108,7 @@ func (s *session) observeGroup(ctx context.Context, g *group) (observed.Group, e
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Groups = []string{g.Group}
 	observed.Put(&req.UnknownTags, true)
-	// Not by the client's own routing, which makes new requests without the tag.
+	// Send the request directly to the coordinator. franz-go's routing would build new requests without the tag.
 	resp, err := req.RequestWith(ctx, s.client.Broker(int(g.Coordinator)))
 	if err != nil {
 		return observed.Group{}, err
@@ -120,10 +121,11 @@ func (s *session) observeGroup(ctx context.Context, g *group) (observed.Group, e
 			return observed.Group{}, cmdline.KafkaError(kerr.ErrorForCode(d.ErrorCode), "")
 		}
 	}
-	return observed.Group{}, untold(g.Coordinator)
+	return observed.Group{}, errNoObservations(g.Coordinator)
 }
 
-// observeReplicas asks the brokers at the same time. One that is silent leaves its partitions with their Problem.
+// observeReplicas queries the brokers concurrently. The partitions of a leader that does not respond keep their
+// Problem.
 func (s *session) observeReplicas(ctx context.Context, o *observation) error {
 	ctx, cancel := context.WithTimeout(ctx, observeTimeout)
 	defer cancel()
@@ -144,8 +146,8 @@ func (s *session) observeReplicas(ctx context.Context, o *observation) error {
 			continue
 		}
 		for _, t := range resp.Topics {
-			for _, answer := range t.Partitions {
-				if err := o.add(brokers[i], t.Topic, &answer); err != nil {
+			for _, partitionResp := range t.Partitions {
+				if err := o.add(brokers[i], t.Topic, &partitionResp); err != nil {
 					return err
 				}
 			}
@@ -154,45 +156,46 @@ func (s *session) observeReplicas(ctx context.Context, o *observation) error {
 	return nil
 }
 
-// requests has one for each broker with a replica in sync.
+// requests returns one DescribeProducers request for each broker that has an in-sync replica.
 func (o *observation) requests() map[int32]*kmsg.DescribeProducersRequest {
 	requests := map[int32]*kmsg.DescribeProducersRequest{}
 	for topic, partitions := range o.partitions {
-		asks := map[int32]observed.Ask{}
+		queries := map[int32]observed.Ask{}
 		for index, p := range partitions {
 			for _, broker := range o.topics[topic].Partitions[index].ISR {
-				if asks[broker] == nil {
-					asks[broker] = observed.Ask{}
+				if queries[broker] == nil {
+					queries[broker] = observed.Ask{}
 				}
-				asks[broker][index] = p.Committed
+				queries[broker][index] = p.Committed
 			}
 		}
-		for broker, ask := range asks {
+		for broker, query := range queries {
 			if requests[broker] == nil {
 				requests[broker] = kmsg.NewPtrDescribeProducersRequest()
 				if o.Share {
 					observed.Put(&requests[broker].UnknownTags, observed.ShareGroup(o.Name))
 				}
 			}
-			t := kmsg.DescribeProducersRequestTopic{Topic: topic, Partitions: sortedKeys(ask)}
-			observed.Put(&t.UnknownTags, ask)
+			t := kmsg.DescribeProducersRequestTopic{Topic: topic, Partitions: sortedKeys(query)}
+			observed.Put(&t.UnknownTags, query)
 			requests[broker].Topics = append(requests[broker].Topics, t)
 		}
 	}
 	return requests
 }
 
-// add takes in the answer of one replica. A follower's comes with an error, and tells its readers.
-func (o *observation) add(broker int32, topic string, answer *kmsg.DescribeProducersResponseTopicPartition) error {
-	p, err := o.partitions[topic][answer.Partition], kerr.ErrorForCode(answer.ErrorCode)
-	seen, told := observed.Get[observed.Partition](&answer.UnknownTags)
-	leads := broker == o.topics[topic].Partitions[answer.Partition].Leader
+// add merges the response of one replica into the observation. A follower responds with an error code, but still
+// reports the consumers that fetch from it.
+func (o *observation) add(broker int32, topic string, partitionResp *kmsg.DescribeProducersResponseTopicPartition) error {
+	p, err := o.partitions[topic][partitionResp.Partition], kerr.ErrorForCode(partitionResp.ErrorCode)
+	seen, reported := observed.Get[observed.Partition](&partitionResp.UnknownTags)
+	leads := broker == o.topics[topic].Partitions[partitionResp.Partition].Leader
 	switch {
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
-		return cmdline.WithHint(cmdline.KafkaError(err, ""), "to see who reads topic %s takes an ACL that allows Read on it", topic)
-	case !told && leads && err == nil:
-		return untold(broker)
-	case !told || p == nil:
+		return cmdline.WithHint(cmdline.KafkaError(err, ""), "observing the consumers of topic %s requires an ACL that allows Read on it", topic)
+	case !reported && leads && err == nil:
+		return errNoObservations(broker)
+	case !reported || p == nil:
 		return nil
 	}
 	readers, crowded, growth := append(p.Readers, seen.Readers...), p.Crowded || seen.Crowded, p.Growth
@@ -204,12 +207,12 @@ func (o *observation) add(broker int32, topic string, answer *kmsg.DescribeProdu
 		if seen.Queue != nil {
 			p.Committed, p.Holder = seen.Queue.StartOffset, o.clients[seen.Queue.Holder]
 		} else if o.Share {
-			stored, _ := o.starts.Lag(topic, p.Index, p.HighWatermark) // None before it has begun.
+			stored, _ := o.starts.Lag(topic, p.Index, p.HighWatermark) // The lag is zero before the group has a start offset.
 			p.StoredLag = &stored
 		}
 	}
 	p.Readers, p.Crowded, p.Growth = readers, crowded, growth
-	for _, producer := range answer.ActiveProducers {
+	for _, producer := range partitionResp.ActiveProducers {
 		if first := producer.CurrentTxnStartOffset; first >= 0 && first <= seen.LastStableOffset {
 			p.Producer = producer.ProducerID
 		}
@@ -217,7 +220,7 @@ func (o *observation) add(broker int32, topic string, answer *kmsg.DescribeProdu
 	return nil
 }
 
-// sampleKeys counts the keys of the newest records. They are an extra: after an error there are none.
+// sampleKeys counts the keys of the newest records of a partition. The sample is optional, so errors are ignored.
 func (s *session) sampleKeys(ctx context.Context, topic kadm.TopicDetail, p *lag.Partition) {
 	wanted := kmsg.NewFetchRequestTopicPartition()
 	wanted.Partition, wanted.FetchOffset, wanted.PartitionMaxBytes = p.Index, max(p.Unread, p.HighWatermark-sampleRecords), sampleBytes

@@ -19,22 +19,13 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-func (t *tool) newGroupsReset() *cobra.Command {
+func (t *commandGroup) newGroupsReset() *cobra.Command {
 	var reset groupsReset
 	cmd := &cobra.Command{
 		Use:     "reset NAME [--topic TOPIC[:PARTITIONS]]... --to-...",
 		Aliases: []string{"seek", "reset-offsets"},
 		Short:   "Move the committed offsets of a group",
-		Long: `Move the committed offsets of a group without members: where its consumers start
-when they come back. Without --topic it moves all topics that the group has
-committed; with it also those of which it has committed nothing yet, and the group
-is made if there is none.
-
-An offset outside of a partition's log becomes its start or end. The plan is shown
-first; at a terminal you are asked, elsewhere it wants -y.
-
-A time is 2026-01-31T18:00:00Z, '2026-01-31 18:00', 2026-01-31, 18:00 or how long
-ago: 10m, 2h30m, 7d.`,
+		Long:    "Move the committed offsets of a group that has no members. Its consumers start there\nwhen they return. Without --topic, all topics with committed offsets are moved. With\n--topic, topics without committed offsets can be added, and a missing group is created.\n\nAn offset outside a partition's log is clamped to its start or end. At a terminal the\ncommand shows the plan and asks for confirmation. Elsewhere it needs -y.\n\nA time is 2026-01-31T18:00:00Z, '2026-01-31 18:00', 2026-01-31, 18:00 or how long\nago: 10m, 2h30m, 7d.",
 		Example: `  moldau groups reset billing --to-earliest --dry-run
   moldau groups reset billing --to-time 2h -y
   moldau groups reset billing -t orders:0,3 --to-offset 1000
@@ -53,8 +44,8 @@ ago: 10m, 2h30m, 7d.`,
 	flags.Int64Var(&reset.offset, toOffset, 0, "to this `offset`")
 	flags.StringVar(&reset.time, toTime, "", "to the first record at or after a `time`")
 	flags.Int64Var(&reset.shift, shiftBy, 0, "by this `number` of offsets, back if it is negative")
-	flags.StringVar(&reset.group, toGroup, "", "to what another `group` has committed")
-	flags.StringVar(&reset.file, fromFile, "", "to what a `file` with lines of topic,partition,offset says; - reads standard input")
+	flags.StringVar(&reset.group, toGroup, "", "to the committed offsets of another `group`")
+	flags.StringVar(&reset.file, fromFile, "", "to the offsets in a `file` with lines of topic,partition,offset; - reads standard input")
 	flags.BoolVar(&reset.dryRun, "dry-run", false, "show the plan, and move nothing")
 	cmdline.OneOf(cmd, resetModes...)
 	t.env.CompleteFlag(cmd, "topic", t.conn.CompleteTopics)
@@ -74,10 +65,10 @@ type groupsReset struct {
 	file             string
 	dryRun           bool
 
-	mode string // The one of resetModes that was given.
+	mode string // mode is the flag of resetModes that was given.
 }
 
-// Ways to say where offsets go, by their flags.
+// Names of the flags that select the target offsets.
 const (
 	toEarliest = "to-earliest"
 	toLatest   = "to-latest"
@@ -90,8 +81,7 @@ const (
 
 var resetModes = []string{toEarliest, toLatest, toOffset, toTime, shiftBy, toGroup, fromFile}
 
-// readMode notes which flag was given, whatever its value: --shift-by 0 is not
-// the absence of --shift-by.
+// readMode records which target flag was given, regardless of its value, because --shift-by 0 is a valid target.
 func (r *groupsReset) readMode(cmd *cobra.Command, _ []string) error {
 	for _, mode := range resetModes {
 		if cmd.Flags().Changed(mode) {
@@ -104,8 +94,9 @@ func (r *groupsReset) readMode(cmd *cobra.Command, _ []string) error {
 	return nil
 }
 
-// movedOffset is what becomes of a committed offset, in JSON.
-type movedOffset struct {
+// MovedOffset is the planned or actual outcome of resetting one committed offset. Before is nil if the group had not
+// committed an offset.
+type MovedOffset struct {
 	Group     string  `json:"group"`
 	Topic     string  `json:"topic"`
 	Partition int32   `json:"partition"`
@@ -122,7 +113,7 @@ func (r *groupsReset) run(ctx context.Context, s *session, args []string) error 
 	if err != nil {
 		return err
 	}
-	if err := s.mayReset(ctx, g); err != nil {
+	if err := s.checkResettable(ctx, g); err != nil {
 		return err
 	}
 	fetched, err := s.committed(ctx, g)
@@ -151,14 +142,16 @@ func (r *groupsReset) run(ctx context.Context, s *session, args []string) error 
 	return s.finish(s.out.Write(rows, func() error { return s.movedTable(g, rows).WriteDone() }), failed)
 }
 
-// findGroup returns a group as it is listed; if there is none, the one that a reset makes, without a state.
+// findGroup returns the listed group with that name. If there is none, it returns a group of type groupType with an
+// empty state, which stands for the group that a reset would create.
 func (s *session) findGroup(ctx context.Context, name string) (*group, error) {
 	all, err := s.listGroups(ctx)
 	return cmp.Or(all[name], &group{Group: name, Type: s.groupType}), err
 }
 
-// mayReset refuses to move the offsets of a group whose members would not know.
-func (s *session) mayReset(ctx context.Context, g *group) error {
+// checkResettable returns an error if the group has the wrong type or has members, which would not notice the new
+// offsets.
+func (s *session) checkResettable(ctx context.Context, g *group) error {
 	if err := s.checkType(g); err != nil || g.State == "" {
 		return err
 	}
@@ -171,15 +164,14 @@ func (s *session) mayReset(ctx context.Context, g *group) error {
 	return nil
 }
 
-// busy is the error for a group that has members.
+// errHasMembers returns the error for a group that must be empty but has members.
 func (s *session) busy(g *group) error {
 	return cmdline.WithHint(fmt.Errorf("it is %s with %s", g.State, human.Count(len(g.Members), "member")),
-		"stop its consumers first; 'moldau groups members %s' shows them and their hosts.\n"+
-			"A member that is gone without a word leaves when its session timeout has passed", human.Word(g.Group))
+		"stop its consumers first; 'moldau groups members %s' shows them and their hosts.\n"+"A member that stopped without leaving the group is removed after its session timeout", human.Word(g.Group))
 }
 
-// plan says where each partition's offset goes.
-func (r *groupsReset) plan(ctx context.Context, s *session, name string, fetched kadm.OffsetResponses) ([]movedOffset, error) {
+// planOffsets computes the new offset of each partition.
+func (r *groupsReset) plan(ctx context.Context, s *session, name string, fetched kadm.OffsetResponses) ([]MovedOffset, error) {
 	given, err := r.given(ctx, s)
 	if err != nil {
 		return nil, err
@@ -199,18 +191,18 @@ func (r *groupsReset) plan(ctx context.Context, s *session, name string, fetched
 		if err != nil {
 			return nil, cmdline.Usagef("--to-time: %w", err)
 		}
-		if at, err = s.admin.ListOffsetsAfterMilli(ctx, instant.UnixMilli(), topics...); partial(err) != nil {
+		if at, err = s.admin.ListOffsetsAfterMilli(ctx, instant.UnixMilli(), topics...); ignorePartial(err) != nil {
 			return nil, err
 		}
 	}
-	rows := []movedOffset{}
+	rows := []MovedOffset{}
 	for _, topic := range wanted.Sorted() {
 		for _, p := range topic.Partitions {
-			start, end := offset(logs.starts, topic.Topic, p), offset(logs.ends, topic.Topic, p)
+			start, end := listedOffset(logs.starts, topic.Topic, p), listedOffset(logs.ends, topic.Topic, p)
 			if start < 0 || end < 0 {
-				return nil, missingError{fmt.Sprintf("the log of %s-%d is not there, or has no leader: 'moldau topics describe %s' shows it", topic.Topic, p, topic.Topic)}
+				return nil, missingError{fmt.Sprintf("the log of %s-%d does not exist or has no leader: 'moldau topics describe %s' shows it", topic.Topic, p, topic.Topic)}
 			}
-			row := movedOffset{Group: name, Topic: topic.Topic, Partition: p, Status: "would be moved"}
+			row := MovedOffset{Group: name, Topic: topic.Topic, Partition: p, Status: "would be moved"}
 			if o, ok := fetched.Lookup(topic.Topic, p); ok {
 				row.Before = knownOrNil(o.At)
 			}
@@ -220,8 +212,8 @@ func (r *groupsReset) plan(ctx context.Context, s *session, name string, fetched
 			case toLatest:
 				row.Offset = end
 			case toTime:
-				if row.Offset = offset(at, topic.Topic, p); row.Offset < 0 {
-					return nil, fmt.Errorf("the cluster does not tell the offset of %s-%d at %s", topic.Topic, p, r.time)
+				if row.Offset = listedOffset(at, topic.Topic, p); row.Offset < 0 {
+					return nil, fmt.Errorf("the cluster does not report the offset of %s-%d at %s", topic.Topic, p, r.time)
 				}
 			case toGroup, fromFile:
 				row.Offset = given[topic.Topic][p]
@@ -258,33 +250,34 @@ func (r *groupsReset) given(ctx context.Context, s *session) (map[string]map[int
 		}
 		given := map[string]map[int32]int64{}
 		fetched.KeepFunc(func(o kadm.OffsetResponse) bool { return o.At >= 0 })
-		fetched.Each(func(o kadm.OffsetResponse) { give(given, o.Topic, o.Partition, o.At) })
+		fetched.Each(func(o kadm.OffsetResponse) { setOffset(given, o.Topic, o.Partition, o.At) })
 		if len(given) == 0 {
 			return nil, missingError{fmt.Sprintf("group %q has committed nothing", r.group)}
 		}
 		return given, nil
 	case r.mode == fromFile && r.file == "-":
-		return readOffsetsFile("standard input", s.env.In)
+		return ParseOffsets("standard input", s.env.In)
 	case r.mode == fromFile:
 		text, err := os.ReadFile(r.file)
 		if err != nil {
 			return nil, cmdline.AsUsage(fmt.Errorf("--from-file: %w", err))
 		}
-		return readOffsetsFile(r.file, bytes.NewReader(text))
+		return ParseOffsets(r.file, bytes.NewReader(text))
 	default:
 		return nil, nil
 	}
 }
 
-func give(given map[string]map[int32]int64, topic string, partition int32, offset int64) {
+func setOffset(given map[string]map[int32]int64, topic string, partition int32, offset int64) {
 	if given[topic] == nil {
 		given[topic] = map[int32]int64{}
 	}
 	given[topic][partition] = offset
 }
 
-// readOffsetsFile reads lines of topic,partition,offset.
-func readOffsetsFile(name string, r io.Reader) (map[string]map[int32]int64, error) {
+// ParseOffsets parses lines of the form topic,partition,offset into offsets by topic and partition. It skips empty
+// lines and lines that start with "#". name identifies the input in errors.
+func ParseOffsets(name string, r io.Reader) (map[string]map[int32]int64, error) {
 	given := map[string]map[int32]int64{}
 	lines := bufio.NewScanner(r)
 	for n := 1; lines.Scan(); n++ {
@@ -298,13 +291,13 @@ func readOffsetsFile(name string, r io.Reader) (map[string]map[int32]int64, erro
 		}
 		partition, err := strconv.ParseInt(strings.TrimSpace(fields[1]), 10, 32)
 		if err != nil || partition < 0 {
-			return nil, cmdline.Usagef("%s:%d: %q is no partition", name, n, fields[1])
+			return nil, cmdline.Usagef("%s:%d: %q is not a partition", name, n, fields[1])
 		}
 		at, err := strconv.ParseInt(strings.TrimSpace(fields[2]), 10, 64)
 		if err != nil || at < 0 {
-			return nil, cmdline.Usagef("%s:%d: %q is no offset", name, n, fields[2])
+			return nil, cmdline.Usagef("%s:%d: %q is not an offset", name, n, fields[2])
 		}
-		give(given, strings.TrimSpace(fields[0]), int32(partition), at)
+		setOffset(given, strings.TrimSpace(fields[0]), int32(partition), at)
 	}
 	if err := lines.Err(); err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
@@ -315,10 +308,10 @@ func readOffsetsFile(name string, r io.Reader) (map[string]map[int32]int64, erro
 	return given, nil
 }
 
-// wanted are the partitions to move: those named, else those given by a file or
-// another group, else those committed.
+// partitionsToReset returns the partitions of explicit if that is not nil, restricted to the request's topics.
+// Otherwise it returns the request's topics or, if there are none, the partitions with committed offsets.
 func (r *groupsReset) wanted(ctx context.Context, s *session, name string, fetched kadm.OffsetResponses, given map[string]map[int32]int64) (kadm.TopicsSet, error) {
-	named, err := topicPartitions(r.topics)
+	named, err := ParseTopicPartitions(r.topics)
 	if err != nil {
 		return nil, err
 	}
@@ -329,7 +322,7 @@ func (r *groupsReset) wanted(ctx context.Context, s *session, name string, fetch
 	for topic, partitions := range named {
 		d, ok := details[topic]
 		if !ok {
-			return nil, missing("topic", topic, details.Names())
+			return nil, unknownName("topic", topic, details.Names())
 		}
 		for _, p := range partitions {
 			if _, ok := d.Partitions[p]; !ok {
@@ -366,13 +359,13 @@ func (r *groupsReset) wanted(ctx context.Context, s *session, name string, fetch
 }
 
 // move commits the new offsets.
-func (s *session) move(ctx context.Context, g *group, rows []movedOffset) (failures, error) {
+func (s *session) move(ctx context.Context, g *group, rows []MovedOffset) (failures, error) {
 	offsets := kadm.Offsets{}
 	for _, r := range rows {
 		offsets.Add(kadm.Offset{Topic: r.Topic, Partition: r.Partition, At: r.Offset, LeaderEpoch: -1})
 	}
 	var errs partitionErrors
-	err := s.patiently(ctx, func() (err error) {
+	err := s.retryCoordinator(ctx, func() (err error) {
 		errs, err = s.setOffsets(ctx, g, offsets)
 		return err
 	})
@@ -385,14 +378,14 @@ func (s *session) move(ctx context.Context, g *group, rows []movedOffset) (failu
 		r.Status = "moved"
 		if err := errs[r.Topic][r.Partition]; err != nil {
 			err = cmdline.KafkaError(err, "")
-			r.Status, r.Error = statusFailed, errorText(err)
+			r.Status, r.Error = StatusFailed, errorText(err)
 			failed.add(err, "move the offset of %s-%d", r.Topic, r.Partition)
 		}
 	}
 	return failed, nil
 }
 
-func (s *session) movedTable(g *group, rows []movedOffset) *cmdline.Table {
+func (s *session) movedTable(g *group, rows []MovedOffset) *cmdline.Table {
 	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", offsetColumn(g), ">NEW", ">LAG", "STATUS")
 	for _, r := range rows {
 		table.Row(r.Topic, r.Partition, number(r.Before), r.Offset, r.Lag, s.status(r.Status))

@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// tag finds tags of HTML, which Apache Kafka's documentation has.
-var tag = regexp.MustCompile(`</?[a-zA-Z][^<>]*>`)
+// htmlTag matches the HTML tags that occur in Apache Kafka's documentation of configuration keys.
+var htmlTag = regexp.MustCompile(`</?[a-zA-Z][^<>]*>`)
 
-// plainText makes a documentation one line of text.
+// plainText converts HTML documentation into one line of plain text.
 func plainText(doc string) string {
 	doc = strings.ReplaceAll(doc, "<li>", " - ")
-	return strings.Join(strings.Fields(html.UnescapeString(tag.ReplaceAllString(doc, ""))), " ")
+	return strings.Join(strings.Fields(html.UnescapeString(htmlTag.ReplaceAllString(doc, ""))), " ")
 }

@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// uuid writes an id as Kafka does; empty if there is none.
+// uuid formats an ID as Kafka does. It returns "" for the zero ID.
 func uuid(id [16]byte) string {
 	if id == [16]byte{} {
 		return ""
@@ -19,7 +19,7 @@ func uuid(id [16]byte) string {
 	return kafka.UUID(id).String()
 }
 
-// knownOrNil makes an unknown number, which is negative, null in JSON.
+// knownOrNil returns nil for a negative number, which means unknown, so that it becomes null in JSON.
 func knownOrNil(n int64) *int64 {
 	if n < 0 {
 		return nil
@@ -27,7 +27,7 @@ func knownOrNil(n int64) *int64 {
 	return &n
 }
 
-// orUnknown is the reverse of knownOrNil.
+// orUnknown returns *n, or -1 if n is nil.
 func orUnknown(n *int64) int64 {
 	if n == nil {
 		return -1
@@ -35,7 +35,7 @@ func orUnknown(n *int64) int64 {
 	return *n
 }
 
-// textOrNil makes an empty text null in JSON.
+// textOrNil returns nil for an empty string, so that it becomes null in JSON.
 func textOrNil(s string) *string {
 	if s == "" {
 		return nil
@@ -43,8 +43,8 @@ func textOrNil(s string) *string {
 	return &s
 }
 
-// only keeps the topics of these names.
-func only(details kadm.TopicDetails, names []string) kadm.TopicDetails {
+// filterTopics returns the details of the named topics.
+func filterTopics(details kadm.TopicDetails, names []string) kadm.TopicDetails {
 	kept := kadm.TopicDetails{}
 	for _, topic := range names {
 		if d, ok := details[topic]; ok {
@@ -54,7 +54,7 @@ func only(details kadm.TopicDetails, names []string) kadm.TopicDetails {
 	return kept
 }
 
-// comparePartitions orders by topic and number.
+// comparePartitions orders partitions by topic name, then by partition number.
 func comparePartitions(topicA, topicB string, a, b int32) int {
 	return cmp.Or(strings.Compare(topicA, topicB), cmp.Compare(a, b))
 }

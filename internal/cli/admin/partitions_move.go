@@ -19,18 +19,12 @@ import (
 	"moldau.dev/moldau/internal/client/placement"
 )
 
-func (t *tool) newPartitionsMove() *cobra.Command {
+func (t *commandGroup) newPartitionsMove() *cobra.Command {
 	var move partitionsMove
 	cmd := &cobra.Command{
 		Use:   "move [TOPIC...]",
 		Short: "Move partitions to other brokers, or give them more or fewer replicas",
-		Long: `Move the replicas of topics, or of all, to other brokers, as few as possible and with the
-racks kept apart: away from some (--from), only to some (--to), or more or fewer of them
-(--replicas). A plan in the form of kafka-reassign-partitions says exactly which (--plan),
-and by log_dirs on which disks; --dry-run -o json writes one.
-
-It shows what moves and asks, and waits until all has arrived. Interrupted, it leaves the
-cluster at work: 'moldau partitions cancel' stops that.`,
+		Long:  "Move the replicas of some or all topics to other brokers. As few replicas as possible\nmove, and the replicas of a partition stay in different racks. Move them away from some\nbrokers (--from) or only to some brokers (--to), or change their number (--replicas).\n--plan takes an exact assignment in the format of kafka-reassign-partitions, with disks in\nlog_dirs; --dry-run -o json writes such a plan.\n\nThe command shows the plan, asks for confirmation, and waits until the move is complete.\nIf it is interrupted, the move continues; 'moldau partitions cancel' stops it.",
 		Example: `  moldau partitions move --from 3                    # empty broker 3
   moldau partitions move orders --to 1,2,4 --throttle 50MB
   moldau partitions move orders --replicas 3
@@ -39,10 +33,10 @@ cluster at work: 'moldau partitions cancel' stops that.`,
 		ValidArgsFunction: t.conn.CompleteTopics,
 	}
 	flags := cmd.Flags()
-	flags.Int32SliceVar(&move.from, "from", nil, "take all replicas away from these `brokers`")
-	flags.Int32SliceVar(&move.to, "to", nil, "have replicas only on these `brokers`")
-	flags.IntVar(&move.replicas, "replicas", 0, "how many replicas each partition is to have")
-	flags.StringVar(&move.file, "plan", "", "JSON `file` that says which replicas partitions are to have; - is standard input")
+	flags.Int32SliceVar(&move.from, "from", nil, "move all replicas off these `brokers`")
+	flags.Int32SliceVar(&move.to, "to", nil, "place replicas only on these `brokers`")
+	flags.IntVar(&move.replicas, "replicas", 0, "the new number of replicas of each partition")
+	flags.StringVar(&move.file, "plan", "", "JSON `file` with the new replicas of partitions; - is standard input")
 	cmdline.HideDefault(flags, "from", "to")
 	for _, name := range []string{"from", "to"} {
 		t.env.CompleteFlag(cmd, name, t.conn.CompleteBrokers)
@@ -60,7 +54,7 @@ cluster at work: 'moldau partitions cancel' stops that.`,
 
 type partitionsMove struct {
 	partitionSelection
-	relocation
+	moveFlags
 	from, to []int32
 	replicas int
 	file     string
@@ -72,9 +66,9 @@ func (m *partitionsMove) check(cmd *cobra.Command, args []string) error {
 	case changed("replicas") && m.replicas < 1:
 		return cmdline.Usagef("--replicas %d: want 1 at least", m.replicas)
 	case m.file != "" && (len(args) > 0 || changed("from") || changed("to") || changed("replicas") || changed("partitions")):
-		return cmdline.Usagef("--plan says all: leave out topics and other flags")
+		return cmdline.Usagef("--plan cannot be combined with topics or other selection flags")
 	case m.file == "" && len(m.from)+len(m.to)+m.replicas == 0:
-		return cmdline.WithHint(cmdline.Usagef("where to? Want --from, --to, --replicas or --plan"), "'moldau partitions balance' finds a place by itself")
+		return cmdline.WithHint(cmdline.Usagef("no target given: want --from, --to, --replicas or --plan"), "'moldau partitions balance' chooses the targets itself")
 	}
 	return nil
 }
@@ -106,48 +100,48 @@ func (m *partitionsMove) run(ctx context.Context, s *session, args []string) err
 	if err != nil {
 		return err
 	}
-	return m.carryOut(ctx, s, plannedPlaces(changes), details)
+	return m.carryOut(ctx, s, plannedMoves(changes), details)
 }
 
-// reassignmentPlan is the JSON of kafka-reassign-partitions, which leaves out what it does not
-// know.
-type reassignmentPlan struct {
-	Version    int            `json:"version"`
-	Partitions []plannedPlace `json:"partitions"`
+// ReassignmentPlan is a plan for moving partitions. Its JSON is the format of kafka-reassign-partitions, which ignores
+// the additional fields.
+type ReassignmentPlan struct {
+	Version    int           `json:"version"`
+	Partitions []PlannedMove `json:"partitions"`
 }
 
-// plannedPlace is a partition of a plan, in JSON.
-type plannedPlace struct {
+// PlannedMove is the planned or actual outcome of moving one partition.
+type PlannedMove struct {
 	Topic     string  `json:"topic"`
 	Partition int32   `json:"partition"`
 	Replicas  []int32 `json:"replicas"`
-	// LogDirs has one for each of Replicas, or none.
+	// LogDirs is empty, or has one directory for each entry of Replicas.
 	LogDirs  []string `json:"log_dirs,omitempty"`
 	Previous []int32  `json:"previousReplicas,omitempty"`
-	// CopyBytes is how much has to be copied for it.
+	// CopyBytes is the amount of data that the move copies, or nil if it is unknown.
 	CopyBytes *int64  `json:"copyBytes,omitempty"`
 	Status    string  `json:"status,omitempty"`
 	Error     *string `json:"error,omitempty"`
 
-	logDirMoves []reassignment
+	logDirMoves []Reassignment
 }
 
-func plannedPlaces(changes []placement.Change) (planned []plannedPlace) {
+func plannedMoves(changes []placement.Change) (planned []PlannedMove) {
 	for _, c := range changes {
-		planned = append(planned, plannedPlace{Topic: c.Topic, Partition: c.ID, Replicas: c.To, Previous: c.From})
+		planned = append(planned, PlannedMove{Topic: c.Topic, Partition: c.ID, Replicas: c.To, Previous: c.From})
 	}
 	return planned
 }
 
-func (p *plannedPlace) reassigns() bool { return !slices.Equal(p.Previous, p.Replicas) }
+func (p *PlannedMove) reassigns() bool { return !slices.Equal(p.Previous, p.Replicas) }
 
-func (p *plannedPlace) added() []int32 {
+func (p *PlannedMove) added() []int32 {
 	c := placement.Change{From: p.Previous, To: p.Replicas}
 	return c.Added()
 }
 
-// copies is how often the log is copied.
-func (p *plannedPlace) copies() int {
+// Copies returns how many copies of the partition's log the move makes.
+func (p *PlannedMove) Copies() int {
 	n := len(p.added())
 	for _, m := range p.logDirMoves {
 		if m.LogDir.From != "" && m.LogDir.From != m.LogDir.To {
@@ -157,40 +151,42 @@ func (p *plannedPlace) copies() int {
 	return n
 }
 
-// destination is the replicas, for people.
-func (p *plannedPlace) destination() string {
+// Destination formats the target replicas, each with its log directory if the plan names one.
+func (p *PlannedMove) Destination() string {
 	all := make([]string, len(p.Replicas))
 	for i, broker := range p.Replicas {
-		if all[i] = human.Number(broker); len(p.LogDirs) > 0 && p.LogDirs[i] != anyLogDir {
+		if all[i] = human.Number(broker); len(p.LogDirs) > 0 && p.LogDirs[i] != AnyLogDir {
 			all[i] = inLogDir(broker, p.LogDirs[i])
 		}
 	}
 	return strings.Join(all, ",")
 }
 
-func (p *plannedPlace) fail(err error, failed *failures) {
-	p.Status, p.Error = statusFailed, errorText(err)
+func (p *PlannedMove) fail(err error, failed *failures) {
+	p.Status, p.Error = StatusFailed, errorText(err)
 	failed.add(err, "move %s-%d", p.Topic, p.Partition)
 }
 
-// readPlan reads which replicas a person wants.
-func (s *session) readPlan(name string, c *placement.Cluster) ([]plannedPlace, error) {
+// readPlan reads a reassignment plan from a file, or from standard input if name is "-".
+func (s *session) readPlan(name string, c *placement.Cluster) ([]PlannedMove, error) {
 	in := s.env.In
 	if name != "-" {
 		file, err := os.Open(name)
 		if err != nil {
 			return nil, cmdline.Usagef("--plan: %w", err)
 		}
-		defer func() { _ = file.Close() }() // It was only read.
+		defer func() { _ = file.Close() }() // The file was only read, so an error is harmless.
 		in = file
 	}
-	var plan reassignmentPlan
+	var plan ReassignmentPlan
 	if err := json.NewDecoder(io.LimitReader(in, maxPlanBytes)).Decode(&plan); err != nil {
 		return nil, cmdline.Usagef(`--plan %s: want JSON such as {"version":1,"partitions":[{"topic":"orders","partition":0,"replicas":[1,2,3]}]}: %w`, name, err)
 	}
-	var planned []plannedPlace
+	var planned []PlannedMove
 	for _, p := range plan.Partitions {
-		i := slices.IndexFunc(c.Partitions, func(there placement.Partition) bool { return there.Topic == p.Topic && there.ID == p.Partition })
+		i := slices.IndexFunc(c.Partitions, func(existing placement.Partition) bool {
+			return existing.Topic == p.Topic && existing.ID == p.Partition
+		})
 		if i < 0 {
 			return nil, fmt.Errorf("--plan %s: there is no partition %s-%d", name, p.Topic, p.Partition)
 		}
@@ -198,27 +194,22 @@ func (s *session) readPlan(name string, c *placement.Cluster) ([]plannedPlace, e
 			return nil, cmdline.Usagef("--plan %s: %s-%d has no replicas", name, p.Topic, p.Partition)
 		}
 		if len(p.LogDirs) > 0 && len(p.LogDirs) != len(p.Replicas) {
-			return nil, cmdline.Usagef(`--plan %s: %s-%d wants as many log_dirs as replicas; "any" leaves one to the broker`, name, p.Topic, p.Partition)
+			return nil, cmdline.Usagef(`--plan %s: %s-%d needs as many log_dirs as replicas; "any" lets the broker choose`, name, p.Topic, p.Partition)
 		}
-		planned = append(planned, plannedPlace{Topic: p.Topic, Partition: p.Partition, Replicas: p.Replicas, LogDirs: p.LogDirs, Previous: c.Partitions[i].Replicas})
+		planned = append(planned, PlannedMove{Topic: p.Topic, Partition: p.Partition, Replicas: p.Replicas, LogDirs: p.LogDirs, Previous: c.Partitions[i].Replicas})
 	}
 	return planned, nil
 }
 
-// maxPlanBytes is enough for a million partitions.
+// maxPlanBytes limits the size of a plan file. It is enough for a million partitions.
 const maxPlanBytes = 256 << 20
 
-func (t *tool) newPartitionsBalance() *cobra.Command {
+func (t *commandGroup) newPartitionsBalance() *cobra.Command {
 	var balance partitionsBalance
 	cmd := &cobra.Command{
 		Use:   "balance [TOPIC...]",
 		Short: "Spread replicas and leaders evenly over brokers and racks",
-		Long: `Spread the replicas and the leaders of topics, or of all, evenly over the brokers that are
-up, and keep the replicas of a partition in different racks. As few as possible move, so
-that a new broker gets its share and nothing else changes. Partitions count, not their
-sizes.
-
-It shows what moves and asks, and waits until all has arrived.`,
+		Long:  "Spread the replicas and leaders of some or all topics evenly over the running brokers,\nand keep the replicas of a partition in different racks. As few replicas as possible move,\nso a new broker gets its share and nothing else changes. Partitions are counted without\nregard to their size.\n\nThe command shows the plan, asks for confirmation, and waits until the move is complete.",
 		Example: `  moldau partitions balance --dry-run
   moldau partitions balance orders payments -y`,
 		ValidArgsFunction: t.conn.CompleteTopics,
@@ -231,7 +222,7 @@ It shows what moves and asks, and waits until all has arrived.`,
 
 type partitionsBalance struct {
 	partitionSelection
-	relocation
+	moveFlags
 }
 
 func (b *partitionsBalance) run(ctx context.Context, s *session, args []string) error {
@@ -243,26 +234,26 @@ func (b *partitionsBalance) run(ctx context.Context, s *session, args []string) 
 	if err != nil {
 		return err
 	}
-	return b.carryOut(ctx, s, plannedPlaces(placement.Balance(*c)), details)
+	return b.carryOut(ctx, s, plannedMoves(placement.Balance(*c)), details)
 }
 
-// relocation shows a plan, asks, and has the cluster carry it out.
-type relocation struct {
+// moveFlags holds the flags that control how a reassignment plan is executed.
+type moveFlags struct {
 	confirm        *cmdline.Confirmation
 	dryRun, noWait bool
 	throttle       human.Size
 }
 
-func (r *relocation) addPlanFlags(env *cmdline.Env, cmd *cobra.Command) {
+func (r *moveFlags) addPlanFlags(env *cmdline.Env, cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "show what would move, and move nothing")
-	cmd.Flags().BoolVar(&r.noWait, "no-wait", false, "do not wait until all has arrived")
-	cmd.Flags().Var(&r.throttle, "throttle", "bytes a second that each broker copies at most, such as 50MB")
+	cmd.Flags().BoolVar(&r.noWait, "no-wait", false, "do not wait until the move is complete")
+	cmd.Flags().Var(&r.throttle, "throttle", "maximum bytes per second that each broker copies, such as 50MB")
 	cmdline.OnlyIf(cmd, func([]string) bool { return r.throttle > 0 }, "with a rate of 0", "throttle")
 	r.confirm = cmdline.NewConfirmation(env, cmd)
 }
 
-func (r *relocation) carryOut(ctx context.Context, s *session, planned []plannedPlace, details kadm.TopicDetails) error {
-	plan := reassignmentPlan{Version: 1, Partitions: []plannedPlace{}}
+func (r *moveFlags) carryOut(ctx context.Context, s *session, planned []PlannedMove, details kadm.TopicDetails) error {
+	plan := ReassignmentPlan{Version: 1, Partitions: []PlannedMove{}}
 	logs := s.readReplicaLogs(ctx)
 	copies, bytes := 0, int64(0)
 	for _, p := range planned {
@@ -272,18 +263,18 @@ func (r *relocation) carryOut(ctx context.Context, s *session, planned []planned
 		if p.Status, p.logDirMoves = "would move", logs.movesFor(&p); !p.reassigns() && len(p.logDirMoves) == 0 {
 			continue
 		}
-		if log, known := logs.current[place{p.Topic, p.Partition, details[p.Topic].Partitions[p.Partition].Leader}]; known {
-			p.CopyBytes = new(log.Size * int64(p.copies()))
+		if log, known := logs.current[replicaKey{p.Topic, p.Partition, details[p.Topic].Partitions[p.Partition].Leader}]; known {
+			p.CopyBytes = new(log.Size * int64(p.Copies()))
 			bytes += *p.CopyBytes
 		}
-		copies += p.copies()
+		copies += p.Copies()
 		plan.Partitions = append(plan.Partitions, p)
 	}
 	if len(plan.Partitions) == 0 || r.dryRun {
 		return s.writePlan(plan)
 	}
 	question := fmt.Sprintf("Move %s of %s (%s)?", human.Count(copies, "replica"), human.Count(len(plan.Partitions), "partition"), human.Bytes(bytes))
-	if s.env.ErrIsTerminal() && !s.out.JSON() && s.env.InIsTerminal() { // Who is asked sees what about.
+	if s.env.ErrIsTerminal() && !s.out.JSON() && s.env.InIsTerminal() { // Show the plan before the confirmation prompt.
 		if err := s.writePlan(plan); err != nil {
 			return err
 		}
@@ -298,8 +289,9 @@ func (r *relocation) carryOut(ctx context.Context, s *session, planned []planned
 	return s.finish(s.writePlan(plan), failed)
 }
 
-// moveThrottled is move under the throttle, which holds for what is on its way already, too.
-func (r *relocation) moveThrottled(ctx context.Context, s *session, plan *reassignmentPlan) (failures, error) {
+// moveThrottled runs move under the requested throttle. The throttle also applies to moves that are already in
+// progress.
+func (r *moveFlags) moveThrottled(ctx context.Context, s *session, plan *ReassignmentPlan) (failures, error) {
 	if r.throttle == 0 {
 		return r.move(ctx, s, plan)
 	}
@@ -308,7 +300,7 @@ func (r *relocation) moveThrottled(ctx context.Context, s *session, plan *reassi
 		return nil, err
 	}
 	for _, p := range plan.Partitions {
-		moves = append(moves, reassignment{Topic: p.Topic, Partition: p.Partition, Replicas: slices.Concat(p.Previous, p.added()), Adding: p.added()})
+		moves = append(moves, Reassignment{Topic: p.Topic, Partition: p.Partition, Replicas: slices.Concat(p.Previous, p.added()), Adding: p.added()})
 		moves = append(moves, p.logDirMoves...)
 	}
 	var failed failures
@@ -316,15 +308,15 @@ func (r *relocation) moveThrottled(ctx context.Context, s *session, plan *reassi
 		failed, err = r.move(ctx, s, plan)
 	}
 	if err != nil || r.noWait {
-		s.env.Notef("moldau: the throttle stays: when all has arrived, remove it with 'moldau partitions throttle off'")
+		s.env.Notef("the throttle stays: when the move is complete, remove it with 'moldau partitions throttle off'")
 		return failed, err
 	}
 	failed.add(s.removeThrottles(ctx, moves), "remove the throttles")
 	return failed, nil
 }
 
-// startMoves has the cluster begin, and gives the partitions with which it has.
-func (s *session) startMoves(ctx context.Context, plan *reassignmentPlan) (moving map[place]bool, failed failures, err error) {
+// startMoves starts the moves of the plan, and returns the partitions whose move has started.
+func (s *session) startMoves(ctx context.Context, plan *ReassignmentPlan) (moving map[replicaKey]bool, failed failures, err error) {
 	var req kadm.AlterPartitionAssignmentsReq
 	for _, p := range plan.Partitions {
 		if p.reassigns() {
@@ -336,14 +328,14 @@ func (s *session) startMoves(ctx context.Context, plan *reassignmentPlan) (movin
 	if err != nil {
 		return nil, nil, err
 	}
-	moving = map[place]bool{}
+	moving = map[replicaKey]bool{}
 	for i := range plan.Partitions {
 		p := &plan.Partitions[i]
 		if got := responses[p.Topic][p.Partition]; got.Err != nil {
 			p.fail(cmdline.KafkaError(got.Err, got.ErrMessage), &failed)
 			continue
 		}
-		p.Status, moving[place{topic: p.Topic, partition: p.Partition}] = "moving", true
+		p.Status, moving[replicaKey{topic: p.Topic, partition: p.Partition}] = "moving", true
 		if err := s.startLogDirMoves(ctx, p); err != nil {
 			p.fail(err, &failed)
 		}
@@ -351,14 +343,14 @@ func (s *session) startMoves(ctx context.Context, plan *reassignmentPlan) (movin
 	return moving, failed, nil
 }
 
-// move has the cluster move replicas and leaders, and waits for them.
-func (r *relocation) move(ctx context.Context, s *session, plan *reassignmentPlan) (failures, error) {
+// move starts the moves. Unless req.NoWait is set, it waits for them and then elects the preferred leaders.
+func (r *moveFlags) move(ctx context.Context, s *session, plan *ReassignmentPlan) (failures, error) {
 	moving, failed, err := s.startMoves(ctx, plan)
 	if err != nil || r.noWait {
 		return failed, err
 	}
-	read := s.readReassignments // Which is less to ask for.
-	if slices.ContainsFunc(plan.Partitions, func(p plannedPlace) bool { return len(p.logDirMoves) > 0 }) {
+	read := s.readReassignments // This is cheaper than readMoves, which also describes all log directories.
+	if slices.ContainsFunc(plan.Partitions, func(p PlannedMove) bool { return len(p.logDirMoves) > 0 }) {
 		read = s.readMoves
 	}
 	if err := s.awaitMoved(ctx, moving, read); err != nil {
@@ -368,9 +360,9 @@ func (r *relocation) move(ctx context.Context, s *session, plan *reassignmentPla
 	for i := range plan.Partitions {
 		p := &plan.Partitions[i]
 		switch left := logs.movesFor(p); {
-		case p.Status == statusFailed:
+		case p.Status == StatusFailed:
 		case len(left) > 0:
-			p.fail(fmt.Errorf("it has not arrived in %s: the log of broker %d tells why", left[0].LogDir.To, left[0].LogDir.Broker), &failed)
+			p.fail(fmt.Errorf("the replica is not in %s: the log of broker %d has the reason", left[0].LogDir.To, left[0].LogDir.Broker), &failed)
 		default:
 			if p.Status = "moved"; p.reassigns() {
 				lead.Add(p.Topic, p.Partition)
@@ -380,7 +372,7 @@ func (r *relocation) move(ctx context.Context, s *session, plan *reassignmentPla
 	if len(lead) == 0 {
 		return failed, nil
 	}
-	// The leader stays where it was as long as it has a replica.
+	// A reassignment keeps the old leader if that broker still has a replica, so elect the preferred leader explicitly.
 	errs, err := s.electLeaders(ctx, kadm.ElectPreferredReplica, lead)
 	for at, err := range errs {
 		failed.add(err, "elect the leader of %s-%d", at.topic, at.partition)
@@ -388,22 +380,22 @@ func (r *relocation) move(ctx context.Context, s *session, plan *reassignmentPla
 	return failed, err
 }
 
-// awaitMoved waits until none of these partitions is on its way any more.
-func (s *session) awaitMoved(ctx context.Context, moving map[place]bool, read func(context.Context) ([]reassignment, error)) error {
+// awaitMoved waits until none of the given partitions is moving.
+func (s *session) awaitMoved(ctx context.Context, moving map[replicaKey]bool, read func(context.Context) ([]Reassignment, error)) error {
 	progress := s.env.NewProgress()
 	defer progress.Done()
 	for {
 		all, err := read(ctx)
 		if err == nil {
-			all = slices.DeleteFunc(all, func(r reassignment) bool { return !moving[place{topic: r.Topic, partition: r.Partition}] })
+			all = slices.DeleteFunc(all, func(r Reassignment) bool { return !moving[replicaKey{topic: r.Topic, partition: r.Partition}] })
 			if len(all) == 0 {
 				return nil
 			}
 			if s.env.ErrIsTerminal() {
 				s.addSizes(ctx, all)
-				copied, size, left := int64(0), int64(0), map[place]bool{}
+				copied, size, left := int64(0), int64(0), map[replicaKey]bool{}
 				for _, r := range all {
-					left[place{topic: r.Topic, partition: r.Partition}] = true
+					left[replicaKey{topic: r.Topic, partition: r.Partition}] = true
 					copied, size = copied+max(0, orUnknown(r.CopiedBytes)), size+max(0, orUnknown(r.SizeBytes))
 				}
 				progress.Update("%d of %s moved, %s of %s still to copy", len(moving)-len(left), human.Count(len(moving), "partition"), human.Bytes(size-copied), human.Bytes(size))
@@ -412,17 +404,17 @@ func (s *session) awaitMoved(ctx context.Context, moving map[place]bool, read fu
 		}
 		if err != nil {
 			progress.Done()
-			s.env.Notef("moldau: the cluster goes on to move %s: 'moldau partitions status' shows how far it is, 'moldau partitions cancel' stops it", human.Count(len(moving), "partition"))
+			s.env.Notef("the cluster continues to move %s: 'moldau partitions status' shows the progress, 'moldau partitions cancel' stops it", human.Count(len(moving), "partition"))
 			return err
 		}
 	}
 }
 
-func (s *session) writePlan(plan reassignmentPlan) error {
+func (s *session) writePlan(plan ReassignmentPlan) error {
 	return s.out.Write(plan, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", "FROM", "TO", ">COPY", "STATUS")
 		for _, p := range plan.Partitions {
-			table.Row(p.Topic, p.Partition, ids(p.Previous), p.destination(), knownSize(orUnknown(p.CopyBytes)), s.status(p.Status))
+			table.Row(p.Topic, p.Partition, joinIDs(p.Previous), p.Destination(), knownSize(orUnknown(p.CopyBytes)), s.status(p.Status))
 		}
 		return table.Write()
 	})

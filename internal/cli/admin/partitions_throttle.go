@@ -15,7 +15,7 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-// The configurations that a throttle consists of (KIP-73, KIP-113).
+// The configuration keys that make up a replication throttle (KIP-73, KIP-113).
 const (
 	leaderReplicasKey   = "leader.replication.throttled.replicas"
 	followerReplicasKey = "follower.replication.throttled.replicas"
@@ -24,23 +24,18 @@ const (
 	logDirsRateKey      = "replica.alter.log.dirs.io.max.bytes.per.second"
 )
 
-func (t *tool) newPartitionsThrottle() *cobra.Command {
+func (t *commandGroup) newPartitionsThrottle() *cobra.Command {
 	return &cobra.Command{
 		Use:   "throttle RATE|off",
-		Short: "Change how fast partitions move that are on their way",
-		Long: `Have each broker copy at most so many bytes a second for the partitions that are on their
-way. Replicas in sync are never held back, but count: a rate below that of the producers
-never gets done.
-
-'off' takes the throttles from all topics and brokers. That is to be done after a move that
-nobody has waited for: they would slow down a broker that catches up after a restart.`,
+		Short: "Change the rate limit of partition moves in progress",
+		Long:  "Limit how many bytes per second each broker copies for the moves in progress. In-sync\nreplicas are never throttled, but their traffic counts towards the limit. A move never\ncompletes if the limit is below the rate of the producers.\n\n'off' removes the throttles from all topics and brokers. Run it after a move that was\nstarted with --no-wait, or the throttles will slow down a broker that catches up after\na restart.",
 		Example: `  moldau partitions throttle 200MB
   moldau partitions throttle off`,
 		Args: cmdline.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var rate human.Size
 			if args[0] != "off" && (rate.Set(args[0]) != nil || rate == 0) {
-				return cmdline.Usagef("%s: want bytes a second, such as 50MB, or off", args[0])
+				return cmdline.Usagef("%s: want bytes per second, such as 50MB, or off", args[0])
 			}
 			return t.run(func(ctx context.Context, s *session, _ []string) error { return s.changeThrottle(ctx, rate) })(cmd, args)
 		},
@@ -55,7 +50,7 @@ func (s *session) changeThrottle(ctx context.Context, rate human.Size) error {
 	case rate == 0:
 		err = s.removeAllThrottles(ctx)
 	case len(moves) == 0:
-		err = cmdline.WithHint(errors.New("no partition is on its way"), "'moldau partitions move --throttle' throttles from the start")
+		err = cmdline.WithHint(errors.New("no partition is moving"), "'moldau partitions move --throttle' throttles from the start")
 	default:
 		err = s.setThrottles(ctx, moves, rate)
 	}
@@ -65,10 +60,10 @@ func (s *session) changeThrottle(ctx context.Context, rate human.Size) error {
 	return s.writeMoves(ctx, moves)
 }
 
-// throttles are configurations by resource and key. The values are lists.
-type throttles map[resource]map[string][]string
+// throttles holds throttle configurations by resource and key. Each value is a list.
+type throttles map[ConfigResource]map[string][]string
 
-func (t throttles) add(r resource, key, value string) {
+func (t throttles) add(r ConfigResource, key, value string) {
 	if t[r] == nil {
 		t[r] = map[string][]string{}
 	}
@@ -77,13 +72,13 @@ func (t throttles) add(r resource, key, value string) {
 	}
 }
 
-func brokerResource(id int32) resource {
-	return resource{kmsg.ConfigResourceTypeBroker, human.Number(id)}
+func brokerResource(id int32) ConfigResource {
+	return ConfigResource{kmsg.ConfigResourceTypeBroker, human.Number(id)}
 }
 
-// throttlesOf gives what kafka-reassign-partitions sets for these moves: any replica that there is
-// may have to lead, and the new ones follow.
-func throttlesOf(moves []reassignment, rate human.Size) throttles {
+// throttlesOf returns the throttles that kafka-reassign-partitions would set for these moves. Every existing replica is
+// throttled as a leader, because it may become one, and the new replicas are throttled as followers.
+func throttlesOf(moves []Reassignment, rate human.Size) throttles {
 	t := throttles{}
 	for _, m := range moves {
 		if m.LogDir != nil {
@@ -97,7 +92,7 @@ func throttlesOf(moves []reassignment, rate human.Size) throttles {
 			if slices.Contains(m.Adding, broker) {
 				key = followerReplicasKey
 			}
-			t.add(resource{kmsg.ConfigResourceTypeTopic, m.Topic}, key, fmt.Sprintf("%d:%d", m.Partition, broker))
+			t.add(ConfigResource{kmsg.ConfigResourceTypeTopic, m.Topic}, key, fmt.Sprintf("%d:%d", m.Partition, broker))
 			t.add(brokerResource(broker), leaderRateKey, human.Number(rate))
 			t.add(brokerResource(broker), followerRateKey, human.Number(rate))
 		}
@@ -105,17 +100,17 @@ func throttlesOf(moves []reassignment, rate human.Size) throttles {
 	return t
 }
 
-func (s *session) setThrottles(ctx context.Context, moves []reassignment, rate human.Size) error {
+func (s *session) setThrottles(ctx context.Context, moves []Reassignment, rate human.Size) error {
 	return s.alterThrottles(ctx, kmsg.IncrementalAlterConfigOpSet, throttlesOf(moves, rate))
 }
 
-// removeThrottles removes those of moves that are over, but for what others need that go on.
-func (s *session) removeThrottles(ctx context.Context, over []reassignment) error {
+// removeThrottles removes the throttles of finished moves, except for keys that other moves in progress still need.
+func (s *session) removeThrottles(ctx context.Context, finished []Reassignment) error {
 	others, err := s.readMoves(ctx)
 	if err != nil {
 		return err
 	}
-	t := throttlesOf(over, 0)
+	t := throttlesOf(finished, 0)
 	for r, keys := range throttlesOf(others, 0) {
 		for key := range keys {
 			delete(t[r], key)
@@ -131,13 +126,13 @@ func (s *session) removeAllThrottles(ctx context.Context) error {
 	}
 	t := throttles{}
 	for name := range metadata.Topics {
-		t[resource{kmsg.ConfigResourceTypeTopic, name}] = map[string][]string{leaderReplicasKey: nil, followerReplicasKey: nil}
+		t[ConfigResource{kmsg.ConfigResourceTypeTopic, name}] = map[string][]string{leaderReplicasKey: nil, followerReplicasKey: nil}
 	}
 	rates := map[string][]string{leaderRateKey: nil, followerRateKey: nil, logDirsRateKey: nil}
 	for _, b := range metadata.Brokers {
 		t[brokerResource(b.NodeID)] = rates
 	}
-	metadata.Topics.EachPartition(func(p kadm.PartitionDetail) { // For those that are down.
+	metadata.Topics.EachPartition(func(p kadm.PartitionDetail) { // The metadata omits brokers that are down, so also take brokers from the replica lists.
 		for _, broker := range p.Replicas {
 			t[brokerResource(broker)] = rates
 		}
@@ -145,24 +140,25 @@ func (s *session) removeAllThrottles(ctx context.Context) error {
 	return s.alterThrottles(ctx, kmsg.IncrementalAlterConfigOpDelete, t)
 }
 
-// alterThrottles leaves out brokers that are down: only they themselves could be asked.
+// alterThrottles sets or deletes throttles. It skips brokers that are down, because a broker's configuration can be
+// changed only through that broker.
 func (s *session) alterThrottles(ctx context.Context, op kmsg.IncrementalAlterConfigOp, t throttles) error {
 	metadata, err := s.admin.BrokerMetadata(ctx)
 	if err != nil {
 		return err
 	}
-	changes := map[resource][]change{}
+	changes := map[ConfigResource][]ConfigChange{}
 	for r, keys := range t {
-		if r.kind == kmsg.ConfigResourceTypeBroker && !slices.ContainsFunc(metadata.Brokers.NodeIDs(), func(id int32) bool { return brokerResource(id) == r }) {
+		if r.Type == kmsg.ConfigResourceTypeBroker && !slices.ContainsFunc(metadata.Brokers.NodeIDs(), func(id int32) bool { return brokerResource(id) == r }) {
 			if len(keys) > 0 {
-				s.env.Notef("moldau: %v is down, and keeps its throttle as it is: 'moldau partitions throttle' changes it when it is back", r)
+				s.env.Notef("%v is down and keeps its throttle: 'moldau partitions throttle' changes it when the broker is back", r)
 			}
 			continue
 		}
 		for key, values := range keys {
-			c := change{key: key, op: op}
+			c := ConfigChange{Key: key, Op: op}
 			if op == kmsg.IncrementalAlterConfigOpSet {
-				c.value = new(strings.Join(values, ","))
+				c.Value = new(strings.Join(values, ","))
 			}
 			changes[r] = append(changes[r], c)
 		}
@@ -170,9 +166,9 @@ func (s *session) alterThrottles(ctx context.Context, op kmsg.IncrementalAlterCo
 	if len(changes) == 0 {
 		return nil
 	}
-	failed, err := s.alterEach(ctx, false, changes)
-	for r, refusal := range failed {
-		err = errors.Join(err, fmt.Errorf("the throttle of %v: %w", r, refusal))
+	failed, err := s.alterConfigs(ctx, false, changes)
+	for r, alterErr := range failed {
+		err = errors.Join(err, fmt.Errorf("the throttle of %v: %w", r, alterErr))
 	}
 	return err
 }

@@ -26,22 +26,21 @@ func newQuorum(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "quorum",
 		Short: "Show the controllers' quorum, add and remove controllers",
-		Long: `Show the quorum of the controllers (KRaft), which keeps the metadata, and change who
-votes in it.`,
+		Long:  "Show the controller quorum (KRaft), which stores the metadata, and change its voters.",
 		Example: `  moldau quorum describe
   moldau quorum add 4
   moldau quorum remove 1`,
 	}
-	t := newNoun(env, cmd)
+	t := newCommandGroup(env, cmd)
 	cmd.AddCommand(t.newQuorumDescribe(), t.newQuorumAdd(), t.newQuorumRemove())
 	return cmd
 }
 
-func (t *tool) newQuorumDescribe() *cobra.Command {
+func (t *commandGroup) newQuorumDescribe() *cobra.Command {
 	return &cobra.Command{
 		Use:     "describe",
 		Aliases: []string{"desc", "show", "status"},
-		Short:   "Show who leads, who votes, and how far the others are",
+		Short:   "Show the leader, the voters and the lag of each node",
 		Long: `Show the quorum of the controllers: the leader with its epoch, the high watermark of
 the metadata log, and how far every voter and observer is behind.
 
@@ -54,16 +53,16 @@ controller that was not added yet.`,
 	}
 }
 
-// quorum is the quorum of the controllers, in JSON.
-type quorum struct {
+// Quorum describes the controller quorum. LeaderID is -1 if there is no active controller.
+type Quorum struct {
 	LeaderID      int32           `json:"leaderId"`
 	LeaderEpoch   int32           `json:"leaderEpoch"`
 	HighWatermark int64           `json:"highWatermark"`
-	Replicas      []quorumReplica `json:"replicas"`
+	Replicas      []QuorumReplica `json:"replicas"`
 }
 
-// quorumReplica is a node that has the metadata log, in JSON.
-type quorumReplica struct {
+// QuorumReplica describes a voter or an observer of the metadata log. Pointer fields are nil if the value is unknown.
+type QuorumReplica struct {
 	NodeID       int32      `json:"nodeId"`
 	DirectoryID  *string    `json:"directoryId"`
 	Voter        bool       `json:"voter"`
@@ -71,34 +70,35 @@ type quorumReplica struct {
 	Lag          *int64     `json:"lag"`
 	LastFetch    *string    `json:"lastFetch"`
 	LastCaughtUp *string    `json:"lastCaughtUp"`
-	Endpoints    []endpoint `json:"endpoints"`
+	Endpoints    []Endpoint `json:"endpoints"`
 
 	directoryID [16]byte
 	lastFetch   int64
 }
 
-// endpoint is where a controller is reached, in JSON.
-type endpoint struct {
+// Endpoint is the address of a controller's listener.
+type Endpoint struct {
 	Listener string `json:"listener"`
 	Host     string `json:"host"`
 	Port     uint16 `json:"port"`
 }
 
-func (e endpoint) String() string { return net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))) }
+func (e Endpoint) String() string { return net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))) }
 
-func (r *quorumReplica) address() string {
+// Address returns the host:port of the replica's first endpoint, or "" if it has none.
+func (r *QuorumReplica) Address() string {
 	if len(r.Endpoints) == 0 {
 		return ""
 	}
 	return r.Endpoints[0].String()
 }
 
-// silence is for how long a voter may not have fetched before it counts as gone.
-const silence = 10 * time.Second
+// voterTimeout is the time without a fetch after which a voter counts as silent.
+const voterTimeout = 10 * time.Second
 
-// silent are the voters that the leader does not hear of. The leader's own time of the last
-// fetch is its clock.
-func (q *quorum) silent() []int32 {
+// SilentVoters returns the voters that have not fetched from the leader for ten seconds. The leader's own last fetch
+// time serves as the current time, so the local clock does not matter.
+func (q *Quorum) SilentVoters() []int32 {
 	now := int64(0)
 	for _, r := range q.Replicas {
 		if r.NodeID == q.LeaderID {
@@ -107,21 +107,23 @@ func (q *quorum) silent() []int32 {
 	}
 	nodes := []int32{}
 	for _, r := range q.Replicas {
-		if r.Voter && now-r.lastFetch > silence.Milliseconds() {
+		if r.Voter && now-r.lastFetch > voterTimeout.Milliseconds() {
 			nodes = append(nodes, r.NodeID)
 		}
 	}
 	return nodes
 }
 
-func (q *quorum) replica(node int32) *quorumReplica {
-	if i := slices.IndexFunc(q.Replicas, func(r quorumReplica) bool { return r.NodeID == node }); i >= 0 {
+// Replica returns the replica on the given node, or nil if there is none.
+func (q *Quorum) Replica(node int32) *QuorumReplica {
+	if i := slices.IndexFunc(q.Replicas, func(r QuorumReplica) bool { return r.NodeID == node }); i >= 0 {
 		return &q.Replicas[i]
 	}
 	return nil
 }
 
-func (q *quorum) voters() []int32 {
+// Voters returns the node IDs of the voters.
+func (q *Quorum) Voters() []int32 {
 	var nodes []int32
 	for _, r := range q.Replicas {
 		if r.Voter {
@@ -131,30 +133,30 @@ func (q *quorum) voters() []int32 {
 	return nodes
 }
 
-// errNoController is what a cluster comes to that has lost the majority of its controllers.
-var errNoController = errors.New("there is no active controller")
+// ErrNoController indicates that the cluster has no active controller, usually because a majority of the controllers is
+// down.
+var ErrNoController = errors.New("there is no active controller")
 
 const (
-	noControllerHint = "a majority of the controllers must run and reach each other; /readyz and the log of a node say which are missing.\n" +
-		"Until then no leader is replaced, and brokers tell what they knew last"
-	// electionTime is how long a quorum may say that it has no leader before that is believed.
+	noControllerHint = "a majority of the controllers must run and reach each other; /readyz and the log of a node show which are missing.\n" + "Until then no leader is replaced, and brokers report their last known state"
+	// electionTime is how long readQuorum waits for a leader election before it reports ErrNoController.
 	electionTime = 3 * time.Second
 )
 
-// readQuorum asks for the quorum, and waits out an election. The error is errNoController if
-// that does not help, and kerr.UnsupportedVersion of a cluster without KRaft.
-func (s *session) readQuorum(ctx context.Context) (*quorum, error) {
-	asking, cancel := context.WithTimeout(ctx, silence) // A broker waits a minute for a controller.
+// readQuorum describes the quorum, and waits for an election in progress. It returns ErrNoController if no leader is
+// elected, and kerr.UnsupportedVersion for a cluster without KRaft.
+func (s *session) readQuorum(ctx context.Context) (*Quorum, error) {
+	requestCtx, cancel := context.WithTimeout(ctx, voterTimeout) // Without a controller, a broker would hold the request for a minute.
 	defer cancel()
 	for began := time.Now(); ; {
-		q, err := s.askQuorum(asking)
+		q, err := s.requestQuorum(requestCtx)
 		leaderless := err == nil && q.LeaderID < 0 || errors.Is(err, context.DeadlineExceeded) ||
 			errors.Is(err, kerr.NotLeaderForPartition) || errors.Is(err, kerr.NotController) || errors.Is(err, kerr.RequestTimedOut)
 		if !leaderless {
 			return q, err
 		}
 		if time.Since(began) > electionTime {
-			return nil, cmdline.WithHint(errNoController, noControllerHint)
+			return nil, cmdline.WithHint(ErrNoController, noControllerHint)
 		}
 		if err := pause.For(ctx, pollInterval); err != nil {
 			return nil, err
@@ -162,46 +164,47 @@ func (s *session) readQuorum(ctx context.Context) (*quorum, error) {
 	}
 }
 
-// watchController tells a person whose command takes long if there is no active controller, for
-// which brokers wait a minute without a word.
-func (s *session) watchController(ctx context.Context) (stop func()) {
+// WatchController checks in the background whether the cluster has an active controller, and reports a warning if not.
+// The check starts after three seconds, so it affects only slow operations. It is useful because brokers silently hold
+// a request for a minute while they wait for a controller. stop ends the check and waits for it.
+func (s *session) WatchController(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	var watching sync.WaitGroup
-	watching.Go(func() {
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		if pause.For(ctx, electionTime) != nil {
 			return
 		}
-		if _, err := s.readQuorum(ctx); errors.Is(err, errNoController) && ctx.Err() == nil {
-			s.env.Notef("moldau: still waiting, and %v: %s", err, noControllerHint)
+		if _, err := s.readQuorum(ctx); errors.Is(err, ErrNoController) && ctx.Err() == nil {
+			s.env.Notef("still waiting, and %v: %s", err, noControllerHint)
 		}
 	})
 	return func() {
 		cancel()
-		watching.Wait()
+		wg.Wait()
 	}
 }
 
-func (s *session) askQuorum(ctx context.Context) (*quorum, error) {
+func (s *session) requestQuorum(ctx context.Context) (*Quorum, error) {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	topic, partition := kmsg.NewDescribeQuorumRequestTopic(), kmsg.NewDescribeQuorumRequestTopicPartition()
 	topic.Topic = kafka.ClusterMetadataTopic
 	topic.Partitions = append(topic.Partitions, partition)
 	req.Topics = append(req.Topics, topic)
-	resp, err := askAny(ctx, s.client, req, (*kmsg.DescribeQuorumRequest).RequestWith)
+	resp, err := requestAnyBroker(ctx, s.client, req, (*kmsg.DescribeQuorumRequest).RequestWith)
 	if err != nil {
 		return nil, err
 	}
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-		return nil, cmdline.KafkaError(err, pointee(resp.ErrorMessage))
+		return nil, cmdline.KafkaError(err, orEmpty(resp.ErrorMessage))
 	}
 	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return nil, errors.New("the cluster tells nothing of its quorum")
+		return nil, errors.New("the cluster did not describe its quorum")
 	}
 	p := resp.Topics[0].Partitions[0]
 	if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
-		return nil, cmdline.KafkaError(err, pointee(p.ErrorMessage))
+		return nil, cmdline.KafkaError(err, orEmpty(p.ErrorMessage))
 	}
-	q := &quorum{LeaderID: p.LeaderID, LeaderEpoch: p.LeaderEpoch, HighWatermark: p.HighWatermark, Replicas: []quorumReplica{}}
+	q := &Quorum{LeaderID: p.LeaderID, LeaderEpoch: p.LeaderEpoch, HighWatermark: p.HighWatermark, Replicas: []QuorumReplica{}}
 	end := int64(0)
 	for _, r := range slices.Concat(p.CurrentVoters, p.Observers) {
 		if r.ReplicaID == p.LeaderID {
@@ -210,10 +213,10 @@ func (s *session) askQuorum(ctx context.Context) (*quorum, error) {
 	}
 	add := func(replicas []kmsg.DescribeQuorumResponseTopicPartitionReplicaState, voter bool) {
 		for _, r := range replicas {
-			replica := quorumReplica{
+			replica := QuorumReplica{
 				NodeID: r.ReplicaID, DirectoryID: textOrNil(uuid(r.ReplicaDirectoryID)), Voter: voter, LogEndOffset: knownOrNil(r.LogEndOffset),
 				LastFetch: textOrNil(human.Timestamp(r.LastFetchTimestamp)), LastCaughtUp: textOrNil(human.Timestamp(r.LastCaughtUpTimestamp)),
-				Endpoints: []endpoint{}, directoryID: r.ReplicaDirectoryID, lastFetch: r.LastFetchTimestamp,
+				Endpoints: []Endpoint{}, directoryID: r.ReplicaDirectoryID, lastFetch: r.LastFetchTimestamp,
 			}
 			if r.LogEndOffset >= 0 {
 				lag := max(0, end-r.LogEndOffset)
@@ -224,7 +227,7 @@ func (s *session) askQuorum(ctx context.Context) (*quorum, error) {
 					continue
 				}
 				for _, l := range n.Listeners {
-					replica.Endpoints = append(replica.Endpoints, endpoint{l.Name, l.Host, l.Port})
+					replica.Endpoints = append(replica.Endpoints, Endpoint{l.Name, l.Host, l.Port})
 				}
 			}
 			q.Replicas = append(q.Replicas, replica)
@@ -245,9 +248,9 @@ func quorumDescribe(ctx context.Context, s *session, _ []string) error {
 		facts.Add("Leader", q.LeaderID)
 		facts.Add("Leader epoch", q.LeaderEpoch)
 		facts.Add("High watermark", q.HighWatermark)
-		facts.Add("Voters", ids(q.voters()))
-		if silent := q.silent(); len(silent) > 0 {
-			facts.Add("Silent voters", s.env.Bad(ids(silent)))
+		facts.Add("Voters", joinIDs(q.Voters()))
+		if silent := q.SilentVoters(); len(silent) > 0 {
+			facts.Add("Silent voters", s.env.Bad(joinIDs(silent)))
 		}
 		if err := facts.Write(); err != nil {
 			return err
@@ -261,14 +264,14 @@ func quorumDescribe(ctx context.Context, s *session, _ []string) error {
 			case r.Voter:
 				role = "voter"
 			}
-			table.Row(r.NodeID, role, r.address(), number(r.LogEndOffset), number(r.Lag), pointee(r.LastFetch), pointee(r.LastCaughtUp), pointee(r.DirectoryID))
+			table.Row(r.NodeID, role, r.Address(), number(r.LogEndOffset), number(r.Lag), orEmpty(r.LastFetch), orEmpty(r.LastCaughtUp), orEmpty(r.DirectoryID))
 		}
 		return s.section(table)
 	})
 }
 
-// nodeArgument reads the node.id of a controller.
-func nodeArgument(arg string) (int32, error) {
+// parseNodeID parses a command argument as a node.id.
+func parseNodeID(arg string) (int32, error) {
 	id, err := strconv.ParseInt(arg, 10, 32)
 	if err != nil || id < 0 {
 		return 0, cmdline.WithHint(cmdline.Usagef("%q is not the node.id of a controller", arg), "'moldau quorum describe' lists them")
@@ -276,16 +279,12 @@ func nodeArgument(arg string) (int32, error) {
 	return int32(id), nil
 }
 
-func (t *tool) newQuorumAdd() *cobra.Command {
+func (t *commandGroup) newQuorumAdd() *cobra.Command {
 	var add quorumAdd
 	cmd := &cobra.Command{
 		Use:   "add NODE",
 		Short: "Make a controller a voter",
-		Long: `Make a controller a voter. It has to run and to follow the quorum: format it with
-'moldau format --no-initial-controllers' and start it.
-
-Where it is reached the active controller is asked, at its own listener. If that cannot
-be reached from here, say it with --endpoint.`,
+		Long:  "Make a controller a voter. The controller must be running and following the quorum:\nformat it with 'moldau format --no-initial-controllers' and start it.\n\nThe command gets the controller's address from the active controller, through the\ncontroller listener. If that listener is not reachable from here, use --endpoint.",
 		Example: `  moldau quorum add 4
   moldau quorum add 4 --endpoint CONTROLLER://four:9093`,
 		Args: cmdline.Args(1, 1),
@@ -297,8 +296,8 @@ be reached from here, say it with --endpoint.`,
 
 type quorumAdd struct{ endpoints []string }
 
-// changedVoter is what became of a controller, in JSON.
-type changedVoter struct {
+// VoterChange is the outcome of adding or removing a voter. Voters lists the voters after the change.
+type VoterChange struct {
 	NodeID      int32   `json:"nodeId"`
 	DirectoryID string  `json:"directoryId"`
 	Status      string  `json:"status"`
@@ -306,7 +305,7 @@ type changedVoter struct {
 }
 
 func (a *quorumAdd) run(ctx context.Context, s *session, args []string) error {
-	node, err := nodeArgument(args[0])
+	node, err := parseNodeID(args[0])
 	if err != nil {
 		return err
 	}
@@ -314,14 +313,14 @@ func (a *quorumAdd) run(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	r := q.replica(node)
+	r := q.Replica(node)
 	switch {
 	case r == nil:
 		return cmdline.WithHint(fmt.Errorf("controller %d does not follow the quorum", node),
 			"format it with 'moldau format --no-initial-controllers', with controller.quorum.bootstrap.servers naming the others, and start it")
 	case r.Voter:
 		return cmdline.WithHint(fmt.Errorf("controller %d is a voter already", node),
-			"if its disk was replaced, the vote is still the old disk's: 'moldau quorum remove %d' comes first", node)
+			"if its disk was replaced, the vote still belongs to the old disk: run 'moldau quorum remove %d' first", node)
 	}
 	endpoints, err := a.read()
 	if err == nil && len(endpoints) == 0 {
@@ -340,66 +339,64 @@ func (a *quorumAdd) run(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-		return cmdline.KafkaError(fmt.Errorf("add controller %d: %w", node, err), pointee(resp.ErrorMessage))
+		return cmdline.KafkaError(fmt.Errorf("add controller %d: %w", node, err), orEmpty(resp.ErrorMessage))
 	}
 	return s.writeVoter(ctx, r, "added")
 }
 
-func (a *quorumAdd) read() ([]endpoint, error) {
-	var endpoints []endpoint
+func (a *quorumAdd) read() ([]Endpoint, error) {
+	var endpoints []Endpoint
 	for _, text := range a.endpoints {
 		listener, address, ok := strings.Cut(text, "://")
 		host, port, found := config.ParseHostPort(address)
 		if !ok || !found || listener == "" || host == "" {
 			return nil, cmdline.Usagef("--endpoint %s: want LISTENER://host:port, such as CONTROLLER://four:9093", text)
 		}
-		endpoints = append(endpoints, endpoint{listener, host, uint16(port)})
+		endpoints = append(endpoints, Endpoint{listener, host, uint16(port)})
 	}
 	return endpoints, nil
 }
 
-// controllerEndpoints asks the active controller where another one has said that it is reached.
-// Brokers do not tell of controllers.
-func (s *session) controllerEndpoints(ctx context.Context, q *quorum, node int32) ([]endpoint, error) {
+// controllerEndpoints requests the registered endpoint of a controller from the active controller. Brokers do not
+// report the endpoints of controllers.
+func (s *session) controllerEndpoints(ctx context.Context, q *Quorum, node int32) ([]Endpoint, error) {
 	hint := func(err error) error {
-		return cmdline.WithHint(err, "say where the others reach it: --endpoint CONTROLLER://host:port, as its listeners have it")
+		return cmdline.WithHint(err, "give its address with --endpoint CONTROLLER://host:port, as in its listeners setting")
 	}
-	leader := q.replica(q.LeaderID)
+	leader := q.Replica(q.LeaderID)
 	if leader == nil || len(leader.Endpoints) == 0 {
-		return nil, hint(fmt.Errorf("the cluster does not say where controller %d is", node))
+		return nil, hint(fmt.Errorf("the cluster does not report the address of controller %d", node))
 	}
-	client, err := s.conn.Direct(leader.address())
+	client, err := s.conn.Direct(leader.Address())
 	if err != nil {
 		return nil, err
 	}
 	defer client.Close()
 	req := kmsg.NewPtrDescribeClusterRequest()
-	req.EndpointType = 2 // Of controllers.
-	answer, err := client.SeedBrokers()[0].Request(ctx, req)
+	req.EndpointType = 2 // Type 2 requests the controllers instead of the brokers.
+	raw, err := client.SeedBrokers()[0].Request(ctx, req)
 	if err != nil {
-		return nil, hint(fmt.Errorf("ask the active controller, at %s, where controller %d is: %w", leader.address(), node, err))
+		return nil, hint(fmt.Errorf("query the active controller at %s for the address of controller %d: %w", leader.Address(), node, err))
 	}
-	resp := answer.(*kmsg.DescribeClusterResponse)
+	resp := raw.(*kmsg.DescribeClusterResponse)
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-		return nil, hint(cmdline.KafkaError(err, pointee(resp.ErrorMessage)))
+		return nil, hint(cmdline.KafkaError(err, orEmpty(resp.ErrorMessage)))
 	}
 	for _, c := range resp.Brokers {
 		if c.NodeID == node {
-			return []endpoint{{leader.Endpoints[0].Listener, c.Host, uint16(c.Port)}}, nil
+			return []Endpoint{{leader.Endpoints[0].Listener, c.Host, uint16(c.Port)}}, nil
 		}
 	}
 	return nil, hint(fmt.Errorf("node %d has not registered as a controller", node))
 }
 
-func (t *tool) newQuorumRemove() *cobra.Command {
+func (t *commandGroup) newQuorumRemove() *cobra.Command {
 	var remove quorumRemove
 	cmd := &cobra.Command{
 		Use:     "remove NODE",
 		Aliases: []string{"rm"},
-		Short:   "Take a controller's vote away",
-		Long: `Take a controller's vote away, before it is stopped for good: the others need a majority
-of all voters, also of those that never come back. One with controller.quorum.auto.join.enable
-takes its vote back as long as it runs: stop that one first.`,
+		Short:   "Remove a controller from the voters",
+		Long:    "Remove a controller from the voters before it is decommissioned. The quorum needs a\nmajority of all voters, including those that never return. A running controller with\ncontroller.quorum.auto.join.enable adds itself again, so stop such a controller first.",
 		Example: `  moldau quorum remove 1`,
 		Args:    cmdline.Args(1, 1),
 		RunE:    t.run(remove.run),
@@ -411,7 +408,7 @@ takes its vote back as long as it runs: stop that one first.`,
 type quorumRemove struct{ confirm *cmdline.Confirmation }
 
 func (r *quorumRemove) run(ctx context.Context, s *session, args []string) error {
-	node, err := nodeArgument(args[0])
+	node, err := parseNodeID(args[0])
 	if err != nil {
 		return err
 	}
@@ -419,17 +416,17 @@ func (r *quorumRemove) run(ctx context.Context, s *session, args []string) error
 	if err != nil {
 		return err
 	}
-	voter := q.replica(node)
+	voter := q.Replica(node)
 	if voter == nil || !voter.Voter {
-		return cmdline.WithHint(fmt.Errorf("controller %d is no voter", node), "the voters are %s", ids(q.voters()))
+		return cmdline.WithHint(fmt.Errorf("controller %d is not a voter", node), "the voters are %s", joinIDs(q.Voters()))
 	}
-	left := slices.DeleteFunc(q.voters(), func(id int32) bool { return id == node })
-	if err := r.confirm.Ask(ctx, "Take the vote of controller %d away? %s left, of which %d may fail.", node, human.Count(len(left), "voter"), max(0, len(left)-1)/2); err != nil {
+	left := slices.DeleteFunc(q.Voters(), func(id int32) bool { return id == node })
+	if err := r.confirm.Ask(ctx, "Remove controller %d from the voters? %s left, of which %d may fail.", node, human.Count(len(left), "voter"), max(0, len(left)-1)/2); err != nil {
 		return err
 	}
 	if voter.directoryID == [16]byte{} {
 		return cmdline.WithHint(fmt.Errorf("remove controller %d: the voters are a fixed set, that of controller.quorum.voters", node),
-			"a controller of it is replaced by one with the same node.id and address")
+			"to replace such a controller, start one with the same node.id and address")
 	}
 	req := kmsg.NewPtrRemoveRaftVoterRequest()
 	req.VoterID, req.VoterDirectoryID = node, voter.directoryID
@@ -438,29 +435,28 @@ func (r *quorumRemove) run(ctx context.Context, s *session, args []string) error
 		return err
 	}
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-		return cmdline.KafkaError(fmt.Errorf("remove controller %d: %w", node, err), pointee(resp.ErrorMessage))
+		return cmdline.KafkaError(fmt.Errorf("remove controller %d: %w", node, err), orEmpty(resp.ErrorMessage))
 	}
 	return s.writeVoter(ctx, voter, "removed")
 }
 
-// writeVoter tells what became of a controller, and who votes now.
-func (s *session) writeVoter(ctx context.Context, r *quorumReplica, status string) error {
+// writeVoter prints the outcome of a voter change and the current voters.
+func (s *session) writeVoter(ctx context.Context, r *QuorumReplica, status string) error {
 	q, err := s.awaitQuorum(ctx)
 	if err != nil {
 		return err
 	}
-	result := changedVoter{NodeID: r.NodeID, DirectoryID: pointee(r.DirectoryID), Status: status, Voters: list(q.voters())}
+	result := VoterChange{NodeID: r.NodeID, DirectoryID: orEmpty(r.DirectoryID), Status: status, Voters: nonNil(q.Voters())}
 	return s.out.Write(result, func() error {
 		table := cmdline.NewTable(s.env, ">NODE", "STATUS", "VOTERS")
-		table.Row(result.NodeID, s.status(result.Status), ids(result.Voters))
+		table.Row(result.NodeID, s.status(result.Status), joinIDs(result.Voters))
 		return table.Write()
 	})
 }
 
-// awaitQuorum reads the quorum when it has a leader: who removes that one has the others elect
-// another.
-func (s *session) awaitQuorum(ctx context.Context) (*quorum, error) {
-	for deadline := s.env.Now().Add(settleTimeout); ; {
+// awaitQuorum describes the quorum once it has a leader. Removing the current leader causes an election.
+func (s *session) awaitQuorum(ctx context.Context) (*Quorum, error) {
+	for deadline := s.env.Now().Add(propagationTimeout); ; {
 		q, err := s.readQuorum(ctx)
 		if err == nil || s.env.Now().After(deadline) {
 			return q, err

@@ -10,25 +10,25 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-func TestCommandThatWaitsTellsOfALostMajority(t *testing.T) {
+func TestWatchControllerWarnsOfLostMajority(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := moldautest.StartCluster(t, 3, moldautest.WithVirtualNetwork())
 		client := c.Client()
-		told := func() bool {
+		warned := func() bool {
 			var notes strings.Builder
-			s := &session{tool: &tool{env: &cmdline.Env{Err: &notes}}, client: client}
-			stop := s.watchController(t.Context())
+			s := &session{commandGroup: &commandGroup{env: &cmdline.Env{Err: &notes}}, client: client}
+			stop := s.WatchController(t.Context())
 			time.Sleep(15 * time.Second)
 			stop()
-			return strings.Contains(notes.String(), errNoController.Error())
+			return strings.Contains(notes.String(), ErrNoController.Error())
 		}
-		if told() {
-			t.Error("a cluster that is well is said to have no controller")
+		if warned() {
+			t.Error("got a warning about a missing controller for a healthy cluster")
 		}
 		c.Broker(1).Kill()
 		c.Broker(2).Kill()
-		if !told() {
-			t.Error("nothing is said without a majority")
+		if !warned() {
+			t.Error("got no warning after a majority of the controllers was killed")
 		}
 	})
 }

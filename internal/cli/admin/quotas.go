@@ -19,42 +19,43 @@ import (
 )
 
 var (
-	quotaKeys   = []string{"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate", "connection_creation_rate"}
+	// QuotaKeys lists the quotas that can be set.
+	QuotaKeys   = []string{"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate", "connection_creation_rate"}
 	entityTypes = [...]string{"user", "client-id", "ip"}
 )
 
-// defaultEntity is the name of a default, as Kafka's tools write it.
-const defaultEntity = "<default>"
+// DefaultEntity is the name of the default entity of a type, as Kafka's tools write it.
+const DefaultEntity = "<default>"
 
 func newQuotas(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "quotas",
 		Aliases: []string{"quota"},
 		Short:   "List, set and delete the quotas of users, clients and addresses",
-		Long: `List, set and delete quotas. Each broker allows this much, of a user or client id:
+		Long: `List, set and delete quotas. Each broker enforces these limits for a user or client ID:
 
   producer_byte_rate        bytes written in a second
   consumer_byte_rate        bytes read in a second
-  request_percentage        percent of one processor's time
+  request_percentage        percent of one CPU's time
   controller_mutation_rate  partitions created or deleted in a second (whole cluster)
 
-and of an address:
+and this limit for an IP address:
 
   connection_creation_rate  new connections in a second
 
-The most specific quota counts, a user's before a client id's. A default holds for
-each one who has none of their own.`,
+The most specific quota applies, and a user's quota takes precedence over a client ID's.
+A default applies to each entity that has no quota of its own.`,
 		Example: `  moldau quotas set --user alice producer_byte_rate=10MiB
   moldau quotas list`,
 	}
-	t, q := newNoun(env, cmd), &quotas{}
+	t, q := newCommandGroup(env, cmd), &quotas{}
 	for i, entityType := range entityTypes {
 		cmd.PersistentFlags().StringVar(&q.names[i], entityType, "", "the quotas of this "+entityType)
 		cmd.PersistentFlags().BoolVar(&q.defaults[i], "default-"+entityType, false, "the quotas of each "+entityType+" that has none of its own")
 	}
-	complete := cobra.FixedCompletions(quotaKeys, cobra.ShellCompDirectiveNoFileComp|cobra.ShellCompDirectiveNoSpace)
+	complete := cobra.FixedCompletions(QuotaKeys, cobra.ShellCompDirectiveNoFileComp|cobra.ShellCompDirectiveNoSpace)
 	set := &cobra.Command{
-		Use: "set KEY=VALUE...", Short: "Set quotas, which hold at once",
+		Use: "set KEY=VALUE...", Short: "Set quotas, with immediate effect",
 		Example: `  moldau quotas set --default-user producer_byte_rate=1MiB consumer_byte_rate=5MiB
   moldau quotas set --user alice --client-id loader request_percentage=50
   moldau quotas set --default-ip connection_creation_rate=20`,
@@ -67,7 +68,7 @@ each one who has none of their own.`,
 		Args: cmdline.Args(0, cmdline.Many), ValidArgsFunction: complete, RunE: t.run(q.remove),
 	}
 	for _, c := range []*cobra.Command{set, remove} {
-		c.Flags().BoolVar(&q.dryRun, "dry-run", false, "have the cluster check it, and change nothing")
+		c.Flags().BoolVar(&q.dryRun, "dry-run", false, "validate the request, and change nothing")
 	}
 	cmd.AddCommand(set, remove, &cobra.Command{
 		Use: "list", Aliases: []string{"ls", "describe"}, Short: "List the quotas that are set",
@@ -78,15 +79,16 @@ each one who has none of their own.`,
 	return cmd
 }
 
-// quotas are the flags, by entityTypes.
+// quotas holds the flags of the quota commands. Its arrays are indexed like entityTypes.
 type quotas struct {
 	names    [len(entityTypes)]string
 	defaults [len(entityTypes)]bool
 	dryRun   bool
 }
 
-// listedQuota is one quota, in JSON. A default has the name <default>.
-type listedQuota struct {
+// Quota is one quota of one entity. A default entity has the name DefaultEntity. Status is set only in the result of a
+// change.
+type Quota struct {
 	User     string  `json:"user,omitempty"`
 	ClientID string  `json:"clientId,omitempty"`
 	IP       string  `json:"ip,omitempty"`
@@ -95,12 +97,12 @@ type listedQuota struct {
 	Status   string  `json:"status,omitempty"`
 }
 
-func quotaOf(entity kadm.ClientQuotaEntity, key string, value float64) listedQuota {
+func quotaOf(entity kadm.ClientQuotaEntity, key string, value float64) Quota {
 	names := map[string]string{}
 	for _, part := range entity {
-		names[part.Type] = cmp.Or(pointee(part.Name), defaultEntity)
+		names[part.Type] = cmp.Or(orEmpty(part.Name), DefaultEntity)
 	}
-	return listedQuota{User: names["user"], ClientID: names["client-id"], IP: names["ip"], Key: key, Value: min(value, math.MaxFloat64)}
+	return Quota{User: names["user"], ClientID: names["client-id"], IP: names["ip"], Key: key, Value: min(value, math.MaxFloat64)}
 }
 
 // entity gives whom the flags name, in at least so many parts.
@@ -109,11 +111,11 @@ func (q *quotas) entity(least int) (entity kadm.ClientQuotaEntity, err error) {
 		switch name := q.names[i]; {
 		case name != "" && q.defaults[i]:
 			return nil, cmdline.Usagef("--%s and --default-%[1]s exclude each other", entityType)
-		case q.defaults[i] || name == defaultEntity:
+		case q.defaults[i] || name == DefaultEntity:
 			entity = append(entity, kadm.ClientQuotaEntityComponent{Type: entityType})
 		case name != "":
 			if entityType == "user" {
-				name = strings.TrimPrefix(name, "User:") // As ACLs have it; such a quota would hold for nobody.
+				name = strings.TrimPrefix(name, "User:") // Strip the principal type that ACLs use. A quota for "User:alice" would match no user.
 			}
 			entity = append(entity, kadm.ClientQuotaEntityComponent{Type: entityType, Name: &name})
 		}
@@ -124,8 +126,9 @@ func (q *quotas) entity(least int) (entity kadm.ClientQuotaEntity, err error) {
 	return entity, nil
 }
 
-// describeQuotas returns the quotas of the entities that have these parts, and if strict no others.
-func (s *session) describeQuotas(ctx context.Context, entity kadm.ClientQuotaEntity, strict bool) ([]listedQuota, error) {
+// describeQuotas returns the quotas of the entities that have the given components. If strict is true, entities with
+// further components are excluded.
+func (s *session) describeQuotas(ctx context.Context, entity kadm.ClientQuotaEntity, strict bool) ([]Quota, error) {
 	filter := make([]kadm.DescribeClientQuotaComponent, len(entity))
 	for i, part := range entity {
 		if filter[i].Type, filter[i].MatchName = part.Type, part.Name; part.Name == nil {
@@ -133,13 +136,13 @@ func (s *session) describeQuotas(ctx context.Context, entity kadm.ClientQuotaEnt
 		}
 	}
 	described, err := s.admin.DescribeClientQuotas(ctx, strict, filter)
-	all := []listedQuota{}
+	all := []Quota{}
 	for _, d := range described {
 		for _, v := range d.Values {
 			all = append(all, quotaOf(d.Entity, v.Key, v.Value))
 		}
 	}
-	slices.SortFunc(all, func(a, b listedQuota) int {
+	slices.SortFunc(all, func(a, b Quota) int {
 		return slices.Compare([]string{a.IP, a.User, a.ClientID, a.Key}, []string{b.IP, b.User, b.ClientID, b.Key})
 	})
 	return all, err
@@ -162,7 +165,7 @@ func (q *quotas) set(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	var wanted []listedQuota
+	var wanted []Quota
 	for _, arg := range args {
 		key, text, _ := strings.Cut(arg, "=")
 		if err := checkQuotaKey(key); err != nil {
@@ -175,7 +178,7 @@ func (q *quotas) set(ctx context.Context, s *session, args []string) error {
 			value = float64(size)
 		}
 		if err != nil || !(value > 0) {
-			return cmdline.Usagef("%s: want a number above 0, of bytes also with a unit such as 10MiB", arg)
+			return cmdline.Usagef("%s: want a number above 0; byte rates may have a unit, such as 10MiB", arg)
 		}
 		wanted = append(wanted, quotaOf(entity, key, value))
 	}
@@ -190,26 +193,26 @@ func (q *quotas) remove(ctx context.Context, s *session, keys []string) error {
 	if err != nil {
 		return err
 	}
-	there, err := s.describeQuotas(ctx, entity, true)
+	existing, err := s.describeQuotas(ctx, entity, true)
 	if err != nil {
 		return err
 	}
-	there = slices.DeleteFunc(there, func(l listedQuota) bool { return len(keys) > 0 && !slices.Contains(keys, l.Key) })
-	if len(there) == 0 {
+	existing = slices.DeleteFunc(existing, func(l Quota) bool { return len(keys) > 0 && !slices.Contains(keys, l.Key) })
+	if len(existing) == 0 {
 		return cmdline.WithHint(errors.New("there is no such quota"), "'moldau quotas list' lists them")
 	}
-	return q.alter(ctx, s, entity, there, "deleted")
+	return q.alter(ctx, s, entity, existing, "deleted")
 }
 
 func checkQuotaKey(key string) error {
-	if slices.Contains(quotaKeys, key) {
+	if slices.Contains(QuotaKeys, key) {
 		return nil
 	}
-	return cmdline.WithHint(cmdline.Usagef("there is no quota %q", key), "there are %s", strings.Join(quotaKeys, ", "))
+	return cmdline.WithHint(cmdline.Usagef("there is no quota %q", key), "the quotas are %s", strings.Join(QuotaKeys, ", "))
 }
 
-// alter has the quotas be set or deleted, as status says, and waits until a broker knows.
-func (q *quotas) alter(ctx context.Context, s *session, entity kadm.ClientQuotaEntity, changed []listedQuota, status string) error {
+// alterQuotas sets or deletes quotas, depending on status, and waits until a broker reports the change.
+func (q *quotas) alter(ctx context.Context, s *session, entity kadm.ClientQuotaEntity, changed []Quota, status string) error {
 	entry, remove, alter := kadm.AlterClientQuotaEntry{Entity: entity}, status == "deleted", s.admin.AlterClientQuotas
 	for _, l := range changed {
 		entry.Ops = append(entry.Ops, kadm.AlterClientQuotaOp{Key: l.Key, Value: l.Value, Remove: remove})
@@ -226,10 +229,10 @@ func (q *quotas) alter(ctx context.Context, s *session, entity kadm.ClientQuotaE
 			return cmdline.KafkaError(r.Err, r.ErrMessage)
 		}
 	}
-	for deadline := s.env.Now().Add(settleTimeout); !q.dryRun && s.env.Now().Before(deadline); {
+	for deadline := s.env.Now().Add(propagationTimeout); !q.dryRun && s.env.Now().Before(deadline); {
 		now, err := s.describeQuotas(ctx, entity, true)
-		if err != nil || !slices.ContainsFunc(changed, func(l listedQuota) bool { return slices.Contains(now, l) == remove }) || pause.For(ctx, pollInterval) != nil {
-			break // It is done in any case.
+		if err != nil || !slices.ContainsFunc(changed, func(l Quota) bool { return slices.Contains(now, l) == remove }) || pause.For(ctx, pollInterval) != nil {
+			break // The change has been made, even if it cannot be confirmed.
 		}
 	}
 	for i := range changed {
@@ -238,7 +241,7 @@ func (q *quotas) alter(ctx context.Context, s *session, entity kadm.ClientQuotaE
 	return s.out.Write(changed, func() error { return s.quotaTable(changed, "STATUS").WriteDone() })
 }
 
-func (s *session) quotaTable(all []listedQuota, more ...string) *cmdline.Table {
+func (s *session) quotaTable(all []Quota, more ...string) *cmdline.Table {
 	columns := append([]string{"USER", "CLIENT-ID", "IP", "QUOTA", ">VALUE"}, more...)
 	table := cmdline.NewTable(s.env, columns...)
 	for _, l := range all {

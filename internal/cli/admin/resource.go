@@ -19,22 +19,23 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// resource is something that has configurations.
-type resource struct {
-	kind kmsg.ConfigResourceType
-	name string
+// ConfigResource identifies a resource that has a configuration. A broker resource with an empty name stands for the
+// defaults of all brokers.
+type ConfigResource struct {
+	Type kmsg.ConfigResourceType
+	Name string
 }
 
-func (r resource) String() string {
+func (r ConfigResource) String() string {
 	switch {
-	case r.kind == kmsg.ConfigResourceTypeBroker && r.name == "":
+	case r.Type == kmsg.ConfigResourceTypeBroker && r.Name == "":
 		return "the default of all brokers"
 	default:
-		return kindNames[r.kind] + " " + strconv.Quote(r.name)
+		return kindNames[r.Type] + " " + strconv.Quote(r.Name)
 	}
 }
 
-// kindNames are the kinds of resources, as a person writes them.
+// kindNames holds the names that users write for the resource types.
 var kindNames = map[kmsg.ConfigResourceType]string{
 	kmsg.ConfigResourceTypeTopic:         "topic",
 	kmsg.ConfigResourceTypeBroker:        "broker",
@@ -43,9 +44,9 @@ var kindNames = map[kmsg.ConfigResourceType]string{
 	kmsg.ConfigResourceTypeGroupConfig:   "group",
 }
 
-// keys are the configurations that a kind of resource has, as Kafka 4.4 knows
-// them; nil for those that are not fixed.
-func keys(kind kmsg.ConfigResourceType) []config.Key {
+// ConfigKeys returns the configuration keys that a resource type has in Kafka 4.4. It returns nil for types without a
+// fixed set of keys.
+func ConfigKeys(kind kmsg.ConfigResourceType) []config.Key {
 	switch kind {
 	case kmsg.ConfigResourceTypeTopic:
 		return config.TopicKeys().Keys()
@@ -62,7 +63,7 @@ func keys(kind kmsg.ConfigResourceType) []config.Key {
 
 func keyNames(kind kmsg.ConfigResourceType) []string {
 	var names []string
-	for _, k := range keys(kind) {
+	for _, k := range ConfigKeys(kind) {
 		if !k.Internal {
 			names = append(names, k.Name)
 		}
@@ -70,31 +71,32 @@ func keyNames(kind kmsg.ConfigResourceType) []string {
 	return names
 }
 
-// entry is one configuration of a resource.
-type entry struct {
+// ConfigEntry is one configuration key of a resource. Value is nil if the key is unset or sensitive.
+type ConfigEntry struct {
 	Key   string  `json:"key"`
 	Value *string `json:"value"`
-	// Default is what holds when nothing is set; nil if the cluster does not tell.
-	Default       *string   `json:"default"`
-	Source        string    `json:"source"`
-	Type          string    `json:"type"`
-	ReadOnly      bool      `json:"readOnly"`
-	Sensitive     bool      `json:"sensitive"`
-	Synonyms      []synonym `json:"synonyms"`
-	Documentation *string   `json:"documentation"`
+	// Default is the value that applies if the key is not set anywhere, or nil if it is unknown.
+	Default       *string         `json:"default"`
+	Source        string          `json:"source"`
+	Type          string          `json:"type"`
+	ReadOnly      bool            `json:"readOnly"`
+	Sensitive     bool            `json:"sensitive"`
+	Synonyms      []ConfigSynonym `json:"synonyms"`
+	Documentation *string         `json:"documentation"`
 
-	source kmsg.ConfigSource
+	// SourceCode is the protocol value of Source.
+	SourceCode kmsg.ConfigSource
 }
 
-// synonym is a place that a value may come from; the first one wins.
-type synonym struct {
+// ConfigSynonym is one possible source of a configuration value. The first synonym of an entry takes precedence.
+type ConfigSynonym struct {
 	Key    string  `json:"key"`
 	Value  *string `json:"value"`
 	Source string  `json:"source"`
 }
 
-// sources are where values come from.
-var sources = map[kmsg.ConfigSource]string{
+// sourceNames holds the names that users see for the sources of configuration values.
+var sourceNames = map[kmsg.ConfigSource]string{
 	kmsg.ConfigSourceDynamicTopicConfig:         "topic",
 	kmsg.ConfigSourceDynamicBrokerConfig:        "broker",
 	kmsg.ConfigSourceDynamicDefaultBrokerConfig: "broker default",
@@ -105,20 +107,20 @@ var sources = map[kmsg.ConfigSource]string{
 	kmsg.ConfigSourceGroupConfig:                "group",
 }
 
-func sourceName(s kmsg.ConfigSource) string { return cmp.Or(sources[s], s.String()) }
+func sourceName(s kmsg.ConfigSource) string { return cmp.Or(sourceNames[s], s.String()) }
 
-// set reports whether somebody has set the value, somewhere.
-func (e *entry) set() bool { return e.source != kmsg.ConfigSourceDefaultConfig }
+// IsSet reports whether the value is set explicitly, on the resource or on its broker.
+func (e *ConfigEntry) IsSet() bool { return e.SourceCode != kmsg.ConfigSourceDefaultConfig }
 
-// differs reports whether the value is set on the resource itself, or is another
-// than Kafka's default because of the broker.
-func (e *entry) differs(kind kmsg.ConfigResourceType) bool {
-	return e.own(kind) || e.set() && (e.Sensitive || e.Value == nil || e.Default == nil || *e.Value != *e.Default)
+// overridesDefault reports whether the value is set on the resource itself, or is inherited from the broker and differs
+// from Kafka's default.
+func (e *ConfigEntry) overridesDefault(kind kmsg.ConfigResourceType) bool {
+	return e.isSetOnResource(kind) || e.IsSet() && (e.Sensitive || e.Value == nil || e.Default == nil || *e.Value != *e.Default)
 }
 
-// own reports whether the value is set on the resource itself, and can be unset.
-func (e *entry) own(kind kmsg.ConfigResourceType) bool {
-	switch e.source {
+// isSetOnResource reports whether the value is set on the resource itself, so that it can be unset there.
+func (e *ConfigEntry) isSetOnResource(kind kmsg.ConfigResourceType) bool {
+	switch e.SourceCode {
 	case kmsg.ConfigSourceDynamicTopicConfig, kmsg.ConfigSourceGroupConfig, kmsg.ConfigSourceClientMetricsConfig, kmsg.ConfigSourceDynamicBrokerLoggerConfig:
 		return true
 	case kmsg.ConfigSourceDynamicBrokerConfig, kmsg.ConfigSourceDynamicDefaultBrokerConfig:
@@ -128,19 +130,19 @@ func (e *entry) own(kind kmsg.ConfigResourceType) bool {
 	}
 }
 
-// noteIdle tells, once for each, of values that the cluster takes and does nothing about.
-func (s *session) noteIdle(entries []entry) {
-	told := map[string]bool{}
+// IneffectiveSettings returns one warning for each setting among the entries that the cluster accepts but ignores.
+func (s *session) noteIdle(entries []ConfigEntry) {
+	seen := map[string]bool{}
 	for _, e := range entries {
-		if note, idle := config.IdleSetting(e.Key, pointee(e.Value), pointee(e.Documentation)); idle && !told[note] {
-			told[note] = true
+		if note, idle := config.IdleSetting(e.Key, orEmpty(e.Value), orEmpty(e.Documentation)); idle && !seen[note] {
+			seen[note] = true
 			s.env.Notef("%s", note)
 		}
 	}
 }
 
-// text writes the value for a table, with what its number means.
-func (e *entry) text() string {
+// configValueText formats the value for a table, with a readable form of large durations and sizes.
+func (e *ConfigEntry) text() string {
 	switch {
 	case e.Sensitive:
 		return "(hidden)"
@@ -149,23 +151,24 @@ func (e *entry) text() string {
 	case *e.Value == "":
 		return `""`
 	default:
-		return *e.Value + gloss(e.Key, *e.Value)
+		return *e.Value + readableSuffix(e.Key, *e.Value)
 	}
 }
 
-func (e *entry) defaultText() string {
+func (e *ConfigEntry) defaultText() string {
 	switch {
 	case e.Default == nil:
 		return ""
 	case *e.Default == "":
 		return `""`
 	default:
-		return *e.Default + gloss(e.Key, *e.Default)
+		return *e.Default + readableSuffix(e.Key, *e.Default)
 	}
 }
 
-// gloss says of a large number of milliseconds or bytes what a person calls it.
-func gloss(key, value string) string {
+// readableSuffix returns a readable form of a large number of milliseconds or bytes, such as " (7d)". It returns "" for
+// other values.
+func readableSuffix(key, value string) string {
 	n, err := strconv.ParseInt(value, 10, 64)
 	const never = 1<<63 - 1
 	switch {
@@ -180,19 +183,20 @@ func gloss(key, value string) string {
 	}
 }
 
-// describe asks for the configurations of resources, of these keys or of all.
-func (s *session) describe(ctx context.Context, names []string, resources ...resource) (map[resource][]entry, map[resource]error, error) {
+// describeConfigs returns the entries and the errors by resource. It requests the named keys, or all keys if names is
+// empty.
+func (s *session) describeConfigs(ctx context.Context, names []string, resources ...ConfigResource) (map[ConfigResource][]ConfigEntry, map[ConfigResource]error, error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.IncludeSynonyms, req.IncludeDocumentation = true, true
 	for _, r := range resources {
 		item := kmsg.NewDescribeConfigsRequestResource()
-		item.ResourceType, item.ResourceName = r.kind, r.name
+		item.ResourceType, item.ResourceName = r.Type, r.Name
 		if len(names) > 0 {
 			item.ConfigNames = names
 		}
 		req.Resources = append(req.Resources, item)
 	}
-	described, failed := map[resource][]entry{}, map[resource]error{}
+	described, failed := map[ConfigResource][]ConfigEntry{}, map[ConfigResource]error{}
 	var failures []error
 	for _, shard := range s.client.RequestSharded(ctx, req) {
 		if shard.Err != nil {
@@ -200,28 +204,28 @@ func (s *session) describe(ctx context.Context, names []string, resources ...res
 			continue
 		}
 		for _, got := range shard.Resp.(*kmsg.DescribeConfigsResponse).Resources {
-			r := resource{got.ResourceType, got.ResourceName}
+			r := ConfigResource{got.ResourceType, got.ResourceName}
 			if err := kerr.ErrorForCode(got.ErrorCode); err != nil {
-				failed[r] = cmdline.KafkaError(err, pointee(got.ErrorMessage))
+				failed[r] = cmdline.KafkaError(err, orEmpty(got.ErrorMessage))
 				continue
 			}
-			described[r] = entries(r.kind, got.Configs)
+			described[r] = toConfigEntries(r.Type, got.Configs)
 		}
 	}
 	return described, failed, errors.Join(failures...)
 }
 
-func entries(kind kmsg.ConfigResourceType, configs []kmsg.DescribeConfigsResponseResourceConfig) []entry {
-	list := make([]entry, 0, len(configs))
+func toConfigEntries(kind kmsg.ConfigResourceType, configs []kmsg.DescribeConfigsResponseResourceConfig) []ConfigEntry {
+	list := make([]ConfigEntry, 0, len(configs))
 	for _, c := range configs {
-		e := entry{
-			Key: c.Name, Value: c.Value, source: c.Source, Source: sourceName(c.Source), Type: strings.ToLower(c.ConfigType.String()),
-			ReadOnly: c.ReadOnly, Sensitive: c.IsSensitive, Synonyms: []synonym{}, Documentation: c.Documentation,
+		e := ConfigEntry{
+			Key: c.Name, Value: c.Value, SourceCode: c.Source, Source: sourceName(c.Source), Type: strings.ToLower(c.ConfigType.String()),
+			ReadOnly: c.ReadOnly, Sensitive: c.IsSensitive, Synonyms: []ConfigSynonym{}, Documentation: c.Documentation,
 		}
 		for _, syn := range c.ConfigSynonyms {
-			e.Synonyms = append(e.Synonyms, synonym{syn.Name, syn.Value, sourceName(syn.Source)})
-			// The last synonym of retention.ms is log.retention.hours.
-			if syn.Source == kmsg.ConfigSourceDefaultConfig && unit(syn.Name) == unit(c.Name) {
+			e.Synonyms = append(e.Synonyms, ConfigSynonym{syn.Name, syn.Value, sourceName(syn.Source)})
+			// Compare the units, because the last synonym of retention.ms is log.retention.hours.
+			if syn.Source == kmsg.ConfigSourceDefaultConfig && keyUnit(syn.Name) == keyUnit(c.Name) {
 				e.Default = syn.Value
 			}
 		}
@@ -233,17 +237,17 @@ func entries(kind kmsg.ConfigResourceType, configs []kmsg.DescribeConfigsRespons
 		}
 		list = append(list, e)
 	}
-	slices.SortFunc(list, func(a, b entry) int { return strings.Compare(a.Key, b.Key) })
+	slices.SortFunc(list, func(a, b ConfigEntry) int { return strings.Compare(a.Key, b.Key) })
 	return list
 }
 
-// unit is the end of a key's name, which says what its value counts.
-func unit(name string) string { return name[strings.LastIndexByte(name, '.')+1:] }
+// keyUnit returns the last component of a key's name, which is the unit of its value.
+func keyUnit(name string) string { return name[strings.LastIndexByte(name, '.')+1:] }
 
-// documentedDefault is Kafka's default of a key whose cluster does not tell it
-// beside a value: a topic's retention.ms falls back on three keys of the broker.
+// documentedDefault returns Kafka's default of a key, or nil if there is none. It is needed when the synonyms do not
+// include the default, as for a topic's retention.ms, which falls back on three broker keys.
 func documentedDefault(kind kmsg.ConfigResourceType, name string) *string {
-	for _, k := range keys(kind) {
+	for _, k := range ConfigKeys(kind) {
 		if k.Name != name || k.Default == nil {
 			continue
 		}
@@ -256,48 +260,48 @@ func documentedDefault(kind kmsg.ConfigResourceType, name string) *string {
 	return nil
 }
 
-// change is one alteration of a configuration.
-type change struct {
-	key   string
-	op    kmsg.IncrementalAlterConfigOp
-	value *string
+// ConfigChange is one change to a configuration key. Value is nil for a deletion.
+type ConfigChange struct {
+	Key   string
+	Op    kmsg.IncrementalAlterConfigOp
+	Value *string
 }
 
-func (c change) String() string {
-	switch c.op {
+func (c ConfigChange) String() string {
+	switch c.Op {
 	case kmsg.IncrementalAlterConfigOpDelete:
-		return "unset " + c.key
+		return "unset " + c.Key
 	case kmsg.IncrementalAlterConfigOpAppend:
-		return c.key + "+=" + pointee(c.value)
+		return c.Key + "+=" + orEmpty(c.Value)
 	case kmsg.IncrementalAlterConfigOpSubtract:
-		return c.key + "-=" + pointee(c.value)
+		return c.Key + "-=" + orEmpty(c.Value)
 	default:
-		return c.key + "=" + pointee(c.value)
+		return c.Key + "=" + orEmpty(c.Value)
 	}
 }
 
 // alter changes the configurations of resources; what fails is told for each.
-func (s *session) alter(ctx context.Context, dryRun bool, changes []change, resources ...resource) (map[resource]error, error) {
-	each := make(map[resource][]change, len(resources))
+func (s *session) alter(ctx context.Context, dryRun bool, changes []ConfigChange, resources ...ConfigResource) (map[ConfigResource]error, error) {
+	each := make(map[ConfigResource][]ConfigChange, len(resources))
 	for _, r := range resources {
 		each[r] = changes
 	}
-	return s.alterEach(ctx, dryRun, each)
+	return s.alterConfigs(ctx, dryRun, each)
 }
 
-// alterEach is alter with other changes for each resource.
-func (s *session) alterEach(ctx context.Context, dryRun bool, each map[resource][]change) (map[resource]error, error) {
+// alterConfigs applies the changes of each resource, and returns the errors by resource.
+func (s *session) alterConfigs(ctx context.Context, dryRun bool, each map[ConfigResource][]ConfigChange) (map[ConfigResource]error, error) {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.ValidateOnly = dryRun
 	for r, changes := range each {
 		item := kmsg.NewIncrementalAlterConfigsRequestResource()
-		item.ResourceType, item.ResourceName = r.kind, r.name
+		item.ResourceType, item.ResourceName = r.Type, r.Name
 		for _, c := range changes {
-			item.Configs = append(item.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: c.key, Op: c.op, Value: c.value})
+			item.Configs = append(item.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: c.Key, Op: c.Op, Value: c.Value})
 		}
 		req.Resources = append(req.Resources, item)
 	}
-	failed := map[resource]error{}
+	failed := map[ConfigResource]error{}
 	var failures []error
 	for _, shard := range s.client.RequestSharded(ctx, req) {
 		if shard.Err != nil {
@@ -305,27 +309,27 @@ func (s *session) alterEach(ctx context.Context, dryRun bool, each map[resource]
 			continue
 		}
 		for _, got := range shard.Resp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
-			r := resource{got.ResourceType, got.ResourceName}
+			r := ConfigResource{got.ResourceType, got.ResourceName}
 			if err := kerr.ErrorForCode(got.ErrorCode); err != nil {
-				message := pointee(got.ErrorMessage)
-				failed[r] = hintKey(cmdline.KafkaError(err, message), message, r.kind, changed(each[r]))
+				message := orEmpty(got.ErrorMessage)
+				failed[r] = addKeyHint(cmdline.KafkaError(err, message), message, r.Type, changedKeys(each[r]))
 			}
 		}
 	}
 	return failed, errors.Join(failures...)
 }
 
-func changed(changes []change) []string {
+func changedKeys(changes []ConfigChange) []string {
 	names := make([]string, len(changes))
 	for i, c := range changes {
-		names[i] = c.key
+		names[i] = c.Key
 	}
 	return names
 }
 
-// hintKey adds to an error about a configuration the key that was meant, if one
-// of those in the request is in the message and unknown.
-func hintKey(err error, message string, kind kmsg.ConfigResourceType, names []string) error {
+// addKeyHint adds a hint to an INVALID_CONFIG error. The hint documents the key that the message names, or suggests a
+// known key that is similar to an unknown one.
+func addKeyHint(err error, message string, kind kmsg.ConfigResourceType, names []string) error {
 	if !errors.Is(err, kerr.InvalidConfig) {
 		return err
 	}
@@ -333,7 +337,7 @@ func hintKey(err error, message string, kind kmsg.ConfigResourceType, names []st
 	for _, name := range names {
 		if slices.Contains(known, name) {
 			if strings.Contains(message, name) {
-				return cmdline.WithHint(err, "%s", explainKey(kind, name))
+				return cmdline.WithHint(err, "%s", keyDoc(kind, name))
 			}
 			continue
 		}
@@ -344,9 +348,9 @@ func hintKey(err error, message string, kind kmsg.ConfigResourceType, names []st
 	return err
 }
 
-// explainKey says what a key does and takes.
-func explainKey(kind kmsg.ConfigResourceType, name string) string {
-	for _, k := range keys(kind) {
+// keyDoc returns the name of a key followed by its documentation.
+func keyDoc(kind kmsg.ConfigResourceType, name string) string {
+	for _, k := range ConfigKeys(kind) {
 		if k.Name == name {
 			return name + ": " + k.Doc
 		}
@@ -354,11 +358,11 @@ func explainKey(kind kmsg.ConfigResourceType, name string) string {
 	return name
 }
 
-func (t *tool) completeTopicConfig(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
-	return cmdline.CompleteKeys(keys(kmsg.ConfigResourceTypeTopic), "="), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
+func (t *commandGroup) completeTopicConfig(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+	return cmdline.CompleteKeys(ConfigKeys(kmsg.ConfigResourceTypeTopic), "="), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 }
 
-func pointee(s *string) string {
+func orEmpty(s *string) string {
 	if s == nil {
 		return ""
 	}

@@ -11,23 +11,20 @@ import (
 	"moldau.dev/moldau/internal/client"
 )
 
-// newShare has the verbs of groups, for share groups alone and in their words.
+// newShare returns the share command. It has the subcommands of groups, restricted to share groups and with their own
+// help texts.
 func newShare(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "share",
 		Aliases: []string{"share-groups", "queues"},
 		Short:   "Use topics as queues: consume from share groups, show and move them",
-		Long: `Work with share groups (KIP-932), whose members take records from the same partitions
-and acknowledge each one. Below the start offset of a partition every record is done with.
-
-A new group gets only the records that come after its first member, unless 'moldau share
-reset' has made it. 'moldau configs describe group NAME --all' shows its settings.`,
+		Long:    "Work with share groups (KIP-932), whose members consume the same partitions and\nacknowledge each record. All records below the start offset of a partition are processed.\n\nA new group receives only records written after its first member joined, unless 'moldau\nshare reset' created it. 'moldau configs describe group NAME --all' shows its settings.",
 		Example: `  moldau share reset workers -t jobs --to-earliest -y
   moldau share consume workers jobs -n 10
   moldau share describe workers
   moldau share explain workers`,
 	}
-	t := newNoun(env, cmd)
+	t := newCommandGroup(env, cmd)
 	t.groupType = client.ShareGroup
 	t.addGroupVerbs(cmd)
 	examples := strings.NewReplacer("moldau groups", "moldau share", "billing", "workers", "orders:0,1", "jobs", "orders", "jobs", " --type classic", "")
@@ -39,21 +36,16 @@ reset' has made it. 'moldau configs describe group NAME --all' shows its setting
 }
 
 var shareHelp = map[string]struct{ short, more string }{
-	"list": {"List share groups with state, members and lag", "LAG counts the records that are neither accepted nor given up."},
-	"describe": {"Show how far a share group is in each partition", `Below START every record is done with; it is "-" until a member has fetched.
-LAG counts the records from there on that are neither accepted nor given up.`},
-	"explain": {"Say why a share group lags: one sentence, its evidence, a hint", `It finds: nobody reads; locks run out; records are released again and again; a member
-holds a record for long; an open transaction; too few members; retention is about to
-overtake. It needs Describe on the group and Read on its topics, and Moldau's brokers.`},
-	"members": {"Show the members of share groups and what they consume", "Several members may have the same partition."},
-	"reset": {"Move the start offsets of a share group, or make it", `The group must have no members. All records from the new offset on are delivered as if
-for the first time. The plan is shown first; at a terminal you are asked, elsewhere it
-wants -y. A time is 2026-01-31T18:00:00Z, 2026-01-31, 18:00 or how long ago: 10m, 7d.`},
-	"delete":         {"Delete share groups without members", "Consumers that come back start where the group's share.auto.offset.reset says."},
-	"delete-offsets": {"Have a share group forget topics", "The group must have no members, and a topic is forgotten with all its partitions."},
+	"list":           {"List share groups with state, members and lag", "LAG counts the records that are neither accepted nor archived."},
+	"describe":       {"Show the start offset and lag of a share group in each partition", "All records below START are processed. START is \"-\" until a member has fetched.\nLAG counts the records from START on that are neither accepted nor archived."},
+	"explain":        {"Explain why a share group lags, with evidence and a hint", "The command detects: no active consumer, expiring locks, records that are released\nrepeatedly, a member that holds a record for long, an open transaction, too few members,\nand retention that is about to delete unread records. It needs Describe on the group, Read\non its topics, and Moldau brokers."},
+	"members":        {"Show the members of share groups and what they consume", "Several members may have the same partition."},
+	"reset":          {"Move the start offsets of a share group, or create the group", "The group must have no members. All records from the new offset on are delivered as if\nfor the first time. At a terminal the command shows the plan and asks for confirmation.\nElsewhere it needs -y. A time is 2026-01-31T18:00:00Z, 2026-01-31, 18:00 or how long ago:\n10m, 7d."},
+	"delete":         {"Delete share groups without members", "Consumers that return start at the position that the group's share.auto.offset.reset selects."},
+	"delete-offsets": {"Remove the start offsets of a share group for some topics", "The group must have no members. The offsets of all partitions of a topic are removed."},
 }
 
-// offsetNoun is what the group's place in a partition is called, and offsetColumn the same in a table.
+// offsetNoun returns the term for the position of a group of that type in a partition.
 func offsetNoun(g *group) string {
 	if g.Type == client.ShareGroup {
 		return "start offset"
@@ -65,7 +57,7 @@ func offsetColumn(g *group) string {
 	return ">" + strings.ToUpper(strings.TrimSuffix(offsetNoun(g), " offset"))
 }
 
-// partitionErrors are by topic and partition; nil where all went well.
+// partitionErrors holds errors by topic and partition. Successful partitions have a nil error.
 type partitionErrors map[string]map[int32]error
 
 func (e partitionErrors) set(topic string, partition int32, err error) {
@@ -75,7 +67,7 @@ func (e partitionErrors) set(topic string, partition int32, err error) {
 	e[topic][partition] = err
 }
 
-// setOffsets moves a group by the request for its type.
+// setOffsets sets the offsets of a group, using the request for the group's type.
 func (s *session) setOffsets(ctx context.Context, g *group, offsets kadm.Offsets) (partitionErrors, error) {
 	if g.Type == client.ShareGroup {
 		errs, err := s.admin.AlterShareGroupOffsets(ctx, g.Group, offsets)
@@ -87,10 +79,10 @@ func (s *session) setOffsets(ctx context.Context, g *group, offsets kadm.Offsets
 	}
 	errs := partitionErrors{}
 	responses.Each(func(o kadm.OffsetResponse) { errs.set(o.Topic, o.Partition, o.Err) })
-	return errs, onlyIf(coordinatorMoves, responses.Error())
+	return errs, onlyIf(isCoordinatorError, responses.Error())
 }
 
-// deleteOffsets has a group forget partitions by the request for its type.
+// deleteOffsets deletes the offsets of a group, using the request for the group's type.
 func (s *session) deleteOffsets(ctx context.Context, g *group, set kadm.TopicsSet) (partitionErrors, error) {
 	if g.Type != client.ShareGroup {
 		errs, err := s.admin.DeleteOffsets(ctx, g.Group, set)

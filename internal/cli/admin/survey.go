@@ -11,7 +11,7 @@ import (
 
 // Survey is `cluster status`, `topics list` and `groups list` in one look, for the console.
 type Survey struct {
-	Status clusterState
+	Status ClusterStatus
 	// Unwell is nil for a cluster that is well; else it says what is not, with a cmdline.Hint.
 	Unwell error
 	// Topics and Groups are sorted by name. GroupsErr says why groups are missing.
@@ -22,14 +22,14 @@ type Survey struct {
 
 // SurveyedTopic is a row of `topics list`.
 type SurveyedTopic struct {
-	listedTopic
+	TopicSummary
 	// Written adds up the end offsets; -1 if one is not known.
 	Written int64 `json:"-"`
 }
 
 // SurveyedGroup is a row of `groups list`.
 type SurveyedGroup struct {
-	listedGroup
+	GroupSummary
 	// Topics are those that it reads.
 	Topics map[string]Progress `json:"-"`
 }
@@ -41,7 +41,7 @@ type Progress struct{ Position, Lag int64 }
 // brokers to the commands that the survey's errors suggest.
 func TakeSurvey(ctx context.Context, env *cmdline.Env, brokers string) (*Survey, error) {
 	survey, cmd := new(Survey), &cobra.Command{Use: "survey"}
-	t := newNoun(env, cmd)
+	t := newCommandGroup(env, cmd)
 	cmd.RunE = t.run(survey.take)
 	root := &cobra.Command{Use: "moldau", SilenceErrors: true, SilenceUsage: true}
 	root.AddCommand(append(New(env), cmd)...)
@@ -57,15 +57,15 @@ func (v *Survey) take(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	v.Status = s.readState(ctx, o)
-	v.Unwell = v.Status.Health.err()
+	v.Status = s.readStatus(ctx, o)
+	v.Unwell = v.Status.Health.Err()
 	read, err := s.readLogs(ctx, o.Topics)
 	if err != nil {
-		read = &logs{} // A cluster in trouble is the one that people look at.
+		read = &partitionLogs{} // A cluster in trouble is the one that people look at.
 	}
-	end := func(topic string, partition int32) int64 { return offset(read.ends, topic, partition) }
+	end := func(topic string, partition int32) int64 { return listedOffset(read.ends, topic, partition) }
 	for _, d := range o.Topics.Sorted() {
-		v.Topics = append(v.Topics, SurveyedTopic{read.listed(d), sum(d, end)})
+		v.Topics = append(v.Topics, SurveyedTopic{read.summary(d), sumPartitions(d, end)})
 	}
 	return nil
 }
@@ -75,7 +75,7 @@ func (v *Survey) takeGroups(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
-	partitions, _, err := s.partitions(ctx, groups)
+	partitions, _, err := s.groupPartitions(ctx, groups)
 	for _, g := range groups {
 		topics := map[string]Progress{}
 		for _, r := range partitions[g.Group] {
@@ -83,7 +83,7 @@ func (v *Survey) takeGroups(ctx context.Context, s *session) error {
 				topics[r.Topic] = Progress{p.Position + *r.EndOffset - *r.Lag, p.Lag + *r.Lag}
 			}
 		}
-		v.Groups = append(v.Groups, SurveyedGroup{newListedGroup(g, partitions[g.Group]), topics})
+		v.Groups = append(v.Groups, SurveyedGroup{summarizeGroup(g, partitions[g.Group]), topics})
 	}
 	return err
 }

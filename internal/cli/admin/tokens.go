@@ -22,13 +22,11 @@ func newTokens(env *cmdline.Env) *cobra.Command {
 		Use:     "tokens",
 		Aliases: []string{"token"},
 		Short:   "Create, list, renew and expire delegation tokens",
-		Long: `Create, list, renew and expire delegation tokens: passwords for some days, with which jobs log in
-as the token's owner without having the owner's credentials. The nodes need
-delegation.token.secret.key and SCRAM, and these commands a login that is no token itself.`,
+		Long:    "Create, list, renew and expire delegation tokens. A token is a temporary password with which\na job logs in as the token's owner, without the owner's credentials. The nodes need\ndelegation.token.secret.key and SCRAM. These commands need a login that is not a token.",
 		Example: `  moldau tokens create >> job.properties
   moldau tokens list`,
 	}
-	t := newNoun(env, cmd)
+	t := newCommandGroup(env, cmd)
 	cmd.AddCommand(t.newTokensCreate(), &cobra.Command{
 		Use:     "list",
 		Aliases: []string{"ls"},
@@ -40,8 +38,8 @@ delegation.token.secret.key and SCRAM, and these commands a login that is no tok
 	return cmd
 }
 
-// token is a delegation token, in JSON. Only a new one has its password.
-type token struct {
+// Token is a delegation token. Password is set only in the result of CreateToken.
+type Token struct {
 	TokenID           string   `json:"tokenId"`
 	Password          string   `json:"password,omitempty"`
 	Owner             string   `json:"owner"`
@@ -53,8 +51,8 @@ type token struct {
 	hmac []byte
 }
 
-// tokens returns those that the client may see, by their ids.
-func tokens(ctx context.Context, from kmsg.Requestor) (map[string]token, error) {
+// readTokens returns the tokens that the user may see, keyed by token ID.
+func readTokens(ctx context.Context, from kmsg.Requestor) (map[string]Token, error) {
 	resp, err := kmsg.NewPtrDescribeDelegationTokenRequest().RequestWith(ctx, from)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
@@ -62,9 +60,9 @@ func tokens(ctx context.Context, from kmsg.Requestor) (map[string]token, error) 
 	if err != nil {
 		return nil, fmt.Errorf("list tokens: %w", err)
 	}
-	all := map[string]token{}
+	all := map[string]Token{}
 	for _, d := range resp.TokenDetails {
-		t := token{
+		t := Token{
 			TokenID: d.TokenID, Owner: d.PrincipalType + ":" + d.PrincipalName, Renewers: []string{}, hmac: d.HMAC,
 			IssueTimestampMs: d.IssueTimestamp, ExpiryTimestampMs: d.ExpiryTimestamp, MaxTimestampMs: d.MaxTimestamp,
 		}
@@ -77,15 +75,15 @@ func tokens(ctx context.Context, from kmsg.Requestor) (map[string]token, error) 
 }
 
 func listTokens(ctx context.Context, s *session, _ []string) error {
-	all, err := tokens(ctx, s.client)
+	all, err := readTokens(ctx, s.client)
 	if err != nil {
 		return err
 	}
-	rows := []token{}
+	rows := []Token{}
 	for _, id := range sortedKeys(all) {
 		rows = append(rows, all[id])
 	}
-	slices.SortStableFunc(rows, func(a, b token) int { return cmp.Compare(a.IssueTimestampMs, b.IssueTimestampMs) })
+	slices.SortStableFunc(rows, func(a, b Token) int { return cmp.Compare(a.IssueTimestampMs, b.IssueTimestampMs) })
 	return s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "TOKEN", "~OWNER", "~RENEWERS", "EXPIRES", "RENEWABLE UNTIL")
 		for _, t := range rows {
@@ -95,40 +93,38 @@ func listTokens(ctx context.Context, s *session, _ []string) error {
 	})
 }
 
-// periodFlag adds a flag that sets milliseconds, which are -1 without it.
+// periodFlag adds a duration flag that stores milliseconds in ms. The value is -1 if the flag is not given.
 func periodFlag(cmd *cobra.Command, ms *int64, name, usage string) {
 	*ms = -1
 	cmd.Flags().Func(name, usage, func(text string) error {
 		d, err := human.ParseDuration(text)
-		*ms = max(d.Milliseconds(), 1) // 0 would be the cluster's limit.
+		*ms = max(d.Milliseconds(), 1) // Zero would select the cluster's maximum.
 		return err
 	})
 }
 
-func (t *tool) newTokensCreate() *cobra.Command {
+func (t *commandGroup) newTokensCreate() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create",
 		Short: "Create a token, and print the client property that logs in with it",
-		Long: `Create a token, and print the client property that logs in with it, beside an sasl.mechanism of SCRAM.
-It holds for a day (delegation.token.expiry.time.ms), and as long again whenever its owner or one of
-its renewers renews it.`,
+		Long:  "Create a token, and print the client property that logs in with it. The client also needs a\nSCRAM sasl.mechanism. The token is valid for one day (delegation.token.expiry.time.ms), and for\nanother day each time its owner or one of its renewers renews it.",
 		Example: `  moldau tokens create --lifetime 2h >> job.properties
   moldau tokens create --owner alice --renewer scheduler -o json`,
 		Args: cmdline.Args(0, 0),
 	}
 	req := kmsg.NewPtrCreateDelegationTokenRequest()
-	owner := cmd.Flags().String("owner", "", "the `user` whose rights it has, if that is another than you")
-	renewers := cmd.Flags().StringArray("renewer", nil, "a `user` who may renew and expire it beside the owner (repeatable)")
+	owner := cmd.Flags().String("owner", "", "the `user` whose permissions the token has (default: you)")
+	renewers := cmd.Flags().StringArray("renewer", nil, "a `user` who may renew and expire the token, in addition to the owner (repeatable)")
 	periodFlag(cmd, &req.MaxLifetimeMillis, "lifetime", "the `time` after which it cannot be renewed, such as 2h (default and at most delegation.token.max.lifetime.ms)")
 	cmd.RunE = t.run(func(ctx context.Context, s *session, _ []string) error {
-		made := token{Renewers: []string{}}
+		created := Token{Renewers: []string{}}
 		if *owner != "" {
 			req.OwnerPrincipalType, req.OwnerPrincipalName = new("User"), new(strings.TrimPrefix(*owner, "User:"))
 		}
 		for _, name := range *renewers {
 			name = strings.TrimPrefix(name, "User:")
 			req.Renewers = append(req.Renewers, kmsg.CreateDelegationTokenRequestRenewer{PrincipalType: "User", PrincipalName: name})
-			made.Renewers = append(made.Renewers, "User:"+name)
+			created.Renewers = append(created.Renewers, "User:"+name)
 		}
 		resp, err := req.RequestWith(ctx, s.client)
 		if err == nil {
@@ -137,22 +133,22 @@ its renewers renews it.`,
 		if err != nil {
 			return fmt.Errorf("create a token: %w", err)
 		}
-		made.TokenID, made.Password, made.Owner = resp.TokenID, scram.TokenPassword(resp.HMAC), resp.PrincipalType+":"+resp.PrincipalName
-		made.IssueTimestampMs, made.ExpiryTimestampMs, made.MaxTimestampMs = resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp
-		awaitListed(ctx, s, tokens, func(all map[string]token) bool { return all[made.TokenID].hmac != nil })
-		return s.out.Write(made, func() error {
-			s.env.Notef("Token %s of %s expires at %s", made.TokenID, made.Owner, human.Timestamp(made.ExpiryTimestampMs))
-			return s.env.Printf("sasl.jaas.config=%s required tokenauth=true username=%q password=%q;", sasl.SCRAMModule, made.TokenID, made.Password)
+		created.TokenID, created.Password, created.Owner = resp.TokenID, scram.TokenPassword(resp.HMAC), resp.PrincipalType+":"+resp.PrincipalName
+		created.IssueTimestampMs, created.ExpiryTimestampMs, created.MaxTimestampMs = resp.IssueTimestamp, resp.ExpiryTimestamp, resp.MaxTimestamp
+		awaitAllBrokers(ctx, s, readTokens, func(all map[string]Token) bool { return all[created.TokenID].hmac != nil })
+		return s.out.Write(created, func() error {
+			s.env.Notef("Token %s of %s expires at %s", created.TokenID, created.Owner, human.Timestamp(created.ExpiryTimestampMs))
+			return s.env.Printf("sasl.jaas.config=%s required tokenauth=true username=%q password=%q;", sasl.SCRAMModule, created.TokenID, created.Password)
 		})
 	})
 	return cmd
 }
 
-func (t *tool) newTokensRenew() *cobra.Command {
+func (t *commandGroup) newTokensRenew() *cobra.Command {
 	req := kmsg.NewPtrRenewDelegationTokenRequest()
 	cmd := &cobra.Command{
 		Use:     "renew TOKEN",
-		Short:   "Have a token hold for longer",
+		Short:   "Extend the validity of a token",
 		Example: "  moldau tokens renew KZ8S2o4yRJW9xN0pP3oOrg",
 		Args:    cmdline.Args(1, 1),
 		RunE: t.run(func(ctx context.Context, s *session, args []string) error {
@@ -170,14 +166,13 @@ func (t *tool) newTokensRenew() *cobra.Command {
 	return cmd
 }
 
-func (t *tool) newTokensExpire() *cobra.Command {
+func (t *commandGroup) newTokensExpire() *cobra.Command {
 	req := kmsg.NewPtrExpireDelegationTokenRequest()
 	cmd := &cobra.Command{
 		Use:     "expire TOKEN",
 		Aliases: []string{"delete", "rm"},
-		Short:   "End a token",
-		Long: `End a token, as its owner, one of its renewers or a super user. Moldau closes the connections that
-logged in with it. Apache Kafka keeps them open, and does not let super users end the tokens of others.`,
+		Short:   "Expire a token",
+		Long:    "Expire a token, as its owner, one of its renewers or a super user. Moldau closes the connections\nthat logged in with it. Apache Kafka keeps them open, and does not let super users expire the\ntokens of other users.",
 		Example: "  moldau tokens expire KZ8S2o4yRJW9xN0pP3oOrg",
 		Args:    cmdline.Args(1, 1),
 		RunE: t.run(func(ctx context.Context, s *session, args []string) error {
@@ -191,25 +186,25 @@ logged in with it. Apache Kafka keeps them open, and does not let super users en
 			})
 		}),
 	}
-	periodFlag(cmd, &req.ExpiryPeriodMillis, "in", "end it after this `time`, such as 10m, and not at once")
+	periodFlag(cmd, &req.ExpiryPeriodMillis, "in", "expire the token after this `time`, such as 10m (default: immediately)")
 	return cmd
 }
 
-// changeToken finds the HMAC by which the cluster wants a token named, which so stays out of the
-// shell's history.
+// changeToken looks up the HMAC of a token, passes it to change, and waits until the brokers have the new expiry time.
+// The protocol identifies tokens by HMAC, but callers use the ID so that the secret stays out of the shell history.
 func (s *session) changeToken(ctx context.Context, id string, change func(hmac []byte) (expiryMs int64, err error)) error {
-	all, err := tokens(ctx, s.client)
+	all, err := readTokens(ctx, s.client)
 	if err != nil {
 		return err
 	}
 	t, ok := all[id]
 	if !ok {
-		return missing("token", id, sortedKeys(all))
+		return unknownName("token", id, sortedKeys(all))
 	}
 	if t.ExpiryTimestampMs, err = change(t.hmac); err != nil {
 		return fmt.Errorf("token %s: %w", id, err)
 	}
-	awaitListed(ctx, s, tokens, func(all map[string]token) bool {
+	awaitAllBrokers(ctx, s, readTokens, func(all map[string]Token) bool {
 		return all[id].hmac == nil || all[id].ExpiryTimestampMs == t.ExpiryTimestampMs
 	})
 	return s.out.Write(t, func() error { return s.env.Printf("Token %s ends at %s", id, human.Timestamp(t.ExpiryTimestampMs)) })

@@ -22,15 +22,15 @@ func newTopics(env *cmdline.Env) *cobra.Command {
 		Short:   "Create, list, describe, change and delete topics",
 		Long: `Create, list, describe, change and delete the topics of a Kafka cluster.
 
-A command takes several topics; if some of them fail it does the others, tells
-each failure, and exits with 1.`,
+A command takes several topics; if some of them fail, it processes the others,
+reports each failure, and exits with 1.`,
 		Example: `  moldau topics create orders payments -p 6
   moldau topics list
   moldau topics describe orders
   moldau topics alter orders -c retention.ms=604800000
   moldau topics delete -r 'test-.*' --dry-run`,
 	}
-	t := newNoun(env, cmd)
+	t := newCommandGroup(env, cmd)
 	cmd.AddCommand(
 		t.newTopicsList(), t.newTopicsCreate(), t.newTopicsDescribe(), t.newTopicsAlter(), t.newTopicsAddPartitions(),
 		t.newTopicsDelete(), t.newTopicsDeleteRecords(), t.newTopicsOffsets(),
@@ -39,8 +39,8 @@ each failure, and exits with 1.`,
 	return cmd
 }
 
-// topicSet asks for the topics that arguments mean. Internal topics are not
-// matched by regular expressions, only named.
+// pickTopics returns the names of the selected topics, the failures of the selection, and the metadata of all topics.
+// Regular expressions never match internal topics.
 func (s *session) pickTopics(ctx context.Context, sel *selection, args []string) ([]string, failures, kadm.TopicDetails, error) {
 	details, err := s.admin.ListTopicsWithInternal(ctx)
 	if err != nil {
@@ -50,55 +50,55 @@ func (s *session) pickTopics(ctx context.Context, sel *selection, args []string)
 	return names, failed, details, err
 }
 
-// logs are the offsets and sizes of partitions, as far as they can be known.
-type logs struct {
+// partitionLogs holds the offsets and sizes of partitions, as far as they could be read.
+type partitionLogs struct {
 	starts, ends kadm.ListedOffsets
-	// leaders lacks those of brokers that do not tell.
+	// leaders has no entry for partitions whose leader did not report its log.
 	leaders map[kafka.TopicPartition]leaderLog
 }
 
-// leaderLog is what the leader of a partition tells of its replica.
+// leaderLog is the state of a partition's log on its leader.
 type leaderLog struct {
 	size int64
-	// cleaner is nil unless the topic is compacted, and the broker one of Moldau.
+	// cleaner is nil unless the topic is compacted and the leader is a Moldau broker.
 	cleaner *cleanertag.Status
 }
 
-// readLogs asks for the offsets and sizes of topics' partitions.
-func (s *session) readLogs(ctx context.Context, details kadm.TopicDetails) (*logs, error) {
+// readLogs reads the offsets and sizes of the topics' partitions.
+func (s *session) readLogs(ctx context.Context, details kadm.TopicDetails) (*partitionLogs, error) {
 	names, led := details.Names(), false
 	details.EachPartition(func(p kadm.PartitionDetail) { led = led || p.Leader >= 0 })
-	if !led { // Nobody could answer, and what else is known of them is needed most now.
-		return &logs{}, nil
+	if !led { // Without any leader the requests would fail, and the caller still needs the metadata to show the outage.
+		return &partitionLogs{}, nil
 	}
 	starts, err := s.admin.ListStartOffsets(ctx, names...)
-	if err := partial(err); err != nil {
+	if err := ignorePartial(err); err != nil {
 		return nil, err
 	}
 	ends, err := s.admin.ListEndOffsets(ctx, names...)
-	if err := partial(err); err != nil {
+	if err := ignorePartial(err); err != nil {
 		return nil, err
 	}
-	return &logs{starts: starts, ends: ends, leaders: s.readLeaders(ctx, details)}, nil
+	return &partitionLogs{starts: starts, ends: ends, leaders: s.readLeaders(ctx, details)}, nil
 }
 
-// readLeaders asks the leaders for their replicas. They are an extra: a broker may be too old,
-// down, or not allow it, and then they are left out.
+// readLeaders reads the log of each partition from its leader. The information is optional, so leaders that are too
+// old, are down or deny the request are skipped.
 func (s *session) readLeaders(ctx context.Context, details kadm.TopicDetails) map[kafka.TopicPartition]leaderLog {
 	if !s.mayDescribeCluster(ctx) {
 		return nil
 	}
-	asked := map[int32]kadm.TopicsSet{}
+	byLeader := map[int32]kadm.TopicsSet{}
 	details.EachPartition(func(p kadm.PartitionDetail) {
-		if set := asked[p.Leader]; p.Leader >= 0 {
+		if set := byLeader[p.Leader]; p.Leader >= 0 {
 			set.Add(p.Topic, p.Partition)
-			asked[p.Leader] = set
+			byLeader[p.Leader] = set
 		}
 	})
 	leaders := map[kafka.TopicPartition]leaderLog{}
-	var mu sync.Mutex // Guards leaders.
+	var mu sync.Mutex // mu guards leaders.
 	var wg sync.WaitGroup
-	for leader, set := range asked {
+	for leader, set := range byLeader {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		cleanertag.Ask(req)
 		for _, t := range set.Sorted() {
@@ -126,9 +126,9 @@ func (s *session) readLeaders(ctx context.Context, details kadm.TopicDetails) ma
 	return leaders
 }
 
-// partial is the error of a request to many brokers of which none answered; if
-// some did, what they said is worth showing.
-func partial(err error) error {
+// ignorePartial returns nil if err comes from a request to several brokers and at least one of them responded.
+// Otherwise it returns err.
+func ignorePartial(err error) error {
 	var shards *kadm.ShardErrors
 	if errors.As(err, &shards) && !shards.AllFailed {
 		return nil
@@ -136,8 +136,8 @@ func partial(err error) error {
 	return err
 }
 
-// offset returns the offset of a partition, -1 if it is not known.
-func offset(listed kadm.ListedOffsets, topic string, partition int32) int64 {
+// listedOffset returns the offset of a partition, or -1 if it is unknown.
+func listedOffset(listed kadm.ListedOffsets, topic string, partition int32) int64 {
 	l, ok := listed.Lookup(topic, partition)
 	if !ok || l.Err != nil {
 		return -1
@@ -145,26 +145,26 @@ func offset(listed kadm.ListedOffsets, topic string, partition int32) int64 {
 	return l.Offset
 }
 
-// size returns the size of a partition, -1 if it is not known.
-func (l *logs) size(topic string, partition int32) int64 {
+// size returns the size of a partition in bytes, or -1 if it is unknown.
+func (l *partitionLogs) size(topic string, partition int32) int64 {
 	if leader, ok := l.leaders[kafka.TopicPartition{Topic: topic, Partition: partition}]; ok {
 		return leader.size
 	}
 	return -1
 }
 
-// records returns how many offsets a partition has, -1 if it is not known. A
-// compacted topic has fewer records, and a transactional one some that are marks.
-func (l *logs) records(topic string, partition int32) int64 {
-	start, end := offset(l.starts, topic, partition), offset(l.ends, topic, partition)
+// records returns the number of offsets in a partition, or -1 if it is unknown. A compacted topic has fewer records
+// than offsets, and transaction markers also use offsets.
+func (l *partitionLogs) records(topic string, partition int32) int64 {
+	start, end := listedOffset(l.starts, topic, partition), listedOffset(l.ends, topic, partition)
 	if start < 0 || end < 0 {
 		return -1
 	}
 	return end - start
 }
 
-// sum adds up over the partitions of a topic, -1 if one is not known.
-func sum(d kadm.TopicDetail, of func(topic string, partition int32) int64) int64 {
+// sumPartitions returns the sum of a value over the partitions of a topic, or -1 if any value is unknown.
+func sumPartitions(d kadm.TopicDetail, of func(topic string, partition int32) int64) int64 {
 	total := int64(0)
 	for _, p := range d.Partitions {
 		n := of(d.Topic, p.Partition)
@@ -176,7 +176,7 @@ func sum(d kadm.TopicDetail, of func(topic string, partition int32) int64) int64
 	return total
 }
 
-// known writes a number that may be unknown.
+// known formats a number, or returns "" if it is negative, which means unknown.
 func known(n int64) string {
 	if n < 0 {
 		return ""
@@ -184,7 +184,7 @@ func known(n int64) string {
 	return human.Number(n)
 }
 
-// knownSize writes a size that may be unknown.
+// knownSize formats a size, or returns "" if it is negative, which means unknown.
 func knownSize(n int64) string {
 	if n < 0 {
 		return ""
@@ -192,14 +192,14 @@ func knownSize(n int64) string {
 	return human.Bytes(n)
 }
 
-// health says what is wrong with a topic's partitions.
-type health struct {
+// TopicHealth counts the unhealthy partitions of one or more topics.
+type TopicHealth struct {
 	Offline         int `json:"offline"`
 	UnderReplicated int `json:"underReplicated"`
 }
 
-func healthOf(d kadm.TopicDetail) health {
-	var h health
+func healthOf(d kadm.TopicDetail) TopicHealth {
+	var h TopicHealth
 	for _, p := range d.Partitions {
 		switch {
 		case offline(p):
@@ -213,23 +213,24 @@ func healthOf(d kadm.TopicDetail) health {
 
 func offline(p kadm.PartitionDetail) bool { return p.Leader < 0 }
 
-// underReplicated is for partitions that are not offline.
+// underReplicated reports whether a replica is missing from the ISR. Callers check for offline partitions first.
 func underReplicated(p kadm.PartitionDetail) bool { return len(p.ISR) < len(p.Replicas) }
 
-// preferred is the broker that leads the partition if all are up; -1 if there is none.
-func preferred(p kadm.PartitionDetail) int32 {
+// preferredLeader returns the first replica of the partition, or -1 if it has no replicas.
+func preferredLeader(p kadm.PartitionDetail) int32 {
 	if len(p.Replicas) == 0 {
 		return -1
 	}
 	return p.Replicas[0]
 }
 
-func (h health) ok() bool { return h == health{} }
+// OK reports whether no partition is offline or under-replicated.
+func (h TopicHealth) OK() bool { return h == TopicHealth{} }
 
-// paint writes the health for a table.
-func (h health) paint(env *cmdline.Env) string {
+// paintTopicHealth formats and colours the health for a table.
+func (h TopicHealth) paint(env *cmdline.Env) string {
 	switch {
-	case h.ok():
+	case h.OK():
 		return env.Good("ok")
 	case h.Offline == 0:
 		return env.Warn(human.Count(h.UnderReplicated, "partition") + " under-replicated")

@@ -10,15 +10,12 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-func (t *tool) newTopicsAddPartitions() *cobra.Command {
+func (t *commandGroup) newTopicsAddPartitions() *cobra.Command {
 	var add topicsAddPartitions
 	cmd := &cobra.Command{
 		Use:   "add-partitions NAME... (--num N | --to N)",
 		Short: "Add partitions to topics",
-		Long: `Add partitions to topics. There is no way back: Kafka does not remove partitions.
-
-Records stay where they are, but a key may belong to another partition from now
-on, so that records of one key are in order only on either side of the change.`,
+		Long:  "Add partitions to topics. This cannot be undone, because Kafka does not remove partitions.\n\nExisting records stay where they are, but a key may map to another partition afterwards.\nThe records of one key are then ordered only before and after the change, not across it.",
 		Example: `  moldau topics add-partitions orders --num 2     # two more
   moldau topics add-partitions orders --to 12     # twelve altogether
   moldau topics add-partitions -r 'orders-.*' --to 12 --dry-run`,
@@ -28,7 +25,7 @@ on, so that records of one key are in order only on either side of the change.`,
 	}
 	cmd.Flags().IntVarP(&add.num, "num", "n", 0, "how `many` partitions to add to each topic")
 	cmd.Flags().IntVar(&add.to, "to", 0, "how `many` partitions each topic has afterwards")
-	cmd.Flags().BoolVar(&add.dryRun, "dry-run", false, "let the cluster check it, and add nothing")
+	cmd.Flags().BoolVar(&add.dryRun, "dry-run", false, "validate the request, and add nothing")
 	cmdline.OneOf(cmd, "num", "to")
 	add.addFlags(cmd, "topics")
 	return cmd
@@ -55,17 +52,17 @@ func (a *topicsAddPartitions) run(ctx context.Context, s *session, args []string
 			counts[name] = len(details[name].Partitions) + a.num
 		}
 	}
-	refused, err := s.setPartitions(ctx, a.dryRun, names, counts)
+	rejected, err := s.createPartitions(ctx, a.dryRun, names, counts)
 	if err != nil {
 		return err
 	}
-	topics := []changedTopic{}
+	topics := []ChangedTopic{}
 	grown := map[string]int{}
 	for _, name := range names {
 		total := int32(counts[name])
-		topic := changedTopic{Topic: name, Partitions: &total, Status: a.done()}
-		if err := refused[name]; err != nil {
-			topic.Status, topic.Error, topic.Partitions = statusFailed, errorText(err), nil
+		topic := ChangedTopic{Topic: name, Partitions: &total, Status: a.done()}
+		if err := rejected[name]; err != nil {
+			topic.Status, topic.Error, topic.Partitions = StatusFailed, errorText(err), nil
 			failed.add(err, "add partitions to topic %q", name)
 		} else {
 			grown[name] = counts[name]
@@ -93,11 +90,11 @@ func (a *topicsAddPartitions) done() string {
 	return "extended"
 }
 
-// setPartitions asks for numbers of partitions; what fails is told for each topic.
-func (s *session) setPartitions(ctx context.Context, dryRun bool, names []string, counts map[string]int) (map[string]error, error) {
-	refused := map[string]error{}
+// createPartitions raises the partition counts of topics, and returns the errors by topic.
+func (s *session) createPartitions(ctx context.Context, dryRun bool, names []string, counts map[string]int) (map[string]error, error) {
+	rejected := map[string]error{}
 	if len(names) == 0 {
-		return refused, nil
+		return rejected, nil
 	}
 	timeout, err := s.conn.RequestTimeout()
 	if err != nil {
@@ -116,8 +113,8 @@ func (s *session) setPartitions(ctx context.Context, dryRun bool, names []string
 	}
 	for _, topic := range resp.Topics {
 		if err := kerr.ErrorForCode(topic.ErrorCode); err != nil {
-			refused[topic.Topic] = cmdline.KafkaError(err, pointee(topic.ErrorMessage))
+			rejected[topic.Topic] = cmdline.KafkaError(err, orEmpty(topic.ErrorMessage))
 		}
 	}
-	return refused, nil
+	return rejected, nil
 }

@@ -11,14 +11,14 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-// alteration is the flags that say how to change configurations.
-type alteration struct {
+// alterFlags holds the flags that describe configuration changes.
+type alterFlags struct {
 	set, unset, appended, subtracted []string
 	dryRun                           bool
 }
 
-func (a *alteration) changes() ([]change, error) {
-	var changes []change
+func (a *alterFlags) changes() ([]ConfigChange, error) {
+	var changes []ConfigChange
 	for _, kind := range []struct {
 		pairs []string
 		op    kmsg.IncrementalAlterConfigOp
@@ -28,16 +28,16 @@ func (a *alteration) changes() ([]change, error) {
 			return nil, err
 		}
 		for _, key := range slices.Sorted(maps.Keys(values)) {
-			changes = append(changes, change{key, kind.op, values[key]})
+			changes = append(changes, ConfigChange{key, kind.op, values[key]})
 		}
 	}
 	for _, key := range a.unset {
-		changes = append(changes, change{key, kmsg.IncrementalAlterConfigOpDelete, nil})
+		changes = append(changes, ConfigChange{key, kmsg.IncrementalAlterConfigOpDelete, nil})
 	}
 	return changes, nil
 }
 
-func (t *tool) newTopicsAlter() *cobra.Command {
+func (t *commandGroup) newTopicsAlter() *cobra.Command {
 	var alter topicsAlter
 	cmd := &cobra.Command{
 		Use:   "alter NAME...",
@@ -58,21 +58,21 @@ default. 'moldau configs describe topic NAME --all --doc' explains all of them.`
 	flags.StringArrayVarP(&alter.set, "config", "c", nil, "set a configuration, as `key=value` (repeatable)")
 	flags.StringArrayVarP(&alter.unset, "unset", "u", nil, "unset the configuration of this `key` (repeatable)")
 	flags.StringArrayVar(&alter.appended, "append", nil, "add to a list, as `key=value` (repeatable)")
-	flags.StringArrayVar(&alter.subtracted, "subtract", nil, "take out of a list, as `key=value` (repeatable)")
-	flags.BoolVar(&alter.dryRun, "dry-run", false, "let the cluster check it, and change nothing")
+	flags.StringArrayVar(&alter.subtracted, "subtract", nil, "remove from a list, as `key=value` (repeatable)")
+	flags.BoolVar(&alter.dryRun, "dry-run", false, "validate the request, and change nothing")
 	alter.addFlags(cmd, "topics")
 	for _, flag := range []string{"config", "append", "subtract"} {
 		t.env.CompleteFlag(cmd, flag, t.completeTopicConfig)
 	}
 	t.env.CompleteFlag(cmd, "unset", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
-		return cmdline.CompleteKeys(keys(kmsg.ConfigResourceTypeTopic), ""), cobra.ShellCompDirectiveNoFileComp
+		return cmdline.CompleteKeys(ConfigKeys(kmsg.ConfigResourceTypeTopic), ""), cobra.ShellCompDirectiveNoFileComp
 	})
 	return cmd
 }
 
 type topicsAlter struct {
 	selection
-	alteration
+	alterFlags
 }
 
 func (a *topicsAlter) run(ctx context.Context, s *session, args []string) error {
@@ -87,15 +87,15 @@ func (a *topicsAlter) run(ctx context.Context, s *session, args []string) error 
 	if err != nil {
 		return err
 	}
-	resources := make([]resource, len(names))
+	resources := make([]ConfigResource, len(names))
 	for i, name := range names {
-		resources[i] = resource{kmsg.ConfigResourceTypeTopic, name}
+		resources[i] = ConfigResource{kmsg.ConfigResourceTypeTopic, name}
 	}
 	return s.alterAll(ctx, a.dryRun, changes, resources, failed)
 }
 
-// changedConfigs is what became of a resource's configurations, in JSON.
-type changedConfigs struct {
+// AlteredConfigs is the outcome of changing the configuration of one resource.
+type AlteredConfigs struct {
 	Kind    string   `json:"kind"`
 	Name    string   `json:"name"`
 	Changes []string `json:"changes"`
@@ -103,11 +103,12 @@ type changedConfigs struct {
 	Error   *string  `json:"error,omitempty"`
 }
 
-// alterAll changes the configurations of resources and tells what became of it.
-func (s *session) alterAll(ctx context.Context, dryRun bool, changes []change, resources []resource, failed failures) error {
-	results := []changedConfigs{}
+// alterAll applies the same changes to each resource. It reports its own failures together with the earlier ones in
+// failed.
+func (s *session) alterAll(ctx context.Context, dryRun bool, changes []ConfigChange, resources []ConfigResource, failed failures) error {
+	results := []AlteredConfigs{}
 	if len(resources) > 0 {
-		refused, err := s.alter(ctx, dryRun, changes, resources...)
+		rejected, err := s.alter(ctx, dryRun, changes, resources...)
 		if err != nil {
 			return err
 		}
@@ -116,12 +117,12 @@ func (s *session) alterAll(ctx context.Context, dryRun bool, changes []change, r
 			texts = append(texts, c.String())
 		}
 		for _, r := range resources {
-			result := changedConfigs{Kind: kindNames[r.kind], Name: quotable(r), Changes: texts, Status: "altered"}
+			result := AlteredConfigs{Kind: kindNames[r.Type], Name: displayName(r), Changes: texts, Status: "altered"}
 			if dryRun {
 				result.Status = "would be altered"
 			}
-			if err := refused[r]; err != nil {
-				result.Status, result.Error = statusFailed, errorText(err)
+			if err := rejected[r]; err != nil {
+				result.Status, result.Error = StatusFailed, errorText(err)
 				failed.add(err, "alter %v", r)
 			}
 			results = append(results, result)

@@ -15,16 +15,13 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-func (t *tool) newTopicsCreate() *cobra.Command {
+func (t *commandGroup) newTopicsCreate() *cobra.Command {
 	var create topicsCreate
 	cmd := &cobra.Command{
 		Use:     "create NAME...",
 		Aliases: []string{"new"},
 		Short:   "Create topics",
-		Long: `Create topics, and wait until they have leaders: the next command can use them.
-
-Partitions and replicas that are left out are the cluster's defaults
-(num.partitions, default.replication.factor).`,
+		Long:    "Create topics, and wait until they have leaders, so that the next command can use them.\n\nWithout --partitions or --replicas, the cluster's defaults apply\n(num.partitions, default.replication.factor).",
 		Example: `  moldau topics create orders
   moldau topics create orders payments -p 12 -r 3 -c min.insync.replicas=2
   moldau topics create profiles -c cleanup.policy=compact --if-not-exists
@@ -35,8 +32,8 @@ Partitions and replicas that are left out are the cluster's defaults
 	cmd.Flags().Int32VarP(&create.partitions, "partitions", "p", -1, "`number` of partitions (default: the cluster's)")
 	cmd.Flags().Int16VarP(&create.replicas, "replicas", "r", -1, "`number` of replicas of each partition (default: the cluster's)")
 	cmd.Flags().StringArrayVarP(&create.configs, "config", "c", nil, "a configuration of the topics, as `key=value` (repeatable)")
-	cmd.Flags().BoolVar(&create.ifNotExists, "if-not-exists", false, "a topic that exists already is no failure, and stays as it is")
-	cmd.Flags().BoolVar(&create.dryRun, "dry-run", false, "let the cluster check it, and create nothing")
+	cmd.Flags().BoolVar(&create.ifNotExists, "if-not-exists", false, "leave an existing topic unchanged instead of failing")
+	cmd.Flags().BoolVar(&create.dryRun, "dry-run", false, "validate the request, and create nothing")
 	cmdline.HideDefault(cmd.Flags(), "partitions", "replicas")
 	t.env.CompleteFlag(cmd, "config", t.completeTopicConfig)
 	return cmd
@@ -50,8 +47,8 @@ type topicsCreate struct {
 	dryRun      bool
 }
 
-// changedTopic is what became of a topic, in JSON.
-type changedTopic struct {
+// ChangedTopic is the outcome of creating a topic or adding partitions to it.
+type ChangedTopic struct {
 	Topic      string  `json:"topic"`
 	TopicID    *string `json:"topicId,omitempty"`
 	Partitions *int32  `json:"partitions,omitempty"`
@@ -74,10 +71,10 @@ func (c *topicsCreate) run(ctx context.Context, s *session, args []string) error
 		return err
 	}
 	var failed failures
-	var topics []changedTopic
+	var topics []ChangedTopic
 	created := map[string]int{}
 	for _, r := range inOrder(args, responses) {
-		topic := changedTopic{Topic: r.Topic, Status: c.done()}
+		topic := ChangedTopic{Topic: r.Topic, Status: c.done()}
 		switch {
 		case r.Err == nil:
 			created[r.Topic] = int(r.NumPartitions)
@@ -88,8 +85,8 @@ func (c *topicsCreate) run(ctx context.Context, s *session, args []string) error
 		case c.ifNotExists && errors.Is(r.Err, kerr.TopicAlreadyExists):
 			topic.Status = "exists"
 		default:
-			err := hintKey(cmdline.KafkaError(r.Err, r.ErrMessage), r.ErrMessage, kmsg.ConfigResourceTypeTopic, slices.Sorted(maps.Keys(configs)))
-			topic.Status, topic.Error = statusFailed, errorText(err)
+			err := addKeyHint(cmdline.KafkaError(r.Err, r.ErrMessage), r.ErrMessage, kmsg.ConfigResourceTypeTopic, slices.Sorted(maps.Keys(configs)))
+			topic.Status, topic.Error = StatusFailed, errorText(err)
 			failed.add(err, "create topic %q", r.Topic)
 		}
 		topics = append(topics, topic)
@@ -102,18 +99,18 @@ func (c *topicsCreate) run(ctx context.Context, s *session, args []string) error
 	if err := s.writeChanged(topics); err != nil || c.dryRun || len(configs) == 0 {
 		return s.finish(err, failed)
 	}
-	s.warnOfIdle(ctx, slices.Sorted(maps.Keys(configs)), slices.Sorted(maps.Keys(created)))
+	s.warnOfIneffective(ctx, slices.Sorted(maps.Keys(configs)), slices.Sorted(maps.Keys(created)))
 	return s.finish(nil, failed)
 }
 
-// warnOfIdle tells which of these configurations the cluster has taken for topics and does
-// nothing about. It is an extra: whoever may create topics may not be allowed to ask.
-func (s *session) warnOfIdle(ctx context.Context, keys, topics []string) {
+// warnOfIneffective warns about those configuration keys of new topics that the cluster accepts but ignores. It ignores
+// errors, because a user who may create topics may not be allowed to describe their configuration.
+func (s *session) warnOfIneffective(ctx context.Context, keys, topics []string) {
 	if len(topics) == 0 {
 		return
 	}
-	r := resource{kmsg.ConfigResourceTypeTopic, topics[0]} // They are alike.
-	if described, _, err := s.describe(ctx, keys, r); err == nil {
+	r := ConfigResource{kmsg.ConfigResourceTypeTopic, topics[0]} // All topics of one request have the same configuration.
+	if described, _, err := s.describeConfigs(ctx, keys, r); err == nil {
 		s.noteIdle(described[r])
 	}
 }
@@ -125,11 +122,10 @@ func (c *topicsCreate) done() string {
 	return "created"
 }
 
-// statusFailed is the status of a thing to which the error did not let happen
-// what was asked for.
-const statusFailed = "failed"
+// StatusFailed is the Status of an item for which the operation failed.
+const StatusFailed = "failed"
 
-// inOrder returns the responses in the order of the arguments, each once.
+// inOrder returns the responses in the order of names, without duplicates.
 func inOrder[R any](args []string, responses map[string]R) []R {
 	var ordered []R
 	seen := map[string]bool{}
@@ -142,8 +138,8 @@ func inOrder[R any](args []string, responses map[string]R) []R {
 	return ordered
 }
 
-// writeChanged writes what became of topics.
-func (s *session) writeChanged(topics []changedTopic) error {
+// writeChanged prints the outcome of creating topics.
+func (s *session) writeChanged(topics []ChangedTopic) error {
 	return s.out.Write(topics, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITIONS", ">REPLICAS", "STATUS")
 		for _, t := range topics {
@@ -160,10 +156,10 @@ func number[N int16 | int32 | int64](n *N) string {
 	return human.Number(*n)
 }
 
-// status paints what became of a thing.
+// status colours the status of an item.
 func (s *session) status(status string) string {
 	switch {
-	case status == statusFailed:
+	case status == StatusFailed:
 		return s.env.Bad(status)
 	case strings.HasPrefix(status, "would"):
 		return s.env.Warn(status)
@@ -177,7 +173,7 @@ func errorText(err error) *string {
 	return &text
 }
 
-// keyValues reads key=value pairs.
+// ParseConfigs parses key=value pairs, and returns them sorted by key. Each key may occur once.
 func keyValues(pairs []string) (map[string]*string, error) {
 	values := map[string]*string{}
 	for _, pair := range pairs {

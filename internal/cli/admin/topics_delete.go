@@ -9,15 +9,13 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-func (t *tool) newTopicsDelete() *cobra.Command {
+func (t *commandGroup) newTopicsDelete() *cobra.Command {
 	var remove topicsDelete
 	cmd := &cobra.Command{
 		Use:     "delete NAME...",
 		Aliases: []string{"rm", "remove"},
 		Short:   "Delete topics with all their records",
-		Long: `Delete topics with all their records. There is no way back.
-
-At a terminal it shows what would be lost and asks; elsewhere it wants -y.`,
+		Long:    "Delete topics with all their records. This cannot be undone.\n\nAt a terminal the command shows what would be lost and asks for confirmation.\nElsewhere it needs -y.",
 		Example: `  moldau topics delete orders
   moldau topics delete -r 'test-.*' --dry-run
   moldau topics delete -r 'test-.*' -y`,
@@ -26,7 +24,7 @@ At a terminal it shows what would be lost and asks; elsewhere it wants -y.`,
 		RunE:              t.run(remove.run),
 	}
 	cmd.Flags().BoolVar(&remove.dryRun, "dry-run", false, "show what would be deleted, and delete nothing")
-	cmd.Flags().BoolVar(&remove.ifExists, "if-exists", false, "a topic that does not exist is no failure")
+	cmd.Flags().BoolVar(&remove.ifExists, "if-exists", false, "ignore topics that do not exist")
 	remove.addFlags(cmd, "topics")
 	remove.confirm = cmdline.NewConfirmation(t.env, cmd)
 	return cmd
@@ -38,8 +36,8 @@ type topicsDelete struct {
 	dryRun, ifExists bool
 }
 
-// deletedTopic is what became of a topic, in JSON.
-type deletedTopic struct {
+// DeletedTopic is the planned or actual outcome of deleting a topic. Records and SizeBytes are nil if they are unknown.
+type DeletedTopic struct {
 	Topic      string  `json:"topic"`
 	Partitions int     `json:"partitions"`
 	Records    *int64  `json:"records"`
@@ -56,20 +54,20 @@ func (d *topicsDelete) run(ctx context.Context, s *session, args []string) error
 	if d.ifExists {
 		failed = nil
 	}
-	details = only(details, names)
+	details = filterTopics(details, names)
 	logs, err := s.readLogs(ctx, details)
 	if err != nil {
 		return err
 	}
-	topics := []deletedTopic{}
+	topics := []DeletedTopic{}
 	for _, name := range names {
-		topics = append(topics, deletedTopic{
+		topics = append(topics, DeletedTopic{
 			Topic: name, Partitions: len(details[name].Partitions), Status: "would be deleted",
-			Records: knownOrNil(sum(details[name], logs.records)), SizeBytes: knownOrNil(sum(details[name], logs.size)),
+			Records: knownOrNil(sumPartitions(details[name], logs.records)), SizeBytes: knownOrNil(sumPartitions(details[name], logs.size)),
 		})
 	}
 	if !d.dryRun && len(topics) > 0 {
-		if err := d.ask(ctx, s, topics); err != nil {
+		if err := d.confirmDeletion(ctx, s, topics); err != nil {
 			return err
 		}
 		if err := s.deleteTopics(ctx, names, topics, &failed); err != nil {
@@ -79,20 +77,20 @@ func (d *topicsDelete) run(ctx context.Context, s *session, args []string) error
 	return s.finish(s.out.Write(topics, func() error { return s.deletedTable(topics).WriteDone() }), failed)
 }
 
-// ask shows what would be lost, and asks.
-func (d *topicsDelete) ask(ctx context.Context, s *session, topics []deletedTopic) error {
-	question := "Delete " + human.Count(len(topics), "topic") + " with all records?"
+// confirmDeletion shows how many records would be lost, and prompts for confirmation.
+func (d *topicsDelete) confirmDeletion(ctx context.Context, s *session, topics []DeletedTopic) error {
+	prompt := "Delete " + human.Count(len(topics), "topic") + " with all records?"
 	if len(topics) == 1 {
-		question = "Delete topic " + topics[0].Topic + " with " + human.Count(max(0, orUnknown(topics[0].Records)), "record") + "?"
+		prompt = "Delete topic " + topics[0].Topic + " with " + human.Count(max(0, orUnknown(topics[0].Records)), "record") + "?"
 	} else if s.env.ErrIsTerminal() {
 		for _, t := range topics {
 			s.env.Notef("  %s  %s", t.Topic, human.Count(max(0, orUnknown(t.Records)), "record"))
 		}
 	}
-	return d.confirm.Ask(ctx, "%s", question)
+	return d.confirm.Ask(ctx, "%s", prompt)
 }
 
-func (s *session) deleteTopics(ctx context.Context, names []string, topics []deletedTopic, failed *failures) error {
+func (s *session) deleteTopics(ctx context.Context, names []string, topics []DeletedTopic, failed *failures) error {
 	responses, err := s.admin.DeleteTopics(ctx, names...)
 	if err != nil {
 		return err
@@ -102,16 +100,16 @@ func (s *session) deleteTopics(ctx context.Context, names []string, topics []del
 		topics[i].Status = "deleted"
 		if r := responses[topics[i].Topic]; r.Err != nil {
 			err := cmdline.KafkaError(r.Err, r.ErrMessage)
-			topics[i].Status, topics[i].Error = statusFailed, errorText(err)
+			topics[i].Status, topics[i].Error = StatusFailed, errorText(err)
 			failed.add(err, "delete topic %q", topics[i].Topic)
 		} else {
 			gone = append(gone, topics[i].Topic)
 		}
 	}
-	return s.awaitGone(ctx, gone)
+	return s.awaitDeleted(ctx, gone)
 }
 
-func (s *session) deletedTable(topics []deletedTopic) *cmdline.Table {
+func (s *session) deletedTable(topics []DeletedTopic) *cmdline.Table {
 	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITIONS", ">RECORDS", ">SIZE", "STATUS")
 	for _, t := range topics {
 		table.Row(t.Topic, t.Partitions, known(orUnknown(t.Records)), knownSize(orUnknown(t.SizeBytes)), s.status(t.Status))

@@ -13,18 +13,12 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-func (t *tool) newTopicsDeleteRecords() *cobra.Command {
+func (t *commandGroup) newTopicsDeleteRecords() *cobra.Command {
 	var remove topicsDeleteRecords
 	cmd := &cobra.Command{
 		Use:   "delete-records NAME... (--before-offset N | --before TIME | --all)",
 		Short: "Delete the oldest records of topics",
-		Long: `Delete the oldest records of topics, up to an offset, to a time, or all of them:
-the partitions start later then. There is no way back.
-
-At a terminal it shows what would be lost and asks; elsewhere it wants -y.
-
-A time is 2026-01-31T18:00:00Z, '2026-01-31 18:00', 2026-01-31, 18:00 or how long
-ago: 10m, 2h30m, 7d.`,
+		Long:  "Delete the oldest records of topics: up to an offset, up to a time, or all of them.\nThis advances the start offsets of the partitions, and cannot be undone.\n\nAt a terminal the command shows what would be lost and asks for confirmation.\nElsewhere it needs -y.\n\nA time is 2026-01-31T18:00:00Z, '2026-01-31 18:00', 2026-01-31, 18:00 or how long\nago: 10m, 2h30m, 7d.",
 		Example: `  moldau topics delete-records orders --before 7d
   moldau topics delete-records orders -p 0,3-5 --before-offset 1000
   moldau topics delete-records orders --all --dry-run`,
@@ -54,8 +48,9 @@ type topicsDeleteRecords struct {
 	dryRun     bool
 }
 
-// deletedRecords is what became of a partition, in JSON.
-type deletedRecords struct {
+// DeletedRecords is the planned or actual outcome of deleting records from one partition. Before and After are its
+// start offsets.
+type DeletedRecords struct {
 	Topic     string  `json:"topic"`
 	Partition int32   `json:"partition"`
 	Before    int64   `json:"startOffsetBefore"`
@@ -73,9 +68,9 @@ func (d *topicsDeleteRecords) run(ctx context.Context, s *session, args []string
 	if err != nil {
 		return err
 	}
-	rows := []deletedRecords{}
+	rows := []DeletedRecords{}
 	if len(names) > 0 {
-		if rows, err = d.plan(ctx, s, only(details, names), &failed); err != nil {
+		if rows, err = d.plan(ctx, s, filterTopics(details, names), &failed); err != nil {
 			return err
 		}
 	}
@@ -100,8 +95,8 @@ func (d *topicsDeleteRecords) run(ctx context.Context, s *session, args []string
 	}), failed)
 }
 
-// plan says where each partition is to start.
-func (d *topicsDeleteRecords) plan(ctx context.Context, s *session, details kadm.TopicDetails, failed *failures) ([]deletedRecords, error) {
+// planStartOffsets computes the new start offset of each partition.
+func (d *topicsDeleteRecords) plan(ctx context.Context, s *session, details kadm.TopicDetails, failed *failures) ([]DeletedRecords, error) {
 	logs, err := s.readOffsets(ctx, details.Names())
 	if err != nil {
 		return nil, err
@@ -112,11 +107,11 @@ func (d *topicsDeleteRecords) plan(ctx context.Context, s *session, details kadm
 		if err != nil {
 			return nil, cmdline.Usagef("--before: %w", err)
 		}
-		if targets, err = s.admin.ListOffsetsAfterMilli(ctx, at.UnixMilli(), details.Names()...); partial(err) != nil {
+		if targets, err = s.admin.ListOffsetsAfterMilli(ctx, at.UnixMilli(), details.Names()...); ignorePartial(err) != nil {
 			return nil, err
 		}
 	}
-	rows := []deletedRecords{}
+	rows := []DeletedRecords{}
 	for _, topic := range details.Sorted() {
 		for _, p := range *d.partitions {
 			if _, ok := topic.Partitions[p]; !ok {
@@ -127,12 +122,12 @@ func (d *topicsDeleteRecords) plan(ctx context.Context, s *session, details kadm
 			if len(*d.partitions) > 0 && !slices.Contains(*d.partitions, p.Partition) {
 				continue
 			}
-			start, end := offset(logs.starts, topic.Topic, p.Partition), offset(logs.ends, topic.Topic, p.Partition)
-			target := offset(targets, topic.Topic, p.Partition)
+			start, end := listedOffset(logs.starts, topic.Topic, p.Partition), listedOffset(logs.ends, topic.Topic, p.Partition)
+			target := listedOffset(targets, topic.Topic, p.Partition)
 			if d.time == "" && !d.all && d.offset >= 0 {
 				target = d.offset
 			}
-			row := deletedRecords{Topic: topic.Topic, Partition: p.Partition, Before: start, After: max(target, start), Status: "would be deleted"}
+			row := DeletedRecords{Topic: topic.Topic, Partition: p.Partition, Before: start, After: max(target, start), Status: "would be deleted"}
 			row.Records = min(row.After, end) - start
 			rows = append(rows, row)
 		}
@@ -141,7 +136,7 @@ func (d *topicsDeleteRecords) plan(ctx context.Context, s *session, details kadm
 }
 
 // do deletes as planned. A partition that starts there already is left alone.
-func (d *topicsDeleteRecords) do(ctx context.Context, s *session, rows []deletedRecords, failed *failures) error {
+func (d *topicsDeleteRecords) do(ctx context.Context, s *session, rows []DeletedRecords, failed *failures) error {
 	offsets := kadm.Offsets{}
 	for _, r := range rows {
 		if r.After > r.Before {
@@ -151,19 +146,19 @@ func (d *topicsDeleteRecords) do(ctx context.Context, s *session, rows []deleted
 	responses := kadm.DeleteRecordsResponses{}
 	if len(offsets) > 0 {
 		var err error
-		if responses, err = s.admin.DeleteRecords(ctx, offsets); partial(err) != nil {
+		if responses, err = s.admin.DeleteRecords(ctx, offsets); ignorePartial(err) != nil {
 			return err
 		}
 	}
 	for i := range rows {
 		r := &rows[i]
-		response, asked := responses.Lookup(r.Topic, r.Partition)
+		response, requested := responses.Lookup(r.Topic, r.Partition)
 		switch {
-		case !asked:
+		case !requested:
 			r.Status = "nothing to delete"
 		case response.Err != nil:
 			err := cmdline.KafkaError(response.Err, "")
-			r.Status, r.Error, r.After, r.Records = statusFailed, errorText(err), r.Before, 0
+			r.Status, r.Error, r.After, r.Records = StatusFailed, errorText(err), r.Before, 0
 			failed.add(err, "delete records of %s-%d", r.Topic, r.Partition)
 		default:
 			r.Status, r.After, r.Records = "deleted", response.LowWatermark, response.LowWatermark-r.Before

@@ -15,18 +15,18 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/cleanertag"
 )
 
-func (t *tool) newTopicsDescribe() *cobra.Command {
+func (t *commandGroup) newTopicsDescribe() *cobra.Command {
 	var describe topicsDescribe
 	cmd := &cobra.Command{
 		Use:     "describe NAME...",
 		Aliases: []string{"desc", "show", "info"},
-		Short:   "Show partitions with leaders, replicas and offsets, and what configurations are set",
+		Short:   "Show the partitions, leaders, replicas, offsets and configuration of topics",
 		Long: `Show topics: each partition with its leader, replicas, offsets and size, and the
 configurations that differ from Kafka's defaults, with where they are set.
 
-Of a compacted topic it shows what the log cleaner of each leader has to do: CLEAN is
-compacted, DIRTY can be, and is when RATIO exceeds min.cleanable.dirty.ratio; WAITING
-cannot be yet. Brokers of Apache Kafka do not tell that.`,
+For a compacted topic it shows the state of each leader's log cleaner. CLEAN is already
+compacted. DIRTY is compacted when RATIO exceeds min.cleanable.dirty.ratio. WAITING
+cannot be compacted yet. Brokers of Apache Kafka do not report this.`,
 		Example: `  moldau topics describe orders
   moldau topics describe -r 'orders-.*'
   moldau topics describe orders -o json | jq '.[].partitions[].leader'`,
@@ -40,23 +40,25 @@ cannot be yet. Brokers of Apache Kafka do not tell that.`,
 
 type topicsDescribe struct{ selection }
 
-// describedTopic is a topic in JSON.
-type describedTopic struct {
-	Topic      string               `json:"topic"`
-	TopicID    string               `json:"topicId"`
-	Internal   bool                 `json:"internal"`
-	Replicas   int                  `json:"replicas"`
-	Records    *int64               `json:"records"`
-	SizeBytes  *int64               `json:"sizeBytes"`
-	Health     health               `json:"health"`
-	Partitions []describedPartition `json:"partitions"`
-	Configs    []entry              `json:"configs"`
+// TopicDescription describes a topic with its partitions. Configs holds only the entries that override Kafka's
+// defaults. Records and SizeBytes are nil if they are unknown.
+type TopicDescription struct {
+	Topic      string                 `json:"topic"`
+	TopicID    string                 `json:"topicId"`
+	Internal   bool                   `json:"internal"`
+	Replicas   int                    `json:"replicas"`
+	Records    *int64                 `json:"records"`
+	SizeBytes  *int64                 `json:"sizeBytes"`
+	Health     TopicHealth            `json:"health"`
+	Partitions []PartitionDescription `json:"partitions"`
+	Configs    []ConfigEntry          `json:"configs"`
 
 	count int
 }
 
-// describedPartition is a partition in JSON. The leader is -1 where there is none.
-type describedPartition struct {
+// PartitionDescription describes a partition. Leader is -1 if there is no leader. The offsets and the size are nil if
+// they are unknown.
+type PartitionDescription struct {
 	Partition       int32   `json:"partition"`
 	Leader          int32   `json:"leader"`
 	LeaderEpoch     int32   `json:"leaderEpoch"`
@@ -66,11 +68,12 @@ type describedPartition struct {
 	StartOffset     *int64  `json:"startOffset"`
 	EndOffset       *int64  `json:"endOffset"`
 	SizeBytes       *int64  `json:"sizeBytes"`
-	// Cleaner is there for compacted topics.
+	// Cleaner is set only for compacted topics on Moldau brokers.
 	Cleaner *cleanertag.Status `json:"cleaner,omitempty"`
 }
 
-// find is pickTopics, which asks for all topics only to match them, or to propose the nearest name.
+// findTopics is like pickTopics, but avoids requesting the metadata of all topics if every name exists and is not a
+// regular expression.
 func (d *topicsDescribe) find(ctx context.Context, s *session, args []string) ([]string, failures, kadm.TopicDetails, error) {
 	if !d.regex {
 		if details, err := s.admin.ListTopicsWithInternal(ctx, args...); err == nil && details.Error() == nil && len(details) == len(args) {
@@ -85,29 +88,29 @@ func (d *topicsDescribe) run(ctx context.Context, s *session, args []string) err
 	if err != nil {
 		return err
 	}
-	details = only(details, names)
+	details = filterTopics(details, names)
 	logs, err := s.readLogs(ctx, details)
 	if err != nil {
 		return err
 	}
-	resources := make([]resource, len(names))
+	resources := make([]ConfigResource, len(names))
 	for i, name := range names {
-		resources[i] = resource{kmsg.ConfigResourceTypeTopic, name}
+		resources[i] = ConfigResource{kmsg.ConfigResourceTypeTopic, name}
 	}
-	configs, configFailures := map[resource][]entry{}, map[resource]error{}
+	configs, configFailures := map[ConfigResource][]ConfigEntry{}, map[ConfigResource]error{}
 	if slices.ContainsFunc(names, func(name string) bool {
-		return s.may(ctx, kmsg.ACLResourceTypeTopic, name, kmsg.ACLOperationDescribeConfigs)
+		return s.allowed(ctx, kmsg.ACLResourceTypeTopic, name, kmsg.ACLOperationDescribeConfigs)
 	}) {
-		if configs, configFailures, err = s.describe(ctx, nil, resources...); err != nil {
+		if configs, configFailures, err = s.describeConfigs(ctx, nil, resources...); err != nil {
 			return err
 		}
 	}
-	topics := []describedTopic{}
+	topics := []TopicDescription{}
 	for i, name := range names {
 		failed.add(configFailures[resources[i]], "describe the configurations of topic %q", name)
 		topics = append(topics, describeTopic(details[name], logs, configs[resources[i]]))
 	}
-	var all []entry
+	var all []ConfigEntry
 	for _, topic := range topics {
 		all = append(all, topic.Configs...)
 	}
@@ -127,35 +130,35 @@ func (d *topicsDescribe) run(ctx context.Context, s *session, args []string) err
 	}), failed)
 }
 
-func describeTopic(d kadm.TopicDetail, logs *logs, configs []entry) describedTopic {
-	topic := describedTopic{
+func describeTopic(d kadm.TopicDetail, logs *partitionLogs, configs []ConfigEntry) TopicDescription {
+	topic := TopicDescription{
 		Topic: d.Topic, TopicID: uuid(d.ID), Internal: d.IsInternal, Replicas: d.Partitions.NumReplicas(), Health: healthOf(d),
-		Records: knownOrNil(sum(d, logs.records)), SizeBytes: knownOrNil(sum(d, logs.size)), count: len(d.Partitions), Configs: []entry{},
+		Records: knownOrNil(sumPartitions(d, logs.records)), SizeBytes: knownOrNil(sumPartitions(d, logs.size)), count: len(d.Partitions), Configs: []ConfigEntry{},
 	}
 	for _, p := range d.Partitions.Sorted() {
-		topic.Partitions = append(topic.Partitions, describedPartition{
-			Partition: p.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: list(p.Replicas), ISR: list(p.ISR), OfflineReplicas: list(p.OfflineReplicas),
-			StartOffset: knownOrNil(offset(logs.starts, d.Topic, p.Partition)), EndOffset: knownOrNil(offset(logs.ends, d.Topic, p.Partition)),
+		topic.Partitions = append(topic.Partitions, PartitionDescription{
+			Partition: p.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch, Replicas: nonNil(p.Replicas), ISR: nonNil(p.ISR), OfflineReplicas: nonNil(p.OfflineReplicas),
+			StartOffset: knownOrNil(listedOffset(logs.starts, d.Topic, p.Partition)), EndOffset: knownOrNil(listedOffset(logs.ends, d.Topic, p.Partition)),
 			SizeBytes: knownOrNil(logs.size(d.Topic, p.Partition)), Cleaner: logs.leaders[kafka.TopicPartition{Topic: d.Topic, Partition: p.Partition}].cleaner,
 		})
 	}
 	for _, e := range configs {
-		if e.differs(kmsg.ConfigResourceTypeTopic) {
+		if e.overridesDefault(kmsg.ConfigResourceTypeTopic) {
 			topic.Configs = append(topic.Configs, e)
 		}
 	}
 	return topic
 }
 
-// list makes sure that JSON has [] and not null.
-func list[T any](items []T) []T {
+// nonNil returns an empty slice instead of nil, so that JSON has [] instead of null.
+func nonNil[T any](items []T) []T {
 	if items == nil {
 		return []T{}
 	}
 	return items
 }
 
-func (s *session) writeTopic(t describedTopic) error {
+func (s *session) writeTopic(t TopicDescription) error {
 	facts := cmdline.NewFacts(s.env)
 	facts.Add("Topic", s.env.Bold(t.Topic))
 	facts.Add("Id", t.TopicID)
@@ -172,14 +175,14 @@ func (s *session) writeTopic(t describedTopic) error {
 	}
 	table := cmdline.NewTable(s.env, ">PARTITION", ">LEADER", ">EPOCH", "REPLICAS", "ISR", ">START", ">END", ">SIZE")
 	for _, p := range t.Partitions {
-		leader, isr := known(int64(p.Leader)), ids(p.ISR)
+		leader, isr := known(int64(p.Leader)), joinIDs(p.ISR)
 		if p.Leader < 0 {
 			leader = s.env.Bad("none")
 		}
 		if len(p.ISR) < len(p.Replicas) {
 			isr = s.env.Warn(isr)
 		}
-		table.Row(p.Partition, leader, p.LeaderEpoch, ids(p.Replicas), isr, number(p.StartOffset), number(p.EndOffset), knownSize(orUnknown(p.SizeBytes)))
+		table.Row(p.Partition, leader, p.LeaderEpoch, joinIDs(p.Replicas), isr, number(p.StartOffset), number(p.EndOffset), knownSize(orUnknown(p.SizeBytes)))
 	}
 	if err := s.section(table); err != nil {
 		return err
@@ -190,9 +193,9 @@ func (s *session) writeTopic(t describedTopic) error {
 	return s.section(s.configTable(t.Configs))
 }
 
-// writeCleaner writes what the log cleaner has to do, if anybody has told.
-func (s *session) writeCleaner(partitions []describedPartition) error {
-	partitions = slices.DeleteFunc(slices.Clone(partitions), func(p describedPartition) bool { return p.Cleaner == nil })
+// writeCleaner prints the log cleaner's state for the partitions that report it.
+func (s *session) writeCleaner(partitions []PartitionDescription) error {
+	partitions = slices.DeleteFunc(slices.Clone(partitions), func(p PartitionDescription) bool { return p.Cleaner == nil })
 	if len(partitions) == 0 {
 		return nil
 	}
@@ -209,7 +212,7 @@ func (s *session) writeCleaner(partitions []describedPartition) error {
 	return s.section(table)
 }
 
-// section writes a table below something else.
+// section prints an empty line and then the table.
 func (s *session) section(table *cmdline.Table) error {
 	if err := s.env.Printf(""); err != nil {
 		return err
@@ -217,12 +220,12 @@ func (s *session) section(table *cmdline.Table) error {
 	return table.Write()
 }
 
-// configTable is the table of configurations.
-func (s *session) configTable(entries []entry) *cmdline.Table {
+// configTable returns a table of configuration entries.
+func (s *session) configTable(entries []ConfigEntry) *cmdline.Table {
 	table := cmdline.NewTable(s.env, "CONFIG", "~VALUE", "~DEFAULT", "SOURCE")
 	for _, e := range entries {
 		value := e.text()
-		if e.set() {
+		if e.IsSet() {
 			value = s.env.Bold(value)
 		}
 		source := e.Source

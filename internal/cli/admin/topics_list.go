@@ -9,7 +9,7 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-func (t *tool) newTopicsList() *cobra.Command {
+func (t *commandGroup) newTopicsList() *cobra.Command {
 	var list topicsList
 	cmd := &cobra.Command{
 		Use:     "list [PATTERN]...",
@@ -36,22 +36,23 @@ not all replicas are in sync.`,
 
 type topicsList struct{ internal, quiet, unhealthy bool }
 
-// listedTopic is a topic in JSON. A null says that it is not known.
-type listedTopic struct {
-	Topic      string `json:"topic"`
-	TopicID    string `json:"topicId"`
-	Internal   bool   `json:"internal"`
-	Partitions int    `json:"partitions"`
-	Replicas   int    `json:"replicas"`
-	Records    *int64 `json:"records"`
-	SizeBytes  *int64 `json:"sizeBytes"`
-	Health     health `json:"health"`
+// TopicSummary is one entry in a list of topics. Records counts offsets, and SizeBytes is the size of one replica. Both
+// are nil if they are unknown.
+type TopicSummary struct {
+	Topic      string      `json:"topic"`
+	TopicID    string      `json:"topicId"`
+	Internal   bool        `json:"internal"`
+	Partitions int         `json:"partitions"`
+	Replicas   int         `json:"replicas"`
+	Records    *int64      `json:"records"`
+	SizeBytes  *int64      `json:"sizeBytes"`
+	Health     TopicHealth `json:"health"`
 }
 
-func (l *logs) listed(d kadm.TopicDetail) listedTopic {
-	return listedTopic{
+func (l *partitionLogs) summary(d kadm.TopicDetail) TopicSummary {
+	return TopicSummary{
 		Topic: d.Topic, TopicID: uuid(d.ID), Internal: d.IsInternal, Partitions: len(d.Partitions), Replicas: d.Partitions.NumReplicas(),
-		Records: knownOrNil(sum(d, l.records)), SizeBytes: knownOrNil(sum(d, l.size)), Health: healthOf(d),
+		Records: knownOrNil(sumPartitions(d, l.records)), SizeBytes: knownOrNil(sumPartitions(d, l.size)), Health: healthOf(d),
 	}
 }
 
@@ -67,11 +68,11 @@ func (l *topicsList) run(ctx context.Context, s *session, args []string) error {
 		}
 	}
 	for topic, d := range details {
-		if l.unhealthy && healthOf(d).ok() {
+		if l.unhealthy && healthOf(d).OK() {
 			delete(details, topic)
 		}
 	}
-	details = only(details, names)
+	details = filterTopics(details, names)
 	if l.quiet {
 		return writeNames(s.env, details.Sorted(), func(d kadm.TopicDetail) string { return d.Topic })
 	}
@@ -79,9 +80,9 @@ func (l *topicsList) run(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	topics := []listedTopic{}
+	topics := []TopicSummary{}
 	for _, d := range details.Sorted() {
-		topics = append(topics, logs.listed(d))
+		topics = append(topics, logs.summary(d))
 	}
 	return s.out.Write(topics, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITIONS", ">REPLICAS", ">RECORDS", ">SIZE", "HEALTH")

@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-func (t *tool) newTopicsOffsets() *cobra.Command {
+func (t *commandGroup) newTopicsOffsets() *cobra.Command {
 	var offsets topicsOffsets
 	cmd := &cobra.Command{
 		Use:   "offsets NAME...",
@@ -44,21 +44,22 @@ type topicsOffsets struct {
 	maxTimestamp bool
 }
 
-// partitionOffsets are the offsets of a partition in JSON.
-type partitionOffsets struct {
-	Topic       string  `json:"topic"`
-	Partition   int32   `json:"partition"`
-	StartOffset *int64  `json:"startOffset"`
-	EndOffset   *int64  `json:"endOffset"`
-	Records     *int64  `json:"records"`
-	At          *found  `json:"at,omitempty"`
-	Max         *found  `json:"maxTimestamp,omitempty"`
-	Error       *string `json:"error,omitempty"`
+// PartitionOffsets holds the offsets of a partition. At and Max are set only if they were requested. Other pointer
+// fields are nil if the value is unknown.
+type PartitionOffsets struct {
+	Topic       string           `json:"topic"`
+	Partition   int32            `json:"partition"`
+	StartOffset *int64           `json:"startOffset"`
+	EndOffset   *int64           `json:"endOffset"`
+	Records     *int64           `json:"records"`
+	At          *TimestampOffset `json:"at,omitempty"`
+	Max         *TimestampOffset `json:"maxTimestamp,omitempty"`
+	Error       *string          `json:"error,omitempty"`
 }
 
-// found is a record that was looked for. The timestamp is null where the offset
-// is the end of the log, because there is no such record.
-type found struct {
+// TimestampOffset is the result of looking up an offset by timestamp. If no record matches, Offset is the end of the
+// log and Timestamp is nil.
+type TimestampOffset struct {
 	Offset    *int64  `json:"offset"`
 	Timestamp *string `json:"timestamp"`
 }
@@ -75,30 +76,30 @@ func (o *topicsOffsets) run(ctx context.Context, s *session, args []string) erro
 	if err != nil {
 		return err
 	}
-	details = only(details, names)
-	logs := &logs{}
+	details = filterTopics(details, names)
+	logs := &partitionLogs{}
 	var atTime, atMax kadm.ListedOffsets
 	if len(names) > 0 {
 		logs, err = s.readOffsets(ctx, names)
 		if err == nil && o.at != "" {
 			atTime, err = s.admin.ListOffsetsAfterMilli(ctx, at.UnixMilli(), names...)
-			err = partial(err)
+			err = ignorePartial(err)
 		}
 		if err == nil && o.maxTimestamp {
 			atMax, err = s.admin.ListMaxTimestampOffsets(ctx, names...)
-			err = partial(err)
+			err = ignorePartial(err)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	rows := []partitionOffsets{}
+	rows := []PartitionOffsets{}
 	for _, d := range details.Sorted() {
 		for _, p := range d.Partitions.Sorted() {
-			row := partitionOffsets{
+			row := PartitionOffsets{
 				Topic: d.Topic, Partition: p.Partition, Records: knownOrNil(logs.records(d.Topic, p.Partition)),
-				StartOffset: knownOrNil(offset(logs.starts, d.Topic, p.Partition)), EndOffset: knownOrNil(offset(logs.ends, d.Topic, p.Partition)),
-				At: findIn(atTime, d.Topic, p.Partition), Max: findIn(atMax, d.Topic, p.Partition),
+				StartOffset: knownOrNil(listedOffset(logs.starts, d.Topic, p.Partition)), EndOffset: knownOrNil(listedOffset(logs.ends, d.Topic, p.Partition)),
+				At: timestampOffset(atTime, d.Topic, p.Partition), Max: timestampOffset(atMax, d.Topic, p.Partition),
 			}
 			if l, ok := logs.ends.Lookup(d.Topic, p.Partition); ok && l.Err != nil {
 				err := cmdline.KafkaError(l.Err, "")
@@ -111,25 +112,25 @@ func (o *topicsOffsets) run(ctx context.Context, s *session, args []string) erro
 	return s.finish(s.out.Write(rows, func() error { return o.table(s, rows).WriteDone() }), failed)
 }
 
-// readOffsets asks for the ends of topics' partitions.
-func (s *session) readOffsets(ctx context.Context, names []string) (*logs, error) {
+// readOffsets reads the start and end offsets of the topics' partitions.
+func (s *session) readOffsets(ctx context.Context, names []string) (*partitionLogs, error) {
 	starts, err := s.admin.ListStartOffsets(ctx, names...)
-	if err := partial(err); err != nil {
+	if err := ignorePartial(err); err != nil {
 		return nil, err
 	}
 	ends, err := s.admin.ListEndOffsets(ctx, names...)
-	return &logs{starts: starts, ends: ends}, partial(err)
+	return &partitionLogs{starts: starts, ends: ends}, ignorePartial(err)
 }
 
-func findIn(listed kadm.ListedOffsets, topic string, partition int32) *found {
+func timestampOffset(listed kadm.ListedOffsets, topic string, partition int32) *TimestampOffset {
 	l, ok := listed.Lookup(topic, partition)
 	if !ok || l.Err != nil {
 		return nil
 	}
-	return &found{knownOrNil(l.Offset), textOrNil(human.Timestamp(l.Timestamp))}
+	return &TimestampOffset{knownOrNil(l.Offset), textOrNil(human.Timestamp(l.Timestamp))}
 }
 
-func (o *topicsOffsets) table(s *session, rows []partitionOffsets) *cmdline.Table {
+func (o *topicsOffsets) table(s *session, rows []PartitionOffsets) *cmdline.Table {
 	columns := []string{"~TOPIC", ">PARTITION", ">START", ">END", ">RECORDS"}
 	if o.at != "" {
 		columns = append(columns, ">AT", "TIMESTAMP")
@@ -151,9 +152,9 @@ func (o *topicsOffsets) table(s *session, rows []partitionOffsets) *cmdline.Tabl
 	return table
 }
 
-func (f *found) cells() []any {
+func (f *TimestampOffset) cells() []any {
 	if f == nil {
 		return []any{"", ""}
 	}
-	return []any{number(f.Offset), pointee(f.Timestamp)}
+	return []any{number(f.Offset), orEmpty(f.Timestamp)}
 }

@@ -30,7 +30,7 @@ record of the oldest transaction that is open there: the last stable offset.`,
   moldau transactions abort billing-1
   moldau transactions find-hanging`,
 	}
-	t := newNoun(env, cmd)
+	t := newCommandGroup(env, cmd)
 	cmd.AddCommand(t.newTransactionsList(), t.newTransactionsDescribe(), t.newTransactionsAbort())
 	namedBy(cmd, "transactional-id")
 	cmd.AddCommand(t.newTransactionsFindHanging())
@@ -41,26 +41,27 @@ const stateOngoing = "Ongoing"
 
 var (
 	openStates        = []string{stateOngoing, "PrepareCommit", "PrepareAbort", "PrepareEpochFence"}
-	transactionStates = slices.Concat(openStates, []string{"Empty", "CompleteCommit", "CompleteAbort"})
+	TransactionStates = slices.Concat(openStates, []string{"Empty", "CompleteCommit", "CompleteAbort"})
 )
 
-// transaction is a transactional id as its coordinator knows it, in JSON.
-type transaction struct {
+// Transaction is the state of a transactional ID on its coordinator.
+type Transaction struct {
 	TransactionalID string `json:"transactionalId"`
 	State           string `json:"state"`
 	ProducerID      int64  `json:"producerId"`
 	ProducerEpoch   int16  `json:"producerEpoch"`
 	TimeoutMs       int32  `json:"timeoutMs"`
-	// OpenForMs is null unless a transaction is open.
+	// OpenForMs is the age of the open transaction in milliseconds, or nil if none is open.
 	OpenForMs   *int64 `json:"openForMs"`
 	Coordinator int32  `json:"coordinator"`
 
 	partitions kadm.TopicsSet
 }
 
-// listTransactionalIDs returns those of some producers, or all, sorted. Every broker has to answer.
+// listTransactionalIDs returns the sorted transactional IDs of the given producers, or of all producers if producerIDs
+// is empty. It fails unless every broker responds.
 func (s *session) listTransactionalIDs(ctx context.Context, producerIDs []int64) (names []string, err error) {
-	err = s.patiently(ctx, func() error {
+	err = s.retryCoordinator(ctx, func() error {
 		listed, err := s.admin.ListTransactions(ctx, producerIDs, nil)
 		names = sortedKeys(listed)
 		return err
@@ -68,13 +69,13 @@ func (s *session) listTransactionalIDs(ctx context.Context, producerIDs []int64)
 	return names, cmdline.KafkaError(err, "")
 }
 
-// readTransactions leaves out the transactional ids that are not there.
-func (s *session) readTransactions(ctx context.Context, names []string) ([]transaction, error) {
-	all := []transaction{}
+// readTransactions describes transactional IDs. It omits IDs that do not exist.
+func (s *session) readTransactions(ctx context.Context, names []string) ([]Transaction, error) {
+	all := []Transaction{}
 	if len(names) == 0 {
 		return all, nil
 	}
-	err := s.patiently(ctx, func() error {
+	err := s.retryCoordinator(ctx, func() error {
 		described, err := s.admin.DescribeTransactions(ctx, names...)
 		all = all[:0]
 		for _, d := range described.Sorted() {
@@ -83,7 +84,7 @@ func (s *session) readTransactions(ctx context.Context, names []string) ([]trans
 			} else if d.Err != nil {
 				return fmt.Errorf("describe %q: %w", d.TxnID, d.Err)
 			}
-			t := transaction{d.TxnID, d.State, d.ProducerID, d.ProducerEpoch, d.TimeoutMillis, nil, d.Coordinator, d.Topics}
+			t := Transaction{d.TxnID, d.State, d.ProducerID, d.ProducerEpoch, d.TimeoutMillis, nil, d.Coordinator, d.Topics}
 			if slices.Contains(openStates, d.State) && d.StartTimestamp >= 0 {
 				t.OpenForMs = new(max(s.env.Now().UnixMilli()-d.StartTimestamp, 0))
 			}
@@ -94,30 +95,30 @@ func (s *session) readTransactions(ctx context.Context, names []string) ([]trans
 	return all, cmdline.KafkaError(err, "")
 }
 
-func (s *session) readTransaction(ctx context.Context, name string) (transaction, error) {
+func (s *session) readTransaction(ctx context.Context, name string) (Transaction, error) {
 	found, err := s.readTransactions(ctx, []string{name})
 	if err != nil {
-		return transaction{}, err
+		return Transaction{}, err
 	}
 	if len(found) == 0 {
-		names, _ := s.listTransactionalIDs(ctx, nil) // Only for the hint.
-		return transaction{}, missing("transaction", name, names)
+		names, _ := s.listTransactionalIDs(ctx, nil) // The names are used only for the hint.
+		return Transaction{}, unknownName("transaction", name, names)
 	}
 	return found[0], nil
 }
 
-func (t *transaction) openFor() string {
+func (t *Transaction) openFor() string {
 	if t.OpenForMs == nil {
 		return ""
 	}
 	return human.Duration(time.Duration(*t.OpenForMs) * time.Millisecond)
 }
 
-func (t *transaction) timeout() string {
+func (t *Transaction) timeout() string {
 	return human.Duration(time.Duration(t.TimeoutMs) * time.Millisecond)
 }
 
-func (t *tool) newTransactionsList() *cobra.Command {
+func (t *commandGroup) newTransactionsList() *cobra.Command {
 	var list transactionsList
 	cmd := &cobra.Command{
 		Use:     "list [PATTERN]...",
@@ -131,12 +132,12 @@ match one of the regular expressions, each with its latest transaction.`,
 		ValidArgsFunction: t.conn.CompleteTransactions,
 		RunE:              t.run(list.run),
 	}
-	cmd.Flags().StringSliceVar(&list.states, "state", nil, "only those in one of these `states`, with commas between")
-	cmd.Flags().Int64SliceVar(&list.producerIDs, "producer-id", nil, "only those of these producer `ids`")
+	cmd.Flags().StringSliceVar(&list.states, "state", nil, "only transactions in one of these comma-separated `states`")
+	cmd.Flags().Int64SliceVar(&list.producerIDs, "producer-id", nil, "only transactions of these producer `ids`")
 	cmd.Flags().DurationVar(&list.olderThan, "older-than", 0, "only transactions that have been open for this long")
 	t.addQuiet(cmd, &list.quiet)
 	cmdline.HideDefault(cmd.Flags(), "producer-id")
-	t.env.CompleteFlag(cmd, "state", cobra.FixedCompletions(transactionStates, cobra.ShellCompDirectiveNoFileComp))
+	t.env.CompleteFlag(cmd, "state", cobra.FixedCompletions(TransactionStates, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
 
@@ -152,8 +153,8 @@ func (l *transactionsList) run(ctx context.Context, s *session, args []string) e
 		return cmdline.Usagef("--older-than %v: want a duration such as 1m", l.olderThan)
 	}
 	for _, state := range l.states {
-		if !matches(transactionStates, state) {
-			return cmdline.Usagef("--state %s: want %s", state, strings.Join(transactionStates, ", "))
+		if !matches(TransactionStates, state) {
+			return cmdline.Usagef("--state %s: want %s", state, strings.Join(TransactionStates, ", "))
 		}
 	}
 	names, err := s.listTransactionalIDs(ctx, l.producerIDs)
@@ -167,11 +168,11 @@ func (l *transactionsList) run(ctx context.Context, s *session, args []string) e
 	if err != nil {
 		return err
 	}
-	rows = slices.DeleteFunc(rows, func(t transaction) bool {
+	rows = slices.DeleteFunc(rows, func(t Transaction) bool {
 		return !matches(l.states, t.State) || l.olderThan > 0 && orUnknown(t.OpenForMs) < l.olderThan.Milliseconds()
 	})
 	if l.quiet {
-		return writeNames(s.env, rows, func(t transaction) string { return t.TransactionalID })
+		return writeNames(s.env, rows, func(t Transaction) string { return t.TransactionalID })
 	}
 	return s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "~TRANSACTIONAL ID", "STATE", ">OPEN FOR", ">TIMEOUT", ">PRODUCER", ">EPOCH", ">COORDINATOR")
@@ -182,7 +183,7 @@ func (l *transactionsList) run(ctx context.Context, s *session, args []string) e
 	})
 }
 
-func (t *tool) newTransactionsDescribe() *cobra.Command {
+func (t *commandGroup) newTransactionsDescribe() *cobra.Command {
 	return &cobra.Command{
 		Use:   "describe ID",
 		Short: "Show a transaction, and what it holds back in each partition",
@@ -196,9 +197,10 @@ offsets read_committed consumers cannot read because of it.`,
 	}
 }
 
-// heldPartition is a partition of an open transaction, in JSON. Its numbers are null while the
-// transaction has no record there.
-type heldPartition struct {
+// TransactionPartition is a partition of an open transaction. StartOffset is the offset of the transaction's first
+// record, and HeldBack is the number of offsets that read_committed consumers cannot read because of it. Both are nil
+// until the transaction has written to the partition.
+type TransactionPartition struct {
 	Topic       string `json:"topic"`
 	Partition   int32  `json:"partition"`
 	StartOffset *int64 `json:"startOffset"`
@@ -216,19 +218,19 @@ func describeTransaction(ctx context.Context, s *session, args []string) error {
 		ends, err = s.admin.ListEndOffsets(ctx, t.partitions.Topics()...)
 		failed.add(err, "list offsets")
 	}
-	held := []heldPartition{}
+	held := []TransactionPartition{}
 	for _, topic := range t.partitions.Sorted() {
 		for _, partition := range topic.Partitions {
-			h := heldPartition{Topic: topic.Topic, Partition: partition}
-			if p, ok := open[producerAt{h.Topic, partition, t.ProducerID}]; ok {
-				h.StartOffset, h.HeldBack = &p.CurrentTxnStartOffset, knownOrNil(offset(ends, h.Topic, partition)-p.CurrentTxnStartOffset)
+			h := TransactionPartition{Topic: topic.Topic, Partition: partition}
+			if p, ok := open[producerKey{h.Topic, partition, t.ProducerID}]; ok {
+				h.StartOffset, h.HeldBack = &p.CurrentTxnStartOffset, knownOrNil(listedOffset(ends, h.Topic, partition)-p.CurrentTxnStartOffset)
 			}
 			held = append(held, h)
 		}
 	}
 	return s.finish(s.out.Write(struct {
-		transaction
-		Partitions []heldPartition `json:"partitions"`
+		Transaction
+		Partitions []TransactionPartition `json:"partitions"`
 	}{t, held}, func() error {
 		facts := cmdline.NewFacts(s.env)
 		facts.Add("Transactional id", t.TransactionalID)

@@ -14,19 +14,12 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-func (t *tool) newTransactionsAbort() *cobra.Command {
+func (t *commandGroup) newTransactionsAbort() *cobra.Command {
 	var abort transactionsAbort
 	cmd := &cobra.Command{
 		Use:   "abort [ID]",
 		Short: "Abort an open transaction, or one that hangs in a partition",
-		Long: `Abort the open transaction of a transactional id. Its producer is fenced, and has to
-be started again.
-
-With --topic, --partition and --start-offset, abort what find-hanging has found.
-That is refused for a transaction of which a coordinator knows: it might still be
-committed in its other partitions.
-
-At a terminal it asks first; elsewhere it wants -y.`,
+		Long:  "Abort the open transaction of a transactional id. Its producer is fenced, and has to\nbe restarted.\n\nWith --topic, --partition and --start-offset, abort a transaction that find-hanging has\nfound. This is rejected for a transaction that a coordinator still tracks, because it\nmight yet be committed in its other partitions.\n\nAt a terminal the command asks for confirmation. Elsewhere it needs -y.",
 		Example: `  moldau transactions abort billing-1
   moldau transactions abort --topic orders --partition 3 --start-offset 1200`,
 		Args:              cmdline.Args(0, 1),
@@ -52,16 +45,16 @@ type transactionsAbort struct {
 func (a *transactionsAbort) run(ctx context.Context, s *session, args []string) error {
 	switch given := []bool{a.topic != "", a.partition >= 0, a.startOffset >= 0}; {
 	case len(args) == 1 && !slices.Contains(given, true):
-		return a.fence(ctx, s, args[0])
+		return a.abortByID(ctx, s, args[0])
 	case len(args) == 0 && !slices.Contains(given, false):
-		return a.mark(ctx, s)
+		return a.abortHanging(ctx, s)
 	default:
 		return cmdline.Usagef("name a transactional id, or else give all of --topic, --partition and --start-offset")
 	}
 }
 
-// fence does what the next producer with that id would do.
-func (a *transactionsAbort) fence(ctx context.Context, s *session, name string) error {
+// abortByID aborts the open transaction of a transactional ID by fencing its producer.
+func (a *transactionsAbort) abortByID(ctx context.Context, s *session, name string) error {
 	t, err := s.readTransaction(ctx, name)
 	if err != nil {
 		return err
@@ -74,7 +67,7 @@ func (a *transactionsAbort) fence(ctx context.Context, s *session, name string) 
 	}
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.TransactionalID, req.TransactionTimeoutMillis = &name, t.TimeoutMs
-	err = s.patiently(ctx, func() error {
+	err = s.retryCoordinator(ctx, func() error {
 		resp, err := req.RequestWith(ctx, s.client)
 		if err != nil {
 			return err
@@ -84,12 +77,12 @@ func (a *transactionsAbort) fence(ctx context.Context, s *session, name string) 
 	if err != nil {
 		return fmt.Errorf("fence the producer of %q: %w", name, cmdline.KafkaError(err, ""))
 	}
-	return s.out.Write(t, func() error { return s.env.Printf("fenced the producer of %s: what it had open is aborted", name) })
+	return s.out.Write(t, func() error { return s.env.Printf("fenced the producer of %s: its open transaction is aborted", name) })
 }
 
-// mark writes the marker that no coordinator will write. It asks before it looks, since a marker ends
-// whichever transaction its producer has open then.
-func (a *transactionsAbort) mark(ctx context.Context, s *session) error {
+// abortHanging aborts a hanging transaction. It prompts before the transaction is looked up, because the abort marker
+// ends whichever transaction the producer has open when the marker is written.
+func (a *transactionsAbort) abortHanging(ctx context.Context, s *session) error {
 	where := fmt.Sprintf("offset %d of %s-%d", a.startOffset, a.topic, a.partition)
 	if err := a.confirm.Ask(ctx, "Abort the transaction that hangs at %s?", where); err != nil {
 		return err
@@ -99,13 +92,13 @@ func (a *transactionsAbort) mark(ctx context.Context, s *session) error {
 	if err != nil || len(failed) > 0 {
 		return s.finish(err, failed)
 	}
-	i := slices.IndexFunc(open, func(t partitionTransaction) bool { return t.StartOffset == a.startOffset })
+	i := slices.IndexFunc(open, func(t OpenTransaction) bool { return t.StartOffset == a.startOffset })
 	if i < 0 {
 		return cmdline.WithHint(fmt.Errorf("no open transaction starts at %s", where), "'moldau transactions find-hanging %s' shows where they do", a.topic)
 	}
 	t := open[i]
 	if t.owner != "" {
-		return cmdline.WithHint(fmt.Errorf("the transaction at %s does not hang, and would be torn", where),
+		return cmdline.WithHint(fmt.Errorf("the transaction at %s does not hang, and aborting it in one partition would break its atomicity", where),
 			"'moldau transactions abort %s' aborts all of it", human.Word(t.owner))
 	}
 	written, err := s.admin.WriteTxnMarkers(ctx, kadm.TxnMarkers{

@@ -13,16 +13,11 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-func (t *tool) newTransactionsFindHanging() *cobra.Command {
+func (t *commandGroup) newTransactionsFindHanging() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "find-hanging [TOPIC]...",
 		Short: "Find transactions that no coordinator will end",
-		Long: `Find transactions that are open in a partition although no coordinator counts that
-partition in (KIP-664): in these topics, or in all. They hold back read_committed
-consumers and compaction. The exit code is 1 if there are any.
-
-Coordinators tell only of the transactional ids that you may describe: the open
-transactions of others look as if they hung.`,
+		Long:  "Find transactions that are open in a partition although no coordinator tracks them there\n(KIP-664), in the given topics or in all. They hold back read_committed consumers and\ncompaction. The exit code is 1 if there are any.\n\nCoordinators report only the transactional ids that you may describe, so the open\ntransactions of other ids appear to hang.",
 		Example: `  moldau transactions find-hanging
   moldau transactions find-hanging orders __consumer_offsets`,
 		ValidArgsFunction: t.conn.CompleteTopics,
@@ -32,34 +27,34 @@ transactions of others look as if they hung.`,
 	return cmd
 }
 
-// producerAt names a producer in a partition.
-type producerAt struct {
+// producerKey identifies a producer in a partition.
+type producerKey struct {
 	topic      string
 	partition  int32
 	producerID int64
 }
 
-// openTransactions asks the leaders of partitions for the producers that have one.
-func (s *session) openTransactions(ctx context.Context, partitions kadm.TopicsSet) (open map[producerAt]kadm.DescribedProducer, failed failures) {
+// openTransactions returns the producers that have an open transaction, as reported by the partition leaders.
+func (s *session) openTransactions(ctx context.Context, partitions kadm.TopicsSet) (open map[producerKey]kadm.DescribedProducer, failed failures) {
 	if len(partitions) == 0 {
 		return nil, nil
 	}
-	open = map[producerAt]kadm.DescribedProducer{}
+	open = map[producerKey]kadm.DescribedProducer{}
 	described, err := s.admin.DescribeProducers(ctx, partitions)
 	failed.add(cmdline.KafkaError(err, ""), "describe producers")
 	for _, d := range described.SortedPartitions() {
 		failed.add(cmdline.KafkaError(d.Err, d.ErrMessage), "describe the producers of %s-%d", d.Topic, d.Partition)
 		for id, p := range d.ActiveProducers {
 			if p.CurrentTxnStartOffset >= 0 {
-				open[producerAt{d.Topic, d.Partition, id}] = p
+				open[producerKey{d.Topic, d.Partition, id}] = p
 			}
 		}
 	}
 	return open, failed
 }
 
-// partitionTransaction is a transaction that is open in a partition, in JSON.
-type partitionTransaction struct {
+// OpenTransaction is a transaction that is open in one partition. LastTimestamp is in Unix milliseconds.
+type OpenTransaction struct {
 	Topic            string `json:"topic"`
 	Partition        int32  `json:"partition"`
 	StartOffset      int64  `json:"startOffset"`
@@ -68,23 +63,23 @@ type partitionTransaction struct {
 	CoordinatorEpoch int32  `json:"coordinatorEpoch"`
 	LastTimestamp    int64  `json:"lastTimestamp"`
 
-	// owner is the transactional id whose coordinator will end it; empty if it hangs.
+	// owner is the transactional ID whose coordinator will end the transaction. It is empty if the transaction hangs.
 	owner string
 }
 
-// partitionTransactions returns those that are open before and after the coordinators are asked. So one without
-// an owner has not merely ended meanwhile, and nobody has to wait until it is suspiciously old.
-func (s *session) partitionTransactions(ctx context.Context, partitions kadm.TopicsSet) ([]partitionTransaction, failures, error) {
-	all := []partitionTransaction{}
+// partitionTransactions returns the transactions that are open both before and after the coordinators are queried. A
+// transaction without an owner therefore really hangs and has not just ended, so no minimum age is needed.
+func (s *session) partitionTransactions(ctx context.Context, partitions kadm.TopicsSet) ([]OpenTransaction, failures, error) {
+	all := []OpenTransaction{}
 	before, failed := s.openTransactions(ctx, partitions)
 	if len(before) == 0 {
 		return all, failed, nil
 	}
 	var producerIDs []int64
-	var concerned kadm.TopicsSet
+	var affected kadm.TopicsSet
 	for at := range before {
 		producerIDs = append(producerIDs, at.producerID)
-		concerned.Add(at.topic, at.partition)
+		affected.Add(at.topic, at.partition)
 	}
 	names, err := s.listTransactionalIDs(ctx, producerIDs)
 	if err != nil {
@@ -94,24 +89,24 @@ func (s *session) partitionTransactions(ctx context.Context, partitions kadm.Top
 	if err != nil {
 		return nil, nil, err
 	}
-	owners := map[producerAt]string{}
+	owners := map[producerKey]string{}
 	for _, t := range known {
 		t.partitions.Each(func(topic string, partition int32) {
-			owners[producerAt{topic, partition, t.ProducerID}] = t.TransactionalID
+			owners[producerKey{topic, partition, t.ProducerID}] = t.TransactionalID
 		})
 	}
-	after, failedToo := s.openTransactions(ctx, concerned)
+	after, failedAfter := s.openTransactions(ctx, affected)
 	for at, p := range after {
 		if was, ok := before[at]; ok && was.CurrentTxnStartOffset == p.CurrentTxnStartOffset {
-			all = append(all, partitionTransaction{
+			all = append(all, OpenTransaction{
 				p.Topic, p.Partition, p.CurrentTxnStartOffset, p.ProducerID, p.ProducerEpoch, p.CoordinatorEpoch, p.LastTimestamp, owners[at],
 			})
 		}
 	}
-	slices.SortFunc(all, func(a, b partitionTransaction) int {
+	slices.SortFunc(all, func(a, b OpenTransaction) int {
 		return cmp.Or(comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition), cmp.Compare(a.StartOffset, b.StartOffset))
 	})
-	return all, append(failed, failedToo...), nil
+	return all, append(failed, failedAfter...), nil
 }
 
 func findHanging(ctx context.Context, s *session, args []string) error {
@@ -120,13 +115,13 @@ func findHanging(ctx context.Context, s *session, args []string) error {
 		return s.finish(err, failed)
 	}
 	if len(args) > 0 {
-		details = only(details, names)
+		details = filterTopics(details, names)
 	}
 	rows, failed, err := s.partitionTransactions(ctx, details.TopicsSet())
 	if err != nil {
 		return err
 	}
-	rows = slices.DeleteFunc(rows, func(t partitionTransaction) bool { return t.owner != "" })
+	rows = slices.DeleteFunc(rows, func(t OpenTransaction) bool { return t.owner != "" })
 	if len(rows) > 0 {
 		failed = append(failed, cmdline.WithHint(fmt.Errorf("found %s", human.Count(len(rows), "hanging transaction")),
 			"'moldau transactions abort --topic %s --partition %d --start-offset %d' ends the first", rows[0].Topic, rows[0].Partition, rows[0].StartOffset))

@@ -22,12 +22,11 @@ func newUsers(env *cmdline.Env) *cobra.Command {
 		Use:     "users",
 		Aliases: []string{"user"},
 		Short:   "List, add and delete the users that log in with SCRAM",
-		Long: `List, add and delete the users that log in with SCRAM-SHA-256 or SCRAM-SHA-512. The cluster keeps
-them, without their passwords, and changes hold at once. 'moldau format --add-scram' makes the first.`,
+		Long:    "List, add and delete the users that log in with SCRAM-SHA-256 or SCRAM-SHA-512. The cluster stores\nonly password hashes, and changes take effect immediately. 'moldau format --add-scram' creates the\nfirst user.",
 		Example: `  moldau users set alice
   moldau users list`,
 	}
-	t := newNoun(env, cmd)
+	t := newCommandGroup(env, cmd)
 	cmd.AddCommand(&cobra.Command{
 		Use:     "list",
 		Aliases: []string{"ls"},
@@ -39,35 +38,35 @@ them, without their passwords, and changes hold at once. 'moldau format --add-sc
 	return cmd
 }
 
-// credential is what the cluster tells of a password, in JSON.
-type credential struct {
+// Credential describes the SCRAM password of a user for one mechanism. It contains no secret.
+type Credential struct {
 	User       string `json:"user"`
 	Mechanism  string `json:"mechanism"`
 	Iterations int32  `json:"iterations"`
 }
 
-// credentials gives all, in order.
-func credentials(ctx context.Context, from kmsg.Requestor) ([]credential, error) {
-	// Not null: to that Apache Kafka gives no answer if it is a refusal.
+// readCredentials returns all SCRAM credentials, sorted by user and mechanism.
+func readCredentials(ctx context.Context, from kmsg.Requestor) ([]Credential, error) {
+	// Send an empty list instead of null. Apache Kafka sends no response when it denies a request with null.
 	req := kmsg.DescribeUserSCRAMCredentialsRequest{Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{}}
 	resp, err := req.RequestWith(ctx, from)
 	if err != nil {
 		return nil, err
 	}
-	all := []credential{}
+	all := []Credential{}
 	for _, user := range resp.Results {
 		for _, info := range user.CredentialInfos {
-			all = append(all, credential{user.User, scram.Mechanism(info.Mechanism).String(), info.Iterations})
+			all = append(all, Credential{user.User, scram.Mechanism(info.Mechanism).String(), info.Iterations})
 		}
 	}
-	slices.SortFunc(all, func(a, b credential) int {
+	slices.SortFunc(all, func(a, b Credential) int {
 		return cmp.Or(cmp.Compare(a.User, b.User), cmp.Compare(a.Mechanism, b.Mechanism))
 	})
 	return all, kerr.ErrorForCode(resp.ErrorCode)
 }
 
 func listUsers(ctx context.Context, s *session, _ []string) error {
-	all, err := credentials(ctx, s.client)
+	all, err := readCredentials(ctx, s.client)
 	if err != nil {
 		return fmt.Errorf("list users: %w", err)
 	}
@@ -80,7 +79,7 @@ func listUsers(ctx context.Context, s *session, _ []string) error {
 	})
 }
 
-// mechanismsFlag is --mechanism.
+// mechanismsFlag is the value of the --mechanism flag.
 type mechanismsFlag []scram.Mechanism
 
 func (f *mechanismsFlag) addTo(cmd *cobra.Command) {
@@ -109,7 +108,7 @@ type usersSet struct {
 	generate   bool
 }
 
-func (t *tool) newUsersSet() *cobra.Command {
+func (t *commandGroup) newUsersSet() *cobra.Command {
 	var set usersSet
 	cmd := &cobra.Command{
 		Use:     "set NAME",
@@ -127,7 +126,7 @@ Open connections go on until they have to log in again (connections.max.reauth.m
 	}
 	set.mechanisms.addTo(cmd)
 	cmd.Flags().Int32Var(&set.iterations, "iterations", scram.MinIterations, "how often the password is hashed: a `number` from 4096 to 16384")
-	cmd.Flags().BoolVar(&set.generate, "generate", false, "make up a password, and print it")
+	cmd.Flags().BoolVar(&set.generate, "generate", false, "generate a password and print it")
 	return cmd
 }
 
@@ -137,7 +136,7 @@ func (u *usersSet) run(ctx context.Context, s *session, args []string) (err erro
 	}
 	user, password := args[0], rand.Text()
 	if name, principal := strings.CutPrefix(user, "User:"); principal {
-		s.env.Notef("moldau: User: becomes a part of the name that logs in; the user whom ACLs call %s is %s", user, name)
+		s.env.Notef("User: becomes a part of the login name; the user that ACLs call %s is %s", user, name)
 	}
 	result := map[string]string{"user": user}
 	if u.generate {
@@ -146,9 +145,9 @@ func (u *usersSet) run(ctx context.Context, s *session, args []string) (err erro
 		return err
 	}
 	if password == "" {
-		return cmdline.WithHint(cmdline.Usagef("the password is empty"), "write it to standard input, or have one made with --generate")
+		return cmdline.WithHint(cmdline.Usagef("the password is empty"), "write it to standard input, or use --generate")
 	}
-	var last credential
+	var last Credential
 	for _, m := range u.mechanisms {
 		set := kmsg.AlterUserSCRAMCredentialsRequestUpsertion{Name: user, Mechanism: int8(m), Iterations: u.iterations, Salt: scram.NewSalt()}
 		if set.SaltedPassword, err = m.SaltedPassword(password, set.Salt, set.Iterations); err == nil {
@@ -157,13 +156,13 @@ func (u *usersSet) run(ctx context.Context, s *session, args []string) (err erro
 		if err != nil {
 			return fmt.Errorf("set the password of %q for %v: %w", user, m, err)
 		}
-		last = credential{user, m.String(), u.iterations}
+		last = Credential{user, m.String(), u.iterations}
 	}
-	awaitListed(ctx, s, credentials, func(all []credential) bool { return slices.Contains(all, last) })
-	all, _ := credentials(ctx, s.client) // Only for a note.
+	awaitAllBrokers(ctx, s, readCredentials, func(all []Credential) bool { return slices.Contains(all, last) })
+	all, _ := readCredentials(ctx, s.client) // The credentials are needed only for a warning.
 	for _, c := range all {
 		if m, _ := scram.Parse(c.Mechanism); c.User == user && !slices.Contains(u.mechanisms, m) {
-			s.env.Notef("moldau: %s keeps the password for %v; 'moldau users delete --mechanism %[2]v' ends it", user, m)
+			s.env.Notef("%s keeps the password for %v; 'moldau users delete --mechanism %[2]v' deletes it", user, m)
 		}
 	}
 	return s.out.Write(result, func() error {
@@ -174,16 +173,16 @@ func (u *usersSet) run(ctx context.Context, s *session, args []string) (err erro
 	})
 }
 
-// alterCredential changes one: a request may name a user only once.
+// alterCredential sends a request that changes one credential. A request may name each user only once.
 func (s *session) alterCredential(ctx context.Context, req kmsg.AlterUserSCRAMCredentialsRequest) error {
 	resp, err := req.RequestWith(ctx, s.client)
 	if err != nil {
 		return err
 	}
 	if len(resp.Results) != 1 {
-		return fmt.Errorf("the cluster answers with %d results for one user", len(resp.Results))
+		return fmt.Errorf("the cluster responded with %d results for one user", len(resp.Results))
 	}
-	return cmdline.KafkaError(kerr.ErrorForCode(resp.Results[0].ErrorCode), pointee(resp.Results[0].ErrorMessage))
+	return cmdline.KafkaError(kerr.ErrorForCode(resp.Results[0].ErrorCode), orEmpty(resp.Results[0].ErrorMessage))
 }
 
 type usersDelete struct {
@@ -193,7 +192,7 @@ type usersDelete struct {
 	dryRun     bool
 }
 
-func (t *tool) newUsersDelete() *cobra.Command {
+func (t *commandGroup) newUsersDelete() *cobra.Command {
 	var remove usersDelete
 	cmd := &cobra.Command{
 		Use:     "delete NAME...",
@@ -202,7 +201,7 @@ func (t *tool) newUsersDelete() *cobra.Command {
 		Long: `Delete the passwords of users. Their ACLs and quotas stay. Moldau closes their open connections, and
 removes a user's delegation tokens with the last password. Apache Kafka keeps both.
 
-At a terminal it asks first; elsewhere it wants -y.`,
+At a terminal the command asks for confirmation. Elsewhere it needs -y.`,
 		Example: `  moldau users delete alice
   moldau users delete -r '.*' --mechanism SCRAM-SHA-256 --dry-run`,
 		Args: cmdline.Args(1, cmdline.Many),
@@ -215,19 +214,19 @@ At a terminal it asks first; elsewhere it wants -y.`,
 	return cmd
 }
 
-// deletedCredential is what became of one, in JSON.
-type deletedCredential struct {
-	credential
+// DeletedCredential is the planned or actual outcome of deleting a credential.
+type DeletedCredential struct {
+	Credential
 	Status string  `json:"status"`
 	Error  *string `json:"error,omitempty"`
 }
 
 func (d *usersDelete) run(ctx context.Context, s *session, args []string) error {
-	all, err := credentials(ctx, s.client)
+	all, err := readCredentials(ctx, s.client)
 	if err != nil {
 		return fmt.Errorf("list users: %w", err)
 	}
-	byUser := map[string][]credential{}
+	byUser := map[string][]Credential{}
 	for _, c := range all {
 		if m, _ := scram.Parse(c.Mechanism); slices.Contains(d.mechanisms, m) {
 			byUser[c.User] = append(byUser[c.User], c)
@@ -240,11 +239,11 @@ func (d *usersDelete) run(ctx context.Context, s *session, args []string) error 
 	if err != nil {
 		return err
 	}
-	rows := []deletedCredential{}
+	rows := []DeletedCredential{}
 	for _, user := range users {
 		for _, c := range byUser[user] {
 			status, err := d.delete(ctx, s, c)
-			row := deletedCredential{credential: c, Status: status}
+			row := DeletedCredential{Credential: c, Status: status}
 			if failed.add(err, "delete user %q", user); err != nil {
 				row.Error = errorText(err)
 			}
@@ -260,15 +259,15 @@ func (d *usersDelete) run(ctx context.Context, s *session, args []string) error 
 	}), failed)
 }
 
-func (d *usersDelete) delete(ctx context.Context, s *session, c credential) (status string, err error) {
+func (d *usersDelete) delete(ctx context.Context, s *session, c Credential) (status string, err error) {
 	if d.dryRun {
 		return "would be deleted", nil
 	}
 	m, _ := scram.Parse(c.Mechanism)
 	deletions := []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: c.User, Mechanism: int8(m)}}
 	if err := s.alterCredential(ctx, kmsg.AlterUserSCRAMCredentialsRequest{Deletions: deletions}); err != nil {
-		return statusFailed, err
+		return StatusFailed, err
 	}
-	awaitListed(ctx, s, credentials, func(all []credential) bool { return !slices.Contains(all, c) })
+	awaitAllBrokers(ctx, s, readCredentials, func(all []Credential) bool { return !slices.Contains(all, c) })
 	return "deleted", nil
 }
