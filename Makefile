@@ -47,7 +47,7 @@ nightly: ## run every target that .ci/run leaves out, or those in TARGETS; a ski
 sim: ## simulate clusters under faults; CORES and NODES are ranges of seeds, as first:end
 	cd broker/internal/sim/cores && $(GO) test -timeout 0 -run TestSeeds -seeds $(or $(CORES),0:3000)
 	cd broker/internal/sim/nodes && $(GO) test -tags synctests -timeout $(if $(NODES),0,10m) -seeds $(or $(NODES),0:6)
-	$(GO) test -tags synctests -run TestEachCauseOfLagIsNamed ./internal/cli/admin
+	$(GO) test -tags synctests -run TestEachCauseOfLagIsNamed ./internal/client/admin
 
 sim-planted: ## plant bugs one at a time, and check that the simulations catch them
 	$(GO) test -count 1 -timeout 1h -v -tags planted ./broker/internal/sim

@@ -1,16 +1,13 @@
 package admin
 
 import (
+	"cmp"
 	"context"
-	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka/acl"
 )
 
@@ -48,131 +45,53 @@ func (t *commandGroup) newACLsList() *cobra.Command {
 	}
 	on.addFlags(cmd)
 	cmd.RunE = t.run(func(ctx context.Context, s *session, args []string) error {
-		all, err := readACLs(ctx, s.client)
+		all, err := s.admin.ListACLs(ctx, admin.ListACLsRequest{Principal: argAt(args, 0), Resources: on.ACLResources})
 		if err != nil {
 			return err
 		}
-		return s.writeACLs(slices.DeleteFunc(on.covering(all), func(b acl.Binding) bool {
-			return len(args) > 0 && b.Principal != aclPrincipal(args[0]) && b.Principal != acl.Everybody
-		}))
+		return s.writeACLs(all)
 	})
 	return cmd
 }
 
 // aclResourceFlags holds the flags that name ACL resources.
-type aclResourceFlags struct {
-	names             [kmsg.ACLResourceTypeUser + 1][]string
-	cluster, prefixed bool
-}
+type aclResourceFlags struct{ admin.ACLResources }
 
 func (r *aclResourceFlags) addFlags(cmd *cobra.Command) {
-	for t, what := range map[kmsg.ACLResourceType]string{
-		kmsg.ACLResourceTypeTopic: "the topic of this `name`", kmsg.ACLResourceTypeGroup: "the group of this `name`",
-		kmsg.ACLResourceTypeTransactionalId: "the transactions of this `id`", kmsg.ACLResourceTypeDelegationToken: "the delegation token of this `id`",
-		kmsg.ACLResourceTypeUser: "the tokens of this `principal`",
-	} {
-		cmd.Flags().StringArrayVar(&r.names[t], acl.Word(t), nil, "on "+what)
-	}
-	cmd.Flags().BoolVar(&r.cluster, "cluster", false, "on the cluster as a whole")
+	flags := cmd.Flags()
+	flags.StringArrayVar(&r.Topics, "topic", nil, "on the topic of this `name`")
+	flags.StringArrayVar(&r.Groups, "group", nil, "on the group of this `name`")
+	flags.StringArrayVar(&r.TransactionalIDs, "transactional-id", nil, "on the transactions of this `id`")
+	flags.StringArrayVar(&r.DelegationTokens, "delegation-token", nil, "on the delegation token of this `id`")
+	flags.StringArrayVar(&r.Users, "user", nil, "on the tokens of this `principal`")
+	flags.BoolVar(&r.Cluster, "cluster", false, "on the cluster as a whole")
 }
 
-func (r *aclResourceFlags) patterns() (all []acl.Pattern) {
-	for t, names := range r.names {
-		for _, name := range names {
-			p := acl.Pattern{Type: kmsg.ACLResourceType(t), Name: name, PatternType: acl.Literal}
-			if p.Type == kmsg.ACLResourceTypeUser && name != acl.Wildcard {
-				p.Name = aclPrincipal(name)
-			}
-			if r.prefixed {
-				p.PatternType = acl.Prefixed
-			}
-			all = append(all, p)
-		}
-	}
-	if r.cluster {
-		all = append(all, acl.Pattern{Type: kmsg.ACLResourceTypeCluster, Name: acl.ClusterName, PatternType: acl.Literal})
-	}
-	return all
+func (s *session) writeACLs(all []admin.ACL) error {
+	return s.out.Write(all, s.aclTable(all).Write)
 }
 
-// covering returns the ACLs that cover at least one of the resources. If no resource is named, it returns all ACLs.
-func (r *aclResourceFlags) covering(all []acl.Binding) []acl.Binding {
-	named := r.patterns()
-	return slices.DeleteFunc(all, func(b acl.Binding) bool {
-		return named != nil && !slices.ContainsFunc(named, func(p acl.Pattern) bool { return b.Type == p.Type && b.Covers(p.Name) })
-	})
-}
-
-// aclPrincipal adds the type "User:" to a principal name that has no type.
-func aclPrincipal(name string) string {
-	if strings.Contains(name, ":") {
-		return name
-	}
-	return "User:" + name
-}
-
-// parseACLOperations parses a list such as "read,DescribeConfigs,ALTER_CONFIGS".
-func parseACLOperations(list string) (ops []kmsg.ACLOperation, err error) {
-	bare, words := strings.NewReplacer("-", "", "_", "").Replace, ACLOperationNames(-1)
-	for word := range strings.SplitSeq(list, ",") {
-		i := slices.IndexFunc(words, func(w string) bool { return strings.EqualFold(bare(w), bare(word)) })
-		if i < 0 {
-			return nil, cmdline.Usagef("%q is not an operation: use %s", word, strings.Join(words, ", "))
-		}
-		ops = append(ops, kmsg.ACLOperationAll+kmsg.ACLOperation(i))
-	}
-	return ops, nil
-}
-
-// ACLOperationNames returns the names of the operations whose bits are set. Pass -1 to get all names.
-func ACLOperationNames(bits int32) (words []string) {
-	for op := kmsg.ACLOperationAll; op <= acl.TwoPhaseCommit; op++ {
-		if bits&(1<<op) != 0 {
-			words = append(words, acl.Word(op))
-		}
-	}
-	return words
-}
-
-// readACLs returns all ACLs, sorted.
-func readACLs(ctx context.Context, from kmsg.Requestor) ([]acl.Binding, error) {
-	resp, err := acl.Everything().Request().RequestWith(ctx, from)
-	if err == nil {
-		err = kerr.ErrorForCode(resp.ErrorCode)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("read the ACLs: %w", err)
-	}
-	return slices.SortedFunc(slices.Values(acl.Described(resp)), acl.Binding.Compare), nil
-}
-
-// ACL is an access control entry together with its resource pattern.
-type ACL struct {
-	Permission   string `json:"permission"`
-	Principal    string `json:"principal"`
-	Operation    string `json:"operation"`
-	ResourceType string `json:"resourceType"`
-	ResourceName string `json:"resourceName"`
-	PatternType  string `json:"patternType"`
-	Host         string `json:"host"`
-}
-
-func toACLs(all []acl.Binding) []ACL {
-	listed := []ACL{}
-	for _, b := range all {
-		listed = append(listed, ACL{b.Permission.String(), b.Principal, acl.Name(b.Operation), b.Type.String(), b.Name, b.PatternType.String(), b.Host})
-	}
-	return listed
-}
-
-func (s *session) writeACLs(all []acl.Binding) error {
-	return s.out.Write(toACLs(all), s.aclTable(all).Write)
-}
-
-func (s *session) aclTable(all []acl.Binding) *cmdline.Table {
+func (s *session) aclTable(all []admin.ACL) *cmdline.Table {
 	table := cmdline.NewTable(s.env, "PERMISSION", "PRINCIPAL", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST")
-	for _, b := range all {
+	for _, a := range all {
+		b := a.Binding
 		table.Row(acl.Word(b.Permission), b.Principal, acl.Word(b.Operation), acl.Word(b.Type), b.Name, acl.Word(b.PatternType), b.Host)
 	}
 	return table
+}
+
+// argAt returns the optional argument at index i, or nil if it is not given.
+func argAt(args []string, i int) *string {
+	if i >= len(args) {
+		return nil
+	}
+	return &args[i]
+}
+
+// writeChangedACLs prints the ACLs that were added or removed, and returns the error of the operation.
+func (s *session) writeChangedACLs(done []admin.ACL, err error) error {
+	if isFatal(err) {
+		return err
+	}
+	return cmp.Or(s.out.Write(done, s.aclTable(done).WriteDone), err)
 }

@@ -3,17 +3,11 @@ package admin
 import (
 	"context"
 	"errors"
-	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/kafka/acl"
+	"moldau.dev/moldau/internal/client/admin"
 )
 
 // New returns the commands of this package.
@@ -51,81 +45,80 @@ func namedBy(parent *cobra.Command, flag string) {
 // session is a commandGroup that is connected to the cluster for the duration of one command.
 type session struct {
 	*commandGroup
-	client *kgo.Client
-	admin  uncachedClient
+	admin *admin.Client
 }
 
 // run wraps f as the RunE function of a command that needs the cluster. It connects, calls f, and converts the error of
 // f for the terminal.
 func (t *commandGroup) run(f func(ctx context.Context, s *session, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		client := t.env.Client
-		if client == nil {
-			var err error
-			if client, err = t.conn.ImpatientClient(cmd.Context()); err != nil {
-				return err
-			}
-			defer client.Close()
+		kafkaClient, err := t.conn.ImpatientClient(cmd.Context())
+		if err != nil {
+			return err
 		}
+		defer kafkaClient.Close()
 		timeout, err := t.conn.RequestTimeout()
 		if err != nil {
 			return err
 		}
-		admin := kadm.NewClient(client)
-		admin.SetTimeoutMillis(int32(timeout.Milliseconds()))
-		s := &session{commandGroup: t, client: client, admin: uncachedClient{admin, client}}
-		if t.env.Client == nil { // Else nobody reads along.
-			defer s.WatchController(cmd.Context())()
-		}
-		return t.conn.Explain(f(cmd.Context(), s, args))
+		s := &session{commandGroup: t, admin: admin.New(kafkaClient, admin.Options{
+			RequestTimeout: timeout,
+			OnProgress:     progressLine(t.env),
+			OnWarning:      func(message string) { t.env.Notef("moldau: %s", message) },
+			Dial:           t.conn.Direct,
+			Now:            t.env.Now,
+		})}
+		defer s.admin.WatchController(cmd.Context())()
+		return s.commandError(f(cmd.Context(), s, args))
 	}
 }
 
-// allowed reports whether the user has the permission for an optional request. See Options.Allowed.
-func (s *session) allowed(ctx context.Context, kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) bool {
-	return s.env.May == nil || s.env.May(ctx, kind, name, op)
-}
-
-func (s *session) mayDescribeCluster(ctx context.Context) bool {
-	return s.allowed(ctx, kmsg.ACLResourceTypeCluster, acl.ClusterName, kmsg.ACLOperationDescribe)
-}
-
-// failures collects the errors of individual items in an operation whose other items may succeed.
-type failures []error
-
-// add records err, prefixed with a description of the failed step. It ignores a nil error.
-func (f *failures) add(err error, format string, args ...any) {
-	if err != nil {
-		*f = append(*f, fmt.Errorf(format+": %w", append(args, err)...))
-	}
-}
-
-// report tells the failures, and gives the error of the whole command.
-func (s *session) report(f failures) error {
-	switch len(f) {
-	case 0:
+// progressLine returns a callback that shows the progress of an operation on standard error. It returns nil if
+// standard error is not a terminal.
+func progressLine(env *cmdline.Env) func(status string) {
+	if !env.ErrIsTerminal() {
 		return nil
-	case 1:
-		return f[0]
 	}
-	for _, err := range f {
-		s.env.Report(s.conn.Explain(err))
+	var line *cmdline.Progress
+	return func(status string) {
+		if line == nil {
+			line = env.NewProgress()
+		}
+		if status != "" {
+			line.Update("%s", status)
+			return
+		}
+		line.Done()
+		line = nil
 	}
-	return cmdline.ErrReported
 }
 
-// finish reports failures after the result has been written.
-func (s *session) finish(written error, f failures) error {
-	if written != nil {
-		return written
+// commandError converts the error of an operation into the error of the command. If several items have failed, it
+// prints each failure and returns cmdline.ErrReported.
+func (s *session) commandError(err error) error {
+	if multi, ok := errors.AsType[*admin.MultiError](err); ok {
+		if len(multi.Errs) > 1 {
+			for _, err := range multi.Errs {
+				s.env.Report(s.conn.Explain(err))
+			}
+			return cmdline.ErrReported
+		}
+		err = multi.Errs[0]
 	}
-	return s.report(f)
+	if errors.Is(err, admin.ErrInvalidRequest) {
+		err = cmdline.AsUsage(err)
+	}
+	return s.conn.Explain(err)
 }
+
+// isFatal reports whether an operation has failed without a result. After a partial failure, a command prints the
+// result first and then returns the error.
+func isFatal(err error) bool { return err != nil && !errors.Is(err, admin.ErrPartial) }
 
 // writeNames prints one name per line, for the --quiet flag.
-func writeNames[T any](env *cmdline.Env, items []T, name func(T) string) error {
-	for _, thing := range items {
-		if err := env.Printf("%s", name(thing)); err != nil {
+func writeNames(env *cmdline.Env, names []string) error {
+	for _, name := range names {
+		if err := env.Printf("%s", name); err != nil {
 			return err
 		}
 	}
@@ -143,81 +136,13 @@ func (t *commandGroup) addQuiet(cmd *cobra.Command, quiet *bool) {
 	})
 }
 
-// selection picks things by name or, with --regex, by regular expressions.
+// selection holds the --regex flag, which determines how the arguments of a command select resources.
 type selection struct{ regex bool }
+
+func (sel *selection) of(args []string) admin.Selection {
+	return admin.Selection{Names: args, Regex: sel.regex}
+}
 
 func (sel *selection) addFlags(cmd *cobra.Command, items string) {
 	cmd.Flags().BoolVarP(&sel.regex, "regex", "r", false, "treat the arguments as regular expressions that match whole names of "+items)
-}
-
-// pick returns the existing names that the selection matches, sorted, and a failure for each entry that matches none.
-// noun names the kind of resource in errors.
-func (sel *selection) pick(args, names []string, thing string) ([]string, failures, error) {
-	var picked []string
-	var failed failures
-	if sel.regex && len(args) == 0 {
-		return nil, nil, cmdline.Usagef("--regex has no effect without an expression as an argument")
-	}
-	for _, arg := range args {
-		if !sel.regex {
-			if !slices.Contains(names, arg) {
-				failed = append(failed, unknownName(thing, arg, names))
-				continue
-			}
-			picked = append(picked, arg)
-			continue
-		}
-		pattern, err := cmdline.WholeName(arg)
-		if err != nil {
-			return nil, nil, err
-		}
-		before := len(picked)
-		for _, name := range names {
-			if pattern.MatchString(name) {
-				picked = append(picked, name)
-			}
-		}
-		if len(picked) == before {
-			failed = append(failed, fmt.Errorf("no %s matches %q", thing, arg))
-		}
-	}
-	slices.Sort(picked)
-	return slices.Compact(picked), failed, nil
-}
-
-// ErrMissing marks an error about something that is not there.
-var ErrMissing = errors.New("there is none")
-
-type missingError struct{ text string }
-
-func (e missingError) Error() string        { return e.text }
-func (e missingError) Is(target error) bool { return target == ErrMissing }
-
-// unknownName returns the error for a name that does not exist. The hint suggests the most similar name.
-func unknownName(thing, name string, names []string) error {
-	err := missingError{fmt.Sprintf("there is no %s %q", thing, name)}
-	if near, ok := cmdline.Nearest(name, names); ok {
-		return cmdline.WithHint(err, "did you mean %s?", near)
-	}
-	return cmdline.WithHint(err, "'moldau %ss list' lists them", thing)
-}
-
-// joinIDs formats node or partition IDs as a comma-separated list.
-func joinIDs(nodes []int32) string {
-	texts := make([]string, len(nodes))
-	for i, id := range nodes {
-		texts[i] = fmt.Sprint(id)
-	}
-	return strings.Join(texts, ",")
-}
-
-// topicNames returns the sorted topic names. It includes internal topics only if internal is true.
-func topicNames(details kadm.TopicDetails, internal bool) []string {
-	var names []string
-	for _, d := range details.Sorted() {
-		if internal || !d.IsInternal {
-			names = append(names, d.Topic)
-		}
-	}
-	return names
 }

@@ -2,19 +2,14 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/admin"
 )
 
 // healthPollInterval is the delay between two health checks with --wait.
@@ -39,7 +34,7 @@ func (t *commandGroup) newClusterHealth() *cobra.Command {
 		if h == nil {
 			return err
 		}
-		if err := t.out.Write(h, func() error { return h.facts(t.env).Write() }); err != nil {
+		if err := t.out.Write(h, func() error { return healthFacts(t.env, h).Write() }); err != nil {
 			return err
 		}
 		return h.Err()
@@ -49,12 +44,12 @@ func (t *commandGroup) newClusterHealth() *cobra.Command {
 
 // awaitHealth checks the cluster until it is healthy or wait has elapsed. It returns the result of the last check, or
 // the error of that check.
-func (t *commandGroup) awaitHealth(cmd *cobra.Command, args []string, wait time.Duration) (*ClusterHealth, error) {
-	var health *ClusterHealth
+func (t *commandGroup) awaitHealth(cmd *cobra.Command, args []string, wait time.Duration) (*admin.ClusterHealth, error) {
+	var health *admin.ClusterHealth
 	check := t.run(func(ctx context.Context, s *session, _ []string) error {
-		o, err := s.readOverview(ctx)
+		status, err := s.admin.ClusterStatus(ctx)
 		if err == nil {
-			health = s.readHealth(ctx, o)
+			health = status.Health
 		}
 		return err
 	})
@@ -79,271 +74,15 @@ func (t *commandGroup) awaitHealth(cmd *cobra.Command, args []string, wait time.
 	}
 }
 
-// ClusterHealth is the result of a health check. Partitions are named as TOPIC-PARTITION.
-type ClusterHealth struct {
-	Healthy    bool   `json:"healthy"`
-	Controller *int32 `json:"activeController"`
-	// Brokers lists the brokers that serve clients, and Fenced lists the fenced brokers.
-	Brokers []int32 `json:"brokers"`
-	Fenced  []int32 `json:"fencedBrokers"`
-	// SilentVoters lists the controllers that have not recently fetched from the active controller.
-	SilentVoters []int32 `json:"silentVoters"`
-	// Offline lists the partitions that have no leader, or whose leader's log is offline.
-	Offline         []string `json:"offline"`
-	UnderReplicated []string `json:"underReplicated"`
-	// UnderMinISR lists the under-replicated partitions that reject writes with acks=all.
-	UnderMinISR []string `json:"underMinIsr"`
-	// FullLogDirs lists the log directories that reject writes because the disk is full.
-	FullLogDirs []FullLogDir `json:"fullLogDirs"`
-
-	leaderless bool // leaderless indicates that the controller quorum has no leader.
-	unhealthy  []UnhealthyPartition
-}
-
-// UnhealthyPartition describes a partition that is offline or under-replicated.
-type UnhealthyPartition struct {
-	Topic     string  `json:"topic"`
-	Partition int32   `json:"partition"`
-	Leader    int32   `json:"leader"`
-	Replicas  []int32 `json:"replicas"`
-	ISR       []int32 `json:"isr"`
-	State     string  `json:"state"`
-	// WaitingFor lists the unavailable replicas that may have acknowledged records which the others do not have. It is
-	// set only for a partition without a leader.
-	WaitingFor []int32 `json:"waitingFor,omitempty"`
-}
-
-// Values of UnhealthyPartition.State, from most to least severe.
-const (
-	StateOffline         = "offline"
-	StateUnderMinISR     = "under min ISR"
-	StateUnderReplicated = "under-replicated"
-)
-
-// readHealth evaluates the health of a cluster. It reads the topic configurations and disk states that the overview
-// does not have.
-func (s *session) readHealth(ctx context.Context, o *overview) *ClusterHealth {
-	o.MinISR = map[string]int{}
-	var unhealthy []ConfigResource
-	for _, d := range o.Topics {
-		if healthOf(d).UnderReplicated > 0 {
-			unhealthy = append(unhealthy, ConfigResource{kmsg.ConfigResourceTypeTopic, d.Topic})
-		}
-	}
-	if len(unhealthy) > 0 { // A user who may not read configurations gets no UnderMinISR information.
-		configs, _, _ := s.describeConfigs(ctx, []string{minISR}, unhealthy...)
-		for topic, entries := range configs {
-			for _, e := range entries {
-				if n, err := strconv.Atoi(orEmpty(e.Value)); err == nil && e.Key == minISR {
-					o.MinISR[topic.Name] = n
-				}
-			}
-		}
-	}
-	h := o.evaluateHealth(s.readDisks(ctx))
-	s.readAwaitedReplicas(ctx, h)
-	return h
-}
-
-// readAwaitedReplicas fills in WaitingFor. A cluster older than Kafka 3.8 does not provide the information.
-func (s *session) readAwaitedReplicas(ctx context.Context, h *ClusterHealth) {
-	req, leaderless := kmsg.NewPtrDescribeTopicPartitionsRequest(), map[replicaKey]*UnhealthyPartition{}
-	for i := range h.unhealthy {
-		if p := &h.unhealthy[i]; p.Leader < 0 {
-			leaderless[replicaKey{topic: p.Topic, partition: p.Partition}] = p
-			if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != p.Topic {
-				req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: p.Topic})
-			}
-		}
-	}
-	for len(req.Topics) > 0 {
-		resp, err := requestAnyBroker(ctx, s.client, req, (*kmsg.DescribeTopicPartitionsRequest).RequestWith)
-		if err != nil {
-			return
-		}
-		for _, t := range resp.Topics {
-			for _, described := range t.Partitions {
-				if p := leaderless[replicaKey{topic: orEmpty(t.Topic), partition: described.Partition}]; p != nil {
-					p.WaitingFor = h.awaitedReplicas(&described)
-				}
-			}
-		}
-		if resp.NextCursor == nil {
-			return
-		}
-		next := resp.NextCursor
-		req.Cursor = &kmsg.DescribeTopicPartitionsRequestCursor{Topic: next.Topic, Partition: next.Partition}
-	}
-}
-
-const minISR = "min.insync.replicas"
-
-// FullLogDir identifies a log directory whose disk is full.
-type FullLogDir struct {
-	Broker int32  `json:"broker"`
-	Dir    string `json:"dir"`
-}
-
-// replicaKey identifies the replica of a partition on a broker. Maps that are keyed by partition leave broker at zero.
-type replicaKey struct {
-	topic             string
-	partition, broker int32
-}
-
-// diskStatus is the state of the log directories, as reported by the brokers.
-type diskStatus struct {
-	offline map[replicaKey]bool // offline holds the replicas whose log is offline.
-	full    []FullLogDir
-}
-
-// readDisks reads the log directories of all brokers. It skips brokers that do not respond.
-func (s *session) readDisks(ctx context.Context) diskStatus {
-	d := diskStatus{offline: map[replicaKey]bool{}, full: []FullLogDir{}}
-	if !s.mayDescribeCluster(ctx) {
-		return d
-	}
-	described, _ := s.admin.DescribeAllLogDirs(ctx, nil)
-	for _, dir := range described.Sorted() {
-		dir.Topics.Each(func(p kadm.DescribedLogDirPartition) {
-			if p.OffsetLag < 0 && !p.IsFuture {
-				d.offline[replicaKey{p.Topic, p.Partition, p.Broker}] = true
-			}
-		})
-		if dir.Err == nil && isFull(dir.TotalBytes, dir.UsableBytes) {
-			d.full = append(d.full, FullLogDir{dir.Broker, dir.Dir})
-		}
-	}
-	return d
-}
-
-// isFull reports whether a log directory has no usable space left.
-func isFull(totalBytes, usableBytes int64) bool { return totalBytes > 0 && usableBytes == 0 }
-
-func (o *overview) evaluateHealth(d diskStatus) *ClusterHealth {
-	h := &ClusterHealth{Brokers: []int32{}, Fenced: []int32{}, SilentVoters: []int32{}, Offline: []string{}, UnderReplicated: []string{}, UnderMinISR: []string{}, FullLogDirs: d.full}
-	for _, n := range o.Nodes {
-		switch {
-		case n.Broker && n.Fenced:
-			h.Fenced = append(h.Fenced, n.NodeID)
-		case n.Broker:
-			h.Brokers = append(h.Brokers, n.NodeID)
-		}
-	}
-	for _, t := range o.Topics.Sorted() {
-		for _, p := range t.Partitions.Sorted() {
-			name, state := fmt.Sprintf("%s-%d", t.Topic, p.Partition), ""
-			switch {
-			case offline(p), d.offline[replicaKey{t.Topic, p.Partition, p.Leader}]:
-				state = StateOffline
-				h.Offline = append(h.Offline, name)
-			case underReplicated(p):
-				state = StateUnderReplicated
-				h.UnderReplicated = append(h.UnderReplicated, name)
-				// The brokers apply the same rule: a partition with fewer replicas than min.insync.replicas needs all
-				// of them.
-				if len(p.ISR) < min(o.MinISR[t.Topic], len(p.Replicas)) {
-					state = StateUnderMinISR
-					h.UnderMinISR = append(h.UnderMinISR, name)
-				}
-			default:
-				continue
-			}
-			h.unhealthy = append(h.unhealthy, UnhealthyPartition{
-				Topic: t.Topic, Partition: p.Partition, Leader: p.Leader, State: state,
-				Replicas: nonNil(p.Replicas), ISR: nonNil(p.ISR),
-			})
-		}
-	}
-	// A cluster that does not report its quorum, such as one that uses ZooKeeper, is assumed to have a controller.
-	led := o.Quorum == nil || o.Quorum.LeaderID >= 0
-	if o.Quorum != nil && led {
-		h.Controller, h.SilentVoters = &o.Quorum.LeaderID, o.Quorum.SilentVoters()
-	}
-	h.leaderless = !led
-	h.Healthy = led && len(h.Fenced)+len(h.SilentVoters)+len(h.Offline)+len(h.UnderReplicated)+len(h.FullLogDirs) == 0
-	return h
-}
-
-// Err returns nil if the cluster is healthy, and otherwise an error with a hint that lists the problems.
-func (h *ClusterHealth) Err() error {
-	if h.Healthy {
-		return nil
-	}
-	hint := "'moldau cluster status' and 'moldau topics list --unhealthy' show more"
-	if h.leaderless {
-		hint = noControllerHint
-	} else if awaited := h.awaited(); len(awaited) > 0 {
-		hint = fmt.Sprintf(awaitedHint, joinIDs(awaited))
-	} else if len(h.FullLogDirs) > 0 {
-		hint = "a broker with a full disk still serves reads, and accepts writes again as soon as there is space: delete topics or records,\n" + "lower retention.ms or retention.bytes, or enlarge the disk"
-	}
-	return cmdline.WithHint(errors.New("the cluster is unhealthy: "+strings.Join(h.Problems(), ", ")), "%s", hint)
-}
-
-const awaitedHint = "partitions are waiting for broker %s, which may have the only copy of some records;\n" +
-	"bring it or its disk back, or accept the loss of these records with 'moldau partitions elect --unclean'"
-
-// awaitedReplicas returns the recovery candidates of a partition that are fenced. If there is none, it returns those
-// whose broker is running without the log. The controller does not wait for an unregistered broker.
-func (h *ClusterHealth) awaitedReplicas(p *kmsg.DescribeTopicPartitionsResponseTopicPartition) []int32 {
-	candidates := slices.Concat(p.EligibleLeaderReplicas, p.LastKnownELR)
-	among := func(brokers []int32) []int32 {
-		return slices.DeleteFunc(slices.Clone(p.OfflineReplicas), func(id int32) bool {
-			return !slices.Contains(candidates, id) || !slices.Contains(brokers, id)
-		})
-	}
-	if fenced := among(h.Fenced); len(fenced) > 0 {
-		return fenced
-	}
-	return among(h.Brokers)
-}
-
-// awaited returns the brokers that partitions without a leader are waiting for.
-func (h *ClusterHealth) awaited() (brokers []int32) {
-	for _, p := range h.unhealthy {
-		brokers = append(brokers, p.WaitingFor...)
-	}
-	slices.Sort(brokers)
-	return slices.Compact(brokers)
-}
-
 // healthSummary formats the health of the cluster as one line.
-func (h *ClusterHealth) text(env *cmdline.Env) string {
+func healthSummary(env *cmdline.Env, h *admin.ClusterHealth) string {
 	if h.Healthy {
 		return env.Good("ok")
 	}
 	return env.Bad(strings.Join(h.Problems(), ", "))
 }
 
-// Problems returns a short description of each problem.
-func (h *ClusterHealth) Problems() []string {
-	var wrong []string
-	if h.leaderless {
-		wrong = append(wrong, ErrNoController.Error())
-	}
-	if len(h.Fenced) > 0 {
-		wrong = append(wrong, human.Count(len(h.Fenced), "broker")+" fenced")
-	}
-	if len(h.SilentVoters) > 0 {
-		wrong = append(wrong, human.Count(len(h.SilentVoters), "controller")+" silent")
-	}
-	if len(h.Offline) > 0 {
-		wrong = append(wrong, human.Count(len(h.Offline), "partition")+" offline")
-	}
-	if len(h.UnderReplicated) > 0 {
-		under := human.Count(len(h.UnderReplicated), "partition") + " under-replicated"
-		if len(h.UnderMinISR) > 0 {
-			under += fmt.Sprintf(" (%d under min ISR)", len(h.UnderMinISR))
-		}
-		wrong = append(wrong, under)
-	}
-	for _, d := range h.FullLogDirs {
-		wrong = append(wrong, fmt.Sprintf("the disk of %s on broker %d is full", d.Dir, d.Broker))
-	}
-	return wrong
-}
-
-func (h *ClusterHealth) facts(env *cmdline.Env) *cmdline.Facts {
+func healthFacts(env *cmdline.Env, h *admin.ClusterHealth) *cmdline.Facts {
 	facts := cmdline.NewFacts(env)
 	state := env.Bad("unhealthy")
 	if h.Healthy {
@@ -363,13 +102,4 @@ func (h *ClusterHealth) facts(env *cmdline.Env) *cmdline.Facts {
 	}
 	facts.Add("Full disks", env.Bad(abbreviateList(full)))
 	return facts
-}
-
-// abbreviateList joins the first ten names and counts the remaining ones.
-func abbreviateList(names []string) string {
-	const limit = 10
-	if len(names) <= limit {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
 }

@@ -1,15 +1,14 @@
 package admin
 
 import (
+	"cmp"
 	"context"
-	"errors"
-	"slices"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/admin"
 )
 
 func (t *commandGroup) newClusterLogDirs() *cobra.Command {
@@ -41,76 +40,22 @@ type clusterLogDirs struct {
 	topics  []string
 }
 
-// LogDir describes a log directory of a broker. TotalBytes and UsableBytes are nil if the broker does not report them.
-// Error is set if the directory is offline.
-type LogDir struct {
-	Broker      int32   `json:"broker"`
-	Dir         string  `json:"dir"`
-	Partitions  int     `json:"partitions"`
-	SizeBytes   int64   `json:"sizeBytes"`
-	TotalBytes  *int64  `json:"totalBytes"`
-	UsableBytes *int64  `json:"usableBytes"`
-	Cordoned    bool    `json:"cordoned"`
-	Error       *string `json:"error"`
-}
-
-// ReplicaLog describes the log of one replica. Future indicates a copy that is being created in another log directory.
-type ReplicaLog struct {
-	Topic     string `json:"topic"`
-	Partition int32  `json:"partition"`
-	Broker    int32  `json:"broker"`
-	Dir       string `json:"dir"`
-	SizeBytes int64  `json:"sizeBytes"`
-	OffsetLag int64  `json:"offsetLag"`
-	Future    bool   `json:"future"`
-}
-
 func (c *clusterLogDirs) run(ctx context.Context, s *session, _ []string) error {
-	var set kadm.TopicsSet
 	if len(c.topics) > 0 {
-		_, failed, details, err := s.pickTopics(ctx, &selection{}, c.topics)
-		if err != nil || len(failed) > 0 {
-			return firstError(err, failed)
-		}
-		set = filterTopics(details, c.topics).TopicsSet()
+		return c.writePartitions(ctx, s)
 	}
-	described, err := s.admin.DescribeAllLogDirs(ctx, set)
-	var failed failures
-	var shards *kadm.ShardErrors
-	if errors.As(err, &shards) && !shards.AllFailed {
-		for _, shard := range shards.Errs {
-			failed.add(shard.Err, "log directories of broker %d", shard.Broker.NodeID)
-		}
-	} else if err != nil {
+	dirs, err := s.admin.ListLogDirs(ctx, c.brokers)
+	if isFatal(err) {
 		return err
 	}
-	if len(c.topics) > 0 {
-		return c.writePartitions(s, described, failed)
-	}
-	dirs := []LogDir{}
-	for _, d := range described.Sorted() {
-		if len(c.brokers) > 0 && !slices.Contains(c.brokers, d.Broker) {
-			continue
-		}
-		dir := LogDir{
-			Broker: d.Broker, Dir: d.Dir, Partitions: len(d.Topics.Sorted()), SizeBytes: d.Size(), Cordoned: d.IsCordoned,
-			TotalBytes: knownOrNil(d.TotalBytes), UsableBytes: knownOrNil(d.UsableBytes),
-		}
-		if d.Err != nil {
-			err := cmdline.KafkaError(d.Err, "")
-			dir.Error = errorText(err)
-			failed.add(err, "log directory %s of broker %d", d.Dir, d.Broker)
-		}
-		dirs = append(dirs, dir)
-	}
-	return s.finish(s.out.Write(dirs, func() error {
+	return cmp.Or(s.out.Write(dirs, func() error {
 		table := cmdline.NewTable(s.env, ">BROKER", "~DIRECTORY", ">PARTITIONS", ">SIZE", ">TOTAL", ">FREE", "STATE")
 		for _, d := range dirs {
 			state := s.env.Good("ok")
 			switch {
 			case d.Error != nil:
 				state = s.env.Bad("offline")
-			case isFull(orUnknown(d.TotalBytes), orUnknown(d.UsableBytes)):
+			case d.IsFull():
 				state = s.env.Bad("full")
 			case d.Cordoned:
 				state = s.env.Warn("cordoned")
@@ -118,21 +63,15 @@ func (c *clusterLogDirs) run(ctx context.Context, s *session, _ []string) error 
 			table.Row(d.Broker, d.Dir, d.Partitions, human.Bytes(d.SizeBytes), knownSize(orUnknown(d.TotalBytes)), knownSize(orUnknown(d.UsableBytes)), state)
 		}
 		return table.Write()
-	}), failed)
+	}), err)
 }
 
-func (c *clusterLogDirs) writePartitions(s *session, described kadm.DescribedAllLogDirs, failed failures) error {
-	rows := []ReplicaLog{}
-	for _, d := range described.Sorted() {
-		if len(c.brokers) > 0 && !slices.Contains(c.brokers, d.Broker) {
-			continue
-		}
-		for _, p := range d.Topics.Sorted() {
-			rows = append(rows, ReplicaLog{p.Topic, p.Partition, p.Broker, p.Dir, p.Size, p.OffsetLag, p.IsFuture})
-		}
+func (c *clusterLogDirs) writePartitions(ctx context.Context, s *session) error {
+	rows, err := s.admin.ListReplicaLogs(ctx, admin.ListReplicaLogsRequest{Topics: c.topics, Brokers: c.brokers})
+	if isFatal(err) {
+		return err
 	}
-	slices.SortStableFunc(rows, func(a, b ReplicaLog) int { return comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition) })
-	return s.finish(s.out.Write(rows, func() error {
+	return cmp.Or(s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">BROKER", ">SIZE", ">LAG", "~DIRECTORY")
 		for _, r := range rows {
 			dir := r.Dir
@@ -142,5 +81,5 @@ func (c *clusterLogDirs) writePartitions(s *session, described kadm.DescribedAll
 			table.Row(r.Topic, r.Partition, r.Broker, human.Bytes(r.SizeBytes), r.OffsetLag, dir)
 		}
 		return table.Write()
-	}), failed)
+	}), err)
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/admin"
 )
 
 func (t *commandGroup) newClusterStatus() *cobra.Command {
@@ -24,39 +26,21 @@ func (t *commandGroup) newClusterStatus() *cobra.Command {
 	}
 }
 
-// ClusterStatus combines the health, quorum and nodes of a cluster. Quorum is nil if the cluster does not report it.
-type ClusterStatus struct {
-	ClusterID string               `json:"clusterId"`
-	Health    *ClusterHealth       `json:"health"`
-	Quorum    *Quorum              `json:"quorum"`
-	Nodes     []Node               `json:"nodes"`
-	Unhealthy []UnhealthyPartition `json:"unhealthyPartitions"`
-}
-
 func clusterStatus(ctx context.Context, s *session, _ []string) error {
-	o, err := s.readOverview(ctx)
+	status, err := s.admin.ClusterStatus(ctx)
 	if err != nil {
 		return err
 	}
-	state := s.readStatus(ctx, o)
-	if err := s.out.Write(state, func() error { return state.write(s) }); err != nil {
-		return err
-	}
-	return state.Health.Err()
+	return cmp.Or(s.out.Write(status, func() error { return s.writeStatus(status) }), status.Health.Err())
 }
 
-func (s *session) readStatus(ctx context.Context, o *overview) ClusterStatus {
-	h := s.readHealth(ctx, o)
-	return ClusterStatus{ClusterID: o.ClusterID, Health: h, Quorum: o.Quorum, Nodes: o.Nodes, Unhealthy: nonNil(h.unhealthy)}
-}
-
-func (c *ClusterStatus) write(s *session) error {
+func (s *session) writeStatus(c *admin.ClusterStatus) error {
 	facts := cmdline.NewFacts(s.env)
 	facts.Add("Cluster id", s.env.Bold(c.ClusterID))
 	if c.Quorum != nil {
-		facts.Add("Quorum", c.quorumText(s.env))
+		facts.Add("Quorum", quorumText(s.env, c.Quorum))
 	}
-	facts.Add("Health", c.Health.text(s.env))
+	facts.Add("Health", healthSummary(s.env, c.Health))
 	if err := facts.Write(); err != nil {
 		return err
 	}
@@ -71,7 +55,7 @@ func (c *ClusterStatus) write(s *session) error {
 				lag = number(r.Lag)
 			}
 		}
-		nodes.Row(n.NodeID, n.Address(), orEmpty(n.Rack), n.roles(), n.paintState(s.env), leaders, preferred, replicas, lag)
+		nodes.Row(n.NodeID, n.Address(), orEmpty(n.Rack), nodeRoles(&n), paintNodeState(s.env, &n), leaders, preferred, replicas, lag)
 	}
 	if err := s.section(nodes); err != nil || len(c.Unhealthy) == 0 {
 		return err
@@ -79,29 +63,29 @@ func (c *ClusterStatus) write(s *session) error {
 	return s.writeUnhealthy(c.Unhealthy)
 }
 
-func (c *ClusterStatus) quorumText(env *cmdline.Env) string {
-	if c.Quorum.LeaderID < 0 {
+func quorumText(env *cmdline.Env, q *admin.Quorum) string {
+	if q.LeaderID < 0 {
 		return env.Bad("no leader")
 	}
-	return fmt.Sprintf("led by %d in epoch %d, voters %s", c.Quorum.LeaderID, c.Quorum.LeaderEpoch, joinIDs(c.Quorum.Voters()))
+	return fmt.Sprintf("led by %d in epoch %d, voters %s", q.LeaderID, q.LeaderEpoch, joinIDs(q.Voters()))
 }
 
 // writeUnhealthy prints the first 20 unhealthy partitions.
-func (s *session) writeUnhealthy(unhealthy []UnhealthyPartition) error {
+func (s *session) writeUnhealthy(unhealthy []admin.UnhealthyPartition) error {
 	const limit = 20
 	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">LEADER", "REPLICAS", "ISR", "STATE")
 	// Sort by severity. Within one severity, put internal topics last, because they alone would fill the table.
-	rank := func(p UnhealthyPartition) int {
-		r := 2 * slices.Index([]string{StateOffline, StateUnderMinISR, StateUnderReplicated}, p.State)
+	rank := func(p admin.UnhealthyPartition) int {
+		r := 2 * slices.Index([]string{admin.StateOffline, admin.StateUnderMinISR, admin.StateUnderReplicated}, p.State)
 		if strings.HasPrefix(p.Topic, "__") {
 			r++
 		}
 		return r
 	}
-	slices.SortStableFunc(unhealthy, func(a, b UnhealthyPartition) int { return rank(a) - rank(b) })
+	slices.SortStableFunc(unhealthy, func(a, b admin.UnhealthyPartition) int { return rank(a) - rank(b) })
 	for _, p := range unhealthy[:min(limit, len(unhealthy))] {
 		state := s.env.Bad(p.State)
-		if p.State == StateUnderReplicated {
+		if p.State == admin.StateUnderReplicated {
 			state = s.env.Warn(p.State)
 		} else if len(p.WaitingFor) > 0 {
 			state = s.env.Bad(p.State + ", waiting for broker " + joinIDs(p.WaitingFor))

@@ -2,16 +2,12 @@ package admin
 
 import (
 	"context"
-	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kmsg"
-	"github.com/twmb/franz-go/pkg/kversion"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/kafka/protocol"
+	"moldau.dev/moldau/internal/client/admin"
 )
 
 func (t *commandGroup) newClusterFeatures() *cobra.Command {
@@ -26,16 +22,8 @@ func (t *commandGroup) newClusterFeatures() *cobra.Command {
 	}
 }
 
-// Feature describes a feature of the cluster. Level is nil if the feature is disabled.
-type Feature struct {
-	Feature string `json:"feature"`
-	Min     int16  `json:"supportedMin"`
-	Max     int16  `json:"supportedMax"`
-	Level   *int16 `json:"finalized"`
-}
-
 // featureLevelText formats the finalized level with the release that it belongs to.
-func (f *Feature) levelText() string {
+func featureLevelText(f *admin.Feature) string {
 	text := number(f.Level)
 	if f.Level != nil {
 		if name, _, _ := strings.Cut(f.Description(), ":"); name != "" {
@@ -45,38 +33,14 @@ func (f *Feature) levelText() string {
 	return text
 }
 
-// Description returns the meaning of the finalized level, or "" if it is unknown.
-func (f *Feature) Description() string {
-	if f.Level == nil {
-		return ""
-	}
-	return kversion.FeatureLevelDescription(f.Feature, *f.Level)
-}
-
-// parseFeatures extracts the features from an ApiVersions response, sorted by name.
-func parseFeatures(r *kmsg.ApiVersionsResponse) []Feature {
-	list := []Feature{}
-	for _, supported := range r.SupportedFeatures {
-		f := Feature{Feature: supported.Name, Min: supported.MinVersion, Max: supported.MaxVersion}
-		for _, finalized := range r.FinalizedFeatures {
-			if finalized.Name == f.Feature && finalized.MaxVersionLevel > 0 {
-				f.Level = &finalized.MaxVersionLevel
-			}
-		}
-		list = append(list, f)
-	}
-	slices.SortFunc(list, func(a, b Feature) int { return strings.Compare(a.Feature, b.Feature) })
-	return list
-}
-
 func clusterFeatures(ctx context.Context, s *session, _ []string) error {
-	o, err := s.readOverview(ctx)
+	features, err := s.admin.ListFeatures(ctx)
 	if err != nil {
 		return err
 	}
-	return s.out.Write(nonNil(o.Features), func() error {
+	return s.out.Write(features, func() error {
 		table := cmdline.NewTable(s.env, "FEATURE", ">MIN", ">MAX", ">LEVEL", "ABOUT")
-		for _, f := range o.Features {
+		for _, f := range features {
 			table.Row(f.Feature, f.Min, f.Max, number(f.Level), f.Description())
 		}
 		return table.Write()
@@ -104,48 +68,10 @@ func (t *commandGroup) newClusterAPIVersions() *cobra.Command {
 
 type clusterAPIVersions struct{ broker int32 }
 
-// APIVersion is the range of supported versions of one Kafka request.
-type APIVersion struct {
-	Key  int16  `json:"apiKey"`
-	Name string `json:"name"`
-	Min  int16  `json:"minVersion"`
-	Max  int16  `json:"maxVersion"`
-
-	brokers int
-}
-
 func (c *clusterAPIVersions) run(ctx context.Context, s *session, _ []string) error {
-	versions, err := s.admin.ApiVersions(ctx)
+	rows, err := s.admin.ListAPIVersions(ctx, c.broker)
 	if err != nil {
 		return err
-	}
-	shared := map[int16]*APIVersion{}
-	queried := 0
-	for _, v := range versions.Sorted() {
-		if c.broker >= 0 && v.NodeID != c.broker {
-			continue
-		}
-		if v.Err != nil {
-			return fmt.Errorf("query broker %d: %w", v.NodeID, v.Err)
-		}
-		queried++
-		v.EachKeySorted(func(key, first, last int16) {
-			a := shared[key]
-			if a == nil {
-				a = &APIVersion{Key: key, Name: protocol.KeyName(key), Min: first, Max: last}
-				shared[key] = a
-			}
-			a.Min, a.Max, a.brokers = max(a.Min, first), min(a.Max, last), a.brokers+1
-		})
-	}
-	if queried == 0 {
-		return cmdline.WithHint(missingError{fmt.Sprintf("there is no broker %d", c.broker)}, "'moldau cluster nodes' lists them")
-	}
-	rows := []APIVersion{}
-	for _, key := range sortedKeys(shared) {
-		if a := shared[key]; a.brokers == queried && a.Min <= a.Max {
-			rows = append(rows, *a)
-		}
 	}
 	return s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, ">KEY", "API", ">MIN", ">MAX")

@@ -3,16 +3,13 @@ package admin
 import (
 	"context"
 	"fmt"
-	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/client/admin"
 )
 
 // resourceHelp is the part of the help text that explains how to name a resource.
@@ -46,54 +43,6 @@ func newConfigs(env *cmdline.Env) *cobra.Command {
 	return cmd
 }
 
-// DefaultBroker is the name under which users address the default configuration of all brokers.
-const DefaultBroker = "default"
-
-// ParseConfigResource parses a resource as users write it: a kind such as "topic" or "broker", and a name.
-func ParseConfigResource(kind, name string) (ConfigResource, error) {
-	kinds := make([]string, 0, len(kindNames))
-	for k, text := range kindNames {
-		kinds = append(kinds, text)
-		if kind != text && kind != text+"s" {
-			continue
-		}
-		r := ConfigResource{k, name}
-		if k == kmsg.ConfigResourceTypeBroker && name == DefaultBroker {
-			r.Name = ""
-			return r, nil
-		}
-		if k == kmsg.ConfigResourceTypeBroker || k == kmsg.ConfigResourceTypeBrokerLogger {
-			if id, err := strconv.ParseInt(name, 10, 32); err != nil || id < 0 {
-				return ConfigResource{}, cmdline.WithHint(cmdline.Usagef("%q is not a broker ID", name), "'moldau cluster nodes' lists the brokers; 'broker default' is all of them")
-			}
-		}
-		return r, nil
-	}
-	slices.Sort(kinds)
-	err := cmdline.Usagef("unknown kind of resource %q: want one of %s", kind, strings.Join(kinds, ", "))
-	if near, ok := cmdline.Nearest(kind, kinds); ok {
-		return ConfigResource{}, cmdline.WithHint(err, "did you mean %s?", near)
-	}
-	return ConfigResource{}, err
-}
-
-// readResource reads the resource of arguments and, where that can be missing
-// without the cluster's saying so, looks whether it is there.
-func (s *session) readResource(ctx context.Context, args []string) (ConfigResource, error) {
-	r, err := ParseConfigResource(args[0], args[1])
-	if err != nil || r.Type != kmsg.ConfigResourceTypeTopic {
-		return r, err
-	}
-	details, err := s.admin.ListTopicsWithInternal(ctx)
-	if err != nil {
-		return r, err
-	}
-	if !details.Has(r.Name) {
-		return r, unknownName("topic", r.Name, details.Names())
-	}
-	return r, nil
-}
-
 // completeResource completes the kind, then the name, then configuration keys followed by end, such as "=".
 func (t *commandGroup) completeResource(end string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
@@ -106,7 +55,7 @@ func (t *commandGroup) completeResource(end string) cobra.CompletionFunc {
 		case 1:
 			return t.completeName(cmd, args[0], typed)
 		}
-		r, err := ParseConfigResource(args[0], args[1])
+		r, err := admin.ParseConfigResource(args[0], args[1])
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
@@ -114,7 +63,7 @@ func (t *commandGroup) completeResource(end string) cobra.CompletionFunc {
 		if end != "" {
 			directive |= cobra.ShellCompDirectiveNoSpace
 		}
-		return cmdline.CompleteKeys(ConfigKeys(r.Type), end), directive
+		return cmdline.CompleteKeys(admin.ConfigKeys(r.Type), end), directive
 	}
 }
 
@@ -126,7 +75,7 @@ func (t *commandGroup) completeName(cmd *cobra.Command, kind, typed string) ([]s
 		return t.conn.CompleteGroups(cmd, nil, typed)
 	case "broker":
 		brokers, directive := t.conn.CompleteBrokers(cmd, nil, typed)
-		return append(brokers, DefaultBroker+"\tall brokers"), directive
+		return append(brokers, admin.DefaultBroker+"\tall brokers"), directive
 	case "broker-logger":
 		return t.conn.CompleteBrokers(cmd, nil, typed)
 	default:
@@ -162,26 +111,16 @@ With keys it shows those, with --all every one.
 
 type configsDescribe struct{ all, doc bool }
 
-// ResourceConfigs holds the configuration entries of one resource.
-type ResourceConfigs struct {
-	Kind    string        `json:"kind"`
-	Name    string        `json:"name"`
-	Configs []ConfigEntry `json:"configs"`
-}
-
 func (d *configsDescribe) run(ctx context.Context, s *session, args []string) error {
-	r, err := s.readResource(ctx, args)
+	r, err := admin.ParseConfigResource(args[0], args[1])
 	if err != nil {
 		return err
 	}
-	entries, err := s.describeKeys(ctx, r, args[2:])
+	described, err := s.admin.DescribeConfigs(ctx, admin.DescribeConfigsRequest{Resource: r, Keys: args[2:], All: d.all})
 	if err != nil {
 		return err
 	}
-	if len(args) == 2 && !d.all {
-		entries = slices.DeleteFunc(entries, func(e ConfigEntry) bool { return !e.overridesDefault(r.Type) })
-	}
-	described := ResourceConfigs{Kind: kindNames[r.Type], Name: displayName(r), Configs: entries}
+	entries := described.Configs
 	return s.out.Write(described, func() error {
 		switch {
 		case len(entries) == 0 && !d.all:
@@ -195,70 +134,7 @@ func (d *configsDescribe) run(ctx context.Context, s *session, args []string) er
 	})
 }
 
-// describeKeys returns the named configuration entries of a resource, or all entries if names is empty. An unknown key
-// is an error.
-func (s *session) describeKeys(ctx context.Context, r ConfigResource, names []string) ([]ConfigEntry, error) {
-	described, failed, err := s.describeConfigs(ctx, names, r)
-	if err != nil {
-		return nil, err
-	}
-	if err := failed[r]; err != nil {
-		return nil, fmt.Errorf("describe the configurations of %v: %w", r, err)
-	}
-	entries := nonNil(described[r])
-	for _, name := range names {
-		if slices.ContainsFunc(entries, func(e ConfigEntry) bool { return e.Key == name }) {
-			continue
-		}
-		err := missingError{fmt.Sprintf("%s has no configuration %q", r, name)}
-		if near, ok := cmdline.Nearest(name, keyNames(r.Type)); ok {
-			return nil, cmdline.WithHint(err, "did you mean %s?", near)
-		}
-		return nil, cmdline.WithHint(err, "'moldau configs describe %s %s --all' lists them",
-			kindNames[r.Type], human.Word(displayName(r)))
-	}
-	return entries, nil
-}
-
-// displayName returns the name of a resource as users write it.
-func displayName(r ConfigResource) string {
-	if r.Name == "" {
-		return DefaultBroker
-	}
-	return r.Name
-}
-
 func upperFirst(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
-
-// writeConfigDocs prints configuration entries one below another, each with its documentation.
-func (s *session) writeConfigDocs(entries []ConfigEntry) error {
-	for i, e := range entries {
-		if i > 0 {
-			if err := s.env.Printf(""); err != nil {
-				return err
-			}
-		}
-		if err := s.env.Printf("%s", s.env.Bold(e.Key+"="+e.text())); err != nil {
-			return err
-		}
-		facts := fmt.Sprintf("%s, %s", e.Type, e.Source)
-		if e.IsSet() && e.Default != nil {
-			facts += ", default " + e.defaultText()
-		}
-		if e.ReadOnly {
-			facts += ", read-only"
-		}
-		if err := s.env.Printf("  %s", s.env.Faint(facts)); err != nil {
-			return err
-		}
-		if doc := plainText(orEmpty(e.Documentation)); doc != "" {
-			if err := s.env.Printf("%s", human.Wrap(doc, 80, "  ")); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
 
 func (t *commandGroup) newConfigsGet() *cobra.Command {
 	var get configsGet
@@ -279,15 +155,15 @@ an empty line; one that is hidden is an error.
 type configsGet struct{}
 
 func (configsGet) run(ctx context.Context, s *session, args []string) error {
-	r, err := s.readResource(ctx, args)
+	r, err := admin.ParseConfigResource(args[0], args[1])
 	if err != nil {
 		return err
 	}
-	entries, err := s.describeKeys(ctx, r, args[2:])
+	described, err := s.admin.DescribeConfigs(ctx, admin.DescribeConfigsRequest{Resource: r, Keys: args[2:]})
 	if err != nil {
 		return err
 	}
-	e := entries[0]
+	e := described.Configs[0]
 	if e.Sensitive {
 		return fmt.Errorf("%s is sensitive: the cluster never reveals its value", e.Key)
 	}
@@ -318,39 +194,15 @@ a list, KEY-=VALUE removes from it.
 type configsSet struct{ dryRun bool }
 
 func (c *configsSet) run(ctx context.Context, s *session, args []string) error {
-	changes, err := ParseConfigChanges(args[2:])
+	changes, err := admin.ParseConfigChanges(args[2:])
 	if err != nil {
 		return err
 	}
-	r, err := s.readResource(ctx, args)
+	r, err := admin.ParseConfigResource(args[0], args[1])
 	if err != nil {
 		return err
 	}
-	return s.alterAll(ctx, c.dryRun, changes, []ConfigResource{r}, nil)
-}
-
-// ParseConfigChanges parses KEY=VALUE (set), KEY+=VALUE (append) and KEY-=VALUE (subtract). Each key may occur once.
-func ParseConfigChanges(args []string) ([]ConfigChange, error) {
-	var changes []ConfigChange
-	seen := map[string]bool{}
-	for _, arg := range args {
-		key, value, ok := strings.Cut(arg, "=")
-		op := kmsg.IncrementalAlterConfigOpSet
-		if added, is := strings.CutSuffix(key, "+"); is {
-			key, op = added, kmsg.IncrementalAlterConfigOpAppend
-		} else if removed, is := strings.CutSuffix(key, "-"); is {
-			key, op = removed, kmsg.IncrementalAlterConfigOpSubtract
-		}
-		if key = strings.TrimSpace(key); !ok || key == "" || config.WithoutValue(key) != key {
-			return nil, cmdline.Usagef("%q: want key=value, key+=value or key-=value", config.WithoutValue(arg))
-		}
-		if seen[key] {
-			return nil, cmdline.Usagef("%s is given twice", key)
-		}
-		seen[key] = true
-		changes = append(changes, ConfigChange{key, op, &value})
-	}
-	return changes, nil
+	return s.writeAltered(s.admin.AlterConfigs(ctx, admin.AlterConfigsRequest{Resource: r, Changes: changes, DryRun: c.dryRun}))
 }
 
 func (t *commandGroup) newConfigsUnset() *cobra.Command {
@@ -376,13 +228,17 @@ applies.
 type configsUnset struct{ dryRun bool }
 
 func (c *configsUnset) run(ctx context.Context, s *session, args []string) error {
-	r, err := s.readResource(ctx, args)
+	r, err := admin.ParseConfigResource(args[0], args[1])
 	if err != nil {
 		return err
 	}
-	var changes []ConfigChange
+	var changes []admin.ConfigChange
 	for _, key := range args[2:] {
-		changes = append(changes, ConfigChange{key, kmsg.IncrementalAlterConfigOpDelete, nil})
+		changes = append(changes, admin.ConfigChange{Key: key, Op: kmsg.IncrementalAlterConfigOpDelete})
 	}
-	return s.alterAll(ctx, c.dryRun, changes, []ConfigResource{r}, nil)
+	return s.writeAltered(s.admin.AlterConfigs(ctx, admin.AlterConfigsRequest{Resource: r, Changes: changes, DryRun: c.dryRun}))
+}
+
+func (t *commandGroup) completeTopicConfig(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+	return cmdline.CompleteKeys(admin.ConfigKeys(kmsg.ConfigResourceTypeTopic), "="), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 }

@@ -2,13 +2,8 @@ package admin
 
 import (
 	"context"
-	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
@@ -29,23 +24,10 @@ exists as long as one of its keys is set.`,
 }
 
 func listSubscriptions(ctx context.Context, s *session, _ []string) error {
-	const kind = kmsg.ConfigResourceTypeClientMetrics
-	listed, err := (&kmsg.ListConfigResourcesRequest{ResourceTypes: []int8{int8(kind)}}).RequestWith(ctx, s.client)
-	if err == nil {
-		err = kerr.ErrorForCode(listed.ErrorCode)
-	}
+	rows, err := s.admin.ListSubscriptions(ctx)
 	if err != nil {
-		return fmt.Errorf("list the subscriptions: %w", err)
+		return err
 	}
-	rows := []ResourceConfigs{}
-	for _, r := range listed.ConfigResources {
-		entries, err := s.describeKeys(ctx, ConfigResource{kind, r.Name}, nil)
-		if err != nil {
-			return err
-		}
-		rows = append(rows, ResourceConfigs{kindNames[kind], r.Name, entries})
-	}
-	slices.SortFunc(rows, func(a, b ResourceConfigs) int { return strings.Compare(a.Name, b.Name) })
 	return s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "~NAME", "~METRICS", ">INTERVAL.MS", "~MATCH")
 		for _, r := range rows {

@@ -1,12 +1,10 @@
-// Package admin is the commands about a cluster: topics, groups, configs, cluster,
-// partitions and quorum, one file per verb. They speak only Kafka's protocol, so that they
-// work with Apache Kafka as they do with Moldau.
+// Package admin implements the commands that administer a cluster: topics, groups, share, transactions, configs, users,
+// tokens, acls, quotas, cluster, partitions and quorum. It parses flags, prompts for confirmation and prints results.
+// The operations themselves are in internal/client/admin.
 //
-// What always holds: of several things that are named, all are tried, each
-// failure is told with its name and hint, and one failure makes the exit code 1.
-// What destroys asks first, and what a command would do can be seen with
-// --dry-run. JSON holds exact numbers under names that do not change,
-// in camel case as Kafka's own.
+// If a command names several resources, it tries all of them, reports each failure with its hint, and exits with 1 if
+// any failed. Destructive commands prompt for confirmation, and --dry-run shows what a command would do. JSON output
+// has exact numbers and stable field names in camel case.
 //
 // In Apache Kafka: TopicCommand, GetOffsetShell, DeleteRecordsCommand,
 // ConsumerGroupCommand, ConfigCommand, ClusterTool, BrokerApiVersionsCommand,

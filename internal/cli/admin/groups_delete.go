@@ -1,13 +1,14 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/admin"
 )
 
 func (t *commandGroup) newGroupsDelete() *cobra.Command {
@@ -36,32 +37,17 @@ type groupsDelete struct {
 	dryRun  bool
 }
 
-// DeletedGroup is the planned or actual outcome of deleting a group.
-type DeletedGroup struct {
-	Group   string  `json:"group"`
-	State   string  `json:"state"`
-	Members int     `json:"members"`
-	Status  string  `json:"status"`
-	Error   *string `json:"error,omitempty"`
-}
-
 func (d *groupsDelete) run(ctx context.Context, s *session, args []string) error {
-	groups, failed, err := s.pickGroups(ctx, &d.selection, args)
+	plan, err := s.admin.PlanDeleteGroups(ctx, s.groups(&d.selection, args))
 	if err != nil {
 		return err
 	}
-	rows := []DeletedGroup{}
+	rows := plan.Items
 	var empty []string
-	for _, g := range groups {
-		row := DeletedGroup{Group: g.Group, State: g.State, Members: len(g.Members), Status: "would be deleted"}
-		if len(g.Members) > 0 {
-			err := s.busy(g)
-			row.Status, row.Error = StatusFailed, errorText(err)
-			failed.add(err, "delete group %q", g.Group)
-		} else {
-			empty = append(empty, g.Group)
+	for _, r := range rows {
+		if r.Status != admin.StatusFailed {
+			empty = append(empty, r.Group)
 		}
-		rows = append(rows, row)
 	}
 	if !d.dryRun && len(empty) > 0 {
 		subject := human.Count(len(empty), "group")
@@ -71,36 +57,15 @@ func (d *groupsDelete) run(ctx context.Context, s *session, args []string) error
 		if err := d.confirm.Ask(ctx, "Delete %s with all committed offsets?", subject); err != nil {
 			return err
 		}
-		var responses kadm.DeleteGroupResponses
-		err := s.retryCoordinator(ctx, func() error {
-			var err error
-			responses, err = s.admin.DeleteGroups(ctx, empty...)
-			if ignorePartial(err) != nil {
-				return err
-			}
-			return onlyIf(isCoordinatorError, responses.Error())
-		})
-		if err != nil {
+		if err := s.admin.DeleteGroups(ctx, plan); isFatal(err) {
 			return err
 		}
-		for i := range rows {
-			response, requested := responses[rows[i].Group]
-			switch {
-			case !requested:
-			case response.Err != nil:
-				err := cmdline.KafkaError(response.Err, response.ErrMessage)
-				rows[i].Status, rows[i].Error = StatusFailed, errorText(err)
-				failed.add(err, "delete group %q", rows[i].Group)
-			default:
-				rows[i].Status = "deleted"
-			}
-		}
 	}
-	return s.finish(s.out.Write(rows, func() error {
+	return cmp.Or(s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "~GROUP", "STATE", ">MEMBERS", "STATUS")
 		for _, r := range rows {
 			table.Row(r.Group, r.State, r.Members, s.status(r.Status))
 		}
 		return table.WriteDone()
-	}), failed)
+	}), plan.Err())
 }

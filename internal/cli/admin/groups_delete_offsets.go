@@ -1,16 +1,14 @@
 package admin
 
 import (
+	"cmp"
 	"context"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/admin"
 )
 
 func (t *commandGroup) newGroupsDeleteOffsets() *cobra.Command {
@@ -39,83 +37,30 @@ type groupsDeleteOffsets struct {
 	dryRun  bool
 }
 
-// DeletedOffset is the planned or actual outcome of deleting a committed offset.
-type DeletedOffset struct {
-	Group     string  `json:"group"`
-	Topic     string  `json:"topic"`
-	Partition int32   `json:"partition"`
-	Offset    int64   `json:"committedOffset"`
-	Status    string  `json:"status"`
-	Error     *string `json:"error,omitempty"`
-}
-
 func (d *groupsDeleteOffsets) run(ctx context.Context, s *session, args []string) error {
-	wanted, err := ParseTopicPartitions(d.topics)
+	wanted, err := admin.ParseTopicPartitions(d.topics)
 	if err != nil {
 		return err
 	}
-	groups, failed, err := s.pickGroups(ctx, &selection{}, args)
-	if err != nil || len(failed) > 0 {
-		return firstError(err, failed)
-	}
-	g, name := groups[0], groups[0].Group
-	for topic, partitions := range wanted {
-		if g.Type == client.ShareGroup && partitions != nil {
-			return cmdline.Usagef("the offsets of a share group can be removed only for whole topics: give -t %s", topic)
-		}
-	}
-	fetched, err := s.committed(ctx, g)
+	plan, err := s.admin.PlanDeleteOffsets(ctx, admin.DeleteOffsetsRequest{Group: args[0], Type: s.groupType, Topics: wanted})
 	if err != nil {
 		return err
 	}
-	rows := []DeletedOffset{}
-	set := kadm.TopicsSet{}
-	for _, o := range fetched.Sorted() {
-		if partitions, ok := wanted[o.Topic]; ok && (partitions == nil || slices.Contains(partitions, o.Partition)) {
-			rows = append(rows, DeletedOffset{Group: name, Topic: o.Topic, Partition: o.Partition, Offset: o.At, Status: "would be removed"})
-			set.Add(o.Topic, o.Partition)
-		}
-	}
-	if len(rows) == 0 {
-		return cmdline.WithHint(missingError{"group " + name + " has committed nothing for " + strings.Join(d.topics, ", ")},
-			"'moldau groups describe %s' shows what it has committed", human.Word(name))
-	}
+	g := plan.Group
+	rows := plan.Items
 	if !d.dryRun {
-		if err := d.confirm.Ask(ctx, "Remove %s of group %s?", human.Count(len(rows), offsetNoun(g)), name); err != nil {
+		if err := d.confirm.Ask(ctx, "Remove %s of group %s?", human.Count(len(rows), offsetNoun(g.Type)), g.Group); err != nil {
 			return err
 		}
-		var errs partitionErrors
-		err := s.retryCoordinator(ctx, func() error {
-			var err error
-			errs, err = s.deleteOffsets(ctx, g, set)
+		if err := s.admin.DeleteOffsets(ctx, plan); isFatal(err) {
 			return err
-		})
-		if err != nil {
-			return err
-		}
-		for i := range rows {
-			r := &rows[i]
-			r.Status = "removed"
-			if err := errs[r.Topic][r.Partition]; err != nil {
-				err = cmdline.KafkaError(err, "")
-				r.Status, r.Error = StatusFailed, errorText(err)
-				failed.add(err, "remove the offset of %s-%d", r.Topic, r.Partition)
-			}
 		}
 	}
-	return s.finish(s.out.Write(rows, func() error {
-		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", offsetColumn(g), "STATUS")
+	return cmp.Or(s.out.Write(rows, func() error {
+		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", offsetColumn(g.Type), "STATUS")
 		for _, r := range rows {
 			table.Row(r.Topic, r.Partition, r.Offset, s.status(r.Status))
 		}
 		return table.WriteDone()
-	}), failed)
-}
-
-// firstError returns err or, if that is nil, the first failure. It is for operations on a single item.
-func firstError(err error, failed failures) error {
-	if err == nil && len(failed) > 0 {
-		return failed[0]
-	}
-	return err
+	}), plan.Err())
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/spf13/cobra"
@@ -8,6 +9,7 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/admin"
 )
 
 func (t *commandGroup) newGroupsDescribe() *cobra.Command {
@@ -34,34 +36,14 @@ type groupsDescribe struct {
 	lagOnly bool
 }
 
-// GroupDescription describes a group with its members and partitions. Lag is the total lag, or nil if it is unknown.
-type GroupDescription struct {
-	group
-	Lag        *int64           `json:"lag"`
-	Partitions []GroupPartition `json:"partitions"`
-}
-
 func (d *groupsDescribe) run(ctx context.Context, s *session, args []string) error {
-	groups, failed, err := s.pickGroups(ctx, &d.selection, args)
-	if err != nil {
+	described, err := s.admin.DescribeGroups(ctx, admin.DescribeGroupsRequest{
+		GroupSelection: s.groups(&d.selection, args), LaggingOnly: d.lagOnly,
+	})
+	if isFatal(err) {
 		return err
 	}
-	partitions, unread, err := s.groupPartitions(ctx, groups)
-	if err != nil {
-		return err
-	}
-	failed = append(failed, unread...)
-	described := []GroupDescription{}
-	for _, g := range groups {
-		rows := []GroupPartition{}
-		for _, r := range partitions[g.Group] {
-			if !d.lagOnly || r.Lag != nil && *r.Lag > 0 {
-				rows = append(rows, r)
-			}
-		}
-		described = append(described, GroupDescription{*g, knownOrNil(totalLag(partitions[g.Group])), rows})
-	}
-	return s.finish(s.out.Write(described, func() error {
+	return cmp.Or(s.out.Write(described, func() error {
 		for i, g := range described {
 			if i > 0 {
 				if err := s.env.Printf(""); err != nil {
@@ -73,13 +55,13 @@ func (d *groupsDescribe) run(ctx context.Context, s *session, args []string) err
 			}
 		}
 		return nil
-	}), failed)
+	}), err)
 }
 
-func (s *session) writeGroup(g GroupDescription) error {
+func (s *session) writeGroup(g admin.GroupDescription) error {
 	facts := cmdline.NewFacts(s.env)
 	facts.Add("Group", s.env.Bold(g.Group))
-	facts.Add("Type", typeText(&g.group))
+	facts.Add("Type", typeText(g.Type, g.ProtocolType))
 	facts.Add("State", s.paintState(g.State))
 	facts.Add("Assignor", g.Assignor)
 	if g.Type != client.ClassicGroup {
@@ -91,7 +73,7 @@ func (s *session) writeGroup(g GroupDescription) error {
 	if err := facts.Write(); err != nil || len(g.Partitions) == 0 {
 		return err
 	}
-	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", offsetColumn(&g.group), ">END", ">LAG", "~MEMBER", "~CLIENT", "HOST")
+	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", offsetColumn(g.Type), ">END", ">LAG", "~MEMBER", "~CLIENT", "HOST")
 	for _, p := range g.Partitions {
 		cells := []any{p.Topic, p.Partition, number(p.CommittedOffset), number(p.EndOffset), s.paintLag(p.Lag)}
 		if n := len(p.Members); n > 1 {
@@ -105,11 +87,11 @@ func (s *session) writeGroup(g GroupDescription) error {
 }
 
 // typeText formats the group type. It adds the protocol type of a classic group, such as "consumer" or "connect".
-func typeText(g *group) string {
-	if g.ProtocolType == "" || g.ProtocolType == g.Type {
-		return g.Type
+func typeText(groupType, protocolType string) string {
+	if protocolType == "" || protocolType == groupType {
+		return groupType
 	}
-	return g.Type + " (" + g.ProtocolType + ")"
+	return groupType + " (" + protocolType + ")"
 }
 
 func (s *session) paintLag(lag *int64) string {

@@ -1,15 +1,15 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/client/lag"
 )
 
@@ -39,37 +39,22 @@ type groupsExplain struct {
 	noKeys    bool
 }
 
-// LagExplanation explains why a group lags. Events lists the group's recent events, newest first.
-type LagExplanation struct {
-	Group string `json:"group"`
-	lag.Explanation
-	Events []GroupEvent `json:"events"`
-}
-
-// GroupEvent is an event in the history of a group, such as a member that joined or left.
-type GroupEvent struct {
-	Time string `json:"time"`
-	What string `json:"what"`
-}
-
 func (e *groupsExplain) run(ctx context.Context, s *session, args []string) error {
 	if e.tolerance <= 0 {
 		return cmdline.Usagef("--tolerance %v: want a time such as 40s", e.tolerance)
 	}
-	groups, failed, err := s.pickGroups(ctx, &e.selection, args)
-	if err != nil {
+	explained, err := s.admin.ExplainGroups(ctx, admin.ExplainGroupsRequest{
+		GroupSelection: s.groups(&e.selection, args), Tolerance: e.tolerance, SampleKeys: !e.noKeys,
+	})
+	if isFatal(err) {
 		return err
 	}
-	explained := []LagExplanation{}
-	for _, g := range groups {
-		one, err := e.explain(ctx, s, g)
-		if failed.add(err, "explain group %q", g.Group); err == nil {
-			explained = append(explained, one)
-		}
+	for _, g := range explained {
+		g.RewriteCommands(s.env.Suggest)
 	}
-	return s.finish(s.out.Write(explained, func() error {
+	return cmp.Or(s.out.Write(explained, func() error {
 		for i, g := range explained {
-			text := g.text(s.env)
+			text := explanationText(s.env, &g)
 			if i > 0 {
 				text = "\n" + text
 			}
@@ -78,38 +63,10 @@ func (e *groupsExplain) run(ctx context.Context, s *session, args []string) erro
 			}
 		}
 		return nil
-	}), failed)
+	}), err)
 }
 
-func (e *groupsExplain) explain(ctx context.Context, s *session, g *group) (LagExplanation, error) {
-	obs, err := s.observe(ctx, g)
-	if err != nil {
-		return LagExplanation{}, err
-	}
-	// Key samples and transactional IDs cost extra requests, so fetch them only if a first analysis needs them.
-	for _, f := range lag.Explain(&obs.Group, e.tolerance).Findings {
-		switch p := obs.partitions[f.Topic][f.Partition]; {
-		case f.Cause == lag.Skew && !e.noKeys:
-			s.sampleKeys(ctx, obs.topics[f.Topic], p)
-		case f.Cause == lag.OpenTransaction:
-			listed, _ := s.admin.ListTransactions(ctx, []int64{p.Producer}, nil) // After an error, the producer ID names the transaction.
-			for id := range listed {
-				p.TransactionalID = id
-			}
-		}
-	}
-	explained := LagExplanation{g.Group, lag.Explain(&obs.Group, e.tolerance), []GroupEvent{}}
-	for i := range explained.Findings {
-		f := &explained.Findings[i]
-		f.Hint, f.Command = s.env.SuggestIn(f.Hint), s.env.Suggest(f.Command)
-	}
-	for _, event := range slices.Backward(obs.Events) {
-		explained.Events = append(explained.Events, GroupEvent{human.Time(obs.at.Add(-event.Ago)), lag.Tell(event)})
-	}
-	return explained, nil
-}
-
-func (g *LagExplanation) text(env *cmdline.Env) string {
+func explanationText(env *cmdline.Env, g *admin.LagExplanation) string {
 	text := env.Bold(g.Group) + ": "
 	if len(g.Findings) == 0 {
 		return text + env.Good(g.Sentence)

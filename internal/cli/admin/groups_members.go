@@ -31,11 +31,11 @@ func (t *commandGroup) newGroupsMembers() *cobra.Command {
 type groupsMembers struct{ selection }
 
 func (m *groupsMembers) run(ctx context.Context, s *session, args []string) error {
-	groups, failed, err := s.pickGroups(ctx, &m.selection, args)
-	if err != nil {
+	groups, err := s.admin.ListGroupMembers(ctx, s.groups(&m.selection, args))
+	if isFatal(err) {
 		return err
 	}
-	return s.finish(s.out.Write(nonNil(groups), func() error {
+	return cmp.Or(s.out.Write(groups, func() error {
 		table := cmdline.NewTable(s.env, "~GROUP", "~MEMBER", "~CLIENT", "HOST", ">PARTITIONS", "~ASSIGNMENT")
 		for _, g := range groups {
 			for i := range g.Members {
@@ -44,7 +44,7 @@ func (m *groupsMembers) run(ctx context.Context, s *session, args []string) erro
 			}
 		}
 		return table.Write()
-	}), failed)
+	}), err)
 }
 
 func partitionCount(a client.Assignment) (n int) {

@@ -1,22 +1,16 @@
 package admin
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"context"
-	"fmt"
-	"io"
 	"os"
-	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/admin"
 )
 
 func (t *commandGroup) newGroupsReset() *cobra.Command {
@@ -94,299 +88,83 @@ func (r *groupsReset) readMode(cmd *cobra.Command, _ []string) error {
 	return nil
 }
 
-// MovedOffset is the planned or actual outcome of resetting one committed offset. Before is nil if the group had not
-// committed an offset.
-type MovedOffset struct {
-	Group     string  `json:"group"`
-	Topic     string  `json:"topic"`
-	Partition int32   `json:"partition"`
-	Before    *int64  `json:"committedOffsetBefore"`
-	Offset    int64   `json:"committedOffset"`
-	Lag       int64   `json:"lag"`
-	Status    string  `json:"status"`
-	Error     *string `json:"error,omitempty"`
-}
-
 func (r *groupsReset) run(ctx context.Context, s *session, args []string) error {
 	name := args[0]
-	g, err := s.findGroup(ctx, name)
+	req, err := r.request(s, name)
 	if err != nil {
 		return err
 	}
-	if err := s.checkResettable(ctx, g); err != nil {
-		return err
-	}
-	fetched, err := s.committed(ctx, g)
+	plan, err := s.admin.PlanResetOffsets(ctx, req)
 	if err != nil {
 		return err
 	}
-	rows, err := r.plan(ctx, s, name, fetched)
-	if err != nil {
-		return err
-	}
+	groupType := plan.Group.Type
+	rows := plan.Items
 	if r.dryRun {
-		return s.out.Write(rows, func() error { return s.movedTable(g, rows).WriteDone() })
+		return s.out.Write(rows, func() error { return s.movedTable(groupType, rows).WriteDone() })
 	}
 	if s.env.InIsTerminal() && s.env.ErrIsTerminal() && !s.out.JSON() {
-		if err := s.movedTable(g, rows).Write(); err != nil {
+		if err := s.movedTable(groupType, rows).Write(); err != nil {
 			return err
 		}
 	}
-	if err := r.confirm.Ask(ctx, "Move %s of group %s?", human.Count(len(rows), offsetNoun(g)), name); err != nil {
+	if err := r.confirm.Ask(ctx, "Move %s of group %s?", human.Count(len(rows), offsetNoun(groupType)), name); err != nil {
 		return err
 	}
-	failed, err := s.move(ctx, g, rows)
-	if err != nil {
+	err = s.admin.ResetOffsets(ctx, plan)
+	if isFatal(err) {
 		return err
 	}
-	return s.finish(s.out.Write(rows, func() error { return s.movedTable(g, rows).WriteDone() }), failed)
+	return cmp.Or(s.out.Write(rows, func() error { return s.movedTable(groupType, rows).WriteDone() }), err)
 }
 
-// findGroup returns the listed group with that name. If there is none, it returns a group of type groupType with an
-// empty state, which stands for the group that a reset would create.
-func (s *session) findGroup(ctx context.Context, name string) (*group, error) {
-	all, err := s.listGroups(ctx)
-	return cmp.Or(all[name], &group{Group: name, Type: s.groupType}), err
-}
-
-// checkResettable returns an error if the group has the wrong type or has members, which would not notice the new
-// offsets.
-func (s *session) checkResettable(ctx context.Context, g *group) error {
-	if err := s.checkType(g); err != nil || g.State == "" {
-		return err
+// request builds the request for the named group from the flags.
+func (r *groupsReset) request(s *session, name string) (req admin.ResetOffsetsRequest, err error) {
+	req = admin.ResetOffsetsRequest{Group: name, Type: s.groupType}
+	if req.Topics, err = admin.ParseTopicPartitions(r.topics); err != nil {
+		return req, err
 	}
-	if err := s.readMembers(ctx, g); err != nil {
-		return err
-	}
-	if len(g.Members) > 0 {
-		return fmt.Errorf("move the offsets of group %q: %w", g.Group, s.busy(g))
-	}
-	return nil
-}
-
-// errHasMembers returns the error for a group that must be empty but has members.
-func (s *session) busy(g *group) error {
-	return cmdline.WithHint(fmt.Errorf("it is %s with %s", g.State, human.Count(len(g.Members), "member")),
-		"stop its consumers first; 'moldau groups members %s' shows them and their hosts.\n"+"A member that stopped without leaving the group is removed after its session timeout", human.Word(g.Group))
-}
-
-// planOffsets computes the new offset of each partition.
-func (r *groupsReset) plan(ctx context.Context, s *session, name string, fetched kadm.OffsetResponses) ([]MovedOffset, error) {
-	given, err := r.given(ctx, s)
-	if err != nil {
-		return nil, err
-	}
-	wanted, err := r.wanted(ctx, s, name, fetched, given)
-	if err != nil {
-		return nil, err
-	}
-	topics := wanted.Topics()
-	logs, err := s.readOffsets(ctx, topics)
-	if err != nil {
-		return nil, err
-	}
-	var at kadm.ListedOffsets
-	if r.mode == toTime {
+	switch r.mode {
+	case toEarliest:
+		req.Target = admin.ToEarliest{}
+	case toLatest:
+		req.Target = admin.ToLatest{}
+	case toOffset:
+		req.Target = admin.ToOffset(r.offset)
+	case shiftBy:
+		req.Target = admin.ShiftBy(r.shift)
+	case toGroup:
+		req.Target = admin.ToGroup(r.group)
+	case toTime:
 		instant, err := human.ParseInstant(r.time, s.env.Now())
 		if err != nil {
-			return nil, cmdline.Usagef("--to-time: %w", err)
+			return req, cmdline.Usagef("--to-time: %w", err)
 		}
-		if at, err = s.admin.ListOffsetsAfterMilli(ctx, instant.UnixMilli(), topics...); ignorePartial(err) != nil {
-			return nil, err
-		}
-	}
-	rows := []MovedOffset{}
-	for _, topic := range wanted.Sorted() {
-		for _, p := range topic.Partitions {
-			start, end := listedOffset(logs.starts, topic.Topic, p), listedOffset(logs.ends, topic.Topic, p)
-			if start < 0 || end < 0 {
-				return nil, missingError{fmt.Sprintf("the log of %s-%d does not exist or has no leader: 'moldau topics describe %s' shows it", topic.Topic, p, topic.Topic)}
-			}
-			row := MovedOffset{Group: name, Topic: topic.Topic, Partition: p, Status: "would be moved"}
-			if o, ok := fetched.Lookup(topic.Topic, p); ok {
-				row.Before = knownOrNil(o.At)
-			}
-			switch r.mode {
-			case toEarliest:
-				row.Offset = start
-			case toLatest:
-				row.Offset = end
-			case toTime:
-				if row.Offset = listedOffset(at, topic.Topic, p); row.Offset < 0 {
-					return nil, fmt.Errorf("the cluster does not report the offset of %s-%d at %s", topic.Topic, p, r.time)
-				}
-			case toGroup, fromFile:
-				row.Offset = given[topic.Topic][p]
-			case shiftBy:
-				if row.Before == nil {
-					return nil, cmdline.Usagef("--shift-by: group %s has committed nothing for %s-%d", name, topic.Topic, p)
-				}
-				row.Offset = *row.Before + r.shift
-			case toOffset:
-				row.Offset = r.offset
-			}
-			row.Offset = min(max(row.Offset, start), end)
-			row.Lag = end - row.Offset
-			rows = append(rows, row)
-		}
-	}
-	return rows, nil
-}
-
-// given are the offsets that a file or another group says; nil if neither does.
-func (r *groupsReset) given(ctx context.Context, s *session) (map[string]map[int32]int64, error) {
-	switch {
-	case r.mode == toGroup:
-		other, err := s.findGroup(ctx, r.group)
+		req.Target = admin.ToTime(instant)
+	case fromFile:
+		offsets, err := r.readFile(s)
 		if err != nil {
-			return nil, err
+			return req, err
 		}
-		fetched, err := s.committed(ctx, other)
-		if err != nil {
-			return nil, err
-		}
-		if err := fetched.Error(); err != nil {
-			return nil, fmt.Errorf("offsets of group %q: %w", r.group, err)
-		}
-		given := map[string]map[int32]int64{}
-		fetched.KeepFunc(func(o kadm.OffsetResponse) bool { return o.At >= 0 })
-		fetched.Each(func(o kadm.OffsetResponse) { setOffset(given, o.Topic, o.Partition, o.At) })
-		if len(given) == 0 {
-			return nil, missingError{fmt.Sprintf("group %q has committed nothing", r.group)}
-		}
-		return given, nil
-	case r.mode == fromFile && r.file == "-":
-		return ParseOffsets("standard input", s.env.In)
-	case r.mode == fromFile:
-		text, err := os.ReadFile(r.file)
-		if err != nil {
-			return nil, cmdline.AsUsage(fmt.Errorf("--from-file: %w", err))
-		}
-		return ParseOffsets(r.file, bytes.NewReader(text))
-	default:
-		return nil, nil
+		req.Target = admin.ToOffsets(offsets)
 	}
+	return req, nil
 }
 
-func setOffset(given map[string]map[int32]int64, topic string, partition int32, offset int64) {
-	if given[topic] == nil {
-		given[topic] = map[int32]int64{}
+// readFile reads the offsets of --from-file.
+func (r *groupsReset) readFile(s *session) (map[string]map[int32]int64, error) {
+	if r.file == "-" {
+		return admin.ParseOffsets("standard input", s.env.In)
 	}
-	given[topic][partition] = offset
-}
-
-// ParseOffsets parses lines of the form topic,partition,offset into offsets by topic and partition. It skips empty
-// lines and lines that start with "#". name identifies the input in errors.
-func ParseOffsets(name string, r io.Reader) (map[string]map[int32]int64, error) {
-	given := map[string]map[int32]int64{}
-	lines := bufio.NewScanner(r)
-	for n := 1; lines.Scan(); n++ {
-		line := strings.TrimSpace(lines.Text())
-		if line == "" || strings.HasPrefix(line, "#") {
-			continue
-		}
-		fields := strings.Split(line, ",")
-		if len(fields) != 3 {
-			return nil, cmdline.Usagef("%s:%d: want topic,partition,offset", name, n)
-		}
-		partition, err := strconv.ParseInt(strings.TrimSpace(fields[1]), 10, 32)
-		if err != nil || partition < 0 {
-			return nil, cmdline.Usagef("%s:%d: %q is not a partition", name, n, fields[1])
-		}
-		at, err := strconv.ParseInt(strings.TrimSpace(fields[2]), 10, 64)
-		if err != nil || at < 0 {
-			return nil, cmdline.Usagef("%s:%d: %q is not an offset", name, n, fields[2])
-		}
-		setOffset(given, strings.TrimSpace(fields[0]), int32(partition), at)
-	}
-	if err := lines.Err(); err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
-	}
-	if len(given) == 0 {
-		return nil, cmdline.Usagef("%s holds no offsets", name)
-	}
-	return given, nil
-}
-
-// partitionsToReset returns the partitions of explicit if that is not nil, restricted to the request's topics.
-// Otherwise it returns the request's topics or, if there are none, the partitions with committed offsets.
-func (r *groupsReset) wanted(ctx context.Context, s *session, name string, fetched kadm.OffsetResponses, given map[string]map[int32]int64) (kadm.TopicsSet, error) {
-	named, err := ParseTopicPartitions(r.topics)
+	text, err := os.ReadFile(r.file)
 	if err != nil {
-		return nil, err
+		return nil, cmdline.Usagef("--from-file: %w", err)
 	}
-	details, err := s.admin.ListTopicsWithInternal(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for topic, partitions := range named {
-		d, ok := details[topic]
-		if !ok {
-			return nil, unknownName("topic", topic, details.Names())
-		}
-		for _, p := range partitions {
-			if _, ok := d.Partitions[p]; !ok {
-				return nil, missingError{fmt.Sprintf("topic %q has no partition %d", topic, p)}
-			}
-		}
-	}
-	wanted := kadm.TopicsSet{}
-	add := func(topic string, p int32) {
-		if partitions, ok := named[topic]; len(named) == 0 || ok && (partitions == nil || slices.Contains(partitions, p)) {
-			wanted.Add(topic, p)
-		}
-	}
-	switch {
-	case given != nil:
-		for topic, partitions := range given {
-			for p := range partitions {
-				add(topic, p)
-			}
-		}
-	case len(named) > 0:
-		for topic := range named {
-			for p := range details[topic].Partitions {
-				add(topic, p)
-			}
-		}
-	default:
-		fetched.Each(func(o kadm.OffsetResponse) { add(o.Topic, o.Partition) })
-	}
-	if len(wanted) == 0 {
-		return nil, cmdline.WithHint(missingError{fmt.Sprintf("group %q has committed nothing that could be moved", name)}, "name topics with -t")
-	}
-	return wanted, nil
+	return admin.ParseOffsets(r.file, bytes.NewReader(text))
 }
 
-// move commits the new offsets.
-func (s *session) move(ctx context.Context, g *group, rows []MovedOffset) (failures, error) {
-	offsets := kadm.Offsets{}
-	for _, r := range rows {
-		offsets.Add(kadm.Offset{Topic: r.Topic, Partition: r.Partition, At: r.Offset, LeaderEpoch: -1})
-	}
-	var errs partitionErrors
-	err := s.retryCoordinator(ctx, func() (err error) {
-		errs, err = s.setOffsets(ctx, g, offsets)
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("move the offsets of group %q: %w", g.Group, err)
-	}
-	var failed failures
-	for i := range rows {
-		r := &rows[i]
-		r.Status = "moved"
-		if err := errs[r.Topic][r.Partition]; err != nil {
-			err = cmdline.KafkaError(err, "")
-			r.Status, r.Error = StatusFailed, errorText(err)
-			failed.add(err, "move the offset of %s-%d", r.Topic, r.Partition)
-		}
-	}
-	return failed, nil
-}
-
-func (s *session) movedTable(g *group, rows []MovedOffset) *cmdline.Table {
-	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", offsetColumn(g), ">NEW", ">LAG", "STATUS")
+func (s *session) movedTable(groupType string, rows []admin.MovedOffset) *cmdline.Table {
+	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", offsetColumn(groupType), ">NEW", ">LAG", "STATUS")
 	for _, r := range rows {
 		table.Row(r.Topic, r.Partition, number(r.Before), r.Offset, r.Lag, s.status(r.Status))
 	}

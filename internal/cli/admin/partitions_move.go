@@ -1,22 +1,19 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 
 	"moldau.dev/moldau/internal/base/human"
-	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/cli/cmdline"
-	"moldau.dev/moldau/internal/client/placement"
+	"moldau.dev/moldau/internal/client/admin"
 )
 
 func (t *commandGroup) newPartitionsMove() *cobra.Command {
@@ -74,101 +71,25 @@ func (m *partitionsMove) check(cmd *cobra.Command, args []string) error {
 }
 
 func (m *partitionsMove) run(ctx context.Context, s *session, args []string) error {
-	details, movable, err := s.pickPartitions(ctx, &m.partitionSelection, args)
-	if err != nil {
-		return err
-	}
-	c, err := s.placementCluster(ctx, details, movable)
-	if err != nil {
-		return err
-	}
+	req := admin.MoveRequest{PartitionSelection: m.partitionsOf(args), From: m.from, To: m.to, Replicas: m.replicas}
 	if m.file != "" {
-		planned, err := s.readPlan(m.file, c)
-		if err != nil {
+		var err error
+		if req.Assignments, err = s.readPlan(m.file); err != nil {
 			return err
 		}
-		return m.carryOut(ctx, s, planned, details)
 	}
-	if err := errors.Join(checkBrokers(c, m.from, false), checkBrokers(c, m.to, true)); err != nil {
-		return err
+	plan, err := s.admin.PlanMove(ctx, req)
+	if m.file != "" && (errors.Is(err, admin.ErrInvalidRequest) || errors.Is(err, admin.ErrNotFound)) {
+		return fmt.Errorf("--plan %s: %w", m.file, err)
 	}
-	for i := range c.Brokers {
-		b := &c.Brokers[i]
-		b.Leaves = slices.Contains(m.from, b.ID) || len(m.to) > 0 && !slices.Contains(m.to, b.ID)
-	}
-	changes, err := placement.Move(*c, m.replicas)
 	if err != nil {
 		return err
 	}
-	return m.carryOut(ctx, s, plannedMoves(changes), details)
-}
-
-// ReassignmentPlan is a plan for moving partitions. Its JSON is the format of kafka-reassign-partitions, which ignores
-// the additional fields.
-type ReassignmentPlan struct {
-	Version    int           `json:"version"`
-	Partitions []PlannedMove `json:"partitions"`
-}
-
-// PlannedMove is the planned or actual outcome of moving one partition.
-type PlannedMove struct {
-	Topic     string  `json:"topic"`
-	Partition int32   `json:"partition"`
-	Replicas  []int32 `json:"replicas"`
-	// LogDirs is empty, or has one directory for each entry of Replicas.
-	LogDirs  []string `json:"log_dirs,omitempty"`
-	Previous []int32  `json:"previousReplicas,omitempty"`
-	// CopyBytes is the amount of data that the move copies, or nil if it is unknown.
-	CopyBytes *int64  `json:"copyBytes,omitempty"`
-	Status    string  `json:"status,omitempty"`
-	Error     *string `json:"error,omitempty"`
-
-	logDirMoves []Reassignment
-}
-
-func plannedMoves(changes []placement.Change) (planned []PlannedMove) {
-	for _, c := range changes {
-		planned = append(planned, PlannedMove{Topic: c.Topic, Partition: c.ID, Replicas: c.To, Previous: c.From})
-	}
-	return planned
-}
-
-func (p *PlannedMove) reassigns() bool { return !slices.Equal(p.Previous, p.Replicas) }
-
-func (p *PlannedMove) added() []int32 {
-	c := placement.Change{From: p.Previous, To: p.Replicas}
-	return c.Added()
-}
-
-// Copies returns how many copies of the partition's log the move makes.
-func (p *PlannedMove) Copies() int {
-	n := len(p.added())
-	for _, m := range p.logDirMoves {
-		if m.LogDir.From != "" && m.LogDir.From != m.LogDir.To {
-			n++
-		}
-	}
-	return n
-}
-
-// Destination formats the target replicas, each with its log directory if the plan names one.
-func (p *PlannedMove) Destination() string {
-	all := make([]string, len(p.Replicas))
-	for i, broker := range p.Replicas {
-		if all[i] = human.Number(broker); len(p.LogDirs) > 0 && p.LogDirs[i] != AnyLogDir {
-			all[i] = inLogDir(broker, p.LogDirs[i])
-		}
-	}
-	return strings.Join(all, ",")
-}
-
-func (p *PlannedMove) fail(err error, failed *failures) {
-	p.Status, p.Error = StatusFailed, errorText(err)
-	failed.add(err, "move %s-%d", p.Topic, p.Partition)
+	return m.execute(ctx, s, plan)
 }
 
 // readPlan reads a reassignment plan from a file, or from standard input if name is "-".
-func (s *session) readPlan(name string, c *placement.Cluster) ([]PlannedMove, error) {
+func (s *session) readPlan(name string) ([]admin.PlannedMove, error) {
 	in := s.env.In
 	if name != "-" {
 		file, err := os.Open(name)
@@ -178,27 +99,11 @@ func (s *session) readPlan(name string, c *placement.Cluster) ([]PlannedMove, er
 		defer func() { _ = file.Close() }() // The file was only read, so an error is harmless.
 		in = file
 	}
-	var plan ReassignmentPlan
+	var plan admin.ReassignmentPlan
 	if err := json.NewDecoder(io.LimitReader(in, maxPlanBytes)).Decode(&plan); err != nil {
 		return nil, cmdline.Usagef(`--plan %s: want JSON such as {"version":1,"partitions":[{"topic":"orders","partition":0,"replicas":[1,2,3]}]}: %w`, name, err)
 	}
-	var planned []PlannedMove
-	for _, p := range plan.Partitions {
-		i := slices.IndexFunc(c.Partitions, func(existing placement.Partition) bool {
-			return existing.Topic == p.Topic && existing.ID == p.Partition
-		})
-		if i < 0 {
-			return nil, fmt.Errorf("--plan %s: there is no partition %s-%d", name, p.Topic, p.Partition)
-		}
-		if len(p.Replicas) == 0 {
-			return nil, cmdline.Usagef("--plan %s: %s-%d has no replicas", name, p.Topic, p.Partition)
-		}
-		if len(p.LogDirs) > 0 && len(p.LogDirs) != len(p.Replicas) {
-			return nil, cmdline.Usagef(`--plan %s: %s-%d needs as many log_dirs as replicas; "any" lets the broker choose`, name, p.Topic, p.Partition)
-		}
-		planned = append(planned, PlannedMove{Topic: p.Topic, Partition: p.Partition, Replicas: p.Replicas, LogDirs: p.LogDirs, Previous: c.Partitions[i].Replicas})
-	}
-	return planned, nil
+	return append([]admin.PlannedMove{}, plan.Partitions...), nil
 }
 
 // maxPlanBytes limits the size of a plan file. It is enough for a million partitions.
@@ -226,15 +131,11 @@ type partitionsBalance struct {
 }
 
 func (b *partitionsBalance) run(ctx context.Context, s *session, args []string) error {
-	details, movable, err := s.pickPartitions(ctx, &b.partitionSelection, args)
+	plan, err := s.admin.PlanBalance(ctx, b.partitionsOf(args))
 	if err != nil {
 		return err
 	}
-	c, err := s.placementCluster(ctx, details, movable)
-	if err != nil {
-		return err
-	}
-	return b.carryOut(ctx, s, plannedMoves(placement.Balance(*c)), details)
+	return b.execute(ctx, s, plan)
 }
 
 // moveFlags holds the flags that control how a reassignment plan is executed.
@@ -252,165 +153,35 @@ func (r *moveFlags) addPlanFlags(env *cmdline.Env, cmd *cobra.Command) {
 	r.confirm = cmdline.NewConfirmation(env, cmd)
 }
 
-func (r *moveFlags) carryOut(ctx context.Context, s *session, planned []PlannedMove, details kadm.TopicDetails) error {
-	plan := ReassignmentPlan{Version: 1, Partitions: []PlannedMove{}}
-	logs := s.readReplicaLogs(ctx)
-	copies, bytes := 0, int64(0)
-	for _, p := range planned {
-		if err := logs.check(&p); err != nil {
-			return err
-		}
-		if p.Status, p.logDirMoves = "would move", logs.movesFor(&p); !p.reassigns() && len(p.logDirMoves) == 0 {
-			continue
-		}
-		if log, known := logs.current[replicaKey{p.Topic, p.Partition, details[p.Topic].Partitions[p.Partition].Leader}]; known {
-			p.CopyBytes = new(log.Size * int64(p.Copies()))
-			bytes += *p.CopyBytes
-		}
-		copies += p.Copies()
-		plan.Partitions = append(plan.Partitions, p)
-	}
+// execute shows the plan, prompts for confirmation, and moves the partitions.
+func (r *moveFlags) execute(ctx context.Context, s *session, plan *admin.ReassignmentPlan) error {
+
 	if len(plan.Partitions) == 0 || r.dryRun {
 		return s.writePlan(plan)
 	}
-	question := fmt.Sprintf("Move %s of %s (%s)?", human.Count(copies, "replica"), human.Count(len(plan.Partitions), "partition"), human.Bytes(bytes))
+	copies := 0
+	bytes := int64(0)
+	for _, p := range plan.Partitions {
+		copies += p.Copies()
+		bytes += max(0, orUnknown(p.CopyBytes))
+	}
+	prompt := fmt.Sprintf("Move %s of %s (%s)?", human.Count(copies, "replica"), human.Count(len(plan.Partitions), "partition"), human.Bytes(bytes))
 	if s.env.ErrIsTerminal() && !s.out.JSON() && s.env.InIsTerminal() { // Show the plan before the confirmation prompt.
 		if err := s.writePlan(plan); err != nil {
 			return err
 		}
 	}
-	if err := r.confirm.Ask(ctx, "%s", question); err != nil {
+	if err := r.confirm.Ask(ctx, "%s", prompt); err != nil {
 		return err
 	}
-	failed, err := r.moveThrottled(ctx, s, &plan)
-	if err != nil {
+	err := s.admin.MovePartitions(ctx, plan, admin.MoveOptions{Throttle: int64(r.throttle), NoWait: r.noWait})
+	if isFatal(err) {
 		return err
 	}
-	return s.finish(s.writePlan(plan), failed)
+	return cmp.Or(s.writePlan(plan), err)
 }
 
-// moveThrottled runs move under the requested throttle. The throttle also applies to moves that are already in
-// progress.
-func (r *moveFlags) moveThrottled(ctx context.Context, s *session, plan *ReassignmentPlan) (failures, error) {
-	if r.throttle == 0 {
-		return r.move(ctx, s, plan)
-	}
-	moves, err := s.readMoves(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for _, p := range plan.Partitions {
-		moves = append(moves, Reassignment{Topic: p.Topic, Partition: p.Partition, Replicas: slices.Concat(p.Previous, p.added()), Adding: p.added()})
-		moves = append(moves, p.logDirMoves...)
-	}
-	var failed failures
-	if err = s.setThrottles(ctx, moves, r.throttle); err == nil {
-		failed, err = r.move(ctx, s, plan)
-	}
-	if err != nil || r.noWait {
-		s.env.Notef("the throttle stays: when the move is complete, remove it with 'moldau partitions throttle off'")
-		return failed, err
-	}
-	failed.add(s.removeThrottles(ctx, moves), "remove the throttles")
-	return failed, nil
-}
-
-// startMoves starts the moves of the plan, and returns the partitions whose move has started.
-func (s *session) startMoves(ctx context.Context, plan *ReassignmentPlan) (moving map[replicaKey]bool, failed failures, err error) {
-	var req kadm.AlterPartitionAssignmentsReq
-	for _, p := range plan.Partitions {
-		if p.reassigns() {
-			s.preferLogDirs(ctx, &p)
-			req.Assign(p.Topic, p.Partition, p.Replicas)
-		}
-	}
-	responses, err := s.admin.AlterPartitionAssignments(ctx, req)
-	if err != nil {
-		return nil, nil, err
-	}
-	moving = map[replicaKey]bool{}
-	for i := range plan.Partitions {
-		p := &plan.Partitions[i]
-		if got := responses[p.Topic][p.Partition]; got.Err != nil {
-			p.fail(cmdline.KafkaError(got.Err, got.ErrMessage), &failed)
-			continue
-		}
-		p.Status, moving[replicaKey{topic: p.Topic, partition: p.Partition}] = "moving", true
-		if err := s.startLogDirMoves(ctx, p); err != nil {
-			p.fail(err, &failed)
-		}
-	}
-	return moving, failed, nil
-}
-
-// move starts the moves. Unless req.NoWait is set, it waits for them and then elects the preferred leaders.
-func (r *moveFlags) move(ctx context.Context, s *session, plan *ReassignmentPlan) (failures, error) {
-	moving, failed, err := s.startMoves(ctx, plan)
-	if err != nil || r.noWait {
-		return failed, err
-	}
-	read := s.readReassignments // This is cheaper than readMoves, which also describes all log directories.
-	if slices.ContainsFunc(plan.Partitions, func(p PlannedMove) bool { return len(p.logDirMoves) > 0 }) {
-		read = s.readMoves
-	}
-	if err := s.awaitMoved(ctx, moving, read); err != nil {
-		return nil, err
-	}
-	lead, logs := kadm.TopicsSet{}, s.readReplicaLogs(ctx)
-	for i := range plan.Partitions {
-		p := &plan.Partitions[i]
-		switch left := logs.movesFor(p); {
-		case p.Status == StatusFailed:
-		case len(left) > 0:
-			p.fail(fmt.Errorf("the replica is not in %s: the log of broker %d has the reason", left[0].LogDir.To, left[0].LogDir.Broker), &failed)
-		default:
-			if p.Status = "moved"; p.reassigns() {
-				lead.Add(p.Topic, p.Partition)
-			}
-		}
-	}
-	if len(lead) == 0 {
-		return failed, nil
-	}
-	// A reassignment keeps the old leader if that broker still has a replica, so elect the preferred leader explicitly.
-	errs, err := s.electLeaders(ctx, kadm.ElectPreferredReplica, lead)
-	for at, err := range errs {
-		failed.add(err, "elect the leader of %s-%d", at.topic, at.partition)
-	}
-	return failed, err
-}
-
-// awaitMoved waits until none of the given partitions is moving.
-func (s *session) awaitMoved(ctx context.Context, moving map[replicaKey]bool, read func(context.Context) ([]Reassignment, error)) error {
-	progress := s.env.NewProgress()
-	defer progress.Done()
-	for {
-		all, err := read(ctx)
-		if err == nil {
-			all = slices.DeleteFunc(all, func(r Reassignment) bool { return !moving[replicaKey{topic: r.Topic, partition: r.Partition}] })
-			if len(all) == 0 {
-				return nil
-			}
-			if s.env.ErrIsTerminal() {
-				s.addSizes(ctx, all)
-				copied, size, left := int64(0), int64(0), map[replicaKey]bool{}
-				for _, r := range all {
-					left[replicaKey{topic: r.Topic, partition: r.Partition}] = true
-					copied, size = copied+max(0, orUnknown(r.CopiedBytes)), size+max(0, orUnknown(r.SizeBytes))
-				}
-				progress.Update("%d of %s moved, %s of %s still to copy", len(moving)-len(left), human.Count(len(moving), "partition"), human.Bytes(size-copied), human.Bytes(size))
-			}
-			err = pause.For(ctx, 2*pollInterval)
-		}
-		if err != nil {
-			progress.Done()
-			s.env.Notef("the cluster continues to move %s: 'moldau partitions status' shows the progress, 'moldau partitions cancel' stops it", human.Count(len(moving), "partition"))
-			return err
-		}
-	}
-}
-
-func (s *session) writePlan(plan ReassignmentPlan) error {
+func (s *session) writePlan(plan *admin.ReassignmentPlan) error {
 	return s.out.Write(plan, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", "FROM", "TO", ">COPY", "STATUS")
 		for _, p := range plan.Partitions {

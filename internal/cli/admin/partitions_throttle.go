@@ -2,26 +2,11 @@ package admin
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
-)
-
-// The configuration keys that make up a replication throttle (KIP-73, KIP-113).
-const (
-	leaderReplicasKey   = "leader.replication.throttled.replicas"
-	followerReplicasKey = "follower.replication.throttled.replicas"
-	leaderRateKey       = "leader.replication.throttled.rate"
-	followerRateKey     = "follower.replication.throttled.rate"
-	logDirsRateKey      = "replica.alter.log.dirs.io.max.bytes.per.second"
 )
 
 func (t *commandGroup) newPartitionsThrottle() *cobra.Command {
@@ -42,133 +27,11 @@ func (t *commandGroup) newPartitionsThrottle() *cobra.Command {
 	}
 }
 
-// changeThrottle throttles all that moves; a rate of 0 removes all throttles.
+// changeThrottle sets the throttle of all moves in progress, and prints the moves. A rate of 0 removes all throttles.
 func (s *session) changeThrottle(ctx context.Context, rate human.Size) error {
-	moves, err := s.readMoves(ctx)
-	switch {
-	case err != nil:
-	case rate == 0:
-		err = s.removeAllThrottles(ctx)
-	case len(moves) == 0:
-		err = cmdline.WithHint(errors.New("no partition is moving"), "'moldau partitions move --throttle' throttles from the start")
-	default:
-		err = s.setThrottles(ctx, moves, rate)
-	}
+	moves, err := s.admin.SetThrottle(ctx, int64(rate))
 	if err != nil {
 		return err
 	}
-	return s.writeMoves(ctx, moves)
-}
-
-// throttles holds throttle configurations by resource and key. Each value is a list.
-type throttles map[ConfigResource]map[string][]string
-
-func (t throttles) add(r ConfigResource, key, value string) {
-	if t[r] == nil {
-		t[r] = map[string][]string{}
-	}
-	if !slices.Contains(t[r][key], value) {
-		t[r][key] = append(t[r][key], value)
-	}
-}
-
-func brokerResource(id int32) ConfigResource {
-	return ConfigResource{kmsg.ConfigResourceTypeBroker, human.Number(id)}
-}
-
-// throttlesOf returns the throttles that kafka-reassign-partitions would set for these moves. Every existing replica is
-// throttled as a leader, because it may become one, and the new replicas are throttled as followers.
-func throttlesOf(moves []Reassignment, rate human.Size) throttles {
-	t := throttles{}
-	for _, m := range moves {
-		if m.LogDir != nil {
-			t.add(brokerResource(m.LogDir.Broker), logDirsRateKey, human.Number(rate))
-		}
-		if len(m.Adding) == 0 {
-			continue
-		}
-		for _, broker := range m.Replicas {
-			key := leaderReplicasKey
-			if slices.Contains(m.Adding, broker) {
-				key = followerReplicasKey
-			}
-			t.add(ConfigResource{kmsg.ConfigResourceTypeTopic, m.Topic}, key, fmt.Sprintf("%d:%d", m.Partition, broker))
-			t.add(brokerResource(broker), leaderRateKey, human.Number(rate))
-			t.add(brokerResource(broker), followerRateKey, human.Number(rate))
-		}
-	}
-	return t
-}
-
-func (s *session) setThrottles(ctx context.Context, moves []Reassignment, rate human.Size) error {
-	return s.alterThrottles(ctx, kmsg.IncrementalAlterConfigOpSet, throttlesOf(moves, rate))
-}
-
-// removeThrottles removes the throttles of finished moves, except for keys that other moves in progress still need.
-func (s *session) removeThrottles(ctx context.Context, finished []Reassignment) error {
-	others, err := s.readMoves(ctx)
-	if err != nil {
-		return err
-	}
-	t := throttlesOf(finished, 0)
-	for r, keys := range throttlesOf(others, 0) {
-		for key := range keys {
-			delete(t[r], key)
-		}
-	}
-	return s.alterThrottles(ctx, kmsg.IncrementalAlterConfigOpDelete, t)
-}
-
-func (s *session) removeAllThrottles(ctx context.Context) error {
-	metadata, err := s.admin.Metadata(ctx)
-	if err != nil {
-		return err
-	}
-	t := throttles{}
-	for name := range metadata.Topics {
-		t[ConfigResource{kmsg.ConfigResourceTypeTopic, name}] = map[string][]string{leaderReplicasKey: nil, followerReplicasKey: nil}
-	}
-	rates := map[string][]string{leaderRateKey: nil, followerRateKey: nil, logDirsRateKey: nil}
-	for _, b := range metadata.Brokers {
-		t[brokerResource(b.NodeID)] = rates
-	}
-	metadata.Topics.EachPartition(func(p kadm.PartitionDetail) { // The metadata omits brokers that are down, so also take brokers from the replica lists.
-		for _, broker := range p.Replicas {
-			t[brokerResource(broker)] = rates
-		}
-	})
-	return s.alterThrottles(ctx, kmsg.IncrementalAlterConfigOpDelete, t)
-}
-
-// alterThrottles sets or deletes throttles. It skips brokers that are down, because a broker's configuration can be
-// changed only through that broker.
-func (s *session) alterThrottles(ctx context.Context, op kmsg.IncrementalAlterConfigOp, t throttles) error {
-	metadata, err := s.admin.BrokerMetadata(ctx)
-	if err != nil {
-		return err
-	}
-	changes := map[ConfigResource][]ConfigChange{}
-	for r, keys := range t {
-		if r.Type == kmsg.ConfigResourceTypeBroker && !slices.ContainsFunc(metadata.Brokers.NodeIDs(), func(id int32) bool { return brokerResource(id) == r }) {
-			if len(keys) > 0 {
-				s.env.Notef("%v is down and keeps its throttle: 'moldau partitions throttle' changes it when the broker is back", r)
-			}
-			continue
-		}
-		for key, values := range keys {
-			c := ConfigChange{Key: key, Op: op}
-			if op == kmsg.IncrementalAlterConfigOpSet {
-				c.Value = new(strings.Join(values, ","))
-			}
-			changes[r] = append(changes[r], c)
-		}
-	}
-	if len(changes) == 0 {
-		return nil
-	}
-	failed, err := s.alterConfigs(ctx, false, changes)
-	for r, alterErr := range failed {
-		err = errors.Join(err, fmt.Errorf("the throttle of %v: %w", r, alterErr))
-	}
-	return err
+	return s.writeMoves(moves)
 }

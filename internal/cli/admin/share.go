@@ -1,11 +1,9 @@
 package admin
 
 import (
-	"context"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client"
@@ -46,50 +44,13 @@ var shareHelp = map[string]struct{ short, more string }{
 }
 
 // offsetNoun returns the term for the position of a group of that type in a partition.
-func offsetNoun(g *group) string {
-	if g.Type == client.ShareGroup {
+func offsetNoun(groupType string) string {
+	if groupType == client.ShareGroup {
 		return "start offset"
 	}
 	return "committed offset"
 }
 
-func offsetColumn(g *group) string {
-	return ">" + strings.ToUpper(strings.TrimSuffix(offsetNoun(g), " offset"))
-}
-
-// partitionErrors holds errors by topic and partition. Successful partitions have a nil error.
-type partitionErrors map[string]map[int32]error
-
-func (e partitionErrors) set(topic string, partition int32, err error) {
-	if e[topic] == nil {
-		e[topic] = map[int32]error{}
-	}
-	e[topic][partition] = err
-}
-
-// setOffsets sets the offsets of a group, using the request for the group's type.
-func (s *session) setOffsets(ctx context.Context, g *group, offsets kadm.Offsets) (partitionErrors, error) {
-	if g.Type == client.ShareGroup {
-		errs, err := s.admin.AlterShareGroupOffsets(ctx, g.Group, offsets)
-		return partitionErrors(errs), err
-	}
-	responses, err := s.admin.CommitOffsets(ctx, g.Group, offsets)
-	if err != nil {
-		return nil, err
-	}
-	errs := partitionErrors{}
-	responses.Each(func(o kadm.OffsetResponse) { errs.set(o.Topic, o.Partition, o.Err) })
-	return errs, onlyIf(isCoordinatorError, responses.Error())
-}
-
-// deleteOffsets deletes the offsets of a group, using the request for the group's type.
-func (s *session) deleteOffsets(ctx context.Context, g *group, set kadm.TopicsSet) (partitionErrors, error) {
-	if g.Type != client.ShareGroup {
-		errs, err := s.admin.DeleteOffsets(ctx, g.Group, set)
-		return partitionErrors(errs), err
-	}
-	byTopic, err := s.admin.DeleteShareGroupOffsets(ctx, g.Group, set.Topics()...)
-	errs := partitionErrors{}
-	set.Each(func(topic string, partition int32) { errs.set(topic, partition, byTopic[topic]) })
-	return errs, err
+func offsetColumn(groupType string) string {
+	return ">" + strings.ToUpper(strings.TrimSuffix(offsetNoun(groupType), " offset"))
 }

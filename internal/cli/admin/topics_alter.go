@@ -1,14 +1,14 @@
 package admin
 
 import (
+	"cmp"
 	"context"
-	"maps"
-	"slices"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/admin"
 )
 
 // alterFlags holds the flags that describe configuration changes.
@@ -17,22 +17,22 @@ type alterFlags struct {
 	dryRun                           bool
 }
 
-func (a *alterFlags) changes() ([]ConfigChange, error) {
-	var changes []ConfigChange
+func (a *alterFlags) changes() ([]admin.ConfigChange, error) {
+	var changes []admin.ConfigChange
 	for _, kind := range []struct {
 		pairs []string
 		op    kmsg.IncrementalAlterConfigOp
 	}{{a.set, kmsg.IncrementalAlterConfigOpSet}, {a.appended, kmsg.IncrementalAlterConfigOpAppend}, {a.subtracted, kmsg.IncrementalAlterConfigOpSubtract}} {
-		values, err := keyValues(kind.pairs)
+		configs, err := admin.ParseConfigs(kind.pairs)
 		if err != nil {
 			return nil, err
 		}
-		for _, key := range slices.Sorted(maps.Keys(values)) {
-			changes = append(changes, ConfigChange{key, kind.op, values[key]})
+		for _, c := range configs {
+			changes = append(changes, admin.ConfigChange{Key: c.Key, Op: kind.op, Value: c.Value})
 		}
 	}
 	for _, key := range a.unset {
-		changes = append(changes, ConfigChange{key, kmsg.IncrementalAlterConfigOpDelete, nil})
+		changes = append(changes, admin.ConfigChange{Key: key, Op: kmsg.IncrementalAlterConfigOpDelete})
 	}
 	return changes, nil
 }
@@ -65,7 +65,7 @@ default. 'moldau configs describe topic NAME --all --doc' explains all of them.`
 		t.env.CompleteFlag(cmd, flag, t.completeTopicConfig)
 	}
 	t.env.CompleteFlag(cmd, "unset", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
-		return cmdline.CompleteKeys(ConfigKeys(kmsg.ConfigResourceTypeTopic), ""), cobra.ShellCompDirectiveNoFileComp
+		return cmdline.CompleteKeys(admin.ConfigKeys(kmsg.ConfigResourceTypeTopic), ""), cobra.ShellCompDirectiveNoFileComp
 	})
 	return cmd
 }
@@ -83,52 +83,17 @@ func (a *topicsAlter) run(ctx context.Context, s *session, args []string) error 
 	if len(changes) == 0 {
 		return cmdline.Usagef("nothing to change: -c key=value sets a configuration, --unset key unsets it")
 	}
-	names, failed, _, err := s.pickTopics(ctx, &a.selection, args)
-	if err != nil {
+	return s.writeAltered(s.admin.AlterTopicConfigs(ctx, admin.AlterTopicConfigsRequest{
+		Selection: a.of(args), Changes: changes, DryRun: a.dryRun,
+	}))
+}
+
+// writeAltered prints the outcome of changing configurations, and returns the error of the operation.
+func (s *session) writeAltered(results []admin.AlteredConfigs, err error) error {
+	if isFatal(err) {
 		return err
 	}
-	resources := make([]ConfigResource, len(names))
-	for i, name := range names {
-		resources[i] = ConfigResource{kmsg.ConfigResourceTypeTopic, name}
-	}
-	return s.alterAll(ctx, a.dryRun, changes, resources, failed)
-}
-
-// AlteredConfigs is the outcome of changing the configuration of one resource.
-type AlteredConfigs struct {
-	Kind    string   `json:"kind"`
-	Name    string   `json:"name"`
-	Changes []string `json:"changes"`
-	Status  string   `json:"status"`
-	Error   *string  `json:"error,omitempty"`
-}
-
-// alterAll applies the same changes to each resource. It reports its own failures together with the earlier ones in
-// failed.
-func (s *session) alterAll(ctx context.Context, dryRun bool, changes []ConfigChange, resources []ConfigResource, failed failures) error {
-	results := []AlteredConfigs{}
-	if len(resources) > 0 {
-		rejected, err := s.alter(ctx, dryRun, changes, resources...)
-		if err != nil {
-			return err
-		}
-		var texts []string
-		for _, c := range changes {
-			texts = append(texts, c.String())
-		}
-		for _, r := range resources {
-			result := AlteredConfigs{Kind: kindNames[r.Type], Name: displayName(r), Changes: texts, Status: "altered"}
-			if dryRun {
-				result.Status = "would be altered"
-			}
-			if err := rejected[r]; err != nil {
-				result.Status, result.Error = StatusFailed, errorText(err)
-				failed.add(err, "alter %v", r)
-			}
-			results = append(results, result)
-		}
-	}
-	return s.finish(s.out.Write(results, func() error {
+	return cmp.Or(s.out.Write(results, func() error {
 		table := cmdline.NewTable(s.env, "KIND", "~NAME", "~CHANGE", "STATUS")
 		for _, r := range results {
 			for _, text := range r.Changes {
@@ -136,5 +101,5 @@ func (s *session) alterAll(ctx context.Context, dryRun bool, changes []ConfigCha
 			}
 		}
 		return table.WriteDone()
-	}), failed)
+	}), err)
 }

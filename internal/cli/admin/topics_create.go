@@ -2,17 +2,12 @@ package admin
 
 import (
 	"context"
-	"errors"
-	"maps"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/admin"
 )
 
 func (t *commandGroup) newTopicsCreate() *cobra.Command {
@@ -47,99 +42,30 @@ type topicsCreate struct {
 	dryRun      bool
 }
 
-// ChangedTopic is the outcome of creating a topic or adding partitions to it.
-type ChangedTopic struct {
-	Topic      string  `json:"topic"`
-	TopicID    *string `json:"topicId,omitempty"`
-	Partitions *int32  `json:"partitions,omitempty"`
-	Replicas   *int16  `json:"replicas,omitempty"`
-	Status     string  `json:"status"`
-	Error      *string `json:"error,omitempty"`
-}
-
 func (c *topicsCreate) run(ctx context.Context, s *session, args []string) error {
-	configs, err := keyValues(c.configs)
+	configs, err := admin.ParseConfigs(c.configs)
 	if err != nil {
 		return err
 	}
-	create := s.admin.CreateTopics
-	if c.dryRun {
-		create = s.admin.ValidateCreateTopics
-	}
-	responses, err := create(ctx, c.partitions, c.replicas, configs, args...)
-	if err != nil {
+	topics, err := s.admin.CreateTopics(ctx, admin.CreateTopicsRequest{
+		Names: args, Partitions: c.partitions, ReplicationFactor: c.replicas, Configs: configs,
+		IfNotExists: c.ifNotExists, DryRun: c.dryRun,
+	})
+	if isFatal(err) {
 		return err
 	}
-	var failed failures
-	var topics []ChangedTopic
-	created := map[string]int{}
-	for _, r := range inOrder(args, responses) {
-		topic := ChangedTopic{Topic: r.Topic, Status: c.done()}
-		switch {
-		case r.Err == nil:
-			created[r.Topic] = int(r.NumPartitions)
-			topic.Partitions, topic.Replicas = &r.NumPartitions, &r.ReplicationFactor
-			if !c.dryRun {
-				topic.TopicID = textOrNil(uuid(r.ID))
-			}
-		case c.ifNotExists && errors.Is(r.Err, kerr.TopicAlreadyExists):
-			topic.Status = "exists"
-		default:
-			err := addKeyHint(cmdline.KafkaError(r.Err, r.ErrMessage), r.ErrMessage, kmsg.ConfigResourceTypeTopic, slices.Sorted(maps.Keys(configs)))
-			topic.Status, topic.Error = StatusFailed, errorText(err)
-			failed.add(err, "create topic %q", r.Topic)
-		}
-		topics = append(topics, topic)
+	if err := s.writeChanged(topics); err != nil {
+		return err
 	}
-	if !c.dryRun {
-		if err := s.awaitLeaders(ctx, created); err != nil {
-			return err
-		}
+	// All new topics have the same configuration, so it is enough to check one.
+	if i := slices.IndexFunc(topics, func(t admin.ChangedTopic) bool { return t.Status == admin.StatusCreated }); i >= 0 {
+		s.writeNotes(s.admin.IneffectiveTopicSettings(ctx, topics[i].Topic, configs))
 	}
-	if err := s.writeChanged(topics); err != nil || c.dryRun || len(configs) == 0 {
-		return s.finish(err, failed)
-	}
-	s.warnOfIneffective(ctx, slices.Sorted(maps.Keys(configs)), slices.Sorted(maps.Keys(created)))
-	return s.finish(nil, failed)
-}
-
-// warnOfIneffective warns about those configuration keys of new topics that the cluster accepts but ignores. It ignores
-// errors, because a user who may create topics may not be allowed to describe their configuration.
-func (s *session) warnOfIneffective(ctx context.Context, keys, topics []string) {
-	if len(topics) == 0 {
-		return
-	}
-	r := ConfigResource{kmsg.ConfigResourceTypeTopic, topics[0]} // All topics of one request have the same configuration.
-	if described, _, err := s.describeConfigs(ctx, keys, r); err == nil {
-		s.noteIdle(described[r])
-	}
-}
-
-func (c *topicsCreate) done() string {
-	if c.dryRun {
-		return "would be created"
-	}
-	return "created"
-}
-
-// StatusFailed is the Status of an item for which the operation failed.
-const StatusFailed = "failed"
-
-// inOrder returns the responses in the order of names, without duplicates.
-func inOrder[R any](args []string, responses map[string]R) []R {
-	var ordered []R
-	seen := map[string]bool{}
-	for _, arg := range args {
-		if r, ok := responses[arg]; ok && !seen[arg] {
-			seen[arg] = true
-			ordered = append(ordered, r)
-		}
-	}
-	return ordered
+	return err
 }
 
 // writeChanged prints the outcome of creating topics.
-func (s *session) writeChanged(topics []ChangedTopic) error {
+func (s *session) writeChanged(topics []admin.ChangedTopic) error {
 	return s.out.Write(topics, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITIONS", ">REPLICAS", "STATUS")
 		for _, t := range topics {
@@ -147,45 +73,4 @@ func (s *session) writeChanged(topics []ChangedTopic) error {
 		}
 		return table.Write()
 	})
-}
-
-func number[N int16 | int32 | int64](n *N) string {
-	if n == nil || *n < 0 {
-		return ""
-	}
-	return human.Number(*n)
-}
-
-// status colours the status of an item.
-func (s *session) status(status string) string {
-	switch {
-	case status == StatusFailed:
-		return s.env.Bad(status)
-	case strings.HasPrefix(status, "would"):
-		return s.env.Warn(status)
-	default:
-		return s.env.Good(status)
-	}
-}
-
-func errorText(err error) *string {
-	text := err.Error()
-	return &text
-}
-
-// ParseConfigs parses key=value pairs, and returns them sorted by key. Each key may occur once.
-func keyValues(pairs []string) (map[string]*string, error) {
-	values := map[string]*string{}
-	for _, pair := range pairs {
-		key, value, ok := strings.Cut(pair, "=")
-		key = strings.TrimSpace(key)
-		if !ok || key == "" {
-			return nil, cmdline.Usagef("%q: want key=value", pair)
-		}
-		if _, twice := values[key]; twice {
-			return nil, cmdline.Usagef("%s is given twice", key)
-		}
-		values[key] = &value
-	}
-	return values, nil
 }

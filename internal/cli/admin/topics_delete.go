@@ -1,12 +1,14 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/admin"
 )
 
 func (t *commandGroup) newTopicsDelete() *cobra.Command {
@@ -36,49 +38,24 @@ type topicsDelete struct {
 	dryRun, ifExists bool
 }
 
-// DeletedTopic is the planned or actual outcome of deleting a topic. Records and SizeBytes are nil if they are unknown.
-type DeletedTopic struct {
-	Topic      string  `json:"topic"`
-	Partitions int     `json:"partitions"`
-	Records    *int64  `json:"records"`
-	SizeBytes  *int64  `json:"sizeBytes"`
-	Status     string  `json:"status"`
-	Error      *string `json:"error,omitempty"`
-}
-
 func (d *topicsDelete) run(ctx context.Context, s *session, args []string) error {
-	names, failed, details, err := s.pickTopics(ctx, &d.selection, args)
+	plan, err := s.admin.PlanDeleteTopics(ctx, admin.DeleteTopicsRequest{Selection: d.of(args), IfExists: d.ifExists})
 	if err != nil {
 		return err
 	}
-	if d.ifExists {
-		failed = nil
-	}
-	details = filterTopics(details, names)
-	logs, err := s.readLogs(ctx, details)
-	if err != nil {
-		return err
-	}
-	topics := []DeletedTopic{}
-	for _, name := range names {
-		topics = append(topics, DeletedTopic{
-			Topic: name, Partitions: len(details[name].Partitions), Status: "would be deleted",
-			Records: knownOrNil(sumPartitions(details[name], logs.records)), SizeBytes: knownOrNil(sumPartitions(details[name], logs.size)),
-		})
-	}
-	if !d.dryRun && len(topics) > 0 {
-		if err := d.confirmDeletion(ctx, s, topics); err != nil {
+	if !d.dryRun && len(plan.Items) > 0 {
+		if err := d.confirmDeletion(ctx, s, plan.Items); err != nil {
 			return err
 		}
-		if err := s.deleteTopics(ctx, names, topics, &failed); err != nil {
+		if err := s.admin.DeleteTopics(ctx, plan); isFatal(err) {
 			return err
 		}
 	}
-	return s.finish(s.out.Write(topics, func() error { return s.deletedTable(topics).WriteDone() }), failed)
+	return cmp.Or(s.out.Write(plan.Items, s.deletedTable(plan.Items).WriteDone), plan.Err())
 }
 
 // confirmDeletion shows how many records would be lost, and prompts for confirmation.
-func (d *topicsDelete) confirmDeletion(ctx context.Context, s *session, topics []DeletedTopic) error {
+func (d *topicsDelete) confirmDeletion(ctx context.Context, s *session, topics []admin.DeletedTopic) error {
 	prompt := "Delete " + human.Count(len(topics), "topic") + " with all records?"
 	if len(topics) == 1 {
 		prompt = "Delete topic " + topics[0].Topic + " with " + human.Count(max(0, orUnknown(topics[0].Records)), "record") + "?"
@@ -90,26 +67,7 @@ func (d *topicsDelete) confirmDeletion(ctx context.Context, s *session, topics [
 	return d.confirm.Ask(ctx, "%s", prompt)
 }
 
-func (s *session) deleteTopics(ctx context.Context, names []string, topics []DeletedTopic, failed *failures) error {
-	responses, err := s.admin.DeleteTopics(ctx, names...)
-	if err != nil {
-		return err
-	}
-	var gone []string
-	for i := range topics {
-		topics[i].Status = "deleted"
-		if r := responses[topics[i].Topic]; r.Err != nil {
-			err := cmdline.KafkaError(r.Err, r.ErrMessage)
-			topics[i].Status, topics[i].Error = StatusFailed, errorText(err)
-			failed.add(err, "delete topic %q", topics[i].Topic)
-		} else {
-			gone = append(gone, topics[i].Topic)
-		}
-	}
-	return s.awaitDeleted(ctx, gone)
-}
-
-func (s *session) deletedTable(topics []DeletedTopic) *cmdline.Table {
+func (s *session) deletedTable(topics []admin.DeletedTopic) *cmdline.Table {
 	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITIONS", ">RECORDS", ">SIZE", "STATUS")
 	for _, t := range topics {
 		table.Row(t.Topic, t.Partitions, known(orUnknown(t.Records)), knownSize(orUnknown(t.SizeBytes)), s.status(t.Status))

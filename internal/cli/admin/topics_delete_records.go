@@ -1,16 +1,16 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/admin"
 )
 
 func (t *commandGroup) newTopicsDeleteRecords() *cobra.Command {
@@ -48,121 +48,44 @@ type topicsDeleteRecords struct {
 	dryRun     bool
 }
 
-// DeletedRecords is the planned or actual outcome of deleting records from one partition. Before and After are its
-// start offsets.
-type DeletedRecords struct {
-	Topic     string  `json:"topic"`
-	Partition int32   `json:"partition"`
-	Before    int64   `json:"startOffsetBefore"`
-	After     int64   `json:"startOffset"`
-	Records   int64   `json:"recordsDeleted"`
-	Status    string  `json:"status"`
-	Error     *string `json:"error,omitempty"`
-}
-
 func (d *topicsDeleteRecords) run(ctx context.Context, s *session, args []string) error {
 	if d.offset < -1 {
 		return cmdline.Usagef("--before-offset %d: want an offset, or -1 to keep no record", d.offset)
 	}
-	names, failed, details, err := s.pickTopics(ctx, &d.selection, args)
+	req := admin.DeleteRecordsRequest{Selection: d.of(args), Partitions: *d.partitions, BeforeOffset: d.offset}
+	if d.all {
+		req.BeforeOffset = admin.EndOffset
+	}
+	if d.time != "" {
+		var err error
+		if req.BeforeTime, err = human.ParseInstant(d.time, s.env.Now()); err != nil {
+			return cmdline.Usagef("--before: %w", err)
+		}
+	}
+	plan, err := s.admin.PlanDeleteRecords(ctx, req)
 	if err != nil {
 		return err
 	}
-	rows := []DeletedRecords{}
-	if len(names) > 0 {
-		if rows, err = d.plan(ctx, s, filterTopics(details, names), &failed); err != nil {
-			return err
-		}
-	}
+	rows := plan.Items
 	if !d.dryRun && len(rows) > 0 {
 		total := int64(0)
+		var names []string
 		for _, r := range rows {
 			total += r.Records
+			names = append(names, r.Topic)
 		}
-		if err := d.confirm.Ask(ctx, "Delete %s of %s?", human.Count(total, "record"), strings.Join(names, ", ")); err != nil {
+		if err := d.confirm.Ask(ctx, "Delete %s of %s?", human.Count(total, "record"), strings.Join(slices.Compact(names), ", ")); err != nil {
 			return err
 		}
-		if err := d.do(ctx, s, rows, &failed); err != nil {
+		if err := s.admin.DeleteRecords(ctx, plan); isFatal(err) {
 			return err
 		}
 	}
-	return s.finish(s.out.Write(rows, func() error {
+	return cmp.Or(s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">START", ">NEW-START", ">RECORDS", "STATUS")
 		for _, r := range rows {
 			table.Row(r.Topic, r.Partition, r.Before, r.After, r.Records, s.status(r.Status))
 		}
 		return table.WriteDone()
-	}), failed)
-}
-
-// planStartOffsets computes the new start offset of each partition.
-func (d *topicsDeleteRecords) plan(ctx context.Context, s *session, details kadm.TopicDetails, failed *failures) ([]DeletedRecords, error) {
-	logs, err := s.readOffsets(ctx, details.Names())
-	if err != nil {
-		return nil, err
-	}
-	targets := logs.ends
-	if d.time != "" {
-		at, err := human.ParseInstant(d.time, s.env.Now())
-		if err != nil {
-			return nil, cmdline.Usagef("--before: %w", err)
-		}
-		if targets, err = s.admin.ListOffsetsAfterMilli(ctx, at.UnixMilli(), details.Names()...); ignorePartial(err) != nil {
-			return nil, err
-		}
-	}
-	rows := []DeletedRecords{}
-	for _, topic := range details.Sorted() {
-		for _, p := range *d.partitions {
-			if _, ok := topic.Partitions[p]; !ok {
-				failed.add(missingError{"it has no partition " + strconv.Itoa(int(p))}, "topic %q", topic.Topic)
-			}
-		}
-		for _, p := range topic.Partitions.Sorted() {
-			if len(*d.partitions) > 0 && !slices.Contains(*d.partitions, p.Partition) {
-				continue
-			}
-			start, end := listedOffset(logs.starts, topic.Topic, p.Partition), listedOffset(logs.ends, topic.Topic, p.Partition)
-			target := listedOffset(targets, topic.Topic, p.Partition)
-			if d.time == "" && !d.all && d.offset >= 0 {
-				target = d.offset
-			}
-			row := DeletedRecords{Topic: topic.Topic, Partition: p.Partition, Before: start, After: max(target, start), Status: "would be deleted"}
-			row.Records = min(row.After, end) - start
-			rows = append(rows, row)
-		}
-	}
-	return rows, nil
-}
-
-// do deletes as planned. A partition that starts there already is left alone.
-func (d *topicsDeleteRecords) do(ctx context.Context, s *session, rows []DeletedRecords, failed *failures) error {
-	offsets := kadm.Offsets{}
-	for _, r := range rows {
-		if r.After > r.Before {
-			offsets.AddOffset(r.Topic, r.Partition, r.After, -1)
-		}
-	}
-	responses := kadm.DeleteRecordsResponses{}
-	if len(offsets) > 0 {
-		var err error
-		if responses, err = s.admin.DeleteRecords(ctx, offsets); ignorePartial(err) != nil {
-			return err
-		}
-	}
-	for i := range rows {
-		r := &rows[i]
-		response, requested := responses.Lookup(r.Topic, r.Partition)
-		switch {
-		case !requested:
-			r.Status = "nothing to delete"
-		case response.Err != nil:
-			err := cmdline.KafkaError(response.Err, "")
-			r.Status, r.Error, r.After, r.Records = StatusFailed, errorText(err), r.Before, 0
-			failed.add(err, "delete records of %s-%d", r.Topic, r.Partition)
-		default:
-			r.Status, r.After, r.Records = "deleted", response.LowWatermark, response.LowWatermark-r.Before
-		}
-	}
-	return nil
+	}), plan.Err())
 }

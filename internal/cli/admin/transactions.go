@@ -1,19 +1,17 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/admin"
 )
 
 func newTransactions(env *cmdline.Env) *cobra.Command {
@@ -37,84 +35,14 @@ record of the oldest transaction that is open there: the last stable offset.`,
 	return cmd
 }
 
-const stateOngoing = "Ongoing"
-
-var (
-	openStates        = []string{stateOngoing, "PrepareCommit", "PrepareAbort", "PrepareEpochFence"}
-	TransactionStates = slices.Concat(openStates, []string{"Empty", "CompleteCommit", "CompleteAbort"})
-)
-
-// Transaction is the state of a transactional ID on its coordinator.
-type Transaction struct {
-	TransactionalID string `json:"transactionalId"`
-	State           string `json:"state"`
-	ProducerID      int64  `json:"producerId"`
-	ProducerEpoch   int16  `json:"producerEpoch"`
-	TimeoutMs       int32  `json:"timeoutMs"`
-	// OpenForMs is the age of the open transaction in milliseconds, or nil if none is open.
-	OpenForMs   *int64 `json:"openForMs"`
-	Coordinator int32  `json:"coordinator"`
-
-	partitions kadm.TopicsSet
-}
-
-// listTransactionalIDs returns the sorted transactional IDs of the given producers, or of all producers if producerIDs
-// is empty. It fails unless every broker responds.
-func (s *session) listTransactionalIDs(ctx context.Context, producerIDs []int64) (names []string, err error) {
-	err = s.retryCoordinator(ctx, func() error {
-		listed, err := s.admin.ListTransactions(ctx, producerIDs, nil)
-		names = sortedKeys(listed)
-		return err
-	})
-	return names, cmdline.KafkaError(err, "")
-}
-
-// readTransactions describes transactional IDs. It omits IDs that do not exist.
-func (s *session) readTransactions(ctx context.Context, names []string) ([]Transaction, error) {
-	all := []Transaction{}
-	if len(names) == 0 {
-		return all, nil
-	}
-	err := s.retryCoordinator(ctx, func() error {
-		described, err := s.admin.DescribeTransactions(ctx, names...)
-		all = all[:0]
-		for _, d := range described.Sorted() {
-			if errors.Is(d.Err, kerr.TransactionalIDNotFound) {
-				continue
-			} else if d.Err != nil {
-				return fmt.Errorf("describe %q: %w", d.TxnID, d.Err)
-			}
-			t := Transaction{d.TxnID, d.State, d.ProducerID, d.ProducerEpoch, d.TimeoutMillis, nil, d.Coordinator, d.Topics}
-			if slices.Contains(openStates, d.State) && d.StartTimestamp >= 0 {
-				t.OpenForMs = new(max(s.env.Now().UnixMilli()-d.StartTimestamp, 0))
-			}
-			all = append(all, t)
-		}
-		return err
-	})
-	return all, cmdline.KafkaError(err, "")
-}
-
-func (s *session) readTransaction(ctx context.Context, name string) (Transaction, error) {
-	found, err := s.readTransactions(ctx, []string{name})
-	if err != nil {
-		return Transaction{}, err
-	}
-	if len(found) == 0 {
-		names, _ := s.listTransactionalIDs(ctx, nil) // The names are used only for the hint.
-		return Transaction{}, unknownName("transaction", name, names)
-	}
-	return found[0], nil
-}
-
-func (t *Transaction) openFor() string {
+func openFor(t *admin.Transaction) string {
 	if t.OpenForMs == nil {
 		return ""
 	}
 	return human.Duration(time.Duration(*t.OpenForMs) * time.Millisecond)
 }
 
-func (t *Transaction) timeout() string {
+func transactionTimeout(t *admin.Transaction) string {
 	return human.Duration(time.Duration(t.TimeoutMs) * time.Millisecond)
 }
 
@@ -137,7 +65,7 @@ match one of the regular expressions, each with its latest transaction.`,
 	cmd.Flags().DurationVar(&list.olderThan, "older-than", 0, "only transactions that have been open for this long")
 	t.addQuiet(cmd, &list.quiet)
 	cmdline.HideDefault(cmd.Flags(), "producer-id")
-	t.env.CompleteFlag(cmd, "state", cobra.FixedCompletions(TransactionStates, cobra.ShellCompDirectiveNoFileComp))
+	t.env.CompleteFlag(cmd, "state", cobra.FixedCompletions(admin.TransactionStates, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
 
@@ -152,32 +80,23 @@ func (l *transactionsList) run(ctx context.Context, s *session, args []string) e
 	if l.olderThan < 0 {
 		return cmdline.Usagef("--older-than %v: want a duration such as 1m", l.olderThan)
 	}
-	for _, state := range l.states {
-		if !matches(TransactionStates, state) {
-			return cmdline.Usagef("--state %s: want %s", state, strings.Join(TransactionStates, ", "))
-		}
-	}
-	names, err := s.listTransactionalIDs(ctx, l.producerIDs)
-	if err == nil && len(args) > 0 {
-		names, _, err = (&selection{regex: true}).pick(args, names, "transaction")
-	}
-	if err != nil {
-		return err
-	}
-	rows, err := s.readTransactions(ctx, names)
-	if err != nil {
-		return err
-	}
-	rows = slices.DeleteFunc(rows, func(t Transaction) bool {
-		return !matches(l.states, t.State) || l.olderThan > 0 && orUnknown(t.OpenForMs) < l.olderThan.Milliseconds()
+	rows, err := s.admin.ListTransactions(ctx, admin.ListTransactionsRequest{
+		Patterns: args, States: l.states, ProducerIDs: l.producerIDs, OlderThan: l.olderThan,
 	})
+	if err != nil {
+		return err
+	}
 	if l.quiet {
-		return writeNames(s.env, rows, func(t Transaction) string { return t.TransactionalID })
+		var names []string
+		for _, t := range rows {
+			names = append(names, t.TransactionalID)
+		}
+		return writeNames(s.env, names)
 	}
 	return s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "~TRANSACTIONAL ID", "STATE", ">OPEN FOR", ">TIMEOUT", ">PRODUCER", ">EPOCH", ">COORDINATOR")
 		for _, t := range rows {
-			table.Row(t.TransactionalID, t.State, t.openFor(), t.timeout(), t.ProducerID, t.ProducerEpoch, t.Coordinator)
+			table.Row(t.TransactionalID, t.State, openFor(&t), transactionTimeout(&t), t.ProducerID, t.ProducerEpoch, t.Coordinator)
 		}
 		return table.Write()
 	})
@@ -197,55 +116,26 @@ offsets read_committed consumers cannot read because of it.`,
 	}
 }
 
-// TransactionPartition is a partition of an open transaction. StartOffset is the offset of the transaction's first
-// record, and HeldBack is the number of offsets that read_committed consumers cannot read because of it. Both are nil
-// until the transaction has written to the partition.
-type TransactionPartition struct {
-	Topic       string `json:"topic"`
-	Partition   int32  `json:"partition"`
-	StartOffset *int64 `json:"startOffset"`
-	HeldBack    *int64 `json:"heldBack"`
-}
-
 func describeTransaction(ctx context.Context, s *session, args []string) error {
-	t, err := s.readTransaction(ctx, args[0])
-	if err != nil {
+	t, err := s.admin.DescribeTransaction(ctx, args[0])
+	if isFatal(err) {
 		return err
 	}
-	open, failed := s.openTransactions(ctx, t.partitions)
-	var ends kadm.ListedOffsets
-	if len(open) > 0 {
-		ends, err = s.admin.ListEndOffsets(ctx, t.partitions.Topics()...)
-		failed.add(err, "list offsets")
-	}
-	held := []TransactionPartition{}
-	for _, topic := range t.partitions.Sorted() {
-		for _, partition := range topic.Partitions {
-			h := TransactionPartition{Topic: topic.Topic, Partition: partition}
-			if p, ok := open[producerKey{h.Topic, partition, t.ProducerID}]; ok {
-				h.StartOffset, h.HeldBack = &p.CurrentTxnStartOffset, knownOrNil(listedOffset(ends, h.Topic, partition)-p.CurrentTxnStartOffset)
-			}
-			held = append(held, h)
-		}
-	}
-	return s.finish(s.out.Write(struct {
-		Transaction
-		Partitions []TransactionPartition `json:"partitions"`
-	}{t, held}, func() error {
+	return cmp.Or(s.out.Write(t, func() error {
 		facts := cmdline.NewFacts(s.env)
 		facts.Add("Transactional id", t.TransactionalID)
 		facts.Add("State", t.State)
-		facts.Add("Open for", t.openFor())
-		facts.Add("Timeout", t.timeout())
+		facts.Add("Open for", openFor(&t.Transaction))
+		facts.Add("Timeout", transactionTimeout(&t.Transaction))
 		facts.Add("Producer", fmt.Sprintf("%d, epoch %d", t.ProducerID, t.ProducerEpoch))
 		facts.Add("Coordinator", t.Coordinator)
-		if err := facts.Write(); err != nil || len(held) == 0 {
+		if err := facts.Write(); err != nil || len(t.Partitions) == 0 {
 			return err
 		}
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">START OFFSET", ">HELD BACK")
-		for _, h := range held {
+		for _, h := range t.Partitions {
 			table.Row(h.Topic, h.Partition, number(h.StartOffset), number(h.HeldBack))
 		}
 		return errors.Join(s.env.Printf(""), table.Write())
-	}), failed)
+	}), err)
 }

@@ -2,16 +2,12 @@ package admin
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/admin"
 )
 
 func (t *commandGroup) newTransactionsAbort() *cobra.Command {
@@ -55,27 +51,15 @@ func (a *transactionsAbort) run(ctx context.Context, s *session, args []string) 
 
 // abortByID aborts the open transaction of a transactional ID by fencing its producer.
 func (a *transactionsAbort) abortByID(ctx context.Context, s *session, name string) error {
-	t, err := s.readTransaction(ctx, name)
+	t, err := s.admin.PlanAbortTransaction(ctx, name)
 	if err != nil {
 		return err
 	}
-	if t.State != stateOngoing {
-		return fmt.Errorf("%q has no transaction that could be aborted: its state is %s", name, t.State)
-	}
-	if err := a.confirm.Ask(ctx, "Abort the transaction of %s, open for %s, and fence its producer?", name, t.openFor()); err != nil {
+	if err := a.confirm.Ask(ctx, "Abort the transaction of %s, open for %s, and fence its producer?", name, openFor(t)); err != nil {
 		return err
 	}
-	req := kmsg.NewPtrInitProducerIDRequest()
-	req.TransactionalID, req.TransactionTimeoutMillis = &name, t.TimeoutMs
-	err = s.retryCoordinator(ctx, func() error {
-		resp, err := req.RequestWith(ctx, s.client)
-		if err != nil {
-			return err
-		}
-		return kerr.ErrorForCode(resp.ErrorCode)
-	})
-	if err != nil {
-		return fmt.Errorf("fence the producer of %q: %w", name, cmdline.KafkaError(err, ""))
+	if err := s.admin.AbortTransaction(ctx, t); err != nil {
+		return err
 	}
 	return s.out.Write(t, func() error { return s.env.Printf("fenced the producer of %s: its open transaction is aborted", name) })
 }
@@ -83,32 +67,14 @@ func (a *transactionsAbort) abortByID(ctx context.Context, s *session, name stri
 // abortHanging aborts a hanging transaction. It prompts before the transaction is looked up, because the abort marker
 // ends whichever transaction the producer has open when the marker is written.
 func (a *transactionsAbort) abortHanging(ctx context.Context, s *session) error {
-	where := fmt.Sprintf("offset %d of %s-%d", a.startOffset, a.topic, a.partition)
+	req := admin.AbortHangingRequest{Topic: a.topic, Partition: a.partition, StartOffset: a.startOffset}
+	where := req.String()
 	if err := a.confirm.Ask(ctx, "Abort the transaction that hangs at %s?", where); err != nil {
 		return err
 	}
-	partition := kadm.TopicsSet{a.topic: {a.partition: {}}}
-	open, failed, err := s.partitionTransactions(ctx, partition)
-	if err != nil || len(failed) > 0 {
-		return s.finish(err, failed)
-	}
-	i := slices.IndexFunc(open, func(t OpenTransaction) bool { return t.StartOffset == a.startOffset })
-	if i < 0 {
-		return cmdline.WithHint(fmt.Errorf("no open transaction starts at %s", where), "'moldau transactions find-hanging %s' shows where they do", a.topic)
-	}
-	t := open[i]
-	if t.owner != "" {
-		return cmdline.WithHint(fmt.Errorf("the transaction at %s does not hang, and aborting it in one partition would break its atomicity", where),
-			"'moldau transactions abort %s' aborts all of it", human.Word(t.owner))
-	}
-	written, err := s.admin.WriteTxnMarkers(ctx, kadm.TxnMarkers{
-		ProducerID: t.ProducerID, ProducerEpoch: t.ProducerEpoch, CoordinatorEpoch: max(t.CoordinatorEpoch, 0), Topics: partition,
-	})
-	if err == nil {
-		err = written[t.ProducerID].Topics[a.topic].Partitions[a.partition].Err
-	}
+	t, err := s.admin.AbortHangingTransaction(ctx, req)
 	if err != nil {
-		return fmt.Errorf("abort the transaction at %s: %w", where, cmdline.KafkaError(err, ""))
+		return err
 	}
 	return s.out.Write(t, func() error { return s.env.Printf("aborted the transaction at %s", where) })
 }

@@ -10,10 +10,9 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/security/scram"
 )
 
@@ -38,37 +37,10 @@ func newUsers(env *cmdline.Env) *cobra.Command {
 	return cmd
 }
 
-// Credential describes the SCRAM password of a user for one mechanism. It contains no secret.
-type Credential struct {
-	User       string `json:"user"`
-	Mechanism  string `json:"mechanism"`
-	Iterations int32  `json:"iterations"`
-}
-
-// readCredentials returns all SCRAM credentials, sorted by user and mechanism.
-func readCredentials(ctx context.Context, from kmsg.Requestor) ([]Credential, error) {
-	// Send an empty list instead of null. Apache Kafka sends no response when it denies a request with null.
-	req := kmsg.DescribeUserSCRAMCredentialsRequest{Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{}}
-	resp, err := req.RequestWith(ctx, from)
-	if err != nil {
-		return nil, err
-	}
-	all := []Credential{}
-	for _, user := range resp.Results {
-		for _, info := range user.CredentialInfos {
-			all = append(all, Credential{user.User, scram.Mechanism(info.Mechanism).String(), info.Iterations})
-		}
-	}
-	slices.SortFunc(all, func(a, b Credential) int {
-		return cmp.Or(cmp.Compare(a.User, b.User), cmp.Compare(a.Mechanism, b.Mechanism))
-	})
-	return all, kerr.ErrorForCode(resp.ErrorCode)
-}
-
 func listUsers(ctx context.Context, s *session, _ []string) error {
-	all, err := readCredentials(ctx, s.client)
+	all, err := s.admin.ListUsers(ctx)
 	if err != nil {
-		return fmt.Errorf("list users: %w", err)
+		return err
 	}
 	return s.out.Write(all, func() error {
 		table := cmdline.NewTable(s.env, "~USER", "MECHANISM", ">ITERATIONS")
@@ -136,7 +108,7 @@ func (u *usersSet) run(ctx context.Context, s *session, args []string) (err erro
 	}
 	user, password := args[0], rand.Text()
 	if name, principal := strings.CutPrefix(user, "User:"); principal {
-		s.env.Notef("User: becomes a part of the login name; the user that ACLs call %s is %s", user, name)
+		s.env.Notef("moldau: User: becomes a part of the login name; the user that ACLs call %s is %s", user, name)
 	}
 	result := map[string]string{"user": user}
 	if u.generate {
@@ -144,26 +116,9 @@ func (u *usersSet) run(ctx context.Context, s *session, args []string) (err erro
 	} else if password, err = s.env.NewPassword(ctx); err != nil {
 		return err
 	}
-	if password == "" {
-		return cmdline.WithHint(cmdline.Usagef("the password is empty"), "write it to standard input, or use --generate")
-	}
-	var last Credential
-	for _, m := range u.mechanisms {
-		set := kmsg.AlterUserSCRAMCredentialsRequestUpsertion{Name: user, Mechanism: int8(m), Iterations: u.iterations, Salt: scram.NewSalt()}
-		if set.SaltedPassword, err = m.SaltedPassword(password, set.Salt, set.Iterations); err == nil {
-			err = s.alterCredential(ctx, kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{set}})
-		}
-		if err != nil {
-			return fmt.Errorf("set the password of %q for %v: %w", user, m, err)
-		}
-		last = Credential{user, m.String(), u.iterations}
-	}
-	awaitAllBrokers(ctx, s, readCredentials, func(all []Credential) bool { return slices.Contains(all, last) })
-	all, _ := readCredentials(ctx, s.client) // The credentials are needed only for a warning.
-	for _, c := range all {
-		if m, _ := scram.Parse(c.Mechanism); c.User == user && !slices.Contains(u.mechanisms, m) {
-			s.env.Notef("%s keeps the password for %v; 'moldau users delete --mechanism %[2]v' deletes it", user, m)
-		}
+	req := admin.SetPasswordRequest{User: user, Password: password, Mechanisms: u.mechanisms, Iterations: u.iterations}
+	if err := s.admin.SetPassword(ctx, req); err != nil {
+		return err
 	}
 	return s.out.Write(result, func() error {
 		if u.generate {
@@ -171,18 +126,6 @@ func (u *usersSet) run(ctx context.Context, s *session, args []string) (err erro
 		}
 		return s.env.Printf("Set the password of %s for %v", user, &u.mechanisms)
 	})
-}
-
-// alterCredential sends a request that changes one credential. A request may name each user only once.
-func (s *session) alterCredential(ctx context.Context, req kmsg.AlterUserSCRAMCredentialsRequest) error {
-	resp, err := req.RequestWith(ctx, s.client)
-	if err != nil {
-		return err
-	}
-	if len(resp.Results) != 1 {
-		return fmt.Errorf("the cluster responded with %d results for one user", len(resp.Results))
-	}
-	return cmdline.KafkaError(kerr.ErrorForCode(resp.Results[0].ErrorCode), orEmpty(resp.Results[0].ErrorMessage))
 }
 
 type usersDelete struct {
@@ -214,60 +157,29 @@ At a terminal the command asks for confirmation. Elsewhere it needs -y.`,
 	return cmd
 }
 
-// DeletedCredential is the planned or actual outcome of deleting a credential.
-type DeletedCredential struct {
-	Credential
-	Status string  `json:"status"`
-	Error  *string `json:"error,omitempty"`
-}
-
 func (d *usersDelete) run(ctx context.Context, s *session, args []string) error {
-	all, err := readCredentials(ctx, s.client)
-	if err != nil {
-		return fmt.Errorf("list users: %w", err)
-	}
-	byUser := map[string][]Credential{}
-	for _, c := range all {
-		if m, _ := scram.Parse(c.Mechanism); slices.Contains(d.mechanisms, m) {
-			byUser[c.User] = append(byUser[c.User], c)
-		}
-	}
-	users, failed, err := d.pick(args, sortedKeys(byUser), "user")
-	if err == nil && !d.dryRun && len(users) > 0 {
-		err = d.confirm.Ask(ctx, "Delete the passwords of %s?", strings.Join(users, ", "))
-	}
+	plan, err := s.admin.PlanDeleteUsers(ctx, admin.DeleteUsersRequest{Selection: d.of(args), Mechanisms: d.mechanisms})
 	if err != nil {
 		return err
 	}
-	rows := []DeletedCredential{}
-	for _, user := range users {
-		for _, c := range byUser[user] {
-			status, err := d.delete(ctx, s, c)
-			row := DeletedCredential{Credential: c, Status: status}
-			if failed.add(err, "delete user %q", user); err != nil {
-				row.Error = errorText(err)
-			}
-			rows = append(rows, row)
+	rows := plan.Items
+	if !d.dryRun && len(rows) > 0 {
+		var users []string
+		for _, r := range rows {
+			users = append(users, r.User)
+		}
+		if err := d.confirm.Ask(ctx, "Delete the passwords of %s?", strings.Join(slices.Compact(users), ", ")); err != nil {
+			return err
+		}
+		if err := s.admin.DeleteUsers(ctx, plan); isFatal(err) {
+			return err
 		}
 	}
-	return s.finish(s.out.Write(rows, func() error {
+	return cmp.Or(s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "~USER", "MECHANISM", "STATUS")
 		for _, r := range rows {
 			table.Row(r.User, r.Mechanism, s.status(r.Status))
 		}
 		return table.WriteDone()
-	}), failed)
-}
-
-func (d *usersDelete) delete(ctx context.Context, s *session, c Credential) (status string, err error) {
-	if d.dryRun {
-		return "would be deleted", nil
-	}
-	m, _ := scram.Parse(c.Mechanism)
-	deletions := []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: c.User, Mechanism: int8(m)}}
-	if err := s.alterCredential(ctx, kmsg.AlterUserSCRAMCredentialsRequest{Deletions: deletions}); err != nil {
-		return StatusFailed, err
-	}
-	awaitAllBrokers(ctx, s, readCredentials, func(all []Credential) bool { return !slices.Contains(all, c) })
-	return "deleted", nil
+	}), plan.Err())
 }

@@ -82,10 +82,7 @@ func (c *Connection) complete(taken []string, list func(context.Context, *kadm.C
 	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
-// CompleteFlag has a shell complete a flag that has been added to the command. Not with a lent
-// Client: cobra keeps what is registered for ever, and with it the command and its output.
+// CompleteFlag registers the shell completion of a flag that has already been added to cmd.
 func (e *Env) CompleteFlag(cmd *cobra.Command, name string, complete cobra.CompletionFunc) {
-	if e.Client == nil {
-		_ = cmd.RegisterFlagCompletionFunc(name, complete) // It fails only for a flag that is not there.
-	}
+	_ = cmd.RegisterFlagCompletionFunc(name, complete) // It fails only if the flag does not exist.
 }

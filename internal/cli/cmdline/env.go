@@ -1,7 +1,6 @@
 package cmdline
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"os"
@@ -10,8 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/term"
 )
 
@@ -26,12 +23,6 @@ type Env struct {
 	Getenv func(string) string
 	// Now is the clock.
 	Now func() time.Time
-	// Client, if not nil, is lent to administrative commands in place of one that their flags
-	// describe: so the console runs them, as whoever is logged in.
-	Client *kgo.Client
-	// May, if not nil, tells the rights of Client. Commands then do not ask for extras that would be
-	// refused: a page that is kept fresh would fill the audit trail with that.
-	May func(context.Context, kmsg.ACLResourceType, string, kmsg.ACLOperation) bool
 
 	color colorMode
 	// root and conn are the command tree and the connection of the running command, for Suggest. They are set before

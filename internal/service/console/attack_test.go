@@ -22,8 +22,8 @@ func TestNoRouteLetsOneClientLockOthersOut(t *testing.T) {
 		"GET /", "GET /app.js", "GET /session", "POST /session", "DELETE /session", "GET /session/oidc",
 		"GET /api/v1/overview", "GET /api/v1/brokers", "GET /api/v1/topics", "GET /api/v1/groups",
 	}
-	for name, cmd := range commands() {
-		method := map[bool]string{false: "GET", true: "POST"}[cmd.changes]
+	for name, cmd := range operations() {
+		method := map[bool]string{false: "GET", true: "POST"}[cmd.mutates]
 		routes = append(routes, method+" /api/v1/"+strings.Replace(name, " ", "/", 1))
 	}
 	node := servicetest.Start(t, service.Services{}, 1)[0]

@@ -22,15 +22,16 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// maxCommands bounds the commands that run at once; more wait.
-const maxCommands = 16
+// maxOperations bounds the commands that run at once; more wait.
+const maxOperations = 16
 
 type console struct {
 	http.ServeMux
-	host     *service.Host
-	assets   map[string]asset
-	commands *fair.Pool
-	surveys  surveys
+	host           *service.Host
+	assets         map[string]asset
+	operations     map[string]operation
+	operationSlots *fair.Pool
+	snapshots      snapshotCache
 }
 
 // Open returns the console of a host.
@@ -39,22 +40,22 @@ func Open(h *service.Host) (service.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &console{host: h, assets: assets}
-	c.commands = fair.NewPool(fair.Limit{Name: "console commands", Size: maxCommands, Revocable: true})
-	c.surveys.slots = fair.NewPool(fair.Limit{Name: "console surveys", Size: maxSurveying})
+	c := &console{host: h, assets: assets, operations: operations()}
+	c.operationSlots = fair.NewPool(fair.Limit{Name: "console commands", Size: maxOperations, Revocable: true})
+	c.snapshots.slots = fair.NewPool(fair.Limit{Name: "console snapshots", Size: maxConcurrentSnapshots})
 	c.HandleFunc("GET /{$}", c.servePage)
 	c.HandleFunc("GET /{asset}", c.serveAsset)
-	c.HandleFunc("GET /api/v1/overview", c.surveyed((*view).overviewPage))
-	c.HandleFunc("GET /api/v1/brokers", c.surveyed((*view).brokersPage))
-	c.HandleFunc("GET /api/v1/topics", c.surveyed((*view).topicsPage))
-	c.HandleFunc("GET /api/v1/groups", c.surveyed((*view).groupsPage))
-	c.HandleFunc("GET /api/v1/{noun}/{verb}", api(c.run))
-	c.HandleFunc("POST /api/v1/{noun}/{verb}", api(c.run))
+	c.HandleFunc("GET /api/v1/overview", c.fromSnapshot((*view).overviewPage))
+	c.HandleFunc("GET /api/v1/brokers", c.fromSnapshot((*view).brokersPage))
+	c.HandleFunc("GET /api/v1/topics", c.fromSnapshot((*view).topicsPage))
+	c.HandleFunc("GET /api/v1/groups", c.fromSnapshot((*view).groupsPage))
+	c.HandleFunc("GET /api/v1/{noun}/{verb}", api(c.serveOperation))
+	c.HandleFunc("POST /api/v1/{noun}/{verb}", api(c.serveOperation))
 	return c, nil
 }
 
 // Close implements service.Handler.
-func (c *console) Close() { c.surveys.running.Wait() }
+func (c *console) Close() { c.snapshots.running.Wait() }
 
 // api makes a handler for those who are logged in.
 func api(serve func(*http.Request, *service.Identity) (any, error)) http.HandlerFunc {

@@ -2,7 +2,6 @@ package console
 
 import (
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -10,19 +9,18 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
 	"time"
-	"weak"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/internal/cli/admin"
+	cliadmin "moldau.dev/moldau/internal/cli/admin"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/service"
 	"moldau.dev/moldau/internal/service/servicetest"
 )
@@ -62,7 +60,7 @@ func TestCommandsRunAndListsFollowAtOnce(t *testing.T) {
 	want("GET /", 200, "User:ANONYMOUS", "default-src 'self'")
 	want("GET /app.js", 200, "text/javascript")
 	want("GET /nothing", 404)
-	want("GET overview", 200, `"topics":0`, `"behind":[]`, "!unwell")
+	want("GET overview", 200, `"topics":0`, `"behind":[]`, "!healthError")
 	want("POST topics/create?arg=a&arg=b&partitions=2", 200, "!problem")
 	want("POST topics/create?arg=a&arg=c&partitions=3", 200, "TOPIC_ALREADY_EXISTS", `"problem"`)
 	want("GET topics?sort=partitions", 200, `"rows":[{"topic":"c"`, `"total":3`)
@@ -102,25 +100,6 @@ func TestHealthHintNamesTheCluster(t *testing.T) {
 	requester(t, nodes[0])("GET overview", 200, "'moldau cluster status -b "+nodes[0].Kafka+"'")
 }
 
-// Commands share a client, which here keeps its metadata for as long as it can.
-func TestCommandsDoNotGoByWhatTheirClientRemembers(t *testing.T) {
-	client, err := kgo.NewClient(kgo.SeedBrokers(servicetest.Start(t, service.Services{}, 1)[0].Kafka), kgo.MetadataMinAge(time.Hour), kgo.MetadataMaxAge(time.Hour))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
-	env := cmdline.NewEnv(nil, io.Discard, io.Discard)
-	env.Client = client
-	for i, step := range []struct {
-		verb string
-		want error
-	}{{"delete", admin.ErrMissing}, {"describe", admin.ErrMissing}, {"create", nil}, {"describe", nil}, {"delete", nil}, {"describe", admin.ErrMissing}} {
-		if err := execute(t.Context(), env, "topics "+step.verb, nil, []string{"t"}); !errors.Is(err, step.want) {
-			t.Fatalf("step %d, %s: %v, want %v", i, step.verb, err, step.want)
-		}
-	}
-}
-
 func TestOnlyTheTableRuns(t *testing.T) {
 	want := start(t, "moldau.http.read.only=true")
 	want("POST quorum/remove?arg=1", 404)
@@ -128,8 +107,8 @@ func TestOnlyTheTableRuns(t *testing.T) {
 		want("GET groups/reset?arg=g&dry-run=true&"+flag, 400, "does not take")
 	}
 	want("GET topics/describe?arg=--command-config=/etc/passwd", 404, "there is no topic")
-	for name, cmd := range commands() {
-		if path := strings.Replace(name, " ", "/", 1); cmd.changes {
+	for name, cmd := range operations() {
+		if path := strings.Replace(name, " ", "/", 1); cmd.mutates {
 			want("GET "+path, 405)
 			want("POST "+path, 403, "moldau.http.read.only")
 		}
@@ -163,38 +142,29 @@ func TestARefusalNamesTheACL(t *testing.T) {
 
 func TestTheTableNamesWhatThereIs(t *testing.T) {
 	root := new(cobra.Command)
-	root.AddCommand(admin.New(cmdline.NewEnv(nil, nil, nil))...)
-	for name, c := range commands() {
+	root.AddCommand(cliadmin.New(cmdline.NewEnv(nil, nil, nil))...)
+	for name, c := range operations() {
 		cmd, rest, err := root.Find(strings.Fields(name))
 		if err != nil || len(rest) > 0 {
 			t.Errorf("there is no command %s", name)
 			continue
 		}
-		for flag := range strings.FieldsSeq(c.flags) {
+		for _, flag := range c.params {
 			if flag, _, _ = strings.Cut(flag, "="); cmd.Flag(flag) == nil {
 				t.Errorf("%s has no --%s", name, flag)
 			}
 		}
-		if !c.changes && (cmd.Flag("yes") != nil || cmd.Flag("dry-run") != nil) {
+		if !c.mutates && (cmd.Flag("yes") != nil || cmd.Flag("dry-run") != nil) {
 			t.Errorf("%s seems to change something", name)
 		}
-	}
-}
-
-func TestCommandsLeaveNothingBehind(t *testing.T) {
-	env := &cmdline.Env{Client: new(kgo.Client)}
-	admin.New(env)
-	left := weak.Make(env)
-	if runtime.GC(); left.Value() != nil {
-		t.Error("each request keeps its commands for ever: does one call RegisterFlagCompletionFunc, and not Env.CompleteFlag?")
 	}
 }
 
 func TestRatesFollowFromTwoSurveys(t *testing.T) {
 	var v *view
 	look := func(second, written, position int64) string {
-		s := &admin.Survey{Topics: []admin.SurveyedTopic{{Written: written}}, Groups: []admin.SurveyedGroup{
-			{Topics: map[string]admin.Progress{"": {Position: position, Lag: written - position}}},
+		s := &admin.Snapshot{Topics: []admin.TopicSnapshot{{Written: written}}, Groups: []admin.GroupSnapshot{
+			{Topics: map[string]admin.TopicProgress{"": {Position: position, Lag: written - position}}},
 		}}
 		v = newView(s, time.Unix(second, 0), 0, v)
 		return fmt.Sprint(or0(v.topics[0].In), or0(v.topics[0].Out), or0(v.groups[0].Trend), len(v.traffic))

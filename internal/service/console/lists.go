@@ -18,17 +18,17 @@ const pageRows, topRows = 25, 5
 // overview is the first page, in JSON. It counts no internal topics, but for their size.
 type overview struct {
 	ClusterID string `json:"clusterId"`
-	// Unwell says what is wrong with the cluster, Problem why groups are missing.
-	Unwell     string       `json:"unwell,omitempty"`
-	Problem    string       `json:"problem,omitempty"`
-	Brokers    int          `json:"brokers"`
-	Topics     int          `json:"topics"`
-	Partitions int          `json:"partitions"`
-	Groups     int          `json:"groups"`
-	SizeBytes  *int64       `json:"sizeBytes"`
-	Traffic    [][3]float64 `json:"traffic"`
-	Behind     []*groupRow  `json:"behind"`
-	Largest    []*topicRow  `json:"largest"`
+	// HealthError says what is wrong with the cluster, Problem why groups are missing.
+	HealthError string       `json:"healthError,omitempty"`
+	Problem     string       `json:"problem,omitempty"`
+	Brokers     int          `json:"brokers"`
+	Topics      int          `json:"topics"`
+	Partitions  int          `json:"partitions"`
+	Groups      int          `json:"groups"`
+	SizeBytes   *int64       `json:"sizeBytes"`
+	Traffic     [][3]float64 `json:"traffic"`
+	Behind      []*groupRow  `json:"behind"`
+	Largest     []*topicRow  `json:"largest"`
 }
 
 // page is a part of a list, in JSON: First rows come before it, of Total.
@@ -66,10 +66,10 @@ func groupOrders() orders[*groupRow] {
 	}
 }
 
-// surveyed makes a handler that answers from the user's view of the cluster.
-func (c *console) surveyed(answer func(*view, url.Values) (any, error)) http.HandlerFunc {
+// fromSnapshot makes a handler that answers from the user's view of the cluster.
+func (c *console) fromSnapshot(answer func(*view, url.Values) (any, error)) http.HandlerFunc {
 	return api(func(r *http.Request, id *service.Identity) (any, error) {
-		v, err := c.surveys.get(r.Context(), id)
+		v, err := c.snapshots.get(r.Context(), id)
 		if err != nil {
 			return nil, err
 		}
@@ -81,8 +81,8 @@ func (v *view) overviewPage(url.Values) (any, error) {
 	topics := pick(v.topics, topicOrders()["size"], func(t *topicRow) bool { return !t.Internal })
 	behind := pick(v.groups, groupOrders()["lag"], func(g *groupRow) bool { return or0(g.Lag) > 0 })
 	o := overview{
-		ClusterID: v.survey.Status.ClusterID, Unwell: v.unhealthy, Problem: v.groupsProblem,
-		Brokers: len(v.survey.Status.Health.Brokers),
+		ClusterID: v.snapshot.Status.ClusterID, HealthError: v.healthError, Problem: v.groupsProblem,
+		Brokers: len(v.snapshot.Status.Health.Brokers),
 		Topics:  len(topics), Groups: len(v.groups), Traffic: v.traffic,
 		Behind: behind[:min(topRows, len(behind))], Largest: topics[:min(topRows, len(topics))],
 	}
@@ -98,7 +98,7 @@ func (v *view) overviewPage(url.Values) (any, error) {
 }
 
 func (v *view) brokersPage(url.Values) (any, error) {
-	return v.survey.Status, nil
+	return v.snapshot.Status, nil
 }
 
 func (v *view) topicsPage(query url.Values) (any, error) {

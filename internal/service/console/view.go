@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"moldau.dev/moldau/internal/cli/admin"
+	"moldau.dev/moldau/internal/client/admin"
 )
 
 const (
@@ -16,13 +16,13 @@ const (
 	trafficFor = 10 * time.Minute
 )
 
-// view is a survey, with the rates that follow from the one before. It does not change.
+// view is a snapshot, with the rates that follow from the one before. It does not change.
 type view struct {
-	survey *admin.Survey
-	began  time.Time
-	took   time.Duration
-	// unhealthy and groupsProblem are the survey's errors with their hints, or empty.
-	unhealthy, groupsProblem string
+	snapshot *admin.Snapshot
+	began    time.Time
+	took     time.Duration
+	// healthError and groupsProblem are the snapshot's errors with their hints, or empty.
+	healthError, groupsProblem string
 	// topics and groups are sorted by name.
 	topics []*topicRow
 	groups []*groupRow
@@ -32,7 +32,7 @@ type view struct {
 
 // topicRow is a topic in JSON. Rates are records a second, and null until they are known.
 type topicRow struct {
-	*admin.SurveyedTopic
+	*admin.TopicSnapshot
 	In  *float64 `json:"in"`
 	Out *float64 `json:"out"`
 	// Lag is the largest of the Groups that read it.
@@ -42,7 +42,7 @@ type topicRow struct {
 
 // groupRow is a group in JSON. Trend is how fast its lag grows.
 type groupRow struct {
-	*admin.SurveyedGroup
+	*admin.GroupSnapshot
 	Out   *float64 `json:"out"`
 	Trend *float64 `json:"trend"`
 }
@@ -60,13 +60,13 @@ func find[R named](sorted []R, name string) (row R) {
 }
 
 // newView takes nil for before at the first look.
-func newView(survey *admin.Survey, began time.Time, took time.Duration, before *view) *view {
-	v := &view{survey: survey, began: began, took: took, traffic: [][3]float64{}}
-	for i := range survey.Topics {
-		v.topics = append(v.topics, &topicRow{SurveyedTopic: &survey.Topics[i]})
+func newView(snapshot *admin.Snapshot, began time.Time, took time.Duration, before *view) *view {
+	v := &view{snapshot: snapshot, began: began, took: took, traffic: [][3]float64{}}
+	for i := range snapshot.Topics {
+		v.topics = append(v.topics, &topicRow{TopicSnapshot: &snapshot.Topics[i]})
 	}
-	for i, g := range survey.Groups {
-		v.groups = append(v.groups, &groupRow{SurveyedGroup: &survey.Groups[i]})
+	for i, g := range snapshot.Groups {
+		v.groups = append(v.groups, &groupRow{GroupSnapshot: &snapshot.Groups[i]})
 		for name, progress := range g.Topics {
 			if t := find(v.topics, name); t != nil {
 				t.Groups, t.Lag = t.Groups+1, new(max(or0(t.Lag), progress.Lag))

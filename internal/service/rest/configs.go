@@ -5,10 +5,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/service"
 )
 
@@ -42,22 +42,14 @@ func (c *call) onConfigs(err error, name string, op kmsg.ACLOperation) error {
 	return c.onCluster(c.onTopic(err, name, op), op)
 }
 
-func (c *call) describeConfigs(resource kmsg.ConfigResourceType, names []string) ([]kmsg.DescribeConfigsResponseResource, error) {
-	if len(names) == 0 {
-		return nil, nil
+func (c *call) describeConfigs(resource kmsg.ConfigResourceType, names []string) ([]admin.ConfigListing, error) {
+	listings, err := c.operations().ListConfigs(c.ctx, each(names, func(name string) admin.ConfigResource {
+		return admin.ConfigResource{Type: resource, Name: name}
+	}))
+	for _, l := range listings {
+		err = cmp.Or(err, c.onConfigs(brokerError(l.Err), l.Resource.Name, kmsg.ACLOperationDescribeConfigs))
 	}
-	req := kmsg.DescribeConfigsRequest{IncludeSynonyms: true, Resources: each(names, func(name string) kmsg.DescribeConfigsRequestResource {
-		return kmsg.DescribeConfigsRequestResource{ResourceType: resource, ResourceName: name}
-	})}
-	resp, err := req.RequestWith(c.ctx, c.id.Client())
-	if err != nil {
-		return nil, err
-	}
-	for _, r := range resp.Resources {
-		err = cmp.Or(err, c.onConfigs(refusal(r.ErrorCode, r.ErrorMessage), r.ResourceName, kmsg.ACLOperationDescribeConfigs))
-		slices.SortFunc(r.Configs, func(a, b kmsg.DescribeConfigsResponseResourceConfig) int { return cmp.Compare(a.Name, b.Name) })
-	}
-	return resp.Resources, err
+	return listings, err
 }
 
 func (s configScope) configs(c *call) (found []object, err error) {
@@ -67,25 +59,25 @@ func (s configScope) configs(c *call) (found []object, err error) {
 	}
 	described, err := c.describeConfigs(s.resource, names)
 	for _, r := range described {
-		for _, config := range r.Configs {
-			if !c.selects("name", config.Name) {
+		for _, config := range r.Entries {
+			if !c.selects("name", config.Key) {
 				continue
 			}
 			fields := object{
-				"name": config.Name, "value": config.Value, "source": config.Source.String(), "is_default": config.Source == kmsg.ConfigSourceDefaultConfig,
-				"is_read_only": config.ReadOnly, "is_sensitive": config.IsSensitive,
-				"synonyms": each(config.ConfigSynonyms, func(s kmsg.DescribeConfigsResponseResourceConfigConfigSynonym) object {
-					return object{"name": s.Name, "value": s.Value, "source": s.Source.String()}
+				"name": config.Key, "value": config.Value, "source": config.SourceCode.String(), "is_default": config.SourceCode == kmsg.ConfigSourceDefaultConfig,
+				"is_read_only": config.ReadOnly, "is_sensitive": config.Sensitive,
+				"synonyms": each(config.Synonyms, func(s admin.ConfigSynonym) object {
+					return object{"name": s.Key, "value": s.Value, "source": s.SourceCode.String()}
 				}),
 			}
-			at := place{s.wildcard + "s", r.ResourceName, "configs", config.Name}
+			at := place{s.wildcard + "s", r.Resource.Name, "configs", config.Key}
 			switch s.wildcard {
 			case "topic":
-				fields["topic_name"] = r.ResourceName
+				fields["topic_name"] = r.Resource.Name
 			case "broker":
-				fields["broker_id"] = json.Number(r.ResourceName)
+				fields["broker_id"] = json.Number(r.Resource.Name)
 			default:
-				fields["config_type"], at = "BROKER", place{"broker-configs", config.Name}
+				fields["config_type"], at = "BROKER", place{"broker-configs", config.Key}
 			}
 			found = append(found, c.resource(s.kind, at, fields))
 		}
@@ -118,8 +110,9 @@ func (s configScope) alterOne(c *call) (any, error) {
 }
 
 func (s configScope) alter(c *call, changes configChanges) error {
-	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: s.resource, ResourceName: c.r.PathValue(s.wildcard)}
-	if _, err := s.names(c); err != nil || resource.ResourceName == "-" {
+	resource := admin.ConfigResource{Type: s.resource, Name: c.r.PathValue(s.wildcard)}
+	req := admin.AlterConfigsRequest{Resource: resource, SkipExistenceCheck: true, DryRun: changes.ValidateOnly}
+	if _, err := s.names(c); err != nil || resource.Name == "-" {
 		return cmp.Or(err, c.notFound())
 	}
 	for _, change := range changes.Data {
@@ -127,13 +120,8 @@ func (s configScope) alter(c *call, changes configChanges) error {
 		if err != nil {
 			return service.Errorf(http.StatusBadRequest, "The operation on %s is SET or DELETE, not %s", change.Name, change.Operation)
 		}
-		resource.Configs = append(resource.Configs,
-			kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: change.Name, Op: op, Value: change.Value})
+		req.Changes = append(req.Changes, admin.ConfigChange{Key: change.Name, Op: op, Value: change.Value})
 	}
-	req := kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{resource}, ValidateOnly: changes.ValidateOnly}
-	resp, err := req.RequestWith(c.ctx, c.id.Client())
-	if err != nil {
-		return err
-	}
-	return c.onConfigs(refusal(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage), resource.ResourceName, kmsg.ACLOperationAlterConfigs)
+	_, err := c.operations().AlterConfigs(c.ctx, req)
+	return c.onConfigs(brokerError(err), resource.Name, kmsg.ACLOperationAlterConfigs)
 }

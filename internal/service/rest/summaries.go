@@ -34,8 +34,8 @@ func (c *call) topicSummary() (any, error) {
 	described, err := c.describeConfigs(kmsg.ConfigResourceTypeTopic, []string{*t.Topic})
 	configs := object{}
 	for _, resource := range described {
-		for _, config := range resource.Configs {
-			configs[config.Name] = config.Value
+		for _, config := range resource.Entries {
+			configs[config.Key] = config.Value
 		}
 	}
 	return object{"name": t.Topic, "configs": configs, "partitions": each(t.Partitions, summarize)}, err

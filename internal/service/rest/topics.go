@@ -2,13 +2,14 @@ package rest
 
 import (
 	"cmp"
-	"maps"
+	"errors"
 	"net/http"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/service"
 )
 
@@ -47,27 +48,22 @@ func (c *call) createTopic() (any, error) {
 	if err := service.ReadJSON(c.r, &body); err != nil {
 		return nil, err
 	}
-	topic := kmsg.CreateTopicsRequestTopic{Topic: body.Name, NumPartitions: body.Partitions, ReplicationFactor: body.ReplicationFactor}
-	for _, p := range slices.Sorted(maps.Keys(body.Replicas)) {
-		topic.ReplicaAssignment = append(topic.ReplicaAssignment, kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: p, Replicas: body.Replicas[p]})
+	req := admin.CreateTopicsRequest{
+		Names: []string{body.Name}, Partitions: body.Partitions, ReplicationFactor: body.ReplicationFactor,
+		Assignments: body.Replicas, DryRun: body.ValidateOnly,
 	}
 	for _, config := range body.Configs {
-		topic.Configs = append(topic.Configs,
-			kmsg.CreateTopicsRequestTopicConfig{Name: config.Name, Value: config.Value})
+		req.Configs = append(req.Configs, admin.Config{Key: config.Name, Value: config.Value})
 	}
-	req := kmsg.NewPtrCreateTopicsRequest()
-	req.Topics, req.ValidateOnly = append(req.Topics, topic), body.ValidateOnly
-	resp, err := req.RequestWith(c.ctx, c.id.Client())
+	created, err := c.operations().CreateTopics(c.ctx, req)
 	if err != nil {
-		return nil, err
+		return nil, c.onTopic(brokerError(err), body.Name, kmsg.ACLOperationCreate)
 	}
-	made := resp.Topics[0]
-	if made.ErrorCode == 0 && !body.ValidateOnly {
+	if !body.ValidateOnly {
 		c.status = http.StatusCreated
 		c.w.Header().Set("Location", c.url(place{"topics", body.Name}))
 	}
-	return c.topic(body.Name, int(max(made.NumPartitions, 0)), int(max(made.ReplicationFactor, 0))),
-		c.onTopic(refusal(made.ErrorCode, made.ErrorMessage), body.Name, kmsg.ACLOperationCreate)
+	return c.topic(body.Name, int(max(*created[0].Partitions, 0)), int(max(*created[0].Replicas, 0))), nil
 }
 
 func (c *call) addPartitions() (any, error) {
@@ -78,17 +74,16 @@ func (c *call) addPartitions() (any, error) {
 	if err := cmp.Or(err, service.ReadJSON(c.r, &body)); err != nil {
 		return nil, err
 	}
-	req := kmsg.NewPtrCreatePartitionsRequest()
-	req.Topics = append(req.Topics, kmsg.CreatePartitionsRequestTopic{Topic: *t.Topic, Count: body.Partitions})
-	resp, err := req.RequestWith(c.ctx, c.id.Client())
-	if err != nil {
-		return nil, err
-	}
+	err = c.operations().SetPartitionCount(c.ctx, *t.Topic, body.Partitions)
 	return c.topic(*t.Topic, int(body.Partitions), len(t.Partitions[0].Replicas)),
-		c.onTopic(refusal(resp.Topics[0].ErrorCode, resp.Topics[0].ErrorMessage), *t.Topic, kmsg.ACLOperationAlter)
+		c.onTopic(brokerError(err), *t.Topic, kmsg.ACLOperationAlter)
 }
 
 func (c *call) deleteTopic() (any, error) {
-	_, err := c.admin().DeleteTopic(c.ctx, c.r.PathValue("topic"))
-	return nil, c.onTopic(err, c.r.PathValue("topic"), kmsg.ACLOperationDelete)
+	name := c.r.PathValue("topic")
+	err := c.operations().DeleteTopics(c.ctx, &admin.Plan[admin.DeletedTopic]{Items: []admin.DeletedTopic{{Topic: name}}})
+	if rejected, ok := errors.AsType[*client.KafkaError](err); ok {
+		err = rejected.Code // This endpoint reports the standard text of the code, not the broker's message.
+	}
+	return nil, c.onTopic(err, name, kmsg.ACLOperationDelete)
 }

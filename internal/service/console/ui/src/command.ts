@@ -1,4 +1,4 @@
-// The server runs the very command that the page shows.
+// Each operation of the server has the name and the parameters of a moldau command, so a page can show that command.
 
 import { type Loaded, request, session, useLoad } from "./api";
 

@@ -24,7 +24,7 @@ interface Status {
   nodes: Node[];
   health: { silentVoters: number[] };
   quorum: { leaderId: number; replicas: { nodeId: number; voter: boolean; logEndOffset: Long | null; lag: Long | null; lastFetch: string | null }[] } | null;
-  troubledPartitions: {
+  unhealthyPartitions: {
     topic: string;
     partition: number;
     replicas: number[];
@@ -70,12 +70,12 @@ export function Brokers() {
                 [">Replicas", (n) => number(n.replicas)],
               ]}
             />
-            {s.troubledPartitions.length > 0 && (
+            {s.unhealthyPartitions.length > 0 && (
               <>
                 <h2>Partitions that are not well</h2>
                 <Table
                   label="Partitions that are not well"
-                  rows={s.troubledPartitions}
+                  rows={s.unhealthyPartitions}
                   columns={[
                     ["Partition", (p) => <a href={href(["topics", p.topic, "partitions"])}>{p.topic}-{p.partition}</a>],
                     ["State", (p) => <Badge tone="bad">{p.state}</Badge>],

@@ -9,7 +9,7 @@ import type { TopicRow } from "./topics";
 
 interface Cluster {
   clusterId: string;
-  unwell?: string;
+  healthError?: string;
   problem?: string;
   brokers: number;
   topics: number;
@@ -27,8 +27,8 @@ export function Overview() {
       <Show of={useLoad<Cluster>("api/v1/overview")}>
         {(c) => (
           <>
-            <p class={`note problem ${c.unwell ? "bad" : "good"}`} role="status">
-              {c.unwell ?? <><strong>All is well.</strong> Every broker of cluster <code>{c.clusterId}</code> is up, and every replica in sync.</>}
+            <p class={`note problem ${c.healthError ? "bad" : "good"}`} role="status">
+              {c.healthError ?? <><strong>All is well.</strong> Every broker of cluster <code>{c.clusterId}</code> is up, and every replica in sync.</>}
             </p>
             <Facts
               of={{

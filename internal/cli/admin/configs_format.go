@@ -1,0 +1,112 @@
+package admin
+
+import (
+	"fmt"
+	"html"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/admin"
+)
+
+// configTable returns a table of configuration entries.
+func (s *session) configTable(entries []admin.ConfigEntry) *cmdline.Table {
+	table := cmdline.NewTable(s.env, "CONFIG", "~VALUE", "~DEFAULT", "SOURCE")
+	for _, e := range entries {
+		value := configValueText(&e)
+		if e.IsSet() {
+			value = s.env.Bold(value)
+		}
+		source := e.Source
+		if e.ReadOnly {
+			source = strings.TrimSpace(source + " (read-only)")
+		}
+		table.Row(e.Key, value, configDefaultText(&e), source)
+	}
+	return table
+}
+
+// writeConfigDocs prints configuration entries one below another, each with its documentation.
+func (s *session) writeConfigDocs(entries []admin.ConfigEntry) error {
+	for i, e := range entries {
+		if i > 0 {
+			if err := s.env.Printf(""); err != nil {
+				return err
+			}
+		}
+		if err := s.env.Printf("%s", s.env.Bold(e.Key+"="+configValueText(&e))); err != nil {
+			return err
+		}
+		facts := fmt.Sprintf("%s, %s", e.Type, e.Source)
+		if e.IsSet() && e.Default != nil {
+			facts += ", default " + configDefaultText(&e)
+		}
+		if e.ReadOnly {
+			facts += ", read-only"
+		}
+		if err := s.env.Printf("  %s", s.env.Faint(facts)); err != nil {
+			return err
+		}
+		if doc := plainText(orEmpty(e.Documentation)); doc != "" {
+			if err := s.env.Printf("%s", human.Wrap(doc, 80, "  ")); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// configValueText formats the value for a table, with a readable form of large durations and sizes.
+func configValueText(e *admin.ConfigEntry) string {
+	switch {
+	case e.Sensitive:
+		return "(hidden)"
+	case e.Value == nil:
+		return "null"
+	case *e.Value == "":
+		return `""`
+	default:
+		return *e.Value + readableSuffix(e.Key, *e.Value)
+	}
+}
+
+func configDefaultText(e *admin.ConfigEntry) string {
+	switch {
+	case e.Default == nil:
+		return ""
+	case *e.Default == "":
+		return `""`
+	default:
+		return *e.Default + readableSuffix(e.Key, *e.Default)
+	}
+}
+
+// readableSuffix returns a readable form of a large number of milliseconds or bytes, such as " (7d)". It returns "" for
+// other values.
+func readableSuffix(key, value string) string {
+	n, err := strconv.ParseInt(value, 10, 64)
+	const never = 1<<63 - 1
+	switch {
+	case err != nil || n < 1000 || n == never || n == 1<<31-1:
+		return ""
+	case strings.HasSuffix(key, ".ms"):
+		return " (" + human.Duration(time.Duration(min(n, never/1000000))*time.Millisecond) + ")"
+	case strings.HasSuffix(key, ".bytes") && n >= 1024:
+		return " (" + human.Bytes(n) + ")"
+	default:
+		return ""
+	}
+}
+
+// htmlTag matches the HTML tags that occur in Apache Kafka's documentation of configuration keys.
+var htmlTag = regexp.MustCompile(`</?[a-zA-Z][^<>]*>`)
+
+// plainText converts HTML documentation into one line of plain text.
+func plainText(doc string) string {
+	doc = strings.ReplaceAll(doc, "<li>", " - ")
+	return strings.Join(strings.Fields(html.UnescapeString(htmlTag.ReplaceAllString(doc, ""))), " ")
+}

@@ -1,0 +1,46 @@
+package admin
+
+import (
+	"bytes"
+	"testing"
+
+	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/client/admin"
+)
+
+func TestReadableSuffixFormatsDurationsAndSizes(t *testing.T) {
+	for _, test := range []struct{ key, value, want string }{
+		{"retention.ms", "604800000", " (7d)"},
+		{"retention.ms", "-1", ""},
+		{"flush.ms", "9223372036854775807", ""},
+		{"segment.bytes", "1073741824", " (1.0 GiB)"},
+		{"max.message.bytes", "500", ""},
+		{"min.insync.replicas", "100000", ""},
+		{"retention.ms", "soon", ""},
+	} {
+		if got := readableSuffix(test.key, test.value); got != test.want {
+			t.Errorf("%s=%s: got %q, want %q", test.key, test.value, got, test.want)
+		}
+	}
+}
+
+func TestPlainTextStripsHTML(t *testing.T) {
+	const doc = "How <code>long</code>:\n<ul><li>a &lt; b</li><li>c</li></ul>"
+	if got, want := plainText(doc), "How long: - a < b - c"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestTopicHealthText(t *testing.T) {
+	env := cmdline.NewEnv(nil, new(bytes.Buffer), new(bytes.Buffer))
+	for health, want := range map[admin.TopicHealth]string{
+		{}:                               "ok",
+		{UnderReplicated: 1}:             "1 partition under-replicated",
+		{Offline: 2}:                     "2 partitions offline",
+		{Offline: 1, UnderReplicated: 1}: "1 partition offline, 1 under-replicated",
+	} {
+		if got := paintTopicHealth(env, health); got != want {
+			t.Errorf("%+v: got %q, want %q", health, got, want)
+		}
+	}
+}

@@ -1,0 +1,184 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka/acl"
+)
+
+// CreateACLsRequest describes one ACL for each combination of operation, resource and host.
+type CreateACLsRequest struct {
+	// Permission is acl.Allow or acl.Deny.
+	Permission kmsg.ACLPermissionType
+	// Principal is a name such as "User:alice". A name without a type is a user.
+	Principal string
+	// Operations is a comma-separated list of ACLOperationNames. Case, hyphens and underscores are ignored.
+	Operations string
+	Resources  ACLResources
+	// Hosts lists IP addresses or ranges. Nil means all hosts.
+	Hosts []string
+	// DryRun returns the ACLs without creating them.
+	DryRun bool
+}
+
+// CreateACLs creates ACLs and waits until the brokers have applied them. It returns the ACLs that were created. An
+// ACL that the cluster rejects is a partial failure.
+func (cl *Client) CreateACLs(ctx context.Context, req CreateACLsRequest) (_ []ACL, err error) {
+	defer classify(&err)
+	principal := aclPrincipal(req.Principal)
+	if !strings.HasPrefix(principal, "User:") {
+		cl.warnf("%s matches no user, unless brokers of Apache Kafka have a principal.builder.class: a user is User:NAME, even if the name has colons", principal)
+	}
+	wanted, err := req.bindings(principal)
+	if err != nil {
+		return nil, err
+	}
+	if req.DryRun {
+		return toACLs(wanted), nil
+	}
+	create := kmsg.NewPtrCreateACLsRequest()
+	for _, b := range wanted {
+		create.Creations = append(create.Creations, b.Creation())
+	}
+	resp, err := create.RequestWith(ctx, cl.kgo)
+	if err != nil {
+		return nil, err
+	}
+	done, failed := cl.finishACLs(ctx, wanted[:min(len(wanted), len(resp.Results))], "add", func(i int) (int16, *string) {
+		return resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage
+	})
+	return done, failed.partial()
+}
+
+// bindings expands the request into ACLs. It rejects ACLs that the brokers would accept but never apply.
+func (req *CreateACLsRequest) bindings(principal string) (all []acl.Binding, err error) {
+	if err := req.Resources.validate(); err != nil {
+		return nil, err
+	}
+	ops, err := parseACLOperations(req.Operations)
+	if err != nil {
+		return nil, err
+	}
+	hosts := req.Hosts
+	if hosts == nil {
+		hosts = []string{acl.Wildcard}
+	}
+	for _, p := range req.Resources.Patterns() {
+		for _, op := range ops {
+			for _, host := range hosts {
+				b := acl.Binding{Pattern: p, Principal: principal, Host: host, Operation: op, Permission: req.Permission}
+				if err := checkEffect(b); err != nil {
+					return nil, err
+				}
+				all = append(all, b)
+			}
+		}
+	}
+	if all == nil {
+		return nil, invalidf("name a resource: --topic, --group, --transactional-id, --cluster, --user or --delegation-token")
+	}
+	return all, nil
+}
+
+func checkEffect(b acl.Binding) error {
+	has := acl.Operations(b.Type) | 1<<kmsg.ACLOperationAll
+	if b.Type == kmsg.ACLResourceTypeCluster {
+		has |= 1 << kmsg.ACLOperationDelete // Delete on the cluster allows deleting any topic, although brokers never list that operation.
+	}
+	_, addrErr := netip.ParseAddr(b.Host)
+	switch {
+	case has&(1<<b.Operation) == 0:
+		return invalidf("a %s has no operation %s, only %s", acl.Word(b.Type), acl.Word(b.Operation), strings.Join(ACLOperationNames(has), ", "))
+	case strings.HasSuffix(b.Name, "*") && (b.Name != acl.Wildcard || b.PatternType == acl.Prefixed):
+		return invalidf("the * in %q would be matched literally: give the prefix and --prefixed, or '*' alone", b.Name)
+	case addrErr != nil && b.Host != acl.Wildcard && !b.HasRange():
+		return invalidf("brokers do not resolve host names such as %q: give an IP address, or a range such as 10.0.0.0/8", b.Host)
+	}
+	return nil
+}
+
+// DeleteACLsRequest selects ACLs by exact match. A nil or empty field matches any value, but the request must name a
+// principal or a resource.
+type DeleteACLsRequest struct {
+	// Deny selects deny ACLs instead of allow ACLs.
+	Deny bool
+	// Principal and Operations have the same form as in CreateACLsRequest.
+	Principal, Operations *string
+	Resources             ACLResources
+	Hosts                 []string
+}
+
+// PlanDeleteACLs returns the ACLs that the request selects. It fails if there are none.
+func (cl *Client) PlanDeleteACLs(ctx context.Context, req DeleteACLsRequest) (_ *Plan[ACL], err error) {
+	defer classify(&err)
+	if err := req.Resources.validate(); err != nil {
+		return nil, err
+	}
+	patterns := req.Resources.Patterns()
+	if req.Principal == nil && patterns == nil {
+		return nil, invalidf("name a principal or a resource")
+	}
+	var ops []kmsg.ACLOperation
+	if req.Operations != nil {
+		if ops, err = parseACLOperations(*req.Operations); err != nil {
+			return nil, err
+		}
+	}
+	all, err := readACLs(ctx, cl.kgo)
+	if err != nil {
+		return nil, err
+	}
+	selected := slices.DeleteFunc(all, func(b acl.Binding) bool {
+		return req.Deny != (b.Permission == acl.Deny) || req.Resources.Prefixed && patterns == nil && b.PatternType != acl.Prefixed ||
+			req.Principal != nil && b.Principal != aclPrincipal(*req.Principal) ||
+			excludes(ops, b.Operation) || excludes(patterns, b.Pattern) || excludes(req.Hosts, b.Host)
+	})
+	if len(selected) == 0 {
+		return nil, withHint(errors.New("there is no such ACL"), "'moldau acls list' lists them; check --deny and --prefixed")
+	}
+	return &Plan[ACL]{Items: toACLs(selected)}, nil
+}
+
+// DeleteACLs deletes exactly the ACLs of the plan, and waits until the brokers have applied the change. Afterwards
+// the plan's items are the ACLs that were deleted. Unless the whole request fails, DeleteACLs returns plan.Err().
+func (cl *Client) DeleteACLs(ctx context.Context, plan *Plan[ACL]) (err error) {
+	defer classify(&err)
+	var selected []acl.Binding
+	req := kmsg.NewPtrDeleteACLsRequest()
+	for _, a := range plan.Items {
+		selected = append(selected, a.Binding)
+		req.Filters = append(req.Filters, kmsg.DeleteACLsRequestFilter(a.Binding.Filter()))
+	}
+	resp, err := req.RequestWith(ctx, cl.kgo)
+	if err != nil {
+		return err
+	}
+	plan.Items, plan.failed = cl.finishACLs(ctx, selected[:min(len(selected), len(resp.Results))], "remove", func(i int) (int16, *string) {
+		return resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage
+	})
+	return plan.Err()
+}
+
+// finishACLs waits until the brokers have applied the changes, and returns the ACLs that were added or removed.
+func (cl *Client) finishACLs(ctx context.Context, requested []acl.Binding, verb string, result func(i int) (code int16, message *string)) ([]ACL, failures) {
+	var done []acl.Binding
+	var failed failures
+	for i, b := range requested {
+		code, message := result(i)
+		if failed.add(client.ExplainError(kerr.ErrorForCode(code), orEmpty(message)), "%s %v", verb, b); code == 0 {
+			done = append(done, b)
+		}
+	}
+	awaitAllBrokers(ctx, cl, readACLs, func(has []acl.Binding) bool {
+		return !slices.ContainsFunc(done, func(b acl.Binding) bool { return slices.Contains(has, b) != (verb == "add") })
+	})
+	return toACLs(done), failed
+}

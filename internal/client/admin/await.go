@@ -1,0 +1,109 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/pause"
+)
+
+const (
+	// propagationTimeout limits how long an operation waits for brokers to learn of a change that the controller has
+	// made.
+	propagationTimeout = 30 * time.Second
+	// pollInterval is the delay between two polls of the cluster.
+	pollInterval = 50 * time.Millisecond
+)
+
+// awaitTopics polls the metadata of the topics until done reports true, so that the next operation can rely on the
+// change. state describes the expected state in messages. A timeout causes a warning, not an error.
+func (cl *Client) awaitTopics(ctx context.Context, topics []string, state string, done func(kadm.TopicDetails) bool) error {
+	if len(topics) == 0 || cl.opts.NoTopicWait {
+		return nil
+	}
+	defer cl.progressDone()
+	deadline := cl.opts.Now().Add(propagationTimeout)
+	for {
+		details, err := cl.kadm.ListTopicsWithInternal(ctx, topics...)
+		if err == nil && done(details) {
+			return nil
+		}
+		if cl.opts.Now().After(deadline) {
+			cl.warnf("%s still not %s after %v; 'moldau topics list' shows them", human.Count(len(topics), "topic"), state, propagationTimeout)
+			return nil
+		}
+		cl.progressf("waiting for %s to be %s", human.Count(len(topics), "topic"), state)
+		if err := pause.For(ctx, pollInterval); err != nil {
+			return err
+		}
+	}
+}
+
+// awaitLeaders waits until new topics or partitions have leaders.
+func (cl *Client) awaitLeaders(ctx context.Context, partitions map[string]int) error {
+	return cl.awaitTopics(ctx, sortedKeys(partitions), "ready", func(details kadm.TopicDetails) bool {
+		for topic, count := range partitions {
+			d := details[topic]
+			if d.Err != nil || len(d.Partitions) < count || healthOf(d).Offline > 0 {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// awaitDeleted waits until the metadata no longer lists the deleted topics.
+func (cl *Client) awaitDeleted(ctx context.Context, topics []string) error {
+	return cl.awaitTopics(ctx, topics, "gone", func(details kadm.TopicDetails) bool {
+		for _, topic := range topics {
+			if d, ok := details[topic]; ok && d.Err == nil {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// awaitAllBrokers polls each broker with list until done reports true, so that the next client can rely on a change. It
+// ignores brokers that fail or lag. done is called concurrently.
+func awaitAllBrokers[T any](ctx context.Context, cl *Client, list func(context.Context, kmsg.Requestor) (T, error), done func(T) bool) {
+	ctx, cancel := context.WithTimeout(ctx, propagationTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	brokers, _ := cl.kadm.ListBrokers(ctx) // The change has been made, even if it cannot be confirmed.
+	for _, broker := range brokers {
+		wg.Go(func() {
+			for {
+				if listed, err := list(ctx, cl.kgo.Broker(int(broker.NodeID))); err != nil || done(listed) || pause.For(ctx, pollInterval) != nil {
+					return
+				}
+			}
+		})
+	}
+	wg.Wait()
+}
+
+// retryCoordinator repeats f while it fails because the coordinator is not ready. That happens when the first group
+// creates the offsets topic, and while a coordinator loads after a restart. It also retries while a transaction is
+// being completed. It gives up after the request timeout.
+func (cl *Client) retryCoordinator(ctx context.Context, f func() error) error {
+	timeout := cl.opts.RequestTimeout
+	defer cl.progressDone()
+	for deadline := cl.opts.Now().Add(timeout); ; {
+		err := f()
+		if !isCoordinatorError(err) && !errors.Is(err, kerr.ConcurrentTransactions) || cl.opts.Now().After(deadline) {
+			return err
+		}
+		cl.progressf("waiting for the coordinator: %v", err)
+		if err := pause.For(ctx, 2*pollInterval); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,106 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/kafka/acl"
+)
+
+// defaultRequestTimeout is the default of Options.RequestTimeout, and of request.timeout.ms in Kafka's clients.
+const defaultRequestTimeout = 30 * time.Second
+
+// Options configures a Client. The zero value is valid.
+type Options struct {
+	// RequestTimeout is the timeout that requests pass to the broker. It also limits how long an operation waits for a
+	// coordinator that is not ready. The default is 30 seconds.
+	RequestTimeout time.Duration
+	// NoTopicWait makes operations on topics return as soon as the controller has responded. By default they wait
+	// until the brokers' metadata shows the change, so that the next operation can rely on it.
+	NoTopicWait bool
+	// Allowed, if not nil, reports whether the user has a permission. The Client then skips optional requests that
+	// the cluster would deny. Without it, a page that refreshes itself would fill the audit log with denials.
+	Allowed func(ctx context.Context, kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) bool
+	// OnProgress, if not nil, receives a one-line status while an operation waits for the cluster. It receives an
+	// empty status when the wait ends.
+	OnProgress func(status string)
+	// OnWarning, if not nil, receives messages about conditions that do not make the operation fail.
+	OnWarning func(message string)
+	// Dial, if not nil, returns a new client for the controller listener at address. AddVoter needs it if the
+	// request has no endpoints, and closes the client after use.
+	Dial func(address string) (*kgo.Client, error)
+	// Now returns the current time. The default is time.Now.
+	Now func() time.Time
+}
+
+// Client runs administrative operations on a Kafka cluster. It is cheap to create. It is safe for concurrent use if
+// the callbacks in its Options are.
+type Client struct {
+	kgo  *kgo.Client
+	kadm uncachedClient
+	opts Options
+}
+
+// New returns a Client that sends its requests through kafkaClient, and therefore acts as that client's user. The
+// caller remains responsible for closing kafkaClient.
+func New(kafkaClient *kgo.Client, opts Options) *Client {
+	if opts.RequestTimeout == 0 {
+		opts.RequestTimeout = defaultRequestTimeout
+	}
+	if opts.Now == nil {
+		opts.Now = time.Now
+	}
+	cl := &Client{kgo: kafkaClient, kadm: uncachedClient{kadm.NewClient(kafkaClient), kafkaClient}, opts: opts}
+	cl.kadm.SetTimeoutMillis(cl.timeoutMillis())
+	return cl
+}
+
+func (cl *Client) timeoutMillis() int32 {
+	return int32(min(cl.opts.RequestTimeout.Milliseconds(), math.MaxInt32))
+}
+
+// allowed reports whether the user has the permission for an optional request. See Options.Allowed.
+func (cl *Client) allowed(ctx context.Context, kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) bool {
+	return cl.opts.Allowed == nil || cl.opts.Allowed(ctx, kind, name, op)
+}
+
+func (cl *Client) mayDescribeCluster(ctx context.Context) bool {
+	return cl.allowed(ctx, kmsg.ACLResourceTypeCluster, acl.ClusterName, kmsg.ACLOperationDescribe)
+}
+
+func (cl *Client) warnf(format string, args ...any) {
+	if cl.opts.OnWarning != nil {
+		cl.opts.OnWarning(fmt.Sprintf(format, args...))
+	}
+}
+
+func (cl *Client) progressf(format string, args ...any) {
+	if cl.opts.OnProgress != nil {
+		cl.opts.OnProgress(fmt.Sprintf(format, args...))
+	}
+}
+
+func (cl *Client) progressDone() { cl.progressf("") }
+
+// StatusFailed is the Status of an item for which the operation failed.
+const StatusFailed = "failed"
+
+// Plan lists the changes that a destructive operation would make. A method named PlanX creates it without changing
+// the cluster. The caller can show the items and obtain confirmation, and then passes the plan to the method X. That
+// method updates the items in place with the actual outcome.
+type Plan[T any] struct {
+	// Items has one entry for each planned change. It is not nil.
+	Items []T
+
+	failed failures
+}
+
+// Err returns the failures of individual items so far, such as names that do not exist, as an error of kind
+// ErrPartial. It returns nil if there are none.
+func (p *Plan[T]) Err() error { return p.failed.partial() }

@@ -1,0 +1,227 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// Node describes a broker or a controller.
+type Node struct {
+	NodeID     int32   `json:"nodeId"`
+	Host       string  `json:"host"`
+	Port       int32   `json:"port"`
+	Rack       *string `json:"rack"`
+	Broker     bool    `json:"broker"`
+	Controller bool    `json:"controller"`
+	// Active indicates that the node is the active controller.
+	Active bool `json:"activeController"`
+	Fenced bool `json:"fenced"`
+	// Unreachable indicates that the broker is not fenced but does not respond.
+	Unreachable bool `json:"unreachable,omitempty"`
+	// Version is the Kafka release that the broker is compatible with.
+	Version string `json:"kafkaVersion"`
+	Leaders int    `json:"leaders"`
+	// PreferredLeaders is the number of partitions that the broker leads when all brokers are up.
+	PreferredLeaders int    `json:"preferredLeaders"`
+	Replicas         int    `json:"replicas"`
+	SizeBytes        *int64 `json:"sizeBytes"`
+}
+
+// Address returns the node's host:port, or "" if it is unknown.
+func (n *Node) Address() string {
+	if n.Host == "" {
+		return ""
+	}
+	return net.JoinHostPort(n.Host, strconv.Itoa(int(n.Port)))
+}
+
+// ClusterDescription summarizes a cluster. Controller and Metadata are nil if they are unknown.
+type ClusterDescription struct {
+	ClusterID    string      `json:"clusterId"`
+	Controller   *int32      `json:"activeController"`
+	Brokers      int         `json:"brokers"`
+	Fenced       int         `json:"fencedBrokers"`
+	Controllers  int         `json:"controllers"`
+	KafkaVersion string      `json:"kafkaVersion"`
+	Metadata     *int16      `json:"metadataVersion"`
+	Topics       int         `json:"topics"`
+	Partitions   int         `json:"partitions"`
+	Health       TopicHealth `json:"health"`
+}
+
+// DescribeCluster returns a summary of the cluster.
+func (cl *Client) DescribeCluster(ctx context.Context) (_ *ClusterDescription, err error) {
+	defer classify(&err)
+	o, err := cl.readOverview(ctx)
+	if err != nil {
+		return nil, err
+	}
+	partitions, health := o.health()
+	d := ClusterDescription{ClusterID: o.ClusterID, Topics: len(o.Topics), Partitions: partitions, Health: health}
+	if o.Quorum != nil && o.Quorum.LeaderID >= 0 {
+		d.Controller = &o.Quorum.LeaderID
+	}
+	for _, n := range o.Nodes {
+		if n.Broker {
+			d.Brokers++
+			d.KafkaVersion = n.Version
+		}
+		if n.Fenced {
+			d.Fenced++
+		}
+		if n.Controller {
+			d.Controllers++
+		}
+	}
+
+	for _, f := range o.Features {
+		if f.Feature == MetadataVersion && f.Level != nil {
+			d.Metadata = f.Level
+		}
+	}
+	return &d, nil
+}
+
+// ListNodes returns the brokers sorted by ID, followed by the controllers that are not brokers. SizeBytes is nil for
+// a node whose log directories cannot be described.
+func (cl *Client) ListNodes(ctx context.Context) (_ []Node, err error) {
+	defer classify(&err)
+	o, err := cl.readOverview(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if dirs, err := cl.kadm.DescribeAllLogDirs(ctx, nil); ignorePartial(err) == nil {
+		for i := range o.Nodes {
+			if described, ok := dirs[o.Nodes[i].NodeID]; ok && described.Error() == nil {
+				size := int64(0)
+				described.Each(func(d kadm.DescribedLogDir) { size += d.Size() })
+				o.Nodes[i].SizeBytes = &size
+			}
+		}
+	}
+	return o.Nodes, nil
+}
+
+// overview is the information that a cluster reports about itself.
+type overview struct {
+	ClusterID string
+	Nodes     []Node
+	Topics    kadm.TopicDetails
+	// Features is nil if no broker reported its features.
+	Features []Feature
+	// Quorum is nil if the cluster does not report its quorum.
+	Quorum *Quorum
+	// MinISR holds min.insync.replicas of the under-replicated topics, as far as it could be read.
+	MinISR map[string]int
+}
+
+// readOverview reads the nodes, topics, features and quorum. It omits information that the cluster is too old to
+// provide or that the user may not read.
+func (cl *Client) readOverview(ctx context.Context) (*overview, error) {
+	metadata, err := cl.kadm.Metadata(ctx)
+	if err != nil {
+		return nil, err
+	}
+	o := &overview{ClusterID: metadata.Cluster, Topics: metadata.Topics}
+	if o.Nodes, err = cl.brokers(ctx, metadata); err != nil {
+		return nil, err
+	}
+	versions, err := cl.kadm.ApiVersions(ctx)
+	if ignorePartial(err) != nil {
+		return nil, err
+	}
+	for i := range o.Nodes {
+		if v, ok := versions[o.Nodes[i].NodeID]; ok && v.Err == nil {
+			o.Nodes[i].Version = kafkaRelease(v.Raw())
+			o.Features = parseFeatures(v.Raw())
+		} else if ok {
+			o.Nodes[i].Unreachable = !o.Nodes[i].Fenced
+		}
+	}
+	if !cl.mayDescribeCluster(ctx) {
+		return o, nil
+	}
+	if o.Quorum, err = cl.readQuorum(ctx); err == nil {
+		o.addControllers()
+	} else if errors.Is(err, ErrNoController) {
+		o.Quorum = &Quorum{LeaderID: -1, LeaderEpoch: -1, HighWatermark: -1, Replicas: []QuorumReplica{}}
+	}
+	return o, nil
+}
+
+// brokers returns the brokers of the cluster, sorted by ID. It includes fenced brokers if the cluster reports them
+// (Kafka 4.0 and later).
+func (cl *Client) brokers(ctx context.Context, metadata kadm.Metadata) ([]Node, error) {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.EndpointType, req.IncludeFencedBrokers = 1, true
+	resp, err := requestAnyBroker(ctx, cl.kgo, req, (*kmsg.DescribeClusterRequest).RequestWith)
+	if err == nil {
+		err = kerr.ErrorForCode(resp.ErrorCode)
+	}
+	var nodes []Node
+	if err == nil {
+		for _, b := range resp.Brokers {
+			nodes = append(nodes, Node{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack, Broker: true, Fenced: b.IsFenced})
+		}
+	} else {
+		for _, b := range metadata.Brokers {
+			nodes = append(nodes, Node{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack, Broker: true})
+		}
+	}
+	if len(nodes) == 0 {
+		return nil, errors.New("the cluster has no broker that is ready")
+	}
+	for i := range nodes {
+		for _, d := range metadata.Topics {
+			for _, p := range d.Partitions {
+				if p.Leader == nodes[i].NodeID {
+					nodes[i].Leaders++
+				}
+				if slices.Contains(p.Replicas, nodes[i].NodeID) {
+					nodes[i].Replicas++
+				}
+				if preferredLeader(p) == nodes[i].NodeID {
+					nodes[i].PreferredLeaders++
+				}
+			}
+		}
+	}
+	slices.SortFunc(nodes, func(a, b Node) int { return int(a.NodeID) - int(b.NodeID) })
+	return nodes, nil
+}
+
+// addControllers marks the nodes that are controllers, and adds the controllers that are not brokers.
+func (o *overview) addControllers() {
+	for _, r := range o.Quorum.Replicas {
+		if !r.Voter {
+			continue
+		}
+		at := slices.IndexFunc(o.Nodes, func(n Node) bool { return n.NodeID == r.NodeID })
+		if at < 0 {
+			at = len(o.Nodes)
+			controller := Node{NodeID: r.NodeID}
+			if len(r.Endpoints) > 0 {
+				controller.Host, controller.Port = r.Endpoints[0].Host, int32(r.Endpoints[0].Port)
+			}
+			o.Nodes = append(o.Nodes, controller)
+		}
+		o.Nodes[at].Controller, o.Nodes[at].Active = true, r.NodeID == o.Quorum.LeaderID
+	}
+}
+
+func (o *overview) health() (partitions int, h TopicHealth) {
+	for _, d := range o.Topics {
+		partitions += len(d.Partitions)
+		one := healthOf(d)
+		h.Offline += one.Offline
+		h.UnderReplicated += one.UnderReplicated
+	}
+	return partitions, h
+}

@@ -1,0 +1,42 @@
+package admin
+
+import (
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+)
+
+func TestClusterHealth(t *testing.T) {
+	broker, fenced := Node{NodeID: 1, Broker: true}, Node{NodeID: 2, Broker: true, Fenced: true}
+	led, leaderless := &Quorum{LeaderID: 3}, &Quorum{LeaderID: -1}
+	topics := kadm.TopicDetails{"t": {Topic: "t", Partitions: kadm.PartitionDetails{
+		0: {Leader: -1, Replicas: []int32{1, 2}},
+		1: {Partition: 1, Leader: 1, Replicas: []int32{1, 2}, ISR: []int32{1}},
+		2: {Partition: 2, Leader: 1, Replicas: []int32{1}, ISR: []int32{1}},
+	}}}
+	none := diskStatus{}
+	damaged := diskStatus{offline: map[replicaKey]bool{{"t", 2, 1}: true, {"t", 1, 2}: true}}
+	full := diskStatus{full: []FullLogDir{{Broker: 1, Dir: "/data"}}}
+	for _, test := range []struct {
+		o     overview
+		disks diskStatus
+		want  string
+	}{
+		{overview{Nodes: []Node{broker}, Quorum: led}, none, ""},
+		{overview{Nodes: []Node{broker}}, none, ""},
+		{overview{Nodes: []Node{broker}, Quorum: led}, full, "the cluster is unhealthy: the disk of /data on broker 1 is full"},
+		{overview{Nodes: []Node{broker}, Quorum: leaderless}, none, "the cluster is unhealthy: there is no active controller"},
+		{overview{Nodes: []Node{broker, fenced}, Quorum: led}, none, "the cluster is unhealthy: 1 broker fenced"},
+		{overview{Nodes: []Node{broker}, Quorum: led, Topics: topics}, none, "the cluster is unhealthy: 1 partition offline, 1 partition under-replicated"},
+		{overview{Nodes: []Node{broker}, Quorum: led, Topics: topics}, damaged, "the cluster is unhealthy: 2 partitions offline, 1 partition under-replicated"},
+	} {
+		h := test.o.evaluateHealth(test.disks)
+		got := ""
+		if err := h.Err(); err != nil {
+			got = err.Error()
+		}
+		if got != test.want || h.Healthy != (got == "") {
+			t.Errorf("got %q of %+v, want %q", got, h, test.want)
+		}
+	}
+}

@@ -1,0 +1,180 @@
+package admin
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka/config"
+)
+
+// Kinds of errors, for use with errors.Is.
+var (
+	// ErrInvalidRequest indicates that the Client rejected the request before it changed anything. It does not cover
+	// requests that a broker rejects.
+	ErrInvalidRequest = errors.New("invalid request")
+	// ErrNotFound indicates that a topic, group or other resource does not exist. Kafka hides resources that the user
+	// may not describe, so they also cause this error.
+	ErrNotFound = errors.New("not found")
+	// ErrUnauthorized indicates that the cluster denied the operation because the user has no ACL for it. The error
+	// also matches Kafka's code, such as kerr.TopicAuthorizationFailed.
+	ErrUnauthorized = errors.New("not authorized")
+	// ErrPartial indicates that the operation returned a valid result, but failed for some or all of its items. The
+	// error wraps a *MultiError, so it also matches the kinds of the individual failures.
+	ErrPartial = errors.New("some items failed")
+)
+
+// Error is the type of all errors that the methods of Client return.
+type Error struct {
+	// Kind is ErrInvalidRequest, ErrNotFound, ErrUnauthorized, ErrPartial or nil.
+	Kind error
+	// Hint is advice for the user, or empty. It may quote moldau commands.
+	Hint string
+	// Err is the cause, and provides the text of the error.
+	Err error
+}
+
+func (e *Error) Error() string { return e.Err.Error() }
+
+// Unwrap returns the cause.
+func (e *Error) Unwrap() error { return e.Err }
+
+// Is reports whether target is the kind of the error.
+func (e *Error) Is(target error) bool { return e.Kind != nil && target == e.Kind }
+
+// MultiError holds the failures of individual items of one operation.
+type MultiError struct {
+	// Errs has at least one element. Each is an *Error that names its item.
+	Errs []error
+}
+
+func (e *MultiError) Error() string { return errors.Join(e.Errs...).Error() }
+
+// Unwrap returns the individual failures.
+func (e *MultiError) Unwrap() []error { return e.Errs }
+
+// classify converts *err into an *Error. Every exported method of Client defers it.
+func classify(err *error) { *err = toError(*err) }
+
+// toError wraps err in an *Error with its kind and hint, unless err is nil or already an *Error. The text does not
+// change.
+func toError(err error) error {
+	if _, ok := err.(*Error); ok || err == nil { //nolint:errorlint // Only the outermost error matters.
+		return err
+	}
+	hint, ok := client.Hint(err)
+	if !ok {
+		hint, _ = client.Hint(client.ExplainError(err, ""))
+	}
+	return &Error{Kind: kindOf(err), Hint: hint, Err: err}
+}
+
+func kindOf(err error) error {
+	if inner, ok := errors.AsType[*Error](err); ok {
+		return inner.Kind
+	}
+	code, _ := errors.AsType[*kerr.Error](err)
+	switch code {
+	case kerr.TopicAuthorizationFailed, kerr.GroupAuthorizationFailed, kerr.ClusterAuthorizationFailed,
+		kerr.TransactionalIDAuthorizationFailed, kerr.DelegationTokenAuthorizationFailed:
+		return ErrUnauthorized
+	case kerr.UnknownTopicOrPartition, kerr.UnknownTopicID, kerr.GroupIDNotFound, kerr.TransactionalIDNotFound,
+		kerr.ResourceNotFound, kerr.DelegationTokenNotFound:
+		return ErrNotFound
+	default:
+		return nil
+	}
+}
+
+func invalidf(format string, args ...any) error {
+	return &Error{Kind: ErrInvalidRequest, Err: fmt.Errorf(format, args...)}
+}
+
+func notFoundf(format string, args ...any) error {
+	return &Error{Kind: ErrNotFound, Err: fmt.Errorf(format, args...)}
+}
+
+func withHint(err error, format string, args ...any) error {
+	return toError(client.WithHint(err, format, args...))
+}
+
+// unknownName returns the error for a name that does not exist. The hint suggests the most similar name.
+func unknownName(thing, name string, names []string) error {
+	err := notFoundf("there is no %s %q", thing, name)
+	if near, ok := nearest(name, names); ok {
+		return withHint(err, "did you mean %s?", near)
+	}
+	return withHint(err, "'moldau %ss list' lists them", thing)
+}
+
+// nearest returns the candidate that is most similar to a misspelled name, and reports whether one is similar enough.
+func nearest(name string, candidates []string) (string, bool) {
+	return config.Nearest(name, slices.Values(candidates))
+}
+
+// failures collects the errors of individual items in an operation whose other items may succeed.
+type failures []error
+
+// add records err, prefixed with a description of the failed step. It ignores a nil error.
+func (f *failures) add(err error, format string, args ...any) {
+	if err != nil {
+		*f = append(*f, fmt.Errorf(format+": %w", append(args, err)...))
+	}
+}
+
+// partial returns the failures as the error of an operation that also has a result. It returns nil if there are none.
+func (f *failures) partial() error { return f.asError(ErrPartial) }
+
+// fatal returns the failures as the error of an operation that has no result. It returns nil if there are none.
+func (f *failures) fatal() error { return f.asError(nil) }
+
+func (f *failures) asError(kind error) error {
+	if len(*f) == 0 {
+		return nil
+	}
+	multi := new(MultiError)
+	for _, err := range *f {
+		multi.Errs = append(multi.Errs, toError(err))
+	}
+	hint, _ := client.Hint(multi)
+	return &Error{Kind: kind, Hint: hint, Err: multi}
+}
+
+// firstError returns err or, if that is nil, the first failure. It is for operations on a single item.
+func firstError(err error, failed failures) error {
+	if err == nil && len(failed) > 0 {
+		return failed[0]
+	}
+	return err
+}
+
+// ignorePartial returns nil if err comes from a request to several brokers and at least one of them responded.
+// Otherwise it returns err.
+func ignorePartial(err error) error {
+	var shards *kadm.ShardErrors
+	if errors.As(err, &shards) && !shards.AllFailed {
+		return nil
+	}
+	return err
+}
+
+// onlyIf returns err if is(err) reports true, and nil otherwise.
+func onlyIf(is func(error) bool, err error) error {
+	if is(err) {
+		return err
+	}
+	return nil
+}
+
+func isCoordinatorError(err error) bool {
+	return errors.Is(err, kerr.CoordinatorNotAvailable) || errors.Is(err, kerr.CoordinatorLoadInProgress) || errors.Is(err, kerr.NotCoordinator)
+}
+
+func errorText(err error) *string {
+	text := err.Error()
+	return &text
+}

@@ -1,0 +1,249 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/lag"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
+	"moldau.dev/moldau/internal/kafka/record"
+)
+
+const (
+	// observeTimeout limits how long the replicas may take to report their observations.
+	observeTimeout = 10 * time.Second
+	// sampleKeys reads the newest sampleRecords records, but at most sampleBytes.
+	sampleRecords = 1000
+	sampleBytes   = 1 << 20
+)
+
+// observation combines what the coordinator and the replicas have observed of a group.
+type observation struct {
+	lag.Group
+	at         time.Time
+	topics     kadm.TopicDetails
+	partitions map[string]map[int32]*lag.Partition
+	clients    map[string]observed.Client // clients is keyed by member ID.
+	starts     client.Progress            // starts holds the start offsets of a share group.
+}
+
+func errNoObservations(broker int32) error {
+	return withHint(fmt.Errorf("broker %d does not report observations of consumers: only Moldau brokers do", broker),
+		"'moldau groups describe' shows the lag of each partition")
+}
+
+// observe collects the observations of the group's coordinator, and then those of every in-sync replica of the
+// partitions that the group reads.
+func (cl *Client) observe(ctx context.Context, g *client.Group) (*observation, error) {
+	seen, err := cl.observeGroup(ctx, g)
+	if err != nil {
+		return nil, err
+	}
+	o := &observation{
+		Group: lag.Group{Group: seen, Name: g.Group, State: g.State, Share: g.Type == client.ShareGroup}, at: cl.opts.Now(),
+		partitions: map[string]map[int32]*lag.Partition{}, clients: map[string]observed.Client{},
+	}
+	if o.Share {
+		all, err := cl.fetchProgress(ctx, g)
+		if err = cmp.Or(err, all[g.Group].Err); err != nil {
+			return nil, err
+		}
+		o.starts = all[g.Group]
+		seen.Topics = append(seen.Topics, sortedKeys(o.starts.Offsets)...)
+	}
+	for topic := range seen.Commits {
+		o.partitions[topic] = map[int32]*lag.Partition{}
+	}
+	owners := map[replicaKey]*observed.Client{}
+	for _, m := range g.Members {
+		member := observed.NewClient(m.ClientID, m.Host)
+		o.Members, o.clients[m.MemberID] = append(o.Members, member), member
+		for topic, partitions := range m.Assigned {
+			o.partitions[topic] = map[int32]*lag.Partition{}
+			for _, p := range partitions {
+				owners[replicaKey{topic: topic, partition: p}] = &member
+			}
+		}
+	}
+	for _, topic := range seen.Topics {
+		o.partitions[topic] = map[int32]*lag.Partition{}
+	}
+	if len(o.partitions) == 0 {
+		return o, nil
+	}
+	if o.topics, err = cl.kadm.ListTopicsWithInternal(ctx, sortedKeys(o.partitions)...); err != nil {
+		return nil, err
+	}
+	for _, t := range o.topics.Sorted() {
+		if errors.Is(t.Err, kerr.UnknownTopicOrPartition) {
+			o.Missing = append(o.Missing, t.Topic)
+		}
+		for _, d := range t.Partitions.Sorted() {
+			p := &lag.Partition{Topic: t.Topic, Index: d.Partition, Committed: -1, Owner: owners[replicaKey{topic: t.Topic, partition: d.Partition}], Problem: "it has no leader"}
+			if d.Leader >= 0 {
+				p.Problem = fmt.Sprintf("its leader, broker %d, does not respond for it", d.Leader)
+			}
+			if marks := seen.Commits[t.Topic][d.Partition]; len(marks) > 0 {
+				p.Committed = marks[len(marks)-1].Offset
+			} else if start, ok := o.starts.Offsets.Lookup(t.Topic, d.Partition); ok {
+				p.Committed = start.At
+			}
+			o.partitions[t.Topic][d.Partition], o.Partitions = p, append(o.Partitions, p)
+		}
+	}
+	return o, cl.observeReplicas(ctx, o)
+}
+
+func (cl *Client) observeGroup(ctx context.Context, g *client.Group) (observed.Group, error) {
+	req := kmsg.NewPtrDescribeGroupsRequest()
+	req.Groups = []string{g.Group}
+	observed.Put(&req.UnknownTags, true)
+	// Send the request directly to the coordinator. franz-go's routing would build new requests without the tag.
+	resp, err := req.RequestWith(ctx, cl.kgo.Broker(int(g.Coordinator)))
+	if err != nil {
+		return observed.Group{}, err
+	}
+	for _, d := range resp.Groups {
+		if seen, ok := observed.Get[observed.Group](&d.UnknownTags); ok {
+			return seen, nil
+		}
+		if d.ErrorCode != 0 && g.Type == client.ClassicGroup {
+			return observed.Group{}, client.ExplainError(kerr.ErrorForCode(d.ErrorCode), "")
+		}
+	}
+	return observed.Group{}, errNoObservations(g.Coordinator)
+}
+
+// observeReplicas queries the brokers concurrently. The partitions of a leader that does not respond keep their
+// Problem.
+func (cl *Client) observeReplicas(ctx context.Context, o *observation) error {
+	ctx, cancel := context.WithTimeout(ctx, observeTimeout)
+	defer cancel()
+	requests := o.requests()
+	brokers := sortedKeys(requests)
+	responses := make([]*kmsg.DescribeProducersResponse, len(brokers))
+	var wg sync.WaitGroup
+	for i, id := range brokers {
+		wg.Go(func() {
+			if resp, err := cl.kgo.Broker(int(id)).RetriableRequest(ctx, requests[id]); err == nil {
+				responses[i] = resp.(*kmsg.DescribeProducersResponse)
+			}
+		})
+	}
+	wg.Wait()
+	for i, resp := range responses {
+		if resp == nil {
+			continue
+		}
+		for _, t := range resp.Topics {
+			for _, partitionResp := range t.Partitions {
+				if err := o.add(brokers[i], t.Topic, &partitionResp); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// requests returns one DescribeProducers request for each broker that has an in-sync replica.
+func (o *observation) requests() map[int32]*kmsg.DescribeProducersRequest {
+	requests := map[int32]*kmsg.DescribeProducersRequest{}
+	for topic, partitions := range o.partitions {
+		queries := map[int32]observed.Ask{}
+		for index, p := range partitions {
+			for _, broker := range o.topics[topic].Partitions[index].ISR {
+				if queries[broker] == nil {
+					queries[broker] = observed.Ask{}
+				}
+				queries[broker][index] = p.Committed
+			}
+		}
+		for broker, query := range queries {
+			if requests[broker] == nil {
+				requests[broker] = kmsg.NewPtrDescribeProducersRequest()
+				if o.Share {
+					observed.Put(&requests[broker].UnknownTags, observed.ShareGroup(o.Name))
+				}
+			}
+			t := kmsg.DescribeProducersRequestTopic{Topic: topic, Partitions: sortedKeys(query)}
+			observed.Put(&t.UnknownTags, query)
+			requests[broker].Topics = append(requests[broker].Topics, t)
+		}
+	}
+	return requests
+}
+
+// add merges the response of one replica into the observation. A follower responds with an error code, but still
+// reports the consumers that fetch from it.
+func (o *observation) add(broker int32, topic string, partitionResp *kmsg.DescribeProducersResponseTopicPartition) error {
+	p, err := o.partitions[topic][partitionResp.Partition], kerr.ErrorForCode(partitionResp.ErrorCode)
+	seen, reported := observed.Get[observed.Partition](&partitionResp.UnknownTags)
+	leads := broker == o.topics[topic].Partitions[partitionResp.Partition].Leader
+	switch {
+	case errors.Is(err, kerr.TopicAuthorizationFailed):
+		return withHint(client.ExplainError(err, ""), "observing the consumers of topic %s requires an ACL that allows Read on it", topic)
+	case !reported && leads && err == nil:
+		return errNoObservations(broker)
+	case !reported || p == nil:
+		return nil
+	}
+	readers, crowded, growth := append(p.Readers, seen.Readers...), p.Crowded || seen.Crowded, p.Growth
+	if n := len(seen.Growth); n > 0 && (len(growth) == 0 || seen.Growth[n-1].Ago < growth[len(growth)-1].Ago) {
+		growth = seen.Growth
+	}
+	if err == nil {
+		p.Partition, p.Problem = seen, ""
+		if seen.Queue != nil {
+			p.Committed, p.Holder = seen.Queue.StartOffset, o.clients[seen.Queue.Holder]
+		} else if o.Share {
+			stored, _ := o.starts.Lag(topic, p.Index, p.HighWatermark) // The lag is zero before the group has a start offset.
+			p.StoredLag = &stored
+		}
+	}
+	p.Readers, p.Crowded, p.Growth = readers, crowded, growth
+	for _, producer := range partitionResp.ActiveProducers {
+		if first := producer.CurrentTxnStartOffset; first >= 0 && first <= seen.LastStableOffset {
+			p.Producer = producer.ProducerID
+		}
+	}
+	return nil
+}
+
+// sampleKeys counts the keys of the newest records of a partition. The sample is optional, so errors are ignored.
+func (cl *Client) sampleKeys(ctx context.Context, topic kadm.TopicDetail, p *lag.Partition) {
+	wanted := kmsg.NewFetchRequestTopicPartition()
+	wanted.Partition, wanted.FetchOffset, wanted.PartitionMaxBytes = p.Index, max(p.Unread, p.HighWatermark-sampleRecords), sampleBytes
+	req := kmsg.NewPtrFetchRequest()
+	req.Topics = []kmsg.FetchRequestTopic{{Topic: topic.Topic, TopicID: topic.ID, Partitions: []kmsg.FetchRequestTopicPartition{wanted}}}
+	resp, err := req.RequestWith(ctx, cl.kgo.Broker(int(topic.Partitions[p.Index].Leader)))
+	if err != nil || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		return
+	}
+	p.Keys = map[string]int{}
+	for batch, err := range record.Batches(resp.Topics[0].Partitions[0].RecordBatches) {
+		if err != nil {
+			return
+		}
+		if batch.IsControl() {
+			continue
+		}
+		for r, err := range batch.Records(16 * sampleBytes) {
+			if err != nil || p.Sampled == sampleRecords {
+				return
+			}
+			if p.Sampled++; r.Key != nil {
+				p.Keys[observed.Clip(string(r.Key))]++
+			}
+		}
+	}
+}

@@ -1,0 +1,292 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/client"
+)
+
+// ResetTarget determines the new offsets of a group. It is one of ToEarliest, ToLatest, ToOffset, ToTime, ShiftBy,
+// ToGroup and ToOffsets.
+type ResetTarget interface{ resetTarget() }
+
+type (
+	// ToEarliest moves to the start of each partition.
+	ToEarliest struct{}
+	// ToLatest moves to the end of each partition.
+	ToLatest struct{}
+	// ToOffset moves to the same offset in each partition. It must not be negative.
+	ToOffset int64
+	// ToTime moves to the first record with this timestamp or a later one.
+	ToTime time.Time
+	// ShiftBy moves each committed offset by this amount, backwards if it is negative.
+	ShiftBy int64
+	// ToGroup copies the committed offsets of the named group.
+	ToGroup string
+	// ToOffsets moves to explicit offsets, keyed by topic and partition.
+	ToOffsets map[string]map[int32]int64
+)
+
+func (ToEarliest) resetTarget() {}
+func (ToLatest) resetTarget()   {}
+func (ToOffset) resetTarget()   {}
+func (ToTime) resetTarget()     {}
+func (ShiftBy) resetTarget()    {}
+func (ToGroup) resetTarget()    {}
+func (ToOffsets) resetTarget()  {}
+
+// ResetOffsetsRequest moves the committed offsets of one group, which is created if it does not exist.
+type ResetOffsetsRequest struct {
+	Group string
+	// Type, if not empty, is the type that the group must have, or that a new group gets.
+	Type string
+	// Topics maps each topic to its partitions, or to nil for all partitions. If Topics is empty, the request covers
+	// the partitions of ToGroup or ToOffsets, or else those for which the group has committed offsets.
+	Topics map[string][]int32
+	Target ResetTarget
+}
+
+// MovedOffset is the planned or actual outcome of resetting one committed offset. Before is nil if the group had not
+// committed an offset.
+type MovedOffset struct {
+	Group     string  `json:"group"`
+	Topic     string  `json:"topic"`
+	Partition int32   `json:"partition"`
+	Before    *int64  `json:"committedOffsetBefore"`
+	Offset    int64   `json:"committedOffset"`
+	Lag       int64   `json:"lag"`
+	Status    string  `json:"status"`
+	Error     *string `json:"error,omitempty"`
+}
+
+// PlanResetOffsets returns the new offset of each partition, clamped to the partition's log. It fails if the group
+// has members.
+func (cl *Client) PlanResetOffsets(ctx context.Context, req ResetOffsetsRequest) (_ *OffsetPlan[MovedOffset], err error) {
+	defer classify(&err)
+	if req.Target == nil {
+		return nil, invalidf("no target offset is given")
+	}
+	if offset, ok := req.Target.(ToOffset); ok && offset < 0 {
+		return nil, invalidf("the target offset %d is negative", offset)
+	}
+	g, err := cl.findGroup(ctx, req.Group, req.Type)
+	if err != nil {
+		return nil, err
+	}
+	if err := cl.checkResettable(ctx, g, req.Type); err != nil {
+		return nil, err
+	}
+	fetched, err := cl.committed(ctx, g)
+	if err != nil {
+		return nil, err
+	}
+	rows, err := cl.planOffsets(ctx, &req, fetched)
+	if err != nil {
+		return nil, err
+	}
+	return &OffsetPlan[MovedOffset]{Plan: Plan[MovedOffset]{Items: rows}, Group: g}, nil
+}
+
+// ResetOffsets commits the offsets of the plan. Unless the whole request fails, it returns plan.Err().
+func (cl *Client) ResetOffsets(ctx context.Context, plan *OffsetPlan[MovedOffset]) (err error) {
+	defer classify(&err)
+	g := plan.Group
+	rows := plan.Items
+	offsets := kadm.Offsets{}
+	for _, r := range rows {
+		offsets.Add(kadm.Offset{Topic: r.Topic, Partition: r.Partition, At: r.Offset, LeaderEpoch: -1})
+	}
+	var errs partitionErrors
+	err = cl.retryCoordinator(ctx, func() (err error) {
+		errs, err = cl.setOffsets(ctx, g, offsets)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("move the offsets of group %q: %w", g.Group, err)
+	}
+
+	for i := range rows {
+		r := &rows[i]
+		r.Status = "moved"
+		if err := errs[r.Topic][r.Partition]; err != nil {
+			err = client.ExplainError(err, "")
+			r.Status, r.Error = StatusFailed, errorText(err)
+			plan.failed.add(err, "move the offset of %s-%d", r.Topic, r.Partition)
+		}
+	}
+	return plan.Err()
+}
+
+// findGroup returns the listed group with that name. If there is none, it returns a group of type groupType with an
+// empty state, which stands for the group that a reset would create.
+func (cl *Client) findGroup(ctx context.Context, name, groupType string) (*client.Group, error) {
+	all, err := cl.listGroups(ctx)
+	return cmp.Or(all[name], &client.Group{Group: name, Type: groupType}), err
+}
+
+// checkResettable returns an error if the group has the wrong type or has members, which would not notice the new
+// offsets.
+func (cl *Client) checkResettable(ctx context.Context, g *client.Group, groupType string) error {
+	if err := checkGroupType(g, groupType); err != nil || g.State == "" {
+		return err
+	}
+	if err := cl.readMembers(ctx, g); err != nil {
+		return err
+	}
+	if len(g.Members) > 0 {
+		return fmt.Errorf("move the offsets of group %q: %w", g.Group, errHasMembers(g))
+	}
+	return nil
+}
+
+// errHasMembers returns the error for a group that must be empty but has members.
+func errHasMembers(g *client.Group) error {
+	return withHint(fmt.Errorf("it is %s with %s", g.State, human.Count(len(g.Members), "member")),
+		"stop its consumers first; 'moldau groups members %s' shows them and their hosts.\n"+"A member that stopped without leaving the group is removed after its session timeout", human.Word(g.Group))
+}
+
+// planOffsets computes the new offset of each partition.
+func (cl *Client) planOffsets(ctx context.Context, req *ResetOffsetsRequest, fetched kadm.OffsetResponses) ([]MovedOffset, error) {
+	name := req.Group
+	explicit, err := cl.explicitOffsets(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	wanted, err := cl.partitionsToReset(ctx, req, fetched, explicit)
+	if err != nil {
+		return nil, err
+	}
+	topics := wanted.Topics()
+	logs, err := cl.readOffsets(ctx, topics)
+	if err != nil {
+		return nil, err
+	}
+	var at kadm.ListedOffsets
+	if instant, ok := req.Target.(ToTime); ok {
+		if at, err = cl.kadm.ListOffsetsAfterMilli(ctx, time.Time(instant).UnixMilli(), topics...); ignorePartial(err) != nil {
+			return nil, err
+		}
+	}
+	rows := []MovedOffset{}
+	for _, topic := range wanted.Sorted() {
+		for _, p := range topic.Partitions {
+			start, end := listedOffset(logs.starts, topic.Topic, p), listedOffset(logs.ends, topic.Topic, p)
+			if start < 0 || end < 0 {
+				return nil, notFoundf("the log of %s-%d does not exist or has no leader: 'moldau topics describe %s' shows it", topic.Topic, p, topic.Topic)
+			}
+			row := MovedOffset{Group: name, Topic: topic.Topic, Partition: p, Status: "would be moved"}
+			if o, ok := fetched.Lookup(topic.Topic, p); ok {
+				row.Before = knownOrNil(o.At)
+			}
+			switch target := req.Target.(type) {
+			case ToEarliest:
+				row.Offset = start
+			case ToLatest:
+				row.Offset = end
+			case ToTime:
+				if row.Offset = listedOffset(at, topic.Topic, p); row.Offset < 0 {
+					return nil, fmt.Errorf("the cluster does not report the offset of %s-%d at %s", topic.Topic, p, human.Time(time.Time(target)))
+				}
+			case ToGroup, ToOffsets:
+				row.Offset = explicit[topic.Topic][p]
+			case ShiftBy:
+				if row.Before == nil {
+					return nil, invalidf("--shift-by: group %s has committed nothing for %s-%d", name, topic.Topic, p)
+				}
+				row.Offset = *row.Before + int64(target)
+			case ToOffset:
+				row.Offset = int64(target)
+			}
+			row.Offset = min(max(row.Offset, start), end)
+			row.Lag = end - row.Offset
+			rows = append(rows, row)
+		}
+	}
+	return rows, nil
+}
+
+// explicitOffsets returns the offsets of a ToOffsets or ToGroup target, and nil for other targets.
+func (cl *Client) explicitOffsets(ctx context.Context, req *ResetOffsetsRequest) (map[string]map[int32]int64, error) {
+	switch target := req.Target.(type) {
+	case ToOffsets:
+		if len(target) == 0 {
+			return nil, invalidf("no target offset is given")
+		}
+		return target, nil
+	case ToGroup:
+		other, err := cl.findGroup(ctx, string(target), req.Type)
+		if err != nil {
+			return nil, err
+		}
+		fetched, err := cl.committed(ctx, other)
+		if err != nil {
+			return nil, err
+		}
+		if err := fetched.Error(); err != nil {
+			return nil, fmt.Errorf("offsets of group %q: %w", target, err)
+		}
+		offsets := map[string]map[int32]int64{}
+		fetched.KeepFunc(func(o kadm.OffsetResponse) bool { return o.At >= 0 })
+		fetched.Each(func(o kadm.OffsetResponse) { setOffset(offsets, o.Topic, o.Partition, o.At) })
+		if len(offsets) == 0 {
+			return nil, notFoundf("group %q has committed nothing", target)
+		}
+		return offsets, nil
+	default:
+		return nil, nil
+	}
+}
+
+// partitionsToReset returns the partitions of explicit if that is not nil, restricted to the request's topics.
+// Otherwise it returns the request's topics or, if there are none, the partitions with committed offsets.
+func (cl *Client) partitionsToReset(ctx context.Context, req *ResetOffsetsRequest, fetched kadm.OffsetResponses, explicit map[string]map[int32]int64) (kadm.TopicsSet, error) {
+	named := req.Topics
+	details, err := cl.kadm.ListTopicsWithInternal(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for topic, partitions := range named {
+		d, ok := details[topic]
+		if !ok {
+			return nil, unknownName("topic", topic, details.Names())
+		}
+		for _, p := range partitions {
+			if _, ok := d.Partitions[p]; !ok {
+				return nil, notFoundf("topic %q has no partition %d", topic, p)
+			}
+		}
+	}
+	wanted := kadm.TopicsSet{}
+	add := func(topic string, p int32) {
+		if partitions, ok := named[topic]; len(named) == 0 || ok && (partitions == nil || slices.Contains(partitions, p)) {
+			wanted.Add(topic, p)
+		}
+	}
+	switch {
+	case explicit != nil:
+		for topic, partitions := range explicit {
+			for p := range partitions {
+				add(topic, p)
+			}
+		}
+	case len(named) > 0:
+		for topic := range named {
+			for p := range details[topic].Partitions {
+				add(topic, p)
+			}
+		}
+	default:
+		fetched.Each(func(o kadm.OffsetResponse) { add(o.Topic, o.Partition) })
+	}
+	if len(wanted) == 0 {
+		return nil, withHint(notFoundf("group %q has committed nothing that could be moved", req.Group), "name topics with -t")
+	}
+	return wanted, nil
+}

@@ -1,0 +1,99 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// uncachedClient is a kadm client that always requests topic metadata from the cluster. franz-go's cache may predate
+// the last operation, and its list of all topics includes every name that was requested but not found. Each response
+// also refreshes that cache, which later requests use to find partition leaders.
+type uncachedClient struct {
+	*kadm.Client
+	cluster kmsg.Requestor
+}
+
+// Metadata describes the named topics, or all topics if none is named.
+func (u uncachedClient) Metadata(ctx context.Context, topics ...string) (kadm.Metadata, error) {
+	var req kmsg.MetadataRequest
+	for _, topic := range topics {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &topic})
+	}
+	resp, err := req.RequestWith(ctx, u.cluster)
+	if err != nil {
+		return kadm.Metadata{}, err
+	}
+	m := kadm.Metadata{Cluster: orEmpty(resp.ClusterID), Controller: resp.ControllerID, Topics: kadm.TopicDetails{}}
+	for _, b := range resp.Brokers {
+		m.Brokers = append(m.Brokers, kgo.BrokerMetadata{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack})
+	}
+	slices.SortFunc(m.Brokers, func(a, b kgo.BrokerMetadata) int { return cmp.Compare(a.NodeID, b.NodeID) })
+	for _, t := range resp.Topics {
+		d := kadm.TopicDetail{Topic: orEmpty(t.Topic), ID: t.TopicID, IsInternal: t.IsInternal, Partitions: kadm.PartitionDetails{}, Err: kerr.ErrorForCode(t.ErrorCode)}
+		if errors.Is(d.Err, kerr.TopicAuthorizationFailed) {
+			return kadm.Metadata{}, &kadm.AuthError{Err: d.Err}
+		}
+		for _, p := range t.Partitions {
+			d.Partitions[p.Partition] = kadm.PartitionDetail{
+				Topic: d.Topic, Partition: p.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch,
+				Replicas: p.Replicas, ISR: p.ISR, OfflineReplicas: p.OfflineReplicas, Err: kerr.ErrorForCode(p.ErrorCode),
+			}
+		}
+		m.Topics[d.Topic] = d
+	}
+	return m, nil
+}
+
+// ListTopicsWithInternal returns the named topics, or all topics including internal ones.
+func (u uncachedClient) ListTopicsWithInternal(ctx context.Context, topics ...string) (kadm.TopicDetails, error) {
+	m, err := u.Metadata(ctx, topics...)
+	return m.Topics, err
+}
+
+// ListTopics is like ListTopicsWithInternal but omits internal topics.
+func (u uncachedClient) ListTopics(ctx context.Context, topics ...string) (kadm.TopicDetails, error) {
+	details, err := u.ListTopicsWithInternal(ctx, topics...)
+	details.FilterInternal()
+	return details, err
+}
+
+// nextBrokerAfter is how long requestAnyBroker waits for a response before it also tries the next broker.
+const nextBrokerAfter = time.Second
+
+// requestAnyBroker sends a read-only request to one broker after another and returns the first successful response.
+// franz-go would insist on the broker that the metadata names, and without an active controller the metadata still
+// names dead brokers. Requests that are still in flight end when the client is closed, at the latest.
+func requestAnyBroker[Req, Resp any](ctx context.Context, kafkaClient *kgo.Client, req *Req, send func(*Req, context.Context, kmsg.Requestor) (*Resp, error)) (*Resp, error) {
+	type result struct {
+		resp *Resp
+		err  error
+	}
+	brokers := append(kafkaClient.DiscoveredBrokers(), kafkaClient.SeedBrokers()...)
+	results := make(chan result, len(brokers))
+	for next, failed := 0, 0; ; next++ {
+		if next < len(brokers) {
+			broker, reqCopy := brokers[next], *req // Copy the request, because the client sets its version.
+			go func() {
+				resp, err := send(&reqCopy, ctx, broker)
+				results <- result{resp, err}
+			}()
+		}
+		select {
+		case a := <-results:
+			if failed++; a.err == nil || failed == len(brokers) {
+				return a.resp, a.err
+			}
+		case <-time.After(nextBrokerAfter):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}

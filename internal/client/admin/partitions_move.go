@@ -1,0 +1,152 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/client"
+)
+
+// MoveOptions controls how MovePartitions executes a plan.
+type MoveOptions struct {
+	// Throttle, if not zero, limits the bytes per second that each broker copies. It also applies to moves that are
+	// already in progress. It is removed when the move completes, unless NoWait is set.
+	Throttle int64
+	// NoWait returns as soon as the moves have started.
+	NoWait bool
+}
+
+// MovePartitions executes the plan, and updates its entries with the outcome. It waits for the moves, reporting
+// progress through Options.OnProgress, and then elects the preferred leaders. If ctx ends first, the cluster continues
+// the moves. A partition that cannot be moved is a partial failure.
+func (cl *Client) MovePartitions(ctx context.Context, plan *ReassignmentPlan, opts MoveOptions) (err error) {
+	defer classify(&err)
+	failed, err := cl.moveThrottled(ctx, plan, opts)
+	return cmp.Or(err, failed.partial())
+}
+
+// moveThrottled runs move under the requested throttle. The throttle also applies to moves that are already in
+// progress.
+func (cl *Client) moveThrottled(ctx context.Context, plan *ReassignmentPlan, opts MoveOptions) (failures, error) {
+	if opts.Throttle == 0 {
+		return cl.move(ctx, plan, opts)
+	}
+	moves, err := cl.readMoves(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range plan.Partitions {
+		moves = append(moves, Reassignment{Topic: p.Topic, Partition: p.Partition, Replicas: slices.Concat(p.Previous, p.added()), Adding: p.added()})
+		moves = append(moves, p.logDirMoves...)
+	}
+	var failed failures
+	if err = cl.setThrottles(ctx, moves, opts.Throttle); err == nil {
+		failed, err = cl.move(ctx, plan, opts)
+	}
+	if err != nil || opts.NoWait {
+		cl.warnf("the throttle stays: when the move is complete, remove it with 'moldau partitions throttle off'")
+		return failed, err
+	}
+	failed.add(cl.removeThrottles(ctx, moves), "remove the throttles")
+	return failed, nil
+}
+
+// move starts the moves. Unless opts.NoWait is set, it waits for them and then elects the preferred leaders.
+func (cl *Client) move(ctx context.Context, plan *ReassignmentPlan, opts MoveOptions) (failures, error) {
+	moving, failed, err := cl.startMoves(ctx, plan)
+	if err != nil || opts.NoWait {
+		return failed, err
+	}
+	read := cl.readReassignments // This is cheaper than readMoves, which also describes all log directories.
+	if slices.ContainsFunc(plan.Partitions, func(p PlannedMove) bool { return len(p.logDirMoves) > 0 }) {
+		read = cl.readMoves
+	}
+	if err := cl.awaitMoved(ctx, moving, read); err != nil {
+		return nil, err
+	}
+	lead, logs := kadm.TopicsSet{}, cl.readReplicaLogs(ctx)
+	for i := range plan.Partitions {
+		p := &plan.Partitions[i]
+		switch left := logs.movesFor(p); {
+		case p.Status == StatusFailed:
+		case len(left) > 0:
+			p.fail(fmt.Errorf("the replica is not in %s: the log of broker %d has the reason", left[0].LogDir.To, left[0].LogDir.Broker), &failed)
+		default:
+			if p.Status = "moved"; p.reassigns() {
+				lead.Add(p.Topic, p.Partition)
+			}
+		}
+	}
+	if len(lead) == 0 {
+		return failed, nil
+	}
+	// A reassignment keeps the old leader if that broker still has a replica, so elect the preferred leader explicitly.
+	errs, err := cl.electLeaders(ctx, kadm.ElectPreferredReplica, lead)
+	for at, err := range errs {
+		failed.add(err, "elect the leader of %s-%d", at.topic, at.partition)
+	}
+	return failed, err
+}
+
+// startMoves starts the moves of the plan, and returns the partitions whose move has started.
+func (cl *Client) startMoves(ctx context.Context, plan *ReassignmentPlan) (moving map[replicaKey]bool, failed failures, err error) {
+	var req kadm.AlterPartitionAssignmentsReq
+	for _, p := range plan.Partitions {
+		if p.reassigns() {
+			cl.preferLogDirs(ctx, &p)
+			req.Assign(p.Topic, p.Partition, p.Replicas)
+		}
+	}
+	responses, err := cl.kadm.AlterPartitionAssignments(ctx, req)
+	if err != nil {
+		return nil, nil, err
+	}
+	moving = map[replicaKey]bool{}
+	for i := range plan.Partitions {
+		p := &plan.Partitions[i]
+		if got := responses[p.Topic][p.Partition]; got.Err != nil {
+			p.fail(client.ExplainError(got.Err, got.ErrMessage), &failed)
+			continue
+		}
+		p.Status, moving[replicaKey{topic: p.Topic, partition: p.Partition}] = "moving", true
+		if err := cl.startLogDirMoves(ctx, p); err != nil {
+			p.fail(err, &failed)
+		}
+	}
+	return moving, failed, nil
+}
+
+// awaitMoved waits until none of the given partitions is moving.
+func (cl *Client) awaitMoved(ctx context.Context, moving map[replicaKey]bool, read func(context.Context) ([]Reassignment, error)) error {
+	defer cl.progressDone()
+	for {
+		all, err := read(ctx)
+		if err == nil {
+			all = slices.DeleteFunc(all, func(r Reassignment) bool { return !moving[replicaKey{topic: r.Topic, partition: r.Partition}] })
+			if len(all) == 0 {
+				return nil
+			}
+			if cl.opts.OnProgress != nil {
+				cl.addSizes(ctx, all)
+				copied, size, left := int64(0), int64(0), map[replicaKey]bool{}
+				for _, r := range all {
+					left[replicaKey{topic: r.Topic, partition: r.Partition}] = true
+					copied, size = copied+max(0, orUnknown(r.CopiedBytes)), size+max(0, orUnknown(r.SizeBytes))
+				}
+				cl.progressf("%d of %s moved, %s of %s still to copy", len(moving)-len(left), human.Count(len(moving), "partition"), human.Bytes(size-copied), human.Bytes(size))
+			}
+			err = pause.For(ctx, 2*pollInterval)
+		}
+		if err != nil {
+			cl.progressDone()
+			cl.warnf("the cluster continues to move %s: 'moldau partitions status' shows the progress, 'moldau partitions cancel' stops it", human.Count(len(moving), "partition"))
+			return err
+		}
+	}
+}

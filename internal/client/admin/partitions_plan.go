@@ -1,0 +1,227 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/client/placement"
+)
+
+// ReassignmentPlan is a plan for moving partitions. Its JSON is the format of kafka-reassign-partitions, which ignores
+// the additional fields.
+type ReassignmentPlan struct {
+	Version    int           `json:"version"`
+	Partitions []PlannedMove `json:"partitions"`
+}
+
+// PlannedMove is the planned or actual outcome of moving one partition.
+type PlannedMove struct {
+	Topic     string  `json:"topic"`
+	Partition int32   `json:"partition"`
+	Replicas  []int32 `json:"replicas"`
+	// LogDirs is empty, or has one directory for each entry of Replicas.
+	LogDirs  []string `json:"log_dirs,omitempty"`
+	Previous []int32  `json:"previousReplicas,omitempty"`
+	// CopyBytes is the amount of data that the move copies, or nil if it is unknown.
+	CopyBytes *int64  `json:"copyBytes,omitempty"`
+	Status    string  `json:"status,omitempty"`
+	Error     *string `json:"error,omitempty"`
+
+	logDirMoves []Reassignment
+}
+
+func plannedMoves(changes []placement.Change) (planned []PlannedMove) {
+	for _, c := range changes {
+		planned = append(planned, PlannedMove{Topic: c.Topic, Partition: c.ID, Replicas: c.To, Previous: c.From})
+	}
+	return planned
+}
+
+func (p *PlannedMove) reassigns() bool { return !slices.Equal(p.Previous, p.Replicas) }
+
+func (p *PlannedMove) added() []int32 {
+	c := placement.Change{From: p.Previous, To: p.Replicas}
+	return c.Added()
+}
+
+// Copies returns how many copies of the partition's log the move makes.
+func (p *PlannedMove) Copies() int {
+	n := len(p.added())
+	for _, m := range p.logDirMoves {
+		if m.LogDir.From != "" && m.LogDir.From != m.LogDir.To {
+			n++
+		}
+	}
+	return n
+}
+
+// Destination formats the target replicas, each with its log directory if the plan names one.
+func (p *PlannedMove) Destination() string {
+	all := make([]string, len(p.Replicas))
+	for i, broker := range p.Replicas {
+		if all[i] = human.Number(broker); len(p.LogDirs) > 0 && p.LogDirs[i] != AnyLogDir {
+			all[i] = inLogDir(broker, p.LogDirs[i])
+		}
+	}
+	return strings.Join(all, ",")
+}
+
+func (p *PlannedMove) fail(err error, failed *failures) {
+	p.Status, p.Error = StatusFailed, errorText(err)
+	failed.add(err, "move %s-%d", p.Topic, p.Partition)
+}
+
+// MoveRequest describes where the replicas of the selected partitions should be.
+type MoveRequest struct {
+	PartitionSelection
+	// From lists brokers that must give up their replicas. To, if not empty, lists the only brokers that may have any.
+	From, To []int32
+	// Replicas, if not zero, is the new replication factor.
+	Replicas int
+	// Assignments, if not nil, gives the exact target and replaces the fields above. Only Topic, Partition, Replicas
+	// and LogDirs of its elements are used.
+	Assignments []PlannedMove
+}
+
+// PlanMove returns a plan that satisfies the request. It moves as few replicas as possible, and keeps the replicas of
+// a partition in different racks.
+func (cl *Client) PlanMove(ctx context.Context, req MoveRequest) (_ *ReassignmentPlan, err error) {
+	defer classify(&err)
+	details, movable, err := cl.pickPartitions(ctx, req.PartitionSelection)
+	if err != nil {
+		return nil, err
+	}
+	c, err := cl.placementCluster(ctx, details, movable)
+	if err != nil {
+		return nil, err
+	}
+	if req.Assignments != nil {
+		planned, err := checkAssignments(req.Assignments, c)
+		if err != nil {
+			return nil, err
+		}
+		return cl.completePlan(ctx, planned, details)
+	}
+	if err := errors.Join(checkBrokers(c, req.From, false), checkBrokers(c, req.To, true)); err != nil {
+		return nil, err
+	}
+	for i := range c.Brokers {
+		b := &c.Brokers[i]
+		b.Leaves = slices.Contains(req.From, b.ID) || len(req.To) > 0 && !slices.Contains(req.To, b.ID)
+	}
+	changes, err := placement.Move(*c, req.Replicas)
+	if err != nil {
+		return nil, err
+	}
+	return cl.completePlan(ctx, plannedMoves(changes), details)
+}
+
+// PlanBalance returns a plan that spreads the replicas and leaders of the selected partitions evenly over the running
+// brokers. It counts partitions without regard to their size.
+func (cl *Client) PlanBalance(ctx context.Context, sel PartitionSelection) (_ *ReassignmentPlan, err error) {
+	defer classify(&err)
+	details, movable, err := cl.pickPartitions(ctx, sel)
+	if err != nil {
+		return nil, err
+	}
+	c, err := cl.placementCluster(ctx, details, movable)
+	if err != nil {
+		return nil, err
+	}
+	return cl.completePlan(ctx, plannedMoves(placement.Balance(*c)), details)
+}
+
+// placementCluster returns the brokers and partitions in the form that package placement plans with.
+func (cl *Client) placementCluster(ctx context.Context, details kadm.TopicDetails, movable func(topic string, partition int32) bool) (*placement.Cluster, error) {
+	metadata, err := cl.kadm.BrokerMetadata(ctx)
+	if err != nil {
+		return nil, err
+	}
+	nodes, err := cl.brokers(ctx, metadata)
+	if err != nil {
+		return nil, err
+	}
+	inProgress, err := cl.readReassignments(ctx)
+	if err != nil {
+		return nil, err
+	}
+	moving := map[replicaKey]*Reassignment{}
+	for i, r := range inProgress {
+		moving[replicaKey{topic: r.Topic, partition: r.Partition}] = &inProgress[i]
+	}
+	c := &placement.Cluster{}
+	for _, n := range nodes {
+		c.Brokers = append(c.Brokers, placement.Broker{ID: n.NodeID, Rack: orEmpty(n.Rack), Takes: !n.Fenced})
+	}
+	for _, d := range details.Sorted() {
+		for _, p := range d.Partitions.Sorted() {
+			replicas := p.Replicas
+			if r := moving[replicaKey{topic: d.Topic, partition: p.Partition}]; r != nil { // A moving partition counts with its target replicas.
+				replicas = slices.DeleteFunc(slices.Clone(r.Replicas), func(id int32) bool { return slices.Contains(r.Removing, id) })
+			}
+			c.Partitions = append(c.Partitions, placement.Partition{Topic: d.Topic, ID: p.Partition, Replicas: replicas, Fixed: !movable(d.Topic, p.Partition)})
+		}
+	}
+	return c, nil
+}
+
+// checkBrokers returns an error if a named broker does not exist or, when asTarget is true, is fenced.
+func checkBrokers(c *placement.Cluster, named []int32, asTarget bool) error {
+	for _, id := range named {
+		i := slices.IndexFunc(c.Brokers, func(b placement.Broker) bool { return b.ID == id })
+		if i < 0 {
+			return withHint(fmt.Errorf("there is no broker %d", id), "'moldau cluster status' lists them")
+		}
+		if asTarget && !c.Brokers[i].Takes {
+			return fmt.Errorf("broker %d is fenced: it cannot take replicas", id)
+		}
+	}
+	return nil
+}
+
+// checkAssignments validates explicit assignments against the cluster, and adds the current replicas to them.
+func checkAssignments(assignments []PlannedMove, c *placement.Cluster) ([]PlannedMove, error) {
+	var planned []PlannedMove
+	for _, p := range assignments {
+		i := slices.IndexFunc(c.Partitions, func(existing placement.Partition) bool {
+			return existing.Topic == p.Topic && existing.ID == p.Partition
+		})
+		if i < 0 {
+			return nil, notFoundf("there is no partition %s-%d", p.Topic, p.Partition)
+		}
+		if len(p.Replicas) == 0 {
+			return nil, invalidf("%s-%d has no replicas", p.Topic, p.Partition)
+		}
+		if len(p.LogDirs) > 0 && len(p.LogDirs) != len(p.Replicas) {
+			return nil, invalidf(`%s-%d needs as many log_dirs as replicas; "any" lets the broker choose`, p.Topic, p.Partition)
+		}
+		planned = append(planned, PlannedMove{Topic: p.Topic, Partition: p.Partition, Replicas: p.Replicas, LogDirs: p.LogDirs, Previous: c.Partitions[i].Replicas})
+	}
+	return planned, nil
+}
+
+// completePlan adds the log directory moves and the sizes to the planned moves, and drops those that change nothing.
+func (cl *Client) completePlan(ctx context.Context, planned []PlannedMove, details kadm.TopicDetails) (*ReassignmentPlan, error) {
+	plan := &ReassignmentPlan{Version: 1, Partitions: []PlannedMove{}}
+	logs := cl.readReplicaLogs(ctx)
+
+	for _, p := range planned {
+		if err := logs.check(&p); err != nil {
+			return nil, err
+		}
+		if p.Status, p.logDirMoves = "would move", logs.movesFor(&p); !p.reassigns() && len(p.logDirMoves) == 0 {
+			continue
+		}
+		if log, known := logs.current[replicaKey{p.Topic, p.Partition, details[p.Topic].Partitions[p.Partition].Leader}]; known {
+			p.CopyBytes = new(log.Size * int64(p.Copies()))
+		}
+		plan.Partitions = append(plan.Partitions, p)
+	}
+	return plan, nil
+}

@@ -1,0 +1,75 @@
+package admin
+
+import (
+	"context"
+	"sync"
+)
+
+// Snapshot combines the results of ClusterStatus, ListTopics and ListGroups, read at about the same time.
+type Snapshot struct {
+	Status ClusterStatus
+	// Topics includes the internal topics. Topics and Groups are sorted by name.
+	Topics []TopicSnapshot
+	Groups []GroupSnapshot
+	// GroupsErr is the error that prevented reading the groups or their offsets.
+	GroupsErr error
+}
+
+// TopicSnapshot is a topic in a Snapshot.
+type TopicSnapshot struct {
+	TopicSummary
+	// Written is the sum of the end offsets, or -1 if one is unknown.
+	Written int64 `json:"-"`
+}
+
+// GroupSnapshot is a group in a Snapshot.
+type GroupSnapshot struct {
+	GroupSummary
+	// Topics holds the group's progress in each topic that it reads.
+	Topics map[string]TopicProgress `json:"-"`
+}
+
+// TopicProgress holds the position and the lag of a group, each summed over the partitions of one topic.
+type TopicProgress struct{ Position, Lag int64 }
+
+// Snapshot reads the status, topics and groups that the user may see. It fails only if the cluster's metadata cannot
+// be read, so it also works for an unhealthy cluster.
+func (cl *Client) Snapshot(ctx context.Context) (_ *Snapshot, err error) {
+	defer classify(&err)
+	snapshot := new(Snapshot)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { snapshot.GroupsErr = toError(cl.snapshotGroups(ctx, snapshot)) })
+	o, err := cl.readOverview(ctx)
+	if err != nil {
+		return nil, err
+	}
+	snapshot.Status = cl.readStatus(ctx, o)
+	logs, err := cl.readLogs(ctx, o.Topics)
+	if err != nil {
+		logs = &partitionLogs{} // The topics are still listed, without offsets and sizes.
+	}
+	end := func(topic string, partition int32) int64 { return listedOffset(logs.ends, topic, partition) }
+	for _, d := range o.Topics.Sorted() {
+		snapshot.Topics = append(snapshot.Topics, TopicSnapshot{logs.summary(d), sumPartitions(d, end)})
+	}
+	return snapshot, nil
+}
+
+func (cl *Client) snapshotGroups(ctx context.Context, snapshot *Snapshot) error {
+	groups, _, err := cl.pickGroups(ctx, GroupSelection{Selection: Selection{Names: []string{"(?s).*"}, Regex: true}})
+	if err != nil {
+		return err
+	}
+	partitions, _, err := cl.groupPartitions(ctx, groups)
+	for _, g := range groups {
+		topics := map[string]TopicProgress{}
+		for _, r := range partitions[g.Group] {
+			if p := topics[r.Topic]; r.Lag != nil {
+				topics[r.Topic] = TopicProgress{p.Position + *r.EndOffset - *r.Lag, p.Lag + *r.Lag}
+			}
+		}
+		snapshot.Groups = append(snapshot.Groups, GroupSnapshot{summarizeGroup(g, partitions[g.Group]), topics})
+	}
+	return err
+}

@@ -1,0 +1,134 @@
+package console
+
+import (
+	"context"
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/client/admin"
+)
+
+// listResult adapts the return values of an admin method to those of a handler. An empty list with an error counts as
+// a complete failure, not as a partial one.
+func listResult[T any](items []T, err error) (any, error) {
+	if err != nil && len(items) == 0 {
+		return nil, err
+	}
+	return items, err
+}
+
+// objectResult adapts the return values of an admin method to those of a handler.
+func objectResult[T any](object *T, err error) (any, error) {
+	if object == nil {
+		return nil, err
+	}
+	return object, err
+}
+
+// planResult returns the outcome of a plan, given the error from applying it. The page has already obtained the user's
+// confirmation, so handlers apply their plans immediately.
+func planResult[T any](plan *admin.Plan[T], err error) (any, error) {
+	if err != nil && !errors.Is(err, admin.ErrPartial) {
+		return nil, err
+	}
+	return listResult(plan.Items, err)
+}
+
+func listLogDirs(ctx context.Context, c *call) (any, error) {
+	var brokers []int32
+	for _, text := range c.list("broker") {
+		brokers = append(brokers, int32(c.parseInt("broker", text, 32)))
+	}
+	if c.err != nil {
+		return nil, c.err
+	}
+	return listResult(c.admin.ListLogDirs(ctx, brokers))
+}
+
+func describeTopics(ctx context.Context, c *call) (any, error) {
+	return listResult(c.admin.DescribeTopics(ctx, c.selection()))
+}
+
+func createTopics(ctx context.Context, c *call) (any, error) {
+	configs, err := admin.ParseConfigs(c.query["config"])
+	if err != nil {
+		return nil, err
+	}
+	req := admin.CreateTopicsRequest{
+		Names:             c.args,
+		Partitions:        int32(c.int("partitions", 32, admin.ClusterDefault)),
+		ReplicationFactor: int16(c.int("replicas", 16, admin.ClusterDefault)),
+		Configs:           configs,
+	}
+	if c.err != nil {
+		return nil, c.err
+	}
+	return listResult(c.admin.CreateTopics(ctx, req))
+}
+
+func addPartitions(ctx context.Context, c *call) (any, error) {
+	req := admin.AddPartitionsRequest{Selection: c.selection(), Total: int(c.int("to", 32, 0))}
+	if c.err != nil {
+		return nil, c.err
+	}
+	return listResult(c.admin.AddPartitions(ctx, req))
+}
+
+func deleteAllRecords(ctx context.Context, c *call) (any, error) {
+	if !c.bool("all") {
+		return nil, invalidf("the console deletes only all records of a topic: want --all")
+	}
+	plan, err := c.admin.PlanDeleteRecords(ctx, admin.DeleteRecordsRequest{
+		Selection: c.selection(), BeforeOffset: admin.EndOffset,
+	})
+	if err != nil {
+		return nil, err
+	}
+	return planResult(plan, c.admin.DeleteRecords(ctx, plan))
+}
+
+func deleteTopics(ctx context.Context, c *call) (any, error) {
+	plan, err := c.admin.PlanDeleteTopics(ctx, admin.DeleteTopicsRequest{Selection: c.selection()})
+	if err != nil {
+		return nil, err
+	}
+	return planResult(plan, c.admin.DeleteTopics(ctx, plan))
+}
+
+// describeConfigs ignores the parameter doc, because the JSON result always has the documentation.
+func describeConfigs(ctx context.Context, c *call) (any, error) {
+	resource, err := admin.ParseConfigResource(c.args[0], c.args[1])
+	if err != nil {
+		return nil, err
+	}
+	req := admin.DescribeConfigsRequest{Resource: resource, Keys: c.args[2:], All: c.bool("all")}
+	if c.err != nil {
+		return nil, c.err
+	}
+	return objectResult(c.admin.DescribeConfigs(ctx, req))
+}
+
+func setConfigs(ctx context.Context, c *call) (any, error) {
+	changes, err := admin.ParseConfigChanges(c.args[2:])
+	if err != nil {
+		return nil, err
+	}
+	return alterConfigs(ctx, c, changes)
+}
+
+func unsetConfigs(ctx context.Context, c *call) (any, error) {
+	var changes []admin.ConfigChange
+	for _, key := range c.args[2:] {
+		changes = append(changes, admin.ConfigChange{Key: key, Op: kmsg.IncrementalAlterConfigOpDelete})
+	}
+	return alterConfigs(ctx, c, changes)
+}
+
+func alterConfigs(ctx context.Context, c *call, changes []admin.ConfigChange) (any, error) {
+	resource, err := admin.ParseConfigResource(c.args[0], c.args[1])
+	if err != nil {
+		return nil, err
+	}
+	return listResult(c.admin.AlterConfigs(ctx, admin.AlterConfigsRequest{Resource: resource, Changes: changes}))
+}

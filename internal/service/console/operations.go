@@ -1,0 +1,247 @@
+package console
+
+import (
+	"context"
+	"net/http"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka/acl"
+	"moldau.dev/moldau/internal/service"
+)
+
+const (
+	// operationTimeout is shorter than the timeout of the HTTP request, so that there is time to send the error.
+	operationTimeout = service.Timeout * 5 / 6
+	// maxArgs is the maximum number of arg parameters in one request.
+	maxArgs = 16
+)
+
+// operation is an endpoint /api/v1/NOUN/VERB. It corresponds to the command `moldau NOUN VERB`, and its query
+// parameters have the names of that command's flags, so that a page can show the equivalent command.
+type operation struct {
+	// handle converts the parameters into a request of package admin and runs it. It returns both a result and an
+	// error after a partial failure.
+	handle func(context.Context, *call) (any, error)
+	// mutates indicates that the operation changes the cluster, unless it is a dry run.
+	mutates bool
+	// minArgs and maxArgs limit the number of arg parameters.
+	minArgs, maxArgs int
+	// params lists the other accepted query parameters. An entry of the form name=value accepts only that value.
+	params []string
+	// needs is the ACL to name in the response if the cluster denies the operation.
+	needs permission
+}
+
+// permission is an ACL operation on the resource that the first argument names, or on the cluster. It is used only for
+// error messages. The cluster makes the actual decision.
+type permission struct {
+	operation kmsg.ACLOperation
+	resource  kmsg.ACLResourceType
+}
+
+const (
+	topic       = kmsg.ACLResourceTypeTopic
+	group       = kmsg.ACLResourceTypeGroup
+	cluster     = kmsg.ACLResourceTypeCluster
+	transaction = kmsg.ACLResourceTypeTransactionalId
+	// configResource stands for a topic if the first argument is "topic", and for the cluster otherwise.
+	configResource = kmsg.ACLResourceTypeAny
+)
+
+// operations returns all operations of the console, keyed by "NOUN VERB".
+func operations() map[string]operation {
+	aclParams := func(more ...string) []string {
+		return append(more, "topic", "group", "cluster", "transactional-id", "delegation-token", "user", "host")
+	}
+	quotaParams := []string{"user", "client-id", "ip"}
+	return map[string]operation{
+		"cluster log-dirs": {
+			handle: listLogDirs, params: []string{"broker"},
+			needs: permission{kmsg.ACLOperationDescribe, cluster},
+		},
+		"topics describe": {
+			handle: describeTopics, minArgs: 1, maxArgs: maxArgs,
+			needs: permission{kmsg.ACLOperationDescribe, topic},
+		},
+		"topics create": {
+			handle: createTopics, mutates: true, minArgs: 1, maxArgs: maxArgs,
+			params: []string{"partitions", "replicas", "config"},
+			needs:  permission{kmsg.ACLOperationCreate, topic},
+		},
+		"topics add-partitions": {
+			handle: addPartitions, mutates: true, minArgs: 1, maxArgs: maxArgs, params: []string{"to"},
+			needs: permission{kmsg.ACLOperationAlter, topic},
+		},
+		"topics delete-records": {
+			handle: deleteAllRecords, mutates: true, minArgs: 1, maxArgs: maxArgs, params: []string{"all"},
+			needs: permission{kmsg.ACLOperationDelete, topic},
+		},
+		"topics delete": {
+			handle: deleteTopics, mutates: true, minArgs: 1, maxArgs: maxArgs,
+			needs: permission{kmsg.ACLOperationDelete, topic},
+		},
+		"configs describe": {
+			handle: describeConfigs, minArgs: 2, maxArgs: maxArgs, params: []string{"all", "doc"},
+			needs: permission{kmsg.ACLOperationDescribeConfigs, configResource},
+		},
+		"configs set": {
+			handle: setConfigs, mutates: true, minArgs: 3, maxArgs: maxArgs,
+			needs: permission{kmsg.ACLOperationAlterConfigs, configResource},
+		},
+		"configs unset": {
+			handle: unsetConfigs, mutates: true, minArgs: 3, maxArgs: maxArgs,
+			needs: permission{kmsg.ACLOperationAlterConfigs, configResource},
+		},
+		"groups describe": {
+			handle: describeGroups, minArgs: 1, maxArgs: maxArgs,
+			needs: permission{kmsg.ACLOperationDescribe, group},
+		},
+		"groups explain": {
+			handle: explainGroups, minArgs: 1, maxArgs: maxArgs, params: []string{"tolerance"},
+			needs: permission{kmsg.ACLOperationDescribe, group},
+		},
+		"groups reset": {
+			handle: resetOffsets, mutates: true, minArgs: 1, maxArgs: 1,
+			params: []string{
+				"dry-run=true", "topic",
+				"to-earliest", "to-latest", "to-time", "to-offset", "shift-by", "to-group", "from-file=-",
+			},
+			needs: permission{kmsg.ACLOperationRead, group},
+		},
+		"groups delete": {
+			handle: deleteGroups, mutates: true, minArgs: 1, maxArgs: maxArgs,
+			needs: permission{kmsg.ACLOperationDelete, group},
+		},
+		"transactions list": {
+			handle: listTransactions, maxArgs: maxArgs,
+			needs: permission{kmsg.ACLOperationDescribe, transaction},
+		},
+		"transactions describe": {
+			handle: describeTransaction, minArgs: 1, maxArgs: 1,
+			needs: permission{kmsg.ACLOperationDescribe, transaction},
+		},
+		"transactions find-hanging": {
+			handle: findHangingTransactions, maxArgs: maxArgs,
+			needs: permission{kmsg.ACLOperationRead, topic},
+		},
+		"transactions abort": {
+			handle: abortTransaction, mutates: true, maxArgs: 1, params: []string{"topic", "partition", "start-offset"},
+			needs: permission{kmsg.ACLOperationWrite, transaction},
+		},
+		"acls list": {
+			handle: listACLs, maxArgs: 1,
+			needs: permission{kmsg.ACLOperationDescribe, cluster},
+		},
+		"acls explain": {
+			handle: explainACL, minArgs: 2, maxArgs: 2, params: aclParams(),
+			needs: permission{kmsg.ACLOperationDescribe, cluster},
+		},
+		"acls allow": {
+			handle: createACLs(acl.Allow), mutates: true, minArgs: 2, maxArgs: 2, params: aclParams("prefixed"),
+			needs: permission{kmsg.ACLOperationAlter, cluster},
+		},
+		"acls deny": {
+			handle: createACLs(acl.Deny), mutates: true, minArgs: 2, maxArgs: 2, params: aclParams("prefixed"),
+			needs: permission{kmsg.ACLOperationAlter, cluster},
+		},
+		"acls remove": {
+			handle: deleteACLs, mutates: true, maxArgs: 2, params: aclParams("prefixed", "deny"),
+			needs: permission{kmsg.ACLOperationAlter, cluster},
+		},
+		"users list": {
+			handle: listUsers,
+			needs:  permission{kmsg.ACLOperationDescribe, cluster},
+		},
+		"users set": {
+			handle: setPassword, mutates: true, minArgs: 1, maxArgs: 1,
+			needs: permission{kmsg.ACLOperationAlter, cluster},
+		},
+		"users delete": {
+			handle: deleteUsers, mutates: true, minArgs: 1, maxArgs: maxArgs,
+			needs: permission{kmsg.ACLOperationAlter, cluster},
+		},
+		"quotas list": {
+			handle: listQuotas,
+			needs:  permission{kmsg.ACLOperationDescribeConfigs, cluster},
+		},
+		"quotas set": {
+			handle: setQuotas, mutates: true, minArgs: 1, maxArgs: maxArgs, params: quotaParams,
+			needs: permission{kmsg.ACLOperationAlterConfigs, cluster},
+		},
+		"quotas delete": {
+			handle: deleteQuotas, mutates: true, maxArgs: maxArgs, params: quotaParams,
+			needs: permission{kmsg.ACLOperationAlterConfigs, cluster},
+		},
+	}
+}
+
+// operationResponse is the JSON response of an operation. Problem is set if the operation failed for some items.
+type operationResponse struct {
+	Result  any    `json:"result,omitempty"`
+	Problem string `json:"problem,omitempty"`
+}
+
+// serveOperation runs the operation that the path names, as the logged-in user. The body of a POST may have a field
+// "input", which takes the place of the command's standard input.
+func (c *console) serveOperation(r *http.Request, id *service.Identity) (any, error) {
+	name := r.PathValue("noun") + " " + r.PathValue("verb")
+	op, ok := c.operations[name]
+	if !ok {
+		return nil, service.Errorf(http.StatusNotFound, "The console does not run 'moldau %s': run it in a shell", name)
+	}
+	query := r.URL.Query()
+	if err := op.checkParams(query); err != nil {
+		return nil, err
+	}
+	var body struct{ Input string }
+	if err := service.ReadJSON(r, &body); err != nil {
+		return nil, err
+	}
+	conf := c.host.Config
+	call := &call{
+		id: id, args: query["arg"], query: query, input: body.Input,
+		dryRun: query.Has("dry-run"),
+		masked: len(conf.MaskedFields) > 0 && !slices.Contains(conf.UnmaskedUsers, id.Principal),
+	}
+	if op.mutates && !call.dryRun {
+		if r.Method != http.MethodPost {
+			return nil, service.Errorf(http.StatusMethodNotAllowed, "'moldau %s' changes the cluster: use POST", name)
+		}
+		if err := c.host.Writable(); err != nil {
+			return nil, err
+		}
+		defer c.snapshots.invalidate()
+	}
+	if err := op.checkArgs(name, call.args); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), operationTimeout)
+	defer cancel()
+	slot, err := c.operationSlots.Acquire(ctx, 1)
+	if err != nil {
+		return nil, err
+	}
+	defer slot.Release()
+
+	call.admin = adminClient(id)
+	result, err := op.handle(ctx, call)
+	if err == nil {
+		return operationResponse{Result: result}, nil
+	}
+	problem := errorText(id, err)
+	if denied := c.missingACL(ctx, call, op.needs, err, problem); denied != nil {
+		return nil, denied
+	}
+	if result != nil {
+		return operationResponse{Result: result, Problem: problem}, nil
+	}
+	return nil, &service.Error{Code: errorCode(err), Message: problem}
+}
+
+// adminClient returns an admin client that acts as the user.
+func adminClient(id *service.Identity) *admin.Client {
+	return admin.New(id.Client(), admin.Options{Allowed: id.May})
+}

@@ -1,0 +1,24 @@
+package rest
+
+import (
+	"errors"
+	"time"
+
+	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/admin"
+)
+
+// operations returns an admin client that acts as the user of the request. Like Confluent's proxy, it responds as soon
+// as the controller has accepted a change to a topic.
+func (c *call) operations() *admin.Client {
+	return admin.New(c.id.Client(), admin.Options{RequestTimeout: time.Minute, NoTopicWait: true})
+}
+
+// brokerError reduces an error of package admin to the code and message that the broker sent, which is what the REST
+// API reports. It returns other errors unchanged.
+func brokerError(err error) error {
+	if rejected, ok := errors.AsType[*client.KafkaError](err); ok {
+		return refusal(rejected.Code.Code, &rejected.BrokerMessage)
+	}
+	return err
+}
