@@ -16,19 +16,19 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// dist is written by `make console`.
+// dist holds the built pages. `make console` generates them.
 //
 //go:embed dist
 var dist embed.FS
 
-// policy lets a page load nothing from elsewhere, and run nothing that a record may have in it.
-const policy = "default-src 'self'; img-src 'self' data:; object-src 'none'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
+// contentSecurityPolicy forbids loading resources from other origins, and running scripts that a record may contain.
+const contentSecurityPolicy = "default-src 'self'; img-src 'self' data:; object-src 'none'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
 
 type asset struct {
-	// media is empty for what is not served as it is.
-	media, etag string
-	plain       []byte
-	packed      func() []byte
+	// mediaType is empty for files that are not served directly, such as index.html.
+	mediaType, etag string
+	plain           []byte
+	gzipped         func() []byte
 }
 
 func readAssets() (map[string]asset, error) {
@@ -41,43 +41,43 @@ func readAssets() (map[string]asset, error) {
 			return nil, err
 		}
 		assets[file.Name()] = asset{
-			media: media[path.Ext(file.Name())], etag: fmt.Sprintf(`W/"%.8x"`, sha256.Sum256(plain)), plain: plain,
-			packed: sync.OnceValue(func() []byte { return compress(plain, gzip.DefaultCompression) }),
+			mediaType: media[path.Ext(file.Name())], etag: fmt.Sprintf(`W/"%.8x"`, sha256.Sum256(plain)), plain: plain,
+			gzipped: sync.OnceValue(func() []byte { return compress(plain, gzip.DefaultCompression) }),
 		}
 	}
 	return assets, err
 }
 
-// servePage serves the one page, which tells who is logged in.
+// servePage serves the HTML of the single-page application, with the user's session embedded in it.
 func (c *console) servePage(w http.ResponseWriter, r *http.Request) {
 	id, brokers := service.Who(r), ""
 	if id != nil {
 		brokers = id.Brokers()
 	}
-	session, _ := json.Marshal(struct { // It is texts and booleans.
+	session, _ := json.Marshal(struct { // Marshalling strings and booleans cannot fail.
 		service.Session
 		Brokers string `json:"brokers"`
 	}{c.host.Session(id), brokers})
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	w.Header().Set("Content-Security-Policy", policy)
+	w.Header().Set("Content-Security-Policy", contentSecurityPolicy)
 	w.Header().Set("Cache-Control", "no-store")
 	_, _ = w.Write(bytes.Replace(c.assets["index.html"].plain, []byte("SESSION"), []byte(html.EscapeString(string(session))), 1))
 }
 
 func (c *console) serveAsset(w http.ResponseWriter, r *http.Request) {
 	a := c.assets[r.PathValue("asset")]
-	if a.media == "" {
+	if a.mediaType == "" {
 		http.NotFound(w, r)
 		return
 	}
-	w.Header().Set("Content-Type", a.media+"; charset=utf-8")
+	w.Header().Set("Content-Type", a.mediaType+"; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-cache")
 	w.Header().Set("ETag", a.etag)
 	switch {
 	case strings.Contains(r.Header.Get("If-None-Match"), a.etag):
 		w.WriteHeader(http.StatusNotModified)
 	case useGzip(w, r):
-		_, _ = w.Write(a.packed())
+		_, _ = w.Write(a.gzipped())
 	default:
 		_, _ = w.Write(a.plain)
 	}

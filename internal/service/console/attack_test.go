@@ -32,6 +32,7 @@ func TestNoRouteLetsOneClientLockOthersOut(t *testing.T) {
 
 // An algorithm that is quadratic in the size of these assignments exceeds the timeout of the request.
 func TestHugeAssignmentsDoNotBlockTheConsole(t *testing.T) {
+	t.Parallel()
 	node := servicetest.Start(t, service.Services{Definition()}, 1, "group.initial.rebalance.delay.ms=0")[0]
 	client, err := kgo.NewClient(kgo.SeedBrokers(node.Kafka))
 	if err != nil {
@@ -60,6 +61,7 @@ func TestHugeAssignmentsDoNotBlockTheConsole(t *testing.T) {
 
 // A response repeats the names of topic and member for each partition, so it must not list invented partitions.
 func TestInventedPartitionsDoNotInflateResponses(t *testing.T) {
+	t.Parallel()
 	services := service.Services{rest.Definition(), Definition()}
 	node := servicetest.Start(t, services, 1, "group.initial.rebalance.delay.ms=0")[0]
 	client, err := kgo.NewClient(kgo.SeedBrokers(node.Kafka))

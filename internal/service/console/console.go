@@ -1,14 +1,18 @@
-// Package console serves the web console: its pages, which are built from internal/service/console/ui, and /api/v1,
-// which feeds them.
+// Package console serves the web console: its static pages, which are built from internal/service/console/ui, and the
+// JSON API /api/v1 that the pages call.
 //
-// It has no logic of its own about a cluster. A request runs a command of internal/cli/admin, with the
-// client of whoever is logged in, and gets what `--output json` prints: so the command that a page shows
-// beside an action is the one that is run, and ACLs, quotas and audit hold as for any client. Only the
-// long lists come from a survey that is kept for some seconds, for each user apart. Records and schemas
-// the pages take from the REST proxy and the registry.
+// The package has no cluster logic of its own. Each API request calls internal/client/admin with the Kafka client of
+// the logged-in user, so ACLs, quotas and the audit log apply as for any other client. The command line uses the same
+// package, so a page can show the equivalent command beside each action. The overview and the long lists come from a
+// cluster snapshot that is cached per user for some seconds. The pages get records from the REST proxy and schemas from
+// the schema registry.
 //
-// What always holds: only commands and flags of the table in commands.go run, none of which reaches a
-// file, the environment or another cluster; a GET changes nothing; nothing runs while nobody looks.
+// Invariants:
+//
+//   - Only the operations and parameters listed in operations.go are accepted. None of them can reach a file, the
+//     environment or another cluster.
+//   - A GET request never changes the cluster.
+//   - The console sends no requests to the cluster unless a user's request causes them.
 package console
 
 import (
@@ -22,7 +26,7 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// maxOperations bounds the commands that run at once; more wait.
+// maxOperations is the maximum number of operations that run concurrently. Further requests wait.
 const maxOperations = 16
 
 type console struct {
@@ -34,7 +38,7 @@ type console struct {
 	snapshots      snapshotCache
 }
 
-// Open returns the console of a host.
+// Open returns the HTTP handler of the console for a host.
 func Open(h *service.Host) (service.Handler, error) {
 	assets, err := readAssets()
 	if err != nil {
@@ -57,7 +61,7 @@ func Open(h *service.Host) (service.Handler, error) {
 // Close implements service.Handler.
 func (c *console) Close() { c.snapshots.running.Wait() }
 
-// api makes a handler for those who are logged in.
+// api returns a handler that requires a login and responds with the result of serve as JSON.
 func api(serve func(*http.Request, *service.Identity) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
@@ -67,9 +71,9 @@ func api(serve func(*http.Request, *service.Identity) (any, error)) http.Handler
 			return
 		}
 		var body []byte
-		answer, err := serve(r, id)
+		result, err := serve(r, id)
 		if err == nil {
-			body, err = json.Marshal(answer)
+			body, err = json.Marshal(result)
 		}
 		if err != nil {
 			service.WriteError(w, err)
@@ -79,24 +83,25 @@ func api(serve func(*http.Request, *service.Identity) (any, error)) http.Handler
 		if len(body) > onePacket && useGzip(w, r) {
 			body = compress(body, gzip.BestSpeed)
 		}
-		_, _ = w.Write(body) // Whoever asked is gone otherwise.
+		_, _ = w.Write(body) // A write error means that the client has disconnected.
 	}
 }
 
-// onePacket is the size in bytes up to which compression gains nothing.
+// onePacket is the response size in bytes that fits into one network packet, so that compression gains nothing.
 const onePacket = 1400
 
-// useGzip announces gzip if the client takes it.
+// useGzip reports whether the client accepts gzip, and sets the response headers accordingly.
 func useGzip(w http.ResponseWriter, r *http.Request) bool {
 	w.Header().Add("Vary", "Accept-Encoding")
-	takes := strings.Contains(r.Header.Get("Accept-Encoding"), "gzip")
-	if takes {
+	accepted := strings.Contains(r.Header.Get("Accept-Encoding"), "gzip")
+	if accepted {
 		w.Header().Set("Content-Encoding", "gzip")
 	}
-	return takes
+	return accepted
 }
 
-// compress cannot fail with a valid level: it writes to memory.
+// compress returns the gzip encoding of plain. It ignores errors, because writing to memory with a valid level cannot
+// fail.
 func compress(plain []byte, level int) []byte {
 	var packed bytes.Buffer
 	z, _ := gzip.NewWriterLevel(&packed, level)

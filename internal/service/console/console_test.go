@@ -25,13 +25,13 @@ import (
 	"moldau.dev/moldau/internal/service/servicetest"
 )
 
-// start returns a function that sends "METHOD path [body]" to a console, and wants a status and texts;
-// one that begins with ! must not be there.
+// start starts a console and returns a function that sends it a request of the form "METHOD path [body]". The function
+// checks the status, and that the response contains each text. A text that starts with "!" must be absent.
 func start(t *testing.T, settings ...string) func(request string, status int, texts ...string) {
 	return requester(t, servicetest.Start(t, service.Services{Definition()}, 1, settings...)[0])
 }
 
-// requester is start for a node that is already running.
+// requester is like start, but uses a node that is already running.
 func requester(t *testing.T, node *servicetest.Node) func(request string, status int, texts ...string) {
 	return func(request string, status int, texts ...string) {
 		t.Helper()
@@ -55,7 +55,8 @@ func requester(t *testing.T, node *servicetest.Node) func(request string, status
 	}
 }
 
-func TestCommandsRunAndListsFollowAtOnce(t *testing.T) {
+func TestListsShowChangesImmediately(t *testing.T) {
+	t.Parallel()
 	want := start(t)
 	want("GET /", 200, "User:ANONYMOUS", "default-src 'self'")
 	want("GET /app.js", 200, "text/javascript")
@@ -77,12 +78,14 @@ func TestCommandsRunAndListsFollowAtOnce(t *testing.T) {
 }
 
 func TestSuggestedCommandsNameTheCluster(t *testing.T) {
+	t.Parallel()
 	want := start(t)
 	want("GET /", 200, "&#34;brokers&#34;:&#34;127.0.0.1:")
 	want("GET topics/describe?arg=nothing", 404, "moldau topics list -b 127.0.0.1:")
 }
 
 func TestHealthHintNamesTheCluster(t *testing.T) {
+	t.Parallel()
 	nodes := servicetest.Start(t, service.Services{Definition()}, 2)
 	nodes[1].Stop()
 	client, err := kgo.NewClient(kgo.SeedBrokers(nodes[0].Kafka))
@@ -100,7 +103,8 @@ func TestHealthHintNamesTheCluster(t *testing.T) {
 	requester(t, nodes[0])("GET overview", 200, "'moldau cluster status -b "+nodes[0].Kafka+"'")
 }
 
-func TestOnlyTheTableRuns(t *testing.T) {
+func TestUnlistedOperationsAndParametersAreRejected(t *testing.T) {
+	t.Parallel()
 	want := start(t, "moldau.http.read.only=true")
 	want("POST quorum/remove?arg=1", 404)
 	for _, flag := range []string{"brokers=elsewhere:1", "command-config=/etc/passwd", "property=a=b", "from-file=/etc/passwd", "from-file%3D-=x", "dry-run=false"} {
@@ -115,7 +119,8 @@ func TestOnlyTheTableRuns(t *testing.T) {
 	}
 }
 
-func TestAPortThatIsOpenForPrometheusServesNoData(t *testing.T) {
+func TestConsoleIsDisabledByDefaultOnPublicListener(t *testing.T) {
+	t.Parallel()
 	want := start(t, "moldau.http.listener=0.0.0.0:0")
 	want("GET /metrics", 200)
 	want("GET /", 200, "moldau.console.enable=true")
@@ -124,7 +129,8 @@ func TestAPortThatIsOpenForPrometheusServesNoData(t *testing.T) {
 	start(t, "moldau.http.listener=0.0.0.0:0", "moldau.console.enable=true")("GET topics", 200)
 }
 
-func TestARefusalNamesTheACL(t *testing.T) {
+func TestDenialNamesTheMissingACL(t *testing.T) {
+	t.Parallel()
 	want := start(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found=true")
 	want("POST topics/create?arg=seen&arg=hidden", 200)
 	want("POST groups/reset?arg=g&topic=seen&to-earliest=true", 200, "!problem")
@@ -140,7 +146,7 @@ func TestARefusalNamesTheACL(t *testing.T) {
 	want("GET topics", 200, "seen", "!hidden")
 }
 
-func TestTheTableNamesWhatThereIs(t *testing.T) {
+func TestOperationsMatchCLICommandsAndFlags(t *testing.T) {
 	root := new(cobra.Command)
 	root.AddCommand(cliadmin.New(cmdline.NewEnv(nil, nil, nil))...)
 	for name, c := range operations() {
@@ -155,27 +161,27 @@ func TestTheTableNamesWhatThereIs(t *testing.T) {
 			}
 		}
 		if !c.mutates && (cmd.Flag("yes") != nil || cmd.Flag("dry-run") != nil) {
-			t.Errorf("%s seems to change something", name)
+			t.Errorf("%s has --yes or --dry-run, but is not marked as mutating", name)
 		}
 	}
 }
 
-func TestRatesFollowFromTwoSurveys(t *testing.T) {
+func TestRatesAreComputedFromConsecutiveSnapshots(t *testing.T) {
 	var v *view
-	look := func(second, written, position int64) string {
+	observe := func(second, written, position int64) string {
 		s := &admin.Snapshot{Topics: []admin.TopicSnapshot{{Written: written}}, Groups: []admin.GroupSnapshot{
 			{Topics: map[string]admin.TopicProgress{"": {Position: position, Lag: written - position}}},
 		}}
 		v = newView(s, time.Unix(second, 0), 0, v)
-		return fmt.Sprint(or0(v.topics[0].In), or0(v.topics[0].Out), or0(v.groups[0].Trend), len(v.traffic))
+		return fmt.Sprint(orZero(v.topics[0].In), orZero(v.topics[0].Out), orZero(v.groups[0].Trend), len(v.traffic))
 	}
-	got := []string{look(0, 100, 100), look(10, 200, 160), look(30, 200, 0), look(9000, 900, 0)}
+	got := []string{observe(0, 100, 100), observe(10, 200, 160), observe(30, 200, 0), observe(9000, 900, 0)}
 	if want := []string{"0 0 0 0", "10 6 4 1", "0 0 8 2", "0 0 0 0"}; !slices.Equal(got, want) {
-		t.Errorf("in, out, trend, points: %q, want %q", got, want)
+		t.Errorf("in, out, trend, points: got %q, want %q", got, want)
 	}
 }
 
-func TestPagesAreFreshAndSmall(t *testing.T) {
+func TestBuiltAssetsAreCurrentAndSmall(t *testing.T) {
 	files := []string{"ui/package.json"}
 	filepath.WalkDir("ui/src", func(path string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() && d.Name()[0] != '.' {
@@ -190,13 +196,13 @@ func TestPagesAreFreshAndSmall(t *testing.T) {
 	}
 	assets, err := readAssets()
 	if err != nil || string(assets["sources.sha256"].plain) != fmt.Sprintf("%x\n", sum.Sum(nil)) {
-		t.Errorf("dist is not built from what internal/service/console/ui has now: run make console (%v)", err)
+		t.Errorf("dist is outdated relative to internal/service/console/ui: run make console (%v)", err)
 	}
 	size := 0
 	for _, a := range assets {
-		size += len(a.packed())
+		size += len(a.gzipped())
 	}
 	if size > 56_000 {
-		t.Errorf("the pages have %d bytes compressed; with headers and data they are to stay below 60 kB", size)
+		t.Errorf("the compressed assets have %d bytes, want at most 56000 so that a page load stays below 60 kB", size)
 	}
 }

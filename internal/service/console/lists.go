@@ -12,13 +12,13 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// pageRows is the length of a list's page, topRows that of a list on the overview.
+// pageRows is the number of rows on one page of a list. topRows is the length of the lists on the overview.
 const pageRows, topRows = 25, 5
 
-// overview is the first page, in JSON. It counts no internal topics, but for their size.
+// overview is the JSON for the console's start page. Internal topics count only towards SizeBytes.
 type overview struct {
 	ClusterID string `json:"clusterId"`
-	// HealthError says what is wrong with the cluster, Problem why groups are missing.
+	// HealthError describes why the cluster is unhealthy. Problem describes why the groups could not be read.
 	HealthError string       `json:"healthError,omitempty"`
 	Problem     string       `json:"problem,omitempty"`
 	Brokers     int          `json:"brokers"`
@@ -31,7 +31,7 @@ type overview struct {
 	Largest     []*topicRow  `json:"largest"`
 }
 
-// page is a part of a list, in JSON: First rows come before it, of Total.
+// page is the JSON for one page of a list. First is the index of its first row, and Total is the length of the list.
 type page[R any] struct {
 	Rows    []R    `json:"rows"`
 	First   int    `json:"first"`
@@ -39,19 +39,20 @@ type page[R any] struct {
 	Problem string `json:"problem,omitempty"`
 }
 
-// orders are the numbers by which rows can be sorted, the largest first; equal ones go by name.
+// orders maps each value of the sort parameter to the sort key of a row. Rows are sorted by descending key, then by
+// name.
 type orders[R any] map[string]func(R) float64
 
 func topicOrders() orders[*topicRow] {
 	return orders[*topicRow]{
 		"name":       func(*topicRow) float64 { return 0 },
 		"partitions": func(t *topicRow) float64 { return float64(t.Partitions) },
-		"records":    func(t *topicRow) float64 { return float64(or0(t.Records)) },
-		"size":       func(t *topicRow) float64 { return float64(or0(t.SizeBytes)) },
-		"in":         func(t *topicRow) float64 { return or0(t.In) },
-		"out":        func(t *topicRow) float64 { return or0(t.Out) },
+		"records":    func(t *topicRow) float64 { return float64(orZero(t.Records)) },
+		"size":       func(t *topicRow) float64 { return float64(orZero(t.SizeBytes)) },
+		"in":         func(t *topicRow) float64 { return orZero(t.In) },
+		"out":        func(t *topicRow) float64 { return orZero(t.Out) },
 		"groups":     func(t *topicRow) float64 { return float64(t.Groups) },
-		"lag":        func(t *topicRow) float64 { return float64(or0(t.Lag)) },
+		"lag":        func(t *topicRow) float64 { return float64(orZero(t.Lag)) },
 		"health":     func(t *topicRow) float64 { return 1e6*float64(t.Health.Offline) + float64(t.Health.UnderReplicated) },
 	}
 }
@@ -60,26 +61,26 @@ func groupOrders() orders[*groupRow] {
 	return orders[*groupRow]{
 		"name":    func(*groupRow) float64 { return 0 },
 		"members": func(g *groupRow) float64 { return float64(g.Members) },
-		"out":     func(g *groupRow) float64 { return or0(g.Out) },
-		"lag":     func(g *groupRow) float64 { return float64(or0(g.Lag)) },
-		"trend":   func(g *groupRow) float64 { return or0(g.Trend) },
+		"out":     func(g *groupRow) float64 { return orZero(g.Out) },
+		"lag":     func(g *groupRow) float64 { return float64(orZero(g.Lag)) },
+		"trend":   func(g *groupRow) float64 { return orZero(g.Trend) },
 	}
 }
 
-// fromSnapshot makes a handler that answers from the user's view of the cluster.
-func (c *console) fromSnapshot(answer func(*view, url.Values) (any, error)) http.HandlerFunc {
+// fromSnapshot returns a handler that responds from the user's cached view of the cluster.
+func (c *console) fromSnapshot(respond func(*view, url.Values) (any, error)) http.HandlerFunc {
 	return api(func(r *http.Request, id *service.Identity) (any, error) {
 		v, err := c.snapshots.get(r.Context(), id)
 		if err != nil {
 			return nil, err
 		}
-		return answer(v, r.URL.Query())
+		return respond(v, r.URL.Query())
 	})
 }
 
 func (v *view) overviewPage(url.Values) (any, error) {
-	topics := pick(v.topics, topicOrders()["size"], func(t *topicRow) bool { return !t.Internal })
-	behind := pick(v.groups, groupOrders()["lag"], func(g *groupRow) bool { return or0(g.Lag) > 0 })
+	topics := filterAndSort(v.topics, topicOrders()["size"], func(t *topicRow) bool { return !t.Internal })
+	behind := filterAndSort(v.groups, groupOrders()["lag"], func(g *groupRow) bool { return orZero(g.Lag) > 0 })
 	o := overview{
 		ClusterID: v.snapshot.Status.ClusterID, HealthError: v.healthError, Problem: v.groupsProblem,
 		Brokers: len(v.snapshot.Status.Health.Brokers),
@@ -91,7 +92,7 @@ func (v *view) overviewPage(url.Values) (any, error) {
 			o.Partitions += t.Partitions
 		}
 		if t.SizeBytes != nil {
-			o.SizeBytes = new(or0(o.SizeBytes) + *t.SizeBytes)
+			o.SizeBytes = new(orZero(o.SizeBytes) + *t.SizeBytes)
 		}
 	}
 	return o, nil
@@ -114,19 +115,20 @@ func (v *view) groupsPage(query url.Values) (any, error) {
 	return p, err
 }
 
-// pageOf goes by the parameters q (a part of the name), sort and page (from 1; beyond the last is the last).
+// pageOf returns the page that the query selects. The parameter q is a substring of the name, sort is a key of by, and
+// page counts from 1. A page number beyond the end selects the last page.
 func pageOf[R named](all []R, query url.Values, by orders[R], keep func(R) bool) (page[R], error) {
 	order, wanted := by[cmp.Or(query.Get("sort"), "name")], strings.ToLower(query.Get("q"))
 	number, err := strconv.Atoi(cmp.Or(query.Get("page"), "1"))
 	if order == nil || err != nil || number < 1 {
-		return page[R]{}, service.Errorf(http.StatusBadRequest, "Want a page from 1 on, and for sort one of %s", strings.Join(slices.Sorted(maps.Keys(by)), ", "))
+		return page[R]{}, service.Errorf(http.StatusBadRequest, "The page number must be at least 1, and sort must be one of %s", strings.Join(slices.Sorted(maps.Keys(by)), ", "))
 	}
-	rows := pick(all, order, func(r R) bool { return keep(r) && strings.Contains(strings.ToLower(r.name()), wanted) })
+	rows := filterAndSort(all, order, func(r R) bool { return keep(r) && strings.Contains(strings.ToLower(r.name()), wanted) })
 	first := pageRows * min(number-1, max(0, len(rows)-1)/pageRows)
 	return page[R]{Rows: rows[first:min(first+pageRows, len(rows))], First: first, Total: len(rows)}, nil
 }
 
-func pick[R any](all []R, order func(R) float64, keep func(R) bool) []R {
+func filterAndSort[R any](all []R, order func(R) float64, keep func(R) bool) []R {
 	rows := slices.DeleteFunc(append([]R{}, all...), func(r R) bool { return !keep(r) })
 	slices.SortStableFunc(rows, func(a, b R) int { return cmp.Compare(order(b), order(a)) })
 	return rows

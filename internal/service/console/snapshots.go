@@ -11,65 +11,70 @@ import (
 )
 
 const (
-	// A survey is fresh for at least freshFor, and for restFactor times as long as it took.
-	freshFor   = time.Second
-	restFactor = 10
-	// When the next one takes longer than patience, the last is shown meanwhile if it is younger than usableFor.
-	patience  = 15 * time.Millisecond
-	usableFor = 30 * time.Second
-	// maxSurveyed bounds the users for whom a survey is kept, maxConcurrentSnapshots those that are taken at once.
-	maxSurveyed            = 32
+	// A snapshot is reused for at least minRefreshInterval, and for refreshFactor times as long as it took to read.
+	// This limits the load that an open page puts on a large cluster.
+	minRefreshInterval = time.Second
+	refreshFactor      = 10
+	// If a refresh takes longer than refreshWait, the previous snapshot is served meanwhile, provided that it is
+	// younger than maxSnapshotAge.
+	refreshWait    = 15 * time.Millisecond
+	maxSnapshotAge = 30 * time.Second
+	// maxCachedUsers is the number of users for whom a snapshot is cached. maxConcurrentSnapshots is the number of
+	// snapshots that are read at the same time.
+	maxCachedUsers         = 32
 	maxConcurrentSnapshots = 2
 )
 
-// surveys has what each user has last seen of the cluster: their rights differ.
+// snapshotCache holds the latest view of the cluster for each user. Users cannot share a view, because their
+// permissions differ.
 type snapshotCache struct {
 	slots   *fair.Pool
 	running sync.WaitGroup
 
-	mu sync.Mutex // Guards the fields below, and those of each viewer.
-	// viewers has the one who looked last at its end.
+	mu sync.Mutex // mu guards the fields below and the fields of each viewer.
+	// viewers is ordered from least to most recently used.
 	viewers []*viewer
-	// changed is when the console has last changed the cluster: what began before is shown to nobody.
+	// changed is the time of the last change made through this console. Snapshots that began earlier are not served.
 	changed time.Time
 }
 
 type viewer struct {
 	id   *service.Identity
 	last *view
-	next *attempt // Nil unless one is under way.
+	next *refresh // next is the refresh in progress, or nil.
 }
 
-// attempt is a survey that is being taken; view and err are set when done is closed.
-type attempt struct {
+// refresh is a snapshot that is being read. The fields view and err are valid once done is closed.
+type refresh struct {
 	began time.Time
 	done  chan struct{}
 	view  *view
 	err   error
 }
 
-// get returns a view of the cluster, which must not be changed.
+// get returns the user's view of the cluster. The caller must not modify it.
 func (s *snapshotCache) get(ctx context.Context, id *service.Identity) (*view, error) {
-	usable, next := s.ask(id)
-	if usable != nil && (next == nil || usable.took > patience) {
+	usable, next := s.lookup(id)
+	if usable != nil && (next == nil || usable.took > refreshWait) {
 		return usable, nil
 	}
-	var impatient <-chan time.Time
+	var timeout <-chan time.Time
 	if usable != nil {
-		impatient = time.After(patience)
+		timeout = time.After(refreshWait)
 	}
 	select {
 	case <-next.done:
 		return next.view, next.err
-	case <-impatient:
+	case <-timeout:
 		return usable, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-// ask returns the last view if it may be shown, and unless it is fresh the attempt at the next.
-func (s *snapshotCache) ask(id *service.Identity) (usable *view, next *attempt) {
+// lookup returns the user's cached view if it may still be served. If that view is missing or due for a refresh, lookup
+// also returns the refresh in progress, which it starts if necessary.
+func (s *snapshotCache) lookup(id *service.Identity) (usable *view, next *refresh) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	v := &viewer{id: id}
@@ -77,21 +82,21 @@ func (s *snapshotCache) ask(id *service.Identity) (usable *view, next *attempt) 
 		v = s.viewers[i]
 	}
 	s.viewers = slices.DeleteFunc(s.viewers, func(other *viewer) bool { return other == v || other.id.Context().Err() != nil })
-	s.viewers = append(slices.Delete(s.viewers, 0, len(s.viewers)/maxSurveyed), v)
+	s.viewers = append(slices.Delete(s.viewers, 0, len(s.viewers)/maxCachedUsers), v)
 
-	if last := v.last; last != nil && last.began.After(s.changed) && time.Since(last.began) < usableFor {
-		if usable = last; time.Since(last.began) < min(max(freshFor, restFactor*last.took), usableFor/2) {
+	if last := v.last; last != nil && last.began.After(s.changed) && time.Since(last.began) < maxSnapshotAge {
+		if usable = last; time.Since(last.began) < min(max(minRefreshInterval, refreshFactor*last.took), maxSnapshotAge/2) {
 			return usable, nil
 		}
 	}
 	if v.next == nil || !v.next.began.After(s.changed) {
-		a, before := &attempt{began: time.Now(), done: make(chan struct{})}, v.last
+		a, previous := &refresh{began: time.Now(), done: make(chan struct{})}, v.last
 		v.next = a
 		id.Hold()
 		s.running.Go(func() {
 			defer id.Release()
 			defer close(a.done)
-			a.view, a.err = s.take(id, before)
+			a.view, a.err = s.read(id, previous)
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			if v.next == a {
@@ -102,7 +107,7 @@ func (s *snapshotCache) ask(id *service.Identity) (usable *view, next *attempt) 
 	return usable, v.next
 }
 
-func (s *snapshotCache) take(id *service.Identity, before *view) (*view, error) {
+func (s *snapshotCache) read(id *service.Identity, previous *view) (*view, error) {
 	ctx, cancel := context.WithTimeout(id.Context(), operationTimeout)
 	defer cancel()
 	slot, err := s.slots.Acquire(fair.NewContext(ctx, id.FairClient(nil)), 1)
@@ -115,13 +120,13 @@ func (s *snapshotCache) take(id *service.Identity, before *view) (*view, error) 
 	if err != nil {
 		return nil, err
 	}
-	v := newView(snapshot, began, time.Since(began), before)
+	v := newView(snapshot, began, time.Since(began), previous)
 	v.healthError = errorText(id, snapshot.Status.Health.Err())
 	v.groupsProblem = errorText(id, snapshot.GroupsErr)
 	return v, nil
 }
 
-// invalidate has everybody see a change that has just been made.
+// invalidate discards the snapshots of all users, so that they see a change that has just been made.
 func (s *snapshotCache) invalidate() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

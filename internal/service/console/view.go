@@ -10,37 +10,41 @@ import (
 )
 
 const (
-	// smoothing is the time over which rates are averaged: groups commit in steps.
+	// smoothing is the period over which rates are averaged. Averaging is needed because groups commit in bursts.
 	smoothing = 15 * time.Second
-	// trafficFor is how far back the overview's chart goes, with a point every freshFor at most.
-	trafficFor = 10 * time.Minute
+	// trafficHistory is the period that the overview's chart covers. The chart has at most one point per
+	// minRefreshInterval.
+	trafficHistory = 10 * time.Minute
 )
 
-// view is a snapshot, with the rates that follow from the one before. It does not change.
+// view is a cluster snapshot together with the rates computed from the previous snapshot. It is immutable.
 type view struct {
 	snapshot *admin.Snapshot
 	began    time.Time
 	took     time.Duration
-	// healthError and groupsProblem are the snapshot's errors with their hints, or empty.
+	// healthError and groupsProblem hold the texts of the snapshot's errors with their hints, or are empty.
 	healthError, groupsProblem string
 	// topics and groups are sorted by name.
 	topics []*topicRow
 	groups []*groupRow
-	// traffic has Unix milliseconds, records written and records committed a second.
+	// traffic holds the chart's points: Unix milliseconds, records written per second, and records committed per
+	// second.
 	traffic [][3]float64
 }
 
-// topicRow is a topic in JSON. Rates are records a second, and null until they are known.
+// topicRow is the JSON for a topic in a list. In and Out are records written and committed per second. They are null
+// until two snapshots exist.
 type topicRow struct {
 	*admin.TopicSnapshot
 	In  *float64 `json:"in"`
 	Out *float64 `json:"out"`
-	// Lag is the largest of the Groups that read it.
+	// Groups is the number of groups that read the topic, and Lag is the largest lag among them.
 	Groups int    `json:"groups"`
 	Lag    *int64 `json:"lag"`
 }
 
-// groupRow is a group in JSON. Trend is how fast its lag grows.
+// groupRow is the JSON for a group in a list. Out is records committed per second, and Trend is the growth of the lag
+// per second.
 type groupRow struct {
 	*admin.GroupSnapshot
 	Out   *float64 `json:"out"`
@@ -59,8 +63,8 @@ func find[R named](sorted []R, name string) (row R) {
 	return row
 }
 
-// newView takes nil for before at the first look.
-func newView(snapshot *admin.Snapshot, began time.Time, took time.Duration, before *view) *view {
+// newView returns the view of a snapshot. previous is the user's last view, or nil if there is none.
+func newView(snapshot *admin.Snapshot, began time.Time, took time.Duration, previous *view) *view {
 	v := &view{snapshot: snapshot, began: began, took: took, traffic: [][3]float64{}}
 	for i := range snapshot.Topics {
 		v.topics = append(v.topics, &topicRow{TopicSnapshot: &snapshot.Topics[i]})
@@ -69,21 +73,21 @@ func newView(snapshot *admin.Snapshot, began time.Time, took time.Duration, befo
 		v.groups = append(v.groups, &groupRow{GroupSnapshot: &snapshot.Groups[i]})
 		for name, progress := range g.Topics {
 			if t := find(v.topics, name); t != nil {
-				t.Groups, t.Lag = t.Groups+1, new(max(or0(t.Lag), progress.Lag))
+				t.Groups, t.Lag = t.Groups+1, new(max(orZero(t.Lag), progress.Lag))
 			}
 		}
 	}
-	if before != nil && began.After(before.began) && began.Sub(before.began) < trafficFor {
-		v.addRates(before)
+	if previous != nil && began.After(previous.began) && began.Sub(previous.began) < trafficHistory {
+		v.addRates(previous)
 	}
 	return v
 }
 
-func (v *view) addRates(before *view) {
-	passed := v.began.Sub(before.began).Seconds()
-	weight := min(1, passed/smoothing.Seconds())
+func (v *view) addRates(previous *view) {
+	elapsed := v.began.Sub(previous.began).Seconds()
+	weight := min(1, elapsed/smoothing.Seconds())
 	smooth := func(old *float64, records int64) *float64 {
-		rate := float64(records) / passed
+		rate := float64(records) / elapsed
 		if old != nil {
 			rate = *old + weight*(rate-*old)
 		}
@@ -91,7 +95,7 @@ func (v *view) addRates(before *view) {
 	}
 	committed := map[string]int64{}
 	for _, g := range v.groups {
-		old := find(before.groups, g.Group)
+		old := find(previous.groups, g.Group)
 		if old == nil {
 			continue
 		}
@@ -107,20 +111,20 @@ func (v *view) addRates(before *view) {
 	}
 	point := [3]float64{float64(v.began.UnixMilli())}
 	for _, t := range v.topics {
-		if old := find(before.topics, t.Topic); old != nil && old.Written >= 0 && t.Written >= old.Written {
+		if old := find(previous.topics, t.Topic); old != nil && old.Written >= 0 && t.Written >= old.Written {
 			t.In, t.Out = smooth(old.In, t.Written-old.Written), smooth(old.Out, committed[t.Topic])
 		}
 		if !t.Internal {
-			point[1], point[2] = point[1]+or0(t.In), point[2]+or0(t.Out)
+			point[1], point[2] = point[1]+orZero(t.In), point[2]+orZero(t.Out)
 		}
 	}
-	v.traffic = slices.DeleteFunc(slices.Clone(before.traffic), func(p [3]float64) bool { return point[0]-p[0] > float64(trafficFor.Milliseconds()) })
-	if passed >= freshFor.Seconds() {
+	v.traffic = slices.DeleteFunc(slices.Clone(previous.traffic), func(p [3]float64) bool { return point[0]-p[0] > float64(trafficHistory.Milliseconds()) })
+	if elapsed >= minRefreshInterval.Seconds() {
 		v.traffic = append(v.traffic, point)
 	}
 }
 
-func or0[N int64 | float64](n *N) N {
+func orZero[N int64 | float64](n *N) N {
 	if n == nil {
 		return 0
 	}

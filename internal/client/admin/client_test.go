@@ -1,0 +1,243 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka/acl"
+	"moldau.dev/moldau/moldautest"
+)
+
+// start starts one broker and returns it with a Client.
+func start(t *testing.T, opts ...moldautest.Option) (*moldautest.Broker, *Client) {
+	t.Helper()
+	broker := moldautest.Start(t, opts...)
+	return broker, New(broker.Client(), Options{})
+}
+
+func named(names ...string) Selection { return Selection{Names: names} }
+
+func newTopics(names ...string) CreateTopicsRequest {
+	return CreateTopicsRequest{Names: names, Partitions: ClusterDefault, ReplicationFactor: ClusterDefault}
+}
+
+func mustSucceed(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// wantError checks that err is an *Error that matches exactly the given kinds, and that its hint contains hint.
+func wantError(t *testing.T, err error, hint string, kinds ...error) {
+	t.Helper()
+	typed, ok := errors.AsType[*Error](err)
+	if !ok {
+		t.Fatalf("got %v (%T), want an *Error", err, err)
+	}
+	if !strings.Contains(typed.Hint, hint) {
+		t.Errorf("%v: got hint %q, want it to contain %q", err, typed.Hint, hint)
+	}
+	for _, kind := range []error{ErrInvalidRequest, ErrNotFound, ErrUnauthorized, ErrPartial} {
+		if got, want := errors.Is(err, kind), slices.Contains(kinds, kind); got != want {
+			t.Errorf("errors.Is(%q, %q): got %v, want %v", err, kind, got, want)
+		}
+	}
+}
+
+func TestUnknownNameIsNotFound(t *testing.T) {
+	t.Parallel()
+	_, cl := start(t, moldautest.WithTopic("orders", 1))
+	resource := ConfigResource{Type: kmsg.ConfigResourceTypeTopic, Name: "order"}
+	_, err := cl.DescribeConfigs(t.Context(), DescribeConfigsRequest{Resource: resource})
+	wantError(t, err, "did you mean orders?", ErrNotFound)
+
+	resource.Name = "orders"
+	_, err = cl.DescribeConfigs(t.Context(), DescribeConfigsRequest{Resource: resource, Keys: []string{"retention.m"}})
+	wantError(t, err, "did you mean retention.ms?", ErrNotFound)
+}
+
+func TestMalformedRequestIsInvalid(t *testing.T) {
+	t.Parallel()
+	_, cl := start(t)
+	_, err := cl.ListTopics(t.Context(), ListTopicsRequest{Patterns: []string{"("}})
+	wantError(t, err, "", ErrInvalidRequest)
+	_, err = cl.AddPartitions(t.Context(), AddPartitionsRequest{Selection: named("orders")})
+	wantError(t, err, "", ErrInvalidRequest)
+	_, err = cl.PlanResetOffsets(t.Context(), ResetOffsetsRequest{Group: "billing"})
+	wantError(t, err, "", ErrInvalidRequest)
+	_, err = ParseQuotaLimits([]string{"speed=1"})
+	wantError(t, err, "producer_byte_rate", ErrInvalidRequest)
+}
+
+func TestPartialFailureReturnsResultAndItemErrors(t *testing.T) {
+	t.Parallel()
+	_, cl := start(t, moldautest.WithTopic("orders", 1))
+	created, err := cl.CreateTopics(t.Context(), newTopics("orders", "payments"))
+	wantError(t, err, "--if-not-exists", ErrPartial)
+	if len(created) != 2 || created[0].Status != StatusFailed || created[1].Status != StatusCreated {
+		t.Errorf("got %+v, want orders failed and payments created", created)
+	}
+	if rejected, ok := errors.AsType[*client.KafkaError](err); !ok || !errors.Is(rejected.Code, kerr.TopicAlreadyExists) {
+		t.Errorf("got %v, want a KafkaError with TOPIC_ALREADY_EXISTS", err)
+	}
+
+	described, err := cl.DescribeTopics(t.Context(), named("orders", "x", "y"))
+	wantError(t, err, "", ErrPartial, ErrNotFound)
+	multi, _ := errors.AsType[*MultiError](err)
+	if len(described) != 1 || len(multi.Errs) != 2 {
+		t.Fatalf("got %+v and %v, want one topic and two failures", described, multi.Errs)
+	}
+	wantError(t, multi.Errs[1], "moldau topics list", ErrNotFound)
+}
+
+func TestDeniedOperationIsUnauthorized(t *testing.T) {
+	t.Parallel()
+	_, cl := start(t, moldautest.WithTopic("orders", 1), moldautest.WithConfig(
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"allow.everyone.if.no.acl.found=true",
+	))
+	allowOnlyDescribe := func(resources ACLResources) {
+		_, err := cl.CreateACLs(t.Context(), CreateACLsRequest{
+			Permission: acl.Allow, Principal: "ANONYMOUS", Operations: "describe", Resources: resources,
+		})
+		mustSucceed(t, err)
+	}
+	allowOnlyDescribe(ACLResources{Topics: []string{"orders"}})
+	_, err := cl.AddPartitions(t.Context(), AddPartitionsRequest{Selection: named("orders"), Add: 1})
+	wantError(t, err, "an ACL must allow it", ErrPartial, ErrUnauthorized)
+	if !errors.Is(err, kerr.TopicAuthorizationFailed) {
+		t.Errorf("got %v, want TOPIC_AUTHORIZATION_FAILED", err)
+	}
+	explanation, err := cl.ExplainACL(t.Context(), ExplainACLRequest{
+		Principal: "ANONYMOUS", Operation: "alter", Resource: ACLResources{Topics: []string{"orders"}},
+	})
+	mustSucceed(t, err)
+	if explanation.Allowed || len(explanation.ACLs) != 1 {
+		t.Errorf("got %+v, want a denial with one ACL", explanation)
+	}
+
+	// Describing the topic omits its configuration without an error if Allowed reports that it would be denied.
+	_, err = cl.DescribeTopics(t.Context(), named("orders"))
+	wantError(t, err, "", ErrPartial, ErrUnauthorized)
+	denyAll := func(context.Context, kmsg.ACLResourceType, string, kmsg.ACLOperation) bool { return false }
+	_, err = New(cl.kgo, Options{Allowed: denyAll}).DescribeTopics(t.Context(), named("orders"))
+	mustSucceed(t, err)
+}
+
+func TestPlansAndDryRunsChangeNothing(t *testing.T) {
+	t.Parallel()
+	broker, cl := start(t, moldautest.WithTopic("orders", 1))
+	broker.Produce("orders", "a", "b", "c")
+	ctx := t.Context()
+	dryRun := newTopics("payments")
+	dryRun.DryRun = true
+	_, err := cl.CreateTopics(ctx, dryRun)
+	mustSucceed(t, err)
+	records, err := cl.PlanDeleteRecords(ctx, DeleteRecordsRequest{Selection: named("orders"), BeforeOffset: 2})
+	mustSucceed(t, err)
+	topics, err := cl.PlanDeleteTopics(ctx, DeleteTopicsRequest{Selection: named("orders")})
+	mustSucceed(t, err)
+	wantRecordCounts := func(want ...int64) {
+		t.Helper()
+		listed, err := cl.ListTopics(ctx, ListTopicsRequest{})
+		mustSucceed(t, err)
+		var got []int64
+		for _, topic := range listed {
+			got = append(got, orUnknown(topic.Records))
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("got topics with %v records, want %v", got, want)
+		}
+	}
+	wantRecordCounts(3)
+
+	mustSucceed(t, cl.DeleteRecords(ctx, records))
+	wantRecordCounts(1)
+	mustSucceed(t, cl.DeleteTopics(ctx, topics))
+	wantRecordCounts()
+	if got := topics.Items[0].Status; got != "deleted" {
+		t.Errorf("got status %q after deletion, want deleted", got)
+	}
+}
+
+func TestResetOffsetsIsClampedAndShowsInSnapshot(t *testing.T) {
+	t.Parallel()
+	broker, cl := start(t, moldautest.WithTopic("orders", 1))
+	broker.Produce("orders", "a", "b", "c")
+	for _, step := range []struct {
+		target ResetTarget
+		want   int64
+	}{{ToLatest{}, 3}, {ShiftBy(-10), 0}, {ToOffset(10), 3}, {ToEarliest{}, 0}, {ToOffsets{"orders": {0: 1}}, 1}} {
+		plan, err := cl.PlanResetOffsets(t.Context(), ResetOffsetsRequest{
+			Group: "billing", Topics: map[string][]int32{"orders": nil}, Target: step.target,
+		})
+		mustSucceed(t, err)
+		mustSucceed(t, cl.ResetOffsets(t.Context(), plan))
+		if got := plan.Items[0].Offset; got != step.want {
+			t.Errorf("%#v: got offset %d, want %d", step.target, got, step.want)
+		}
+	}
+
+	snapshot, err := cl.Snapshot(t.Context())
+	mustSucceed(t, err)
+	mustSucceed(t, snapshot.GroupsErr)
+	mustSucceed(t, snapshot.Status.Health.Err())
+	if len(snapshot.Groups) != 1 || snapshot.Groups[0].Topics["orders"] != (TopicProgress{Position: 1, Lag: 2}) {
+		t.Errorf("got groups %+v, want billing at position 1 with lag 2", snapshot.Groups)
+	}
+	if last := snapshot.Topics[len(snapshot.Topics)-1]; last.Topic != "orders" || last.Written != 3 {
+		t.Errorf("got topic %+v, want orders with 3 records written", last)
+	}
+}
+
+// The console shares one Kafka client among operations. This client caches its metadata for as long as it can.
+func TestOperationsBypassTheMetadataCache(t *testing.T) {
+	t.Parallel()
+	cl := New(moldautest.Start(t).Client(kgo.MetadataMinAge(time.Hour), kgo.MetadataMaxAge(time.Hour)), Options{})
+	create := func() error {
+		_, err := cl.CreateTopics(t.Context(), newTopics("t"))
+		return err
+	}
+	describe := func() error {
+		_, err := cl.DescribeTopics(t.Context(), named("t"))
+		return err
+	}
+	remove := func() error {
+		plan, err := cl.PlanDeleteTopics(t.Context(), DeleteTopicsRequest{Selection: named("t")})
+		mustSucceed(t, err)
+		return cl.DeleteTopics(t.Context(), plan)
+	}
+	for i, step := range []struct {
+		run  func() error
+		want error
+	}{{remove, ErrNotFound}, {describe, ErrNotFound}, {create, nil}, {describe, nil}, {remove, nil}, {describe, ErrNotFound}} {
+		if err := step.run(); !errors.Is(err, step.want) {
+			t.Fatalf("step %d: got %v, want %v", i, err, step.want)
+		}
+	}
+}
+
+func TestWaitingOperationReportsProgress(t *testing.T) {
+	t.Parallel()
+	var statuses []string
+	cl := New(nil, Options{OnProgress: func(status string) { statuses = append(statuses, status) }})
+	results := []error{kerr.CoordinatorLoadInProgress, nil}
+	mustSucceed(t, cl.retryCoordinator(t.Context(), func() error {
+		err := results[0]
+		results = results[1:]
+		return err
+	}))
+	if len(statuses) != 2 || !strings.HasPrefix(statuses[0], "waiting for the coordinator") || statuses[1] != "" {
+		t.Errorf("got %q, want one status and then an empty one", statuses)
+	}
+}
