@@ -38,7 +38,8 @@ func (t *commandGroup) newACLsList() *cobra.Command {
 		Use:     "list [PRINCIPAL]",
 		Aliases: []string{"ls"},
 		Short:   "List all ACLs, or those that apply to a principal or a resource",
-		Long:    "List all ACLs, or those that apply to a principal or a resource. This includes ACLs\nfor any user, for all resources, and for prefixes of the name.",
+		Long: `List all ACLs, or those that apply to a principal or a resource. This includes ACLs
+for any user, for all resources, and for prefixes of the name.`,
 		Example: `  moldau acls list
   moldau acls list alice --topic orders -o json`,
 		Args: cmdline.Args(0, 1),

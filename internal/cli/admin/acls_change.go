@@ -62,7 +62,11 @@ func (t *commandGroup) newACLsRemove() *cobra.Command {
 		Use:     "remove [PRINCIPAL [OPERATION[,OPERATION]...]]",
 		Aliases: []string{"rm", "delete"},
 		Short:   "Remove ACLs",
-		Long:    "Remove allow ACLs, or deny ACLs with --deny. ACLs must match exactly: removing the\noperation read keeps an ACL for the operation all, and removing a name keeps ACLs for its\nprefixes. An omitted argument matches any value.\n\nAt a terminal the command shows the ACLs and asks for confirmation. Elsewhere it needs -y.",
+		Long: `Remove allow ACLs, or deny ACLs with --deny. ACLs must match exactly: removing the
+operation read keeps an ACL for the operation all, and removing a name keeps ACLs for its
+prefixes. An omitted argument matches any value.
+
+At a terminal the command shows the ACLs and asks for confirmation. Elsewhere it needs -y.`,
 		Example: `  moldau acls remove billing read --topic orders
   moldau acls remove alice -y
   moldau acls remove --deny --topic shop. --prefixed --dry-run`,

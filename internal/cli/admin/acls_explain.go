@@ -17,7 +17,9 @@ func (t *commandGroup) newACLsExplain() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "explain PRINCIPAL OPERATION",
 		Short: "Show whether a principal may do an operation, and which rule decides",
-		Long:  "Show whether a principal may do an operation on a resource, which rule decides, and how\nto change a denial. Then list the ACLs of the resource. The decision uses the brokers' own\ncode, the cluster's ACLs and the settings of its first broker.",
+		Long: `Show whether a principal may do an operation on a resource, which rule decides, and how
+to change a denial. Then list the ACLs of the resource. The decision uses the brokers' own
+code, the cluster's ACLs and the settings of its first broker.`,
 		Example: `  moldau acls explain billing read --topic orders
   moldau acls explain User:CN=ops alter --cluster --host 10.1.2.3 -o json`,
 		Args: cmdline.Args(2, 2),

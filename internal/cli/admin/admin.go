@@ -125,7 +125,7 @@ func writeNames(env *cmdline.Env, names []string) error {
 	return nil
 }
 
-// addQuiet adds the flag -q, --quiet to a command that lists things.
+// addQuiet adds the flag -q, --quiet to a list command.
 func (t *commandGroup) addQuiet(cmd *cobra.Command, quiet *bool) {
 	cmd.Flags().BoolVarP(quiet, "quiet", "q", false, "print only the names, one per line")
 	cmdline.Check(cmd, func([]string) error {

@@ -15,7 +15,8 @@ func newCluster(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster",
 		Short: "Show health, nodes, versions, features and disks of a cluster",
-		Long:  "Show the nodes of a cluster and their health, its APIs and features, and its log\ndirectories.",
+		Long: `Show the nodes of a cluster and their health, its APIs and features, and its log
+directories.`,
 		Example: `  moldau cluster status
   moldau cluster health --wait 30s
   moldau cluster nodes
@@ -104,7 +105,11 @@ func (t *commandGroup) newClusterNodes() *cobra.Command {
 		Use:     "nodes",
 		Aliases: []string{"brokers", "ls", "list"},
 		Short:   "List brokers and controllers with their partitions and sizes",
-		Long:    "List the brokers and controllers of the cluster with address, rack and role. For each\nbroker, show how many partitions it leads, how many replicas it has, and their size.\n\nA fenced broker is registered but does not serve clients, because it is starting, is\nstopping, or cannot reach the controller.",
+		Long: `List the brokers and controllers of the cluster with address, rack and role. For each
+broker, show how many partitions it leads, how many replicas it has, and their size.
+
+A fenced broker is registered but does not serve clients, because it is starting, is
+stopping, or cannot reach the controller.`,
 		Example: `  moldau cluster nodes
   moldau cluster nodes -o json | jq '.[] | select(.fenced)'`,
 		Args: cmdline.Args(0, 0),

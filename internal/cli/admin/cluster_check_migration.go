@@ -11,9 +11,11 @@ import (
 
 func (t *commandGroup) newClusterCheckMigration() *cobra.Command {
 	return &cobra.Command{
-		Use:     "check-migration",
-		Short:   "List features of an Apache Kafka cluster that Moldau does not support yet",
-		Long:    "List the features that an Apache Kafka cluster uses and Moldau does not support yet, with\nthe effect of a migration. The exit code is 1 if there are any, or if the check fails.\nThe command changes nothing. Run it before the first Moldau node joins.",
+		Use:   "check-migration",
+		Short: "List features of an Apache Kafka cluster that Moldau does not support yet",
+		Long: `List the features that an Apache Kafka cluster uses and Moldau does not support yet, with
+the effect of a migration. The exit code is 1 if there are any, or if the check fails.
+The command changes nothing. Run it before the first Moldau node joins.`,
 		Example: `  moldau cluster check-migration -b kafka1:9092`,
 		Args:    cmdline.Args(0, 0),
 		RunE:    t.run(checkMigration),

@@ -20,7 +20,13 @@ func (t *commandGroup) newClusterHealth() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "health",
 		Short: "Check whether the cluster is healthy, and exit with 1 if not",
-		Long:  "Check whether the cluster is healthy: a controller is active and in contact with the other\ncontrollers, no broker is fenced, every partition has a working leader and all replicas\nin sync, and no disk is full. The exit code is 1 if the cluster is unhealthy or\nunreachable. 'moldau cluster status' shows the details.\n\nWith --wait the check is repeated until the cluster is healthy. Use this in scripts that\nstart a cluster.",
+		Long: `Check whether the cluster is healthy: a controller is active and in contact with the other
+controllers, no broker is fenced, every partition has a working leader and all replicas
+in sync, and no disk is full. The exit code is 1 if the cluster is unhealthy or
+unreachable. 'moldau cluster status' shows the details.
+
+With --wait the check is repeated until the cluster is healthy. Use this in scripts that
+start a cluster.`,
 		Example: `  moldau cluster health
   moldau cluster health --wait 30s && ./run-tests`,
 		Args: cmdline.Args(0, 0),

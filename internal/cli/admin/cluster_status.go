@@ -17,7 +17,13 @@ func (t *commandGroup) newClusterStatus() *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
 		Short: "Show nodes, quorum and problems, and exit with 1 if the cluster is unhealthy",
-		Long:  "Show the whole cluster on one page: its health, every node with its role and partitions,\nand the unhealthy partitions. The exit code is 1 if the cluster is unhealthy, as with\n'moldau cluster health'.\n\nLEADERS counts the partitions that a broker leads. PREFERRED counts those that it leads\nwhen all brokers are up; 'moldau partitions elect' restores them. LAG is the number of\nmetadata records that a node is behind.",
+		Long: `Show the whole cluster on one page: its health, every node with its role and partitions,
+and the unhealthy partitions. The exit code is 1 if the cluster is unhealthy, as with
+'moldau cluster health'.
+
+LEADERS counts the partitions that a broker leads. PREFERRED counts those that it leads
+when all brokers are up; 'moldau partitions elect' restores them. LAG is the number of
+metadata records that a node is behind.`,
 		Example: `  moldau cluster status
   watch -n1 moldau cluster status
   moldau cluster status -o json | jq .health.underReplicated`,

@@ -14,7 +14,9 @@ func (t *commandGroup) newClusterUnregister() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "unregister NODE",
 		Short: "Unregister a node that is permanently gone",
-		Long:  "Unregister a broker that is stopped and has no replicas, or a controller that is not a\nvoter. Until then, a broker counts as fenced and may be assigned new partitions. A\nregistered node also blocks upgrades to features that it does not support.",
+		Long: `Unregister a broker that is stopped and has no replicas, or a controller that is not a
+voter. Until then, a broker counts as fenced and may be assigned new partitions. A
+registered node also blocks upgrades to features that it does not support.`,
 		Example: `  moldau cluster unregister 3
   moldau cluster unregister --controller 3`,
 		Args: cmdline.Args(1, 1),

@@ -14,7 +14,9 @@ func (t *commandGroup) newClusterFeatures() *cobra.Command {
 	return &cobra.Command{
 		Use:   "features",
 		Short: "List features with the levels that brokers support and the cluster uses",
-		Long:  "List the features of the cluster: the levels that its brokers support, the level\nthat the cluster uses (finalized), and the meaning of that level. A level\nof \"-\" means that the feature is disabled.",
+		Long: `List the features of the cluster: the levels that its brokers support, the level
+that the cluster uses (finalized), and the meaning of that level. A level
+of "-" means that the feature is disabled.`,
 		Example: `  moldau cluster features
   moldau cluster features -o json | jq '.[] | select(.feature == "metadata.version")'`,
 		Args: cmdline.Args(0, 0),
@@ -53,7 +55,8 @@ func (t *commandGroup) newClusterAPIVersions() *cobra.Command {
 		Use:     "api-versions",
 		Aliases: []string{"apis", "api"},
 		Short:   "List the requests that brokers support, with their versions",
-		Long:    "List the Kafka requests and versions that all brokers of the cluster support, or\nthose of one broker.",
+		Long: `List the Kafka requests and versions that all brokers of the cluster support, or
+those of one broker.`,
 		Example: `  moldau cluster api-versions
   moldau cluster api-versions --broker 1 -o json`,
 		Args: cmdline.Args(0, 0),

@@ -17,7 +17,10 @@ func (t *commandGroup) newGroupsDelete() *cobra.Command {
 		Use:     "delete NAME...",
 		Aliases: []string{"rm", "remove"},
 		Short:   "Delete groups with their committed offsets",
-		Long:    "Delete groups that have no members, with their committed offsets. A consumer that later\nuses the same group starts at the position that its auto.offset.reset selects.\n\nAt a terminal the command asks for confirmation. Elsewhere it needs -y.",
+		Long: `Delete groups that have no members, with their committed offsets. A consumer that later
+uses the same group starts at the position that its auto.offset.reset selects.
+
+At a terminal the command asks for confirmation. Elsewhere it needs -y.`,
 		Example: `  moldau groups delete billing
   moldau groups delete -r 'test-.*' --dry-run
   moldau groups delete -r 'test-.*' -y`,

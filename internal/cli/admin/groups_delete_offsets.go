@@ -16,7 +16,10 @@ func (t *commandGroup) newGroupsDeleteOffsets() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete-offsets NAME --topic TOPIC[:PARTITIONS]...",
 		Short: "Remove the committed offsets of a group for some topics",
-		Long:  "Remove the committed offsets of a group for topics that no member consumes. Use it\nwhen the group has stopped reading a topic, whose lag would otherwise keep growing.\n\nAt a terminal the command asks for confirmation. Elsewhere it needs -y.",
+		Long: `Remove the committed offsets of a group for topics that no member consumes. Use it
+when the group has stopped reading a topic, whose lag would otherwise keep growing.
+
+At a terminal the command asks for confirmation. Elsewhere it needs -y.`,
 		Example: `  moldau groups delete-offsets billing --topic old-orders
   moldau groups delete-offsets billing -t orders:0,1 -y`,
 		Args:              cmdline.Args(1, 1),

@@ -18,7 +18,11 @@ func (t *commandGroup) newGroupsDescribe() *cobra.Command {
 		Use:     "describe NAME...",
 		Aliases: []string{"desc", "show", "lag"},
 		Short:   "Show the offset, lag and consumer of each partition of a group",
-		Long:    "Show the state, coordinator and total lag of groups. For each partition, show the\ncommitted offset, the end of the log, the lag, and the assigned member.\n\nWithout a committed offset, COMMITTED is \"-\" and all records count as lag.\nA share group has START instead: all records below that offset are processed.",
+		Long: `Show the state, coordinator and total lag of groups. For each partition, show the
+committed offset, the end of the log, the lag, and the assigned member.
+
+Without a committed offset, COMMITTED is "-" and all records count as lag.
+A share group has START instead: all records below that offset are processed.`,
 		Example: `  moldau groups describe billing
   moldau groups describe billing --lag-only
   moldau groups describe -r 'billing-.*' -o json`,

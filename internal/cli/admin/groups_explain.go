@@ -19,7 +19,15 @@ func (t *commandGroup) newGroupsExplain() *cobra.Command {
 		Use:     "explain NAME...",
 		Aliases: []string{"why"},
 		Short:   "Explain why a group lags, with evidence and a hint",
-		Long:    "Explain why a group lags, based on the fetches, commits and rebalances that the brokers\nhave observed. The command detects: no active consumer, a member that is busy with one\nbatch, a poison record, repeated rebalances, reads without commits, an open transaction,\na skewed partition or key, a quota, too few members, and retention that is about to delete\nunread records. For share groups it also detects expiring locks and released records, and\nfor streams groups the state NotReady.\n\nIt needs Describe on the group and Read on its topics, and DescribeConfigs on the topics\nto check retention. Brokers of Apache Kafka do not provide these observations.",
+		Long: `Explain why a group lags, based on the fetches, commits and rebalances that the brokers
+have observed. The command detects: no active consumer, a member that is busy with one
+batch, a poison record, repeated rebalances, reads without commits, an open transaction,
+a skewed partition or key, a quota, too few members, and retention that is about to delete
+unread records. For share groups it also detects expiring locks and released records, and
+for streams groups the state NotReady.
+
+It needs Describe on the group and Read on its topics, and DescribeConfigs on the topics
+to check retention. Brokers of Apache Kafka do not provide these observations.`,
 		Example: `  moldau groups explain billing
   moldau groups explain billing --tolerance 5m
   moldau groups explain -r '.*' -o json`,

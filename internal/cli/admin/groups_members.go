@@ -17,7 +17,8 @@ func (t *commandGroup) newGroupsMembers() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "members NAME...",
 		Short: "Show the members of groups and what they consume",
-		Long:  "Show the members of groups and their assignments. While the coordinator is moving\npartitions, the target assignment follows. Members of a streams group also show tasks.",
+		Long: `Show the members of groups and their assignments. While the coordinator is moving
+partitions, the target assignment follows. Members of a streams group also show tasks.`,
 		Example: `  moldau groups members billing
   moldau groups members billing -o json | jq '.[].members[].host'`,
 		Args:              cmdline.Args(1, cmdline.Many),

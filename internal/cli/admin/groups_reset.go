@@ -19,7 +19,15 @@ func (t *commandGroup) newGroupsReset() *cobra.Command {
 		Use:     "reset NAME [--topic TOPIC[:PARTITIONS]]... --to-...",
 		Aliases: []string{"seek", "reset-offsets"},
 		Short:   "Move the committed offsets of a group",
-		Long:    "Move the committed offsets of a group that has no members. Its consumers start there\nwhen they return. Without --topic, all topics with committed offsets are moved. With\n--topic, topics without committed offsets can be added, and a missing group is created.\n\nAn offset outside a partition's log is clamped to its start or end. At a terminal the\ncommand shows the plan and asks for confirmation. Elsewhere it needs -y.\n\nA time is 2026-01-31T18:00:00Z, '2026-01-31 18:00', 2026-01-31, 18:00 or how long\nago: 10m, 2h30m, 7d.",
+		Long: `Move the committed offsets of a group that has no members. Its consumers start there
+when they return. Without --topic, all topics with committed offsets are moved. With
+--topic, topics without committed offsets can be added, and a missing group is created.
+
+An offset outside a partition's log is clamped to its start or end. At a terminal the
+command shows the plan and asks for confirmation. Elsewhere it needs -y.
+
+A time is 2026-01-31T18:00:00Z, '2026-01-31 18:00', 2026-01-31, 18:00 or how long
+ago: 10m, 2h30m, 7d.`,
 		Example: `  moldau groups reset billing --to-earliest --dry-run
   moldau groups reset billing --to-time 2h -y
   moldau groups reset billing -t orders:0,3 --to-offset 1000

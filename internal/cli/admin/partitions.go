@@ -17,7 +17,11 @@ func newPartitions(env *cmdline.Env) *cobra.Command {
 		Use:     "partitions",
 		Aliases: []string{"partition"},
 		Short:   "Move partitions between brokers, balance them, elect their leaders",
-		Long:    "Move partitions between brokers: empty a broker before it is decommissioned, give a new\nbroker its share, add replicas, or restore the preferred leaders.\n\nThe plan is shown first. The cluster copies the records itself while clients keep\nworking. 'moldau partitions status' shows the progress, also from another machine.",
+		Long: `Move partitions between brokers: empty a broker before it is decommissioned, give a new
+broker its share, add replicas, or restore the preferred leaders.
+
+The plan is shown first. The cluster copies the records itself while clients keep
+working. 'moldau partitions status' shows the progress, also from another machine.`,
 		Example: `  moldau partitions balance --dry-run
   moldau partitions move --from 3
   moldau partitions move orders --replicas 3
@@ -65,7 +69,8 @@ func (t *commandGroup) newPartitionsStatus() *cobra.Command {
 		Use:     "status",
 		Aliases: []string{"list", "ls"},
 		Short:   "Show the progress of partition moves",
-		Long:    "Show the partitions that are moving to other brokers or log directories, and their\nprogress.",
+		Long: `Show the partitions that are moving to other brokers or log directories, and their
+progress.`,
 		Example: `  moldau partitions status
   watch moldau partitions status`,
 		Args: cmdline.Args(0, 0),
@@ -84,7 +89,8 @@ func (t *commandGroup) newPartitionsCancel() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cancel [TOPIC...]",
 		Short: "Cancel partition moves that are in progress",
-		Long:  "Cancel the moves to other brokers or log directories, for some topics or for all.\nCompleted moves are not undone. The throttles of the cancelled moves are removed.",
+		Long: `Cancel the moves to other brokers or log directories, for some topics or for all.
+Completed moves are not undone. The throttles of the cancelled moves are removed.`,
 		Example: `  moldau partitions cancel
   moldau partitions cancel orders -p 3`,
 		ValidArgsFunction: t.conn.CompleteTopics,

@@ -16,7 +16,14 @@ func (t *commandGroup) newPartitionsElect() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "elect [TOPIC...]",
 		Short: "Restore preferred leaders, or force an unclean leader election",
-		Long:  "Make the preferred broker, which is the first replica, the leader of partitions again.\nAfter a broker was down, other brokers lead its partitions. The cluster also restores the\npreferred leaders by itself after a while.\n\nWith --unclean, partitions without a leader get a leader that is not in sync. Acknowledged\nrecords that this replica does not have are lost permanently, so use it only if the other\nreplicas will never return. Moldau elects the live replica with the most complete log.\nApache Kafka elects the first live replica; if that one is empty, this command fails.",
+		Long: `Make the preferred broker, which is the first replica, the leader of partitions again.
+After a broker was down, other brokers lead its partitions. The cluster also restores the
+preferred leaders by itself after a while.
+
+With --unclean, partitions without a leader get a leader that is not in sync. Acknowledged
+records that this replica does not have are lost permanently, so use it only if the other
+replicas will never return. Moldau elects the live replica with the most complete log.
+Apache Kafka elects the first live replica; if that one is empty, this command fails.`,
 		Example: `  moldau partitions elect
   moldau partitions elect orders -p 0 --unclean`,
 		ValidArgsFunction: t.conn.CompleteTopics,

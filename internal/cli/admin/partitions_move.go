@@ -21,7 +21,14 @@ func (t *commandGroup) newPartitionsMove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "move [TOPIC...]",
 		Short: "Move partitions to other brokers, or give them more or fewer replicas",
-		Long:  "Move the replicas of some or all topics to other brokers. As few replicas as possible\nmove, and the replicas of a partition stay in different racks. Move them away from some\nbrokers (--from) or only to some brokers (--to), or change their number (--replicas).\n--plan takes an exact assignment in the format of kafka-reassign-partitions, with disks in\nlog_dirs; --dry-run -o json writes such a plan.\n\nThe command shows the plan, asks for confirmation, and waits until the move is complete.\nIf it is interrupted, the move continues; 'moldau partitions cancel' stops it.",
+		Long: `Move the replicas of some or all topics to other brokers. As few replicas as possible
+move, and the replicas of a partition stay in different racks. Move them away from some
+brokers (--from) or only to some brokers (--to), or change their number (--replicas).
+--plan takes an exact assignment in the format of kafka-reassign-partitions, with disks in
+log_dirs; --dry-run -o json writes such a plan.
+
+The command shows the plan, asks for confirmation, and waits until the move is complete.
+If it is interrupted, the move continues; 'moldau partitions cancel' stops it.`,
 		Example: `  moldau partitions move --from 3                    # empty broker 3
   moldau partitions move orders --to 1,2,4 --throttle 50MB
   moldau partitions move orders --replicas 3
@@ -114,7 +121,12 @@ func (t *commandGroup) newPartitionsBalance() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "balance [TOPIC...]",
 		Short: "Spread replicas and leaders evenly over brokers and racks",
-		Long:  "Spread the replicas and leaders of some or all topics evenly over the running brokers,\nand keep the replicas of a partition in different racks. As few replicas as possible move,\nso a new broker gets its share and nothing else changes. Partitions are counted without\nregard to their size.\n\nThe command shows the plan, asks for confirmation, and waits until the move is complete.",
+		Long: `Spread the replicas and leaders of some or all topics evenly over the running brokers,
+and keep the replicas of a partition in different racks. As few replicas as possible move,
+so a new broker gets its share and nothing else changes. Partitions are counted without
+regard to their size.
+
+The command shows the plan, asks for confirmation, and waits until the move is complete.`,
 		Example: `  moldau partitions balance --dry-run
   moldau partitions balance orders payments -y`,
 		ValidArgsFunction: t.conn.CompleteTopics,

@@ -13,7 +13,13 @@ func (t *commandGroup) newPartitionsThrottle() *cobra.Command {
 	return &cobra.Command{
 		Use:   "throttle RATE|off",
 		Short: "Change the rate limit of partition moves in progress",
-		Long:  "Limit how many bytes per second each broker copies for the moves in progress. In-sync\nreplicas are never throttled, but their traffic counts towards the limit. A move never\ncompletes if the limit is below the rate of the producers.\n\n'off' removes the throttles from all topics and brokers. Run it after a move that was\nstarted with --no-wait, or the throttles will slow down a broker that catches up after\na restart.",
+		Long: `Limit how many bytes per second each broker copies for the moves in progress. In-sync
+replicas are never throttled, but their traffic counts towards the limit. A move never
+completes if the limit is below the rate of the producers.
+
+'off' removes the throttles from all topics and brokers. Run it after a move that was
+started with --no-wait, or the throttles will slow down a broker that catches up after
+a restart.`,
 		Example: `  moldau partitions throttle 200MB
   moldau partitions throttle off`,
 		Args: cmdline.Args(1, 1),

@@ -90,7 +90,11 @@ func (t *commandGroup) newQuorumAdd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add NODE",
 		Short: "Make a controller a voter",
-		Long:  "Make a controller a voter. The controller must be running and following the quorum:\nformat it with 'moldau format --no-initial-controllers' and start it.\n\nThe command gets the controller's address from the active controller, through the\ncontroller listener. If that listener is not reachable from here, use --endpoint.",
+		Long: `Make a controller a voter. The controller must be running and following the quorum:
+format it with 'moldau format --no-initial-controllers' and start it.
+
+The command gets the controller's address from the active controller, through the
+controller listener. If that listener is not reachable from here, use --endpoint.`,
 		Example: `  moldau quorum add 4
   moldau quorum add 4 --endpoint CONTROLLER://four:9093`,
 		Args: cmdline.Args(1, 1),
@@ -137,7 +141,9 @@ func (t *commandGroup) newQuorumRemove() *cobra.Command {
 		Use:     "remove NODE",
 		Aliases: []string{"rm"},
 		Short:   "Remove a controller from the voters",
-		Long:    "Remove a controller from the voters before it is decommissioned. The quorum needs a\nmajority of all voters, including those that never return. A running controller with\ncontroller.quorum.auto.join.enable adds itself again, so stop such a controller first.",
+		Long: `Remove a controller from the voters before it is decommissioned. The quorum needs a
+majority of all voters, including those that never return. A running controller with
+controller.quorum.auto.join.enable adds itself again, so stop such a controller first.`,
 		Example: `  moldau quorum remove 1`,
 		Args:    cmdline.Args(1, 1),
 		RunE:    t.run(remove.run),

@@ -16,7 +16,11 @@ func newShare(env *cmdline.Env) *cobra.Command {
 		Use:     "share",
 		Aliases: []string{"share-groups", "queues"},
 		Short:   "Use topics as queues: consume from share groups, show and move them",
-		Long:    "Work with share groups (KIP-932), whose members consume the same partitions and\nacknowledge each record. All records below the start offset of a partition are processed.\n\nA new group receives only records written after its first member joined, unless 'moldau\nshare reset' created it. 'moldau configs describe group NAME --all' shows its settings.",
+		Long: `Work with share groups (KIP-932), whose members consume the same partitions and
+acknowledge each record. All records below the start offset of a partition are processed.
+
+A new group receives only records written after its first member joined, unless 'moldau
+share reset' created it. 'moldau configs describe group NAME --all' shows its settings.`,
 		Example: `  moldau share reset workers -t jobs --to-earliest -y
   moldau share consume workers jobs -n 10
   moldau share describe workers
@@ -34,11 +38,18 @@ func newShare(env *cmdline.Env) *cobra.Command {
 }
 
 var shareHelp = map[string]struct{ short, more string }{
-	"list":           {"List share groups with state, members and lag", "LAG counts the records that are neither accepted nor archived."},
-	"describe":       {"Show the start offset and lag of a share group in each partition", "All records below START are processed. START is \"-\" until a member has fetched.\nLAG counts the records from START on that are neither accepted nor archived."},
-	"explain":        {"Explain why a share group lags, with evidence and a hint", "The command detects: no active consumer, expiring locks, records that are released\nrepeatedly, a member that holds a record for long, an open transaction, too few members,\nand retention that is about to delete unread records. It needs Describe on the group, Read\non its topics, and Moldau brokers."},
-	"members":        {"Show the members of share groups and what they consume", "Several members may have the same partition."},
-	"reset":          {"Move the start offsets of a share group, or create the group", "The group must have no members. All records from the new offset on are delivered as if\nfor the first time. At a terminal the command shows the plan and asks for confirmation.\nElsewhere it needs -y. A time is 2026-01-31T18:00:00Z, 2026-01-31, 18:00 or how long ago:\n10m, 7d."},
+	"list": {"List share groups with state, members and lag", "LAG counts the records that are neither accepted nor archived."},
+	"describe": {"Show the start offset and lag of a share group in each partition", `All records below START are processed. START is "-" until a member has fetched.
+LAG counts the records from START on that are neither accepted nor archived.`},
+	"explain": {"Explain why a share group lags, with evidence and a hint", `The command detects: no active consumer, expiring locks, records that are released
+repeatedly, a member that holds a record for long, an open transaction, too few members,
+and retention that is about to delete unread records. It needs Describe on the group, Read
+on its topics, and Moldau brokers.`},
+	"members": {"Show the members of share groups and what they consume", "Several members may have the same partition."},
+	"reset": {"Move the start offsets of a share group, or create the group", `The group must have no members. All records from the new offset on are delivered as if
+for the first time. At a terminal the command shows the plan and asks for confirmation.
+Elsewhere it needs -y. A time is 2026-01-31T18:00:00Z, 2026-01-31, 18:00 or how long ago:
+10m, 7d.`},
 	"delete":         {"Delete share groups without members", "Consumers that return start at the position that the group's share.auto.offset.reset selects."},
 	"delete-offsets": {"Remove the start offsets of a share group for some topics", "The group must have no members. The offsets of all partitions of a topic are removed."},
 }

@@ -18,7 +18,9 @@ func newTokens(env *cmdline.Env) *cobra.Command {
 		Use:     "tokens",
 		Aliases: []string{"token"},
 		Short:   "Create, list, renew and expire delegation tokens",
-		Long:    "Create, list, renew and expire delegation tokens. A token is a temporary password with which\na job logs in as the token's owner, without the owner's credentials. The nodes need\ndelegation.token.secret.key and SCRAM. These commands need a login that is not a token.",
+		Long: `Create, list, renew and expire delegation tokens. A token is a temporary password with which
+a job logs in as the token's owner, without the owner's credentials. The nodes need
+delegation.token.secret.key and SCRAM. These commands need a login that is not a token.`,
 		Example: `  moldau tokens create >> job.properties
   moldau tokens list`,
 	}
@@ -63,7 +65,9 @@ func (t *commandGroup) newTokensCreate() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create",
 		Short: "Create a token, and print the client property that logs in with it",
-		Long:  "Create a token, and print the client property that logs in with it. The client also needs a\nSCRAM sasl.mechanism. The token is valid for one day (delegation.token.expiry.time.ms), and for\nanother day each time its owner or one of its renewers renews it.",
+		Long: `Create a token, and print the client property that logs in with it. The client also needs a
+SCRAM sasl.mechanism. The token is valid for one day (delegation.token.expiry.time.ms), and for
+another day each time its owner or one of its renewers renews it.`,
 		Example: `  moldau tokens create --lifetime 2h >> job.properties
   moldau tokens create --owner alice --renewer scheduler -o json`,
 		Args: cmdline.Args(0, 0),
@@ -104,7 +108,9 @@ func (t *commandGroup) newTokensExpire() *cobra.Command {
 		Use:     "expire TOKEN",
 		Aliases: []string{"delete", "rm"},
 		Short:   "Expire a token",
-		Long:    "Expire a token, as its owner, one of its renewers or a super user. Moldau closes the connections\nthat logged in with it. Apache Kafka keeps them open, and does not let super users expire the\ntokens of other users.",
+		Long: `Expire a token, as its owner, one of its renewers or a super user. Moldau closes the connections
+that logged in with it. Apache Kafka keeps them open, and does not let super users expire the
+tokens of other users.`,
 		Example: "  moldau tokens expire KZ8S2o4yRJW9xN0pP3oOrg",
 		Args:    cmdline.Args(1, 1),
 	}

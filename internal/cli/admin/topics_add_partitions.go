@@ -15,7 +15,10 @@ func (t *commandGroup) newTopicsAddPartitions() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add-partitions NAME... (--num N | --to N)",
 		Short: "Add partitions to topics",
-		Long:  "Add partitions to topics. This cannot be undone, because Kafka does not remove partitions.\n\nExisting records stay where they are, but a key may map to another partition afterwards.\nThe records of one key are then ordered only before and after the change, not across it.",
+		Long: `Add partitions to topics. This cannot be undone, because Kafka does not remove partitions.
+
+Existing records stay where they are, but a key may map to another partition afterwards.
+The records of one key are then ordered only before and after the change, not across it.`,
 		Example: `  moldau topics add-partitions orders --num 2     # two more
   moldau topics add-partitions orders --to 12     # twelve altogether
   moldau topics add-partitions -r 'orders-.*' --to 12 --dry-run`,

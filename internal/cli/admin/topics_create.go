@@ -16,7 +16,10 @@ func (t *commandGroup) newTopicsCreate() *cobra.Command {
 		Use:     "create NAME...",
 		Aliases: []string{"new"},
 		Short:   "Create topics",
-		Long:    "Create topics, and wait until they have leaders, so that the next command can use them.\n\nWithout --partitions or --replicas, the cluster's defaults apply\n(num.partitions, default.replication.factor).",
+		Long: `Create topics, and wait until they have leaders, so that the next command can use them.
+
+Without --partitions or --replicas, the cluster's defaults apply
+(num.partitions, default.replication.factor).`,
 		Example: `  moldau topics create orders
   moldau topics create orders payments -p 12 -r 3 -c min.insync.replicas=2
   moldau topics create profiles -c cleanup.policy=compact --if-not-exists

@@ -17,7 +17,10 @@ func (t *commandGroup) newTopicsDelete() *cobra.Command {
 		Use:     "delete NAME...",
 		Aliases: []string{"rm", "remove"},
 		Short:   "Delete topics with all their records",
-		Long:    "Delete topics with all their records. This cannot be undone.\n\nAt a terminal the command shows what would be lost and asks for confirmation.\nElsewhere it needs -y.",
+		Long: `Delete topics with all their records. This cannot be undone.
+
+At a terminal the command shows what would be lost and asks for confirmation.
+Elsewhere it needs -y.`,
 		Example: `  moldau topics delete orders
   moldau topics delete -r 'test-.*' --dry-run
   moldau topics delete -r 'test-.*' -y`,

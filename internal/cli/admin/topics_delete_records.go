@@ -18,7 +18,14 @@ func (t *commandGroup) newTopicsDeleteRecords() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete-records NAME... (--before-offset N | --before TIME | --all)",
 		Short: "Delete the oldest records of topics",
-		Long:  "Delete the oldest records of topics: up to an offset, up to a time, or all of them.\nThis advances the start offsets of the partitions, and cannot be undone.\n\nAt a terminal the command shows what would be lost and asks for confirmation.\nElsewhere it needs -y.\n\nA time is 2026-01-31T18:00:00Z, '2026-01-31 18:00', 2026-01-31, 18:00 or how long\nago: 10m, 2h30m, 7d.",
+		Long: `Delete the oldest records of topics: up to an offset, up to a time, or all of them.
+This advances the start offsets of the partitions, and cannot be undone.
+
+At a terminal the command shows what would be lost and asks for confirmation.
+Elsewhere it needs -y.
+
+A time is 2026-01-31T18:00:00Z, '2026-01-31 18:00', 2026-01-31, 18:00 or how long
+ago: 10m, 2h30m, 7d.`,
 		Example: `  moldau topics delete-records orders --before 7d
   moldau topics delete-records orders -p 0,3-5 --before-offset 1000
   moldau topics delete-records orders --all --dry-run`,

@@ -15,7 +15,14 @@ func (t *commandGroup) newTransactionsAbort() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "abort [ID]",
 		Short: "Abort an open transaction, or one that hangs in a partition",
-		Long:  "Abort the open transaction of a transactional id. Its producer is fenced, and has to\nbe restarted.\n\nWith --topic, --partition and --start-offset, abort a transaction that find-hanging has\nfound. This is rejected for a transaction that a coordinator still tracks, because it\nmight yet be committed in its other partitions.\n\nAt a terminal the command asks for confirmation. Elsewhere it needs -y.",
+		Long: `Abort the open transaction of a transactional id. Its producer is fenced, and has to
+be restarted.
+
+With --topic, --partition and --start-offset, abort a transaction that find-hanging has
+found. This is rejected for a transaction that a coordinator still tracks, because it
+might yet be committed in its other partitions.
+
+At a terminal the command asks for confirmation. Elsewhere it needs -y.`,
 		Example: `  moldau transactions abort billing-1
   moldau transactions abort --topic orders --partition 3 --start-offset 1200`,
 		Args:              cmdline.Args(0, 1),

@@ -14,7 +14,12 @@ func (t *commandGroup) newTransactionsFindHanging() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "find-hanging [TOPIC]...",
 		Short: "Find transactions that no coordinator will end",
-		Long:  "Find transactions that are open in a partition although no coordinator tracks them there\n(KIP-664), in the given topics or in all. They hold back read_committed consumers and\ncompaction. The exit code is 1 if there are any.\n\nCoordinators report only the transactional ids that you may describe, so the open\ntransactions of other ids appear to hang.",
+		Long: `Find transactions that are open in a partition although no coordinator tracks them there
+(KIP-664), in the given topics or in all. They hold back read_committed consumers and
+compaction. The exit code is 1 if there are any.
+
+Coordinators report only the transactional ids that you may describe, so the open
+transactions of other ids appear to hang.`,
 		Example: `  moldau transactions find-hanging
   moldau transactions find-hanging orders __consumer_offsets`,
 		ValidArgsFunction: t.conn.CompleteTopics,

@@ -21,7 +21,9 @@ func newUsers(env *cmdline.Env) *cobra.Command {
 		Use:     "users",
 		Aliases: []string{"user"},
 		Short:   "List, add and delete the users that log in with SCRAM",
-		Long:    "List, add and delete the users that log in with SCRAM-SHA-256 or SCRAM-SHA-512. The cluster stores\nonly password hashes, and changes take effect immediately. 'moldau format --add-scram' creates the\nfirst user.",
+		Long: `List, add and delete the users that log in with SCRAM-SHA-256 or SCRAM-SHA-512. The cluster stores
+only password hashes, and changes take effect immediately. 'moldau format --add-scram' creates the
+first user.`,
 		Example: `  moldau users set alice
   moldau users list`,
 	}

@@ -92,7 +92,7 @@ func awaitAllBrokers[T any](ctx context.Context, cl *Client, list func(context.C
 
 // retryCoordinator repeats f while it fails because the coordinator is not ready. That happens when the first group
 // creates the offsets topic, and while a coordinator loads after a restart. It also retries while a transaction is
-// being completed. It gives up after the request timeout.
+// being completed. It stops retrying after the request timeout.
 func (cl *Client) retryCoordinator(ctx context.Context, f func() error) error {
 	timeout := cl.opts.RequestTimeout
 	defer cl.progressDone()

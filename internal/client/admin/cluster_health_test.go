@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-func TestClusterHealth(t *testing.T) {
+func TestClusterHealthListsEachProblem(t *testing.T) {
 	broker, fenced := Node{NodeID: 1, Broker: true}, Node{NodeID: 2, Broker: true, Fenced: true}
 	led, leaderless := &Quorum{LeaderID: 3}, &Quorum{LeaderID: -1}
 	topics := kadm.TopicDetails{"t": {Topic: "t", Partitions: kadm.PartitionDetails{

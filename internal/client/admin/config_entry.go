@@ -19,6 +19,7 @@ type ConfigResource struct {
 	Name string
 }
 
+// String describes the resource for messages, for example as topic "orders".
 func (r ConfigResource) String() string {
 	switch {
 	case r.Type == kmsg.ConfigResourceTypeBroker && r.Name == "":

@@ -54,6 +54,7 @@ type ConfigChange struct {
 	Value *string
 }
 
+// String formats the change in the syntax of ParseConfigChanges, or as "unset KEY".
 func (c ConfigChange) String() string {
 	switch c.Op {
 	case kmsg.IncrementalAlterConfigOpDelete:

@@ -103,12 +103,12 @@ func withHint(err error, format string, args ...any) error {
 }
 
 // unknownName returns the error for a name that does not exist. The hint suggests the most similar name.
-func unknownName(thing, name string, names []string) error {
-	err := notFoundf("there is no %s %q", thing, name)
+func unknownName(noun, name string, names []string) error {
+	err := notFoundf("there is no %s %q", noun, name)
 	if near, ok := nearest(name, names); ok {
 		return withHint(err, "did you mean %s?", near)
 	}
-	return withHint(err, "'moldau %ss list' lists them", thing)
+	return withHint(err, "'moldau %ss list' lists them", noun)
 }
 
 // nearest returns the candidate that is most similar to a misspelled name, and reports whether one is similar enough.

@@ -80,11 +80,11 @@ func (p *PlannedMove) fail(err error, failed *failures) {
 // MoveRequest describes where the replicas of the selected partitions should be.
 type MoveRequest struct {
 	PartitionSelection
-	// From lists brokers that must give up their replicas. To, if not empty, lists the only brokers that may have any.
+	// From lists the brokers to empty. To, if not empty, lists the only brokers that may have replicas.
 	From, To []int32
 	// Replicas, if not zero, is the new replication factor.
 	Replicas int
-	// Assignments, if not nil, gives the exact target and replaces the fields above. Only Topic, Partition, Replicas
+	// Assignments, if not nil, is the exact target, and takes precedence over the fields above. Only Topic, Partition, Replicas
 	// and LogDirs of its elements are used.
 	Assignments []PlannedMove
 }
@@ -176,7 +176,7 @@ func checkBrokers(c *placement.Cluster, named []int32, asTarget bool) error {
 	for _, id := range named {
 		i := slices.IndexFunc(c.Brokers, func(b placement.Broker) bool { return b.ID == id })
 		if i < 0 {
-			return withHint(fmt.Errorf("there is no broker %d", id), "'moldau cluster status' lists them")
+			return withHint(notFoundf("there is no broker %d", id), "'moldau cluster status' lists them")
 		}
 		if asTarget && !c.Brokers[i].Takes {
 			return fmt.Errorf("broker %d is fenced: it cannot take replicas", id)

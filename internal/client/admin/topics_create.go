@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -53,12 +54,16 @@ func (cl *Client) CreateTopics(ctx context.Context, req CreateTopicsRequest) (_ 
 	var failed failures
 	topics := []ChangedTopic{}
 	created := map[string]int{}
+	seen := map[string]bool{}
 	for _, name := range req.Names {
-		r, ok := responses[name]
-		if !ok {
+		if seen[name] {
 			continue
 		}
-		delete(responses, name) // A name that is repeated in the request is reported once.
+		seen[name] = true
+		r, ok := responses[name]
+		if !ok {
+			return nil, fmt.Errorf("the cluster sent no response for topic %q", name)
+		}
 		topic := ChangedTopic{Topic: name, Status: "would be created"}
 		switch err := kerr.ErrorForCode(r.ErrorCode); {
 		case err == nil:

@@ -85,14 +85,14 @@ func (c *console) missingACL(ctx context.Context, call *call, needs permission, 
 	id := call.id
 	resource, name := needs.target(call.args)
 	// Kafka does not list a resource that the user may not describe, so the resource seems not to exist. Only a
-	// console that runs inside a node can ask the authorizer which of the two is the case.
+	// console that runs inside a node can distinguish the two cases, by consulting the authorizer.
 	hidden := isUnlisted(err) && c.host.Node != nil && resource != cluster && name != "" &&
 		!id.May(ctx, resource, name, kmsg.ACLOperationDescribe)
 	switch {
 	case hidden, name != "" && denied(resource):
 		return id.Explain(codes[resource], resource, name, needs.operation)
 	case denied(topic): // Operations on groups and transactions also read the topics involved.
-		return service.Errorf(40301, "%s lacks the ACL READ on a topic: %s", id.Principal, problem)
+		return service.Errorf(40301, "%s does not have the ACL READ on a topic: %s", id.Principal, problem)
 	case denied(cluster) && needs.resource == transaction:
 		return id.Explain(codes[cluster], cluster, service.ClusterName, kmsg.ACLOperationAlter)
 	}
