@@ -17,7 +17,7 @@ func TestTopicAndConfigOperations(t *testing.T) {
 	want("GET topics/describe?arg=a&arg=b", 200, `"topic":"a"`, `there is no topic \"b\"`)
 	want("GET topics/describe?arg=b&arg=c", 422, `there is no topic \"b\"`, `there is no topic \"c\"`)
 	want("POST topics/delete-records?arg=a&all=true", 200, "nothing to delete")
-	want("GET configs/describe?arg=topic&arg=a", 200, `"key":"retention.ms"`, "!cleanup.policy")
+	want("GET configs/describe?arg=topic&arg=a", 200, `"key":"retention.ms"`, `!"key":"cleanup.policy"`)
 	want("GET configs/describe?arg=topic&arg=a&all=true&doc=true", 200, `"key":"cleanup.policy"`)
 	want("POST configs/set?arg=topic&arg=a&arg=segment.ms=60000", 200, "altered", "!problem")
 	want("POST configs/set?arg=topic&arg=a&arg=segment.ms=soon", 200, "failed", "INVALID_CONFIG")
