@@ -1,0 +1,55 @@
+// Package row is the typed data model for code that works with the contents of records, such as table writers,
+// connectors and SQL. It is independent of any serialization format and imports only the standard library.
+//
+// A [Type] describes values. The packages rowavro, rowproto and rowjson convert types to and from schemas, and values
+// to and from bytes. To convert a record to another format, decode it with one codec and encode it with another.
+//
+// # Values
+//
+// A value is held in an interface of type any. Each [Kind] has exactly one Go representation, and nil is the null
+// value of every nullable type. [Type.Validate] checks these rules.
+//
+//	Kind             Go type        Constraints
+//	Boolean          bool
+//	Int8 to Int64    int8 to int64
+//	Float32          float32
+//	Float64          float64
+//	Decimal          *big.Int       the number times 10^Scale, with at most Precision digits
+//	String           string         valid UTF-8
+//	JSON             string         one valid JSON document
+//	Bytes            []byte
+//	Fixed            []byte         exactly Size bytes
+//	UUID             [16]byte
+//	Enum             string         one of Symbols
+//	Date             time.Time      midnight in UTC
+//	Time             time.Duration  the time since midnight, less than 24 hours, a multiple of Unit
+//	Timestamp        time.Time      a date and time without a time zone, stored as UTC, a multiple of Unit
+//	TimestampTZ      time.Time      an instant, a multiple of Unit; decoders return it in UTC
+//	Struct           []any          one value for each field, in the order of Fields
+//	List             []any
+//	Map              []Entry        no duplicate keys
+//
+// Types and values may be shared, for example between rows that use the same default, so they must not be modified
+// after they are passed on. Decoded values never alias their input. Conversions never round or truncate a decimal or a
+// time. They return an error if a value does not fit.
+//
+// # Unions
+//
+// The model has no union type, because Iceberg, Parquet and SQL have none. A union of null and one other type becomes
+// a nullable type. Other unions are converted as follows:
+//
+//   - An Avro union becomes a struct with one nullable field for each branch. Exactly one field is not null.
+//   - The members of a Protobuf oneof become nullable fields of their message. At most one of them is not null.
+//   - A union in JSON Schema becomes the kind JSON, because its alternatives may overlap.
+//
+// # Recursion
+//
+// A Type is a finite tree. Recursive Avro and Protobuf schemas are rejected with [ErrRecursive], and the caller can
+// fall back to the raw bytes. In JSON Schema, a recursive reference becomes the kind JSON.
+//
+// # Limits
+//
+// Schemas and records are untrusted. [MaxDepth], [MaxTypeSize] and [MaxPrecision] limit types, and [MaxValueSize]
+// limits the memory of a decoded value. No decoder allocates memory based on a length or count that the input claims.
+// An error in a nested type or value is a [*PathError], which names the field.
+package row

@@ -1,0 +1,54 @@
+package row
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+)
+
+var (
+	// ErrRecursive indicates that a schema contains itself, so it has no equivalent Type.
+	ErrRecursive = errors.New("recursive types are not supported")
+	// ErrTypeTooLarge indicates that a type exceeds MaxDepth or MaxTypeSize.
+	ErrTypeTooLarge = errors.New("the type is nested too deeply or has too many fields")
+	// ErrValueTooLarge indicates that a value exceeds MaxValueSize.
+	ErrValueTooLarge = errors.New("the value exceeds the size limit of 64 MiB")
+)
+
+// PathError is an error in a nested part of a type or value.
+type PathError struct {
+	// Path locates the part, for example "items[2].price". Map entries are identified by their position, because
+	// keys may be confidential. In the path of a type, "element" and "value" are the contents of lists and maps.
+	Path string
+	Err  error
+}
+
+// Error returns the path and the message of the underlying error.
+func (e *PathError) Error() string { return e.Path + ": " + e.Err.Error() }
+
+// Unwrap returns the underlying error.
+func (e *PathError) Unwrap() error { return e.Err }
+
+// InField prepends a field name to the path of err. It returns nil if err is nil.
+func InField(name string, err error) error {
+	if err == nil {
+		return nil
+	}
+	// Only a direct PathError is extended, because a wrapper's message already contains the inner path.
+	inner, ok := err.(*PathError) //nolint:errorlint // See the comment above.
+	switch {
+	case !ok:
+		return &PathError{Path: name, Err: err}
+	case strings.HasPrefix(inner.Path, "["):
+		return &PathError{Path: name + inner.Path, Err: inner.Err}
+	}
+	return &PathError{Path: name + "." + inner.Path, Err: inner.Err}
+}
+
+// AtIndex prepends the position of a list element or map entry to the path of err. It returns nil if err is nil.
+func AtIndex(index int, err error) error {
+	if err == nil {
+		return nil
+	}
+	return InField(fmt.Sprintf("[%d]", index), err)
+}

@@ -1,0 +1,252 @@
+// Package rowavro converts between rows and Avro.
+//
+// [NewCodec] derives a row type from an Avro schema, and [Schema] does the reverse. The types correspond as follows:
+//
+//	Avro                                       Row
+//	boolean, int, long, float, double          boolean, int32, int64, float32, float64
+//	int with "connect.type" int8 or int16      int8, int16
+//	string, bytes, fixed, enum                 string, bytes, fixed, enum
+//	decimal (bytes or fixed)                   decimal
+//	uuid (string or fixed)                     uuid
+//	date, time-millis, time-micros             date, time
+//	timestamp-millis, -micros, -nanos          timestamptz
+//	local-timestamp-millis, -micros, -nanos    timestamp
+//	record, array, map                         struct, list, map with string keys
+//	array with the logical type map            map (Iceberg's convention for other key types)
+//	time-nanos (long), json (string)           time, json (logical types that Avro does not define)
+//	union                                      see package row
+//	null                                       a nullable string that is always null
+//
+// As the Avro specification requires, an unknown or invalid logical type is ignored. Invalid defaults are also ignored.
+package rowavro
+
+import (
+	"errors"
+	"math"
+	"strings"
+	"time"
+
+	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/row"
+	"moldau.dev/moldau/internal/schema/row/internal/codec"
+)
+
+// Codec converts between rows and the binary encoding of one Avro schema. It is safe for concurrent use.
+type Codec struct {
+	root *node
+}
+
+// node links a type of the Avro schema to its row type.
+type node struct {
+	avro *schema.AvroType
+	// typ is nil for the null branch of a union.
+	typ *row.Type
+	// children corresponds to the fields of a record, or to avro.Parts.
+	children []*node
+	// symbolIndex maps the symbols of an enum to their positions.
+	symbolIndex map[string]int
+	// isStructUnion is true for a union that has several non-null branches and therefore becomes a struct.
+	isStructUnion bool
+	// fieldIndex is the position of a union branch in that struct.
+	fieldIndex int
+}
+
+// NewCodec returns the codec for an Avro schema. The error wraps row.ErrRecursive or row.ErrTypeTooLarge if the schema
+// has no row type for one of these reasons.
+func NewCodec(s *schema.Schema) (*Codec, error) {
+	if s.Type() != schema.Avro {
+		return nil, errors.New("the schema is not an Avro schema")
+	}
+	var b builder
+	root, err := b.build(s.AvroType())
+	if err != nil {
+		return nil, err
+	}
+	if err := root.typ.Check(); err != nil {
+		return nil, err
+	}
+	return &Codec{root: root}, nil
+}
+
+// Type returns the type of the values that the codec decodes and encodes.
+func (c *Codec) Type() *row.Type { return c.root.typ }
+
+// builder converts an Avro type tree to nodes.
+type builder struct {
+	expansion codec.Expansion
+	// defaults limits the total size of all defaults in the schema.
+	defaults codec.Budget
+}
+
+func (b *builder) build(avro *schema.AvroType) (*node, error) {
+	if err := b.expansion.Enter(avro, len(avro.Symbols)); err != nil {
+		return nil, err
+	}
+	defer b.expansion.Leave()
+	n := &node{avro: avro}
+	var err error
+	switch avro.Kind {
+	case "record":
+		err = b.buildRecord(n)
+	case "union":
+		err = b.buildUnion(n)
+	case "array", "map":
+		err = b.buildCollection(n)
+	case "enum":
+		n.typ = &row.Type{Kind: row.Enum, Name: avro.FullName(), Symbols: avro.Symbols}
+		n.symbolIndex = make(map[string]int, len(avro.Symbols))
+		for i, symbol := range avro.Symbols {
+			n.symbolIndex[symbol] = i
+		}
+	default:
+		n.typ = scalarType(avro)
+	}
+	return n, err
+}
+
+func (b *builder) buildRecord(n *node) error {
+	n.typ = &row.Type{Kind: row.Struct, Name: n.avro.FullName()}
+	for _, f := range n.avro.Fields {
+		child, err := b.build(f.Type)
+		if err != nil {
+			return row.InField(f.Name, err)
+		}
+		field := row.Field{Name: f.Name, Type: child.typ, Doc: f.Doc()}
+		if field.Default, field.HasDefault, err = parseDefault(child, f, &b.defaults); err != nil {
+			return row.InField(f.Name, err)
+		}
+		n.children = append(n.children, child)
+		n.typ.Fields = append(n.typ.Fields, field)
+	}
+	return nil
+}
+
+func (b *builder) buildCollection(n *node) error {
+	child, err := b.build(n.avro.Parts[0])
+	n.children = []*node{child}
+	switch {
+	case err != nil && n.avro.Kind == "map":
+		return row.InField("value", err)
+	case err != nil:
+		return row.InField("element", err)
+	case n.avro.Kind == "map":
+		n.typ = &row.Type{Kind: row.Map, Key: &row.Type{Kind: row.String}, Elem: child.typ}
+	case n.avro.StringAttribute("logicalType") == "map" && isMapEntry(child):
+		n.typ = &row.Type{Kind: row.Map, Key: child.typ.Fields[0].Type, Elem: child.typ.Fields[1].Type}
+	default:
+		n.typ = &row.Type{Kind: row.List, Elem: child.typ}
+	}
+	return nil
+}
+
+// isMapEntry reports whether n is a record with two fields, of which the first is a valid map key.
+func isMapEntry(n *node) bool {
+	if n.avro.Kind != "record" || len(n.children) != 2 {
+		return false
+	}
+	probe := row.Type{Kind: row.Map, Key: n.children[0].typ, Elem: &row.Type{Kind: row.Boolean}}
+	return probe.Check() == nil
+}
+
+func (b *builder) buildUnion(n *node) error {
+	var fields []row.Field
+	nullable := false
+	used := map[string]bool{}
+	for _, branch := range n.avro.Parts {
+		if branch.Kind == "null" {
+			nullable = true
+			n.children = append(n.children, &node{avro: branch})
+			continue
+		}
+		child, err := b.build(branch)
+		if err != nil {
+			return err
+		}
+		// A branch is named after its type. The namespace is included only to resolve a conflict.
+		name := branch.String()
+		if short := name[strings.LastIndexByte(name, '.')+1:]; !used[short] {
+			name = short
+		}
+		name = strings.ReplaceAll(name, ".", "_")
+		used[name] = true
+		child.fieldIndex = len(fields)
+		n.children = append(n.children, child)
+		fields = append(fields, row.Field{Name: name, Type: child.typ})
+	}
+	switch len(fields) {
+	case 0:
+		n.typ = &row.Type{Kind: row.String}
+	case 1:
+		n.typ = fields[0].Type
+	default:
+		for _, f := range fields {
+			f.Type.Nullable = true
+		}
+		n.typ = &row.Type{Kind: row.Struct, Fields: fields}
+		n.isStructUnion = true
+	}
+	n.typ.Nullable = nullable
+	return nil
+}
+
+// logicalType describes a logical type that has no parameters.
+type logicalType struct {
+	name     string
+	avroKind string
+	kind     row.Kind
+	unit     time.Duration
+}
+
+var logicalTypes = [...]logicalType{
+	{"uuid", "string", row.UUID, 0},
+	{"json", "string", row.JSON, 0},
+	{"date", "int", row.Date, 0},
+	{"time-millis", "int", row.Time, time.Millisecond},
+	{"time-micros", "long", row.Time, time.Microsecond},
+	{"time-nanos", "long", row.Time, time.Nanosecond},
+	{"timestamp-millis", "long", row.TimestampTZ, time.Millisecond},
+	{"timestamp-micros", "long", row.TimestampTZ, time.Microsecond},
+	{"timestamp-nanos", "long", row.TimestampTZ, time.Nanosecond},
+	{"local-timestamp-millis", "long", row.Timestamp, time.Millisecond},
+	{"local-timestamp-micros", "long", row.Timestamp, time.Microsecond},
+	{"local-timestamp-nanos", "long", row.Timestamp, time.Nanosecond},
+}
+
+var primitiveTypes = [...]struct {
+	avroKind string
+	kind     row.Kind
+}{
+	{"boolean", row.Boolean}, {"int", row.Int32}, {"long", row.Int64}, {"float", row.Float32},
+	{"double", row.Float64}, {"string", row.String}, {"bytes", row.Bytes},
+}
+
+// scalarType returns the row type of a primitive or fixed Avro type.
+func scalarType(avro *schema.AvroType) *row.Type {
+	logical := avro.StringAttribute("logicalType")
+	for _, l := range logicalTypes {
+		if l.name == logical && l.avroKind == avro.Kind {
+			return &row.Type{Kind: l.kind, Unit: l.unit}
+		}
+	}
+	precision, _ := avro.NumberAttribute("precision")
+	scale, _ := avro.NumberAttribute("scale")
+	isValidDecimal := precision >= 1 && precision <= math.MaxInt32 && scale >= 0 && scale <= precision
+	connectType := avro.StringAttribute(codec.ConnectTypeKey)
+	switch {
+	case logical == "decimal" && (avro.Kind == "bytes" || avro.Kind == "fixed") && isValidDecimal:
+		return &row.Type{Kind: row.Decimal, Precision: int(precision), Scale: int(scale)}
+	case logical == "uuid" && avro.Kind == "fixed" && avro.Size == 16:
+		return &row.Type{Kind: row.UUID}
+	case avro.Kind == "fixed":
+		return &row.Type{Kind: row.Fixed, Name: avro.FullName(), Size: avro.Size}
+	case avro.Kind == "int" && (connectType == "int8" || connectType == "int16"):
+		return codec.ParseScalar(connectType)
+	}
+	for _, p := range primitiveTypes {
+		if p.avroKind == avro.Kind {
+			return &row.Type{Kind: p.kind}
+		}
+	}
+	// The only remaining Avro type is null.
+	return &row.Type{Kind: row.String, Nullable: true}
+}

@@ -1,0 +1,141 @@
+package rowjson
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math"
+	"math/big"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/santhosh-tekuri/jsonschema/v6"
+
+	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/row"
+	"moldau.dev/moldau/internal/schema/row/internal/codec"
+	"moldau.dev/moldau/internal/schema/row/internal/rowtest"
+)
+
+func codecOf(text string) *Codec {
+	return rowtest.Must(NewCodec(rowtest.Must(TypeOf(rowtest.Parse(schema.JSON, text)))))
+}
+
+func TestEveryTypeRoundTripsAndPassesLibraryValidation(t *testing.T) {
+	for _, sample := range rowtest.Samples() {
+		t.Run(sample.Type.Fields[0].Type.String(), func(t *testing.T) {
+			text := rowtest.Must(Schema(sample.Type)).Text()
+			c := codecOf(text)
+			rowtest.CheckType(t, c.Type(), sample.Type.String())
+			compiler := jsonschema.NewCompiler()
+			compiler.AssertFormat()
+			compiler.AssertContent()
+			compiler.AddResource("s.json", rowtest.Must(jsonschema.UnmarshalJSON(strings.NewReader(text))))
+			library := compiler.MustCompile("s.json")
+			for _, value := range sample.Values {
+				document := rowtest.RoundTrip(t, c, value)
+				if err := library.Validate(rowtest.Must(jsonschema.UnmarshalJSON(bytes.NewReader(document)))); err != nil {
+					t.Errorf("the library rejects %s: %v", document, err)
+				}
+			}
+		})
+	}
+}
+
+func TestNamesDocsAndDefaultsSurviveSchemaGeneration(t *testing.T) {
+	for _, sample := range rowtest.Samples() {
+		sample.Type.Name = "Order"
+		for i, value := range sample.Values[0].([]any) {
+			f := &sample.Type.Fields[i]
+			f.Doc = "A field."
+			f.Default = value
+			f.HasDefault = true
+		}
+		c := codecOf(rowtest.Must(Schema(sample.Type)).Text())
+		rowtest.CheckType(t, c.Type(), sample.Type.String())
+		got, err := c.Decode([]byte("{}"))
+		rowtest.CheckValue(t, []any{c.Type().Name, c.Type().Fields[0].Doc, got}, err,
+			[]any{"Order", "A field.", sample.Values[0]})
+	}
+}
+
+func TestTypeOfHandwrittenSchemas(t *testing.T) {
+	for text, want := range map[string]string{
+		`true`:                                   "json",
+		`{"type":["integer","null"]}`:            "int64?",
+		`{"type":["integer","string"]}`:          "json",
+		`{"type":"object"}`:                      "json",
+		`{"enum":["a",null]}`:                    "enum(a)?",
+		`{"type":"integer","enum":[1]}`:          "int64",
+		`{"type":"string","format":"date-time"}`: "timestamptz(ns)",
+		`{"anyOf":[{"type":"null"},{"type":"number"},{"type":"string"}]}`:             "json?",
+		`{"allOf":[{"$ref":"#/$defs/a"}],"$defs":{"a":{"type":"number"}}}`:            "float64",
+		`{"type":"array","items":[{"type":"number"}]}`:                                "json",
+		`{"properties":{"z":{"type":"string"},"next":{"$ref":"#"}},"required":["z"]}`: "struct<z: string, next: json?>",
+		`{"properties":{"a":{"type":"string","default":1}}}`:                          "struct<a: string?>",
+	} {
+		rowtest.CheckType(t, codecOf(text).Type(), want)
+	}
+}
+
+func TestDecodeAcceptsAlternativeForms(t *testing.T) {
+	for _, test := range []struct {
+		typ, document string
+		want          any
+	}{
+		{"int64", `"9007199254740993"`, int64(9007199254740993)},
+		{"int32", `1.0e3`, int32(1000)},
+		{"decimal(20,2)", `123456789012345678.90`, rowtest.Must(row.ParseDecimal("12345678901234567890", 20, 0))},
+		{"decimal(4,2)", `"-1e-2"`, big.NewInt(-1)},
+		{"float32", `"-Infinity"`, float32(math.Inf(-1))},
+		{"float64", `"NaN"`, math.NaN()},
+		{"timestamptz(ms)", `"1970-01-01T01:00:00+01:00"`, time.Unix(0, 0).UTC()},
+		{"json", `{ "a": 1.10 }`, `{"a":1.10}`},
+	} {
+		c := rowtest.Must(NewCodec(codec.ParseScalar(test.typ)))
+		got, err := c.Decode([]byte(test.document))
+		rowtest.CheckValue(t, got, err, test.want)
+		rowtest.RoundTrip(t, c, test.want)
+	}
+}
+
+func TestDecodeErrorsNameTheField(t *testing.T) {
+	for _, test := range []struct{ typ, document, want string }{
+		{"int8", `{"f0":[1,128]}`, "f0[1]: the number is out of range for int8"},
+		{"int64", `{"f0":[1.5]}`, "f0[0]: the JSON value is not a valid int64"},
+		{"int64", `{"f0":[null]}`, "f0[0]: the value is null"},
+		{"int64", `{"f0":{}}`, "f0: the JSON value is not a list"},
+		{"int64", `{"other":[{}]}`, "f0: the field is missing"},
+		{"int64", `{"f0":[]} 1`, "after top-level value"},
+		{"decimal(9,2)", `{"f0":[1e999999999]}`, "f0[0]: the number has more than 7 digits"},
+		{"time(ms)", `{"f0":["00:00:00.0001"]}`, "f0[0]: the value is not a time of day"},
+		{"time(ns)", `{"f0":["00:00:00.0000000001"]}`, "f0[0]: the JSON value is not a valid time(ns)"},
+		{"json", `{"f0":` + strings.Repeat("[", 20_000), "exceeded max depth"},
+	} {
+		c := rowtest.Must(NewCodec(rowtest.Struct(&row.Type{Kind: row.List, Elem: codec.ParseScalar(test.typ)})))
+		_, err := c.Decode([]byte(test.document))
+		rowtest.CheckError(t, err, test.want)
+	}
+}
+
+func TestRepeatedDefaultsCountTowardsSizeLimit(t *testing.T) {
+	c := codecOf(`{"type":"array","items":{"properties":{"a":{"default":"` + strings.Repeat("a", 100_000) + `"}}}}`)
+	if _, err := c.Decode([]byte("[{}" + strings.Repeat(",{}", 1000) + "]")); !errors.Is(err, row.ErrValueTooLarge) {
+		t.Errorf("got %v, want ErrValueTooLarge", err)
+	}
+}
+
+func TestExponentialSchemaIsRejected(t *testing.T) {
+	text := `{"$ref":"#/$defs/0","$defs":{"40":{}`
+	for i := range 40 {
+		text += fmt.Sprintf(`,"%d":{"properties":{"a":{"$ref":"#/$defs/%d"},"b":{"$ref":"#/$defs/%[2]d"}}}`, i, i+1)
+	}
+	if _, err := TypeOf(rowtest.Parse(schema.JSON, text+"}}")); !errors.Is(err, row.ErrTypeTooLarge) {
+		t.Errorf("got %v, want ErrTypeTooLarge", err)
+	}
+}
+
+func FuzzDecode(f *testing.F) {
+	rowtest.Fuzz(f, func(t *row.Type) rowtest.Codec { return rowtest.Must(NewCodec(t)) })
+}

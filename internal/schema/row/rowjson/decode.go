@@ -1,0 +1,229 @@
+package rowjson
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"moldau.dev/moldau/internal/schema/row"
+	"moldau.dev/moldau/internal/schema/row/internal/codec"
+)
+
+// decoder reads a value from a document that is known to be valid JSON.
+type decoder struct {
+	codec  *Codec
+	in     *json.Decoder
+	budget *codec.Budget
+}
+
+func (d *decoder) decode(t *row.Type) (any, error) {
+	if t.Kind == row.JSON {
+		return d.decodeJSON(t)
+	}
+	token, err := d.in.Token()
+	text, _ := token.(string)
+	if err := cmp.Or(err, d.budget.Spend(codec.ValueOverhead+len(text)+t.Precision/2)); err != nil {
+		return nil, err
+	}
+	switch {
+	case token == nil:
+		return nil, t.Validate(nil)
+	case t.Kind == row.Struct && token == json.Delim('{'):
+		return d.decodeStruct(t)
+	case t.Kind == row.Map && token == json.Delim('{'):
+		return d.decodeMap(t)
+	case t.Kind == row.List && token == json.Delim('['):
+		return d.decodeList(t)
+	case t.Kind == row.Enum:
+		if i, ok := d.codec.indexes[t][text]; ok {
+			return t.Symbols[i], nil
+		}
+		return nil, errors.New("the value is not a symbol of the enum")
+	}
+	value, err := parseScalar(t, token)
+	if err != nil {
+		return nil, err
+	}
+	return value, t.Validate(value)
+}
+
+// decodeJSON reads any JSON value as compact text. The JSON null is the null value only if the type is nullable.
+func (d *decoder) decodeJSON(t *row.Type) (value any, _ error) {
+	var raw json.RawMessage
+	var text bytes.Buffer
+	if err := d.in.Decode(&raw); err != nil {
+		return nil, err
+	}
+	err := cmp.Or(json.Compact(&text, raw), d.budget.Spend(codec.ValueOverhead+len(raw)))
+	if !t.Nullable || string(raw) != "null" {
+		value = text.String()
+	}
+	return value, err
+}
+
+// members calls read for each member of an object or element of an array, and then consumes the closing delimiter.
+// For arrays the key is empty.
+func (d *decoder) members(hasKeys bool, read func(key string) error) error {
+	for d.in.More() {
+		var key string
+		if hasKeys {
+			token, err := d.in.Token()
+			if err != nil {
+				return err
+			}
+			key, _ = token.(string)
+		}
+		if err := read(key); err != nil {
+			return err
+		}
+	}
+	_, err := d.in.Token()
+	return err
+}
+
+func (d *decoder) decodeStruct(t *row.Type) (any, error) {
+	values := make([]any, len(t.Fields))
+	present := make([]bool, len(t.Fields))
+	err := d.members(true, func(name string) (err error) {
+		i, known := d.codec.indexes[t][name]
+		if !known {
+			return d.in.Decode(new(json.RawMessage))
+		}
+		present[i] = true
+		values[i], err = d.decode(t.Fields[i].Type)
+		return row.InField(name, err)
+	})
+	for i := 0; i < len(t.Fields) && err == nil; i++ {
+		f := &t.Fields[i]
+		switch {
+		case present[i]:
+			continue
+		case f.HasDefault:
+			values[i] = f.Default
+		case !f.Type.Nullable:
+			return nil, row.InField(f.Name, errors.New("the field is missing, and it has no default and is not nullable"))
+		}
+		// A default is shared, but it is charged in full because every consumer of the value has to process it.
+		err = d.budget.Spend(d.codec.defaultSizes[f])
+	}
+	return values, err
+}
+
+func (d *decoder) decodeList(t *row.Type) (any, error) {
+	elements := []any{}
+	err := d.members(false, func(string) error {
+		element, err := d.decode(t.Elem)
+		elements = append(elements, element)
+		return row.AtIndex(len(elements)-1, err)
+	})
+	return elements, err
+}
+
+func (d *decoder) decodeMap(t *row.Type) (any, error) {
+	entries := []row.Entry{}
+	err := d.members(true, func(name string) error {
+		var token json.Token = name
+		if t.Key.Kind == row.Boolean && (name == "true" || name == "false") {
+			token = name == "true"
+		}
+		key, err := parseScalar(t.Key, token)
+		if err := cmp.Or(row.InField("key", err), d.budget.Spend(codec.ValueOverhead+len(name))); err != nil {
+			return row.AtIndex(len(entries), err)
+		}
+		value, err := d.decode(t.Elem)
+		entries = append(entries, row.Entry{Key: key, Value: value})
+		return row.AtIndex(len(entries)-1, err)
+	})
+	return codec.MergeDuplicateKeys(entries), err
+}
+
+// parseScalar converts a JSON token. Its errors do not quote the token, because the data may be confidential.
+func parseScalar(t *row.Type, token json.Token) (any, error) {
+	switch token := token.(type) {
+	case bool:
+		if t.Kind == row.Boolean {
+			return token, nil
+		}
+	case json.Number:
+		return parseNumber(t, string(token))
+	case string:
+		return parseString(t, token)
+	}
+	return nil, mismatch(t)
+}
+
+func mismatch(t *row.Type) error {
+	if t.Kind >= row.Struct {
+		return fmt.Errorf("the JSON value is not a %s", t.Kind)
+	}
+	return fmt.Errorf("the JSON value is not a valid %s", codec.ScalarName(t))
+}
+
+func parseNumber(t *row.Type, text string) (any, error) {
+	switch t.Kind {
+	case row.Int8, row.Int16, row.Int32, row.Int64:
+		if n, err := strconv.ParseInt(text, 10, 64); err == nil {
+			return codec.FromInt64(t.Kind, n)
+		}
+		// JSON Schema also counts numbers such as 1.0 and 1e3 as integers.
+		const maxInt64Digits = 19
+		if n, err := row.ParseDecimal(text, maxInt64Digits, 0); err == nil && n.IsInt64() {
+			return codec.FromInt64(t.Kind, n.Int64())
+		}
+	case row.Decimal:
+		return row.ParseDecimal(text, t.Precision, t.Scale)
+	case row.Float32:
+		if f, err := strconv.ParseFloat(text, 32); err == nil {
+			return float32(f), nil
+		}
+	case row.Float64:
+		if f, err := strconv.ParseFloat(text, 64); err == nil {
+			return f, nil
+		}
+	}
+	return nil, mismatch(t)
+}
+
+func parseString(t *row.Type, text string) (any, error) {
+	switch t.Kind {
+	case row.String:
+		return text, nil
+	case row.UUID:
+		return codec.ParseUUID(text)
+	case row.Bytes, row.Fixed:
+		if b, err := base64.StdEncoding.DecodeString(text); err == nil {
+			return b, nil
+		}
+	case row.Date, row.Time, row.Timestamp, row.TimestampTZ:
+		return parseTime(t, text)
+	case row.Float32, row.Float64:
+		if text == "NaN" || text == "Infinity" || text == "-Infinity" {
+			return parseNumber(t, text)
+		}
+	default:
+		return parseNumber(t, text)
+	}
+	return nil, mismatch(t)
+}
+
+func parseTime(t *row.Type, text string) (any, error) {
+	// time.Parse silently drops digits after the ninth digit of a fraction.
+	const maxFractionDigits = 9
+	_, fraction, _ := strings.Cut(strings.ReplaceAll(text, ",", "."), ".")
+	fraction = fraction[:len(fraction)-len(strings.TrimLeft(fraction, "0123456789"))]
+	parsed, err := time.ParseInLocation(layout(t.Kind), text, time.UTC)
+	parsed = parsed.UTC()
+	switch {
+	case err != nil || len(strings.TrimRight(fraction, "0")) > maxFractionDigits || !hasFourDigitYear(parsed):
+		return nil, mismatch(t)
+	case t.Kind == row.Time:
+		return parsed.Sub(midnight()), nil
+	}
+	return parsed, nil
+}

@@ -1,0 +1,207 @@
+package rowjson
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"moldau.dev/moldau/internal/schema"
+	"moldau.dev/moldau/internal/schema/row"
+	"moldau.dev/moldau/internal/schema/row/internal/codec"
+)
+
+// keyTypeKey annotates an object with the key type of a map, unless that type is string.
+const keyTypeKey = "moldau.key.type"
+
+// TypeOf returns the row type for a JSON Schema. The types correspond as follows:
+//
+//	JSON Schema                                   Row
+//	boolean, integer, number, string              boolean, int64, float64, string
+//	string with the format uuid, date, date-time  uuid, date, timestamptz(ns)
+//	string with the contentEncoding base64        bytes
+//	enum of strings                               enum
+//	object with properties                        struct; other properties are dropped
+//	object with only additionalProperties         map
+//	array with one schema for all items           list
+//	null and one other type                       the nullable form of that type
+//	anything else, or a recursive $ref            json
+//
+// The annotations "moldau.type" and "connect.type" select another scalar type, such as "decimal(9,2)" or "int8". A
+// property is nullable if it is neither required nor has a valid default. The error wraps row.ErrTypeTooLarge if the
+// type exceeds a limit.
+func TypeOf(s *schema.Schema) (*row.Type, error) {
+	if s.Type() != schema.JSON {
+		return nil, errors.New("the schema is not a JSON Schema")
+	}
+	b := builder{defaults: newCodec(nil)}
+	t, err := b.build(s.JSONRoot())
+	if err != nil {
+		return nil, err
+	}
+	if err := t.Check(); err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
+// builder converts a JSON Schema to a row type.
+type builder struct {
+	expansion codec.Expansion
+	// defaults decodes the defaults of properties, and budget limits their total size.
+	defaults *Codec
+	budget   codec.Budget
+}
+
+func (b *builder) build(s schema.JSONNode) (*row.Type, error) {
+	types, symbols := s.Get("type").Children(), s.Get("enum").Children()
+	branches := cmp.Or(s.Get("oneOf"), s.Get("anyOf")).Children()
+	all := s.Get("allOf").Children()
+	size := len(types) + len(symbols) + len(branches) + len(all) + len(s.Get("required").Children())
+	if err := b.expansion.Enter(s, size); errors.Is(err, row.ErrRecursive) {
+		return &row.Type{Kind: row.JSON}, nil
+	} else if err != nil {
+		return nil, err
+	}
+	defer b.expansion.Leave()
+
+	types, nullable := withoutNull(types, func(n schema.JSONNode) bool { return n.Text() == "null" })
+	typeName := s.Get("type").Text()
+	if len(types) == 1 {
+		typeName = types[0].Text()
+	}
+	// inner lists the other schemas that define this one, apart from a null alternative.
+	var inner []schema.JSONNode
+	switch {
+	case s.Target().Exists():
+		inner = []schema.JSONNode{s.Target()}
+	case s.Get("type").Exists():
+		// A type next to a union describes all its alternatives, so the union can be ignored.
+	case len(branches) > 0:
+		inner, nullable = withoutNull(branches, func(n schema.JSONNode) bool { return n.Get("type").Text() == "null" })
+	case len(all) > 0:
+		inner = all
+	}
+	symbols, hasNullSymbol := withoutNull(symbols, func(n schema.JSONNode) bool { return n.Type() == "null" })
+
+	t := &row.Type{Kind: row.JSON}
+	var err error
+	switch {
+	case len(inner) == 1 && !s.Get("properties").Exists():
+		t, err = b.build(inner[0])
+	case len(inner) == 0 && len(types) <= 1:
+		t, err = b.buildSingle(s, typeName, symbols)
+	}
+	if err != nil {
+		return nil, err
+	}
+	t.Nullable = t.Nullable || nullable || hasNullSymbol || typeName == "null"
+	return t, nil
+}
+
+// withoutNull removes the nodes for which isNull is true, and reports whether there were any.
+func withoutNull(nodes []schema.JSONNode, isNull func(schema.JSONNode) bool) ([]schema.JSONNode, bool) {
+	others := slices.DeleteFunc(nodes, isNull)
+	return others, len(others) < len(nodes)
+}
+
+// buildSingle returns the type of a schema that has at most one JSON type besides null.
+func (b *builder) buildSingle(s schema.JSONNode, typeName string, symbols []schema.JSONNode) (*row.Type, error) {
+	if t := codec.ParseScalar(cmp.Or(s.Get(codec.TypeKey), s.Get(codec.ConnectTypeKey)).Text()); t != nil {
+		return t, nil
+	}
+	if t := enumOf(symbols); t != nil {
+		t.Name = s.Get("title").Text()
+		return t, nil
+	}
+	additional, items := s.Get("additionalProperties"), s.Get("items")
+	switch {
+	case typeName == "boolean":
+		return &row.Type{Kind: row.Boolean}, nil
+	case typeName == "integer":
+		return &row.Type{Kind: row.Int64}, nil
+	case typeName == "number":
+		return &row.Type{Kind: row.Float64}, nil
+	case typeName == "string":
+		return stringType(s), nil
+	case typeName == "array" && items.Type() == "object" && !s.Get("prefixItems").Exists():
+		elem, err := b.build(items)
+		return &row.Type{Kind: row.List, Elem: elem}, row.InField("element", err)
+	case (typeName == "object" || typeName == "") && s.Get("properties").Exists():
+		return b.buildStruct(s)
+	case typeName == "object" && additional.Type() == "object" && !s.Get("patternProperties").Exists():
+		key := cmp.Or(codec.ParseScalar(s.Get(keyTypeKey).Text()), &row.Type{Kind: row.String})
+		elem, err := b.build(additional)
+		return &row.Type{Kind: row.Map, Key: key, Elem: elem}, row.InField("value", err)
+	}
+	return &row.Type{Kind: row.JSON}, nil
+}
+
+// enumOf returns the enum type with the given symbols, or nil if they are not distinct, non-empty strings.
+func enumOf(symbols []schema.JSONNode) *row.Type {
+	t := &row.Type{Kind: row.Enum}
+	for _, symbol := range symbols {
+		t.Symbols = append(t.Symbols, symbol.Text())
+	}
+	if len(symbols) == 0 || t.Check() != nil {
+		return nil
+	}
+	return t
+}
+
+func stringType(s schema.JSONNode) *row.Type {
+	switch format := s.Get("format").Text(); {
+	case format == "uuid":
+		return &row.Type{Kind: row.UUID}
+	case format == "date":
+		return &row.Type{Kind: row.Date}
+	case format == "date-time":
+		return &row.Type{Kind: row.TimestampTZ, Unit: time.Nanosecond}
+	case s.Get("contentEncoding").Text() == "base64":
+		return &row.Type{Kind: row.Bytes}
+	}
+	return &row.Type{Kind: row.String}
+}
+
+func (b *builder) buildStruct(s schema.JSONNode) (*row.Type, error) {
+	required := map[string]bool{}
+	for _, name := range s.Get("required").Children() {
+		if len(name.Text()) <= row.MaxNameSize {
+			required[name.Text()] = true
+		}
+	}
+	t := &row.Type{Kind: row.Struct, Name: s.Get("title").Text()}
+	for _, property := range s.Get("properties").Children() {
+		if len(property.Key()) > row.MaxNameSize {
+			return nil, fmt.Errorf("the property name %.80q is longer than %d bytes", property.Key(), row.MaxNameSize)
+		}
+		f, err := b.buildField(property, required[property.Key()])
+		if err != nil {
+			return nil, row.InField(property.Key(), err)
+		}
+		t.Fields = append(t.Fields, f)
+	}
+	return t, nil
+}
+
+func (b *builder) buildField(property schema.JSONNode, required bool) (f row.Field, err error) {
+	f = row.Field{Name: property.Key(), Doc: property.Get("description").Text()}
+	if f.Type, err = b.build(property); err != nil {
+		return f, err
+	}
+	if text := property.Get("default").JSON(); text != "" {
+		if err := cmp.Or(b.budget.Spend(len(text)), f.Type.Check()); err != nil {
+			return f, err
+		}
+		// An invalid default is ignored, because JSON Schema does not require defaults to be valid.
+		b.defaults.index(f.Type)
+		value, err := b.defaults.decode(f.Type, []byte(text), &b.budget)
+		f.Default = value
+		f.HasDefault = err == nil
+	}
+	if !required && !f.HasDefault {
+		f.Type.Nullable = true
+	}
+	return f, b.budget.Spend(0)
+}

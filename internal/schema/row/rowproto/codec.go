@@ -1,0 +1,232 @@
+// Package rowproto converts between rows and Protobuf.
+//
+// [NewCodec] derives a row type from a message descriptor, and [Schema] generates a .proto file for a row type. The
+// types correspond as follows:
+//
+//	Protobuf                                   Row
+//	bool, float, double, string, bytes, enum   boolean, float32, float64, string, bytes, enum
+//	int32, sint32, sfixed32                    int32
+//	int64, sint64, sfixed64, uint32, fixed32   int64
+//	uint64, fixed64                            decimal(20,0)
+//	message, group, repeated, map              struct, struct, list, map
+//	map with uint64 or fixed64 keys            list of structs with the fields key and value
+//	google.protobuf.Int32Value and so on       the nullable form of the wrapped type
+//	google.protobuf.Timestamp                  timestamptz(ns)
+//	google.type.Date, google.type.TimeOfDay    date, time(ns)
+//	confluent.type.Decimal                     decimal, by default decimal(38,9)
+//	oneof                                      see package row
+//
+// A field is nullable if it tracks presence and is not required. The row type has no defaults. Unknown fields and
+// extensions are skipped, but an unknown enum number is an error.
+//
+// The option confluent.field_meta supplies the documentation of a field, and its params refine the type of the field
+// or of its elements. Confluent defines the params "precision", "scale" and "connect.type". Schema also uses
+// "moldau.type" for other scalar types, and "moldau.required" for message fields that are not nullable. A message with
+// the param "moldau.wrapper" in its confluent.message_meta stands for its only field.
+package rowproto
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"moldau.dev/moldau/internal/schema/row"
+	"moldau.dev/moldau/internal/schema/row/internal/codec"
+)
+
+const (
+	requiredParam = "moldau.required"
+	wrapperParam  = "moldau.wrapper"
+)
+
+// Codec converts between rows and the binary encoding of one Protobuf message. It is safe for concurrent use.
+//
+// It works on the wire format directly. Decoding into a dynamicpb message first would allocate without a limit.
+type Codec struct {
+	root *converter
+}
+
+// wireValue is one occurrence of a field. bytes is set for strings, messages and groups, and number for other types.
+type wireValue struct {
+	number uint64
+	bytes  []byte
+}
+
+// converter converts between single Protobuf values and values of a row type.
+type converter struct {
+	typ    *row.Type
+	decode func(*codec.Budget, wireValue) (any, error)
+	// encode requires a value that is valid for typ.
+	encode func(any) (wireValue, error)
+}
+
+// message is the plan for converting a message to a struct.
+type message struct {
+	fields   []*field
+	byNumber map[protowire.Number]int
+	oneofs   int
+}
+
+// field is the plan for converting a field of a message.
+type field struct {
+	desc protoreflect.FieldDescriptor
+	wire protowire.Type
+	// value converts one occurrence of the field. For a map it converts an entry to a pair of key and value.
+	value *converter
+	// typ is the row type of the whole field.
+	typ *row.Type
+	// absentIsNull is true if a missing field decodes as null and not as its zero value.
+	absentIsNull bool
+	// oneof is the index of the oneof that contains the field, or -1.
+	oneof int
+}
+
+// NewCodec returns the codec for a message, which usually comes from schema.Schema.Message. The error wraps
+// row.ErrRecursive or row.ErrTypeTooLarge if the message has no row type for one of these reasons.
+func NewCodec(desc protoreflect.MessageDescriptor) (*Codec, error) {
+	var b builder
+	root, err := b.messageValue(desc, nil)
+	if err != nil {
+		return nil, err
+	}
+	if err := root.typ.Check(); err != nil {
+		return nil, err
+	}
+	return &Codec{root: root}, nil
+}
+
+// Type returns the type of the values that the codec decodes and encodes.
+func (c *Codec) Type() *row.Type { return c.root.typ }
+
+// Decode converts an encoded message to a valid value of c.Type. In a record, the message follows the schema ID and
+// the message indexes.
+func (c *Codec) Decode(payload []byte) (any, error) {
+	value, err := c.root.decode(new(codec.Budget), wireValue{bytes: payload})
+	if err != nil {
+		return nil, err
+	}
+	return value, nil
+}
+
+// Append validates a value of c.Type and appends its encoding to dst. Besides invalid values, it rejects numbers and
+// dates that are out of range for their Protobuf type, and several values in one oneof.
+func (c *Codec) Append(dst []byte, value any) ([]byte, error) {
+	if err := c.root.typ.Validate(value); err != nil {
+		return nil, err
+	}
+	w, err := c.root.encode(value)
+	if err != nil {
+		return nil, err
+	}
+	return append(dst, w.bytes...), nil
+}
+
+// builder converts descriptors to converters.
+type builder struct {
+	expansion codec.Expansion
+	// metas caches parsed options, because a descriptor can be expanded many times.
+	metas map[protoreflect.Descriptor]meta
+}
+
+// messageValue returns the converter for a message. params are those of the field that has this message type.
+func (b *builder) messageValue(desc protoreflect.MessageDescriptor, params map[string]string) (*converter, error) {
+	if err := b.expansion.Enter(desc.FullName(), desc.Fields().Len()); err != nil {
+		return nil, err
+	}
+	defer b.expansion.Leave()
+	m := &message{byNumber: map[protowire.Number]int{}, oneofs: desc.Oneofs().Len()}
+	typ := &row.Type{Kind: row.Struct, Name: string(desc.FullName())}
+	for i := range desc.Fields().Len() {
+		fieldDesc := desc.Fields().Get(i)
+		meta := b.meta(fieldDesc)
+		if desc.IsMapEntry() && fieldDesc.Number() == 2 {
+			meta.params = params
+		}
+		f, err := b.field(fieldDesc, meta.params)
+		if err != nil {
+			return nil, row.InField(string(fieldDesc.Name()), err)
+		}
+		m.fields = append(m.fields, f)
+		m.byNumber[fieldDesc.Number()] = i
+		typ.Fields = append(typ.Fields, row.Field{Name: string(fieldDesc.Name()), Type: f.typ, Doc: meta.doc})
+	}
+	c := &converter{typ: typ, decode: m.decode, encode: m.encode}
+	if len(m.fields) == 1 && (isStandardWrapper(desc) || b.meta(desc).params[wrapperParam] == "true") {
+		return unwrap(c), nil
+	}
+	return wellKnown(c, declaredType(params))
+}
+
+func (b *builder) field(desc protoreflect.FieldDescriptor, params map[string]string) (f *field, err error) {
+	f = &field{desc: desc, wire: wireType(desc.Kind()), oneof: -1}
+	switch {
+	case desc.Message() != nil:
+		f.value, err = b.messageValue(desc.Message(), params)
+	case desc.Enum() != nil:
+		f.value, err = b.enumValue(desc.Enum())
+	default:
+		f.value = scalar(desc.Kind(), declaredType(params))
+	}
+	if err != nil {
+		return nil, err
+	}
+	if oneof := desc.ContainingOneof(); oneof != nil {
+		f.oneof = oneof.Index()
+	}
+	switch typ := f.value.typ; {
+	case desc.IsMap() && len(typ.Fields) == 2 && typ.Fields[0].Type.Kind != row.Decimal:
+		f.typ = &row.Type{Kind: row.Map, Key: typ.Fields[0].Type, Elem: typ.Fields[1].Type}
+	case desc.Cardinality() == protoreflect.Repeated:
+		f.typ = &row.Type{Kind: row.List, Elem: typ}
+	default:
+		f.absentIsNull = desc.HasPresence() && desc.Cardinality() != protoreflect.Required &&
+			!desc.ContainingMessage().IsMapEntry() && (f.oneof >= 0 || params[requiredParam] != "true")
+		copied := *typ
+		copied.Nullable = typ.Nullable || f.absentIsNull
+		f.typ = &copied
+	}
+	return f, nil
+}
+
+func (b *builder) enumValue(desc protoreflect.EnumDescriptor) (*converter, error) {
+	values := desc.Values()
+	if err := b.expansion.Enter(desc.FullName(), values.Len()); err != nil {
+		return nil, err
+	}
+	defer b.expansion.Leave()
+	typ := &row.Type{Kind: row.Enum, Name: string(desc.FullName())}
+	symbols := map[int32]any{}
+	numbers := map[string]int32{}
+	for i := range values.Len() {
+		symbol, number := string(values.Get(i).Name()), int32(values.Get(i).Number())
+		typ.Symbols = append(typ.Symbols, symbol)
+		numbers[symbol] = number
+		// If several symbols have the same number, the first one is used for decoding.
+		symbols[number] = cmp.Or(symbols[number], any(symbol))
+	}
+	return &converter{
+		typ: typ,
+		decode: func(_ *codec.Budget, w wireValue) (any, error) {
+			if symbol, ok := symbols[int32(w.number)]; ok {
+				return symbol, nil
+			}
+			return nil, fmt.Errorf("the enum has no symbol with the number %d", int32(w.number))
+		},
+		encode: func(v any) (wireValue, error) { return wireValue{number: uint64(numbers[v.(string)])}, nil },
+	}, nil
+}
+
+// declaredType returns the scalar type that the params of a field declare, or nil.
+func declaredType(params map[string]string) *row.Type {
+	const defaultPrecision = 38
+	if params["precision"] == "" && params["scale"] == "" {
+		return codec.ParseScalar(cmp.Or(params[codec.TypeKey], params[codec.ConnectTypeKey]))
+	}
+	// Type.Check rejects a malformed precision, which becomes 0 here.
+	precision, _ := strconv.Atoi(cmp.Or(params["precision"], strconv.Itoa(defaultPrecision)))
+	scale, _ := strconv.Atoi(params["scale"])
+	return &row.Type{Kind: row.Decimal, Precision: precision, Scale: scale}
+}
