@@ -111,14 +111,14 @@ func TestAdoptionRaisesLeaderEpochsAndProducerIDs(t *testing.T) {
 	n.produce("t", 0, 3)
 	n.restart()
 	n.restart()
-	before := n.metadata.Image()
+	before := n.meta.metadata.Image()
 	n.stop()
 	if err := errors.Join(fs.RemoveAll("/a/"+damagedMetadata), adopt(t, fs)); err != nil {
 		t.Fatal(err)
 	}
 	n.start()
 	defer n.stop()
-	now := n.metadata.Image()
+	now := n.meta.metadata.Image()
 	if a, b := before.Topic("t"), now.Topic("t"); a.ID != b.ID || a.Partition(0).LeaderEpoch >= b.Partition(0).LeaderEpoch {
 		t.Errorf("partition after the adoption: %+v; before: %+v", b.Partition(0), a.Partition(0))
 	}
@@ -191,7 +191,7 @@ func TestSystemDirectoriesInLogDirAreIgnored(t *testing.T) {
 	n.start()
 	n.restart()
 	defer n.stop()
-	if exists, err := vfs.Exists(fs, "/a/.Trash-1000/files"); err != nil || !exists || len(n.logs.Logs()) > 0 {
+	if exists, err := vfs.Exists(fs, "/a/.Trash-1000/files"); err != nil || !exists || len(n.broker.logs.Logs()) > 0 {
 		t.Errorf("the trash directory was treated as a partition: %v", err)
 	}
 }

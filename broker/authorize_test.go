@@ -63,7 +63,7 @@ func logToFile(t *testing.T, cfg *Config) func() string {
 // them.
 func (n *testNode) grant(permission kmsg.ACLPermissionType) {
 	n.t.Helper()
-	before, _, _ := n.authorizer.Stats()
+	before, _, _ := n.shared.authorizer.Stats()
 	req := kmsg.NewPtrCreateACLsRequest()
 	for _, resourceType := range []kmsg.ACLResourceType{kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeGroup} {
 		req.Creations = append(req.Creations, acl.Binding{
@@ -74,7 +74,7 @@ func (n *testNode) grant(permission kmsg.ACLPermissionType) {
 		n.t.Fatalf("%+v, %v", resp, err)
 	}
 	eventually(n.t, "the node has applied the ACLs", func() bool {
-		now, _, _ := n.authorizer.Stats()
+		now, _, _ := n.shared.authorizer.Stats()
 		return now > before
 	})
 }
@@ -205,7 +205,7 @@ func TestAuditLogRecordsEventsAndNoOutputLeaksSecrets(t *testing.T) {
 	show(root.DescribeBrokerConfigs(ctx, 1))
 	show(root.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: "bob", Mechanism: kadm.ScramSha256, Iterations: 4096, Salt: []byte("hush"), SaltedPassword: []byte("hush")}}))
 	show(root.DescribeUserSCRAMs(ctx))
-	show(nil, n.metrics.Write(ctx, &shown))
+	show(nil, n.shared.metrics.Write(ctx, &shown))
 	n.client(loginAs("mallory")).Ping(ctx)
 	kadm.NewClient(n.client(loginAs("alice"))).CreateTopic(ctx, 1, 1, nil, "hers")
 	show(root.CreateTopic(ctx, 1, 1, nil, "his"))

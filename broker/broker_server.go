@@ -357,7 +357,7 @@ func (b *brokerServer) openAuditTopic(context.Context) error {
 }
 
 // startAuditTopic runs after enableControlledShutdown, so that the shutdown flushes the audit trail before the broker
-// gives up its partitions. The last broker of a cluster could not write it afterwards.
+// releases its partitions. The last broker of a cluster could not write it afterwards.
 func (b *brokerServer) startAuditTopic(context.Context) error {
 	s := b.shared
 	if s.static.Broker.AuditTopic == "" {

@@ -140,7 +140,7 @@ func (c *testCluster) active() (index int) {
 	c.t.Helper()
 	eventually(c.t, "a controller is active", func() bool {
 		for i, n := range c.nodes {
-			if n != nil && n.quorum.IsActive() {
+			if n != nil && n.controller.quorum.IsActive() {
 				index = i
 				return true
 			}
@@ -177,7 +177,7 @@ func (c *testCluster) createTopic(client *kgo.Client, topic string, partitions i
 	})
 	for _, n := range c.nodes {
 		eventually(c.t, "the node knows the topic", func() bool {
-			return n.metadata.Image().Topic(topic) != nil && n.replicas.Image().Topic(topic) != nil
+			return n.meta.metadata.Image().Topic(topic) != nil && n.broker.replicas.Image().Topic(topic) != nil
 		})
 	}
 }
@@ -205,11 +205,11 @@ func TestClusterSurvivesControllerFailure(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.start(first)
-	eventually(t, "the restarted node knows the new topic", func() bool { return c.nodes[first].metadata.Image().Topic("after") != nil })
+	eventually(t, "the restarted node knows the new topic", func() bool { return c.nodes[first].meta.metadata.Image().Topic("after") != nil })
 	for _, n := range c.nodes {
-		image := n.metadata.Image()
+		image := n.meta.metadata.Image()
 		if image.Topic("before") == nil || image.Broker(kafka.NodeID(first+1)) == nil {
-			t.Errorf("node %d is missing the first topic or the restarted broker", n.nodeID())
+			t.Errorf("node %d is missing the first topic or the restarted broker", n.shared.nodeID())
 		}
 	}
 }
@@ -244,7 +244,9 @@ func TestControllersJoinARunningCluster(t *testing.T) {
 	}
 	c.start(0)
 	c.start(1, 2)
-	eventually(t, "the quorum has three voters", func() bool { return len(c.nodes[0].quorum.Voters()) == 3 && c.nodes[0].quorum.IsActive() })
+	eventually(t, "the quorum has three voters", func() bool {
+		return len(c.nodes[0].controller.quorum.Voters()) == 3 && c.nodes[0].controller.quorum.IsActive()
+	})
 	first := c.nodes[0]
 	c.nodes[0] = nil
 	first.abandon()

@@ -20,8 +20,8 @@ func TestSnapshotIsFetchedInChunks(t *testing.T) {
 	for i := range 30 {
 		n.createTopic(fmt.Sprint("t", i), 1, nil)
 	}
-	eventually(t, "a snapshot exists", func() bool { return n.quorum.Snapshots.Newest().Offset > 0 })
-	newest := n.quorum.Snapshots.Newest()
+	eventually(t, "a snapshot exists", func() bool { return n.controller.quorum.Snapshots.Newest().Offset > 0 })
+	newest := n.controller.quorum.Snapshots.Newest()
 	file, err := os.ReadFile(filepath.Join(n.dir, "__cluster_metadata-0", newest.Name()))
 	if err != nil {
 		t.Fatal(err)

@@ -236,7 +236,7 @@ func checkDamage(t *testing.T, fs *memfs.FS, damaged string) {
 	node, err := Start(ctx, n.cfg)
 	if err == nil {
 		n.Node = node
-		for _, l := range n.logs.Logs() {
+		for _, l := range n.broker.logs.Logs() {
 			_, _ = l.DeleteOldSegments(time.Now()) // A corrupt time index must not cause retention to delete segments.
 		}
 		checkPartition(t, n, 1)
@@ -261,7 +261,7 @@ func checkPartition(t *testing.T, n *testNode, partition int32) {
 	if partition == 0 {
 		next = deletedRecords
 	}
-	r, err := n.replicas.Replica(tp)
+	r, err := n.broker.replicas.Replica(tp)
 	if err == nil && r.Log().LogStartOffset() != next {
 		t.Errorf("%v starts at %d", tp, r.Log().LogStartOffset())
 	}
@@ -290,8 +290,8 @@ func checkPartition(t *testing.T, n *testNode, partition int32) {
 		t.Errorf("%v: %v", tp, err)
 	case err == nil && r.Log().LogEndOffset() != damagedRecords:
 		t.Errorf("%v ends at %d", tp, r.Log().LogEndOffset())
-	case r == nil && !strings.Contains(fmt.Sprint(n.health.Readiness()), tp.String()):
-		t.Errorf("%v: %v, but the node is %+v", tp, err, n.health.Readiness())
+	case r == nil && !strings.Contains(fmt.Sprint(n.shared.health.Readiness()), tp.String()):
+		t.Errorf("%v: %v, but the node is %+v", tp, err, n.shared.health.Readiness())
 	}
 }
 
@@ -315,7 +315,7 @@ func TestDamagedPartitionCanBeDeleted(t *testing.T) {
 	if err := c.produce(damagedTopic, 1); err != nil {
 		t.Errorf("produce to the other partition: %v", err)
 	}
-	if r := n.health.Readiness(); !r.OK || len(r.Reasons) != 1 || !strings.Contains(r.Reasons[0].Detail, "partition events-0 is offline, its log is damaged: /a/events-0/00000000000000000004.log") {
+	if r := n.shared.health.Readiness(); !r.OK || len(r.Reasons) != 1 || !strings.Contains(r.Reasons[0].Detail, "partition events-0 is offline, its log is damaged: /a/events-0/00000000000000000004.log") {
 		t.Errorf("ready: %+v", r)
 	}
 	dirs, err := n.admin().DescribeAllLogDirs(t.Context(), nil)
@@ -330,12 +330,12 @@ func TestDamagedPartitionCanBeDeleted(t *testing.T) {
 	if _, err := n.admin().DeleteTopics(t.Context(), damagedTopic); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the damaged log is gone", func() bool { return len(n.logs.Damaged()) == 0 })
+	eventually(t, "the damaged log is gone", func() bool { return len(n.broker.logs.Damaged()) == 0 })
 	n.createTopic(damagedTopic, 2, nil)
 	if err := n.raw().produce(damagedTopic, 0); err != nil {
 		t.Errorf("produce to the new topic: %v", err)
 	}
-	if r := n.health.Readiness(); len(r.Reasons) != 0 {
+	if r := n.shared.health.Readiness(); len(r.Reasons) != 0 {
 		t.Errorf("ready: %+v", r)
 	}
 }

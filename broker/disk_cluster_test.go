@@ -38,7 +38,7 @@ func TestClusterSurvivesFailedOrFullDisk(t *testing.T) {
 			c.configs[1].Internal = nodehooks.Hooks{FS: faulty}
 			c.start(0, 1, 2)
 			c.createTopic(c.client(), "events", partitions, map[string]*string{"min.insync.replicas": new("2")})
-			topic := func() *metadata.Topic { return c.nodes[0].metadata.Image().Topic("events") }
+			topic := func() *metadata.Topic { return c.nodes[0].meta.metadata.Image().Topic("events") }
 			inSync := func(node kafka.NodeID) (n int) {
 				for _, p := range topic().Partitions() {
 					if slices.Contains(p.ISR, node) {

@@ -20,7 +20,8 @@
 // # Structure
 //
 // This package only connects the subsystems in broker/internal. The three steps above correspond to the files
-// shared_server.go, controller_server.go with metadata_layer.go, and broker_server.go.
+// shared_server.go, controller_server.go or observer.go, and broker_server.go. metadata_layer.go has the components
+// that follow the metadata on every node.
 //
 // In Apache Kafka: KafkaRaftServer, SharedServer, ControllerServer, BrokerServer, StorageTool.
 package broker

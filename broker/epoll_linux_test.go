@@ -19,7 +19,7 @@ func TestEpollSettingSelectsNetworkPath(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			n := startNode(t, test.overrides...)
-			if got := n.pollers != nil; got != test.wantPollers {
+			if got := n.shared.pollers != nil; got != test.wantPollers {
 				t.Errorf("node has pollers: got %v, want %v", got, test.wantPollers)
 			}
 			n.createTopic("events", 1, nil)

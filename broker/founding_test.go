@@ -140,8 +140,8 @@ func (v *virtualNode) createTopic(name string, replicas int16) {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 5000
 	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: 1, ReplicationFactor: replicas}}
-	b := v.node.static.Broker
-	resp, err := peer.DoOnce(v.t.Context(), v.node.brokerPeers(), b.AdvertisedListeners[0].Address(), req)
+	b := v.node.shared.static.Broker
+	resp, err := peer.DoOnce(v.t.Context(), v.node.broker.brokerPeers(), b.AdvertisedListeners[0].Address(), req)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode)
 	}
@@ -155,8 +155,8 @@ func wantOriginalCluster(nodes ...*virtualNode) {
 	for _, v := range nodes {
 		v.t.Helper()
 		wantState("serving", v)
-		if v.node.metadata.Image().Topic("marker") == nil {
-			v.t.Fatalf("node %d serves a second cluster", v.node.nodeID())
+		if v.node.meta.metadata.Image().Topic("marker") == nil {
+			v.t.Fatalf("node %d serves a second cluster", v.node.shared.nodeID())
 		}
 	}
 }
@@ -172,7 +172,7 @@ func grownCluster(t *testing.T, size, voters int) []*virtualNode {
 	launch(nodes...)
 	nodes[0].createMarker()
 	wantOriginalCluster(nodes...)
-	if got := len(nodes[0].node.quorum.Voters()); got != voters {
+	if got := len(nodes[0].node.controller.quorum.Voters()); got != voters {
 		t.Fatalf("%d voters, want %d", got, voters)
 	}
 	return nodes

@@ -74,7 +74,7 @@ func TestLongClientNamesAreTruncatedInLogAndMetrics(t *testing.T) {
 	var shown bytes.Buffer
 	for _, rejected := range []bool{false, true} {
 		_, _ = conn.Write(greeting)
-		if _, err := readFrame(conn); (err != nil) != rejected || n.metrics.Write(t.Context(), &shown) != nil {
+		if _, err := readFrame(conn); (err != nil) != rejected || n.shared.metrics.Write(t.Context(), &shown) != nil {
 			t.Fatalf("got error %[2]v, want rejection %[1]v", rejected, err)
 		}
 	}

@@ -49,7 +49,7 @@ func BenchmarkScrape10000Partitions(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		if err := node.metrics.Write(b.Context(), io.Discard); err != nil {
+		if err := node.shared.metrics.Write(b.Context(), io.Discard); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -33,7 +33,7 @@ type scrape struct {
 func (n *testNode) scrape() *scrape {
 	n.t.Helper()
 	var text bytes.Buffer
-	if err := n.metrics.Write(n.t.Context(), &text); err != nil {
+	if err := n.shared.metrics.Write(n.t.Context(), &text); err != nil {
 		n.t.Fatal(err)
 	}
 	parser := expfmt.NewTextParser(model.LegacyValidation)
@@ -411,11 +411,11 @@ func TestMetricsAreServedWhileTheNodeStops(t *testing.T) {
 	s.want(6, "kafka_server_kafkaserver_brokerstate")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := n.metrics.Write(ctx, io.Discard); !errors.Is(err, context.Canceled) {
+	if err := n.shared.metrics.Write(ctx, io.Discard); !errors.Is(err, context.Canceled) {
 		t.Errorf("scrape with a canceled context: %v", err)
 	}
-	if !strings.Contains(n.health.Readiness().Reasons[0].Detail, "stopping") {
-		t.Errorf("%+v", n.health.Readiness())
+	if !strings.Contains(n.shared.health.Readiness().Reasons[0].Detail, "stopping") {
+		t.Errorf("%+v", n.shared.health.Readiness())
 	}
 }
 

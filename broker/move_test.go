@@ -40,7 +40,7 @@ func withThreeDisks(t *testing.T) (*testNode, *faultfs.FS) {
 
 func (n *testNode) alterLogDir(dir string, want error) {
 	n.t.Helper()
-	got, err := n.admin().AlterBrokerReplicaLogDirs(n.t.Context(), int32(n.nodeID()), kadm.AlterReplicaLogDirsReq{dir: {moved.Topic: {0: {}}}})
+	got, err := n.admin().AlterBrokerReplicaLogDirs(n.t.Context(), int32(n.shared.nodeID()), kadm.AlterReplicaLogDirsReq{dir: {moved.Topic: {0: {}}}})
 	if err := cmp.Or(err, got[moved.Topic][0].Err); !errors.Is(err, want) {
 		n.t.Fatalf("to %s: %v, want %v", dir, err, want)
 	}
@@ -52,7 +52,7 @@ func (n *testNode) awaitIn(dirs ...string) {
 	n.t.Helper()
 	admin := n.admin()
 	eventually(n.t, "the replica is in the expected log directories", func() bool {
-		described, err := admin.DescribeBrokerLogDirs(n.t.Context(), int32(n.nodeID()), kadm.TopicsSet{moved.Topic: {0: {}}})
+		described, err := admin.DescribeBrokerLogDirs(n.t.Context(), int32(n.shared.nodeID()), kadm.TopicsSet{moved.Topic: {0: {}}})
 		var got []string
 		for _, p := range described.SortedPartitions() {
 			if !p.IsFuture {
@@ -61,12 +61,12 @@ func (n *testNode) awaitIn(dirs ...string) {
 				got = append(got, fmt.Sprintf("%s begun=%t behind=%t", p.Dir, p.Size > 0, p.OffsetLag > 0))
 			}
 		}
-		p := n.metadata.Image().Partition(moved)
+		p := n.meta.metadata.Image().Partition(moved)
 		if err != nil || p == nil {
 			return false
 		}
-		assigned, _ := p.Directory(n.nodeID())
-		return slices.Equal(got, dirs) && assigned == n.dirs.IDs(dirs[:1])[0] && p.Leader != kafka.NoNode
+		assigned, _ := p.Directory(n.shared.nodeID())
+		return slices.Equal(got, dirs) && assigned == n.shared.dirs.IDs(dirs[:1])[0] && p.Leader != kafka.NoNode
 	})
 }
 
@@ -76,9 +76,9 @@ func (n *testNode) throttleMoves(rate int64) {
 		n.t.Fatal(err)
 	}
 	eventually(n.t, "the throttle is applied", func() bool {
-		n.follower.mu.Lock()
-		defer n.follower.mu.Unlock()
-		return n.settings.Broker().ReplicaAlterLogDirsIOMaxBytesPerSecond == rate
+		n.meta.follower.mu.Lock()
+		defer n.meta.follower.mu.Unlock()
+		return n.shared.settings.Broker().ReplicaAlterLogDirsIOMaxBytesPerSecond == rate
 	})
 }
 
@@ -108,7 +108,7 @@ func TestShutdownDuringAMoveIsClean(t *testing.T) {
 	n.throttleMoves(0)
 	n.alterLogDir("/a", nil)
 	n.awaitIn("/b", "/a begun=true behind=true")
-	dirs, want := n.dirs, n.lifecycle.BrokerEpoch()
+	dirs, want := n.shared.dirs, n.broker.lifecycle.BrokerEpoch()
 	n.stop()
 	if got := dirs.PreviousBrokerEpoch([]string{"/a", "/b", "/c"}); got != want {
 		t.Errorf("the previous broker epoch is %d, want %d", got, want)
@@ -141,7 +141,7 @@ func TestLogDirMoveSurvivesDiskFaults(t *testing.T) {
 			n.alterLogDir("/c", nil)
 			eventually(t, "the fault is triggered", func() bool { return injected.Hits() > 0 })
 			if test.in == "" {
-				eventually(t, "the partition has no leader", func() bool { return n.metadata.Image().Partition(moved).Leader == kafka.NoNode })
+				eventually(t, "the partition has no leader", func() bool { return n.meta.metadata.Image().Partition(moved).Leader == kafka.NoNode })
 				disks.Clear()
 				n.restart()
 			}
@@ -161,7 +161,7 @@ func TestReplicasMoveUnderLoad(t *testing.T) {
 	admin := kadm.NewClient(client)
 	eventually(t, "every node has a replica", func() bool {
 		_, _ = admin.CreateTopic(t.Context(), 1, 3, map[string]*string{"internal.segment.bytes": new("20000"), "flush.messages": new("3")}, moved.Topic) // The creation is retried until it succeeds.
-		return !slices.ContainsFunc(c.nodes, func(n *testNode) bool { return len(n.replicas.All()) == 0 })
+		return !slices.ContainsFunc(c.nodes, func(n *testNode) bool { return len(n.broker.replicas.All()) == 0 })
 	})
 	var produced atomic.Int64
 	var stop atomic.Bool
@@ -197,9 +197,9 @@ func TestReplicasMoveUnderLoad(t *testing.T) {
 	count := int(produced.Load())
 	checkDense(t, moved.Topic, c.nodes[0].consume(moved.Topic, count), count)
 	eventually(t, "all replicas are identical", func() bool {
-		first, _ := c.nodes[0].logs.Log(moved)
+		first, _ := c.nodes[0].broker.logs.Log(moved)
 		return !slices.ContainsFunc(c.nodes, func(n *testNode) bool {
-			l, _ := n.logs.Log(moved)
+			l, _ := n.broker.logs.Log(moved)
 			return l.HighWatermark() != kafka.Offset(count) || l.Size() != first.Size()
 		})
 	})

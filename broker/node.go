@@ -15,12 +15,12 @@ import (
 
 // Node is a running node. Its methods are safe for concurrent use.
 type Node struct {
-	*sharedServer
-	*metadataLayer
-	// controllerServer is nil on a node without the controller role.
-	*controllerServer
-	// brokerServer is nil on a node without the broker role.
-	*brokerServer
+	shared *sharedServer
+	meta   *metadataLayer
+	// controller is nil on a node without the controller role.
+	controller *controllerServer
+	// broker is nil on a node without the broker role.
+	broker *brokerServer
 
 	shutdown    sync.Once
 	shutdownErr error
@@ -30,7 +30,7 @@ type Node struct {
 // has no effect after Start has returned. The caller must call [Node.Shutdown] on the result.
 //
 // A controller waits without a time limit for a majority of the controllers, because the nodes of a cluster may start in
-// any order. A broker waits at most initial.broker.registration.timeout.ms for each step that needs the controllers.
+// any order. A broker fails if it cannot register within initial.broker.registration.timeout.ms.
 //
 // After an error, everything that Start has opened is closed again. The error matches [ErrInvalidConfig] if the settings
 // are invalid, [ErrLogDirLocked] if a log directory is in use, and syscall.EADDRINUSE if a configured port is in use.
@@ -43,7 +43,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, err
 	}
 	s := newSharedServer(resolved)
-	n := &Node{sharedServer: s}
+	n := &Node{shared: s}
 	starting, cancel := s.tasks.CancelOnFailure(ctx)
 	defer cancel()
 	if err := n.start(starting); err != nil {
@@ -63,26 +63,26 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 
 // start starts the parts that the node's roles require. Each part registers its own shutdown with the supervisor.
 func (n *Node) start(ctx context.Context) (err error) {
-	s := n.sharedServer
+	s := n.shared
 	if err := s.start(ctx); err != nil {
 		return err
 	}
 	if s.static.Broker.IsController {
-		n.controllerServer, n.metadataLayer, err = startControllerServer(ctx, s)
+		n.controller, n.meta, err = startControllerServer(ctx, s)
 	} else {
-		n.metadataLayer, err = startObserver(ctx, s)
+		n.meta, err = startObserver(ctx, s)
 	}
 	if err != nil {
 		return err
 	}
-	m := n.metadataLayer
+	m := n.meta
 	components := health.Components{NoControllerReason: m.role.noControllerReason, Stalled: m.role.stalled}
 	if s.static.Broker.IsBroker {
-		if n.brokerServer, err = startBrokerServer(ctx, s, m); err != nil {
+		if n.broker, err = startBrokerServer(ctx, s, m); err != nil {
 			return err
 		}
-		components.Lifecycle = n.brokerServer.lifecycle
-		components.Logs = n.brokerServer.logs
+		components.Lifecycle = n.broker.lifecycle
+		components.Logs = n.broker.logs
 	}
 	s.health.SetRunning(components)
 	return nil
@@ -96,30 +96,30 @@ func (n *Node) start(ctx context.Context) (err error) {
 // also includes [Node.Err]. Later calls wait for the first one and return the same result.
 func (n *Node) Shutdown(ctx context.Context) error {
 	n.shutdown.Do(func() {
-		n.health.SetStopping()
-		n.shutdownErr = n.tasks.Stop(ctx)
+		n.shared.health.SetStopping()
+		n.shutdownErr = n.shared.tasks.Stop(ctx)
 	})
 	return n.shutdownErr
 }
 
 // Done returns a channel that is closed when Shutdown has finished or when a part of the node has failed. After a
 // failure the caller must still call Shutdown.
-func (n *Node) Done() <-chan struct{} { return n.tasks.Done() }
+func (n *Node) Done() <-chan struct{} { return n.shared.tasks.Done() }
 
 // Err returns the failure that has closed the Done channel. It returns nil while the node runs, and after the Shutdown
 // of a node that has not failed.
-func (n *Node) Err() error { return n.tasks.Err() }
+func (n *Node) Err() error { return n.shared.tasks.Err() }
 
 // ClusterID returns the ID of the cluster.
-func (n *Node) ClusterID() string { return n.dirs.ClusterID }
+func (n *Node) ClusterID() string { return n.shared.dirs.ClusterID }
 
 // Addr returns the local address of the listener with the given name, such as "PLAINTEXT". It returns nil if the node
 // has no such listener.
-func (n *Node) Addr(name string) net.Addr { return n.listeners.Addr(name) }
+func (n *Node) Addr(name string) net.Addr { return n.shared.listeners.Addr(name) }
 
 // HTTPAddr returns the local address of moldau.http.listener. It returns nil if that setting is empty, or if the setting
 // has its default value and the port was in use.
-func (n *Node) HTTPAddr() net.Addr { return n.gateway.Addr() }
+func (n *Node) HTTPAddr() net.Addr { return n.shared.gateway.Addr() }
 
 // Handler returns the handler of moldau.http.listener, for a program that has its own HTTP server. It serves:
 //
@@ -128,4 +128,4 @@ func (n *Node) HTTPAddr() net.Addr { return n.gateway.Addr() }
 //   - /readyz, which responds with 200 while clients may be sent to the node, and with 503 otherwise
 //   - /metrics, in the text format of Prometheus
 //   - /debug/pprof/, if moldau.http.pprof is set
-func (n *Node) Handler() http.Handler { return n.gateway.Handler() }
+func (n *Node) Handler() http.Handler { return n.shared.gateway.Handler() }

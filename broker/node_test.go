@@ -403,11 +403,11 @@ func TestLeaderRecoversAfterACrash(t *testing.T) {
 	checkDense(t, "t", crashed.consume("t", 30), 30)
 	deadline := time.Now().Add(20 * time.Second)
 	for p := range int32(3) {
-		for crashed.replicas.Image().Topic("t").Partition(p).LeaderRecoveryState != metadata.LeaderRecovered {
+		for crashed.broker.replicas.Image().Topic("t").Partition(p).LeaderRecoveryState != metadata.LeaderRecovered {
 			if time.Now().After(deadline) {
 				t.Fatalf("partition %d is still recovering", p)
 			}
-			if err := crashed.metadata.WaitOffset(t.Context(), crashed.metadata.PublishedOffset()+1); err != nil {
+			if err := crashed.meta.metadata.WaitOffset(t.Context(), crashed.meta.metadata.PublishedOffset()+1); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -434,18 +434,18 @@ func TestControllerLearnsWhichDirectoryAPartitionIsIn(t *testing.T) {
 	used := map[kafka.UUID]int{}
 	for p := range int32(4) {
 		tp := kafka.TopicPartition{Topic: "t", Partition: p}
-		log, ok := n.logs.Log(tp)
+		log, ok := n.broker.logs.Log(tp)
 		if !ok {
 			t.Fatalf("no log of %v", tp)
 		}
 		for {
-			dir, _ := n.replicas.Image().Partition(tp).Directory(n.nodeID())
+			dir, _ := n.broker.replicas.Image().Partition(tp).Directory(n.shared.nodeID())
 			if dir == log.DirectoryID() {
 				used[dir]++
 				break
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-			err := n.metadata.WaitOffset(ctx, n.metadata.PublishedOffset()+1)
+			err := n.meta.metadata.WaitOffset(ctx, n.meta.metadata.PublishedOffset()+1)
 			cancel()
 			if err != nil {
 				t.Fatalf("%v is in %v, but the metadata has %v: %v", tp, log.DirectoryID(), dir, err)

@@ -15,12 +15,12 @@ import (
 func TestPeerConnectionsCheckNodeAndClusterID(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
-	id := n.nodeID()
+	id := n.shared.nodeID()
 	var address string
 	for ok := false; !ok; { // The controller registers asynchronously during the start.
-		seen := n.metadata.PublishedOffset()
-		if address, ok = n.controllerAddress(id); !ok {
-			if err := n.metadata.WaitOffset(t.Context(), seen+1); err != nil {
+		seen := n.meta.metadata.PublishedOffset()
+		if address, ok = n.controller.controllerAddress(id); !ok {
+			if err := n.meta.metadata.WaitOffset(t.Context(), seen+1); err != nil {
 				t.Fatal(err)
 			}
 		}

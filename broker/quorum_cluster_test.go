@@ -33,22 +33,22 @@ func TestNewControllerIsObserverUntilAdded(t *testing.T) {
 	}
 	var follower quorum.Voter
 	eventually(t, "the observer has caught up", func() bool {
-		s, _ := c.nodes[0].quorum.Status(t.Context())
+		s, _ := c.nodes[0].controller.quorum.Status(t.Context())
 		if len(s.Observers) != 1 {
 			return false
 		}
 		follower = s.Observers[0].Voter
 		return !s.Observers[0].LastCaughtUp.IsZero()
 	})
-	if follower.ID != 2 || follower.DirectoryID != c.nodes[1].dirs.MetadataDirID() {
+	if follower.ID != 2 || follower.DirectoryID != c.nodes[1].shared.dirs.MetadataDirID() {
 		t.Fatalf("the observer is %+v", follower)
 	}
-	follower.Endpoints, follower.MaxKRaftVersion = c.nodes[1].member.Endpoints, 1
-	if err := c.nodes[0].quorum.AddVoter(t.Context(), follower); err != nil && !errors.Is(err, kerr.NotController) { // Adding the second voter may cause a new election.
+	follower.Endpoints, follower.MaxKRaftVersion = c.nodes[1].controller.member.Endpoints, 1
+	if err := c.nodes[0].controller.quorum.AddVoter(t.Context(), follower); err != nil && !errors.Is(err, kerr.NotController) { // Adding the second voter may cause a new election.
 		t.Fatal(err)
 	}
 	eventually(t, "both voters have caught up", func() bool {
-		s, _ := c.nodes[c.active()].quorum.Status(t.Context())
+		s, _ := c.nodes[c.active()].controller.quorum.Status(t.Context())
 		return len(s.Observers) == 0 && len(s.Voters) == 2 && !s.Voters[0].LastCaughtUp.IsZero() && !s.Voters[1].LastCaughtUp.IsZero()
 	})
 }
@@ -73,21 +73,21 @@ func TestBrokerWithStaleMetadataIsFenced(t *testing.T) {
 			c.start(2)
 			n := c.nodes[2]
 			fenced := func() bool {
-				b := c.nodes[0].metadata.Image().Broker(3)
+				b := c.nodes[0].meta.metadata.Image().Broker(3)
 				return b == nil || b.Fenced
 			}
 			responds := func() bool {
-				_, err := peer.DoOnce(t.Context(), n.controllerPeers(nil), c.addresses[2], kmsg.NewPtrMetadataRequest())
+				_, err := peer.DoOnce(t.Context(), n.shared.controllerPeers(nil), c.addresses[2], kmsg.NewPtrMetadataRequest())
 				return err == nil
 			}
 			eventually(t, "the broker is unfenced", func() bool { return !fenced() })
-			disk.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write}, Path: n.static.Broker.MetadataDir + "/__cluster_metadata-0/*.log", Err: syscall.ENOSPC})
-			eventually(t, "the broker is fenced and stops responding", func() bool { return n.lifecycle.Stale() && fenced() && !responds() })
-			if r := n.health.Readiness(); r.OK || !strings.Contains(fmt.Sprint(r), "cannot keep up with") {
+			disk.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write}, Path: n.shared.static.Broker.MetadataDir + "/__cluster_metadata-0/*.log", Err: syscall.ENOSPC})
+			eventually(t, "the broker is fenced and stops responding", func() bool { return n.broker.lifecycle.Stale() && fenced() && !responds() })
+			if r := n.shared.health.Readiness(); r.OK || !strings.Contains(fmt.Sprint(r), "cannot keep up with") {
 				t.Errorf("unexpected readiness report: %v", r)
 			}
 			disk.Clear()
-			eventually(t, "the broker has recovered", func() bool { return !fenced() && n.health.Readiness().OK && responds() })
+			eventually(t, "the broker has recovered", func() bool { return !fenced() && n.shared.health.Readiness().OK && responds() })
 		})
 	}
 }
@@ -99,7 +99,7 @@ func TestNodeWithoutMajorityReportsUnavailableVoters(t *testing.T) {
 	c.nodes[1].abandon()
 	c.nodes[1] = nil
 	reports := func(text string) func() bool {
-		return func() bool { return strings.Contains(fmt.Sprint(c.nodes[0].health.Readiness()), text) }
+		return func() bool { return strings.Contains(fmt.Sprint(c.nodes[0].shared.health.Readiness()), text) }
 	}
 	eventually(t, "the readiness report names the missing voter", reports("this node; 2@127.0.0.1:"))
 

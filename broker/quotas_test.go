@@ -128,7 +128,7 @@ func TestRequestQuotaExemptsInterBrokerRequests(t *testing.T) {
 		"impostor":    {"alice", kmsg.NewPtrWriteTxnMarkersRequest(), true},
 	} {
 		_, err := n.client(loginAs(test.user), kgo.ClientID(id)).SeedBrokers()[0].Request(t.Context(), test.req)
-		accounts, _ := n.quotas.Usage(quota.Request)
+		accounts, _ := n.meta.quotas.Usage(quota.Request)
 		if err != nil || slices.ContainsFunc(accounts, func(u quota.Usage) bool { return u.ClientID == id }) != test.counts {
 			t.Errorf("%s: %v, %+v", id, err, accounts)
 		}
@@ -141,17 +141,17 @@ func TestMutationQuotaAppliesOnEveryBroker(t *testing.T) {
 	c.start(0, 1, 2)
 	setDefaultQuota(t, kadm.NewClient(c.client()), "user", "controller_mutation_rate", 0.0001)
 	for _, n := range c.nodes {
-		eventually(t, "the node has applied the quota", func() bool { return n.quotas.Has(quota.Mutation) })
+		eventually(t, "the node has applied the quota", func() bool { return n.meta.quotas.Has(quota.Mutation) })
 	}
 	for _, n := range c.nodes {
 		// The first topic exhausts the token bucket, unless an earlier request already has.
 		req := kmsg.NewPtrCreateTopicsRequest()
 		req.ValidateOnly, req.Topics = true, []kmsg.CreateTopicsRequestTopic{{Topic: "a", NumPartitions: 2, ReplicationFactor: 1}, {Topic: "b", NumPartitions: 1, ReplicationFactor: 1}}
 		if resp := requestOnNewConn[*kmsg.CreateTopicsResponse](n, req, 7); resp.Topics[1].ErrorCode != kerr.ThrottlingQuotaExceeded.Code || resp.ThrottleMillis == 0 {
-			t.Errorf("node %d: %+v", n.nodeID(), resp)
+			t.Errorf("node %d: %+v", n.shared.nodeID(), resp)
 		}
 		if resp := requestOnNewConn[*kmsg.CreateTopicsResponse](n, req, 4); resp.Topics[1].ErrorCode != 0 || resp.ThrottleMillis == 0 {
-			t.Errorf("node %d, an old client: %+v", n.nodeID(), resp)
+			t.Errorf("node %d, an old client: %+v", n.shared.nodeID(), resp)
 		}
 	}
 }

@@ -29,7 +29,7 @@ func TestConsumerFetchesFromFollowerInItsRack(t *testing.T) {
 	producer := c.client(kgo.DefaultProduceTopic("events"))
 	consumer := c.client(kgo.ConsumeTopics("events"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.Rack(fmt.Sprint("rack-", near+1)),
 		kgo.MetadataMinAge(100*time.Millisecond), kgo.RecheckPreferredReplicaInterval(time.Second))
-	bytesOut := func(index int) int64 { return c.nodes[index].replicas.StatsFor("events").BytesOut.Load() }
+	bytesOut := func(index int) int64 { return c.nodes[index].broker.replicas.StatsFor("events").BytesOut.Load() }
 	consume := func() {
 		t.Helper()
 		for i := range 10 {
@@ -46,7 +46,7 @@ func TestConsumerFetchesFromFollowerInItsRack(t *testing.T) {
 		}
 	}
 	eventually(t, "the ISR is complete", func() bool {
-		return len(c.nodes[leader].metadata.Image().Partition(kafka.TopicPartition{Topic: "events"}).ISR) == 3
+		return len(c.nodes[leader].meta.metadata.Image().Partition(kafka.TopicPartition{Topic: "events"}).ISR) == 3
 	})
 	consume()
 	consume()

@@ -61,7 +61,7 @@ func TestLeaderFailureLosesNoAcknowledgedRecord(t *testing.T) {
 		return next >= 0 && next != leader
 	})
 	c.start(leader)
-	eventually(t, "the old leader is back in the ISR", func() bool { return len(c.nodes[leader].metadata.Image().Partition(eventsPartition).ISR) == 3 })
+	eventually(t, "the old leader is back in the ISR", func() bool { return len(c.nodes[leader].meta.metadata.Image().Partition(eventsPartition).ISR) == 3 })
 	more()
 	cancel()
 	producing.Wait()
@@ -81,7 +81,7 @@ func TestLeaderFailureLosesNoAcknowledgedRecord(t *testing.T) {
 	eventually(t, "all replicas have the same end offset", func() bool {
 		ends := map[int64]bool{}
 		for _, n := range c.nodes {
-			if log, ok := n.logs.Log(eventsPartition); ok {
+			if log, ok := n.broker.logs.Log(eventsPartition); ok {
 				ends[int64(log.LogEndOffset())], ends[int64(log.HighWatermark())] = true, true
 			}
 		}

@@ -102,7 +102,7 @@ func TestCredentialChangesApplyAcrossCluster(t *testing.T) {
 	t.Run("an address token is valid for one principal until it expires", func(t *testing.T) {
 		ctx, expire := context.WithCancel(t.Context())
 		defer expire()
-		token := c.nodes[0].gateway.IssueAddressToken(ctx, "User:alice", netip.MustParseAddr("10.1.2.3"))
+		token := c.nodes[0].shared.gateway.IssueAddressToken(ctx, "User:alice", netip.MustParseAddr("10.1.2.3"))
 		greeting := &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: service.Software, ClientSoftwareVersion: token}
 		works := func(n *testNode, user string, afterLogin bool) bool {
 			roundTrip := roundTripperOn(n.dial("PLAINTEXT"))
@@ -122,7 +122,7 @@ func TestCredentialChangesApplyAcrossCluster(t *testing.T) {
 		for _, n := range c.nodes {
 			for _, afterLogin := range []bool{false, true} {
 				if alice, bob := works(n, "alice", afterLogin), works(n, "bob", afterLogin); !alice || bob {
-					t.Errorf("node %d, after login %v: alice %v, bob %v", n.nodeID(), afterLogin, alice, bob)
+					t.Errorf("node %d, after login %v: alice %v, bob %v", n.shared.nodeID(), afterLogin, alice, bob)
 				}
 			}
 		}
@@ -132,7 +132,7 @@ func TestCredentialChangesApplyAcrossCluster(t *testing.T) {
 
 	t.Run("a deletion ends a long poll at another broker", func(t *testing.T) {
 		leader := c.nodes[0]
-		if leader.metadata.Image().Topic("t").Partition(0).Leader != leader.nodeID() {
+		if leader.meta.metadata.Image().Topic("t").Partition(0).Leader != leader.shared.nodeID() {
 			leader = remote
 		}
 		polling, idle := roundTripperOn(leader.dial("PLAINTEXT")), roundTripperOn(remote.dial("PLAINTEXT"))
@@ -165,7 +165,7 @@ func TestCredentialChangesApplyAcrossCluster(t *testing.T) {
 		_, err := sasl.Login(t.Context(), scramAs("bob"), "", func(req kmsg.Request) (kmsg.Response, error) {
 			if messages++; messages == 3 { // This is the second SCRAM message, with the proof.
 				deleteUser(t, admin, "bob")
-				eventually(t, "the broker has applied the deletion", func() bool { return remote.metadata.Image().ScramCredential(int8(kadm.ScramSha512), "bob") == nil })
+				eventually(t, "the broker has applied the deletion", func() bool { return remote.meta.metadata.Image().ScramCredential(int8(kadm.ScramSha512), "bob") == nil })
 			}
 			return roundTrip(req)
 		})
@@ -177,7 +177,7 @@ func TestCredentialChangesApplyAcrossCluster(t *testing.T) {
 	t.Run("replication survives a change of the nodes' password", func(t *testing.T) {
 		setPassword(t, admin, "node", "new")
 		for _, n := range c.nodes {
-			eventually(t, "the node has applied the new password", func() bool { return n.metadata.PublishedOffset() >= c.nodes[0].metadata.Image().Offset() })
+			eventually(t, "the node has applied the new password", func() bool { return n.meta.metadata.PublishedOffset() >= c.nodes[0].meta.metadata.Image().Offset() })
 		}
 		replicate(t)
 		setPassword(t, admin, "node", "secret")
@@ -201,7 +201,7 @@ func TestRemovingACAClosesItsConnections(t *testing.T) {
 	}
 	change := []kadm.AlterConfig{{Name: "listener.name.plaintext.ssl.truststore.location", Value: &kept.trust}}
 	admin := kadm.NewClient(n.client(kgo.DialTLSConfig(alice)))
-	results, err := admin.AlterBrokerConfigs(t.Context(), change, int32(n.nodeID()))
+	results, err := admin.AlterBrokerConfigs(t.Context(), change, int32(n.shared.nodeID()))
 	if err != nil || results[0].Err != nil {
 		t.Fatal(results, err)
 	}

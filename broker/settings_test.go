@@ -50,11 +50,11 @@ func TestEachBrokerOfAClusterHasItsOwnConfigs(t *testing.T) {
 	c := newTestCluster(t, 3, staticVoters)
 	c.start(0, 1, 2)
 	for _, n := range c.nodes {
-		id := int32(n.nodeID())
+		id := int32(n.shared.nodeID())
 		altered, err := n.admin().AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: "leader.replication.throttled.rate", Value: new(fmt.Sprint(id))}}, id)
 		if err != nil || altered[0].Err != nil {
 			t.Fatal(err, altered)
 		}
-		eventually(t, "the broker has applied its configuration", func() bool { return n.settings.Broker().LeaderReplicationThrottledRate == int64(id) })
+		eventually(t, "the broker has applied its configuration", func() bool { return n.shared.settings.Broker().LeaderReplicationThrottledRate == int64(id) })
 	}
 }

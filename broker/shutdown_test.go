@@ -34,7 +34,7 @@ func TestShutdownCompletesBlockedRequests(t *testing.T) {
 			sendRequest[*kmsg.FindCoordinatorResponse](admin, &kmsg.FindCoordinatorRequest{CoordinatorKey: "g"})
 			// FindCoordinator creates __consumer_offsets. JoinGroup would fail instead of blocking until that topic is
 			// loaded.
-			eventually(t, "the group coordinator has loaded", func() bool { return n.groups.DescribeGroups(t.Context(), []string{"g"}, 0)[0].ErrorCode == 0 })
+			eventually(t, "the group coordinator has loaded", func() bool { return n.broker.groups.DescribeGroups(t.Context(), []string{"g"}, 0)[0].ErrorCode == 0 })
 			fetch := fetchRequest("t", 0)
 			fetch.MinBytes, fetch.MaxWaitMillis = 1, 60_000
 			join := kmsg.NewPtrJoinGroupRequest()
@@ -52,8 +52,8 @@ func TestShutdownCompletesBlockedRequests(t *testing.T) {
 				}()
 			}
 			eventually(t, "the fetch and the join are waiting", func() bool {
-				groups := n.groups.DescribeGroups(t.Context(), []string{"g"}, 0)
-				return n.replicas.Waiting()["Fetch"] == 1 && groups[0].State == "PreparingRebalance"
+				groups := n.broker.groups.DescribeGroups(t.Context(), []string{"g"}, 0)
+				return n.broker.replicas.Waiting()["Fetch"] == 1 && groups[0].State == "PreparingRebalance"
 			})
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
@@ -108,13 +108,13 @@ func TestShutdownAcknowledgesAppendedRecords(t *testing.T) {
 	for i := range int32(inFlight) {
 		send(i)
 	}
-	eventually(t, "all produce requests are waiting", func() bool { return n.replicas.Waiting()["Produce"] == inFlight })
+	eventually(t, "all produce requests are waiting", func() bool { return n.broker.replicas.Waiting()["Produce"] == inFlight })
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
 		n.stop()
 	}()
-	eventually(t, "the node has given up leadership", func() bool { return n.replicas.Image().Partition(tp).Leader != n.nodeID() })
+	eventually(t, "the node has given up leadership", func() bool { return n.broker.replicas.Image().Partition(tp).Leader != n.shared.nodeID() })
 	send(inFlight) // Whether the node still reads this request depends on timing.
 	close(held)
 	for i := range int32(inFlight) {

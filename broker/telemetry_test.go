@@ -22,7 +22,7 @@ func (n *testNode) subscribeToClients(op kmsg.IncrementalAlterConfigOp) {
 	if resp, err := req.RequestWith(n.t.Context(), n.client(kgo.DisableClientMetrics())); err != nil || resp.Resources[0].ErrorCode != 0 {
 		n.t.Fatal(resp, err)
 	}
-	if err := n.metadata.WaitPublished(n.t.Context()); err != nil {
+	if err := n.meta.metadata.WaitPublished(n.t.Context()); err != nil {
 		n.t.Fatal(err)
 	}
 }

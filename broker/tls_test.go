@@ -139,7 +139,7 @@ func TestCertificateIsRenewedByDynamicConfiguration(t *testing.T) {
 	before, _ := n.connectTLS(alice)
 	admin := kadm.NewClient(n.client(kgo.DialTLSConfig(alice)))
 	set := func(store string) kadm.AlterConfigsResponse {
-		results, err := admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: "listener.name.plaintext.ssl.keystore.location", Value: &store}}, int32(n.nodeID()))
+		results, err := admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: "listener.name.plaintext.ssl.keystore.location", Value: &store}}, int32(n.shared.nodeID()))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -111,7 +111,7 @@ func FindAdoption(ctx context.Context, fsys vfs.FS, sources config.Sources, logg
 	}
 	if found.MetadataDir != "" {
 		metadataLog := filepath.Join(b.MetadataDir, kafka.ClusterMetadataTopic+"-0")
-		return nil, fmt.Errorf("%s exists and knows the topics: start the node. "+"If it is damaged, and neither 'moldau log repair %s' nor a backup helps, move it out of the log directory first", metadataLog, metadataLog)
+		return nil, fmt.Errorf("%s exists and knows the topics: start the node. If it is damaged, and neither 'moldau log repair %s' nor a backup helps, move it out of the log directory first", metadataLog, metadataLog)
 	}
 	return a, a.collectTopics(ctx, found)
 }

@@ -123,8 +123,7 @@ func (h *Host) Start() {
 	}
 }
 
-// NewClient returns a Kafka client with the credentials of the services themselves. Never use it to act on behalf of a
-// user; use Identity.NewClient for that. The caller must close the client.
+// find returns the service with the given name, or nil if the host has none.
 func (h *Host) find(name Name) *lazyService {
 	for _, s := range h.services {
 		if s.Name == name {
@@ -165,8 +164,8 @@ func (h *Host) Close() {
 // Context returns a context that ends when the host closes.
 func (h *Host) Context() context.Context { return h.ctx }
 
-// NewClient makes a client with the rights of the services themselves, which are not for what
-// users ask. The caller closes it.
+// NewClient returns a Kafka client with the credentials of the services themselves. Never use it to act on behalf of a
+// user; use Identity.NewClient for that. The caller must close the client.
 func (h *Host) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(slices.Concat(clientDefaults(), h.cluster.Own, opts)...)
 }

@@ -33,7 +33,7 @@ func (echoIdentity) Close() {}
 func (echoIdentity) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch id := service.Who(r); {
 	case id == nil:
-		fmt.Fprint(w, "nobody")
+		fmt.Fprint(w, "not logged in")
 	case r.URL.Path == "/wait":
 		service.NewStream(w).Flush()
 		<-r.Context().Done()
@@ -108,7 +108,7 @@ func TestPasswordSessionLoginAndLogout(t *testing.T) {
 	t.Parallel()
 	node, b := startSecured(t, "SASL_SSL", "moldau.http.allowed.origins=*")
 	addAlice(t, node)
-	b.want("GET", node.Console+"/t", "", "nobody")
+	b.want("GET", node.Console+"/t", "", "not logged in")
 	b.want("POST", node.Console+"/t", "", "40101")
 	b.want("GET", node.REST+"/t", "", "40101")
 	b.want("POST", node.Console+"/session", `{"user":"alice","password":"wrong"}`, "40101")
@@ -123,7 +123,7 @@ func TestPasswordSessionLoginAndLogout(t *testing.T) {
 	b.want("GET", node.Console+"/other", "",
 		"moldau acls allow User:alice read --topic other -b "+node.Addr("OUT").String())
 	b.want("DELETE", node.Console+"/session", "", `"principal":""`)
-	b.want("GET", node.Console+"/t", "", "nobody", "Cookie", cookie)
+	b.want("GET", node.Console+"/t", "", "not logged in", "Cookie", cookie)
 }
 
 func TestHTTPCannotBypassRequiredClientCertificates(t *testing.T) {
@@ -157,7 +157,7 @@ func TestStandaloneHostLogsOutDeletedUser(t *testing.T) {
 		t.Fatal(err)
 	}
 	io.Copy(io.Discard, stream.Body)
-	b.want("GET", server.URL+"/hers", "", "nobody")
+	b.want("GET", server.URL+"/hers", "", "not logged in")
 }
 
 func TestOpenIDConnectLoginAndTokenRefresh(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-func TestOneAddressCannotKeepAllAddressTokenChecks(t *testing.T) {
+func TestOneAddressCannotMonopolizeTokenChecks(t *testing.T) {
 	random := strings.Repeat("0", 32)
 	dialing := make(chan struct{}, 2*maxTokenChecks)
 	// Broker 2 never responds. Broker 3 is unknown, so a request to it fails as soon as it has a slot.
@@ -58,8 +58,9 @@ func newGateway(t *testing.T, brokers peer.Options) *Gateway {
 	return g
 }
 
-// Else a stranger's text would reach the services of another broker, with the rights of this one.
-func TestOnlyWhatHasTheFormOfAVoucherIsRelayed(t *testing.T) {
+// Without this check, text from an unauthenticated client would reach the services of another broker with this
+// broker's permissions.
+func TestMalformedAddressTokenIsNotRelayed(t *testing.T) {
 	g := newGateway(t, peer.Options{})
 	mac := strings.Repeat("0", 32)
 	for _, text := range []string{"for-02-" + mac, "for-2-" + mac + " {}", "for-2-" + mac + mac} {

@@ -2,7 +2,7 @@
 // service.
 //
 // The ports open early in the startup, so that /readyz can report its progress. The services start last and stop first,
-// because they are Kafka clients of the broker. The gateway gives them three things that a remote client would not
+// because they are Kafka clients of the broker. The gateway offers them three things that a remote client would not
 // have: the broker's authorizer, a relay to the services of other brokers, and address tokens, which let the brokers
 // see the address of an HTTP user.
 //
