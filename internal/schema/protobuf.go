@@ -230,7 +230,7 @@ func fixMapEntries(m *descriptorpb.DescriptorProto) {
 	}
 }
 
-// renameMapEntries gives map entry messages the names that protoc generates, which the linker requires. For example,
+// renameMapEntries renames map entry messages to the names that protoc generates, which the linker requires. For example,
 // Confluent's Java library writes labelEntry instead of LabelEntry.
 func renameMapEntries(m *descriptorpb.DescriptorProto) {
 	entries := map[string]*descriptorpb.DescriptorProto{}

@@ -79,7 +79,7 @@ func (c *call) authorizeUnnamed(subject catalog.Subject, op kmsg.ACLOperation, d
 	if denied.Status() != http.StatusForbidden {
 		return err
 	}
-	return service.Errorf(denied.Code, "%s is missing the ACL %v on the topic of %s: ask an administrator to grant it",
+	return service.Errorf(denied.Code, "%s does not have the ACL %v on the topic of %s: ask an administrator to grant it",
 		c.identity.Principal, op, description)
 }
 
