@@ -77,7 +77,7 @@ func TestJoiningBrokerNamesMissingACLs(t *testing.T) {
 	const denied = "the controllers deny this node access: it needs the ACL CLUSTER_ACTION on the cluster, and ALTER"
 	j.wantReadinessMessage("formatting the log directories: " + denied)
 	allow(kadm.OpAlter)
-	j.wantReadinessMessage("metadata of the controllers: " + denied)
+	j.wantReadinessMessage("metadata from the controllers: " + denied)
 	allow(kadm.OpClusterAction)
 	if <-j.started; j.err != nil {
 		t.Fatal(j.err)
