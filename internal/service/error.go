@@ -11,15 +11,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/base/httperror"
 )
 
-// Error is an error response in the format of Confluent's APIs. It must not get more fields, because old Confluent
-// clients reject unknown fields.
-type Error struct {
-	// Code is an HTTP status, optionally followed by two more digits, as in 40403.
-	Code    int    `json:"error_code"`
-	Message string `json:"message"`
-}
+// Error is an error response in the format of Confluent's APIs.
+type Error = httperror.Error
 
 var (
 	// ErrLogin is returned for a request without credentials when a login is required.
@@ -37,16 +33,6 @@ func Errorf(code int, format string, args ...any) error {
 	return &Error{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 
-func (e *Error) Error() string { return e.Message }
-
-// Status returns the HTTP status of the error.
-func (e *Error) Status() int {
-	if e.Code >= 10_000 {
-		return e.Code / 100
-	}
-	return e.Code
-}
-
 // AsError converts any error into the form that is sent to clients. Kafka errors get the codes of Confluent's REST
 // proxy.
 func AsError(err error) *Error {
@@ -54,18 +40,18 @@ func AsError(err error) *Error {
 		return e
 	}
 	if busy, ok := errors.AsType[*fair.Error](err); ok {
-		return &Error{http.StatusTooManyRequests, busy.Error()}
+		return &Error{Code: http.StatusTooManyRequests, Message: busy.Error()}
 	}
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return &Error{http.StatusRequestEntityTooLarge, fmt.Sprintf("The request is larger than %d bytes: send a smaller request, or raise moldau.http.max.request.bytes", large.Limit)}
+		return &Error{Code: http.StatusRequestEntityTooLarge, Message: fmt.Sprintf("The request is larger than %d bytes: send a smaller request, or raise moldau.http.max.request.bytes", large.Limit)}
 	}
 	if e, ok := errors.AsType[*kerr.Error](err); ok {
-		return &Error{kafkaCode(e), err.Error()}
+		return &Error{Code: kafkaCode(e), Message: err.Error()}
 	}
 	if _, ok := errors.AsType[net.Error](err); ok || errors.Is(err, context.Canceled) || errors.Is(err, kgo.ErrRecordTimeout) {
-		return &Error{50301, "The cluster does not respond; " + HealthHint + ": " + err.Error()}
+		return &Error{Code: 50301, Message: "The cluster does not respond; " + HealthHint + ": " + err.Error()}
 	}
-	return &Error{http.StatusInternalServerError, err.Error()}
+	return &Error{Code: http.StatusInternalServerError, Message: err.Error()}
 }
 
 func kafkaCode(e *kerr.Error) int {

@@ -2,7 +2,6 @@ package service
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/base/httperror"
 )
 
 // Node holds the functions that a broker offers to the services inside it, beyond the Kafka protocol.
@@ -66,14 +66,7 @@ type Answer struct {
 
 // Decode decodes the JSON body into v. If the status is 400 or higher, it returns an *Error instead.
 func (a *Answer) Decode(v any) error {
-	if a.Status < http.StatusBadRequest {
-		return json.Unmarshal(a.Body, v)
-	}
-	var apiErr Error
-	if json.Unmarshal(a.Body, &apiErr) != nil || apiErr.Status() != a.Status {
-		return Errorf(a.Status, "%s", cmp.Or(apiErr.Message, http.StatusText(a.Status)))
-	}
-	return &apiErr
+	return httperror.DecodeResponse(a.Status, a.Body, v)
 }
 
 // Call sends a request to a service on behalf of id. node is Here or, for a Relayable service, the ID of another

@@ -30,7 +30,7 @@ const (
 )
 
 // Transport sends one request and decodes the JSON response into out. target is the path and query, and body is JSON
-// or nil. If the registry rejects the request, the error must wrap a *service.Error.
+// or nil. If the registry rejects the request, the error must wrap an *httperror.Error.
 type Transport func(ctx context.Context, method, target string, body []byte, out any) error
 
 // Client sends requests to one schema registry. It caches nothing, and returns the errors of its Transport unchanged.

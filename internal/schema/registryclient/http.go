@@ -9,7 +9,7 @@ import (
 	"io"
 	"net/http"
 
-	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/base/httperror"
 )
 
 // DefaultMaxResponseSize is the default of HTTP.MaxResponseSize in bytes. It is enough for any single schema.
@@ -49,5 +49,5 @@ func (h HTTP) Send(ctx context.Context, method, target string, body []byte, out 
 	if int64(len(data)) > limit {
 		return fmt.Errorf("the response of the schema registry is larger than the limit of %d bytes", limit)
 	}
-	return (&service.Answer{Status: resp.StatusCode, Body: data}).Decode(out)
+	return httperror.DecodeResponse(resp.StatusCode, data, out)
 }

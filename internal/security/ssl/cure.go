@@ -8,6 +8,9 @@ import (
 	"strings"
 )
 
+// ErrHandshake is wrapped by the error of a dial that connected but failed the TLS handshake.
+var ErrHandshake = errors.New("SSL handshake")
+
 // Hint says what to change after a handshake has failed with err, on either side of it.
 func Hint(err error) string {
 	if refused, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {

@@ -14,9 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/peer"
-	"moldau.dev/moldau/broker/internal/security/certs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/security/sasl"
+	"moldau.dev/moldau/internal/security/ssl"
 )
 
 // cause is why a request to a controller did not lead to the active controller. If the controllers fail in different
@@ -46,7 +46,7 @@ func causeOf(err error) cause {
 		return causeLogin // Check this before network errors, which may come from a token endpoint or a KDC.
 	case timeout != nil && timeout.Timeout():
 		return causeUnreachable
-	case errors.Is(err, certs.ErrHandshake), network != nil && network.Op == "remote error":
+	case errors.Is(err, ssl.ErrHandshake), network != nil && network.Op == "remote error":
 		return causeTLS // TLS 1.3 rejects a client's certificate only after the handshake, with an alert.
 	case errors.Is(err, errNoLeader):
 		return causeNoLeader

@@ -119,9 +119,6 @@ func (k *Keyring) find(name string) *listener {
 	return nil
 }
 
-// ErrHandshake is in the chain of the error that a Dial returns if it connected but the TLS handshake failed.
-var ErrHandshake = errors.New("SSL handshake")
-
 // Dial is net.Dialer.DialContext.
 type Dial = func(ctx context.Context, network, address string) (net.Conn, error)
 
@@ -162,7 +159,7 @@ func (k *Keyring) dialer(name string, plain Dial, as func(*ssl.Context) *ssl.Con
 			if ctx.Err() == nil {
 				k.logger.Warn("SSL handshake with another node failed", "listener", name, "address", loglimit.Source(address), "error", err, "hint", ssl.Hint(err))
 			}
-			return nil, fmt.Errorf("%w with %s: %w", ErrHandshake, address, err)
+			return nil, fmt.Errorf("%w with %s: %w", ssl.ErrHandshake, address, err)
 		}
 		return abrupt{conn}, nil
 	}
