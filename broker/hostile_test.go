@@ -185,7 +185,7 @@ func TestAnnouncedFrameSizeAllocatesNoMemory(t *testing.T) {
 		conns[i] = n.dial("PLAINTEXT")
 		_, _ = conns[i].Write(append(binary.BigEndian.AppendUint32(nil, 100*mib), frameOf(kmsg.NewPtrMetadataRequest(), 1)[4:]...))
 	}
-	n.createTopic("good", 1, nil) // This round trip gives the node time to read the size prefixes.
+	n.createTopic("good", 1, nil) // The node reads the size prefixes during this round trip.
 	n.produce("good", 0, 100)
 	if top := peak(); top > before+50*mib {
 		t.Errorf("50 announcements of 100 MiB: the heap grew from %d to %d MiB", before/mib, top/mib)

@@ -228,10 +228,10 @@ func TestSASLLoginCannotImpersonateNodePrincipal(t *testing.T) {
 		outcomes map[string]string
 	}{
 		"distinguished names": {"ssl.principal.mapping.rules=DEFAULT", map[string]string{
-			"CN=node": "refused", "CN=peer": "refused", "CN=alice": "accepted", "admin": "accepted", "node": "accepted",
+			"CN=node": "rejected", "CN=peer": "rejected", "CN=alice": "accepted", "admin": "accepted", "node": "accepted",
 		}},
 		"short names":     {"ssl.principal.mapping.rules=RULE:^CN=(.*)$/$1/", map[string]string{"node": "warning"}},
-		"anonymous nodes": {"ssl.client.auth=none", map[string]string{"ANONYMOUS": "refused", "alice": "accepted"}},
+		"anonymous nodes": {"ssl.client.auth=none", map[string]string{"ANONYMOUS": "rejected", "alice": "accepted"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := prepareNodeOn(t, memfs.New(), a.settings(append(oauthSettings, test.setting)...)...)
@@ -243,11 +243,11 @@ func TestSASLLoginCannotImpersonateNodePrincipal(t *testing.T) {
 				_, err := sasl.Login(t.Context(), login, "", roundTrip)
 				got := "accepted"
 				if errors.Is(err, kerr.SaslAuthenticationFailed) && strings.Contains(logged(), "reserved for nodes") {
-					got = "refused"
+					got = "rejected"
 				} else if strings.Contains(logged(), "same principal as a node") {
 					got = "warning"
 				}
-				if got != want || got != "refused" && err != nil {
+				if got != want || got != "rejected" && err != nil {
 					t.Errorf("%s: %s (%v), want %s", subject, got, err, want)
 				}
 			}

@@ -266,7 +266,7 @@ func TestBrokerRestartsAfterFailedSync(t *testing.T) {
 	if err := b.Client(kgo.DefaultProduceTopic("t")).ProduceSync(ctx, kgo.StringRecord("b")).FirstErr(); err == nil {
 		t.Error("a record was acknowledged that was not synced")
 	}
-	b.HealSync()
+	b.RepairSync()
 	b.Restart()
 	produce(t, b, "t", "c")
 	cl := b.Client(kgo.ConsumeTopics("t"))

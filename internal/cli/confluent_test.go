@@ -9,9 +9,11 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/service"
 	"moldau.dev/moldau/internal/service/registry"
@@ -29,7 +31,8 @@ type goldenRecord struct {
 }
 
 // TestConfluentWireFormat checks for every top-level type that REST and the command line write the same bytes as
-// Confluent's serializers, and that they read those bytes as the same document.
+// Confluent's serializers, and that they read those bytes as the same document. The quick tier checks
+// every fifth type.
 func TestConfluentWireFormat(t *testing.T) {
 	t.Parallel()
 	golden, err := os.ReadFile("testdata/confluent/golden.jsonl")
@@ -43,7 +46,11 @@ func TestConfluentWireFormat(t *testing.T) {
 
 	// These slices hold the origin, the expected bytes and the expected document of each produced record.
 	var origins, values, documents []string
-	for line := range bytes.Lines(golden) {
+	every := testtier.Pick(5, 1)
+	for i, line := range slices.Collect(bytes.Lines(golden)) {
+		if i%every != 0 {
+			continue
+		}
 		var g goldenRecord
 		unmarshal(t, line, &g)
 		var registered struct{ ID int32 }
