@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -83,10 +84,16 @@ func runNodeOnce(workloadCtx context.Context, t *testing.T, fsys *faultfs.FS) (h
 // writes in h.
 func (n *testNode) runWorkload(ctx context.Context, h *history) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
-	defer cancel()
 	cl := n.client(kgo.DefaultProduceTopic(crashTopic), kgo.RecordRetries(0), kgo.AllowIdempotentProduceCancellation(),
 		kgo.RequestRetries(1000), kgo.RetryBackoffFn(func(int) time.Duration { return 10 * time.Millisecond }))
-	defer cl.Close()
+	// Close the client when ctx is canceled, because ProduceSync ignores its context while it waits for a producer ID.
+	var closing sync.WaitGroup
+	closing.Go(func() {
+		<-ctx.Done()
+		cl.Close()
+	})
+	defer closing.Wait()
+	defer cancel()
 	admin := kadm.NewClient(cl)
 	created, err := admin.CreateTopic(ctx, crashPartitions, 1, nil, crashTopic)
 	if err != nil {
