@@ -1,12 +1,11 @@
-// Package apachekafka runs Apache Kafka itself for tests: a node on a directory and
-// on free ports of the loopback interface, and its command-line tools.
+// Package apachekafka runs Apache Kafka nodes and command-line tools for tests. The nodes listen on free loopback
+// ports.
 //
-// It needs Java and a directory of Apache Kafka's jars, which the environment
-// variable KAFKA_LIBS names, with those of the tools in its directory tools; the two
-// pom.xml here say which jars, and `make exchange` fetches them. Where they are
-// missing, Find says so, and tests that need them skip themselves.
+// The package needs Java and a directory of Apache Kafka's jars, named by the environment variable KAFKA_LIBS. The jars
+// of the tools are in its subdirectory "tools". The two pom.xml files of this package list the jars, and `make
+// exchange` downloads them. If Java or the jars are missing, Find returns ErrNotInstalled and the calling test skips
+// itself.
 //
-// Every process is bounded: in memory by its JVM flags, in time by the caller's
-// context, and it is ended by its own process id. Nothing here knows Moldau, so
-// the same package serves whatever compares the two.
+// JVM flags limit the memory of each process, and the caller's context limits its run time. Processes are stopped by
+// PID only. The package does not depend on Moldau, so any test that compares the two brokers can use it.
 package apachekafka

@@ -11,31 +11,30 @@ import (
 	"strings"
 )
 
-// dumped are the endings of the files that DumpLogSegments reads.
-var dumped = []string{".log", ".index", ".timeindex", ".txnindex", ".snapshot", ".checkpoint"}
+// dumpExtensions lists the file extensions that DumpLogSegments can read.
+var dumpExtensions = []string{".log", ".index", ".timeindex", ".txnindex", ".snapshot", ".checkpoint"}
 
-// complaints are what DumpLogSegments says of files it does not like. It also ends
-// with an exception.
-var complaints = regexp.MustCompile(`Exception|invalid bytes at the end|Mismatches in|Non-consecutive offsets|Found timestamp mismatch|` +
+// problemPattern matches the messages and exceptions that DumpLogSegments prints for invalid files.
+var problemPattern = regexp.MustCompile(`Exception|invalid bytes at the end|Mismatches in|Non-consecutive offsets|Found timestamp mismatch|` +
 	`Found out of order timestamp|indexed offset is not found|Ignoring unknown file|isvalid: false|isValid: false|[Cc]orrupt|UNKNOWN`)
 
-// filesPerRun bounds the command line, and what one run of the tool prints.
+// filesPerRun limits the length of the command line and the amount of output of one DumpLogSegments run.
 const filesPerRun = 500
 
-// Dump lets DumpLogSegments read every file of a data directory, or of its metadata log, in every way that
-// applies to it. The node must be stopped. It returns how many files it read, and
-// what the tool complains of; topics that are compacted may have gaps.
+// Dump runs DumpLogSegments, with every applicable decoder and check, on all files of a data directory or metadata log
+// directory. The node must be stopped. Dump returns the number of files read and the problems that the tool reported.
+// Offset gaps are allowed in the topics listed in compacted.
 func (i *Install) Dump(ctx context.Context, dir string, compacted ...string) (files int, complaints []string, err error) {
 	data, offsets, metadata, indexes, err := dumpFiles(dir)
 	if err != nil {
 		return 0, nil, fmt.Errorf("list the data directory: %w", err)
 	}
 	if len(metadata) == 0 || len(data) == 0 && filepath.Dir(metadata[0]) != dir {
-		return 0, nil, fmt.Errorf("%s holds no data", dir)
+		return 0, nil, fmt.Errorf("%s contains no data", dir)
 	}
 	for _, pass := range []struct {
 		files []string
-		how   []string
+		flags []string
 	}{
 		{data, []string{"--deep-iteration", "--print-data-log"}},
 		{offsets, []string{"--deep-iteration", "--offsets-decoder"}},
@@ -43,7 +42,7 @@ func (i *Install) Dump(ctx context.Context, dir string, compacted ...string) (fi
 		{indexes, []string{"--index-sanity-check"}},
 	} {
 		for batch := range slices.Chunk(pass.files, filesPerRun) {
-			complaints = append(complaints, i.dump(ctx, batch, compacted, pass.how...)...)
+			complaints = append(complaints, i.dump(ctx, batch, compacted, pass.flags...)...)
 		}
 	}
 	return len(data) + len(offsets) + len(metadata), complaints, nil
@@ -51,14 +50,14 @@ func (i *Install) Dump(ctx context.Context, dir string, compacted ...string) (fi
 
 func dumpFiles(dir string) (data, offsets, metadata, indexes []string, err error) {
 	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		folder := filepath.Base(filepath.Dir(path))
+		parent := filepath.Base(filepath.Dir(path))
 		ext := filepath.Ext(path)
 		switch {
-		case err != nil || d.IsDir() || !slices.Contains(dumped, ext) || !strings.Contains(folder, "-") || strings.HasSuffix(folder, "-delete"):
+		case err != nil || d.IsDir() || !slices.Contains(dumpExtensions, ext) || !strings.Contains(parent, "-") || strings.HasSuffix(parent, "-delete"):
 			return err
-		case strings.HasPrefix(folder, "__cluster_metadata-"):
+		case strings.HasPrefix(parent, "__cluster_metadata-"):
 			metadata = append(metadata, path)
-		case strings.HasPrefix(folder, "__consumer_offsets-"):
+		case strings.HasPrefix(parent, "__consumer_offsets-"):
 			offsets = append(offsets, path)
 		default:
 			data = append(data, path)
@@ -71,31 +70,30 @@ func dumpFiles(dir string) (data, offsets, metadata, indexes []string, err error
 	return data, offsets, metadata, indexes, err
 }
 
-// dump runs the tool once and returns what it complains of.
-func (i *Install) dump(ctx context.Context, files, compacted []string, how ...string) (found []string) {
-	stdout, stderr, err := i.Tool(ctx, DumpLogSegments, append(how, "--files", strings.Join(files, ","))...)
+// dump runs DumpLogSegments once and returns the problems that it reported.
+func (i *Install) dump(ctx context.Context, files, compacted []string, flags ...string) (found []string) {
+	stdout, stderr, err := i.Tool(ctx, DumpLogSegments, append(flags, "--files", strings.Join(files, ","))...)
 	if err != nil {
-		return []string{fmt.Sprintf("dump-log %v: %v", how, err)}
+		return []string{fmt.Sprintf("dump-log %v: %v", flags, err)}
 	}
 	dumping := ""
-	for line := range strings.Lines(complaintsOf(stderr, compacted) + stdout) {
+	for line := range strings.Lines(withoutExpectedGaps(stderr, compacted) + stdout) {
 		if strings.HasPrefix(line, "Dumping ") {
 			dumping = line
 		}
-		if text, _, _ := strings.Cut(line, " payload: "); len(found) < 10 && complaints.MatchString(text) {
-			found = append(found, fmt.Sprintf("dump-log %v: %.500s (%s)", how, strings.TrimSpace(line), strings.TrimSpace(dumping)))
+		if text, _, _ := strings.Cut(line, " payload: "); len(found) < 10 && problemPattern.MatchString(text) {
+			found = append(found, fmt.Sprintf("dump-log %v: %.500s (%s)", flags, strings.TrimSpace(line), strings.TrimSpace(dumping)))
 		}
 	}
 	if n := strings.Count(stdout, "Dumping "); n != len(files) {
-		found = append(found, fmt.Sprintf("dump-log %v read %d of %d files", how, n, len(files)))
+		found = append(found, fmt.Sprintf("dump-log %v read %d of %d files", flags, n, len(files)))
 	}
 	return found
 }
 
-// complaintsOf gives what the tool wrote to stderr without what is no complaint:
-// it calls offsets non-consecutive when a segment does not begin at 0, and when a
-// compacted topic has gaps.
-func complaintsOf(stderr string, compactedTopics []string) string {
+// withoutExpectedGaps removes harmless "Non-consecutive offsets" warnings from the stderr of DumpLogSegments. The tool
+// prints them for every segment that does not start at offset 0, and for the gaps in compacted topics.
+func withoutExpectedGaps(stderr string, compactedTopics []string) string {
 	compactedTopics = append([]string{"__consumer_offsets", "__transaction_state"}, compactedTopics...)
 	var b strings.Builder
 	lines := strings.Split(stderr, "\n")

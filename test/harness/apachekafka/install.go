@@ -16,8 +16,8 @@ import (
 // LibsVariable is the environment variable that names the directory of jars.
 const LibsVariable = "KAFKA_LIBS"
 
-// ErrNotInstalled is what Find's errors wrap: Java or the jars are missing.
-var ErrNotInstalled = errors.New("no Apache Kafka is installed")
+// ErrNotInstalled indicates that Java or Apache Kafka's jars are missing.
+var ErrNotInstalled = errors.New("cannot find Apache Kafka")
 
 // Main classes of Apache Kafka's tools.
 const (
@@ -33,56 +33,55 @@ const (
 	toolsPackage         = "org.apache.kafka.tools."
 )
 
-// toolsFolder is a directory beside the broker's jars with those of the tools, if
-// they are of another release: the jars of two releases do not mix.
-const toolsFolder = "tools"
+// toolsDir is an optional subdirectory of KAFKA_LIBS with the jars of the command-line tools. The tools may come from a
+// different release than the broker, and jars of two releases cannot share a class path.
+const toolsDir = "tools"
 
-// Install is Java and a directory of Apache Kafka's jars.
+// Install holds the paths of the java executable and of Apache Kafka's jars.
 type Install struct {
 	java, libs, tools string
 }
 
-// Find looks for java (JAVA_HOME, then PATH) and for the jars (KAFKA_LIBS). Its
-// errors wrap ErrNotInstalled and say what to do.
+// Find locates java (through JAVA_HOME, then PATH) and Apache Kafka's jars (through KAFKA_LIBS). If either is missing,
+// the error wraps ErrNotInstalled.
 func Find() (*Install, error) {
 	libs := os.Getenv(LibsVariable)
 	if libs == "" {
-		return nil, fmt.Errorf("%w: %s does not name a directory of its jars; `make exchange` fetches them", ErrNotInstalled, LibsVariable)
+		return nil, fmt.Errorf("%w: %s is not set; run `make exchange` to download the jars", ErrNotInstalled, LibsVariable)
 	}
 	libs, err := filepath.Abs(libs)
 	if err != nil {
 		return nil, err
 	}
 	if jars, err := filepath.Glob(filepath.Join(libs, "kafka-server-*.jar")); err != nil || len(jars) == 0 {
-		return nil, fmt.Errorf("%w: %s=%s holds no kafka-server jar", ErrNotInstalled, LibsVariable, libs)
+		return nil, fmt.Errorf("%w: %s=%s contains no kafka-server jar", ErrNotInstalled, LibsVariable, libs)
 	}
 	java := filepath.Join(os.Getenv("JAVA_HOME"), "bin", "java")
 	if os.Getenv("JAVA_HOME") == "" {
 		if java, err = exec.LookPath("java"); err != nil {
-			return nil, fmt.Errorf("%w: there is no java: %w", ErrNotInstalled, err)
+			return nil, fmt.Errorf("%w: java not found: %w", ErrNotInstalled, err)
 		}
 	}
 	i := &Install{java: java, libs: libs, tools: libs}
-	if _, err := os.Stat(filepath.Join(libs, toolsFolder)); err == nil {
-		i.tools = filepath.Join(libs, toolsFolder)
+	if _, err := os.Stat(filepath.Join(libs, toolsDir)); err == nil {
+		i.tools = filepath.Join(libs, toolsDir)
 	}
 	return i, nil
 }
 
-// Version is the release of the broker, as its jar is named.
+// Version returns the broker's release, which it takes from the name of the kafka-server jar.
 func (i *Install) Version() string {
 	jars, err := filepath.Glob(filepath.Join(i.libs, "kafka-server-[0-9]*.jar"))
 	if err != nil || len(jars) == 0 {
-		return "of an unknown release"
+		return "(unknown version)"
 	}
 	return strings.TrimSuffix(strings.TrimPrefix(filepath.Base(jars[0]), "kafka-server-"), ".jar")
 }
 
-// commonFlags keep a JVM small and quick to start: tests are short.
+// commonFlags reduce the memory use and startup time of a JVM, which suits short tests.
 var commonFlags = []string{"-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto", "-Djava.awt.headless=true"}
 
-// StartScriptFlags are the JVM flags of Apache Kafka's own start script, for
-// whoever measures it.
+// StartScriptFlags are the JVM flags that Apache Kafka's start script uses. They are meant for benchmarks.
 var StartScriptFlags = []string{
 	"-Xmx1G", "-Xms1G", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
 	"-XX:+ExplicitGCInvokesConcurrent", "-Djava.awt.headless=true",
@@ -110,8 +109,8 @@ func (i *Install) jvm(ctx context.Context, libs, log4j string, flags []string, c
 	return exec.CommandContext(ctx, i.java, append(all, args...)...)
 }
 
-// Tool runs a command-line tool of Apache Kafka until it ends. The error, if the
-// tool failed, has its output.
+// Tool runs an Apache Kafka command-line tool and waits for it to exit. If the tool fails, the error includes the end
+// of its output.
 func (i *Install) Tool(ctx context.Context, class string, args ...string) (stdout, stderr string, err error) {
 	var out, errs bytes.Buffer
 	cmd := i.command(ctx, "", class, args...)
@@ -122,7 +121,7 @@ func (i *Install) Tool(ctx context.Context, class string, args ...string) (stdou
 	return out.String(), errs.String(), nil
 }
 
-// tail keeps messages readable.
+// tail returns the last 8 KiB of s, to keep error messages readable.
 func tail(s string) string {
 	const limit = 8 << 10
 	if len(s) > limit {

@@ -12,42 +12,42 @@ import (
 	"strings"
 )
 
-// Options describe a node: broker and controller in one, alone in its cluster, unless
-// Controllers or ControllerOnly say otherwise.
+// Options configure a node. By default the node is a combined broker and controller in a single-node cluster.
+// Controllers and ControllerOnly select other roles.
 type Options struct {
 	// LogDirs are the data directories (log.dirs), which must exist; their names
 	// must not hold a comma.
 	LogDirs []string
-	// WorkDir is where the node's settings go; none of LogDirs.
+	// WorkDir is the directory for the node's configuration files. It must not be one of LogDirs.
 	WorkDir string
-	// StaticVoters names the quorum by controller.quorum.voters (kraft.version 0)
-	// instead of by the log (kraft.version 1).
+	// StaticVoters selects a static quorum (controller.quorum.voters, kraft.version 0) instead of a dynamic quorum
+	// (kraft.version 1).
 	StaticVoters bool
-	// Controllers is host:port of another node's controller listener: this one is a broker
-	// only, and joins its cluster.
+	// Controllers is the host:port of another node's controller listener. If it is set, this node is a broker only and
+	// joins the cluster of that controller.
 	Controllers string
-	// ControllerOnly leaves the brokers to others.
+	// ControllerOnly makes the node a controller without the broker role.
 	ControllerOnly bool
-	// Properties are further settings, which go before this package's.
+	// Properties are additional settings. They take precedence over the defaults of this package.
 	Properties map[string]string
 }
 
-// Node is the settings of one node: a server.properties that Apache Kafka
-// starts from, and that anything else which takes such a file can start from too.
+// Node is the configuration of one node. Its server.properties file can start Apache Kafka or any other broker that
+// reads the same format.
 type Node struct {
 	install *Install
 	opts    Options
 	addr    string
-	// controller is host:port of the controller's listener.
+	// controller is the host:port of the controller listener.
 	controller string
 	file       string
 	log4j      string
 }
 
-// NodeID is the node.id of every Node.
+// NodeID is the default node.id of a Node.
 const NodeID = 1
 
-// NewNode writes the settings of a node on free ports. It starts nothing.
+// NewNode picks free ports and writes the node's configuration files. It does not start the node.
 func (i *Install) NewNode(o Options) (*Node, error) {
 	ports, err := freePorts(2)
 	if err != nil {
@@ -99,24 +99,23 @@ logger.config.name=org.apache.kafka.common.config.AbstractConfig
 logger.config.level=WARN
 `
 
-// Addr is host:port of the node's client listener, if it is a broker.
+// Addr returns the host:port of the node's client listener. It is only valid for a broker.
 func (n *Node) Addr() string { return n.addr }
 
-// ControllerAddr is host:port of the node's controller listener.
+// ControllerAddr returns the host:port of the node's controller listener.
 func (n *Node) ControllerAddr() string { return n.controller }
 
-// PropertiesFile is the path of the node's server.properties.
+// PropertiesFile returns the path of the node's server.properties.
 func (n *Node) PropertiesFile() string { return n.file }
 
-// Command returns the command that runs the node as it is run in production: with the
-// JVM flags of Apache Kafka's start script. The caller runs and ends it.
+// Command returns a command that runs the node with the JVM flags of Apache Kafka's start script, as in production. The
+// caller must start and stop the command.
 func (n *Node) Command() *exec.Cmd {
 	return n.install.jvm(context.Background(), n.install.libs, n.log4j, StartScriptFlags, brokerClass, n.file)
 }
 
-// Format makes the node's empty data directory one of that cluster, as kafka-storage
-// does: with the features of a release of Apache Kafka, such as 4.0, or, if
-// release is empty, its newest.
+// Format formats the node's empty data directories for the given cluster with kafka-storage. The feature levels are the
+// defaults of the given Apache Kafka release, such as "4.0", or of the latest release if release is empty.
 func (n *Node) Format(ctx context.Context, clusterID, release string) error {
 	args := []string{"format", "--cluster-id", clusterID, "--config", n.file}
 	if release != "" {
@@ -129,7 +128,7 @@ func (n *Node) Format(ctx context.Context, clusterID, release string) error {
 	return err
 }
 
-// freePorts finds ports of the loopback interface that nobody listens on.
+// freePorts returns n unused TCP ports of the loopback interface.
 func freePorts(n int) ([]int, error) {
 	var ports []int
 	for range n {
@@ -137,7 +136,7 @@ func freePorts(n int) ([]int, error) {
 		if err != nil {
 			return nil, err
 		}
-		defer func() { _ = l.Close() }() // All of them at the end, so that they differ.
+		defer func() { _ = l.Close() }() // Keep all listeners open until the end, so that the ports are distinct.
 		ports = append(ports, l.Addr().(*net.TCPAddr).Port)
 	}
 	return ports, nil

@@ -16,18 +16,18 @@ import (
 type Process struct {
 	cmd    *exec.Cmd
 	cancel context.CancelFunc
-	exited chan struct{} // Closed when the process has ended and err is set.
+	exited chan struct{} // Closed after the process has exited and err is set.
 	err    error
 
 	mu  sync.Mutex // Guards log.
 	log strings.Builder
 }
 
-// readyMark is in the last line that a node logs while it starts.
+// readyMark is part of the last line that a node logs during startup.
 const readyMark = "Kafka Server started"
 
-// Start runs the node until it serves. The caller ends it with Stop or Kill; it
-// does not end with ctx, which bounds only the start.
+// Start starts the node and waits until it is ready. ctx limits only the startup. The caller must end the process with
+// Stop or Kill.
 func (n *Node) Start(ctx context.Context) (*Process, error) {
 	running, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	p := &Process{
@@ -44,28 +44,29 @@ func (n *Node) Start(ctx context.Context) (*Process, error) {
 		return nil, err
 	}
 	ready := make(chan struct{})
-	go p.follow(out, ready)
+	go p.collectOutput(out, ready)
 	select {
 	case <-ready:
 		return p, nil
 	case <-p.exited:
-		return nil, fmt.Errorf("the broker ended while it started: %w\n%s", p.err, tail(p.Output()))
+		return nil, fmt.Errorf("the broker exited during startup: %w\n%s", p.err, tail(p.Output()))
 	case <-ctx.Done():
 		err := ctx.Err()
-		return nil, fmt.Errorf("the broker does not serve: %w\n%s", errors.Join(err, p.Kill()), tail(p.Output()))
+		return nil, fmt.Errorf("the broker did not become ready: %w\n%s", errors.Join(err, p.Kill()), tail(p.Output()))
 	}
 }
 
-// follow collects the process's output until it ends.
-func (p *Process) follow(out io.Reader, ready chan struct{}) {
-	serves := sync.OnceFunc(func() { close(ready) })
+// collectOutput records the output of the process until the process exits. It closes ready when the node logs
+// readyMark.
+func (p *Process) collectOutput(out io.Reader, ready chan struct{}) {
+	markReady := sync.OnceFunc(func() { close(ready) })
 	for lines := bufio.NewReader(out); ; {
 		line, err := lines.ReadString('\n')
 		p.mu.Lock()
 		p.log.WriteString(line)
 		p.mu.Unlock()
 		if strings.Contains(line, readyMark) {
-			serves()
+			markReady()
 		}
 		if err != nil {
 			break
@@ -75,18 +76,17 @@ func (p *Process) follow(out io.Reader, ready chan struct{}) {
 	close(p.exited)
 }
 
-// Output is what the process has logged so far.
+// Output returns everything that the process has logged so far.
 func (p *Process) Output() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.log.String()
 }
 
-// PID is the process's id.
+// PID returns the process ID.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
-// Stop asks the node to shut down cleanly and waits for that. A node that has
-// not ended when ctx does is killed, which is an error.
+// Stop sends SIGTERM and waits for a clean shutdown. If ctx ends first, Stop kills the process and returns an error.
 func (p *Process) Stop(ctx context.Context) error {
 	defer p.cancel()
 	if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
@@ -95,9 +95,9 @@ func (p *Process) Stop(ctx context.Context) error {
 	select {
 	case <-p.exited:
 	case <-ctx.Done():
-		return errors.Join(fmt.Errorf("the broker does not stop: %w\n%s", ctx.Err(), tail(p.Output())), p.Kill())
+		return errors.Join(fmt.Errorf("the broker did not stop: %w\n%s", ctx.Err(), tail(p.Output())), p.Kill())
 	}
-	// A JVM that ends by a signal it has handled reports the signal: 128 + 15.
+	// After a clean shutdown on SIGTERM, the JVM exits with code 128 + 15.
 	exit := (*exec.ExitError)(nil)
 	if errors.As(p.err, &exit) && (exit.ExitCode() == 128+int(syscall.SIGTERM) || exit.ExitCode() == -1) {
 		return nil
@@ -105,7 +105,7 @@ func (p *Process) Stop(ctx context.Context) error {
 	return p.err
 }
 
-// Kill ends the process at once, as kill -9 does. It may be called again.
+// Kill sends SIGKILL and waits for the process to exit. It is idempotent.
 func (p *Process) Kill() error {
 	defer p.cancel()
 	select {
@@ -115,7 +115,7 @@ func (p *Process) Kill() error {
 	}
 	if err := p.cmd.Process.Kill(); err != nil {
 		select {
-		case <-p.exited: // It ended by itself in between.
+		case <-p.exited: // The process exited on its own just before the signal.
 			return nil
 		default:
 			return fmt.Errorf("kill the broker: %w", err)

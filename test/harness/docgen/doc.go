@@ -1,8 +1,7 @@
-// Package docgen keeps the generated pages of docs/ equal to the code they tell of.
+// Package docgen keeps the generated pages in docs/ in sync with the code that they describe.
 //
-// A test next to the code builds the text of a page and hands it to Page, which
-// fails when the page in the tree says something else, and writes it with
-// -update. `make generate` does that for all of them.
+// A test next to the code builds the text of a page and passes it to Page. Page fails the test if the checked-in page
+// differs, or rewrites the page if the -update flag is set. `make generate` updates all pages.
 //
-// It holds no text of its own, and only tests import it.
+// Only tests import this package.
 package docgen

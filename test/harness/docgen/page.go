@@ -9,8 +9,8 @@ import (
 
 var update = flag.Bool("update", false, "write the generated pages of docs/")
 
-// Page compares text with a page of docs/, named by its path below the root of
-// the module, and writes it there with -update.
+// Page fails the test if the named file does not contain exactly text. With -update, it writes text to the file
+// instead. The name is a slash-separated path relative to the module root.
 func Page(t *testing.T, name, text string) {
 	t.Helper()
 	root, err := moduleRoot()
@@ -25,11 +25,11 @@ func Page(t *testing.T, name, text string) {
 		return
 	}
 	if page, err := os.ReadFile(path); err != nil || string(page) != text {
-		t.Errorf("%s is not what the code says (%v): run make generate", name, err)
+		t.Errorf("%s is out of date (%v): run make generate", name, err)
 	}
 }
 
-// moduleRoot looks upwards for go.mod: tests run in the directory of their package.
+// moduleRoot returns the nearest directory at or above the working directory that contains go.mod.
 func moduleRoot() (string, error) {
 	dir, err := filepath.Abs(".")
 	for err == nil {

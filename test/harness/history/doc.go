@@ -1,24 +1,23 @@
-// Package history judges a broker by what its clients were told.
+// Package history checks a broker's correctness against the responses that its clients received.
 //
-// A Ledger keeps what producers were told about each record: every record is
-// made by a Ledger and names its producer and its number, so that any copy of it
-// can be recognised. A Reader goes through partitions and compares what it reads
-// with the Ledger. Commits keeps what groups were told about their offsets, and
-// Deliveries what a group was given to read.
+// A Ledger creates records and tracks their acknowledgements. Each record contains its producer's name and a sequence
+// number, so any copy of it can be identified. A Reader compares the records of a partition with the Ledger. Commits
+// tracks the offset commits of consumer groups, and Deliveries tracks the records delivered to them.
 //
-// What is checked: offsets are dense; every acknowledged record is at the offset
-// that the acknowledgement named; none is there twice; a producer's records are in
-// their order; keys, values and headers are what was sent; committed offsets never
-// go back, and are among those that were sent; a group misses no record.
+// The package checks these properties:
+//   - Offsets are consecutive.
+//   - Every acknowledged record is at its acknowledged offset.
+//   - No record is duplicated, and the records of each producer are in order.
+//   - Keys, values and headers are unchanged.
+//   - Committed offsets never move backwards and never exceed the highest offset that the group sent.
+//   - A group skips no record.
 //
-// A partition may be read by several Readers, again and again. Where retention
-// forgets records, the Ledger may forget them too: a forgetful topic costs memory
-// only for what has not been read yet.
+// Several Readers may read the same partition repeatedly. For an expiring topic, whose records retention may delete,
+// the Ledger keeps only the records that have not been read yet. This bounds its memory use.
 //
-// Transactions is the same for transactional producers, and a Transactor is one.
+// Transactions makes similar checks for transactional producers, and Transactor is such a producer. Table is the model
+// of a compacted topic.
 //
-// Table is the model of a compacted topic.
-//
-// It starts no goroutine. Nothing in Apache Kafka compares:
-// its system tests have a verifiable producer and consumer.
+// The package starts no goroutines. The closest equivalents in Apache Kafka are the verifiable producer and consumer of
+// its system tests.
 package history

@@ -8,60 +8,60 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Ledger is what producers were told. It is safe for concurrent use.
+// Ledger tracks the records that producers sent and the offsets at which they were acknowledged. It is safe for
+// concurrent use.
 type Ledger struct {
 	mu         sync.Mutex
 	next       map[stream]int64
-	partitions map[Partition]*told
-	forgetful  map[string]bool
+	partitions map[Partition]*partitionState
+	expiring   map[string]bool
 	acked      int64
 }
 
-// told is what is known of one partition.
-type told struct {
-	// acked are acknowledged records by their offsets, and offsets the reverse. Of a
-	// forgetful topic they are those that no Reader has come to.
+// partitionState is the Ledger's state for one partition.
+type partitionState struct {
+	// acked maps offsets to acknowledged records, and offsets is the reverse map. For an expiring topic, both hold only
+	// the records that no Reader has reached yet.
 	acked   map[int64]id
 	offsets map[id]int64
-	// read are records of a forgetful topic that were read before their answer came.
+	// read holds the records of an expiring topic that were read before their acknowledgement arrived.
 	read map[id]int64
-	// verified is where the first Reader of a forgetful topic has come to.
+	// verified is the offset up to which the most advanced Reader has read an expiring topic.
 	verified int64
-	// deletedBelow is the highest offset below which records of a forgetful topic
-	// were gone before they were read.
+	// deletedBelow is the offset below which records of an expiring topic may have been deleted before they were read.
 	deletedBelow int64
-	// ackedEnd is the end of what was acknowledged.
+	// ackedEnd is the highest acknowledged offset plus 1.
 	ackedEnd int64
 }
 
-// NewLedger returns an empty Ledger. Of forgetful topics, whose records may go by
-// retention, it remembers only what has not been read.
-func NewLedger(forgetful ...string) *Ledger {
-	l := &Ledger{next: map[stream]int64{}, partitions: map[Partition]*told{}, forgetful: map[string]bool{}}
-	for _, topic := range forgetful {
-		l.forgetful[topic] = true
+// NewLedger returns an empty Ledger. The arguments name the expiring topics, whose records retention may delete. For
+// these topics the Ledger keeps only the records that have not been read yet.
+func NewLedger(expiring ...string) *Ledger {
+	l := &Ledger{next: map[stream]int64{}, partitions: map[Partition]*partitionState{}, expiring: map[string]bool{}}
+	for _, topic := range expiring {
+		l.expiring[topic] = true
 	}
 	return l
 }
 
-func (l *Ledger) told(p Partition) *told {
+func (l *Ledger) state(p Partition) *partitionState {
 	t := l.partitions[p]
 	if t == nil {
-		t = &told{acked: map[int64]id{}, offsets: map[id]int64{}, read: map[id]int64{}}
+		t = &partitionState{acked: map[int64]id{}, offsets: map[id]int64{}, read: map[id]int64{}}
 		l.partitions[p] = t
 	}
 	return t
 }
 
-// Attempt is a record whose answer is awaited.
+// Attempt is a record that has not been acknowledged yet.
 type Attempt struct {
 	Record *kgo.Record
 	id     id
 }
 
-// Attempt makes the producer's next record for a partition, of about that many
-// bytes. Each producer of a Ledger needs its own name without spaces, and has to
-// send its records of a partition in this order.
+// Attempt creates the producer's next record for a partition, with a value of about size bytes. Producer names must be
+// unique within a Ledger and must not contain spaces. A producer must send the records of a partition in the order in
+// which it created them.
 func (l *Ledger) Attempt(producer string, p Partition, size int) Attempt {
 	l.mu.Lock()
 	s := stream{producer, p}
@@ -71,18 +71,18 @@ func (l *Ledger) Attempt(producer string, p Partition, size int) Attempt {
 	return Attempt{Record: i.record(size), id: i}
 }
 
-// Acked notes that a record was acknowledged with that offset. The error is one
-// of the broker's: it is not what was read there, or the offset was given twice.
+// Acked records that a record was acknowledged with the given offset. An error indicates a broker bug: the offset
+// contradicts an earlier read, or it was acknowledged for two records.
 func (l *Ledger) Acked(a Attempt, offset int64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.acked++
-	t := l.told(a.id.Partition)
+	t := l.state(a.id.Partition)
 	t.ackedEnd = max(t.ackedEnd, offset+1)
 	if at, done := t.read[a.id]; done {
 		delete(t.read, a.id)
 		if at != offset {
-			return fmt.Errorf("%v is acknowledged with offset %d, and was read at %d", a.id, offset, at)
+			return fmt.Errorf("%v was acknowledged with offset %d, but was read at %d", a.id, offset, at)
 		}
 		return nil
 	}
@@ -90,24 +90,23 @@ func (l *Ledger) Acked(a Attempt, offset int64) error {
 		return nil
 	}
 	if offset < t.verified {
-		return fmt.Errorf("%v is acknowledged with offset %d, where something else was read", a.id, offset)
+		return fmt.Errorf("%v was acknowledged with offset %d, where a different record was read", a.id, offset)
 	}
 	if other, taken := t.acked[offset]; taken {
-		return fmt.Errorf("%v and %v are both acknowledged with offset %d", other, a.id, offset)
+		return fmt.Errorf("%v and %v were both acknowledged with offset %d", other, a.id, offset)
 	}
 	t.acked[offset], t.offsets[a.id] = a.id, offset
 	return nil
 }
 
-// Failed notes that a record was not acknowledged, and never will be: it may be
-// there or not.
+// Failed records that a record will never be acknowledged. The record may or may not be in the log.
 func (l *Ledger) Failed(a Attempt) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.told(a.id.Partition).read, a.id)
+	delete(l.state(a.id.Partition).read, a.id)
 }
 
-// Forget drops what is known of a topic that is deleted.
+// Forget discards the state of a deleted topic.
 func (l *Ledger) Forget(topic string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -123,22 +122,22 @@ func (l *Ledger) Forget(topic string) {
 	}
 }
 
-// AckedRecords counts the records that were acknowledged.
+// AckedRecords returns the number of acknowledged records.
 func (l *Ledger) AckedRecords() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.acked
 }
 
-// Snapshot returns what was acknowledged up to now, for a comparison with the
-// state of this moment.
+// Snapshot returns a new Ledger with the records acknowledged so far. Use it to check a copy of the broker's state
+// taken at the same moment.
 func (l *Ledger) Snapshot() *Ledger {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := NewLedger()
 	s.acked = l.acked
 	for p, t := range l.partitions {
-		c := s.told(p)
+		c := s.state(p)
 		c.ackedEnd, c.verified = t.ackedEnd, t.verified
 		for offset, i := range t.acked {
 			c.acked[offset], c.offsets[i] = i, offset
@@ -147,9 +146,8 @@ func (l *Ledger) Snapshot() *Ledger {
 	return s
 }
 
-// lost returns an error if an acknowledged record has an offset in [from, to).
-// Callers hold the lock.
-func (t *told) lost(from, to int64) error {
+// lost returns an error if an acknowledged record has an offset in [from, to). The caller must hold the Ledger's lock.
+func (t *partitionState) lost(from, to int64) error {
 	var offsets []int64
 	for offset := range t.acked {
 		if offset >= from && offset < to {

@@ -9,7 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Steady is a producer that writes to one partition of a topic after the other, and must meet no error.
+// Steady configures a producer that writes one record per Interval to the partitions of a topic in round-robin order.
+// Every error is passed to Fail.
 type Steady struct {
 	Name, Topic string
 	Partitions  int32
@@ -17,7 +18,7 @@ type Steady struct {
 	Fail        func(error)
 }
 
-// Produce writes until ctx ends. The client partitions manually; the caller flushes it.
+// Produce writes records until ctx ends. The client must use the manual partitioner, and the caller must flush it.
 func (l *Ledger) Produce(ctx context.Context, cl *kgo.Client, s Steady) {
 	ticker := time.NewTicker(s.Interval)
 	defer ticker.Stop()
@@ -39,8 +40,8 @@ func (l *Ledger) Produce(ctx context.Context, cl *kgo.Client, s Steady) {
 	}
 }
 
-// ReadAll has a client that consumes nothing yet read every partition from its start, and wants
-// exactly what was acknowledged.
+// ReadAll reads every partition from offset 0 and checks that the partitions contain exactly the acknowledged records.
+// The client must not be consuming any partition yet.
 func (l *Ledger) ReadAll(ctx context.Context, cl *kgo.Client) (err error) {
 	reader, ends := l.Reader(), l.Partitions()
 	for p := range ends {
@@ -49,7 +50,7 @@ func (l *Ledger) ReadAll(ctx context.Context, cl *kgo.Client) (err error) {
 	for len(ends) > 0 {
 		fetches := cl.PollFetches(ctx)
 		if ctx.Err() != nil {
-			return fmt.Errorf("%d records were read, and not yet all of %v", reader.Records, ends)
+			return fmt.Errorf("read %d records, but did not reach the end offsets %v", reader.Records, ends)
 		}
 		for _, r := range fetches.Records() {
 			if err := reader.Read(r); err != nil {
@@ -64,7 +65,7 @@ func (l *Ledger) ReadAll(ctx context.Context, cl *kgo.Client) (err error) {
 		err = errors.Join(err, reader.AtEnd(p))
 	}
 	if acked := l.AckedRecords(); reader.Records != acked {
-		err = errors.Join(err, fmt.Errorf("%d records are there, and %d were acknowledged", reader.Records, acked))
+		err = errors.Join(err, fmt.Errorf("read %d records, but %d were acknowledged", reader.Records, acked))
 	}
 	return err
 }

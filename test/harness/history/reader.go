@@ -7,26 +7,27 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Reader goes through partitions and compares what is there with a Ledger. It is
-// not safe for concurrent use; the Ledger is.
+// Reader compares the records of partitions with a Ledger. Unlike the Ledger, it is not safe for concurrent use.
 type Reader struct {
 	ledger *Ledger
-	// next is the offset that has to come, last the newest record of each stream.
+	// next is the next expected offset of each partition. last is the number of the latest record read from each
+	// producer.
 	next map[Partition]int64
 	last map[Partition]map[string]int64
-	// Records counts what was read.
+	// Records is the number of records read.
 	Records int64
 }
 
-// Reader returns one that starts at offset 0 of every partition.
+// Reader returns a Reader that starts at offset 0 of every partition.
 func (l *Ledger) Reader() *Reader {
 	return &Reader{ledger: l, next: map[Partition]int64{}, last: map[Partition]map[string]int64{}}
 }
 
-// Next returns the offset that has to come next.
+// Next returns the next expected offset of a partition.
 func (r *Reader) Next(p Partition) int64 { return r.next[p] }
 
-// Read compares the next record of a partition, and goes on after it in any case.
+// Read checks the next record of a partition against the Ledger. It advances past the record even if it returns an
+// error.
 func (r *Reader) Read(record *kgo.Record) error {
 	p := Partition{record.Topic, record.Partition}
 	next := r.next[p]
@@ -46,28 +47,28 @@ func (r *Reader) Read(record *kgo.Record) error {
 	case known && last == i.number:
 		return fmt.Errorf("%v: offset %d holds %v a second time", p, record.Offset, i)
 	case known && last > i.number:
-		return fmt.Errorf("%v: offset %d holds %v after record %d: it is there twice, or out of order", p, record.Offset, i, last)
+		return fmt.Errorf("%v: offset %d holds %v after record %d: it was written twice or out of order", p, record.Offset, i, last)
 	}
 	r.last[p][i.producer] = i.number
 	return r.ledger.read(i, record.Offset)
 }
 
-// read notes that a record was read at an offset.
+// read checks a record that was read at offset against the acknowledgements, and marks it as read.
 func (l *Ledger) read(i id, offset int64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	t := l.told(i.Partition)
+	t := l.state(i.Partition)
 	if at, acked := t.offsets[i]; acked && at != offset {
-		return fmt.Errorf("%v was acknowledged with offset %d, and is at %d", i, at, offset)
+		return fmt.Errorf("%v was acknowledged with offset %d, but is at %d", i, at, offset)
 	}
 	if other, acked := t.acked[offset]; acked && other != i {
-		return fmt.Errorf("%v was acknowledged with offset %d, where %v is", other, offset, i)
+		return fmt.Errorf("%v was acknowledged with offset %d, but that offset holds %v", other, offset, i)
 	}
-	if !l.forgetful[i.Topic] || offset < t.verified {
+	if !l.expiring[i.Topic] || offset < t.verified {
 		return nil
 	}
 	if _, acked := t.acked[offset]; !acked {
-		t.read[i] = offset // Its answer is on its way, or never comes.
+		t.read[i] = offset // The acknowledgement is still in flight, or it will never arrive.
 	}
 	delete(t.acked, offset)
 	delete(t.offsets, i)
@@ -75,20 +76,20 @@ func (l *Ledger) read(i id, offset int64) error {
 	return nil
 }
 
-// Jump goes on at an offset, because what is before was deleted. Unless that is
-// so for all records below allowed, acknowledged ones among them are lost.
+// Jump advances to offset to because the broker has deleted the earlier records. Deletion is legitimate only below the
+// offset allowed. Jump returns an error if it skips an acknowledged record at or above that offset.
 func (r *Reader) Jump(p Partition, to, allowed int64) error {
 	from := r.next[p]
 	r.next[p] = to
 	l := r.ledger
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	t := l.told(p)
+	t := l.state(p)
 	if to < from {
 		return fmt.Errorf("%v: offset %d follows %d", p, to, from-1)
 	}
 	lost := t.lost(max(from, allowed), to)
-	if l.forgetful[p.Topic] {
+	if l.expiring[p.Topic] {
 		for offset, i := range t.acked {
 			if offset < to {
 				delete(t.acked, offset)
@@ -103,18 +104,17 @@ func (r *Reader) Jump(p Partition, to, allowed int64) error {
 	return nil
 }
 
-// AtEnd compares the end of a partition with what was acknowledged: nothing may
-// be missing.
+// AtEnd must be called at the end of a partition. It returns an error if an acknowledged record has not been read.
 func (r *Reader) AtEnd(p Partition) error {
 	r.ledger.mu.Lock()
 	defer r.ledger.mu.Unlock()
-	if err := r.ledger.told(p).lost(r.next[p], math.MaxInt64); err != nil {
+	if err := r.ledger.state(p).lost(r.next[p], math.MaxInt64); err != nil {
 		return fmt.Errorf("%v ends at offset %d: %w", p, r.next[p], err)
 	}
 	return nil
 }
 
-// Partitions returns the partitions with acknowledged records, and the end of those.
+// Partitions returns the highest acknowledged offset plus 1 for each partition that the Ledger tracks.
 func (l *Ledger) Partitions() map[Partition]int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Partition names a partition.
+// Partition identifies a topic partition.
 type Partition struct {
 	Topic     string
 	Partition int32
@@ -18,14 +18,14 @@ type Partition struct {
 
 func (p Partition) String() string { return fmt.Sprintf("%s-%d", p.Topic, p.Partition) }
 
-// stream is what one producer writes to one partition, numbered from 0. No two
-// producers of a Ledger have the same name.
+// stream identifies the records that one producer writes to one partition. They are numbered from 0. Producer names are
+// unique within a Ledger.
 type stream struct {
 	producer string
 	Partition
 }
 
-// id is one record.
+// id identifies one record.
 type id struct {
 	stream
 	number int64
@@ -35,14 +35,14 @@ func (i id) String() string {
 	return fmt.Sprintf("record %d of %s in %v", i.number, i.producer, i.Partition)
 }
 
-// letters are what padding is made of: half of it can be compressed.
+// letters is the compressible text that record values are padded with. The other half of the padding is random.
 const letters = "the quick brown fox jumps over the lazy dog; 0123456789 pack my box with five dozen liquor jugs. "
 
-// record returns the record of an id: it follows from the id, so that whoever reads
-// it can tell whether it is whole.
+// record builds the record for an id. The content is derived from the id and size, so that a reader can detect
+// corruption.
 func (i id) record(size int) *kgo.Record {
 	value := fmt.Appendf(nil, "%s %s %d %d %d ", i.producer, i.Topic, i.Partition.Partition, i.number, size)
-	random := rand.New(rand.NewPCG(uint64(i.number), uint64(len(i.producer)))) //nolint:gosec // No secret.
+	random := rand.New(rand.NewPCG(uint64(i.number), uint64(len(i.producer))))
 	for len(value) < size {
 		if at := random.IntN(len(letters) - 8); at%2 == 0 {
 			value = append(value, letters[at:at+8]...)
@@ -60,11 +60,11 @@ func (i id) record(size int) *kgo.Record {
 	return r
 }
 
-// identify tells which record this is, and whether it is as it was sent.
+// identify returns the id of a record, or an error if the record differs from the one that was sent.
 func identify(r *kgo.Record) (id, error) {
 	fields := strings.SplitN(string(r.Value[:min(len(r.Value), 300)]), " ", 6)
 	wrong := func() (id, error) {
-		return id{}, fmt.Errorf("%s-%d: offset %d holds a record nobody sent: %.60q", r.Topic, r.Partition, r.Offset, r.Value)
+		return id{}, fmt.Errorf("%s-%d: offset %d holds a record that was never sent: %.60q", r.Topic, r.Partition, r.Offset, r.Value)
 	}
 	if len(fields) != 6 {
 		return wrong()
@@ -79,11 +79,11 @@ func identify(r *kgo.Record) (id, error) {
 	}
 	i := id{stream{fields[0], Partition{fields[1], int32(numbers[0])}}, numbers[1]}
 	if i.Topic != r.Topic || i.Partition.Partition != r.Partition {
-		return i, fmt.Errorf("%s-%d: offset %d holds %v, which was sent elsewhere", r.Topic, r.Partition, r.Offset, i)
+		return i, fmt.Errorf("%s-%d: offset %d holds %v, which was sent to another partition", r.Topic, r.Partition, r.Offset, i)
 	}
 	sent := i.record(int(min(numbers[2], 16<<20)))
 	if !bytes.Equal(sent.Value, r.Value) || !bytes.Equal(sent.Key, r.Key) || (sent.Key == nil) != (r.Key == nil) || !sameHeaders(sent.Headers, r.Headers) {
-		return i, fmt.Errorf("%s-%d: offset %d holds %v, but not as it was sent", r.Topic, r.Partition, r.Offset, i)
+		return i, fmt.Errorf("%s-%d: offset %d holds %v, but its content has changed", r.Topic, r.Partition, r.Offset, i)
 	}
 	return i, nil
 }

@@ -13,8 +13,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Table is the model of a compacted topic without transactions: every record that was ever
-// acknowledged. It is safe for concurrent use. Checks are for when all that was sent is acknowledged.
+// Table is the model of a compacted topic without transactions. It keeps every record that was acknowledged. It is safe
+// for concurrent use. Call the Check methods only after all records have been acknowledged.
 type Table struct {
 	topic  string
 	minLag time.Duration
@@ -26,19 +26,20 @@ type Table struct {
 	next  map[int32]int64
 }
 
-// reading is a record that a consumer got at that time, when it asked for offset from.
+// reading is a record that the consumer received, with the consumer's position before the record and the time of
+// receipt.
 type reading struct {
 	*kgo.Record
 	from int64
 	at   time.Time
 }
 
-// NewTable returns the model of an empty topic with that min.compaction.lag.ms.
+// NewTable returns the model of an empty topic whose min.compaction.lag.ms is minLag.
 func NewTable(topic string, minLag time.Duration) *Table {
 	return &Table{topic: topic, minLag: minLag, acked: map[int32]map[int64]*kgo.Record{}, next: map[int32]int64{}}
 }
 
-// Configs are those to create the topic with: it is cleaned often, and tombstones go soon.
+// Configs returns the configuration to create the topic with. It makes compaction frequent and tombstones short-lived.
 func (t *Table) Configs() map[string]*string {
 	return map[string]*string{
 		"cleanup.policy": new("compact"), "min.cleanable.dirty.ratio": new("0.1"), "delete.retention.ms": new("1000"),
@@ -46,8 +47,8 @@ func (t *Table) Configs() map[string]*string {
 	}
 }
 
-// Record makes one to send; choose gives a number below n. Keys fall out of use, so that nothing
-// later covers up a value that was lost, or has come back.
+// Record creates a record to send. choose must return a random number in [0, n). The range of keys shifts over time, so
+// that later writes cannot hide a lost or resurrected value.
 func (t *Table) Record(partition int32, choose func(n int) int) *kgo.Record {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -59,7 +60,7 @@ func (t *Table) Record(partition int32, choose func(n int) int) *kgo.Record {
 	return r
 }
 
-// Acked notes a record with its offset.
+// Acked records an acknowledged record and its offset.
 func (t *Table) Acked(r *kgo.Record) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -73,7 +74,7 @@ func (t *Table) Acked(r *kgo.Record) error {
 	return nil
 }
 
-// Read notes what the one consumer has got just now.
+// Read records that the topic's only consumer has just received r.
 func (t *Table) Read(r *kgo.Record) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -81,7 +82,8 @@ func (t *Table) Read(r *kgo.Record) {
 	t.next[r.Partition] = r.Offset + 1
 }
 
-// CheckReads wants the consumer to have got what was sent, and all of it that was uncleanable.
+// CheckReads checks that the consumer received the records unchanged, and that it missed no record younger than
+// min.compaction.lag.ms.
 func (t *Table) CheckReads() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -92,7 +94,7 @@ func (t *Table) CheckReads() error {
 		}
 		for offset := r.from; offset < r.Offset; offset++ {
 			if !t.isCleanable(acked[offset], r.at) {
-				return fmt.Errorf("compaction came too early: the consumer of %s-%d has missed offset %d", t.topic, r.Partition, offset)
+				return fmt.Errorf("compaction ran too early: the consumer of %s-%d has missed offset %d", t.topic, r.Partition, offset)
 			}
 		}
 	}
@@ -103,8 +105,9 @@ func (t *Table) isCleanable(r *kgo.Record, at time.Time) bool {
 	return r != nil && at.UnixMilli()-r.Timestamp.UnixMilli() >= t.minLag.Milliseconds()
 }
 
-// CheckReplica judges all batches of a replica: its records are as they were sent, none that is
-// uncleanable is gone, and each key has its latest value. It gives how many records are gone.
+// CheckReplica validates all batches of a replica. The records must be unchanged, no record younger than
+// min.compaction.lag.ms may be missing, and each key must have its latest value. CheckReplica returns the number of
+// records that compaction removed.
 func (t *Table) CheckReplica(partition int32, batches []byte) (removed int, err error) {
 	got, err := readCompacted(batches)
 	if err != nil {
@@ -114,8 +117,8 @@ func (t *Table) CheckReplica(partition int32, batches []byte) (removed int, err 
 	defer t.mu.Unlock()
 	acked, want := t.acked[partition], newCompacted()
 	for offset := range int64(len(acked)) {
-		if _, there := got.rows[offset]; acked[offset] == nil || !there && !t.isCleanable(acked[offset], time.Now()) {
-			return 0, fmt.Errorf("compaction came too early, or nobody was told of offset %d", offset)
+		if _, present := got.rows[offset]; acked[offset] == nil || !present && !t.isCleanable(acked[offset], time.Now()) {
+			return 0, fmt.Errorf("compaction ran too early, or offset %d was never acknowledged", offset)
 		}
 		want.rows[offset] = rowOf(acked[offset])
 		want.commit(want.rows[offset])
@@ -123,9 +126,9 @@ func (t *Table) CheckReplica(partition int32, batches []byte) (removed int, err 
 	return len(want.rows) - len(got.rows), want.compare(got)
 }
 
-// SameCompacted compares all batches of two replicas that their nodes have compacted each in its
-// own time: the records that both have, the latest committed value of each key, and whose
-// transactions are open.
+// SameCompacted compares the batches of two replicas that were compacted independently. The replicas must agree on the
+// end offset, on the records that both still have, on the latest committed value of each key, and on the open
+// transactions.
 func SameCompacted(leader, follower []byte) error {
 	if bytes.Equal(leader, follower) {
 		return nil
@@ -139,12 +142,12 @@ func SameCompacted(leader, follower []byte) error {
 		return err
 	}
 	if want.end != got.end {
-		return fmt.Errorf("they end at offsets %d and %d", want.end, got.end)
+		return fmt.Errorf("the replicas end at offsets %d and %d", want.end, got.end)
 	}
 	return want.compare(got)
 }
 
-// row is a record that can be compared.
+// row is a comparable form of a record.
 type row struct {
 	offset, timestampMs int64
 	key, value          string
@@ -155,7 +158,7 @@ func rowOf(r *kgo.Record) row {
 	return row{r.Offset, r.Timestamp.UnixMilli(), string(r.Key), string(r.Value), r.Value == nil}
 }
 
-// compacted is what a reader makes of a log.
+// compacted is the state that results from replaying a compacted log.
 type compacted struct {
 	rows   map[int64]row
 	latest map[string]row
@@ -174,7 +177,7 @@ func readCompacted(batches []byte) (*compacted, error) {
 			err = b.Check()
 		}
 		if err == nil {
-			err = c.take(b)
+			err = c.apply(b)
 		}
 		if err != nil {
 			return nil, err
@@ -183,7 +186,7 @@ func readCompacted(batches []byte) (*compacted, error) {
 	return c, nil
 }
 
-func (c *compacted) take(b record.Batch) error {
+func (c *compacted) apply(b record.Batch) error {
 	if b.BaseOffset() < c.end {
 		return fmt.Errorf("offset %d follows %d", b.BaseOffset(), c.end-1)
 	}
@@ -221,18 +224,18 @@ func (c *compacted) commit(rows ...row) {
 func (c *compacted) compare(got *compacted) error {
 	for offset, r := range got.rows {
 		if want, both := c.rows[offset]; both && r != want {
-			return fmt.Errorf("compaction has changed a record: %+v is %+v", want, r)
+			return fmt.Errorf("compaction has changed a record: %+v became %+v", want, r)
 		}
 	}
 	for _, side := range []*compacted{c, got} {
 		for key, r := range side.latest {
 			if !r.tombstone && c.latest[key] != got.latest[key] {
-				return fmt.Errorf("compaction has changed the latest value of key %q: %+v is %+v", key, c.latest[key], got.latest[key])
+				return fmt.Errorf("compaction has changed the latest value of key %q: %+v became %+v", key, c.latest[key], got.latest[key])
 			}
 		}
 	}
 	if !maps.EqualFunc(c.open, got.open, func(a, b []row) bool { return len(a) == len(b) }) {
-		return fmt.Errorf("compaction has changed which transactions are open: %v are %v", c.open, got.open)
+		return fmt.Errorf("compaction has changed which transactions are open: %v became %v", c.open, got.open)
 	}
 	return nil
 }

@@ -11,9 +11,9 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// The log is a=1 b=1 a=2 b=null c=1 c=2, and the last two are uncleanable. A case has the value of each
-// offset: - for a tombstone, a space for none.
-func TestTableKnowsWhatCompactionMayDo(t *testing.T) {
+// The full log is a=1 b=1 a=2 b=null c=1 c=2, and the last two records are too young to be compacted. Each case is a
+// string with one character per offset: the value, "-" for a tombstone, or a space for a removed record.
+func TestTableDetectsInvalidCompaction(t *testing.T) {
 	const keys, values = "ababcc", "112-12"
 	now := time.Now()
 	at := func(offset int, value rune) *kgo.Record {
@@ -38,10 +38,10 @@ func TestTableKnowsWhatCompactionMayDo(t *testing.T) {
 			}
 		}
 		if _, err := table.CheckReplica(0, b.Build()); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v, want %q", left, err, want)
+			t.Errorf("%q: got error %v, want %q", left, err, want)
 		}
 	}
 	if table.Read(at(5, '2')); table.CheckReads() == nil {
-		t.Error("a consumer may miss what is uncleanable")
+		t.Error("CheckReads accepted a consumer that missed an uncleanable record")
 	}
 }

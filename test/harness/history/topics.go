@@ -9,56 +9,55 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// Topics is what clients were told about the topics they create and delete; a
-// name is used once. It is safe for concurrent use.
+// Topics tracks acknowledged topic creations and deletions. A topic name must not be reused. It is safe for concurrent
+// use.
 type Topics struct {
 	mu      sync.Mutex
 	created map[string]kadm.TopicID
 	deleted map[string]bool
 }
 
-// NewTopics returns what knows of no topic.
+// NewTopics returns an empty Topics.
 func NewTopics() *Topics {
 	return &Topics{created: map[string]kadm.TopicID{}, deleted: map[string]bool{}}
 }
 
-// Created notes that a creation was acknowledged.
+// Created records that the creation of a topic was acknowledged.
 func (t *Topics) Created(topic string, id kadm.TopicID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.created[topic] = id
 }
 
-// Deleting notes that a deletion is about to be asked for: from here on the topic
-// may be there or not.
+// Deleting records that a DeleteTopics request is about to be sent. From then on, the topic may or may not exist.
 func (t *Topics) Deleting(topic string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.created, topic)
 }
 
-// Deleted notes that a deletion was acknowledged.
+// Deleted records that the deletion of a topic was acknowledged.
 func (t *Topics) Deleted(topic string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.deleted[topic] = true
 }
 
-// Counts tells how many topics must be there, and how many must not.
+// Counts returns the number of topics that must exist and the number that must not exist.
 func (t *Topics) Counts() (created, deleted int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return len(t.created), len(t.deleted)
 }
 
-// Snapshot returns a copy of what is known now.
+// Snapshot returns an independent copy of t.
 func (t *Topics) Snapshot() *Topics {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return &Topics{created: maps.Clone(t.created), deleted: maps.Clone(t.deleted)}
 }
 
-// Check compares with the topics that a broker lists.
+// Check returns an error if a broker's topic list contradicts the acknowledged creations and deletions.
 func (t *Topics) Check(listed kadm.TopicDetails) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -68,12 +67,12 @@ func (t *Topics) Check(listed kadm.TopicDetails) error {
 		case !ok || found.Err != nil:
 			errs = append(errs, fmt.Errorf("topic %s with id %v is lost (%w)", topic, id, found.Err))
 		case found.ID != id:
-			errs = append(errs, fmt.Errorf("topic %s has id %v, and was created with %v", topic, found.ID, id))
+			errs = append(errs, fmt.Errorf("topic %s has id %v, but was created with %v", topic, found.ID, id))
 		}
 	}
 	for topic := range t.deleted {
 		if listed.Has(topic) {
-			errs = append(errs, fmt.Errorf("topic %s is deleted, and there", topic))
+			errs = append(errs, fmt.Errorf("topic %s was deleted, but is still listed", topic))
 		}
 	}
 	return errors.Join(errs...)

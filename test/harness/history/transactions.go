@@ -14,71 +14,71 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Transactions is what transactional producers have done and were told. Its errors begin with
-// the name of the anomaly:
+// Transactions tracks the writes of transactional producers and the results of their transactions. Its errors begin
+// with the name of the anomaly:
+//   - aborted read: a read_committed consumer sees data of a transaction for which no commit was requested.
+//   - zombie: a producer commits after a newer producer with the same transactional ID was initialized.
+//   - duplicated write: a record appears at two offsets.
+//   - lost write: all data of a committed transaction is missing.
+//   - torn transaction: only some of the records and offsets of a transaction are visible.
 //
-//	aborted read      a read_committed reader sees what nobody has asked to commit
-//	zombie            a producer commits although its successor has been initialized
-//	duplicated write  a record is at two offsets
-//	lost write        nothing is there of a transaction that was committed
-//	torn transaction  some of its records and offsets are there, and some are not
-//
-// In a compacted topic a record may be missing if a later one has its key. It is safe for
-// concurrent use.
+// In a compacted topic, a record may be missing if a later record has the same key. Transactions is safe for concurrent
+// use.
 type Transactions struct {
-	compacted map[string]bool // Has all topics.
+	compacted map[string]bool // Has an entry for every topic. The value is true if the topic is compacted.
 
-	mu     sync.Mutex // Guards the fields below, and what they point to.
+	mu     sync.Mutex // Guards the fields below and the values that they point to.
 	all    []*transaction
-	writes map[string]*write // By value.
+	writes map[string]*write // Keyed by record value.
 }
 
-// fate is what is known of the end of a transaction.
-type fate int
+// txnState is the result of a transaction, as far as the client knows it.
+type txnState int
 
 const (
-	// uncommitted is open, aborted or left behind: nobody has asked for a commit.
-	uncommitted fate = iota
-	// fenced is uncommitted for good, whatever its producer asks.
+	// uncommitted means that no commit was requested. The transaction is open, aborted or abandoned.
+	uncommitted txnState = iota
+	// fenced means that the producer was fenced, so the transaction must never commit.
 	fenced
 	inDoubt
 	committed
 )
 
 type transaction struct {
-	// name is also that of the group for which it may commit an offset.
+	// name identifies the transaction. It is also the ID of the group for which the transaction may commit an offset.
 	name      string
-	fate      fate
+	state     txnState
 	writes    []*write
 	hasOffset bool
 }
 
 type write struct {
-	of *transaction
+	txn *transaction
 	slot
-	offset int64 // -1 until it is acknowledged or read.
+	offset int64 // The offset is -1 until the record is acknowledged or read.
 }
 
-// slot is what compaction keeps one record of.
+// slot is a key in a partition. Compaction keeps one record per slot.
 type slot struct {
 	Partition
 	key string
 }
 
-// NewTransactions returns the history of two topics to which nobody else writes.
+// NewTransactions returns an empty history for one non-compacted and one compacted topic. No other producer may write
+// to these topics.
 func NewTransactions(plain, compacted string) *Transactions {
 	return &Transactions{compacted: map[string]bool{plain: false, compacted: true}, writes: map[string]*write{}}
 }
 
-// Topics returns their names.
+// Topics returns the sorted names of the two topics.
 func (h *Transactions) Topics() []string { return slices.Sorted(maps.Keys(h.compacted)) }
 
-// Count returns how many transactions are known as committed, and how many others there are.
+// Count returns the number of transactions that are known to be committed, and the number of all other transactions.
 func (h *Transactions) Count() (commits, others int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, t := range h.all {
-		if t.fate == committed {
+		if t.state == committed {
 			commits++
 		}
 	}
@@ -93,11 +93,11 @@ func (h *Transactions) begin(transactionalID string, hasOffset bool) *transactio
 	return t
 }
 
-// write makes the next record of a transaction.
+// write creates the next record of a transaction.
 func (h *Transactions) write(t *transaction, s slot) *kgo.Record {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	w, value := &write{of: t, slot: s, offset: -1}, fmt.Sprintf("record %d of %s", len(t.writes), t.name)
+	w, value := &write{txn: t, slot: s, offset: -1}, fmt.Sprintf("record %d of %s", len(t.writes), t.name)
 	t.writes, h.writes[value] = append(t.writes, w), w
 	return &kgo.Record{Topic: s.Topic, Partition: s.Partition.Partition, Key: []byte(s.key), Value: []byte(value)}
 }
@@ -108,21 +108,21 @@ func (h *Transactions) acked(r *kgo.Record) {
 	h.writes[string(r.Value)].offset = r.Offset
 }
 
-func (h *Transactions) decide(t *transaction, f fate) {
+func (h *Transactions) setState(t *transaction, f txnState) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	t.fate = f
+	t.state = f
 }
 
-// Read takes a record that a read_committed consumer was given, at any time.
+// Read checks a record that a read_committed consumer received. It may be called while transactions are running.
 func (h *Transactions) Read(r *kgo.Record) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	p, w := Partition{r.Topic, r.Partition}, h.writes[string(r.Value)]
 	if w == nil || w.slot != (slot{p, string(r.Key)}) {
-		return fmt.Errorf("%v: offset %d holds a record nobody sent: %.60q", p, r.Offset, r.Value)
+		return fmt.Errorf("%v: offset %d holds a record that was never sent: %.60q", p, r.Offset, r.Value)
 	}
-	if err := w.of.seen(); err != nil {
+	if err := w.txn.markVisible(); err != nil {
 		return fmt.Errorf("%w: offset %d of %v holds %s", err, r.Offset, p, r.Value)
 	}
 	if w.offset >= 0 && w.offset != r.Offset {
@@ -134,26 +134,28 @@ func (h *Transactions) Read(r *kgo.Record) error {
 
 var errZombie = errors.New("zombie")
 
-// seen notes that a part of it is visible, which ends all doubt.
-func (t *transaction) seen() error {
-	switch t.fate {
+// markVisible marks the transaction as committed because a consumer has seen part of it. It returns an error if the
+// transaction must not have committed.
+func (t *transaction) markVisible() error {
+	switch t.state {
 	case uncommitted:
 		return errors.New("aborted read")
 	case fenced:
 		return errZombie
 	}
-	t.fate = committed
+	t.state = committed
 	return nil
 }
 
-// Outcome is what a cluster has of transactions when none is open.
+// Outcome holds the committed records and offsets of a cluster that has no open transaction.
 type Outcome struct {
 	records []*kgo.Record
-	offsets map[string]bool // By group.
+	offsets map[string]bool // Keyed by group ID. The value is true if the group has a committed offset.
 }
 
-// ReadOutcome reads everything with a new client, while nobody writes. All errors may pass, and
-// one has to within the time-out of transactions: "stuck last stable offset".
+// ReadOutcome reads all committed records and offsets with a new client. No producer may be writing. Every error may be
+// transient, so the caller should retry. The error "stuck last stable offset" must clear within the transaction
+// timeout.
 func (h *Transactions) ReadOutcome(ctx context.Context, connect func(...kgo.Opt) *kgo.Client) (o Outcome, err error) {
 	cl := connect(kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())
 	defer cl.Close()
@@ -168,7 +170,7 @@ func (h *Transactions) ReadOutcome(ctx context.Context, connect func(...kgo.Opt)
 	for len(ends) > 0 {
 		fetches := cl.PollFetches(ctx)
 		if ctx.Err() != nil {
-			return o, fmt.Errorf("transactions are not read up to %v", ends)
+			return o, fmt.Errorf("did not read the transactional topics up to the end offsets %v", ends)
 		}
 		for r := range fetches.RecordsAll() {
 			if !r.Attrs.IsControl() {
@@ -182,7 +184,8 @@ func (h *Transactions) ReadOutcome(ctx context.Context, connect func(...kgo.Opt)
 	return o, nil
 }
 
-// stableEnds returns the ends of the partitions that are not empty.
+// stableEnds returns the end offsets of the non-empty partitions. It fails if a last stable offset is behind the high
+// watermark.
 func stableEnds(ctx context.Context, admin *kadm.Client, topics []string) (map[Partition]int64, error) {
 	stable, stableErr := admin.ListCommittedOffsets(ctx, topics...)
 	all, allErr := admin.ListEndOffsets(ctx, topics...)
@@ -193,7 +196,7 @@ func stableEnds(ctx context.Context, admin *kadm.Client, topics []string) (map[P
 	for _, end := range all.Offsets().Sorted() {
 		p := Partition{end.Topic, end.Partition}
 		if at := stable[p.Topic][p.Partition].Offset; at != end.At {
-			return nil, fmt.Errorf("stuck last stable offset: that of %v is %d, and its high watermark %d", p, at, end.At)
+			return nil, fmt.Errorf("stuck last stable offset: %v has last stable offset %d and high watermark %d", p, at, end.At)
 		}
 		if end.At > 0 {
 			ends[p] = end.At
@@ -202,8 +205,9 @@ func stableEnds(ctx context.Context, admin *kadm.Client, topics []string) (map[P
 	return ends, nil
 }
 
-// readOffsets names the partition: of all offsets of a group Kafka gives only those that it has
-// committed before, and does not tell of others that are pending.
+// readOffsets reports for each transaction's group whether it has a committed offset. The request names the partition
+// explicitly. If a request is for all offsets of a group, Kafka returns only partitions with an earlier commit and does
+// not report pending offsets of other partitions.
 func (h *Transactions) readOffsets(ctx context.Context, cl *kgo.Client) (map[string]bool, error) {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.RequireStable = true
@@ -230,22 +234,23 @@ func (h *Transactions) readOffsets(ctx context.Context, cl *kgo.Client) (map[str
 		}
 		p := g.Topics[0].Partitions[0]
 		if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
-			return nil, fmt.Errorf("the offset of %s: %w", g.Group, err)
+			return nil, fmt.Errorf("fetch the offset of group %s: %w", g.Group, err)
 		}
 		found[g.Group] = p.Offset >= 0
 	}
 	return found, nil
 }
 
-// Judge wants all of each transaction that was committed, and nothing of others.
+// Check verifies that the outcome contains all data of every committed transaction and no data of any other
+// transaction.
 func (h *Transactions) Judge(o Outcome) error {
-	there := map[slot][]int64{}
+	present := map[slot][]int64{}
 	for _, r := range o.records {
 		if err := h.Read(r); err != nil {
 			return err
 		}
 		s := slot{Partition{r.Topic, r.Partition}, string(r.Key)}
-		there[s] = append(there[s], r.Offset)
+		present[s] = append(present[s], r.Offset)
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -253,23 +258,23 @@ func (h *Transactions) Judge(o Outcome) error {
 		var missing []string
 		some := o.offsets[t.name]
 		if some {
-			if err := t.seen(); err != nil {
+			if err := t.markVisible(); err != nil {
 				return fmt.Errorf("%w: the offset of %s is committed", err, t.name)
 			}
 		} else if t.hasOffset {
 			missing = append(missing, "its group's offset")
 		}
 		for _, w := range t.writes {
-			at, found := slices.BinarySearch(there[w.slot], w.offset)
+			at, found := slices.BinarySearch(present[w.slot], w.offset)
 			some = some || found
-			if superseded := h.compacted[w.Topic] && at < len(there[w.slot]); !found && !superseded {
+			if superseded := h.compacted[w.Topic] && at < len(present[w.slot]); !found && !superseded {
 				missing = append(missing, fmt.Sprintf("offset %d of %v", w.offset, w.Partition))
 			}
 		}
 		switch {
-		case t.fate != committed || len(missing) == 0:
+		case t.state != committed || len(missing) == 0:
 		case some:
-			return fmt.Errorf("torn transaction: %s lacks %q", t.name, missing)
+			return fmt.Errorf("torn transaction: %s is missing %q", t.name, missing)
 		default:
 			return fmt.Errorf("lost write: %s was committed with %q", t.name, missing)
 		}

@@ -6,12 +6,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// A transaction has the record p in a plain topic, c in a compacted one, and an offset o. P and C are later
-// records with the same keys, and d is p once more.
-func TestJudgeFindsWhatItIsFor(t *testing.T) {
+// The transaction under test writes record p to a non-compacted topic, writes record c to a compacted topic, and
+// commits offset o. P and C are later records with the same keys, and d is a duplicate of p. Each case lists the
+// letters that are visible to a consumer.
+func TestTransactionsDetectAnomalies(t *testing.T) {
 	for _, c := range []struct {
-		fate        fate
-		there, want string
+		state         txnState
+		visible, want string
 	}{
 		{committed, "pco", ""},
 		{committed, "poPC", ""},
@@ -38,20 +39,20 @@ func TestJudgeFindsWhatItIsFor(t *testing.T) {
 			return r
 		}
 		first, later := h.begin("a", true), h.begin("a", false)
-		first.fate, later.fate = c.fate, inDoubt
+		first.state, later.state = c.state, inDoubt
 		records := map[rune]*kgo.Record{
 			'p': write(first, "plain", 0), 'c': write(first, "compacted", 0), 'P': write(later, "plain", 2), 'C': write(later, "compacted", 2),
 		}
 		records['d'] = new(*records['p'])
 		records['d'].Offset = 1
 		var o Outcome
-		for _, letter := range c.there {
+		for _, letter := range c.visible {
 			if letter == 'o' {
 				o.offsets = map[string]bool{first.name: true}
 			} else {
 				o.records = append(o.records, records[letter])
 			}
 		}
-		expect(t, c.there, h.Judge(o), c.want)
+		expect(t, c.visible, h.Judge(o), c.want)
 	}
 }

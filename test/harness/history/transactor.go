@@ -12,29 +12,29 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 )
 
-// Transactor is an application with a transactional producer. Mostly it commits. It also aborts,
-// crashes and comes back, goes away for good with a transaction open, and is started a second
-// time while it runs. It is not safe for concurrent use.
+// Transactor simulates an application with a transactional producer. Most of its transactions commit. At random it also
+// aborts, crashes and restarts, abandons its transactional ID with a transaction open, or starts a second instance that
+// fences the first. It is not safe for concurrent use.
 type Transactor struct {
 	History *Transactions
-	// Name begins its transactional ids.
+	// Name is the prefix of the transactional IDs.
 	Name string
-	// Version is that of the transaction protocol: 1, or 2 for KIP-890.
+	// Version is the transaction protocol version: 1, or 2 for KIP-890.
 	Version int
-	// Partitions is how many each topic has.
+	// Partitions is the number of partitions of each topic.
 	Partitions int32
 	Timeout    time.Duration
 	Random     *rand.Rand
-	// Connect returns a client with these options, too.
+	// Connect returns a new client with the given additional options.
 	Connect func(...kgo.Opt) *kgo.Client
 
-	client *kgo.Client // nil while it is down.
-	// departures counts the transactional ids that it has left behind.
-	departures int
+	client *kgo.Client // The client is nil while the application is down.
+	// abandonedIDs is the number of transactional IDs that the application has abandoned.
+	abandonedIDs int
 }
 
-// Step runs one transaction, for as long as ctx lives. The error is an anomaly, and never the
-// refusal or silence of a broker.
+// Step runs one transaction, or stops early when ctx ends. It reports whether the transaction committed. The returned
+// error is always a consistency anomaly. Error responses and timeouts are not returned.
 func (a *Transactor) Step(ctx context.Context) (commits bool, anomaly error) {
 	if a.client == nil && !a.start(ctx) || a.client.BeginTransaction() != nil {
 		a.Close()
@@ -47,24 +47,24 @@ func (a *Transactor) Step(ctx context.Context) (commits bool, anomaly error) {
 	}
 	switch n := a.Random.IntN(40); {
 	case n < 1:
-		a.departures++
+		a.abandonedIDs++
 		a.Close()
 	case n < 3:
 		a.Close()
 	case n < 6:
-		return false, a.haunt(ctx, t)
+		return false, a.commitAsZombie(ctx, t)
 	case n < 14:
 		a.end(ctx, kgo.TryAbort)
 	default:
-		a.History.decide(t, inDoubt)
+		a.History.setState(t, inDoubt)
 		if commits = a.end(ctx, kgo.TryCommit); commits {
-			a.History.decide(t, committed)
+			a.History.setState(t, committed)
 		}
 	}
 	return commits, nil
 }
 
-// Close is a crash: the next Step starts again.
+// Close simulates a crash of the application. The next Step starts a new producer.
 func (a *Transactor) Close() {
 	if a.client != nil {
 		a.client.Close()
@@ -72,9 +72,10 @@ func (a *Transactor) Close() {
 	}
 }
 
-func (a *Transactor) id() string { return fmt.Sprintf("%s.%d", a.Name, a.departures) }
+func (a *Transactor) id() string { return fmt.Sprintf("%s.%d", a.Name, a.abandonedIDs) }
 
-// start reports whether there is a new producer, so that those before it are fenced.
+// start initializes a new producer, which fences the earlier producers with the same ID. It reports whether it
+// succeeded.
 func (a *Transactor) start(ctx context.Context) bool {
 	versions := kversion.V4_0_0()
 	if a.Version == 1 {
@@ -88,11 +89,11 @@ func (a *Transactor) start(ctx context.Context) bool {
 	return a.client != nil
 }
 
-// write returns nil when all of some records are acknowledged. Half of the keys come only once, so
-// that compaction hides no loss.
+// write produces 1 to 5 records and returns nil if all of them are acknowledged. Half of the records have a key that no
+// other transaction uses, so that compaction cannot hide their loss.
 func (a *Transactor) write(ctx context.Context, cl *kgo.Client, t *transaction) error {
-	topics, answers := a.History.Topics(), make(chan error, 1+a.Random.IntN(5))
-	for range cap(answers) {
+	topics, results := a.History.Topics(), make(chan error, 1+a.Random.IntN(5))
+	for range cap(results) {
 		s := slot{Partition{topics[a.Random.IntN(len(topics))], a.Random.Int32N(a.Partitions)}, t.name}
 		if n := a.Random.IntN(20); n < 10 {
 			s.key = fmt.Sprint(n)
@@ -101,12 +102,12 @@ func (a *Transactor) write(ctx context.Context, cl *kgo.Client, t *transaction) 
 			if err == nil {
 				a.History.acked(r)
 			}
-			answers <- err
+			results <- err
 		})
 	}
 	err := cl.Flush(ctx)
-	for i := 0; i < cap(answers) && err == nil; i++ {
-		err = <-answers
+	for i := 0; i < cap(results) && err == nil; i++ {
+		err = <-results
 	}
 	return err
 }
@@ -118,7 +119,7 @@ func (a *Transactor) commitOffset(ctx context.Context, t *transaction) error {
 	}
 	if a.Version == 1 {
 		add := kmsg.AddOffsetsToTxnRequest{TransactionalID: a.id(), ProducerID: producerID, ProducerEpoch: epoch, Group: t.name}
-		if _, err := add.RequestWith(ctx, a.client); err != nil { // After a refusal, the commit has to be refused as well.
+		if _, err := add.RequestWith(ctx, a.client); err != nil { // The error code is ignored on purpose. If the broker rejects this request, it must also reject the offset commit.
 			return err
 		}
 	}
@@ -134,7 +135,7 @@ func (a *Transactor) commitOffset(ctx context.Context, t *transaction) error {
 	return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 }
 
-// end reports whether the transaction has ended that way. If not, the application starts again.
+// end commits or aborts the transaction and reports whether that succeeded. After a failure the application restarts.
 func (a *Transactor) end(ctx context.Context, how kgo.TransactionEndTry) bool {
 	if ctx.Err() != nil || a.client.EndTransaction(ctx, how) != nil {
 		a.Close()
@@ -142,14 +143,15 @@ func (a *Transactor) end(ctx context.Context, how kgo.TransactionEndTry) bool {
 	return a.client != nil
 }
 
-// haunt has a producer go on after its successor has started.
-func (a *Transactor) haunt(ctx context.Context, t *transaction) error {
+// commitAsZombie starts a new producer and then tries to commit with the old, fenced producer. It returns an error if
+// the commit succeeds.
+func (a *Transactor) commitAsZombie(ctx context.Context, t *transaction) error {
 	zombie := a.client
 	defer zombie.Close()
 	if !a.start(ctx) {
 		return nil
 	}
-	a.History.decide(t, fenced)
+	a.History.setState(t, fenced)
 	if a.Random.IntN(2) == 0 && a.write(ctx, zombie, t) != nil || zombie.EndTransaction(ctx, kgo.TryCommit) != nil {
 		return nil
 	}

@@ -7,13 +7,12 @@ import (
 	"net"
 )
 
-// FreeAddresses gives addresses of the loopback interface that nobody listens on,
-// below the ports that the system gives to outgoing connections: nobody takes them
-// while a process restarts.
+// FreeAddresses returns count unused loopback addresses. The ports are below the ephemeral port range, so that outgoing
+// connections cannot take them while a process restarts.
 func FreeAddresses(count int) ([]string, error) {
 	var found []string
 	for range 1000 {
-		addr := fmt.Sprintf("127.0.0.1:%d", 20_000+rand.IntN(10_000)) //nolint:gosec // No secret.
+		addr := fmt.Sprintf("127.0.0.1:%d", 20_000+rand.IntN(10_000))
 		l, err := (&net.ListenConfig{}).Listen(context.Background(), "tcp", addr)
 		if err != nil {
 			continue
@@ -23,5 +22,5 @@ func FreeAddresses(count int) ([]string, error) {
 			return found, nil
 		}
 	}
-	return nil, fmt.Errorf("there are no %d free ports", count)
+	return nil, fmt.Errorf("cannot find %d free ports", count)
 }

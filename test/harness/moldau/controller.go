@@ -8,7 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// ActiveController asks a cluster for the node that leads its quorum. Metadata names any broker instead.
+// ActiveController returns the node ID of the quorum leader. It uses DescribeQuorum, because the controller ID in a
+// Metadata response is an arbitrary broker.
 func ActiveController(ctx context.Context, cluster kmsg.Requestor) (int32, error) {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}

@@ -1,9 +1,8 @@
-// Package moldau runs the moldau binary for tests, as an operator would: a
-// process with a configuration, ended by signals or killed.
+// Package moldau runs the moldau binary as a child process for tests, and controls it with signals as an operator
+// would.
 //
-// Main passes the binary to the tests. Launch starts a Process and does not wait, Start waits
-// until it serves. A Process keeps what it logged, up to a bound, and is ended by
-// its own process id only.
+// Main passes the path of the binary to the tests. Launch starts a Process without waiting, and Start waits until the
+// node is ready. A Process keeps its most recent log lines and is stopped by PID only.
 //
-// Its sibling test/harness/apachekafka runs Apache Kafka the same way.
+// Package test/harness/apachekafka does the same for Apache Kafka.
 package moldau

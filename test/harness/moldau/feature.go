@@ -13,7 +13,8 @@ const (
 	SafeDowngrade int8 = 2
 )
 
-// SetFeature changes a level through a broker. It is to be repeated until that tells its clients of it.
+// SetFeature sets a feature level through a broker. It returns an error until that broker advertises the new level in
+// ApiVersions, so the caller should retry.
 func SetFeature(ctx context.Context, broker kmsg.Requestor, name string, level int16, upgradeType int8) error {
 	req := kmsg.NewPtrUpdateFeaturesRequest()
 	req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: name, MaxVersionLevel: level, UpgradeType: upgradeType}}
@@ -25,14 +26,14 @@ func SetFeature(ctx context.Context, broker kmsg.Requestor, name string, level i
 	if err != nil {
 		return err
 	}
-	told := int16(0)
+	advertised := int16(0)
 	for _, f := range versions.FinalizedFeatures {
 		if f.Name == name {
-			told = f.MaxVersionLevel
+			advertised = f.MaxVersionLevel
 		}
 	}
-	if told != level || resp.ErrorCode != 0 || versions.ErrorCode != 0 {
-		return fmt.Errorf("%s is %d, not %d; error codes %d and %d", name, told, level, resp.ErrorCode, versions.ErrorCode)
+	if advertised != level || resp.ErrorCode != 0 || versions.ErrorCode != 0 {
+		return fmt.Errorf("%s is at level %d, want %d; error codes %d (UpdateFeatures) and %d (ApiVersions)", name, advertised, level, resp.ErrorCode, versions.ErrorCode)
 	}
 	return nil
 }

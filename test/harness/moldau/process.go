@@ -15,44 +15,46 @@ import (
 	"syscall"
 )
 
-// Options describe a process.
+// Options configure a process.
 type Options struct {
-	// Binary is the path of moldau.
+	// Binary is the path of the moldau executable.
 	Binary string
-	// Wrapper is a command that executes its arguments in its own place, as nsenter does; nil for none.
+	// Wrapper is an optional command prefix, such as nsenter. The command must replace itself with its arguments by
+	// calling exec.
 	Wrapper []string
 	// Dir is the data directory (log.dirs).
 	Dir string
-	// Overrides are settings as key=value. Unless they say otherwise the process
-	// listens on free ports of the loopback interface and serves no HTTP.
+	// Overrides are settings in the form key=value. By default the process listens on free loopback ports and has no
+	// HTTP listener.
 	Overrides []string
-	// Environ are variables besides those of the caller, as key=value.
+	// Environ holds additional environment variables in the form key=value.
 	Environ []string
-	// Log takes what the process logs, besides Output; nil for nothing.
+	// Log, if not nil, receives a copy of the process's log.
 	Log io.Writer
 }
 
-// Process is a running moldau. Its methods are safe for concurrent use.
+// Process is a running moldau process. Its methods are safe for concurrent use.
 type Process struct {
 	cmd    *exec.Cmd
 	ready  chan struct{}
 	exited chan struct{}
-	err    error // How it ended; valid after exited.
+	err    error // The result of cmd.Wait. It is valid after exited is closed.
 
 	mu   sync.Mutex // Guards the fields below.
 	addr string
 	log  []string
-	// logged counts all bytes that were logged.
+	// logged is the total number of bytes logged, including discarded lines.
 	logged int64
 }
 
-// keptLines bounds what Output remembers: the newest ones.
+// keptLines is the minimum number of recent log lines that Output retains. It retains at most twice as many.
 const keptLines = 2000
 
-// readyLine returns the address of the first listener, which is the broker's.
+// readyLine matches the log line of a ready node and captures the address of the first listener, which is the broker
+// listener.
 var readyLine = regexp.MustCompile(`msg="Node is ready".*?://([^ \]]+)`)
 
-// Launch starts a process and returns at once.
+// Launch starts a process without waiting for it to become ready.
 func Launch(o Options) (*Process, error) {
 	args := append(slices.Clone(o.Wrapper), o.Binary, "start")
 	for _, override := range append([]string{
@@ -62,12 +64,12 @@ func Launch(o Options) (*Process, error) {
 		args = append(args, "--override", override)
 	}
 	cmd := exec.CommandContext(context.Background(), args[0], args[1:]...)
-	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "KAFKA_") }), o.Environ...) // They would be settings.
+	cmd.Env = append(slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "KAFKA_") }), o.Environ...) // The node would read inherited KAFKA_ variables as settings.
 	return Run(cmd, o.Log)
 }
 
-// Run starts a command that ends up as a moldau, and returns at once. What the
-// process logs goes to log, too, unless it is nil.
+// Run starts cmd, which must eventually execute moldau, without waiting for it to become ready. If log is not nil, it
+// receives a copy of the process's log.
 func Run(cmd *exec.Cmd, log io.Writer) (*Process, error) {
 	p := &Process{cmd: cmd, ready: make(chan struct{}), exited: make(chan struct{})}
 	stderr, err := p.cmd.StderrPipe()
@@ -77,12 +79,11 @@ func Run(cmd *exec.Cmd, log io.Writer) (*Process, error) {
 	if err := p.cmd.Start(); err != nil {
 		return nil, err
 	}
-	go p.follow(stderr, log)
+	go p.collectLog(stderr, log)
 	return p, nil
 }
 
-// Start starts a process and waits until it serves; if ctx ends before, the
-// process is killed.
+// Start starts a process and waits until it is ready. If ctx ends first, Start kills the process.
 func Start(ctx context.Context, o Options) (*Process, error) {
 	p, err := Launch(o)
 	if err != nil {
@@ -91,33 +92,33 @@ func Start(ctx context.Context, o Options) (*Process, error) {
 	return p, p.Await(ctx)
 }
 
-// Await waits until the process serves; if ctx ends before, it is killed.
+// Await waits until the process is ready. If ctx ends first, Await kills the process.
 func (p *Process) Await(ctx context.Context) error {
 	select {
 	case <-p.ready:
 		return nil
 	case <-p.exited:
-		return fmt.Errorf("moldau ended while it started: %w\n%s", p.err, p.Output())
+		return fmt.Errorf("moldau exited during startup: %w\n%s", p.err, p.Output())
 	case <-ctx.Done():
 		p.Kill()
-		return fmt.Errorf("moldau does not serve: %w\n%s", ctx.Err(), p.Output())
+		return fmt.Errorf("moldau did not become ready: %w\n%s", ctx.Err(), p.Output())
 	}
 }
 
-// follow collects the process's log until it ends.
-func (p *Process) follow(stderr io.Reader, log io.Writer) {
-	serves := sync.OnceFunc(func() { close(p.ready) })
+// collectLog records the log of the process until the process exits.
+func (p *Process) collectLog(stderr io.Reader, log io.Writer) {
+	markReady := sync.OnceFunc(func() { close(p.ready) })
 	for lines := bufio.NewReader(stderr); ; {
 		line, err := lines.ReadString('\n')
 		if log != nil && line != "" {
 			_, _ = io.WriteString(log, line)
 		}
-		p.remember(line)
+		p.appendLine(line)
 		if m := readyLine.FindStringSubmatch(line); m != nil {
 			p.mu.Lock()
 			p.addr = m[1]
 			p.mu.Unlock()
-			serves()
+			markReady()
 		}
 		if err != nil {
 			break
@@ -127,7 +128,7 @@ func (p *Process) follow(stderr io.Reader, log io.Writer) {
 	close(p.exited)
 }
 
-func (p *Process) remember(line string) {
+func (p *Process) appendLine(line string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.logged += int64(len(line))
@@ -137,41 +138,41 @@ func (p *Process) remember(line string) {
 	}
 }
 
-// Ready is closed when the process serves.
+// Ready returns a channel that is closed when the node is ready.
 func (p *Process) Ready() <-chan struct{} { return p.ready }
 
-// Exited is closed when the process has ended.
+// Exited returns a channel that is closed when the process has exited.
 func (p *Process) Exited() <-chan struct{} { return p.exited }
 
-// Addr is the address of the broker's listener; empty before the process is ready.
+// Addr returns the address of the broker listener, or "" if the process is not ready yet.
 func (p *Process) Addr() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.addr
 }
 
-// PID is the process's id.
+// PID returns the process ID.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
-// Output is the newest of what the process has logged.
+// Output returns the most recent log lines of the process.
 func (p *Process) Output() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return strings.Join(p.log, "")
 }
 
-// Logged is how many bytes the process has logged.
+// Logged returns the number of bytes that the process has logged.
 func (p *Process) Logged() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.logged
 }
 
-// Signal sends a signal; to a process that has ended it does nothing.
+// Signal sends a signal to the process. It does nothing if the process has exited.
 func (p *Process) Signal(sig os.Signal) { _ = p.cmd.Process.Signal(sig) }
 
-// Stop asks the process to stop cleanly and gives the error it ended with. One
-// that has not ended when ctx does is killed, which is an error.
+// Stop sends SIGTERM, waits for the process to exit and returns its exit error. If ctx ends first, Stop kills the
+// process and returns an error.
 func (p *Process) Stop(ctx context.Context) error {
 	p.Signal(syscall.SIGTERM)
 	select {
@@ -179,17 +180,17 @@ func (p *Process) Stop(ctx context.Context) error {
 		return p.err
 	case <-ctx.Done():
 		p.Kill()
-		return fmt.Errorf("moldau does not stop: %w\n%s", ctx.Err(), p.Output())
+		return fmt.Errorf("moldau did not stop: %w\n%s", ctx.Err(), p.Output())
 	}
 }
 
-// Kill ends the process at once, as kill -9 does, and waits until it is gone.
+// Kill sends SIGKILL and waits for the process to exit.
 func (p *Process) Kill() {
 	_ = p.cmd.Process.Kill()
 	<-p.exited
 }
 
-// ExitCode returns the exit code of a process that has ended, -1 if a signal ended it.
+// ExitCode waits for the process to exit and returns its exit code, or -1 if a signal terminated it.
 func (p *Process) ExitCode() int {
 	<-p.exited
 	exit := (*exec.ExitError)(nil)

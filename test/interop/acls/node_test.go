@@ -20,24 +20,26 @@ import (
 const (
 	// root is a super user.
 	root = "root"
-	// patience only ends what hangs.
-	patience = 3 * time.Minute
+	// timeout is generous because it only has to end a test that hangs.
+	timeout = 3 * time.Minute
 )
 
-// node is Apache Kafka or Moldau, with a connection for each user and listener.
+// node is an Apache Kafka or Moldau node under test, with one connection per user and listener.
 type node struct {
 	t         *testing.T
 	users     []*user
 	settings  map[string]string
 	addresses map[string]string
 	conns     map[[2]string]net.Conn
-	// denials counts the refusals that Moldau has told its log of; nil for Apache Kafka.
+	// denials returns the number of authorization denials that Moldau has logged. It is nil for Apache Kafka.
 	denials func() int64
-	// serial makes names that are new.
+	// serial is the counter from which newName generates unique names.
 	serial int
 }
 
-// newNode returns the settings of a node that is yet to be started, at four addresses. It speaks to itself without SASL.
+// newNode returns the configuration of a node that listens on four addresses, without starting the node. The first two
+// listeners carry internal traffic without SASL. The other two are the broker and controller listeners for the test
+// users.
 func newNode(t *testing.T, at []string) *node {
 	n := &node{t: t, users: users(), addresses: map[string]string{"broker": at[2], "controller": at[3]}, conns: map[[2]string]net.Conn{}}
 	jaas := `org.apache.kafka.common.security.plain.PlainLoginModule required user_root="secret"`
@@ -70,41 +72,42 @@ func check(t *testing.T, err error) {
 	}
 }
 
-// ask has a user ask at "broker", at "controller", or in an "envelope".
-func (n *node) ask(who, at string, req kmsg.Request) kmsg.Response {
-	frame := kmsg.NewRequestFormatter(kmsg.FormatterClientID("rights")).AppendRequest(nil, req, 1)
-	var answer []byte
+// send sends a request as the given user. The route at is "broker", "controller" or "envelope". send returns nil if the
+// node closes the connection.
+func (n *node) send(username, at string, req kmsg.Request) kmsg.Response {
+	frame := kmsg.NewRequestFormatter(kmsg.FormatterClientID("acls")).AppendRequest(nil, req, 1)
+	var respBytes []byte
 	if at == "envelope" {
-		wrapped := n.ask(root, "controller", &kmsg.EnvelopeRequest{
-			RequestData: frame[4:], RequestPrincipal: (&kmsg.DefaultPrincipalData{Type: "User", Name: who}).AppendTo(nil), ClientHostAddress: []byte{127, 0, 0, 1},
+		wrapped := n.send(root, "controller", &kmsg.EnvelopeRequest{
+			RequestData: frame[4:], RequestPrincipal: (&kmsg.DefaultPrincipalData{Type: "User", Name: username}).AppendTo(nil), ClientHostAddress: []byte{127, 0, 0, 1},
 		}).(*kmsg.EnvelopeResponse)
-		if answer = wrapped.ResponseData; wrapped.ErrorCode != 0 {
+		if respBytes = wrapped.ResponseData; wrapped.ErrorCode != 0 {
 			return wrapped
 		}
-	} else if answer = n.exchange(who, at, frame); answer == nil {
+	} else if respBytes = n.exchange(username, at, frame); respBytes == nil {
 		return nil
 	}
 	resp := req.ResponseKind()
-	_, err := protocol.DecodeResponse(resp, answer)
+	_, err := protocol.DecodeResponse(resp, respBytes)
 	check(n.t, err)
 	return resp
 }
 
-// exchange returns nil if the node hangs up.
-func (n *node) exchange(who, at string, frame []byte) []byte {
-	key := [2]string{who, at}
+// exchange writes a request frame and returns the response bytes, or nil if the node closes the connection.
+func (n *node) exchange(username, at string, frame []byte) []byte {
+	key := [2]string{username, at}
 	if n.conns[key] == nil {
 		conn, err := net.Dial("tcp", n.addresses[at])
 		check(n.t, err)
 		n.t.Cleanup(func() { conn.Close() })
 		n.conns[key] = conn
-		n.ask(who, at, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"})
-		if told := summary(n.ask(who, at, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00" + who + "\x00secret")})); told != "ok" {
-			n.t.Fatalf("%s logs in at the %s: %s", who, at, told)
+		n.send(username, at, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"})
+		if got := summary(n.send(username, at, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00" + username + "\x00secret")})); got != "ok" {
+			n.t.Fatalf("%s cannot authenticate at the %s: %s", username, at, got)
 		}
 	}
 	conn := n.conns[key]
-	conn.SetDeadline(time.Now().Add(patience))
+	conn.SetDeadline(time.Now().Add(timeout))
 	_, err := conn.Write(frame)
 	check(n.t, err)
 	var size int32
@@ -113,24 +116,24 @@ func (n *node) exchange(who, at string, frame []byte) []byte {
 		return nil
 	}
 	check(n.t, err)
-	answer := make([]byte, size)
-	_, err = io.ReadFull(conn, answer)
+	respBytes := make([]byte, size)
+	_, err = io.ReadFull(conn, respBytes)
 	check(n.t, err)
-	return answer
+	return respBytes
 }
 
-// until has root ask until the answer has no error, and has that text.
+// until repeats a request as the super user until the response has no error and its summary contains text.
 func (n *node) until(at string, req kmsg.Request, text string) kmsg.Response {
 	return n.repeat(root, at, req, func(resp kmsg.Response) bool {
-		told := summary(resp)
-		return !strings.Contains(told, "!") && strings.Contains(told, text)
+		got := summary(resp)
+		return !strings.Contains(got, "!") && strings.Contains(got, text)
 	})
 }
 
-// repeat has a user ask until the answer is good.
-func (n *node) repeat(who, at string, req kmsg.Request, good func(kmsg.Response) bool) kmsg.Response {
-	for deadline := time.Now().Add(patience); ; time.Sleep(5 * time.Millisecond) {
-		resp := n.ask(who, at, req)
+// repeat repeats a request as the given user until good accepts the response.
+func (n *node) repeat(username, at string, req kmsg.Request, good func(kmsg.Response) bool) kmsg.Response {
+	for deadline := time.Now().Add(timeout); ; time.Sleep(5 * time.Millisecond) {
+		resp := n.send(username, at, req)
 		if good(resp) {
 			return resp
 		}
@@ -140,9 +143,10 @@ func (n *node) repeat(who, at string, req kmsg.Request, good func(kmsg.Response)
 	}
 }
 
-// settle returns when broker and controller have all metadata: they have an ACL that came later.
-func (n *node) settle() {
-	mark := right(acl.Allow, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeDelegationToken)
+// awaitMetadata waits until the broker and the controller have applied all earlier metadata changes. It creates a
+// marker ACL and waits until both return it.
+func (n *node) awaitMetadata() {
+	mark := wildcardACL(acl.Allow, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeDelegationToken)
 	mark.Principal = "Mark:" + n.newName()
 	n.until("broker", &kmsg.CreateACLsRequest{Version: 3, Creations: []kmsg.CreateACLsRequestCreation{mark.Creation()}}, "")
 	describe := mark.Filter().Request()
@@ -163,10 +167,10 @@ func (n *node) createTopic(name string) [16]byte {
 	return id
 }
 
-// served returns those of Kafka's APIs that a listener has.
+// served returns the keys of the Kafka APIs that a listener advertises.
 func (n *node) served(at string) (keys []int16) {
-	for _, k := range n.ask(root, at, new(kmsg.ApiVersionsRequest)).(*kmsg.ApiVersionsResponse).ApiKeys {
-		if kmsg.RequestForKey(k.ApiKey) != nil { // That Moldau's own need CLUSTER_ACTION is tested with the table of APIs.
+	for _, k := range n.send(root, at, new(kmsg.ApiVersionsRequest)).(*kmsg.ApiVersionsResponse).ApiKeys {
+		if kmsg.RequestForKey(k.ApiKey) != nil { // Skip Moldau's own APIs. The tests of the API table check that they require CLUSTER_ACTION.
 			keys = append(keys, k.ApiKey)
 		}
 	}

@@ -6,12 +6,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// checkRegularExpressions has no row in the matrix, since it shows in a later answer: a member
-// is assigned only those matching topics that it may describe.
+// checkRegularExpressions checks that a member with a regex subscription is assigned only the matching topics that it
+// may describe. The matrix cannot express this, because the effect appears in a later response.
 func (n *node) checkRegularExpressions() {
 	want := map[string][]string{"everything": {"t1", "t2"}, "-topic:read": {"t1", "t2"}, "-topic=t1": {"t2"}}
 	for _, u := range n.users {
-		if want[u.has] == nil {
+		if want[u.label] == nil {
 			continue
 		}
 		join := &kmsg.ConsumerGroupHeartbeatRequest{
@@ -26,8 +26,8 @@ func (n *node) checkRegularExpressions() {
 		for _, t := range described.Groups[0].Members[0].Assignment.TopicPartitions {
 			got = append(got, t.Topic)
 		}
-		if slices.Sort(got); !slices.Equal(got, want[u.has]) {
-			n.t.Errorf("the regular expression of %s stands for %v, want %v", u.has, got, want[u.has])
+		if slices.Sort(got); !slices.Equal(got, want[u.label]) {
+			n.t.Errorf("user %s: the regex subscription resolved to %v, want %v", u.label, got, want[u.label])
 		}
 	}
 }

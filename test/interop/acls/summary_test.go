@@ -15,51 +15,51 @@ import (
 )
 
 var (
-	// naming are the fields that say what an element is about.
-	naming = []string{
+	// identityFields are the response fields that identify a resource. A summary includes their values.
+	identityFields = []string{
 		"Topic", "Group", "GroupID", "Key", "TransactionalID", "PrincipalName", "ResourceType", "ResourceName", "ResourcePatternType",
 		"Principal", "Host", "Operation", "PermissionType",
 	}
-	// bulky are the lists of which it only counts whether they are shown.
-	bulky = []string{"Configs", "ApiKeys", "SupportedFeatures", "FinalizedFeatures", "Dirs", "Nodes", "CurrentVoters", "Brokers"}
-	fresh = regexp.MustCompile(`\b(new|u)\d+`)
+	// bulkyFields are the lists for which a summary only shows whether they are non-empty.
+	bulkyFields   = []string{"Configs", "ApiKeys", "SupportedFeatures", "FinalizedFeatures", "Dirs", "Nodes", "CurrentVoters", "Brokers"}
+	generatedName = regexp.MustCompile(`\b(new|u)\d+`)
 )
 
-// summary has of an answer what rights can change: errors, behind a !, authorized operations, and
-// what is shown. An id is a #.
+// summary formats the parts of a response that depend on permissions: error codes (prefixed with "!"), authorized
+// operations, and the visible resources. A topic ID is shown as "#".
 func summary(resp kmsg.Response) string {
 	if resp == nil {
 		return "!hangs up"
 	}
-	return fresh.ReplaceAllString(cmp.Or(fieldsOf(reflect.ValueOf(resp).Elem()), "ok"), "$1")
+	return generatedName.ReplaceAllString(cmp.Or(fieldsOf(reflect.ValueOf(resp).Elem()), "ok"), "$1")
 }
 
 func fieldsOf(v reflect.Value) string {
-	var told []string
+	var parts []string
 	for field, value := range v.Fields() {
 		switch name, value := field.Name, reflect.Indirect(value); {
 		case !value.IsValid():
 		case strings.HasSuffix(name, "AuthorizedOperations"):
 			if value.Int() != math.MinInt32 {
-				told = append(told, fmt.Sprint("may=", value.Int()))
+				parts = append(parts, fmt.Sprint("may=", value.Int()))
 			}
 		case value.IsZero(), value.Kind() == reflect.Slice && value.Len() == 0:
 		case strings.HasSuffix(name, "ErrorCode"):
-			told = append(told, strings.TrimSuffix(name, "ErrorCode")+"!"+protocol.ErrorName(int16(value.Int())))
+			parts = append(parts, strings.TrimSuffix(name, "ErrorCode")+"!"+protocol.ErrorName(int16(value.Int())))
 		case name == "TopicID":
-			told = append(told, "#")
-		case slices.Contains(naming, name):
-			told = append(told, fmt.Sprint(value))
-		case slices.Contains(bulky, name), name == "RecordBatches", name == "HMAC":
-			told = append(told, name)
+			parts = append(parts, "#")
+		case slices.Contains(identityFields, name):
+			parts = append(parts, fmt.Sprint(value))
+		case slices.Contains(bulkyFields, name), name == "RecordBatches", name == "HMAC":
+			parts = append(parts, name)
 		case value.Kind() == reflect.Slice && value.Type().Elem().Kind() == reflect.Struct:
 			var elements []string
 			for i := range value.Len() {
 				elements = append(elements, cmp.Or(fieldsOf(value.Index(i)), "ok"))
 			}
 			slices.Sort(elements)
-			told = append(told, "["+strings.Join(elements, ", ")+"]")
+			parts = append(parts, "["+strings.Join(elements, ", ")+"]")
 		}
 	}
-	return strings.Join(told, " ")
+	return strings.Join(parts, " ")
 }

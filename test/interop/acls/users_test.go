@@ -9,15 +9,16 @@ import (
 	"moldau.dev/moldau/internal/kafka/acl"
 )
 
-// user is a column of the matrix.
+// user is a test principal with a set of ACLs.
 type user struct {
-	name, has string
-	// like is the user beside whom this one is not named if both get the same answer.
-	like *user
-	acls []acl.Binding
+	name, label string
+	// baseline is the user with no permissions or with all permissions. The output omits this user if both get the same
+	// response.
+	baseline *user
+	acls     []acl.Binding
 }
 
-func right(permission kmsg.ACLPermissionType, op kmsg.ACLOperation, t kmsg.ACLResourceType) acl.Binding {
+func wildcardACL(permission kmsg.ACLPermissionType, op kmsg.ACLOperation, t kmsg.ACLResourceType) acl.Binding {
 	b := acl.Binding{Pattern: acl.Pattern{Type: t, Name: acl.Wildcard, PatternType: acl.Literal}, Host: acl.Wildcard, Operation: op, Permission: permission}
 	if t == kmsg.ACLResourceTypeCluster {
 		b.Name = acl.ClusterName
@@ -25,23 +26,23 @@ func right(permission kmsg.ACLPermissionType, op kmsg.ACLOperation, t kmsg.ACLRe
 	return b
 }
 
-// users gives them all. The first has nothing, the second everything.
+// users returns all test users. The first has no permissions, and the second has all permissions.
 func users() []*user {
-	nothing, everything := &user{has: "nothing"}, &user{has: "everything"}
+	nothing, everything := &user{label: "nothing"}, &user{label: "everything"}
 	for t := kmsg.ACLResourceTypeTopic; t <= kmsg.ACLResourceTypeUser; t++ {
-		everything.acls = append(everything.acls, right(acl.Allow, kmsg.ACLOperationAll, t))
+		everything.acls = append(everything.acls, wildcardACL(acl.Allow, kmsg.ACLOperationAll, t))
 	}
 	all := []*user{nothing, everything}
 	both := func(what string, b acl.Binding) {
 		denied := b
 		denied.Permission = acl.Deny
-		all = append(all, &user{has: "+" + what, like: nothing, acls: []acl.Binding{b}},
-			&user{has: "-" + what, like: everything, acls: append(slices.Clone(everything.acls), denied)})
+		all = append(all, &user{label: "+" + what, baseline: nothing, acls: []acl.Binding{b}},
+			&user{label: "-" + what, baseline: everything, acls: append(slices.Clone(everything.acls), denied)})
 	}
 	for t := kmsg.ACLResourceTypeTopic; t <= kmsg.ACLResourceTypeUser; t++ {
 		for op := kmsg.ACLOperationAll; op <= acl.TwoPhaseCommit; op++ {
 			if op == kmsg.ACLOperationAll || acl.Operations(t)&(1<<op) != 0 || op == kmsg.ACLOperationDelete && t == kmsg.ACLResourceTypeCluster {
-				both(acl.Word(t)+":"+acl.Word(op), right(acl.Allow, op, t))
+				both(acl.Word(t)+":"+acl.Word(op), wildcardACL(acl.Allow, op, t))
 			}
 		}
 	}
@@ -56,7 +57,7 @@ func users() []*user {
 		{"topic@127.9.9.9/8", "*", "127.9.9.9/8", acl.Literal},
 		{"topic@10.0.0.0/8", "*", "10.0.0.0/8", acl.Literal},
 	} {
-		b := right(acl.Allow, kmsg.ACLOperationAll, kmsg.ACLResourceTypeTopic)
+		b := wildcardACL(acl.Allow, kmsg.ACLOperationAll, kmsg.ACLResourceTypeTopic)
 		b.Name, b.Host, b.PatternType = narrow.name, narrow.host, narrow.patternType
 		both(narrow.what, b)
 	}

@@ -13,7 +13,7 @@ import (
 
 func adminScenarios() []scenario {
 	return []scenario{
-		{name: "GetTelemetrySubscriptions, PushTelemetry", run: clientTelemetry}, // Before those that leave subscriptions behind.
+		{name: "GetTelemetrySubscriptions, PushTelemetry", run: clientTelemetry}, // This scenario must run before the scenarios that leave client metrics subscriptions behind.
 		{name: "CreateTopics", run: createTopics},
 		{name: "CreateTopics: validate only, and every version", run: createTopicsVersions},
 		{name: "DeleteTopics", run: deleteTopics},
@@ -70,7 +70,8 @@ func createTopics(c *client) {
 		{"a name too long", strings.Repeat("x", 250), nil},
 		{"the longest name", strings.Repeat("x", 249), nil},
 		{"the metadata topic", "__cluster_metadata", nil},
-		// As many as are configured: Apache Kafka places keys by that number, whatever the topic has.
+		// Use the configured partition count. Apache Kafka maps keys to partitions by that count, even if the topic has
+		// a different one.
 		{"an internal topic", "__share_group_state", func(t *kmsg.CreateTopicsRequestTopic) { t.NumPartitions = 4 }},
 		{"partitions 0", "c-1", func(t *kmsg.CreateTopicsRequestTopic) { t.NumPartitions = 0 }},
 		{"partitions -1", "c-2", func(t *kmsg.CreateTopicsRequestTopic) { t.NumPartitions = -1 }},
@@ -84,7 +85,7 @@ func createTopics(c *client) {
 		{"an assignment", "c-10", assigned(-1, -1, assignment(0, 1), assignment(1, 1))},
 		{"an assignment and a count", "c-11", assigned(1, -1, assignment(0, 1))},
 		{"an assignment and a factor", "c-12", assigned(-1, 1, assignment(0, 1))},
-		{"an assignment to nobody", "c-13", assigned(-1, -1, assignment(0))},
+		{"an assignment without replicas", "c-13", assigned(-1, -1, assignment(0))},
 		{"an assignment to an unknown broker", "c-14", assigned(-1, -1, assignment(0, 9))},
 		{"an assignment to a broker twice", "c-15", assigned(-1, -1, assignment(0, 1, 1))},
 		{"an assignment of a partition twice", "c-16", assigned(-1, -1, assignment(0, 1), assignment(0, 1))},
@@ -92,12 +93,12 @@ func createTopics(c *client) {
 		{"an assignment to broker -1", "c-18", assigned(-1, -1, assignment(0, -1))},
 		{"a config", "c-19", configured(config("retention.ms", "1000"))},
 		{"an unknown config", "c-20", configured(config("retention", "1000"))},
-		{"a wrong value", "c-21", configured(config("retention.ms", "long"))},
+		{"an invalid value", "c-21", configured(config("retention.ms", "long"))},
 		{"a value out of range", "c-22", configured(config("segment.bytes", "5"))},
 		{"a null value", "c-23", configured(kmsg.CreateTopicsRequestTopicConfig{Name: "retention.ms"})},
 		{"an empty config name", "c-24", configured(config("", "1"))},
 		{"a config twice", "c-25", configured(config("retention.ms", "1"), config("retention.ms", "2"))},
-		{"configs that do not fit", "c-26", configured(config("local.retention.ms", "2000"), config("retention.ms", "1000"))},
+		{"conflicting configs", "c-26", configured(config("local.retention.ms", "2000"), config("retention.ms", "1000"))},
 		{"compact,delete", "c-27", configured(config("cleanup.policy", "compact,delete"))},
 		{"no cleanup policy", "c-28", configured(config("cleanup.policy", ""))},
 		{"an unknown cleanup policy", "c-29", configured(config("cleanup.policy", "keep"))},
@@ -138,9 +139,9 @@ func createTopicsVersions(c *client) {
 		again := createTopic(fmt.Sprintf("version-%d", v), nil)
 		again.SetVersion(v)
 		again.ValidateOnly = true
-		c.ask(fmt.Sprintf("it exists, v%d", v), again)
+		c.ask(fmt.Sprintf("an existing topic, v%d", v), again)
 	}
-	c.each("a wrong config", 2, 7, func(int16) kmsg.Request { return createTopic("wrong", configured(config("retention.ms", "long"))) })
+	c.each("an invalid config", 2, 7, func(int16) kmsg.Request { return createTopic("wrong", configured(config("retention.ms", "long"))) })
 }
 
 func deleteTopics(c *client) {
@@ -207,7 +208,7 @@ func createPartitions(c *client) {
 	twice := request("grow", 5)
 	twice.Topics = append(twice.Topics, twice.Topics[0])
 	c.ask("a topic twice", twice)
-	c.each("by one", 0, 3, func(v int16) kmsg.Request { return request("grow", 4+int32(v)) })
+	c.each("add one partition", 0, 3, func(v int16) kmsg.Request { return request("grow", 4+int32(v)) })
 	c.ask("no topics", &kmsg.CreatePartitionsRequest{Version: 3, TimeoutMillis: 1000})
 }
 
@@ -242,8 +243,8 @@ func describeConfigs(c *client) {
 		{"invalid topic", describeResource(kmsg.ConfigResourceTypeTopic, "not a name")},
 		{"empty topic", describeResource(kmsg.ConfigResourceTypeTopic, "")},
 		{"another broker", describeResource(kmsg.ConfigResourceTypeBroker, "9")},
-		{"a broker that is no number", describeResource(kmsg.ConfigResourceTypeBroker, "one")},
-		{"the default of brokers", describeResource(kmsg.ConfigResourceTypeBroker, "")},
+		{"a non-numeric broker ID", describeResource(kmsg.ConfigResourceTypeBroker, "one")},
+		{"the cluster-wide broker defaults", describeResource(kmsg.ConfigResourceTypeBroker, "")},
 		{"a broker's keys", describeResource(kmsg.ConfigResourceTypeBroker, "1", "log.retention.hours", "node.id", "compression.type", "min.insync.replicas", "unknown")},
 		{"loggers of another broker", describeResource(kmsg.ConfigResourceTypeBrokerLogger, "9")},
 		{"loggers without a broker", describeResource(kmsg.ConfigResourceTypeBrokerLogger, "")},
@@ -298,19 +299,19 @@ func incrementalAlterConfigs(c *client) {
 	}{
 		{"set", topic, "altered", "retention.ms", set, v("5000")},
 		{"set null", topic, "altered", "retention.ms", set, nil},
-		{"set a wrong value", topic, "altered", "retention.ms", set, v("x")},
+		{"set an invalid value", topic, "altered", "retention.ms", set, v("x")},
 		{"set out of range", topic, "altered", "min.insync.replicas", set, v("0")},
 		{"set an unknown key", topic, "altered", "retention", set, v("1")},
 		{"set an empty key", topic, "altered", "", set, v("1")},
 		{"append to a list", topic, "altered", "cleanup.policy", add, v("compact")},
-		{"append what is there", topic, "altered", "cleanup.policy", add, v("compact")},
-		{"append to no list", topic, "altered", "retention.ms", add, v("1")},
+		{"append an existing element", topic, "altered", "cleanup.policy", add, v("compact")},
+		{"append to a non-list config", topic, "altered", "retention.ms", add, v("1")},
 		{"append null", topic, "altered", "cleanup.policy", add, nil},
 		{"subtract", topic, "altered", "cleanup.policy", subtract, v("compact")},
-		{"subtract what is not there", topic, "altered", "cleanup.policy", subtract, v("compact")},
-		{"subtract from no list", topic, "altered", "retention.ms", subtract, v("1")},
+		{"subtract a missing element", topic, "altered", "cleanup.policy", subtract, v("compact")},
+		{"subtract from a non-list config", topic, "altered", "retention.ms", subtract, v("1")},
 		{"delete", topic, "altered", "retention.ms", remove, nil},
-		{"delete what is not set", topic, "altered", "retention.ms", remove, nil},
+		{"delete a key that is not set", topic, "altered", "retention.ms", remove, nil},
 		{"delete an unknown key", topic, "altered", "retention", remove, nil},
 		{"delete with a value", topic, "altered", "retention.ms", remove, v("1")},
 		{"an unknown operation", topic, "altered", "retention.ms", 9, v("1")},
@@ -318,29 +319,29 @@ func incrementalAlterConfigs(c *client) {
 		{"an invalid topic", topic, "not a name", "retention.ms", set, v("1")},
 		{"an empty topic", topic, "", "retention.ms", set, v("1")},
 		{"a broker", broker, "1", "log.cleaner.threads", set, v("1")},
-		{"a broker's key back", broker, "1", "log.cleaner.threads", remove, nil},
+		{"reset a broker config", broker, "1", "log.cleaner.threads", remove, nil},
 		{"a key that is not dynamic", broker, "1", "node.id", set, v("5")},
 		{"an unknown key of a broker", broker, "1", "nonsense", set, v("5")},
-		{"a wrong value of a broker", broker, "1", "log.cleaner.threads", set, v("x")},
+		{"an invalid broker config value", broker, "1", "log.cleaner.threads", set, v("x")},
 		{"another broker", broker, "9", "log.cleaner.threads", set, v("1")},
-		{"a broker that is no number", broker, "one", "log.cleaner.threads", set, v("1")},
+		{"a non-numeric broker ID", broker, "one", "log.cleaner.threads", set, v("1")},
 		{"all brokers", broker, "", "log.retention.ms", set, v("86400000")},
-		{"all brokers back", broker, "", "log.retention.ms", remove, nil},
-		{"a key of one broker for all", broker, "", "advertised.listeners", set, v("PLAINTEXT://localhost:1")},
+		{"reset a cluster-wide default", broker, "", "log.retention.ms", remove, nil},
+		{"a per-broker config as a cluster-wide default", broker, "", "advertised.listeners", set, v("PLAINTEXT://localhost:1")},
 		{"a logger of another broker", logger, "9", "root", set, v("INFO")},
 		{"a logger without a broker", logger, "", "root", set, v("INFO")},
-		{"a level that is none", logger, "1", "root", set, v("NOISY")},
+		{"an unknown log level", logger, "1", "root", set, v("NOISY")},
 		{"append to a logger", logger, "1", "root", add, v("INFO")},
 		{"a group", group, "altered-group", "consumer.session.timeout.ms", set, v("46000")},
-		{"a group's key back", group, "altered-group", "consumer.session.timeout.ms", remove, nil},
+		{"reset a group config", group, "altered-group", "consumer.session.timeout.ms", remove, nil},
 		{"a group's unknown key", group, "altered-group", "nonsense", set, v("1")},
 		{"a group's value out of range", group, "altered-group", "consumer.session.timeout.ms", set, v("1")},
 		{"an empty group", group, "", "consumer.session.timeout.ms", set, v("46000")},
 		{"client metrics", metrics, "altered-metrics", "interval.ms", set, v("1000")},
-		{"client metrics back", metrics, "altered-metrics", "interval.ms", remove, nil},
-		{"client metrics too often", metrics, "altered-metrics", "interval.ms", set, v("1")},
+		{"reset a client metrics config", metrics, "altered-metrics", "interval.ms", remove, nil},
+		{"client metrics interval too short", metrics, "altered-metrics", "interval.ms", set, v("1")},
 		{"an unknown key of client metrics", metrics, "altered-metrics", "nonsense", set, v("1")},
-		{"a wrong match of client metrics", metrics, "altered-metrics", "match", set, v("nonsense")},
+		{"an invalid client metrics match", metrics, "altered-metrics", "match", set, v("nonsense")},
 		{"empty client metrics", metrics, "", "interval.ms", set, v("1000")},
 		{"an unknown type", 99, "x", "y", set, v("1")},
 	} {
@@ -359,7 +360,7 @@ func incrementalAlterConfigs(c *client) {
 	c.ask("a resource twice", twice)
 	several := alterKey(topic, "altered", "retention.ms", set, v("1"))
 	several.Resources = append(several.Resources, alterKey(topic, "altered-not", "retention.ms", set, v("1")).Resources...)
-	c.ask("one of two is wrong", several)
+	c.ask("one of two resources is invalid", several)
 	c.ask("nothing", &kmsg.IncrementalAlterConfigsRequest{Version: 1})
 }
 
@@ -383,18 +384,18 @@ func alterConfigs(c *client) {
 	}{
 		{"a topic", request(topic, "replaced", "segment.ms", "100000")},
 		{"an unknown key", request(topic, "replaced", "nonsense", "1")},
-		{"a wrong value", request(topic, "replaced", "segment.ms", "x")},
+		{"an invalid value", request(topic, "replaced", "segment.ms", "x")},
 		{"no keys", request(topic, "replaced")},
 		{"an unknown topic", request(topic, "replaced-not", "segment.ms", "1")},
 		{"another broker", request(kmsg.ConfigResourceTypeBroker, "9", "log.cleaner.threads", "1")},
 		{"loggers", request(kmsg.ConfigResourceTypeBrokerLogger, "1", "root", "INFO")},
 		{"an unknown type", request(99, "x", "y", "z")},
 		{"a group", request(kmsg.ConfigResourceTypeGroupConfig, "replaced-group", "consumer.session.timeout.ms", "46000")},
-		{"a group's wrong value", request(kmsg.ConfigResourceTypeGroupConfig, "replaced-group", "consumer.session.timeout.ms", "x")},
+		{"an invalid group config value", request(kmsg.ConfigResourceTypeGroupConfig, "replaced-group", "consumer.session.timeout.ms", "x")},
 		{"client metrics", request(kmsg.ConfigResourceTypeClientMetrics, "replaced-metrics", "interval.ms", "1000")},
 		{"an empty topic", request(topic, "", "segment.ms", "1")},
 		{"all brokers", request(kmsg.ConfigResourceTypeBroker, "", "log.cleaner.threads", "1")},
-		{"all brokers back", request(kmsg.ConfigResourceTypeBroker, "")},
+		{"reset the cluster-wide defaults", request(kmsg.ConfigResourceTypeBroker, "")},
 		{"a key twice", request(topic, "replaced", "segment.ms", "100000", "segment.ms", "200000")},
 	} {
 		c.each(test.name, 0, 2, func(int16) kmsg.Request { return test.req })
@@ -402,17 +403,17 @@ func alterConfigs(c *client) {
 	only := request(topic, "replaced", "segment.ms", "300000")
 	only.ValidateOnly = true
 	c.ask("validate only", only)
-	c.ask("what it is after that", describeResource(topic, "replaced", "segment.ms", "retention.ms"))
+	c.ask("describe after validate only", describeResource(topic, "replaced", "segment.ms", "retention.ms"))
 	c.ask("nothing", &kmsg.AlterConfigsRequest{Version: 2})
 	null := request(topic, "replaced", "segment.ms", "1")
 	null.Resources[0].Configs[0].Value = nil
 	c.ask("a null value", null)
 	twice := request(topic, "replaced", "segment.ms", "100000")
 	twice.Resources = append(twice.Resources, twice.Resources[0])
-	impatient := c.other("compat")
-	defer impatient.close()
-	impatient.patience = time.Second
-	impatient.ask("a resource twice", twice)
+	shortTimeout := c.other("compat")
+	defer shortTimeout.close()
+	shortTimeout.timeout = time.Second
+	shortTimeout.ask("a resource twice", twice)
 }
 
 func listConfigResources(c *client) {
@@ -457,7 +458,7 @@ func describeLogDirs(c *client) {
 		return req
 	}
 	c.each("partitions", 1, 5, func(int16) kmsg.Request { return request("dirs", 0, 1) })
-	c.each("one of them unknown", 1, 5, func(int16) kmsg.Request { return request("dirs", 0, 9, -1) })
+	c.each("known and unknown partitions", 1, 5, func(int16) kmsg.Request { return request("dirs", 0, 9, -1) })
 	c.each("unknown topic", 1, 5, func(int16) kmsg.Request { return request("dirs-not", 0) })
 	c.each("no partitions", 1, 5, func(int16) kmsg.Request { return request("dirs") })
 	c.each("no topics", 1, 5, func(int16) kmsg.Request {
@@ -569,9 +570,9 @@ func reassignments(c *client) {
 		name string
 		req  *kmsg.AlterPartitionAssignmentsRequest
 	}{
-		{"to itself", alter("reassign", 0, []int32{1})},
+		{"to the current replicas", alter("reassign", 0, []int32{1})},
 		{"to an unknown broker", alter("reassign", 0, []int32{9})},
-		{"to nobody", alter("reassign", 0, []int32{})},
+		{"to no replicas", alter("reassign", 0, []int32{})},
 		{"to a broker twice", alter("reassign", 0, []int32{1, 1})},
 		{"to broker -1", alter("reassign", 0, []int32{-1})},
 		{"cancel", alter("reassign", 0, nil)},
@@ -583,10 +584,10 @@ func reassignments(c *client) {
 	}
 	fixed := alter("reassign", 0, []int32{1})
 	fixed.AllowReplicationFactorChange = false
-	c.each("with the factor fixed", 0, 1, func(int16) kmsg.Request { return fixed })
+	c.each("replication factor change not allowed", 0, 1, func(int16) kmsg.Request { return fixed })
 	fixed = alter("reassign", 0, []int32{1, 9})
 	fixed.AllowReplicationFactorChange = false
-	c.ask("another factor although it is fixed", fixed)
+	c.ask("a new replication factor although changes are not allowed", fixed)
 	twice := alter("reassign", 0, []int32{1})
 	twice.Topics[0].Partitions = append(twice.Topics[0].Partitions, twice.Topics[0].Partitions[0])
 	c.each("a partition twice", 0, 1, func(int16) kmsg.Request { return twice })

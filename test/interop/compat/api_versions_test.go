@@ -14,7 +14,7 @@ func apiVersionsScenarios() []scenario {
 		{name: "ApiVersions: every version", run: apiVersionsVersions},
 		{name: "ApiVersions: names of client software", run: apiVersionsSoftware},
 		{name: "ApiVersions: another cluster or node", run: apiVersionsCluster},
-		{name: "Requests that nobody offers", run: unknownRequests},
+		{name: "Unknown APIs, unsupported versions and malformed frames", run: unknownRequests},
 	}
 }
 
@@ -63,7 +63,7 @@ func apiVersionsCluster(c *client) {
 		cluster *string
 		node    int32
 	}{
-		{"its own", &c.node.clusterID, 1},
+		{"the correct cluster and node", &c.node.clusterID, 1},
 		{"another node", &c.node.clusterID, 2},
 		{"no node", &c.node.clusterID, -1},
 		{"no cluster", nil, 1},
@@ -78,14 +78,14 @@ func apiVersionsCluster(c *client) {
 	}
 }
 
-// unknownRequests are headers that no API belongs to.
+// unknownRequests sends unknown API keys, unsupported versions and malformed frames.
 func unknownRequests(c *client) {
 	frame := func(key, version int16, body ...byte) []byte {
 		b := binary.BigEndian.AppendUint32(nil, 0)
 		b = binary.BigEndian.AppendUint16(b, uint16(key))
 		b = binary.BigEndian.AppendUint16(b, uint16(version))
 		b = binary.BigEndian.AppendUint32(b, uint32(c.last+1))
-		b = append(b, 0xff, 0xff) // No client id.
+		b = append(b, 0xff, 0xff) // A length of -1 encodes a null client ID.
 		b = append(b, body...)
 		binary.BigEndian.PutUint32(b, uint32(len(b)-4))
 		return b
@@ -97,10 +97,10 @@ func unknownRequests(c *client) {
 	raw("key 1000", frame(1000, 0))
 	raw("key -1", frame(-1, 0))
 	raw("key 4, which was removed", frame(4, 0))
-	raw("key 52, which is the controller's", frame(52, 0, 0))
+	raw("key 52, which only controllers serve", frame(52, 0, 0))
 	raw("Produce without a body", frame(0, 3))
 	raw("Metadata without a body", frame(3, 1))
-	raw("ApiVersions with surplus bytes", frame(18, 0, 1, 2, 3))
+	raw("ApiVersions with trailing bytes", frame(18, 0, 1, 2, 3))
 	raw("ApiVersions of version 3 without a body", frame(18, 3))
 	raw("a frame of no bytes", []byte{0, 0, 0, 0})
 	raw("a frame of negative size", []byte{0xff, 0xff, 0xff, 0xff})

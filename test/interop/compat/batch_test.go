@@ -17,15 +17,15 @@ const headerSize = 61
 // rec is one record of a batch under test.
 type rec struct {
 	key, value []byte
-	ms         int64 // After the first record's time.
-	delta      int32 // Added to its offset delta, to make it wrong.
+	ms         int64 // Milliseconds after the batch's first timestamp.
+	delta      int32 // A non-zero delta is added to the record's offset delta to make it invalid.
 	headers    []kmsg.Header
 }
 
 func value(s string) rec          { return rec{value: []byte(s)} }
 func keyed(key, value string) rec { return rec{key: []byte(key), value: []byte(value)} }
 
-// newBatch is a right batch of plain records, one millisecond apart.
+// newBatch returns a valid, uncompressed, non-idempotent batch of the given records.
 func newBatch(records ...rec) *kmsg.RecordBatch {
 	b := &kmsg.RecordBatch{
 		PartitionLeaderEpoch: -1, Magic: 2, ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1,
@@ -35,13 +35,13 @@ func newBatch(records ...rec) *kmsg.RecordBatch {
 	for i, r := range records {
 		b.MaxTimestamp = max(b.MaxTimestamp, b.FirstTimestamp+r.ms)
 		record := kmsg.Record{TimestampDelta64: r.ms, OffsetDelta: int32(i) + r.delta, Key: r.key, Value: r.value, Headers: r.headers}
-		record.Length = int32(len(record.AppendTo(nil)) - 1) // One byte is that of the length 0.
+		record.Length = int32(len(record.AppendTo(nil)) - 1) // Subtract the one byte that encodes the Length field while it is still 0.
 		b.Records = record.AppendTo(b.Records)
 	}
 	return b
 }
 
-// idempotent makes the batch one of a producer's.
+// idempotent sets the producer ID, epoch and base sequence of a batch.
 func idempotent(b *kmsg.RecordBatch, id int64, epoch int16, sequence int32) *kmsg.RecordBatch {
 	b.ProducerID, b.ProducerEpoch, b.FirstSequence = id, epoch, sequence
 	return b
@@ -51,14 +51,14 @@ func idempotent(b *kmsg.RecordBatch, id int64, epoch int16, sequence int32) *kms
 func compressed(b *kmsg.RecordBatch, codec kgo.CompressionCodec, attribute int16) *kmsg.RecordBatch {
 	compressor, err := kgo.DefaultCompressor(codec)
 	if err != nil {
-		panic(err) // The codecs are constants.
+		panic(err) // This cannot happen, because the tests use only valid codecs.
 	}
 	b.Records, _ = compressor.Compress(new(bytes.Buffer), b.Records)
 	b.Attributes |= attribute
 	return b
 }
 
-// seal returns the batch's bytes with the right length and CRC.
+// seal encodes the batch with a correct length and CRC.
 func seal(b *kmsg.RecordBatch) []byte {
 	b.Length = int32(headerSize - 12 + len(b.Records))
 	raw := b.AppendTo(nil)

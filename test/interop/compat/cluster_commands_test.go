@@ -15,8 +15,7 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// TestClusterCommandsOnApacheKafka runs the scripts for three nodes, which package cli runs on
-// Moldau, on three nodes of Apache Kafka.
+// TestClusterCommandsOnApacheKafka runs the three-node test scripts of package cli against three Apache Kafka nodes.
 func TestClusterCommandsOnApacheKafka(t *testing.T) {
 	install, err := apachekafka.Find()
 	if errors.Is(err, apachekafka.ErrNotInstalled) {
@@ -28,7 +27,7 @@ func TestClusterCommandsOnApacheKafka(t *testing.T) {
 	clitest.Run(t, clitest.Params{
 		Dir: "../../../internal/cli/testdata/cluster", Software: clitest.Kafka, Serial: true,
 		Cluster: func(t *testing.T) clitest.Cluster {
-			if err := c.startAll(); err != nil { // A script that failed may have left one down.
+			if err := c.startAll(); err != nil { // A failed script may have left a node stopped.
 				t.Fatal(err)
 			}
 			if err := clitest.Clean(t.Context(), c.address); err != nil {
@@ -39,7 +38,7 @@ func TestClusterCommandsOnApacheKafka(t *testing.T) {
 	})
 }
 
-// kafkaCluster is three nodes of Apache Kafka, each a broker and a controller.
+// kafkaCluster is a cluster of three Apache Kafka nodes, each of which is both broker and controller.
 type kafkaCluster struct {
 	t         *testing.T
 	address   string
@@ -79,14 +78,15 @@ func newKafkaCluster(t *testing.T, install *apachekafka.Install) *kafkaCluster {
 	t.Cleanup(func() {
 		for _, p := range c.processes {
 			if p != nil {
-				_ = p.Kill() // Nobody looks at their data.
+				_ = p.Kill() // No clean shutdown is needed, because the data is not used afterwards.
 			}
 		}
 	})
 	return c
 }
 
-// startAll starts the nodes that are down, together: none is ready without a majority.
+// startAll starts all stopped nodes. It starts them concurrently, because a node only becomes ready once a majority is
+// running.
 func (c *kafkaCluster) startAll() error {
 	var starting sync.WaitGroup
 	errs := make([]error, len(c.nodes))

@@ -15,8 +15,7 @@ import (
 
 func TestMain(m *testing.M) { clitest.Main(m) }
 
-// TestCommandsOnApacheKafka runs the scripts of the command line, which package
-// cli runs on Moldau, on Apache Kafka.
+// TestCommandsOnApacheKafka runs the single-node test scripts of package cli against Apache Kafka.
 func TestCommandsOnApacheKafka(t *testing.T) {
 	install, err := apachekafka.Find()
 	if errors.Is(err, apachekafka.ErrNotInstalled) {
@@ -32,8 +31,8 @@ func TestCommandsOnApacheKafka(t *testing.T) {
 		t.Fatal(err)
 	}
 	node, err := install.NewNode(apachekafka.Options{LogDirs: []string{data}, WorkDir: work, Properties: map[string]string{
-		// The records of the scripts are from 2020, which retention takes for old;
-		// where compact stands beside delete, it is the cleaner that applies it.
+		// The scripts write records with timestamps from 2020, which retention would delete. Delay retention, and also
+		// the log cleaner, which applies retention to topics with cleanup.policy=compact,delete.
 		"log.retention.check.interval.ms": "86400000", "log.initial.task.delay.ms": "86400000", "log.cleaner.backoff.ms": "86400000",
 	}})
 	if err != nil {

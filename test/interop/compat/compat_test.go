@@ -23,48 +23,48 @@ import (
 
 var binaryPath = flag.String("binary", "", "the absolute `path` of the moldau binary")
 
-var answersFile = flag.String("answers", "", "write the result to this file, if all scenarios ran")
+var reportFile = flag.String("answers", "", "write the report to this `file` if all scenarios ran and passed")
 
-// scenario is a script for both brokers.
+// scenario is a sequence of requests that runs on both brokers.
 type scenario struct {
-	// name is the API and what is asked of it.
+	// name states the API and the aspect under test.
 	name string
-	// needs are the APIs that the script cannot do without; where Moldau does
-	// not advertise one the scenario is left out.
+	// needs lists the APIs that the scenario requires. The scenario is skipped if Moldau does not advertise one of
+	// them.
 	needs []kmsg.Key
 	run   func(c *client)
 }
 
-// advertisedAt returns the APIs that Moldau has at one of its listeners.
+// advertisedAt returns the APIs that Moldau advertises on its controller listener or its broker listener.
 var advertisedAt func(controller bool) map[int16]kmsg.ApiVersionsResponseApiKey
 
-// scenarios are all of them, in the order in which they run.
+// scenarios returns the scenarios that share the first pair of brokers, in execution order.
 func scenarios() []scenario {
 	return slices.Concat(
 		apiVersionsScenarios(), produceScenarios(), fetchScenarios(), offsetScenarios(), metadataScenarios(), groupScenarios(), adminScenarios(), quotaScenarios(), everyScenarios(), controllerScenarios(),
 	)
 }
 
-// result is what came of a scenario.
+// result is the outcome of comparing one scenario.
 type result struct {
-	name     string
-	requests int
-	excused  []*deviation
-	// others are the requests whose answers the deviations excuse.
-	others  map[string]bool
-	skipped bool
-	covered coverage
-	// differences are those that nothing excuses.
+	name       string
+	requests   int
+	deviations []*deviation
+	// deviatingSteps holds the names of the steps whose responses differ because of a listed deviation.
+	deviatingSteps map[string]bool
+	skipped        bool
+	covered        coverage
+	// differences holds the differences that no deviation explains.
 	differences []*difference
 }
 
-// difference is in what steps differ in the same way.
+// difference is a diff together with all steps that produced it.
 type difference struct {
 	diff  string
 	steps []string
 }
 
-func (r *result) differ(step, diff string) {
+func (r *result) addDifference(step, diff string) {
 	for _, d := range r.differences {
 		if d.diff == diff {
 			d.steps = append(d.steps, step)
@@ -74,7 +74,7 @@ func (r *result) differ(step, diff string) {
 	r.differences = append(r.differences, &difference{diff: diff, steps: []string{step}})
 }
 
-func TestAnswersAreApacheKafkas(t *testing.T) {
+func TestResponsesMatchApacheKafka(t *testing.T) {
 	install, err := apachekafka.Find()
 	if errors.Is(err, apachekafka.ErrNotInstalled) {
 		t.Skip(err)
@@ -101,22 +101,25 @@ func TestAnswersAreApacheKafkas(t *testing.T) {
 			results = append(results, compare(t, s, kafka, moldau))
 		})
 	}
-	t.Run("Left", func(t *testing.T) { results = append(results, compareLeft(t, kafka, moldau)) })
-	// The others count on __transaction_state not being there, and on logs without topic ids, which differ.
+	t.Run("RemainingFiles", func(t *testing.T) { results = append(results, compareRemainingFiles(t, kafka, moldau)) })
+	// These scenarios need separate brokers. The other scenarios assume that __transaction_state does not exist, and
+	// that no log contains topic IDs, which differ between the brokers.
 	coordinators := slices.Concat(transactionScenarios(), shareDeliveryScenarios(), consumerGroupScenarios())
-	t.Run("Coordinators", func(t *testing.T) { results = append(results, compareApart(t, install, settings, coordinators)...) })
+	t.Run("Coordinators", func(t *testing.T) {
+		results = append(results, compareOnNewBrokers(t, install, settings, coordinators)...)
+	})
 	t.Run("ShareAndStreams", func(t *testing.T) {
-		results = append(results, compareApart(t, install, promptSettings(), shareAndStreamsScenarios())...)
+		results = append(results, compareOnNewBrokers(t, install, immediateAssignmentSettings(), shareAndStreamsScenarios())...)
 	})
 	t.Run("Files", func(t *testing.T) { results = append(results, compareFiles(t, install)...) })
 	t.Run("Logins", func(t *testing.T) { results = append(results, compareLogins(t, install)...) })
 	t.Run("AlterReplicaLogDirs", func(t *testing.T) { results = append(results, compareMoves(t, install)) })
 	if len(results) < len(all)+2+len(shareAndStreamsScenarios())+len(fileScenarios())+len(loginScenarios())+len(coordinators) {
-		return // Only some were asked for.
+		return // The -run flag selected only some scenarios, so the checks for completeness do not apply.
 	}
 	for i := range deviations {
 		if d := &deviations[i]; !d.used {
-			t.Errorf("deviations: nothing differs any more in %q, %q, %q", d.scenario, d.step, d.field)
+			t.Errorf("unused deviation: no difference matches scenario %q, step %q, field %q", d.scenario, d.step, d.field)
 		}
 	}
 	covered := coverage{}
@@ -126,15 +129,15 @@ func TestAnswersAreApacheKafkas(t *testing.T) {
 	for _, gap := range slices.Concat(covered.gaps(moldau), covered.gaps(moldau.atController)) {
 		t.Error(gap)
 	}
-	if *answersFile != "" && !t.Failed() {
-		if err := writeAnswers(*answersFile, results, covered); err != nil {
+	if *reportFile != "" && !t.Failed() {
+		if err := writeReport(*reportFile, results, covered); err != nil {
 			t.Error(err)
 		}
 	}
 }
 
-// compareApart runs scenarios on two new brokers.
-func compareApart(t *testing.T, install *apachekafka.Install, settings map[string]string, scenarios []scenario) (results []result) {
+// compareOnNewBrokers runs scenarios on a new pair of brokers.
+func compareOnNewBrokers(t *testing.T, install *apachekafka.Install, settings map[string]string, scenarios []scenario) (results []result) {
 	t.Helper()
 	kafka, moldau := startBothWith(t, install, settings, nil)
 	for _, s := range scenarios {
@@ -143,7 +146,7 @@ func compareApart(t *testing.T, install *apachekafka.Install, settings map[strin
 	return results
 }
 
-// compare runs a scenario on both brokers and compares all that came back.
+// compare runs a scenario on both brokers and compares all responses.
 func compare(t *testing.T, s scenario, kafka, moldau *node) result {
 	t.Helper()
 	var scripts [2]*script
@@ -160,10 +163,10 @@ func compare(t *testing.T, s scenario, kafka, moldau *node) result {
 	return compareScripts(t, s.name, scripts)
 }
 
-// compareScripts compares what one script got from Apache Kafka and from Moldau.
+// compareScripts compares the steps that a scenario recorded on Apache Kafka (scripts[0]) and on Moldau (scripts[1]).
 func compareScripts(t *testing.T, name string, scripts [2]*script) result {
 	t.Helper()
-	r := result{name: name, requests: len(scripts[0].steps), others: map[string]bool{}, covered: coverage{}}
+	r := result{name: name, requests: len(scripts[0].steps), deviatingSteps: map[string]bool{}, covered: coverage{}}
 	for i := range min(len(scripts[0].steps), len(scripts[1].steps)) {
 		r.covered.count(scripts[0].steps[i])
 		compareStep(t, &r, scripts[0].steps[i], scripts[1].steps[i])
@@ -174,11 +177,11 @@ func compareScripts(t *testing.T, name string, scripts [2]*script) result {
 	return r
 }
 
-// compareStep compares one step, and notes the deviations it needed.
+// compareStep compares one step, and records which deviations explain its differences.
 func compareStep(t *testing.T, r *result, want, got step) {
 	t.Helper()
 	if want.name != got.name {
-		t.Fatalf("the script went other ways: %q and %q", want.name, got.name)
+		t.Fatalf("the scenario diverged: step %q on Apache Kafka, step %q on Moldau", want.name, got.name)
 	}
 	for field := range merge(want.fields, got.fields) {
 		w, inKafka := want.fields[field]
@@ -191,24 +194,24 @@ func compareStep(t *testing.T, r *result, want, got step) {
 		}
 		if d := deviationOf(r.name, want.name, field, w, g); d != nil {
 			d.used = true
-			r.others[want.name] = true
-			if !slices.Contains(r.excused, d) {
-				r.excused = append(r.excused, d)
+			r.deviatingSteps[want.name] = true
+			if !slices.Contains(r.deviations, d) {
+				r.deviations = append(r.deviations, d)
 			}
 			delete(want.fields, field)
 			delete(got.fields, field)
 		}
 	}
-	if diff := gocmp.Diff(wordwise(want.fields), wordwise(got.fields)); diff != "" {
-		r.differ(want.name, shorten(diff))
+	if diff := gocmp.Diff(splitValues(want.fields), splitValues(got.fields)); diff != "" {
+		r.addDifference(want.name, shorten(diff))
 	} else if testing.Verbose() && *showSteps {
 		t.Logf("%s: %s", want.name, summary(want.fields))
 	}
 }
 
-var showSteps = flag.Bool("steps", false, "with -v, show the answers that are equal, too")
+var showSteps = flag.Bool("steps", false, "with -v, also log the responses that are equal")
 
-// summary shows an answer on one line.
+// summary formats the fields of a response on one line.
 func summary(fields map[string]string) string {
 	var out []string
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
@@ -217,8 +220,8 @@ func summary(fields map[string]string) string {
 	return strings.Join(out, " ")
 }
 
-// wordwise splits long values, so that a diff shows the part that differs.
-func wordwise(fields map[string]string) map[string][]string {
+// splitValues splits long values at "; ", so that a diff shows only the part that differs.
+func splitValues(fields map[string]string) map[string][]string {
 	out := map[string][]string{}
 	for name, value := range fields {
 		out[name] = strings.Split(value, "; ")
@@ -243,8 +246,8 @@ func merge(a, b map[string]string) map[string]string {
 	return both
 }
 
-// runOn runs a scenario on one broker. The error is that of a script which could
-// not go on; its steps until then are there.
+// runOn runs a scenario on one broker. If the scenario aborts, runOn returns the error together with the steps recorded
+// so far.
 func runOn(ctx context.Context, s scenario, n *node) (run *script, err error) {
 	run = newScript()
 	c := &client{ctx: ctx, node: n, clientID: "compat", script: run}

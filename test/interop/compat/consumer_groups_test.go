@@ -11,15 +11,15 @@ import (
 
 func consumerGroupScenarios() []scenario {
 	return []scenario{
-		{name: "Consumer groups: heartbeats that are wrong", run: consumerErrors},
-		{name: "Consumer groups: the life of a group of two, with its offsets", run: consumerLife},
+		{name: "Consumer groups: invalid heartbeats", run: consumerErrors},
+		{name: "Consumer groups: lifecycle and offsets of a group with two members", run: consumerLifecycle},
 		{name: "Consumer groups: static members and regular expressions", run: consumerStaticAndRegex},
-		{name: "Consumer groups: from the classic protocol and back", run: consumerMigration},
+		{name: "Consumer groups: migration from and to the classic protocol", run: consumerMigration},
 	}
 }
 
-// consumers is a consumer group, and a topic of that name with four partitions. Its members ask for the
-// assignor "range", whose outcome does not go by the order of a hash map.
+// consumers is a consumer group and a topic of the same name with four partitions. The members request the "range"
+// assignor, because its result does not depend on the iteration order of a hash map.
 type consumers struct {
 	*client
 	name    string
@@ -27,15 +27,15 @@ type consumers struct {
 	version int16
 }
 
-type consumerBeat = kmsg.ConsumerGroupHeartbeatRequest
+type consumerHeartbeat = kmsg.ConsumerGroupHeartbeatRequest
 
-// consumers makes a group whose answers do not go by the clock.
+// consumers creates a topic and configures a group whose responses do not depend on timing.
 func (c *client) consumers(name string, version int16) *consumers {
 	g := &consumers{c, name, c.create(name, 4), version}
 	c.coordinator(name)
 	c.quiet(alterKey(kmsg.ConfigResourceTypeGroupConfig, name, "consumer.assignment.interval.ms", kmsg.IncrementalAlterConfigOpSet, new("0")))
 	c.quiet(alterKey(kmsg.ConfigResourceTypeGroupConfig, name, "consumer.heartbeat.interval.ms", kmsg.IncrementalAlterConfigOpSet, new("7000")))
-	c.until("the coordinator knows the group's settings", g.join("probe"), func(r kmsg.Response) bool {
+	c.until("the coordinator has the group's configuration", g.join("probe"), func(r kmsg.Response) bool {
 		return r.(*kmsg.ConsumerGroupHeartbeatResponse).HeartbeatIntervalMillis == 7000
 	})
 	c.quiet(g.beat("probe", -1))
@@ -43,8 +43,8 @@ func (c *client) consumers(name string, version int16) *consumers {
 	return g
 }
 
-func (g *consumers) beat(member string, epoch int32, changes ...func(*consumerBeat)) *consumerBeat {
-	req := &consumerBeat{Version: g.version, Group: g.name, MemberID: member, MemberEpoch: epoch, RebalanceTimeoutMillis: -1}
+func (g *consumers) beat(member string, epoch int32, changes ...func(*consumerHeartbeat)) *consumerHeartbeat {
+	req := &consumerHeartbeat{Version: g.version, Group: g.name, MemberID: member, MemberEpoch: epoch, RebalanceTimeoutMillis: -1}
 	if epoch == 0 {
 		req.RebalanceTimeoutMillis, req.ServerAssignor, req.SubscribedTopicNames = 600_000, new("range"), []string{g.name}
 		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
@@ -55,12 +55,12 @@ func (g *consumers) beat(member string, epoch int32, changes ...func(*consumerBe
 	return req
 }
 
-func (g *consumers) join(member string, changes ...func(*consumerBeat)) *consumerBeat {
+func (g *consumers) join(member string, changes ...func(*consumerHeartbeat)) *consumerHeartbeat {
 	return g.beat(member, 0, changes...)
 }
 
-func (g *consumers) owning(partitions ...int32) func(*consumerBeat) {
-	return func(r *consumerBeat) {
+func (g *consumers) owning(partitions ...int32) func(*consumerHeartbeat) {
+	return func(r *consumerHeartbeat) {
 		r.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{{TopicID: g.topicID, Partitions: partitions}}
 	}
 }
@@ -73,13 +73,13 @@ func (g *consumers) delete() kmsg.Request {
 	return &kmsg.DeleteGroupsRequest{Version: 2, Groups: []string{g.name}}
 }
 
-// do asks, and then how the group is.
+// do sends a request and then describes the group. Both responses are compared.
 func (g *consumers) do(name string, req kmsg.Request) {
 	g.ask(fmt.Sprintf("%s, v%d", name, g.version), req)
 	g.ask(fmt.Sprintf("after %s, v%d", name, g.version), g.describe())
 }
 
-// offsets has a member commit and fetch in each epoch.
+// offsets commits and fetches offsets as the given member, with every member epoch from -1 to 4.
 func (g *consumers) offsets(when, member string) {
 	for epoch := int32(-1); epoch <= 4; epoch++ {
 		step := fmt.Sprintf("%s of %s, in epoch %d: ", when, g.name, epoch)
@@ -100,27 +100,27 @@ func (g *consumers) offsets(when, member string) {
 
 func consumerErrors(c *client) {
 	g := c.consumers("consumer-errors", 1)
-	wrong := []func(*consumerBeat){
-		func(r *consumerBeat) { r.Group = " " },
-		func(r *consumerBeat) { r.MemberID, r.MemberEpoch = "", 1 },
-		func(r *consumerBeat) { r.InstanceID = new("") },
-		func(r *consumerBeat) { r.RackID = new("") },
-		func(r *consumerBeat) { r.RebalanceTimeoutMillis = -1 },
-		func(r *consumerBeat) { r.Topics = nil },
+	invalid := []func(*consumerHeartbeat){
+		func(r *consumerHeartbeat) { r.Group = " " },
+		func(r *consumerHeartbeat) { r.MemberID, r.MemberEpoch = "", 1 },
+		func(r *consumerHeartbeat) { r.InstanceID = new("") },
+		func(r *consumerHeartbeat) { r.RackID = new("") },
+		func(r *consumerHeartbeat) { r.RebalanceTimeoutMillis = -1 },
+		func(r *consumerHeartbeat) { r.Topics = nil },
 		g.owning(0),
-		func(r *consumerBeat) { r.SubscribedTopicNames = nil },
-		func(r *consumerBeat) { r.SubscribedTopicNames, r.SubscribedTopicRegex = nil, new("(") },
-		func(r *consumerBeat) { r.ServerAssignor = new("sticky") },
-		func(r *consumerBeat) { r.MemberEpoch = -3 },
-		func(r *consumerBeat) { r.MemberEpoch = -2 },
-		func(r *consumerBeat) { r.MemberEpoch, r.InstanceID = -2, new("nobody") },
-		func(r *consumerBeat) { r.MemberEpoch, r.MemberID = -1, "nobody" },
-		func(r *consumerBeat) { r.MemberEpoch, r.MemberID = 2, "nobody" },
-		func(r *consumerBeat) { r.MemberEpoch = 1 },
-		func(r *consumerBeat) { r.MemberEpoch = 3 },
+		func(r *consumerHeartbeat) { r.SubscribedTopicNames = nil },
+		func(r *consumerHeartbeat) { r.SubscribedTopicNames, r.SubscribedTopicRegex = nil, new("(") },
+		func(r *consumerHeartbeat) { r.ServerAssignor = new("sticky") },
+		func(r *consumerHeartbeat) { r.MemberEpoch = -3 },
+		func(r *consumerHeartbeat) { r.MemberEpoch = -2 },
+		func(r *consumerHeartbeat) { r.MemberEpoch, r.InstanceID = -2, new("unknown") },
+		func(r *consumerHeartbeat) { r.MemberEpoch, r.MemberID = -1, "unknown" },
+		func(r *consumerHeartbeat) { r.MemberEpoch, r.MemberID = 2, "unknown" },
+		func(r *consumerHeartbeat) { r.MemberEpoch = 1 },
+		func(r *consumerHeartbeat) { r.MemberEpoch = 3 },
 	}
 	for _, when := range []string{"without a group", "with a group"} {
-		for i, change := range wrong {
+		for i, change := range invalid {
 			c.each(fmt.Sprint(when, " ", i), 0, 1, func(int16) kmsg.Request { return g.join("a", change) })
 		}
 		c.each("describe "+when, 0, 1, func(int16) kmsg.Request { return g.describe("", "none") })
@@ -128,61 +128,63 @@ func consumerErrors(c *client) {
 	}
 	c.ask("a classic heartbeat", heartbeat(g.name, "a", 2))
 	c.ask("a classic sync", syncGroup(g.name, "a", 2))
-	c.each("a classic description", 5, 6, func(int16) kmsg.Request { return describe(g.name) })
-	g.do("removed by an operator", leave(g.name, "a", "nobody"))
+	c.each("a classic describe", 5, 6, func(int16) kmsg.Request { return describe(g.name) })
+	g.do("removed by an operator", leave(g.name, "a", "unknown"))
 	g.do("delete", g.delete())
 }
 
-func consumerLife(c *client) {
+func consumerLifecycle(c *client) {
 	for v := range int16(2) {
 		g := c.consumers(fmt.Sprint("consumer-life-", v), v)
-		g.do("a joins", g.join("a", func(r *consumerBeat) { r.RackID = new("r") }))
+		g.do("a joins", g.join("a", func(r *consumerHeartbeat) { r.RackID = new("r") }))
 		g.do("b joins", g.join("b"))
 		g.do("a must revoke", g.beat("a", 2))
-		g.do("a has not yet", g.beat("a", 2, g.owning(0, 1, 2)))
+		g.do("a has not revoked yet", g.beat("a", 2, g.owning(0, 1, 2)))
 		g.offsets("a while revoking", "a")
-		g.do("a has", g.beat("a", 2, g.owning(0, 1)))
-		g.do("a has missed the answer", g.beat("a", 2, g.owning(0, 1)))
-		g.do("a has missed more", g.beat("a", 2, g.owning(0, 1, 2)))
-		g.do("b gets them", g.beat("b", 3))
+		g.do("a has revoked", g.beat("a", 2, g.owning(0, 1)))
+		g.do("a missed the response", g.beat("a", 2, g.owning(0, 1)))
+		g.do("a reports a revoked partition with an old epoch", g.beat("a", 2, g.owning(0, 1, 2)))
+		g.do("b receives the revoked partitions", g.beat("b", 3))
 		for _, member := range []string{"a", "b", ""} {
 			g.offsets("member "+member, member)
 		}
 		g.do("list", &kmsg.ListGroupsRequest{Version: 5, TypesFilter: []string{"Consumer"}, StatesFilter: []string{"stable"}})
-		forget := &kmsg.OffsetDeleteRequest{Group: g.name, Topics: []kmsg.OffsetDeleteRequestTopic{{Topic: g.name, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}}
-		g.do("offsets are in use", forget)
-		g.do("the group is in use", g.delete())
+		deleteOffsets := &kmsg.OffsetDeleteRequest{Group: g.name, Topics: []kmsg.OffsetDeleteRequestTopic{{Topic: g.name, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}}
+		g.do("delete offsets of a subscribed topic", deleteOffsets)
+		g.do("delete a non-empty group", g.delete())
 		g.do("a leaves", g.beat("a", -1))
-		g.do("b gets all", g.beat("b", 3))
-		g.do("b wants nothing", g.beat("b", 4, func(r *consumerBeat) { r.SubscribedTopicNames = []string{} }))
-		g.do("offsets are not in use", forget)
+		g.do("b receives all partitions", g.beat("b", 3))
+		g.do("b unsubscribes", g.beat("b", 4, func(r *consumerHeartbeat) { r.SubscribedTopicNames = []string{} }))
+		g.do("delete offsets of an unsubscribed topic", deleteOffsets)
 		g.do("b leaves", g.beat("b", -1))
-		g.offsets("nobody", "")
+		g.offsets("no member", "")
 		g.do("delete", g.delete())
 	}
 }
 
 func consumerStaticAndRegex(c *client) {
 	g := c.consumers("consumer-static", 1)
-	static := func(r *consumerBeat) { r.InstanceID = new("i") }
+	static := func(r *consumerHeartbeat) { r.InstanceID = new("i") }
 	g.do("a joins", g.join("a", static))
-	g.do("b is too early", g.join("b", static))
-	g.do("a is away", g.beat("a", -2, static))
-	g.do("b takes its place", g.join("b", static))
+	g.do("b joins while the instance ID is in use", g.join("b", static))
+	g.do("a leaves temporarily", g.beat("a", -2, static))
+	g.do("b replaces a", g.join("b", static))
 	g.do("a is fenced", g.beat("a", 2, static))
-	g.do("b leaves for good", g.beat("b", -1, static))
-	c.ask("c joins", g.join("c", func(r *consumerBeat) {
+	g.do("b leaves permanently", g.beat("b", -1, static))
+	c.ask("c joins", g.join("c", func(r *consumerHeartbeat) {
 		r.SubscribedTopicNames, r.SubscribedTopicRegex = nil, new("consumer-st.*|consumer")
 	}))
-	c.until("it is resolved", g.describe(), func(r kmsg.Response) bool { return r.(*kmsg.ConsumerGroupDescribeResponse).Groups[0].Epoch == 5 })
-	g.do("c gets what matches", g.beat("c", 4))
-	g.do("c wants nothing", g.beat("c", 5, g.owning(), func(r *consumerBeat) { r.SubscribedTopicRegex = new("") }))
+	c.until("the regular expression is resolved", g.describe(), func(r kmsg.Response) bool { return r.(*kmsg.ConsumerGroupDescribeResponse).Groups[0].Epoch == 5 })
+	g.do("c receives the matching topics", g.beat("c", 4))
+	g.do("c unsubscribes", g.beat("c", 5, g.owning(), func(r *consumerHeartbeat) { r.SubscribedTopicRegex = new("") }))
 	g.do("c leaves", g.beat("c", -1))
 
 	c.coordinator("consumer-plain")
 	g.name = "consumer-plain"
-	g.do("a group without settings", g.join("a", func(r *consumerBeat) { r.ServerAssignor, r.SubscribedTopicNames = nil, []string{"consumer-static"} }))
-	g.do("it is left", g.beat("a", -1))
+	g.do("a group without settings", g.join("a", func(r *consumerHeartbeat) {
+		r.ServerAssignor, r.SubscribedTopicNames = nil, []string{"consumer-static"}
+	}))
+	g.do("the member leaves", g.beat("a", -1))
 }
 
 func consumerMigration(c *client) {
@@ -200,27 +202,27 @@ func consumerMigration(c *client) {
 	g.do("no upgrade", g.join("new"))
 	all.UserData = nil
 	g.do("classic join again", classic(old))
-	g.do("sync without", syncGroup(g.name, old, 2, old, string(all.AppendTo(nil))))
+	g.do("sync without user data", syncGroup(g.name, old, 2, old, string(all.AppendTo(nil))))
 	g.do("upgrade", g.join("new"))
-	g.do("called to join", heartbeat(g.name, old, 2))
+	g.do("heartbeat requests a rejoin", heartbeat(g.name, old, 2))
 	g.do("too late to sync", syncGroup(g.name, old, 2))
-	g.do("join with all", classic(old, 0, 1, 2, 3))
+	g.do("join owning all partitions", classic(old, 0, 1, 2, 3))
 	g.do("sync to revoke", syncGroup(g.name, old, 2))
-	g.do("join with half", classic(old, 0, 1))
+	g.do("join owning half of the partitions", classic(old, 0, 1))
 	g.do("an old generation", heartbeat(g.name, old, 2))
 	g.do("sync to keep", syncGroup(g.name, old, 3))
-	g.do("at rest", heartbeat(g.name, old, 3))
-	g.do("the other half", g.beat("new", 3))
+	g.do("heartbeat in the stable group", heartbeat(g.name, old, 3))
+	g.do("the new member receives the other half", g.beat("new", 3))
 	g.offsets("the classic member", old)
 	c.each("another protocol", 4, 9, func(int16) kmsg.Request { return join(g.name, "", "other") })
 	g.do("downgrade", g.beat("new", -1))
 	g.do("the classic group", describe(g.name))
-	g.do("called to rebalance", heartbeat(g.name, old, 3))
-	g.do("it leads again", classic(old, 0, 1))
-	g.do("it leaves", leave(g.name, old))
-	g.do("the empty group gives way", g.join("new"))
-	g.offsets("the heir", "new")
-	g.do("the heir leaves", g.beat("new", -1))
+	g.do("heartbeat requests a rebalance", heartbeat(g.name, old, 3))
+	g.do("the classic member becomes leader again", classic(old, 0, 1))
+	g.do("the classic member leaves", leave(g.name, old))
+	g.do("a consumer group replaces the empty classic group", g.join("new"))
+	g.offsets("the new member", "new")
+	g.do("the new member leaves", g.beat("new", -1))
 	g.do("delete", g.delete())
 }
 

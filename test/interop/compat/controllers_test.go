@@ -10,18 +10,18 @@ import (
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
 
-// controllerScenarios ask the controller's listener. Whom they register is gone afterwards.
+// controllerScenarios returns the scenarios for the controller listener. They unregister every node that they register.
 func controllerScenarios() []scenario {
 	return []scenario{
 		{name: "Topics and configurations, on the controller's listener", run: controllerAdmin},
-		{name: "Controllers: the life of a broker", run: brokerLife},
-		{name: "Controllers: the voters of the quorum", run: voters},
+		{name: "Controllers: broker lifecycle", run: brokerLifecycle},
+		{name: "Controllers: quorum voters", run: voters},
 		{name: "Controllers: the metadata log", run: metadataLog},
-		{name: "Controllers: what brokers forward", run: forwarded},
+		{name: "Controllers: forwarded requests", run: forwarded},
 	}
 }
 
-// atController is the same client at the controller's listener of the node.
+// atController returns a client that connects to the node's controller listener and records into the same script.
 func (c *client) atController() *client {
 	return &client{ctx: c.ctx, node: c.node.atController, clientID: c.clientID, script: c.script}
 }
@@ -45,8 +45,8 @@ func controllerAdmin(c *client) {
 	at.ask("describe configs", describeResource(kmsg.ConfigResourceTypeTopic, "at-controller"))
 	set := kmsg.IncrementalAlterConfigOpSet
 	at.ask("alter", alterKey(kmsg.ConfigResourceTypeTopic, "at-controller", "retention.ms", set, kmsg.StringPtr("1000")))
-	at.ask("alter to nonsense", alterKey(kmsg.ConfigResourceTypeTopic, "at-controller", "retention.ms", set, kmsg.StringPtr("x")))
-	at.ask("alter what is not there", alterKey(kmsg.ConfigResourceTypeTopic, "at-controller-not", "retention.ms", set, kmsg.StringPtr("1000")))
+	at.ask("alter to an invalid value", alterKey(kmsg.ConfigResourceTypeTopic, "at-controller", "retention.ms", set, kmsg.StringPtr("x")))
+	at.ask("alter an unknown topic", alterKey(kmsg.ConfigResourceTypeTopic, "at-controller-not", "retention.ms", set, kmsg.StringPtr("1000")))
 	grow := kmsg.NewPtrCreatePartitionsRequest()
 	grow.SetVersion(3)
 	grow.TimeoutMillis = 10_000
@@ -61,20 +61,20 @@ func controllerAdmin(c *client) {
 	at.ask("delete again", gone)
 }
 
-// foreignNode is the id of the nodes that the scripts register: there are none.
-const foreignNode = 77
+// fakeNodeID is the ID that scenarios register brokers and controllers with. No such node is running.
+const fakeNodeID = 77
 
-// features are those that the node supports: who registers must support the same.
+// features returns the features that the node supports. A registering node must support the same features.
 func (c *client) features() []kmsg.ApiVersionsResponseSupportedFeature {
 	versions := apiVersions("compat", "1")
 	versions.SetVersion(4)
 	return c.quiet(versions).(*kmsg.ApiVersionsResponse).SupportedFeatures
 }
 
-// registration is that of the broker foreignNode.
+// registration returns a BrokerRegistration request for fakeNodeID.
 func (c *client) registration() *kmsg.BrokerRegistrationRequest {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
-	req.BrokerID, req.ClusterID, req.IncarnationID, req.LogDirs = foreignNode, c.node.clusterID, [16]byte{1}, [][16]byte{{foreignNode}}
+	req.BrokerID, req.ClusterID, req.IncarnationID, req.LogDirs = fakeNodeID, c.node.clusterID, [16]byte{1}, [][16]byte{{fakeNodeID}}
 	req.Listeners = []kmsg.BrokerRegistrationRequestListener{{Name: "PLAINTEXT", Host: "localhost", Port: 1}}
 	for _, f := range c.features() {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: f.Name, MinSupportedVersion: f.MinVersion, MaxSupportedVersion: f.MaxVersion})
@@ -82,7 +82,7 @@ func (c *client) registration() *kmsg.BrokerRegistrationRequest {
 	return req
 }
 
-func brokerLife(c *client) {
+func brokerLifecycle(c *client) {
 	at := c.atController()
 	defer at.close()
 	topic := c.create("not-its-own", 1)
@@ -105,59 +105,59 @@ func brokerLife(c *client) {
 	heartbeat := func(epoch, offset int64, fence, stop bool) func(int16) kmsg.Request {
 		return func(int16) kmsg.Request {
 			req := kmsg.NewPtrBrokerHeartbeatRequest()
-			req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset, req.WantFence, req.WantShutdown = foreignNode, epoch, offset, fence, stop
+			req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset, req.WantFence, req.WantShutdown = fakeNodeID, epoch, offset, fence, stop
 			return req
 		}
 	}
 	at.each("heartbeat of a broker that has not caught up", 0, 2, heartbeat(epoch, 0, false, false))
-	at.each("heartbeat of one that has", 0, 2, heartbeat(epoch, 1<<40, true, false))
+	at.each("heartbeat of a broker that has caught up", 0, 2, heartbeat(epoch, 1<<40, true, false))
 	at.each("heartbeat of another epoch", 0, 2, heartbeat(epoch+1, 0, true, false))
 	register("register another incarnation", func(r *kmsg.BrokerRegistrationRequest) { r.IncarnationID = [16]byte{2} })
 
 	for _, e := range []int64{epoch, epoch + 1} {
 		step := func(what string) string { return fmt.Sprintf("%s, epoch %+d", what, e-epoch) }
 		ids := kmsg.NewPtrAllocateProducerIDsRequest()
-		ids.BrokerID, ids.BrokerEpoch = foreignNode, e
+		ids.BrokerID, ids.BrokerEpoch = fakeNodeID, e
 		at.ask(step("producer ids"), ids)
-		at.each(step("change ISRs that are another's"), 2, 3, func(v int16) kmsg.Request {
+		at.each(step("change the ISR of another leader's partition"), 2, 3, func(v int16) kmsg.Request {
 			p := kmsg.NewAlterPartitionRequestTopicPartition()
 			if v < 3 {
-				p.NewISR = []int32{foreignNode}
+				p.NewISR = []int32{fakeNodeID}
 			} else {
-				p.NewEpochISR = []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR{{BrokerID: foreignNode, BrokerEpoch: e}}
+				p.NewEpochISR = []kmsg.AlterPartitionRequestTopicPartitionNewEpochISR{{BrokerID: fakeNodeID, BrokerEpoch: e}}
 			}
 			req := kmsg.NewPtrAlterPartitionRequest()
-			req.BrokerID, req.BrokerEpoch = foreignNode, e
+			req.BrokerID, req.BrokerEpoch = fakeNodeID, e
 			for _, id := range [][16]byte{topic, {1}} {
 				req.Topics = append(req.Topics, kmsg.AlterPartitionRequestTopic{TopicID: id, Partitions: []kmsg.AlterPartitionRequestTopicPartition{p}})
 			}
 			return req
 		})
 		assign := kmsg.NewPtrAssignReplicasToDirsRequest()
-		assign.BrokerID, assign.BrokerEpoch = foreignNode, e
+		assign.BrokerID, assign.BrokerEpoch = fakeNodeID, e
 		at.ask(step("assign nothing to directories"), assign)
-		directory := kmsg.AssignReplicasToDirsRequestDirectory{ID: [16]byte{foreignNode}}
+		directory := kmsg.AssignReplicasToDirsRequestDirectory{ID: [16]byte{fakeNodeID}}
 		for _, id := range [][16]byte{topic, {1}} {
 			directory.Topics = append(directory.Topics, kmsg.AssignReplicasToDirsRequestDirectoryTopic{
 				TopicID: id, Partitions: []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{Partition: 0}, {Partition: 1}},
 			})
 		}
 		assign.Directories = append(assign.Directories, directory)
-		at.ask(step("assign another's replicas to directories"), assign)
+		at.ask(step("assign another broker's replicas to directories"), assign)
 	}
 
 	at.each("heartbeat of a broker that stops", 0, 2, heartbeat(epoch, 1<<40, false, true))
 	gone := kmsg.NewPtrUnregisterBrokerRequest()
-	gone.BrokerID = foreignNode
+	gone.BrokerID = fakeNodeID
 	c.ask("unregister", gone)
 	c.ask("unregister again", gone)
 	at.quiet(req)
 	at.ask("unregister, on the controller's listener", gone)
 	at.ask("unregister again, on the controller's listener", gone)
-	at.ask("heartbeat of nobody", heartbeat(epoch, 0, false, false)(0))
+	at.ask("heartbeat of an unregistered broker", heartbeat(epoch, 0, false, false)(0))
 }
 
-// quorum is what the scripts have to know of the only voter.
+// quorum describes the only voter of the quorum.
 type quorum struct {
 	epoch     int32
 	directory [16]byte
@@ -177,7 +177,7 @@ func voters(c *client) {
 	at := c.atController()
 	defer at.close()
 	register := kmsg.NewPtrControllerRegistrationRequest()
-	register.ControllerID, register.IncarnationID = foreignNode, [16]byte{1}
+	register.ControllerID, register.IncarnationID = fakeNodeID, [16]byte{1}
 	register.Listeners = []kmsg.ControllerRegistrationRequestListener{{Name: "CONTROLLER", Host: "localhost", Port: 1}}
 	for _, f := range c.features() {
 		register.Features = append(register.Features, kmsg.ControllerRegistrationRequestFeature{Name: f.Name, MinSupportedVersion: f.MinVersion, MaxSupportedVersion: f.MaxVersion})
@@ -187,11 +187,11 @@ func voters(c *client) {
 		req.ControllerID = id
 		return req
 	}
-	for _, asked := range []*client{c, at} {
+	for _, via := range []*client{c, at} {
 		at.ask("register a controller", register)
-		asked.ask("unregister it", unregister(foreignNode))
-		asked.ask("unregister it again", unregister(foreignNode))
-		asked.ask("unregister the active one", unregister(apachekafka.NodeID))
+		via.ask("unregister the controller", unregister(fakeNodeID))
+		via.ask("unregister the controller again", unregister(fakeNodeID))
+		via.ask("unregister the active controller", unregister(apachekafka.NodeID))
 	}
 
 	known := at.quorum()
@@ -202,8 +202,9 @@ func voters(c *client) {
 		id        int32
 		directory [16]byte
 		listener  string
-		// refused tells that the leader does not have to ask the voter, which it is itself: Apache Kafka ends then.
-		refused bool
+		// rejected is true if the leader rejects the request without contacting the voter. The other cases cannot be
+		// sent with the current epoch, because the voter is the leader itself and Apache Kafka would exit.
+		rejected bool
 	}{
 		{"the only voter", &c.node.clusterID, apachekafka.NodeID, known.directory, known.listener.Name, false},
 		{"of another cluster", &another, apachekafka.NodeID, known.directory, known.listener.Name, true},
@@ -212,8 +213,8 @@ func voters(c *client) {
 		{"of another directory", nil, apachekafka.NodeID, [16]byte{1}, known.listener.Name, false},
 		{"of another listener", nil, apachekafka.NodeID, known.directory, "ANOTHER", true},
 	} {
-		for _, asked := range []*client{c, at} {
-			asked.each("add a voter: "+voter.name, 0, 1, func(int16) kmsg.Request {
+		for _, via := range []*client{c, at} {
+			via.each("add a voter: "+voter.name, 0, 1, func(int16) kmsg.Request {
 				req := kmsg.NewPtrAddRaftVoterRequest()
 				req.ClusterID, req.TimeoutMillis, req.VoterID, req.VoterDirectoryID = voter.cluster, 5000, voter.id, voter.directory
 				req.Listeners = []kmsg.AddRaftVoterRequestListener{{Name: voter.listener, Host: known.listener.Host, Port: known.listener.Port}}
@@ -222,11 +223,11 @@ func voters(c *client) {
 			if voter.directory != known.directory || voter.cluster == &another || voter.id < 0 {
 				remove := kmsg.NewPtrRemoveRaftVoterRequest()
 				remove.ClusterID, remove.VoterID, remove.VoterDirectoryID = voter.cluster, voter.id, voter.directory
-				asked.ask("remove a voter: "+voter.name, remove)
+				via.ask("remove a voter: "+voter.name, remove)
 			}
 		}
 		for _, epoch := range []int32{-1, 0, 1} {
-			if epoch == 0 && !voter.refused {
+			if epoch == 0 && !voter.rejected {
 				continue
 			}
 			update := kmsg.NewPtrUpdateRaftVoterRequest()
@@ -238,7 +239,7 @@ func voters(c *client) {
 	}
 }
 
-// metadataTopic is the metadata log, which has the same id everywhere.
+// metadataTopic is the name of the metadata log. Its topic ID is the same in every cluster.
 const metadataTopic = "__cluster_metadata"
 
 func metadataLog(c *client) {
@@ -263,19 +264,19 @@ func metadataLog(c *client) {
 		{"from the beginning", func(*kmsg.FetchRequest, *kmsg.FetchRequestTopicPartition) {}},
 		{"with an old epoch", func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.CurrentLeaderEpoch-- }},
 		{"with a new epoch", func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.CurrentLeaderEpoch++ }},
-		{"from behind the end", func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) {
+		{"from beyond the log end", func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) {
 			p.FetchOffset, p.LastFetchedEpoch = 1<<40, known.epoch
 		}},
 		{"from before the beginning", func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.FetchOffset = -1 }},
-		{"after records of no epoch", func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.LastFetchedEpoch = -1 }},
+		{"with last fetched epoch -1", func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.LastFetchedEpoch = -1 }},
 		{"another partition", func(_ *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartition) { p.Partition = 1 }},
 		{"another topic", func(r *kmsg.FetchRequest, _ *kmsg.FetchRequestTopicPartition) { r.Topics[0].TopicID = [16]byte{1} }},
 		{"in a session", func(r *kmsg.FetchRequest, _ *kmsg.FetchRequestTopicPartition) { r.SessionID, r.SessionEpoch = 5, 1 }},
-		{"what is named twice", func(r *kmsg.FetchRequest, _ *kmsg.FetchRequestTopicPartition) {
+		{"a duplicate topic", func(r *kmsg.FetchRequest, _ *kmsg.FetchRequestTopicPartition) {
 			r.Topics = append(r.Topics, r.Topics[0])
 		}},
 		{"nothing", func(r *kmsg.FetchRequest, _ *kmsg.FetchRequestTopicPartition) { r.Topics = nil }},
-		{"no byte, which is a batch more", func(r *kmsg.FetchRequest, _ *kmsg.FetchRequestTopicPartition) { r.MaxBytes = 0 }},
+		{"with MaxBytes 0", func(r *kmsg.FetchRequest, _ *kmsg.FetchRequestTopicPartition) { r.MaxBytes = 0 }},
 	} {
 		at.each("fetch "+test.name, 4, 18, fetch(test.change))
 	}
@@ -289,15 +290,15 @@ func metadataLog(c *client) {
 			return req
 		}
 	}
-	at.each("the snapshot of the beginning, which is nobody else's", 0, 1, snapshot(metadataTopic, 0, known.epoch, 0))
-	at.each("a snapshot that is not there", 0, 1, snapshot(metadataTopic, 0, known.epoch, 1))
+	at.each("the bootstrap snapshot, which is not served", 0, 1, snapshot(metadataTopic, 0, known.epoch, 0))
+	at.each("an unknown snapshot", 0, 1, snapshot(metadataTopic, 0, known.epoch, 1))
 	at.each("a snapshot, with an old epoch", 0, 1, snapshot(metadataTopic, 0, known.epoch-1, 1))
 	at.each("a snapshot, with a new epoch", 0, 1, snapshot(metadataTopic, 0, known.epoch+1, 1))
 	at.each("a snapshot of another partition", 0, 1, snapshot(metadataTopic, 1, known.epoch, 1))
 	at.each("a snapshot of another topic", 0, 1, snapshot("orders", 0, known.epoch, 1))
 }
 
-// forwarded sends requests as brokers do for their clients.
+// forwarded sends Envelope requests, as a broker does when it forwards a client's request.
 func forwarded(c *client) {
 	at := c.atController()
 	defer at.close()
@@ -306,20 +307,20 @@ func forwarded(c *client) {
 	gone := kmsg.NewPtrDeleteTopicsRequest()
 	gone.SetVersion(4)
 	gone.TimeoutMillis, gone.TopicNames = 10_000, []string{"forwarded-not"}
-	whole := func(*kmsg.EnvelopeRequest) {}
+	unchanged := func(*kmsg.EnvelopeRequest) {}
 	for _, test := range []struct {
 		name   string
 		inner  kmsg.Request
 		change func(*kmsg.EnvelopeRequest)
 	}{
-		{"a request", list, whole},
-		{"a request that is refused", gone, whole},
-		{"what brokers answer themselves", kmsg.NewPtrHeartbeatRequest(), whole},
-		{"what is not forwarded", kmsg.NewPtrDescribeClusterRequest(), whole},
-		{"half a request", gone, func(r *kmsg.EnvelopeRequest) { r.RequestData = r.RequestData[:len(r.RequestData)-3] }},
-		{"half a header", gone, func(r *kmsg.EnvelopeRequest) { r.RequestData = r.RequestData[:7] }},
-		{"half a principal", list, func(r *kmsg.EnvelopeRequest) { r.RequestPrincipal = r.RequestPrincipal[:7] }},
-		{"half an address", list, func(r *kmsg.EnvelopeRequest) { r.ClientHostAddress = r.ClientHostAddress[:3] }},
+		{"a request", list, unchanged},
+		{"a request that is rejected", gone, unchanged},
+		{"an API that only brokers serve", kmsg.NewPtrHeartbeatRequest(), unchanged},
+		{"an API that is not forwardable", kmsg.NewPtrDescribeClusterRequest(), unchanged},
+		{"a truncated request", gone, func(r *kmsg.EnvelopeRequest) { r.RequestData = r.RequestData[:len(r.RequestData)-3] }},
+		{"a truncated header", gone, func(r *kmsg.EnvelopeRequest) { r.RequestData = r.RequestData[:7] }},
+		{"a truncated principal", list, func(r *kmsg.EnvelopeRequest) { r.RequestPrincipal = r.RequestPrincipal[:7] }},
+		{"a truncated address", list, func(r *kmsg.EnvelopeRequest) { r.ClientHostAddress = r.ClientHostAddress[:3] }},
 	} {
 		req := kmsg.NewPtrEnvelopeRequest()
 		req.RequestData = kmsg.NewRequestFormatter(kmsg.FormatterClientID("forwarded")).AppendRequest(nil, test.inner, 42)[4:]

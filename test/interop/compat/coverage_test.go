@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// apiVersion is an API in one version, at one of a node's two listeners.
+// apiVersion identifies one version of an API on the broker listener or the controller listener.
 type apiVersion struct {
 	key        kmsg.Key
 	version    int16
@@ -28,33 +28,33 @@ func (v apiVersion) String() string {
 	return s
 }
 
-// tally is how often Apache Kafka was asked for something, and what it said.
+// tally counts the requests for one API version, by Apache Kafka's result.
 type tally struct {
-	// granted are answers without any error code, refused are those with one, and
+	// succeeded counts the responses without any error code. failed counts the responses with an error code and the
 	// closed connections.
-	asked, granted, refused int
+	sent, succeeded, failed int
 }
 
-// coverage is what the scenarios have asked for.
+// coverage holds the request counts of each API version that the scenarios used.
 type coverage map[apiVersion]tally
 
-// count adds a step as Apache Kafka answered it.
+// count adds a step that was recorded on Apache Kafka.
 func (c coverage) count(s step) {
-	if s.asked == nil {
+	if s.api == nil {
 		return
 	}
-	n := c[*s.asked]
-	n.asked++
+	n := c[*s.api]
+	n.sent++
 	switch {
 	case s.fields["outcome"] == "connection closed":
-		n.refused++
-	case s.fields["outcome"] != "answer":
+		n.failed++
+	case s.fields["outcome"] != "response":
 	case hasError(s.fields):
-		n.refused++
+		n.failed++
 	default:
-		n.granted++
+		n.succeeded++
 	}
-	c[*s.asked] = n
+	c[*s.api] = n
 }
 
 func hasError(fields map[string]string) bool {
@@ -69,57 +69,57 @@ func hasError(fields map[string]string) bool {
 func (c coverage) add(other coverage) {
 	for v, n := range other {
 		sum := c[v]
-		sum.asked, sum.granted, sum.refused = sum.asked+n.asked, sum.granted+n.granted, sum.refused+n.refused
+		sum.sent, sum.succeeded, sum.failed = sum.sent+n.sent, sum.succeeded+n.succeeded, sum.failed+n.failed
 		c[v] = sum
 	}
 }
 
-// gaps says what a node advertises and the scenarios have not asked for in both
-// ways: such that it is granted, and such that it is refused.
+// gaps returns a message for each advertised API version that was not tested with both a successful and a failing
+// request.
 func (c coverage) gaps(n *node) []string {
 	var gaps []string
 	for _, key := range slices.Sorted(maps.Keys(n.versions)) {
 		for v := n.versions[key].MinVersion; v <= n.versions[key].MaxVersion; v++ {
-			what := apiVersion{kmsg.Key(key), v, n.controller}
-			switch counted := c[what]; {
-			case counted.asked == 0:
-				gaps = append(gaps, fmt.Sprintf("%s is never asked for", what))
-			case counted.refused == 0:
-				gaps = append(gaps, fmt.Sprintf("%s is never asked for what is wrong", what))
-			case counted.granted == 0 && !neverGranted(what):
-				gaps = append(gaps, fmt.Sprintf("%s is never asked for what is right", what))
+			api := apiVersion{kmsg.Key(key), v, n.controller}
+			switch counted := c[api]; {
+			case counted.sent == 0:
+				gaps = append(gaps, fmt.Sprintf("%s is not tested", api))
+			case counted.failed == 0:
+				gaps = append(gaps, fmt.Sprintf("%s is not tested with a failing request", api))
+			case counted.succeeded == 0 && !neverSucceeds(api):
+				gaps = append(gaps, fmt.Sprintf("%s is not tested with a successful request", api))
 			}
 		}
 	}
 	return gaps
 }
 
-// neverGranted tells what a lone Apache Kafka advertises and never grants.
-func neverGranted(what apiVersion) bool {
-	switch what.key {
+// neverSucceeds reports whether a single Apache Kafka node advertises an API version but fails every request for it.
+func neverSucceeds(api apiVersion) bool {
+	switch api.key {
 	case kmsg.Produce:
-		return what.version < 3 // See the table of APIs.
+		return api.version < 3 // Produce v0 to v2 are advertised but not supported.
 	case kmsg.DescribeCluster:
-		return what.controller && what.version < 1 // Asks for brokers only.
+		return api.controller && api.version < 1 // DescribeCluster v0 can only request broker endpoints.
 	case kmsg.DescribeUserSCRAMCredentials, kmsg.DescribeDelegationToken:
-		return what.controller // It has no handlers for them.
+		return api.controller // Apache Kafka's controller has no handlers for these APIs.
 	case kmsg.DescribeACLs, kmsg.CreateACLs, kmsg.DeleteACLs:
-		return true // There is no authorizer: test/interop/acls compares nodes that have one.
+		return true // These nodes have no authorizer. test/interop/acls compares nodes that have one.
 	case kmsg.AddRaftVoter, kmsg.RemoveRaftVoter, kmsg.UpdateRaftVoter:
-		return true // There is no second controller.
+		return true // Changing the voters requires a second controller.
 	case kmsg.Fetch:
-		return what.controller && what.version < 13 // Only its id names the metadata log.
+		return api.controller && api.version < 13 // The metadata log can only be fetched by topic ID, which requires v13.
 	case kmsg.FetchSnapshot:
-		return true // The first one comes after an hour.
+		return true // The first snapshot is only created after an hour.
 	case kmsg.BrokerRegistration:
-		return what.version < 2 // A broker must name its log directories.
+		return api.version < 2 // A broker must register its log directories, which requires v2.
 	default:
 		return false
 	}
 }
 
-// table is the coverage as rows of a page: how many requests of each API, and the
-// smallest number for any of its versions.
+// table formats the coverage as a Markdown table with the version range and the request counts of each API and
+// listener.
 func (c coverage) table() string {
 	type row struct {
 		key        kmsg.Key
@@ -130,7 +130,7 @@ func (c coverage) table() string {
 		versions[row{v.key, v.controller}] = append(versions[row{v.key, v.controller}], v)
 	}
 	var b strings.Builder
-	b.WriteString("| API | listener | versions | requests | granted | refused |\n|---|---|---|---:|---:|---:|\n")
+	b.WriteString("| API | listener | versions | requests | succeeded | failed |\n|---|---|---|---:|---:|---:|\n")
 	rows := slices.SortedFunc(maps.Keys(versions), func(x, y row) int {
 		return cmp.Or(cmp.Compare(x.key, y.key), strings.Compare(listener(x.controller), listener(y.controller)))
 	})
@@ -139,8 +139,8 @@ func (c coverage) table() string {
 		low, high := int16(-1), int16(-1)
 		for _, v := range versions[r] {
 			n := c[v]
-			sum.asked, sum.granted, sum.refused = sum.asked+n.asked, sum.granted+n.granted, sum.refused+n.refused
-			if n.granted > 0 {
+			sum.sent, sum.succeeded, sum.failed = sum.sent+n.sent, sum.succeeded+n.succeeded, sum.failed+n.failed
+			if n.succeeded > 0 {
 				if low < 0 || v.version < low {
 					low = v.version
 				}
@@ -148,9 +148,9 @@ func (c coverage) table() string {
 			}
 		}
 		if high < 0 {
-			continue // Asked for only because nobody offers it.
+			continue // Omit APIs for which no request succeeded.
 		}
-		fmt.Fprintf(&b, "| %s | %s | %d to %d | %d | %d | %d |\n", r.key.Name(), listener(r.controller), low, high, sum.asked, sum.granted, sum.refused)
+		fmt.Fprintf(&b, "| %s | %s | %d to %d | %d | %d | %d |\n", r.key.Name(), listener(r.controller), low, high, sum.sent, sum.succeeded, sum.failed)
 	}
 	return b.String()
 }
@@ -162,22 +162,22 @@ func listener(controller bool) string {
 	return "broker"
 }
 
-// A version that the scenarios leave out, or for which they never ask anything
-// wrong, must be told.
-func TestGapsAreTold(t *testing.T) {
+// The coverage check must report API versions that are untested, or tested only with successful or only with failing
+// requests.
+func TestCoverageReportsGaps(t *testing.T) {
 	n := &node{versions: map[int16]kmsg.ApiVersionsResponseApiKey{
 		int16(kmsg.ListGroups): {ApiKey: int16(kmsg.ListGroups), MinVersion: 1, MaxVersion: 4},
 	}}
 	c := coverage{}
 	step := func(version int16, fields map[string]string) {
-		c.count(step{asked: &apiVersion{key: kmsg.ListGroups, version: version}, fields: fields})
+		c.count(step{api: &apiVersion{key: kmsg.ListGroups, version: version}, fields: fields})
 	}
-	step(1, map[string]string{"outcome": "answer", "ErrorCode": "NONE"})
+	step(1, map[string]string{"outcome": "response", "ErrorCode": "NONE"})
 	step(1, map[string]string{"outcome": "connection closed"})
-	step(2, map[string]string{"outcome": "answer", "ErrorCode": "NONE"})
-	step(3, map[string]string{"outcome": "answer", "Groups[0].ErrorCode": "GROUP_ID_NOT_FOUND"})
-	want := []string{"ListGroups v2 is never asked for what is wrong", "ListGroups v3 is never asked for what is right", "ListGroups v4 is never asked for"}
+	step(2, map[string]string{"outcome": "response", "ErrorCode": "NONE"})
+	step(3, map[string]string{"outcome": "response", "Groups[0].ErrorCode": "GROUP_ID_NOT_FOUND"})
+	want := []string{"ListGroups v2 is not tested with a failing request", "ListGroups v3 is not tested with a successful request", "ListGroups v4 is not tested"}
 	if got := c.gaps(n); !slices.Equal(got, want) {
-		t.Errorf("gaps are %q, want %q", got, want)
+		t.Errorf("got gaps %q, want %q", got, want)
 	}
 }

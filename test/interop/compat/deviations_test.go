@@ -4,54 +4,61 @@ package compat
 
 import "regexp"
 
-// deviation is where Moldau answers otherwise than Apache Kafka on purpose. The
-// code that does has a comment that begins with "Differs from Kafka".
+// deviation describes an intentional difference between the responses of Moldau and Apache Kafka. The code that causes
+// it has a comment that begins with "Differs from Kafka".
 type deviation struct {
-	// Regular expressions for the whole of the names.
+	// scenario, step and field are regular expressions that must match the whole name.
 	scenario, step, field string
-	// Regular expressions for the values; "-" is a field that is not there.
+	// kafka and moldau are regular expressions for each broker's value. "-" stands for an absent field.
 	kafka, moldau string
-	// reason says why it is better so for users.
+	// reason explains the difference to users. It is printed in the report.
 	reason string
 	used   bool
 }
 
+// These reasons apply to several deviations.
+const (
+	reasonErrorMessage = "Moldau adds an error message where Kafka returns only the error code"
+	reasonClientError  = "Moldau returns a specific error code for a client error instead of UNKNOWN_SERVER_ERROR"
+	reasonEveryEntry   = "Moldau returns a result for every entry of the request, including duplicate partitions"
+)
+
 var deviations = []deviation{
 	{
-		scenario: "Files: .*", step: `.*-\d+(/.*index)?`, field: `.*index|file|surplus|entry 0|size`, kafka: "-|0 bytes|12 bytes|there|[0-9a-f]*|depends.*", moldau: "-|missing",
-		reason: "a log that is shorter than index.interval.bytes has no index files: nobody needs them, and an idle partition costs two files less",
+		scenario: "Files: .*", step: `.*-\d+(/.*index)?`, field: `.*index|file|surplus|entry 0|size`, kafka: "-|0 bytes|12 bytes|present|[0-9a-f]*|depends.*", moldau: "-|missing",
+		reason: "Moldau creates no index files for a log shorter than index.interval.bytes, which saves two files per idle partition",
 	},
 	{
-		scenario: "Files: .*", step: `.*-\d+(/.*snapshot)?`, field: `.*snapshot|file|version`, kafka: "-|there|1", moldau: "-|missing",
-		reason: "where no producer has written there is no snapshot of producers",
+		scenario: "Files: .*", step: `.*-\d+(/.*snapshot)?`, field: `.*snapshot|file|version`, kafka: "-|present|1", moldau: "-|missing",
+		reason: "Moldau writes no producer snapshot for a partition without producer state",
 	},
 	{
-		scenario: "Files: .*", step: `.*-\d+(/leader-epoch-checkpoint)?`, field: "leader-epoch-checkpoint|file|0|1|0 0", kafka: "-|there|8 bytes", moldau: "-|missing",
-		reason: "the file comes with the first batch of an epoch, an empty log has none",
+		scenario: "Files: .*", step: `.*-\d+(/leader-epoch-checkpoint)?`, field: "leader-epoch-checkpoint|file|0|1|0 0", kafka: "-|present|8 bytes", moldau: "-|missing",
+		reason: "Moldau creates leader-epoch-checkpoint with the first batch of an epoch, so an empty log does not have the file",
 	},
 	{
-		scenario: "Files: what all scenarios have left", step: `(delete|delete-both|list-empty)-0(/leader-epoch-checkpoint)?`, field: `leader-epoch-checkpoint|0 \d`, kafka: "8 bytes|there", moldau: "4 bytes|-",
-		reason: "an epoch of which no record is left is forgotten when the broker stops leading",
+		scenario: "Files: logs left by all scenarios", step: `(delete|delete-both|list-empty)-0(/leader-epoch-checkpoint)?`, field: `leader-epoch-checkpoint|0 \d`, kafka: "8 bytes|present", moldau: "4 bytes|-",
+		reason: "Moldau drops a leader epoch without remaining records when the broker stops being the leader",
 	},
 	{
 		scenario: "Files: deleted records", step: `deleted-0(/000000000000000000[02]0\.(log|index))?`, field: ".*", kafka: ".*", moldau: "-|missing",
-		reason: "segments whose records were all deleted go at once, and not at the next check of retention",
+		reason: "Moldau removes fully deleted segments immediately instead of at the next retention check",
 	},
 	{
-		scenario: "Files: checkpoints", step: `(\.|cleaner-offset-checkpoint)`, field: "cleaner-offset-checkpoint|file|0", kafka: "-|there", moldau: "-|missing",
-		reason: "the cleaner's is written when it has first cleaned a log",
+		scenario: "Files: checkpoints", step: `(\.|cleaner-offset-checkpoint)`, field: "cleaner-offset-checkpoint|file|0", kafka: "-|present", moldau: "-|missing",
+		reason: "Moldau writes cleaner-offset-checkpoint only after it has compacted a log",
 	},
 	{
-		scenario: "Files: checkpoints", step: `(log-start|recovery-point|replication)-offset-checkpoint`, field: `\d+`, kafka: "there|-|missing", moldau: "there|-|missing",
-		reason: "the last line has a checksum, in the form of a partition that there is none of: a flipped bit must not hide records",
+		scenario: "Files: checkpoints", step: `(log-start|recovery-point|replication)-offset-checkpoint`, field: `\d+`, kafka: "present|-|missing", moldau: "present|-|missing",
+		reason: "Moldau adds a checksum line, formatted as an entry for a nonexistent partition, so that a flipped bit cannot hide records",
 	},
 	{
 		scenario: "Consumer groups: .*", step: "a group without settings.*", field: "HeartbeatIntervalMillis", kafka: "5000", moldau: "500",
-		reason: "after a new assignment members are asked to come back sooner, so that partitions move in a second and not in ten",
+		reason: "Moldau returns a shorter heartbeat interval after a new assignment, so that partitions move in one second instead of ten",
 	},
 	{
 		scenario: "ShareFetch: .*", step: ".*", field: `.*CurrentLeader\.Leader(ID|Epoch)`, kafka: "0", moldau: "-1",
-		reason: "beside an error, franz-go takes zeros for the advice to go to broker 0, and reads the partition no more",
+		reason: "Moldau returns leader -1 instead of 0 in error responses, because franz-go treats 0 as a redirect to broker 0 and stops reading the partition",
 	},
 	{
 		scenario: "ShareFetch: extreme.*", step: "MaxBytes -.*: the request.*", field: `.*\.ErrorCode`,
@@ -67,181 +74,181 @@ var deviations = []deviation{
 	{
 		scenario: "ShareFetch: extreme.*", step: "MaxBytes 150: the request.*", field: `.*\.Records`,
 		kafka: ".*; 57 of 93 bytes of the batch at 8.*", moldau: "base 4, [^;]*; ",
-		reason: "Moldau leaves out a last batch that MaxBytes has cut: none of its records is acquired",
+		reason: "Moldau omits a last batch that MaxBytes has truncated, because none of its records is acquired",
 	},
 	{
 		scenario: "ShareFetch: extreme.*", step: "BatchSize (0|-.*): the request.*", field: `.*\.AcquiredRecords.*`,
 		kafka: ".*", moldau: ".*",
-		reason: "with a BatchSize below 1 Kafka adds a range of acquired records that ends before it begins",
+		reason: "Kafka returns a range of acquired records that ends before it begins if BatchSize is below 1",
 	},
 	{
 		scenario: "GetTelemetrySubscriptions.*", step: ".*", field: "DeltaTemporality", kafka: "true", moldau: "false",
-		reason: "cumulative sums are what Prometheus takes, and stay true when a push is lost",
+		reason: "Moldau requests cumulative sums, which Prometheus expects and which stay correct if a push is lost",
 	},
 	{
 		scenario: "Produce: .*|InitProducerId: .*|Transactions: fencing.*|ShareFetch: (sessions|extreme|renewals).*",
-		step:     ".*", field: `(.*\.)?ErrorMessage`, kafka: "null", moldau: "some words",
-		reason: "Kafka has no message for this error, Moldau says what is wrong",
+		step:     ".*", field: `(.*\.)?ErrorMessage`, kafka: "null", moldau: "a message",
+		reason: reasonErrorMessage,
 	},
 	{
-		scenario: "Produce: what is no batch, .*", step: "surplus.*|.*second cut", field: ".*", kafka: ".*", moldau: ".*",
-		reason: "Kafka acknowledges the first batch and drops the bytes after it without a word, or takes them for a broken batch; Moldau refuses the request with INVALID_RECORD",
+		scenario: "Produce: malformed batches, .*", step: "surplus.*|.*second cut", field: ".*", kafka: ".*", moldau: ".*",
+		reason: "Kafka acknowledges the first batch and silently drops the trailing bytes, or treats them as a corrupt batch, while Moldau rejects the request with INVALID_RECORD",
 	},
 	{
 		scenario: "Share groups: members.*", step: "the first joins", field: "HeartbeatIntervalMillis", kafka: "5000", moldau: "500",
-		reason: "a member whose partitions are being initialized is asked to come back sooner, so that a new group begins after a second and not after five",
+		reason: "Moldau returns a shorter heartbeat interval while partitions are being initialized, so that a new group starts after one second instead of five",
 	},
 	{
-		scenario: "Share groups: members.*", step: ".* member id", field: "ErrorMessage", kafka: "null", moldau: "some words",
-		reason: "Kafka has no message for this error, Moldau says what is wrong",
+		scenario: "Share groups: members.*", step: ".* member id", field: "ErrorMessage", kafka: "null", moldau: "a message",
+		reason: reasonErrorMessage,
 	},
 	{
 		scenario: "Share groups: members.*", step: "heartbeat 1, in epoch 3", field: "Assignment.*", kafka: ".*", moldau: ".*",
-		reason: "a member that has missed an answer is told its partitions again: otherwise nobody reads them",
+		reason: "Moldau resends the assignment to a member that missed a response, because its partitions would otherwise not be consumed",
 	},
 	{
-		scenario: "Streams groups: .*", step: ".*the answer was lost", field: "(Active|Standby|Warmup)Tasks.*", kafka: ".*", moldau: ".*",
-		reason: "a member that reports other tasks than it is to have is told them again: otherwise nobody runs them after a lost answer",
+		scenario: "Streams groups: .*", step: ".*the response was lost", field: "(Active|Standby|Warmup)Tasks.*", kafka: ".*", moldau: ".*",
+		reason: "Moldau resends the assignment to a member that reports different tasks, because the tasks would otherwise not run after a lost response",
 	},
 	{
-		scenario: "Produce: what is no batch, .*", step: "length 49", field: `.*\.ErrorCode`, kafka: "CORRUPT_MESSAGE", moldau: "INVALID_RECORD",
-		reason: "the bytes after the batch are an error of the client's, which sending again does not heal",
+		scenario: "Produce: malformed batches, .*", step: "length 49", field: `.*\.ErrorCode`, kafka: "CORRUPT_MESSAGE", moldau: "INVALID_RECORD",
+		reason: "Moldau returns a non-retriable error for trailing bytes after the batch, because a retry cannot succeed",
 	},
 	{
-		scenario: "Produce: what is no batch, .*", step: "length huge", field: `.*\.ErrorCode`, kafka: "UNKNOWN_SERVER_ERROR", moldau: "CORRUPT_MESSAGE",
-		reason: "an error of the client's is named, and not the server's",
+		scenario: "Produce: malformed batches, .*", step: "length huge", field: `.*\.ErrorCode`, kafka: "UNKNOWN_SERVER_ERROR", moldau: "CORRUPT_MESSAGE",
+		reason: reasonClientError,
 	},
 	{
-		scenario: "Produce: what is no batch, .*", step: "null", field: ".*", kafka: "-|no answer", moldau: ".*",
-		reason: "Kafka leaves the client without an answer, Moldau says INVALID_RECORD",
+		scenario: "Produce: malformed batches, .*", step: "null", field: ".*", kafka: "-|no response", moldau: ".*",
+		reason: "Kafka sends no response, while Moldau returns INVALID_RECORD",
 	},
 	{
 		scenario: "Every API and version, on the controller's listener.*", step: "Describe(UserSCRAMCredentials|DelegationToken) .*", field: `ErrorCode|ErrorMessage|Results.*`, kafka: ".*", moldau: ".*",
-		reason: "Kafka's controllers offer these requests and fail at them, Moldau's answer as brokers do",
+		reason: "Kafka's controllers advertise these APIs but fail every request, while Moldau's controllers respond as brokers do",
 	},
 	{
-		scenario: "Produce: what is named twice", step: ".*", field: ".*", kafka: ".*", moldau: ".*",
-		reason: "Kafka drops one of the two batches without a word, Moldau appends and answers both",
+		scenario: "Produce: duplicate topics and partitions", step: ".*", field: ".*", kafka: ".*", moldau: ".*",
+		reason: "Kafka silently drops one of the two batches, while Moldau appends and acknowledges both",
 	},
 	{
 		scenario: "Produce: .*", step: "(codec|gzip|snappy|lz4|zstd|a varint).*", field: `.*\.ErrorCode`, kafka: "UNKNOWN_SERVER_ERROR", moldau: "INVALID_RECORD|UNSUPPORTED_COMPRESSION_TYPE",
-		reason: "an error of the client's is named, and not the server's",
+		reason: reasonClientError,
 	},
 	{
 		scenario: "Produce: offset deltas.*", step: ".*", field: ".*", kafka: ".*", moldau: ".*",
-		reason: "Kafka stores wrong offset deltas of uncompressed records, at which consumers fail, and answers UNKNOWN_SERVER_ERROR for compressed ones; Moldau counts them anew",
+		reason: "Kafka stores invalid offset deltas of uncompressed records, which breaks consumers, and returns UNKNOWN_SERVER_ERROR for compressed records, while Moldau renumbers the records",
 	},
 	{
 		scenario: "Produce: LogAppendTime from the client", step: ".*", field: ".*", kafka: ".*", moldau: ".*",
-		reason: "Kafka stores a largest time that no record has; Moldau refuses the batch as Kafka does on topics with LogAppendTime",
+		reason: "Kafka stores a maximum timestamp that no record has, while Moldau rejects the batch, as Kafka does on topics with LogAppendTime",
 	},
 	{
 		scenario: "Produce: (idempotent producers|sequences wrap)", step: ".*", field: `.*\.LogAppendTime`, kafka: "epoch-10000", moldau: "-1",
-		reason: "to a duplicate Kafka answers the batch's largest timestamp as the append time, although the topic has CreateTime; with Moldau the client keeps its records' own timestamps",
+		reason: "Kafka returns the maximum timestamp of a duplicate batch as the log append time even on a CreateTime topic, while Moldau returns -1 so that the client keeps its own timestamps",
 	},
 	{
-		scenario: "Every API.*", step: "(Produce|ShareGroupHeartbeat|ShareFetch|ShareAcknowledge) v.*", field: `(.*\.)?ErrorMessage`, kafka: "null", moldau: "some words",
-		reason: "Kafka has no message for this error, Moldau says what is wrong",
+		scenario: "Every API.*", step: "(Produce|ShareGroupHeartbeat|ShareFetch|ShareAcknowledge) v.*", field: `(.*\.)?ErrorMessage`, kafka: "null", moldau: "a message",
+		reason: reasonErrorMessage,
 	},
 	{
 		scenario: "Every API.*every byte.*", step: "(Fetch v[456], byte 16|ListOffsets v.*, byte [45]) is .*", field: `.*\.ErrorCode`, kafka: "UNKNOWN_.*", moldau: "INVALID_REQUEST",
-		reason: "an isolation level that does not exist is named, whatever else is wrong",
+		reason: "Moldau reports an invalid isolation level before any other error",
 	},
 	{
 		scenario: "Every API.*every byte.*", step: "(Fetch v1|FetchSnapshot v).*", field: ".*", kafka: ".*", moldau: "connection closed|-",
-		reason: "a tagged field that does not have the size it claims is as broken as any other, and the connection closed; Kafka does not heed the size",
+		reason: "Moldau closes the connection if a tagged field does not have its declared size, while Kafka ignores the size",
 	},
 	{
 		scenario: "Every API.*every byte.*|Controllers: the metadata log", step: "(FetchSnapshot v.*|.* snapshot.*)", field: ".*", kafka: "UNKNOWN_SERVER_ERROR|null|-", moldau: ".*",
-		reason: "what is wrong with the partition is named, SNAPSHOT_NOT_FOUND or the leader epoch; Kafka fails to encode its answer",
+		reason: "Moldau returns SNAPSHOT_NOT_FOUND or a leader epoch error for the partition, while Kafka fails to encode its response",
 	},
 	{
 		scenario: "Every API.*", step: "(Create|Describe|Delete)ACLs v.*", field: ".*", kafka: "connection closed|-", moldau: ".*",
-		reason: "UNKNOWN for a type, an operation or a permission is answered with an error; Kafka closes the connection",
+		reason: "Moldau returns an error for an UNKNOWN resource type, operation or permission, while Kafka closes the connection",
 	},
 	{
-		scenario: "Every API.*every byte.*", step: "DeleteTopics v6, .*", field: ".*Error(Code|Message)", kafka: "INVALID_REQUEST|some words", moldau: "REQUEST_TIMED_OUT|null",
-		reason: "the time of the request was over when it came, which is said first",
+		scenario: "Every API.*every byte.*", step: "DeleteTopics v6, .*", field: ".*Error(Code|Message)", kafka: "INVALID_REQUEST|a message", moldau: "REQUEST_TIMED_OUT|null",
+		reason: "Moldau reports an expired request timeout before any other error",
 	},
 	{
-		scenario: "Every API.*every byte.*", step: ".*", field: ".*ErrorMessage", kafka: "null", moldau: "some words",
-		reason: "Kafka has no message for this error, Moldau says what is wrong",
+		scenario: "Every API.*every byte.*", step: ".*", field: ".*ErrorMessage", kafka: "null", moldau: "a message",
+		reason: reasonErrorMessage,
 	},
 	{
-		scenario: "CreateTopics|ElectLeaders", step: "a timeout of .*", field: ".*ErrorMessage", kafka: "null", moldau: "some words",
-		reason: "Kafka has no message for this error, Moldau says what is wrong",
+		scenario: "CreateTopics|ElectLeaders", step: "a timeout of .*", field: ".*ErrorMessage", kafka: "null", moldau: "a message",
+		reason: reasonErrorMessage,
 	},
 	{
 		scenario: "Every API.*", step: "DescribeLogDirs.*", field: `Dirs.*\.Size`, kafka: ".*", moldau: ".*",
-		reason: "some logs hold other records, from scenarios in which the brokers differ on purpose",
+		reason: "some logs contain different records because of the intentional differences in other scenarios",
 	},
 	{
 		scenario: "Transactions: torn.*", step: "late-commit", field: "value", kafka: "first debit", moldau: "first",
-		reason: "on Kafka a late EndTxn commits half of the next transaction, which its client aborts (KAFKA-17754); Moldau keeps it whole",
+		reason: "Kafka lets a delayed EndTxn commit half of the next transaction, which the client then aborts (KAFKA-17754), while Moldau keeps that transaction atomic",
 	},
 	{
 		scenario: "Transactions: torn.*", step: "late-write", field: "value", kafka: "aborted committed", moldau: "committed",
-		reason: "on Kafka a late write of an aborted transaction is committed with the next; Moldau refuses it",
+		reason: "Kafka commits a delayed write of an aborted transaction together with the next transaction, while Moldau rejects the write",
 	},
 	{
 		scenario: "Transactions: torn.*", step: "late-offset", field: "value", kafka: "1", moldau: "2",
-		reason: "on Kafka a late TxnOffsetCommit takes back the offset of the next transaction; Moldau refuses it",
+		reason: "Kafka lets a delayed TxnOffsetCommit overwrite the offset of the next transaction, while Moldau rejects the request",
 	},
 	{
 		scenario: "DeleteRecords", step: "a partition twice.*", field: ".*", kafka: ".*", moldau: ".*",
-		reason: "each entry of the request has an answer, also where a partition is named twice",
+		reason: reasonEveryEntry,
 	},
 	{
 		scenario: "DescribeProducers", step: "a partition twice", field: ".*", kafka: ".*", moldau: ".*",
-		reason: "a partition that is named twice is answered once: it may remember thousands of producers, and a request name it a million times",
+		reason: "Moldau describes a duplicate partition only once, so that a small request cannot cause a huge response",
 	},
 	{
-		scenario: "DescribeProducers", step: ".*", field: `.*\.ErrorMessage`, kafka: "null", moldau: "some words",
-		reason: "Kafka has no message for this error, Moldau says what is wrong",
+		scenario: "DescribeProducers", step: ".*", field: `.*\.ErrorMessage`, kafka: "null", moldau: "a message",
+		reason: reasonErrorMessage,
 	},
 	{
 		scenario: "Fetch: limits", step: "(at most -1 bytes|.*, -1 of a partition).*", field: ".*", kafka: ".*", moldau: ".*",
-		reason: "Kafka answers UNKNOWN_SERVER_ERROR to negative limits, Moldau takes them for 0",
+		reason: "Kafka returns UNKNOWN_SERVER_ERROR for negative limits, while Moldau treats them as 0",
 	},
 	{
 		scenario: "Fetch: isolation levels", step: "level (2|-1).*", field: ".*", kafka: ".*", moldau: ".*",
-		reason: "an error of the client's, INVALID_REQUEST, is named for every partition, and not UNKNOWN_SERVER_ERROR",
+		reason: "Moldau returns INVALID_REQUEST for every partition instead of UNKNOWN_SERVER_ERROR",
 	},
 	{
 		scenario: "ListOffsets: every version.*", step: ".*level (2|-1),.*", field: `.*\.ErrorCode`, kafka: "UNKNOWN_SERVER_ERROR", moldau: "INVALID_REQUEST|UNSUPPORTED_VERSION",
-		reason: "an error of the client's is named, and not the server's",
+		reason: reasonClientError,
 	},
 	{
 		scenario: "ListOffsets: errors", step: "a (topic|partition) twice.*", field: ".*", kafka: ".*", moldau: ".*",
-		reason: "each entry of the request has an answer, also where a partition is named twice",
+		reason: reasonEveryEntry,
 	},
 	{
 		scenario: "ApiVersions: every version", step: "versions, v-1", field: ".*", kafka: ".*", moldau: ".*",
-		reason: "a negative version is no request of any client's, and the connection is closed as for any other nonsense",
+		reason: "Moldau treats a negative version as a malformed request and closes the connection",
 	},
 	{
 		scenario: "Metadata: topics by id", step: "the zero id and no name.*", field: `.*ErrorCode|.*\.Topic`, kafka: `UNKNOWN_SERVER_ERROR|""`, moldau: "INVALID_REQUEST|null",
-		reason: "an error of the client's is named, and not the server's",
+		reason: reasonClientError,
 	},
 	{
 		scenario: "DescribeTopicPartitions", step: "invalid", field: ".*", kafka: ".*", moldau: ".*",
-		reason: "Kafka answers UNKNOWN_SERVER_ERROR for all topics if one name is empty, Moldau answers for each",
+		reason: "Kafka returns UNKNOWN_SERVER_ERROR for all topics if one name is empty, while Moldau returns a result for each topic",
 	},
 	{
 		scenario: "DescribeGroups and ListGroups", step: "describe a group twice.*", field: `Groups(\[1\].*)?`, kafka: ".*", moldau: "1|-",
-		reason: "a group that is named twice is described once: a small request is not answered with a thousand copies of a large group",
+		reason: "Moldau describes a duplicate group only once, so that a small request cannot cause a huge response",
 	},
 	{
-		scenario: "IncrementalAlterConfigs", step: "an unknown operation.*", field: ".*Error(Code|Message)", kafka: "UNKNOWN_SERVER_ERROR|null", moldau: "INVALID_REQUEST|some words",
-		reason: "an error of the client's is named, and not the server's",
+		scenario: "IncrementalAlterConfigs", step: "an unknown operation.*", field: ".*Error(Code|Message)", kafka: "UNKNOWN_SERVER_ERROR|null", moldau: "INVALID_REQUEST|a message",
+		reason: reasonClientError,
 	},
 	{
-		scenario: "AlterConfigs", step: "a resource twice", field: ".*", kafka: "-|no answer", moldau: ".*",
-		reason: "Kafka leaves the client without an answer, Moldau says INVALID_REQUEST",
+		scenario: "AlterConfigs", step: "a resource twice", field: ".*", kafka: "-|no response", moldau: ".*",
+		reason: "Kafka sends no response, while Moldau returns INVALID_REQUEST",
 	},
 	{
-		scenario: "UpdateFeatures", step: ".*, v1", field: `Results.*ErrorMessage`, kafka: "some words", moldau: "null",
-		reason: "there is no message where there is no error",
+		scenario: "UpdateFeatures", step: ".*, v1", field: `Results.*ErrorMessage`, kafka: "a message", moldau: "null",
+		reason: "Moldau returns no error message if there is no error",
 	},
 }
 

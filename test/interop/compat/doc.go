@@ -1,19 +1,19 @@
-// Package compat compares Moldau's answers with Apache Kafka's.
+// Package compat compares Moldau's responses with Apache Kafka's.
 //
-// A scenario is a script of raw requests: any version, well formed or not, over
-// plain frames rather than through a client library, which would neither send what is
-// wrong nor show all that comes back. Each scenario runs on both brokers, and every
-// field of every answer must be equal. What cannot be equal (ids, clocks, ports) is
-// masked, with a reason (masks); where Moldau differs on purpose there is an
-// entry with the reason (deviations), and an entry that excuses nothing fails. An
-// API that Moldau does not advertise is not compared; every version of those that it
-// does, at both listeners, must be asked for what is granted and for what is not
-// (coverage), and each byte of a request of it is changed in turn (everyByte). When all
-// have run both brokers stop, and what is left on their disks is compared.
+// A scenario is a script of raw requests, valid or malformed, in any version. The requests are sent as plain frames,
+// because a client library would neither send invalid requests nor expose the whole response. Each scenario runs on
+// both brokers, and every field of every response must be equal, with two exceptions:
+//   - Values that cannot be equal, such as IDs, timestamps and ports, are masked. The variable masks lists them.
+//   - Intentional differences are listed in deviations, each with its reason. An entry that matches no difference fails
+//     the test.
 //
-// `make compat` runs it, and writes the result to docs/compat/answers.md. Without an
-// Apache Kafka (KAFKA_LIBS) the tests skip themselves.
+// APIs that Moldau does not advertise are not compared. Every advertised version of every API, on both listeners, must
+// be tested with a request that succeeds and with one that fails (see coverage). In addition, everyByte mutates each
+// byte of a request in turn. After all scenarios, both brokers stop and their data directories are compared.
 //
-// Beside that it runs the scripts of the command line on Apache Kafka, which must
-// print there what package cli shows that they print on Moldau.
+// `make compat` runs the comparison and writes the result to docs/compat/answers.md. The tests skip themselves if
+// Apache Kafka is not installed (KAFKA_LIBS).
+//
+// The package also runs the command-line test scripts of package cli against Apache Kafka, where they must produce the
+// same output as against Moldau.
 package compat

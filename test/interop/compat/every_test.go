@@ -16,21 +16,21 @@ import (
 
 func everyScenarios() []scenario {
 	return []scenario{
-		{name: "Every API and version: nothing, one of everything, unknown tags, frames that are cut or too long", run: everyAPI},
+		{name: "Every API and version: empty and full requests, unknown tags, truncated and oversized frames", run: everyAPI},
 		{name: "Every API and version, on the controller's listener", run: func(c *client) { everyAPI(c.atController()) }},
-		{name: "Every API and version: every byte another one", run: everyByte},
-		{name: "Every API and version, on the controller's listener: every byte another one", run: func(c *client) { everyByte(c.atController()) }},
+		{name: "Every API and version: every byte mutated", run: everyByte},
+		{name: "Every API and version, on the controller's listener: every byte mutated", run: func(c *client) { everyByte(c.atController()) }},
 	}
 }
 
-// everyByte changes each byte of a request in turn. What comes of it is a length
-// or a count that is negative, huge or too small, null, another value.
+// everyByte mutates each byte of a request of every API version in turn. This produces negative, huge and too small
+// lengths and counts, null values, and changed field values.
 func everyByte(c *client) {
 	defer c.close()
 	advertised := advertisedAt(c.node.controller)
 	for _, key := range slices.Sorted(maps.Keys(advertised)) {
 		if key == int16(kmsg.UnregisterBroker) || key == int16(kmsg.ControllerRegistration) {
-			continue // The only broker would be gone, or the only controller registered as another.
+			continue // These requests would unregister the only broker or replace the registration of the only controller.
 		}
 		for v := advertised[key].MinVersion; v <= advertised[key].MaxVersion; v++ {
 			req := kmsg.RequestForKey(key)
@@ -41,10 +41,10 @@ func everyByte(c *client) {
 			for at := begin; at < len(whole); at++ {
 				for _, b := range []byte{0, 1, 0x7f, 0xff} {
 					if whole[at] == b || key == int16(kmsg.FindCoordinator) && (b == 1 || b == 2) {
-						continue // They would create __transaction_state and __share_group_state.
+						continue // Coordinator types 1 and 2 would create __transaction_state and __share_group_state.
 					}
 					changed := c.frame(req)
-					if changed[at] = b; racesTheClock(changed) || asksNoTransaction(changed) || c.asksControllerForAllUsers(changed) {
+					if changed[at] = b; hasShortTimeout(changed) || isEmptyAddPartitions(changed) || c.describesAllUsersAtController(changed) {
 						continue
 					}
 					c.askFrame(fmt.Sprintf("%s v%d, byte %d is %#x", kmsg.NameForKey(key), v, at-begin, b), changed, req)
@@ -54,20 +54,21 @@ func everyByte(c *client) {
 	}
 }
 
-// racesTheClock reports whether a frame has a timeout that a busy machine may miss: after a changed
-// count, another field is taken for it.
-func racesTheClock(frame []byte) bool {
+// hasShortTimeout reports whether a frame contains a timeout that could expire on a busy machine. This happens when a
+// mutated count makes the broker decode another field as the timeout.
+func hasShortTimeout(frame []byte) bool {
 	timed, ok := requestOf(frame).(kmsg.TimeoutRequest)
 	return ok && timed.Timeout() > 0 && timed.Timeout() < 10_000
 }
 
-// asksNoTransaction reports whether a frame is a broker's AddPartitionsToTxn without any: Apache Kafka never answers it.
-func asksNoTransaction(frame []byte) bool {
+// isEmptyAddPartitions reports whether a frame is an AddPartitionsToTxn v4+ request without transactions. Apache Kafka
+// never responds to such a request.
+func isEmptyAddPartitions(frame []byte) bool {
 	add, ok := requestOf(frame).(*kmsg.AddPartitionsToTxnRequest)
 	return ok && add.Version >= 4 && len(add.Transactions) == 0
 }
 
-// requestOf returns nil for a frame that is none.
+// requestOf decodes a frame. It returns nil if the frame is not a valid request.
 func requestOf(frame []byte) kmsg.Request {
 	header, body, err := protocol.ParseHeader(frame[4:])
 	if err != nil {
@@ -80,8 +81,8 @@ func requestOf(frame []byte) kmsg.Request {
 	return req
 }
 
-// everyAPI asks for every version of every API that Moldau advertises, in ways
-// that mean nothing to any of them in particular.
+// everyAPI sends generic requests for every version of every API that Moldau advertises: an empty request, a fully
+// populated one, one with unknown tags, a truncated one and one with a trailing byte.
 func everyAPI(c *client) {
 	if !c.node.controller {
 		c.coordinator(" xy")
@@ -96,18 +97,18 @@ func everyAPI(c *client) {
 				req.(interface{ Default() }).Default()
 				req.SetVersion(v)
 				if produce, ok := req.(*kmsg.ProduceRequest); ok {
-					produce.Acks = -1 // With 0 there is no answer.
+					produce.Acks = -1 // A Produce request with acks=0 has no response.
 				}
 				return req
 			}
 			step := func(name string) string { return fmt.Sprintf("%s v%d: %s", kmsg.NameForKey(key), v, name) }
-			if !asksNoTransaction(c.frame(empty())) && !c.asksControllerForAllUsers(c.frame(empty())) {
+			if !isEmptyAddPartitions(c.frame(empty())) && !c.describesAllUsersAtController(c.frame(empty())) {
 				c.ask(step("nothing"), empty())
 			}
 			full := empty()
 			populate(reflect.ValueOf(full).Elem())
 			full.SetVersion(v)
-			c.ask(step("one of everything"), full)
+			c.ask(step("all fields populated"), full)
 			if full.IsFlexible() {
 				tagged := empty()
 				populate(reflect.ValueOf(tagged).Elem())
@@ -117,22 +118,22 @@ func everyAPI(c *client) {
 				c.askFrame(step("an unknown tag in the header"), tagHeader(c.frame(full)), full)
 			}
 			whole := c.frame(full)
-			c.askFrame(step("cut by a byte"), whole[:len(whole)-1], full)
+			c.askFrame(step("truncated by one byte"), whole[:len(whole)-1], full)
 			c.askFrame(step("a byte too long"), append(c.frame(full), 0), full)
 		}
 	}
 }
 
-// frame is a whole request as it is sent.
+// frame encodes a request with its size prefix and header.
 func (c *client) frame(req kmsg.Request) []byte {
 	return kmsg.NewRequestFormatter(kmsg.FormatterClientID(c.clientID)).AppendRequest(nil, req, c.last+1)
 }
 
-// askFrame sends a frame, with the size it has now, that was made of a request.
+// askFrame is like ask, but sends a modified frame of req. It first sets the size prefix to the frame's actual size.
 func (c *client) askFrame(name string, frame []byte, req kmsg.Request) {
 	binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
 	resp, err := c.sendFrame(frame, req)
-	c.script.recordAnswer(name, c.node, req, resp, err)
+	c.script.recordResponse(name, c.node, req, resp, err)
 }
 
 // tagHeader puts a tagged field into the header of a flexible request.
@@ -142,18 +143,17 @@ func tagHeader(frame []byte) []byte {
 	return slices.Concat(frame[:at], []byte{1, 77, 3, 'a', 'b', 'c'}, frame[at+1:])
 }
 
-// populate returns every list one element, and every field a value that names
-// nothing that exists.
+// populate puts one element in every list and sets every field to a value that does not identify an existing resource.
 func populate(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
 		if d, ok := v.Addr().Interface().(interface{ Default() }); ok {
-			d.Default() // Of tagged fields, which older versions do not have.
+			d.Default() // Set the defaults of tagged fields, which older versions do not have.
 		}
 		for i := range v.NumField() {
 			switch f := v.Type().Field(i); {
 			case f.Name == "TimeoutMillis":
-				v.Field(i).SetInt(0x07070707) // It must not run out, whichever byte of it changes.
+				v.Field(i).SetInt(0x07070707) // This timeout stays long enough no matter which one of its bytes is mutated.
 			case f.IsExported() && !slices.Contains(notPopulated, f.Name):
 				populate(v.Field(i))
 			}
@@ -181,14 +181,14 @@ func populate(v reflect.Value) {
 
 var notPopulated = []string{
 	"Version", "UnknownTags",
-	"TransactionID", "TransactionalID", // Transactions have brokers of their own.
-	"IsolationLevel",                                      // Scenarios of their own.
-	"ReplicaState", "ReplicaDirectoryID", "HighWatermark", // Tagged fields of Fetch, which the encoder writes in every version,
-	"OfflineLogDirs", "CordonedLogDirs", // and of BrokerHeartbeat.
-	"SecurityProtocol", // Apache Kafka's controller resigns when it is told one that does not exist.
+	"TransactionID", "TransactionalID", // Transactions are tested on a separate pair of brokers.
+	"IsolationLevel",                                      // Isolation levels have their own scenarios.
+	"ReplicaState", "ReplicaDirectoryID", "HighWatermark", // The encoder writes these tagged fields of Fetch in every version.
+	"OfflineLogDirs", "CordonedLogDirs", // The encoder writes these tagged fields of BrokerHeartbeat in every version.
+	"SecurityProtocol", // Apache Kafka's controller resigns if it receives an unknown security protocol.
 }
 
-// tag puts a tagged field that nobody knows into every structure.
+// tag adds an unknown tagged field to every struct in v.
 func tag(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// fetch is a request for partition 0 of a topic from an offset, without session.
+// fetch returns a sessionless Fetch request for partition 0 of a topic.
 func fetch(id [16]byte, topic string, offset int64) *kmsg.FetchRequest {
 	return fetchOf(fetchTopic(id, topic, fetchPartition(0, offset)))
 }
@@ -41,7 +41,7 @@ func fetchScenarios() []scenario {
 	return []scenario{
 		{name: "Fetch: every version", run: fetchVersions},
 		{name: "Fetch: offsets", run: fetchOffsets},
-		{name: "Fetch: what is not there", run: fetchUnknown},
+		{name: "Fetch: unknown topics and partitions", run: fetchUnknown},
 		{name: "Fetch: limits", run: fetchLimits},
 		{name: "Fetch: waiting", run: fetchWaiting},
 		{name: "Fetch: leader epochs", run: fetchEpochs},
@@ -49,12 +49,12 @@ func fetchScenarios() []scenario {
 		{name: "Fetch: after records were deleted", run: fetchDeleted},
 		{name: "Fetch: sessions with topic ids", run: func(c *client) { fetchSessions(c, 13, "sessions-ids") }},
 		{name: "Fetch: sessions with names", run: func(c *client) { fetchSessions(c, 12, "sessions-names") }},
-		{name: "Fetch: errors of sessions", run: fetchSessionErrors},
+		{name: "Fetch: session errors", run: fetchSessionErrors},
 		{name: "Fetch: as a replica", run: fetchReplica},
 	}
 }
 
-// fill appends batches of one record each of about that size to partition 0.
+// fill appends single-record batches to partition 0. Each record has a value of size bytes.
 func (c *client) fill(topic string, id [16]byte, batches, size int) {
 	for range batches {
 		c.quiet(produce(topic, id, -1, seal(newBatch(value(strings.Repeat("x", size))))))
@@ -137,9 +137,9 @@ func fetchLimits(c *client) {
 	req := three(1)
 	req.Topics[0].Partitions[0].FetchOffset = 3
 	req.MaxBytes = 1
-	c.ask("the first is empty", req)
+	c.ask("the first partition is empty", req)
 	req.Topics[0].Partitions[0].FetchOffset = 9
-	c.ask("the first is out of range", req)
+	c.ask("the first partition is out of range", req)
 	req = three(1 << 20)
 	req.Topics[0].Partitions[0], req.Topics[0].Partitions[2] = req.Topics[0].Partitions[2], req.Topics[0].Partitions[0]
 	req.MaxBytes = 4000
@@ -155,13 +155,13 @@ func fetchWaiting(c *client) {
 		minBytes, maxBytes, maxWait int32
 		waits                       bool
 	}{
-		{"enough is there", 0, 1, 1000, 5000, false},
-		{"nothing is asked for", 1, 0, 1000, 5000, false},
+		{"enough data", 0, 1, 1000, 5000, false},
+		{"min bytes 0", 1, 0, 1000, 5000, false},
 		{"min bytes -1", 1, -1, 1000, 5000, false},
 		{"no wait", 1, 1, 1000, 0, false},
 		{"negative wait", 1, 1, 1000, -1, false},
 		{"at the end", 1, 1, 1000, 300, true},
-		{"too little is there", 0, 10_000, 100_000, 300, true},
+		{"too little data", 0, 10_000, 100_000, 300, true},
 		{"min bytes above max bytes", 0, 10_000, 50, 5000, false},
 		{"out of range", 7, 1, 1000, 5000, false},
 	} {
@@ -179,12 +179,12 @@ func fetchWaiting(c *client) {
 	c.longPoll(id)
 }
 
-// waited reports whether a fetch took most of the time that it was given.
+// waited reports whether a fetch took more than two thirds of its maximum wait time.
 func waited(start time.Time, maxWait int32) bool {
 	return maxWait > 0 && time.Since(start) > time.Duration(maxWait)*time.Millisecond*2/3
 }
 
-// longPoll lets a fetch wait until there are records.
+// longPoll sends a fetch that has to wait, and then produces a record that completes it.
 func (c *client) longPoll(id [16]byte) {
 	reader := c.other("reader")
 	defer reader.close()
@@ -196,7 +196,7 @@ func (c *client) longPoll(id [16]byte) {
 	}
 	c.quiet(produce("fetch-waiting", id, -1, seal(newBatch(value("late")))))
 	resp, err := reader.read(req)
-	c.script.recordAnswer("records arrive while it waits", c.node, req, resp, err)
+	c.script.recordResponse("records arrive while it waits", c.node, req, resp, err)
 }
 
 func fetchEpochs(c *client) {
@@ -242,7 +242,7 @@ func fetchDeleted(c *client) {
 	}
 }
 
-// sessionOf is the id of the session in an answer.
+// sessionOf returns the session ID of a Fetch response, or 0 if there is no response.
 func sessionOf(resp kmsg.Response) int32 {
 	if r, ok := resp.(*kmsg.FetchResponse); ok {
 		return r.SessionID
@@ -267,20 +267,20 @@ func fetchSessions(c *client, version int16, topic string) {
 	}
 	all := fetchTopic(id, topic, fetchPartition(0, 0), fetchPartition(1, 0), fetchPartition(2, 0))
 	session = sessionOf(ask("a new session", nil, all))
-	ask("nothing new, but records are still there", nil)
+	ask("no change, records still unread", nil)
 	ask("records were read", nil, fetchTopic(id, topic, fetchPartition(0, 1)))
 	ask("nothing new", nil)
 	c.fill(topic, id, 1, 10)
 	ask("new records", nil)
-	ask("they were read", nil, fetchTopic(id, topic, fetchPartition(0, 2)))
+	ask("the new records were read", nil, fetchTopic(id, topic, fetchPartition(0, 2)))
 	ask("another topic", nil, fetchTopic(otherID, topic+"-other", fetchPartition(1, 0), fetchPartition(0, 0)))
 	ask("an unknown topic", nil, fetchTopic([16]byte{9}, "unknown", fetchPartition(0, 0)))
-	ask("it is still unknown", nil)
-	ask("it is forgotten", forget([16]byte{9}, "unknown", 0))
+	ask("the topic is still unknown", nil)
+	ask("the unknown topic is forgotten", forget([16]byte{9}, "unknown", 0))
 	ask("an unknown partition", nil, fetchTopic(id, topic, fetchPartition(9, 0)))
-	ask("an error stays", nil)
+	ask("the error is repeated", nil)
 	ask("the unknown partition is forgotten", forget(id, topic, 9))
-	ask("what was not there is forgotten", forget(id, topic, 8))
+	ask("a partition outside the session is forgotten", forget(id, topic, 8))
 	ask("out of range", nil, fetchTopic(id, topic, fetchPartition(0, 99)))
 	ask("still out of range", nil)
 	ask("in range again", nil, fetchTopic(id, topic, fetchPartition(0, 0)))
@@ -288,12 +288,12 @@ func fetchSessions(c *client, version int16, topic string) {
 	ask("after that", nil)
 	c.quiet(deleteRecords(topic, map[int32]int64{0: 1}))
 	ask("the log start offset moved", nil, fetchTopic(id, topic, fetchPartition(0, 2)))
-	ask("all is forgotten", append(forget(id, topic, 0, 1, 2), forget(otherID, topic+"-other", 0, 1)...))
+	ask("all partitions are forgotten", append(forget(id, topic, 0, 1, 2), forget(otherID, topic+"-other", 0, 1)...))
 	ask("an empty session", nil)
 	old := session
 	epoch = 0
 	session = sessionOf(ask("a new session in place of the old", nil, all))
-	c.script.note("the new session is another one", session != old && session != 0)
+	c.script.note("the new session has a different ID", session != old && session != 0)
 	epoch = -1
 	ask("the session is closed", nil, all)
 	epoch = 2
@@ -320,15 +320,15 @@ func fetchSessionErrors(c *client) {
 		session := ask(step("new"), v, 0, 0, topic)
 		ask(step("epoch too high"), v, session, 2)
 		ask(step("epoch too low"), v, session, -5)
-		ask(step("the right one after an error"), v, session, 1)
+		ask(step("the correct epoch after an error"), v, session, 1)
 		ask(step("the same epoch again"), v, session, 1)
 		other := int16(13)
 		if v >= 13 {
 			other = 12
 		}
-		ask(step("another kind of names"), other, session, 2)
-		ask(step("after another kind of names"), v, session, 2)
-		ask(step("and then"), v, session, 3)
+		ask(step("switch between topic names and IDs"), other, session, 2)
+		ask(step("switch back"), v, session, 2)
+		ask(step("the next epoch after switching back"), v, session, 3)
 		ask(step("closed"), v, session, -1)
 		ask(step("closed twice"), v, session, -1)
 		ask(step("after it is closed"), v, session, 4)

@@ -23,40 +23,42 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// masks says what is not compared as it is, and why.
+// masks lists the values that are normalized before the comparison, with the reasons. It is printed in the report.
 var masks = []struct{ what, why string }{
-	{"topic ids", "each broker draws its own; one is written as the topic it belongs to"},
-	{"cluster ids, directory ids and ports", "each broker has its own; a port is compared with the one the broker listens on"},
-	{"member ids", "the random part is masked, the part before it compared"},
-	{"producer ids", "how ids are dealt out in blocks is a broker's own affair; whether two are equal is compared"},
-	{"times of the broker's clock", "the brokers are asked one after the other; times that the script has set are compared"},
-	{"bytes of strings that are no UTF-8", "Java makes them replacement characters, Go keeps them"},
-	{"the last digits of throttle times", "they shrink while the script runs; they are compared in hundredths of the time over which quotas are measured"},
-	{"ids, HMACs and times of delegation tokens", "random, or of the broker's clock; their sizes are compared, how the HMAC is made, and the times in hours"},
-	{"ids of fetch sessions", "random; whether there is one is compared"},
-	{"settings of the broker that name its addresses and directories, and moldau.*", "each broker has its own, and the latter only Moldau"},
-	{"log directories and the sizes of their volumes", "each broker has its own"},
-	{"the words of error messages and statuses", "they are for people; whether there is a message is compared"},
-	{"bytes of compressed records", "they depend on the compressor's implementation where the broker compresses; the records in them are compared"},
-	{"APIs that Moldau does not advertise", "in the answers to ApiVersions; Moldau advertises only what works"},
-	{"the API by which Moldau's controllers exchange raft's messages", "in the answers to ApiVersions on a controller's listener; Apache Kafka has none of this kind"},
-	{"the order of topics and partitions", "clients go by their names; Kafka's order is that of a hash map"},
-	{"times and random ids in the records of groups", "in the files; every other byte of them is compared, and of other logs and indexes every byte"},
-	{"entries of a producer in a snapshot before its last", "Moldau remembers a producer's last five batches over a restart, so that what was in flight is not written twice; Kafka takes the last entry"},
-	{"the epochs of brokers and of the finalized features, the leader epoch and the end of the metadata log, and its records", "offsets and elections of the metadata log, in which each broker has its own records"},
+	{"Topic IDs", "Each broker generates its own, so an ID is replaced by the name of its topic."},
+	{"Cluster IDs, directory IDs and ports", "Each broker has its own. A port is compared with the port that the broker listens on."},
+	{"Member IDs", "The random suffix is masked and the prefix is compared."},
+	{"Producer IDs", "Each broker allocates its own blocks of IDs. The test compares which IDs are equal to each other."},
+	{"Timestamps from the broker's clock", "The brokers handle a request at different times. Timestamps that the test sets are compared."},
+	{"Invalid UTF-8 in strings", "Java converts invalid bytes to replacement characters, while Go keeps them."},
+	{"The last digits of throttle times", "Throttle times decrease while the test runs, so they are rounded to tenths of a quota window."},
+	{"IDs, HMACs and timestamps of delegation tokens", "They are random or come from the broker's clock. The test compares their lengths, the derivation of the HMAC, and the timestamps rounded to hours."},
+	{"Fetch session IDs", "They are random. The test compares whether a session exists."},
+	{"Broker settings for addresses and directories, and `moldau.*` settings", "Each broker has its own addresses and directories, and only Moldau has `moldau.*` settings."},
+	{"Log directory paths and volume sizes", "Each broker has its own."},
+	{"The text of error messages and status details", "The text is meant for humans. The test compares whether a message is present."},
+	{"The bytes of compressed records", "If the broker compresses, the bytes depend on the compression library. The decompressed records are compared."},
+	{"APIs that Moldau does not advertise", "They are removed from ApiVersions responses. Moldau advertises only the APIs that it implements."},
+	{"The API that carries Raft messages between Moldau's controllers", "It is removed from the ApiVersions responses of the controller listener, because Apache Kafka has no such API."},
+	{"The order of topics and partitions", "Clients look them up by name, and Kafka returns them in hash map order."},
+	{"Timestamps and random IDs in group coordinator records", "They are masked when files are compared. All other bytes of these records, and all bytes of other logs and indexes, are compared."},
+	{"All but the last entry of each producer in a producer snapshot", "Moldau keeps the last five batches of a producer across a restart, so that in-flight batches are not duplicated. Kafka uses only the last entry."},
+	{"Broker epochs, the finalized features epoch, and the leader epoch, end offset and records of the metadata log", "They depend on the offsets and elections of the metadata log, to which each broker writes different records."},
 }
 
-// ownSettings are those in which the two brokers must differ.
+// ownSettings lists the settings that necessarily differ between the two brokers.
 var ownSettings = []string{"listeners", "log.dirs", "controller.quorum.bootstrap.servers"}
 
-// epoch is the time that scripts count from; what brokers stamp is later.
+// epoch is the start time of the test, in Unix milliseconds. Scenarios set timestamps relative to it, and all
+// timestamps from a broker's clock are later.
 var epoch = time.Now().UnixMilli()
 
 func newScript() *script {
 	return &script{names: &names{topics: map[[16]byte]string{}, producers: map[int64]string{}}}
 }
 
-// names are the names of ids in one run of a script, in order of appearance.
+// names maps the topic and producer IDs of one scenario run to broker-independent names, numbered in order of
+// appearance.
 type names struct {
 	topics    map[[16]byte]string
 	producers map[int64]string
@@ -82,24 +84,25 @@ func (n *names) producer(id int64) string {
 	return n.producers[id]
 }
 
-// recordAnswer adds the step of a request of an API.
-func (s *script) recordAnswer(name string, from *node, req kmsg.Request, resp kmsg.Response, err error) {
+// recordResponse is like record, but also stores the request's API and version for the coverage check.
+func (s *script) recordResponse(name string, from *node, req kmsg.Request, resp kmsg.Response, err error) {
 	s.record(name, from, resp, err)
-	s.steps[len(s.steps)-1].asked = &apiVersion{kmsg.Key(req.Key()), req.GetVersion(), from.controller}
+	s.steps[len(s.steps)-1].api = &apiVersion{kmsg.Key(req.Key()), req.GetVersion(), from.controller}
 }
 
-// record adds a step. What is not an answer is an outcome.
+// record adds a step with the normalized fields of a response. The field "outcome" distinguishes a response from a
+// closed connection, a timeout or another error.
 func (s *script) record(name string, from *node, resp kmsg.Response, err error) {
 	fields := map[string]string{}
 	switch {
 	case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE):
 		fields["outcome"] = "connection closed"
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		fields["outcome"] = "no answer"
+		fields["outcome"] = "no response"
 	case err != nil:
 		fields["outcome"] = err.Error()
 	default:
-		fields["outcome"] = "answer"
+		fields["outcome"] = "response"
 		s.normalize(from, resp)
 		w := flattener{names: s.names, node: from, fields: fields}
 		w.value("", "", reflect.ValueOf(resp).Elem())
@@ -107,8 +110,8 @@ func (s *script) record(name string, from *node, resp kmsg.Response, err error) 
 	s.steps = append(s.steps, step{name: name, fields: fields})
 }
 
-// normalize undoes what is not compared: the order of topics and partitions where
-// a client goes by their names, and the APIs that Moldau has not.
+// normalize removes irrelevant differences from a response, such as the order of topics and partitions and the APIs
+// that Moldau does not advertise.
 func (s *script) normalize(from *node, resp kmsg.Response) {
 	normalizeConsumerGroups(resp)
 	normalizeLogins(resp)
@@ -227,7 +230,7 @@ func (s *script) normalize(from *node, resp kmsg.Response) {
 	}
 }
 
-// normalizeFetch makes the topics of a fetch one entry each.
+// normalizeFetch merges the entries of each topic in a Fetch response and sorts the topics and partitions.
 func (s *script) normalizeFetch(r *kmsg.FetchResponse) {
 	var topics []kmsg.FetchResponseTopic
 	for _, t := range r.Topics {
@@ -245,7 +248,8 @@ func (s *script) normalizeFetch(r *kmsg.FetchResponse) {
 	r.Topics = topics
 }
 
-// normalizeMetadataLog leaves of the metadata log that there is one.
+// normalizeMetadataLog clamps the offsets, epochs and records in a fetch of the metadata log, so that only their
+// presence is compared.
 func normalizeMetadataLog(r *kmsg.FetchResponse) {
 	for _, t := range r.Topics {
 		for i := range t.Partitions {
@@ -263,12 +267,12 @@ func sortBy[E any](s []E, key func(E) string) {
 	slices.SortStableFunc(s, func(a, b E) int { return strings.Compare(key(a), key(b)) })
 }
 
-// note adds a step that is no answer, but something that the script computed.
+// note adds a step with a value that the scenario computed, rather than a response.
 func (s *script) note(name string, value any) {
 	s.steps = append(s.steps, step{name: name, fields: map[string]string{"value": fmt.Sprint(value)}})
 }
 
-// flattener writes the fields of an answer one by one, masked.
+// flattener converts a response into a map from field paths to masked values.
 type flattener struct {
 	names  *names
 	node   *node
@@ -338,7 +342,8 @@ func (w *flattener) slice(path, field string, v reflect.Value) {
 	}
 }
 
-// index names an element of a list: by what it is where the order says nothing.
+// index returns the path component for a list element. It is the element's name for lists whose order is irrelevant,
+// and its position otherwise.
 func index(element reflect.Value, i int) string {
 	switch e := element.Interface().(type) {
 	case kmsg.ApiVersionsResponseSupportedFeature:
@@ -362,7 +367,7 @@ var (
 func (w *flattener) text(path, field, s string) {
 	switch {
 	case messageField.MatchString(field) && s != "":
-		w.put(path, "some words")
+		w.put(path, "a message")
 	case field == "Dir":
 		w.put(path, "its own")
 	case field == "ClusterID" && s == w.node.clusterID:
@@ -377,7 +382,7 @@ func (w *flattener) number(path, field string, n int64) {
 	case strings.HasSuffix(field, "ErrorCode"):
 		w.put(path, "%s", codeName(int16(n)))
 	case field == "Port" && strings.HasPrefix(path, "Nodes"):
-		w.put(path, "its controller's")
+		w.put(path, "its controller port")
 	case field == "Port" && n == int64(w.node.port):
 		w.put(path, "its own")
 	case field == "ThrottleMillis" && n > 0:
@@ -407,7 +412,8 @@ func codeName(code int16) string {
 	return fmt.Sprint(code)
 }
 
-// stamp writes a time: as the script set it, or that it is the broker's.
+// stamp formats a timestamp. A timestamp from the broker's clock becomes "now", and a timestamp within a day of epoch
+// becomes relative to epoch.
 func stamp(ms int64) string {
 	const day = 24 * 60 * 60 * 1000
 	switch now := time.Now().UnixMilli(); {
@@ -420,7 +426,7 @@ func stamp(ms int64) string {
 	}
 }
 
-// records writes batches, one a line.
+// records formats record batches, separated by semicolons.
 func (w *flattener) records(b []byte) string {
 	var out strings.Builder
 	for len(b) > 0 {

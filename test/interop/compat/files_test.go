@@ -26,11 +26,11 @@ import (
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
 
-// fileScenario writes records whose every byte is known, for comparing what is
-// in the data directory after a clean stop: each file is a step.
+// fileScenario writes deterministic records, so that the data directories can be compared after a clean shutdown. Each
+// file is compared as one step.
 type fileScenario struct {
 	scenario
-	// dirs are the directories of partitions that the script fills.
+	// dirs lists the directories to compare, relative to the data directory.
 	dirs []string
 }
 
@@ -41,13 +41,12 @@ func fileScenarios() []fileScenario {
 		{scenario{name: "Files: idempotent producers", run: fillIdempotent}, []string{"idempotent-0"}},
 		{scenario{name: "Files: deleted records", run: fillDeleted}, []string{"deleted-0"}},
 		{scenario{name: "Files: committed offsets", run: fillOffsets}, []string{"__consumer_offsets-0", "__consumer_offsets-1", "__consumer_offsets-2", "__consumer_offsets-3"}},
-		// What concerns all partitions, of the scripts above.
+		// This scenario compares the checkpoint files that cover all partitions of the preceding scenarios.
 		{scenario{name: "Files: checkpoints", run: func(*client) {}}, []string{"."}},
 	}
 }
 
-// compareFiles runs the scripts on two new brokers, stops both, and compares
-// their data directories.
+// compareFiles runs the file scenarios on two new brokers, stops both, and compares their data directories.
 func compareFiles(t *testing.T, install *apachekafka.Install) []result {
 	t.Helper()
 	kafka, moldau := startBoth(t, install)
@@ -87,14 +86,15 @@ func compareFiles(t *testing.T, install *apachekafka.Install) []result {
 	return results
 }
 
-// leftOut are directories that compareLeft does not compare: the metadata log and
-// deleted partitions; where the broker has stamped or compressed records; where
-// the brokers differ on purpose (the scenarios of the topics' names, and the groups whose
-// commits name a partition twice, which is stored once).
-var leftOut = regexp.MustCompile(`^(__cluster_metadata-0|__consumer_offsets-3|.*-delete|(list-)?append-time-0|codec-.*|(twice|surplus|deltas|marked)-0)$`)
+// excludedDirs matches the partition directories that compareRemainingFiles skips:
+//   - the metadata log and deleted partitions
+//   - topics in which the broker sets timestamps or compresses records
+//   - topics of the scenarios in which the brokers differ on purpose
+//   - the offsets partition of the groups that commit a duplicate partition, which is stored only once
+var excludedDirs = regexp.MustCompile(`^(__cluster_metadata-0|__consumer_offsets-3|.*-delete|(list-)?append-time-0|codec-.*|(twice|surplus|deltas|marked)-0)$`)
 
-// compareLeft compares what all scenarios have left in the data directories.
-func compareLeft(t *testing.T, kafka, moldau *node) result {
+// compareRemainingFiles stops both brokers and compares the partition directories that the scenarios have left.
+func compareRemainingFiles(t *testing.T, kafka, moldau *node) result {
 	t.Helper()
 	kafka.stop()
 	moldau.stop()
@@ -107,7 +107,7 @@ func compareLeft(t *testing.T, kafka, moldau *node) result {
 			t.Fatal(err)
 		}
 		for _, e := range entries {
-			if !e.IsDir() || leftOut.MatchString(e.Name()) {
+			if !e.IsDir() || excludedDirs.MatchString(e.Name()) {
 				continue
 			}
 			if err := scripts[i].readDir(n.dir, e.Name()); err != nil {
@@ -116,10 +116,10 @@ func compareLeft(t *testing.T, kafka, moldau *node) result {
 		}
 	}
 	align(scripts)
-	return compareScripts(t, "Files: what all scenarios have left", scripts)
+	return compareScripts(t, "Files: logs left by all scenarios", scripts)
 }
 
-// appendBatches produces batches one by one, each of which must be taken.
+// appendBatches produces the batches one at a time, and aborts the scenario if the broker rejects one.
 func (c *client) appendBatches(topic string, id [16]byte, partition int32, batches ...[]byte) {
 	for _, b := range batches {
 		req := produce(topic, id, -1, nil)
@@ -130,7 +130,7 @@ func (c *client) appendBatches(topic string, id [16]byte, partition int32, batch
 	}
 }
 
-// fillSegments writes batches of many sizes over several segments and indexes.
+// fillSegments writes batches of many sizes that span several segments and index entries.
 func fillSegments(c *client) {
 	id := c.create("segments", 2, "segment.bytes", "1048576", "index.interval.bytes", "512", "segment.index.bytes", "1024")
 	for partition := range int32(2) {
@@ -140,7 +140,7 @@ func fillSegments(c *client) {
 				records = append(records, rec{value: []byte(fmt.Sprint(i, k)), ms: int64(k * 7)})
 			}
 			b := newBatch(records...)
-			// Times go up, down and stand still.
+			// Make the timestamps non-monotonic.
 			b.FirstTimestamp += int64((i%11)*13 - i%3)
 			b.MaxTimestamp += int64((i%11)*13 - i%3)
 			c.appendBatches("segments", id, partition, seal(b))
@@ -148,7 +148,7 @@ func fillSegments(c *client) {
 	}
 }
 
-// fillCodecs writes what the client has compressed, which stays as it is.
+// fillCodecs writes one batch per compression codec. The broker must store the batches unchanged.
 func fillCodecs(c *client) {
 	id := c.create("codecs", 1)
 	for attribute, codec := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()} {
@@ -160,7 +160,7 @@ func fillCodecs(c *client) {
 	}
 }
 
-// fillIdempotent has two producers whose state goes into a snapshot, over a roll.
+// fillIdempotent writes with two idempotent producers across a segment roll, which creates a producer snapshot.
 func fillIdempotent(c *client) {
 	id := c.create("idempotent", 1, "segment.bytes", "1048576")
 	first, second := c.newProducerID(), c.newProducerID()
@@ -171,7 +171,7 @@ func fillIdempotent(c *client) {
 	}
 }
 
-// fillDeleted deletes whole segments and a part of one.
+// fillDeleted deletes the records of whole segments and of part of a segment.
 func fillDeleted(c *client) {
 	id := c.create("deleted", 1, "segment.bytes", "1048576")
 	for range 30 {
@@ -184,7 +184,7 @@ func fillDeleted(c *client) {
 	c.quiet(req)
 }
 
-// fillOffsets commits offsets without a group and as the only member of one.
+// fillOffsets commits offsets without group membership and as the only member of a group.
 func fillOffsets(c *client) {
 	c.create("committed", 3)
 	for _, group := range []string{"alone", "member"} {
@@ -241,7 +241,7 @@ func (s *script) readDir(root, dir string) error {
 		}
 		list[entry.Name()] = fmt.Sprint(len(raw), " bytes")
 		if dir == "." || strings.HasPrefix(dir, "__") || strings.HasSuffix(entry.Name(), ".snapshot") {
-			list[entry.Name()] = "there" // Random ids, and what is masked of a snapshot, make the sizes differ.
+			list[entry.Name()] = "present" // The sizes of these files depend on random IDs and on masked snapshot entries.
 		}
 		steps = append(steps, step{name: filepath.Join(dir, entry.Name()), fields: fileFields(dir, entry.Name(), raw)})
 	}
@@ -250,7 +250,8 @@ func (s *script) readDir(root, dir string) error {
 	return nil
 }
 
-// align gives both scripts the same steps, for a file that only one has.
+// align makes the sorted step names of both scripts equal. It adds a "missing" step for each file that only the other broker
+// has.
 func align(scripts [2]*script) {
 	for i, s := range scripts {
 		for _, theirs := range scripts[1-i].steps {
@@ -264,7 +265,7 @@ func align(scripts [2]*script) {
 	}
 }
 
-// fileFields are the contents of a file, each with a name that says where it is.
+// fileFields parses a file according to its type and returns its contents as named fields.
 func fileFields(dir, name string, raw []byte) map[string]string {
 	switch {
 	case strings.HasPrefix(dir, "__consumer_offsets") && strings.HasSuffix(name, ".log"):
@@ -287,7 +288,7 @@ func fileFields(dir, name string, raw []byte) map[string]string {
 	return map[string]string{"bytes": hex.EncodeToString(raw)}
 }
 
-// logFields are the batches of a segment, byte by byte.
+// logFields returns the batches of a log segment in hexadecimal, keyed by file position.
 func logFields(raw []byte) map[string]string {
 	fields := map[string]string{}
 	for position := 0; position+12 <= len(raw); {
@@ -298,8 +299,7 @@ func logFields(raw []byte) map[string]string {
 	return fields
 }
 
-// snapshotFields are the producers of a snapshot, each with its last entry, which
-// is the one that Apache Kafka takes.
+// snapshotFields returns the last entry of each producer in a producer snapshot. Apache Kafka uses only that entry.
 func snapshotFields(raw []byte) map[string]string {
 	const header, entry = 2 + 4 + 4, 8 + 2 + 4 + 8 + 4 + 8 + 4 + 8
 	if len(raw) < header || (len(raw)-header)%entry != 0 || int(binary.BigEndian.Uint32(raw[6:])) != (len(raw)-header)/entry ||
@@ -313,7 +313,7 @@ func snapshotFields(raw []byte) map[string]string {
 	return fields
 }
 
-// entryFields are the entries of an index.
+// entryFields returns the fixed-size entries of an index file and any trailing bytes.
 func entryFields(raw []byte, size int) map[string]string {
 	fields := map[string]string{"surplus": hex.EncodeToString(raw[len(raw)-len(raw)%size:])}
 	for i := 0; i+size <= len(raw); i += size {
@@ -322,18 +322,18 @@ func entryFields(raw []byte, size int) map[string]string {
 	return fields
 }
 
-// unalike are values of text files that each broker draws or stamps itself.
-var unalike = regexp.MustCompile(`^((?:directory\.id|topic_id): ?|directory\.id=|cluster\.id=).*$`)
+// generatedValue matches the lines of text files that contain a randomly generated ID.
+var generatedValue = regexp.MustCompile(`^((?:directory\.id|topic_id): ?|directory\.id=|cluster\.id=).*$`)
 
-// lineFields are the lines of a text file, in whatever order.
+// lineFields returns the lines of a text file as an unordered set.
 func lineFields(raw []byte) map[string]string {
 	fields := map[string]string{}
 	for lines := bufio.NewScanner(bytes.NewReader(raw)); lines.Scan(); {
 		line := lines.Text()
 		if strings.HasPrefix(line, "__cluster_metadata") || strings.HasPrefix(line, "#") {
-			continue // The metadata log is each broker's own, and so is a comment.
+			continue // Comments and entries for the metadata log differ between the brokers.
 		}
-		fields[unalike.ReplaceAllString(line, "$1...")] = "there"
+		fields[generatedValue.ReplaceAllString(line, "$1...")] = "present"
 	}
 	return fields
 }
@@ -345,15 +345,15 @@ func jsonFields(raw []byte) map[string]string {
 	}
 	fields := map[string]string{}
 	for key, value := range object {
-		fields[key] = fmt.Sprintf("%T", value) // A broker epoch is an offset of the metadata log.
+		fields[key] = fmt.Sprintf("%T", value) // Compare only the type, because the broker epoch is an offset in the metadata log.
 	}
 	return fields
 }
 
 var randomID = regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
 
-// offsetsFields are the records of a segment of __consumer_offsets, with the
-// broker's clock and the random parts of member ids masked.
+// offsetsFields returns the records of a __consumer_offsets segment, with broker timestamps and the random parts of
+// member IDs masked.
 func offsetsFields(raw []byte) map[string]string {
 	fields := map[string]string{}
 	for n := 0; len(raw) > 12; n++ {
@@ -375,14 +375,14 @@ func offsetsFields(raw []byte) map[string]string {
 			key, value := record.VarintBytes(), record.VarintBytes()
 			records = append(records, fmt.Sprintf("attributes %d %s headers %d", attributes, offsetsRecord(key, value), record.Varint()))
 		}
-		slices.Sort(records) // Kafka's order within a batch is that of a hash map.
+		slices.Sort(records) // Kafka writes the records of a batch in hash map order.
 		fields[name+" records"] = strings.Join(records, "; ")
 	}
 	return fields
 }
 
-// offsetsRecord shows a record's key and value, bytes included: what is encoded
-// again after the masks must differ in nothing else.
+// offsetsRecord formats the key and value of a __consumer_offsets record. It decodes the value, masks it and encodes it
+// again, so that all other bytes are still compared.
 func offsetsRecord(key, value []byte) string {
 	if len(key) < 2 {
 		return hex.EncodeToString(key) + " = " + hex.EncodeToString(value)
@@ -417,16 +417,16 @@ func offsetsRecord(key, value []byte) string {
 		for i := range v.Members {
 			v.Members[i].MemberID = randomID.ReplaceAllString(v.Members[i].MemberID, "random")
 		}
-		sortBy(v.Members, func(m kmsg.GroupMetadataValueMember) string { return m.MemberID }) // Kafka's order is that of a hash map.
+		sortBy(v.Members, func(m kmsg.GroupMetadataValueMember) string { return m.MemberID }) // Kafka writes the members in hash map order.
 		value = v.AppendTo(nil)
-	case (kind == 6 || kind == 12 || kind == 20) && len(value) == 17: // An assignment's epoch, and in a tag its time.
+	case (kind == 6 || kind == 12 || kind == 20) && len(value) == 17: // Keep the assignment epoch, and drop the tagged field with the assignment timestamp.
 		value = value[:9]
 	}
 	return fmt.Sprintf("key %q value %q", key, value)
 }
 
-// Two directories that differ in one byte must not be taken for equal.
-func TestFilesThatDifferAreTold(t *testing.T) {
+// The file comparison must detect a difference of a single byte.
+func TestFileComparisonDetectsDifferences(t *testing.T) {
 	batch := seal(newBatch(value("a"), value("b")))
 	other := bytes.Clone(batch)
 	other[len(other)-2] ^= 1
@@ -438,10 +438,10 @@ func TestFilesThatDifferAreTold(t *testing.T) {
 		"00000000000000000007.snapshot":  {{1, 2}, {1, 3}},
 	} {
 		if maps.Equal(fileFields("t-0", name, pair[0]), fileFields("t-0", name, pair[1])) {
-			t.Errorf("%s: two contents look the same", name)
+			t.Errorf("%s: different contents compare as equal", name)
 		}
 	}
 	if got := slices.Sorted(maps.Keys(lineFields([]byte("version: 0\ntopic_id: abc\n")))); !slices.Equal(got, []string{"topic_id: ...", "version: 0"}) {
-		t.Errorf("partition.metadata reads as %q", got)
+		t.Errorf("partition.metadata: got fields %q", got)
 	}
 }

@@ -14,13 +14,13 @@ func groupScenarios() []scenario {
 	return []scenario{
 		{name: "JoinGroup: errors", run: joinErrors},
 		{name: "Groups: one member in every version", run: groupVersions},
-		{name: "Groups: the life of a group of two", run: groupLife},
+		{name: "Groups: lifecycle of a group with two members", run: groupLifecycle},
 		{name: "Groups: static members", run: groupStatic},
-		{name: "Groups: heartbeats, syncs and leaves that are wrong", run: groupErrors},
-		{name: "Groups: protocols that do not fit", run: groupProtocols},
+		{name: "Groups: invalid heartbeats, syncs and leaves", run: groupErrors},
+		{name: "Groups: incompatible protocols", run: groupProtocols},
 		{name: "OffsetCommit and OffsetFetch: without a group", run: offsetsSimple},
 		{name: "OffsetCommit: errors", run: offsetCommitErrors},
-		{name: "OffsetFetch: what is not there", run: offsetFetchErrors},
+		{name: "OffsetFetch: unknown groups, topics and partitions", run: offsetFetchErrors},
 		{name: "OffsetDelete", run: offsetDelete},
 		{name: "OffsetDelete: topics that members subscribe to", run: offsetDeleteSubscribed},
 		{name: "DescribeGroups and ListGroups", run: describeGroups},
@@ -28,7 +28,7 @@ func groupScenarios() []scenario {
 	}
 }
 
-// coordinator waits until groups can be used.
+// coordinator waits until the coordinator of a group is available and has loaded its state.
 func (c *client) coordinator(group string) {
 	req := kmsg.NewPtrFindCoordinatorRequest()
 	req.SetVersion(3)
@@ -36,7 +36,7 @@ func (c *client) coordinator(group string) {
 	c.until("there is a coordinator", req, func(r kmsg.Response) bool { return r.(*kmsg.FindCoordinatorResponse).ErrorCode == 0 })
 	beat := kmsg.NewPtrHeartbeatRequest()
 	beat.SetVersion(3)
-	beat.Group, beat.MemberID = group, "nobody"
+	beat.Group, beat.MemberID = group, "unknown"
 	c.until("the coordinator has loaded", beat, func(r kmsg.Response) bool {
 		code := codeName(r.(*kmsg.HeartbeatResponse).ErrorCode)
 		return code != "COORDINATOR_LOAD_IN_PROGRESS" && code != "NOT_COORDINATOR" && code != "COORDINATOR_NOT_AVAILABLE"
@@ -47,7 +47,8 @@ func join(group, member string, protocols ...string) *kmsg.JoinGroupRequest {
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.SetVersion(9)
 	req.Group, req.MemberID, req.ProtocolType = group, member, "consumer"
-	// Longer than all scenarios take: what a member leaves behind is compared at the end.
+	// The timeouts exceed the duration of all scenarios. No member may expire, because the stored group state is
+	// compared at the end.
 	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = 1_700_000, 1_700_000
 	for _, name := range protocols {
 		p := kmsg.NewJoinGroupRequestProtocol()
@@ -57,7 +58,7 @@ func join(group, member string, protocols ...string) *kmsg.JoinGroupRequest {
 	return req
 }
 
-// subscription is the metadata of a consumer.
+// subscription returns the encoded consumer protocol metadata for the given topics.
 func subscription(topics ...string) []byte {
 	m := kmsg.NewConsumerMemberMetadata()
 	m.Version, m.Topics = 1, topics
@@ -108,19 +109,19 @@ func joinErrors(c *client) {
 	}{
 		{"no member id", func(*kmsg.JoinGroupRequest) {}},
 		{"no group", func(r *kmsg.JoinGroupRequest) { r.Group = "" }},
-		{"unknown member", func(r *kmsg.JoinGroupRequest) { r.MemberID = "somebody" }},
+		{"unknown member", func(r *kmsg.JoinGroupRequest) { r.MemberID = "unknown" }},
 		{"session timeout 0", func(r *kmsg.JoinGroupRequest) { r.SessionTimeoutMillis = 0 }},
 		{"session timeout too long", func(r *kmsg.JoinGroupRequest) { r.SessionTimeoutMillis = math.MaxInt32 }},
 		{"no protocol type", func(r *kmsg.JoinGroupRequest) { r.ProtocolType = "" }},
 		{"no protocols", func(r *kmsg.JoinGroupRequest) { r.Protocols = nil }},
 		{"a session timeout below 0", func(r *kmsg.JoinGroupRequest) { r.SessionTimeoutMillis = -1 }},
 		{"an empty protocol type and no protocols", func(r *kmsg.JoinGroupRequest) { r.ProtocolType, r.Protocols = "", nil }},
-		{"unknown member and no protocols", func(r *kmsg.JoinGroupRequest) { r.MemberID, r.Protocols = "somebody", nil }},
+		{"unknown member and no protocols", func(r *kmsg.JoinGroupRequest) { r.MemberID, r.Protocols = "unknown", nil }},
 	} {
 		c.each(test.name, 0, 9, func(v int16) kmsg.Request {
 			req := join("join-errors", "", "range")
 			if test.name == "no member id" && v < 4 {
-				req.SessionTimeoutMillis = 0 // These versions would join.
+				req.SessionTimeoutMillis = 0 // Before v4, a request without a member ID would join the group, so make it invalid.
 			}
 			test.change(req)
 			return req
@@ -132,7 +133,7 @@ func joinErrors(c *client) {
 		return req
 	})
 	c.each("an unknown member with an instance id", 5, 9, func(int16) kmsg.Request {
-		req := join("join-errors", "somebody", "range")
+		req := join("join-errors", "unknown", "range")
 		req.InstanceID = kmsg.StringPtr("i")
 		return req
 	})
@@ -157,7 +158,7 @@ func joinErrors(c *client) {
 			first, ok = c.ask(fmt.Sprintf("odd %d again", i), req).(*kmsg.JoinGroupResponse)
 		}
 		if req.RebalanceTimeoutMillis <= 0 {
-			continue // Who has not synced is out as soon as a timer gets to it.
+			continue // With such a timeout, a timer removes the member at an unpredictable time unless it has synced.
 		}
 		c.ask(fmt.Sprintf("odd %d, the group", i), describe(req.Group))
 		if ok && first.ErrorCode == 0 {
@@ -167,7 +168,8 @@ func joinErrors(c *client) {
 	c.ask("the group", describe("join-errors"))
 }
 
-// joined joins a group without recording, and gives the answer of the last join.
+// joined joins a group without recording any step. It returns the response to the second JoinGroup request, which has
+// the member ID.
 func (c *client) joined(group string, protocols ...string) *kmsg.JoinGroupResponse {
 	first := c.quiet(join(group, "", protocols...)).(*kmsg.JoinGroupResponse)
 	if codeName(first.ErrorCode) != "MEMBER_ID_REQUIRED" {
@@ -190,7 +192,7 @@ func groupVersions(c *client) {
 			resp, ok = c.ask(step("join again"), at(join(group, resp.MemberID, "range", "roundrobin"), 9)).(*kmsg.JoinGroupResponse)
 		}
 		if !ok {
-			c.fail("join was not answered")
+			c.fail("no response to JoinGroup")
 		}
 		member := resp.MemberID
 		c.ask(step("heartbeat before the sync"), at(heartbeat(group, member, resp.Generation), 4))
@@ -209,7 +211,7 @@ func groupVersions(c *client) {
 	}
 }
 
-// begin sends a request whose answer is read later.
+// begin sends a request without waiting for the response. The caller must read the response with end.
 func (c *client) begin(req kmsg.Request) {
 	formatter := kmsg.NewRequestFormatter(kmsg.FormatterClientID(c.clientID))
 	if err := c.write(formatter.AppendRequest(nil, req, c.last+1)); err != nil {
@@ -217,14 +219,14 @@ func (c *client) begin(req kmsg.Request) {
 	}
 }
 
-// end reads the answer of begin's request and records it.
+// end reads and records the response to a request that begin sent.
 func (c *client) end(name string, req kmsg.Request) kmsg.Response {
 	resp, err := c.read(req)
-	c.script.recordAnswer(name, c.node, req, resp, err)
+	c.script.recordResponse(name, c.node, req, resp, err)
 	return resp
 }
 
-func groupLife(c *client) {
+func groupLifecycle(c *client) {
 	c.coordinator("life")
 	a, b := c.other("a"), c.other("b")
 	defer a.close()
@@ -297,7 +299,7 @@ func groupStatic(c *client) {
 	c.ask("sync of the old member", synced)
 	c.ask("describe", describe("static"))
 	gone := leave("static")
-	for _, m := range []struct{ member, instance string }{{"", "two"}, {first.MemberID, "one"}, {"nobody", ""}, {"", "one"}} {
+	for _, m := range []struct{ member, instance string }{{"", "two"}, {first.MemberID, "one"}, {"unknown", ""}, {"", "one"}} {
 		entry := kmsg.LeaveGroupRequestMember{MemberID: m.member}
 		if m.instance != "" {
 			entry.InstanceID = &m.instance
@@ -315,7 +317,7 @@ func groupErrors(c *client) {
 		c.each(name+", heartbeat", 0, 4, func(int16) kmsg.Request { return heartbeat(group, "m", 1) })
 		c.each(name+", sync", 0, 5, func(int16) kmsg.Request { return syncGroup(group, "m", 1) })
 		c.each(name+", leave", 0, 5, func(int16) kmsg.Request { return leave(group, "m") })
-		c.each(name+", leave of nobody", 3, 5, func(int16) kmsg.Request { return leave(group) })
+		c.each(name+", leave without members", 3, 5, func(int16) kmsg.Request { return leave(group) })
 	}
 	joined := c.joined("wrong", "range")
 	c.quiet(syncGroup("wrong", joined.MemberID, joined.Generation, joined.MemberID, "all"))
@@ -345,7 +347,7 @@ func groupErrors(c *client) {
 	})
 	c.ask("leave twice", leave("wrong", joined.MemberID, joined.MemberID))
 	again := c.joined("wrong", "range")
-	c.ask("sync with assignments to a stranger and twice to a member", syncGroup("wrong", again.MemberID, again.Generation, "stranger", "a", again.MemberID, "b", again.MemberID, "c"))
+	c.ask("sync with assignments for an unknown member and twice for a member", syncGroup("wrong", again.MemberID, again.Generation, "unknown", "a", again.MemberID, "b", again.MemberID, "c"))
 	c.ask("sync again", syncGroup("wrong", again.MemberID, again.Generation))
 	c.ask("describe", describe("wrong"))
 	c.ask("leave", leave("wrong", again.MemberID))
@@ -353,7 +355,7 @@ func groupErrors(c *client) {
 	c.ask("sync without assignments", syncGroup("wrong", bare.MemberID, bare.Generation))
 	c.ask("heartbeat after that", heartbeat("wrong", bare.MemberID, bare.Generation))
 	c.ask("describe the members without assignments", describe("wrong"))
-	c.ask("leave at last", leave("wrong", bare.MemberID))
+	c.ask("final leave", leave("wrong", bare.MemberID))
 }
 
 func groupProtocols(c *client) {
@@ -389,7 +391,8 @@ func offsetCommit(group, topic string, offsets map[int32]int64) *kmsg.OffsetComm
 	return req
 }
 
-// offsetFetch asks for offsets of one group in both forms of the request.
+// offsetFetch returns an OffsetFetch request for one group. It fills in both the single-group fields (up to v7) and the
+// multi-group fields (v8 and later).
 func offsetFetch(group, topic string, id [16]byte, partitions ...int32) *kmsg.OffsetFetchRequest {
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.SetVersion(9)
@@ -544,7 +547,7 @@ func offsetDelete(c *client) {
 	c.ask("no group", request("", "offset-delete", 0))
 	c.quiet(offsetCommit("offset-delete-group", "offset-delete", map[int32]int64{0: 1, 1: 2, 2: 3}))
 	c.ask("one", request("offset-delete-group", "offset-delete", 0))
-	c.ask("it again", request("offset-delete-group", "offset-delete", 0))
+	c.ask("the same partition again", request("offset-delete-group", "offset-delete", 0))
 	c.ask("unknown partition", request("offset-delete-group", "offset-delete", 9))
 	c.ask("unknown topic", request("offset-delete-group", "offset-delete-unknown", 0))
 	c.ask("no topics", &kmsg.OffsetDeleteRequest{Group: "offset-delete-group"})
@@ -553,15 +556,15 @@ func offsetDelete(c *client) {
 	c.ask("partition -1", request("offset-delete-group", "offset-delete", -1))
 	mixed := request("offset-delete-group", "offset-delete", 0, 9, 1)
 	mixed.Topics = append(mixed.Topics, request("", "offset-delete-unknown", 0, 1).Topics[0])
-	c.ask("partitions that are there and others", mixed)
+	c.ask("known and unknown partitions", mixed)
 	c.quiet(offsetCommit("offset-delete-group", "offset-delete", map[int32]int64{2: 3}))
 	member := c.quiet(join("offset-delete-group", c.quiet(join("offset-delete-group", "", "range")).(*kmsg.JoinGroupResponse).MemberID, "range")).(*kmsg.JoinGroupResponse)
 	c.quiet(syncGroup("offset-delete-group", member.MemberID, member.Generation, member.MemberID, ""))
 	c.ask("of a stable group that does not subscribe", request("offset-delete-group", "offset-delete", 1))
 	c.ask("fetch", offsetFetch("offset-delete-group", "", [16]byte{}))
 	c.quiet(offsetCommit("offset-delete-simple", "offset-delete", map[int32]int64{0: 1}))
-	c.ask("the last one", request("offset-delete-simple", "offset-delete", 0))
-	c.ask("after the last one", describe("offset-delete-simple"))
+	c.ask("the last offset", request("offset-delete-simple", "offset-delete", 0))
+	c.ask("after deleting the last offset", describe("offset-delete-simple"))
 }
 
 func offsetDeleteSubscribed(c *client) {
@@ -583,7 +586,7 @@ func offsetDeleteSubscribed(c *client) {
 		c.quiet(offsetCommit(group, "delete-subscribed", map[int32]int64{0: 1, 1: 2}))
 		c.quiet(offsetCommit(group, "delete-other", map[int32]int64{0: 3, 1: 4}))
 	}
-	// enter makes a member of a group whose protocols have this metadata.
+	// enter joins a group with the given protocol type and metadata.
 	enter := func(group, protocolType string, metadata []byte) *kmsg.JoinGroupResponse {
 		first := c.quiet(join(group, "", "range")).(*kmsg.JoinGroupResponse)
 		req := join(group, first.MemberID, "range", "sticky")
@@ -620,10 +623,10 @@ func offsetDeleteSubscribed(c *client) {
 		sync.ProtocolType = kmsg.StringPtr(kind.protocolType)
 		c.quiet(sync)
 		ask(kind.name+", stable", group, 0, 1, 9, -1)
-		c.ask(kind.name+", what is left", offsetFetch(group, "", [16]byte{}))
+		c.ask(kind.name+", remaining offsets", offsetFetch(group, "", [16]byte{}))
 		c.quiet(leave(group, member.MemberID))
 		ask(kind.name+", when the member has left", group, 0, 1, 9)
-		c.ask(kind.name+", what is left then", offsetFetch(group, "", [16]byte{}))
+		c.ask(kind.name+", remaining offsets after the member has left", offsetFetch(group, "", [16]byte{}))
 	}
 }
 

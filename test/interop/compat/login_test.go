@@ -18,7 +18,7 @@ import (
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
 
-// compareLogins has brokers of its own, with SASL on both listeners.
+// compareLogins runs the authentication scenarios on a new pair of brokers with SASL on both listeners.
 func compareLogins(t *testing.T, install *apachekafka.Install) (results []result) {
 	t.Helper()
 	more := map[string]string{
@@ -48,7 +48,7 @@ func loginScenarios() []scenario {
 		}
 	}
 	return []scenario{
-		{name: "SaslHandshake, SaslAuthenticate: logins and their order, on both listeners", run: atBoth(logins)},
+		{name: "SaslHandshake, SaslAuthenticate: valid and invalid request sequences, on both listeners", run: atBoth(logins)},
 		{name: "AlterUserScramCredentials, DescribeUserScramCredentials: on both listeners", run: atBoth(scramUsers)},
 		{name: "Delegation tokens: created, described, used, renewed and expired, on both listeners", run: atBoth(delegationTokens)},
 	}
@@ -56,16 +56,16 @@ func loginScenarios() []scenario {
 
 func asUser(name string) sasl.Client { return franzplain.Auth{User: name, Pass: "pw"}.AsMechanism() }
 
-// logIn opens a new connection.
+// logIn opens a new connection and authenticates it.
 func (c *client) logIn(as sasl.Client) error {
 	c.close()
 	_, err := sasl.Login(c.ctx, as, c.node.addr, c.send)
 	return err
 }
 
-// become waits until the node knows the credentials.
-func (c *client) become(as sasl.Client) {
-	for deadline := time.Now().Add(answerTimeout); c.logIn(as) != nil; time.Sleep(10 * time.Millisecond) {
+// awaitLogin retries logIn until it succeeds, because new credentials take time to reach the node.
+func (c *client) awaitLogin(as sasl.Client) {
+	for deadline := time.Now().Add(responseTimeout); c.logIn(as) != nil; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			c.fail("%v", c.logIn(as))
 		}
@@ -73,22 +73,22 @@ func (c *client) become(as sasl.Client) {
 }
 
 func logins(c, _ *client) {
-	choose := func(mechanism string) kmsg.Request {
+	handshake := func(mechanism string) kmsg.Request {
 		return &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: mechanism}
 	}
 	for v := range int16(3) {
-		say := func(message string) kmsg.Request {
+		authenticate := func(message string) kmsg.Request {
 			return &kmsg.SASLAuthenticateRequest{Version: v, SASLAuthBytes: []byte(message)}
 		}
-		plain, bob, other := choose("PLAIN"), say("\x00bob\x00pw"), &kmsg.DescribeClusterRequest{}
+		plain, bob, other := handshake("PLAIN"), authenticate("\x00bob\x00pw"), &kmsg.DescribeClusterRequest{}
 		for i, conversation := range [][]kmsg.Request{
 			{plain, bob, bob},
 			{plain, bob, plain, bob},
-			{plain, bob, plain, say("\x00carol\x00pw")},
-			{plain, say("\x00bob\x00no"), bob},
-			{plain, say("")},
-			{choose("SCRAM-SHA-512"), bob},
-			{choose("GSSAPI"), plain},
+			{plain, bob, plain, authenticate("\x00carol\x00pw")},
+			{plain, authenticate("\x00bob\x00no"), bob},
+			{plain, authenticate("")},
+			{handshake("SCRAM-SHA-512"), bob},
+			{handshake("GSSAPI"), plain},
 			{&kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"}, bob},
 			{bob},
 			{other},
@@ -107,8 +107,8 @@ func scramUsers(c, broker *client) {
 		set    = kmsg.AlterUserSCRAMCredentialsRequestUpsertion
 		remove = kmsg.AlterUserSCRAMCredentialsRequestDeletion
 	)
-	c.become(asUser("alice"))
-	broker.become(asUser("alice"))
+	c.awaitLogin(asUser("alice"))
+	broker.awaitLogin(asUser("alice"))
 	salted, _ := scram.SHA512.SaltedPassword("pw", []byte("salt"), 5000)
 	user := func(name string, mechanism int8, iterations int32) set {
 		return set{Name: name, Mechanism: mechanism, Iterations: iterations, Salt: []byte("salt"), SaltedPassword: salted}
@@ -120,39 +120,39 @@ func scramUsers(c, broker *client) {
 		broker.ask("after "+name, all)
 	}
 	alter("one", 1, nil, user("a=,ü", 2, 5000))
-	alter("one among wrong ones", 2, []remove{{Name: "missing", Mechanism: 1}, {Name: "a=,ü", Mechanism: 2}}, user("good", 2, 5000), user("a=,ü", 1, 4096),
+	alter("one valid entry among invalid ones", 2, []remove{{Name: "missing", Mechanism: 1}, {Name: "a=,ü", Mechanism: 2}}, user("good", 2, 5000), user("a=,ü", 1, 4096),
 		user("few", 1, 4095), user("many", 2, 16385), user("", 1, 4096), user("unknown", 3, 4096), user("twice", 1, 4096), user("twice", 2, 4096))
 	broker.ask("by name", &kmsg.DescribeUserSCRAMCredentialsRequest{Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "good"}, {Name: "a=,ü"}, {Name: "x"}, {Name: "good"}}})
 	for _, auth := range []franzscram.Auth{{User: "good", Pass: "no"}, {User: "x", Pass: "pw"}, {User: "good", Pass: "pw", IsToken: true}} {
 		c.script.note(fmt.Sprint("log in as ", auth), c.logIn(auth.AsSha512Mechanism()))
 	}
-	c.become(franzscram.Auth{User: "good", Pass: "pw"}.AsSha512Mechanism())
+	c.awaitLogin(franzscram.Auth{User: "good", Pass: "pw"}.AsSha512Mechanism())
 	alter("delete", 0, []remove{{Name: "good", Mechanism: 2}, {Name: "a=,ü", Mechanism: 2}})
 }
 
 func delegationTokens(c, broker *client) {
 	const hourMs = 3600_000
-	broker.become(asUser("bob"))
+	broker.awaitLogin(asUser("bob"))
 	for v := int16(1); v <= 3; v++ {
 		step := func(name string) string { return fmt.Sprintf("%s, v%d: %s", listener(c.node.controller), v, name) }
 		create := &kmsg.CreateDelegationTokenRequest{
 			Version: v, OwnerPrincipalType: new("User"), OwnerPrincipalName: new("dave"), MaxLifetimeMillis: int64(v-1) * 20 * hourMs,
 			Renewers: []kmsg.CreateDelegationTokenRequestRenewer{{PrincipalType: "User", PrincipalName: "bob"}},
 		}
-		c.become(asUser("alice"))
-		c.ask(step("a renewer that is no user"), &kmsg.CreateDelegationTokenRequest{Version: v, Renewers: []kmsg.CreateDelegationTokenRequestRenewer{{PrincipalType: "Group"}}})
+		c.awaitLogin(asUser("alice"))
+		c.ask(step("a renewer that is not a user principal"), &kmsg.CreateDelegationTokenRequest{Version: v, Renewers: []kmsg.CreateDelegationTokenRequestRenewer{{PrincipalType: "Group"}}})
 		created := c.quiet(create).(*kmsg.CreateDelegationTokenResponse)
 		token := *created
-		c.script.recordAnswer(step("create"), c.node, create, created, nil)
-		c.script.note(step("the HMAC is that of the id"), string(token.HMAC) == string(scram.TokenHMAC("key", token.TokenID)))
+		c.script.recordResponse(step("create"), c.node, create, created, nil)
+		c.script.note(step("the HMAC is derived from the token ID"), string(token.HMAC) == string(scram.TokenHMAC("key", token.TokenID)))
 		describe, renew := &kmsg.DescribeDelegationTokenRequest{Version: v}, &kmsg.RenewDelegationTokenRequest{Version: min(v, 2), HMAC: token.HMAC, RenewTimeMillis: 2 * hourMs}
 		expire := &kmsg.ExpireDelegationTokenRequest{Version: min(v, 2), HMAC: token.HMAC, ExpiryPeriodMillis: 30 * hourMs}
-		awaitKnown := func(known bool) { // Apache Kafka's caches follow the metadata.
-			c.become(asUser("carol"))
-			c.until("the controller knows", renew, func(r kmsg.Response) bool {
+		awaitKnown := func(known bool) { // Apache Kafka updates its token caches asynchronously from the metadata log.
+			c.awaitLogin(asUser("carol"))
+			c.until("the controller has applied the token change", renew, func(r kmsg.Response) bool {
 				return known != (r.(*kmsg.RenewDelegationTokenResponse).ErrorCode == protocol.Code(kerr.DelegationTokenNotFound))
 			})
-			broker.until("the broker knows", describe, func(r kmsg.Response) bool {
+			broker.until("the broker has applied the token change", describe, func(r kmsg.Response) bool {
 				return known == (len(r.(*kmsg.DescribeDelegationTokenResponse).TokenDetails) > 0)
 			})
 		}
@@ -161,10 +161,10 @@ func delegationTokens(c, broker *client) {
 			broker.ask(step(fmt.Sprint("describe ", owners == nil, owners)), &kmsg.DescribeDelegationTokenRequest{Version: v, Owners: owners})
 		}
 		byToken := franzscram.Auth{User: token.TokenID, Pass: scram.TokenPassword(token.HMAC), IsToken: true}.AsSha512Mechanism()
-		c.become(byToken)
+		c.awaitLogin(byToken)
 		c.ask(step("create with a token"), create)
-		for i, who := range []sasl.Client{byToken, asUser("carol"), asUser("alice"), asUser("bob")} {
-			c.become(who)
+		for i, login := range []sasl.Client{byToken, asUser("carol"), asUser("alice"), asUser("bob")} {
+			c.awaitLogin(login)
 			c.ask(step(fmt.Sprint("renew as user ", i)), renew)
 			c.ask(step(fmt.Sprint("expire as user ", i)), expire)
 		}
@@ -175,7 +175,8 @@ func delegationTokens(c, broker *client) {
 	}
 }
 
-// normalizeLogins leaves of tokens their sizes, and in how many hours their times are.
+// normalizeLogins sorts SASL and SCRAM results. It replaces token IDs and HMACs by their lengths, and token timestamps
+// by the number of hours from now.
 func normalizeLogins(resp kmsg.Response) {
 	hours := func(times ...*int64) {
 		for _, ms := range times {
@@ -207,8 +208,9 @@ func normalizeLogins(resp kmsg.Response) {
 	}
 }
 
-// asksControllerForAllUsers tells a frame that Apache Kafka never answers.
-func (c *client) asksControllerForAllUsers(frame []byte) bool {
+// describesAllUsersAtController reports whether a frame requests the SCRAM credentials of all users from the controller
+// listener. Apache Kafka never responds to such a request.
+func (c *client) describesAllUsersAtController(frame []byte) bool {
 	describe, ok := requestOf(frame).(*kmsg.DescribeUserSCRAMCredentialsRequest)
 	return ok && c.node.controller && describe.Users == nil
 }

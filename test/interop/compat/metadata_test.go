@@ -53,7 +53,7 @@ func metadataByName(c *client) {
 	} {
 		c.each(fmt.Sprintf("%.40q", topics), 0, 13, func(v int16) kmsg.Request {
 			if v < 4 && (topics[0] != "meta" || len(topics) > 1 && topics[1] == "meta-unknown") {
-				return metadata("meta-2") // These versions would create the topic.
+				return metadata("meta-2") // Versions below 4 would auto-create the topic.
 			}
 			return metadata(topics...)
 		})
@@ -160,7 +160,7 @@ func describeTopicPartitions(c *client) {
 }
 
 func findCoordinator(c *client) {
-	// The first request of all creates the topic.
+	// The first FindCoordinator request creates __consumer_offsets.
 	first := kmsg.NewPtrFindCoordinatorRequest()
 	first.SetVersion(3)
 	first.CoordinatorKey = "g"

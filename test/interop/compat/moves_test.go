@@ -50,13 +50,13 @@ func alterReplicaLogDirs(c *client) {
 		}}})
 	}
 	throttle("1")
-	alter("a topic that is still to come", to("3", "moved", 0, 1))
+	alter("a topic that does not exist yet", to("3", "moved", 0, 1))
 	id := c.create("moved", 2)
 	large := seal(newBatch(value(strings.Repeat("v", 700_000))))
 	c.appendBatches("moved", id, 0, large, large, large)
-	c.ask("it has come there", describe(0))
+	c.ask("the new topic is in the requested directory", describe(0))
 
-	alter("where it is", to("3", "moved", 0))
+	alter("to the current directory", to("3", "moved", 0))
 	alter("unknown partitions", to("3", "moved", 1, 9, -1))
 	alter("no partitions", to("2", "moved"))
 	alter("an unknown directory", to("4", "moved", 0, 9))
@@ -67,20 +67,20 @@ func alterReplicaLogDirs(c *client) {
 
 	alter("a move", to("2", "moved", 0))
 	await("the first batch is copied", 0, "2", true)
-	c.ask("it waits for the throttle", describe(0))
-	alter("elsewhere instead", to("", "moved", 0))
-	c.ask("it begins anew", describe(0))
+	c.ask("the move is throttled", describe(0))
+	alter("redirect the move", to("", "moved", 0))
+	c.ask("the move restarts", describe(0))
 	alter("cancelled", to("3", "moved", 0))
-	c.ask("it stays", describe(0))
+	c.ask("the replica has not moved", describe(0))
 	throttle("1000000000")
 	alter("without a throttle", to("2", "moved", 0))
 	await("the move is done", 0, "2", false)
 	c.appendBatches("moved", id, 0, large)
-	c.ask("it has arrived", describe(0))
+	c.ask("the replica has moved", describe(0))
 }
 
-// kafka-reassign-partitions throttles, cancels and ends a move to another broker and another log
-// directory, among three nodes of Moldau.
+// TestReassignPartitionsCommandOnMoldau uses kafka-reassign-partitions to throttle, cancel and complete a move to
+// another broker and log directory in a three-node Moldau cluster.
 func TestReassignPartitionsCommandOnMoldau(t *testing.T) {
 	install, err := apachekafka.Find()
 	if errors.Is(err, apachekafka.ErrNotInstalled) {
@@ -97,7 +97,8 @@ func TestReassignPartitionsCommandOnMoldau(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// The tool does not wait until the broker knows of its throttle, and memory is copied fast.
+	// Set the throttle in advance. The tool does not wait until the broker has applied its throttle, and an in-memory
+	// copy would finish before that.
 	if _, err := admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: "replica.alter.log.dirs.io.max.bytes.per.second", Value: new("1")}}); err != nil {
 		t.Fatal(err)
 	}

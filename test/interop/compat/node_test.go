@@ -26,10 +26,10 @@ const (
 	stopTimeout  = 30 * time.Second
 )
 
-// settings are those of both brokers.
+// settings is the default configuration of both brokers.
 var settings = map[string]string{
 	"quota.window.size.seconds": fmt.Sprint(quotaWindow.Seconds()), "controller.quota.window.size.seconds": fmt.Sprint(quotaWindow.Seconds()),
-	// Neither members expire nor does retention run while scenarios do, however slow the machine is.
+	// These long intervals prevent session expiry and retention during the scenarios, even on a slow machine.
 	"group.consumer.session.timeout.ms": "1700000", "group.consumer.max.session.timeout.ms": "1700000",
 	"group.share.session.timeout.ms": "1700000", "group.share.max.session.timeout.ms": "1700000",
 	"group.streams.session.timeout.ms": "1700000", "group.streams.max.session.timeout.ms": "1700000",
@@ -38,14 +38,14 @@ var settings = map[string]string{
 	"group.min.session.timeout.ms":                                "100", "alter.log.dirs.replication.quota.window.size.seconds": "600", "num.replica.alter.log.dirs.threads": "1",
 }
 
-// startBoth starts the two brokers with the same settings. They stop with the
-// test, if not before. Further log directories have the path of the first with a suffix.
+// startBoth starts Apache Kafka and Moldau with the default settings. Both stop at the end of the test at the latest.
+// Each suffix adds a log directory, whose path is the first directory's path plus the suffix.
 func startBoth(t *testing.T, install *apachekafka.Install, suffixes ...string) (kafka, moldau *node) {
 	t.Helper()
 	return startBothWith(t, install, settings, nil, suffixes...)
 }
 
-// startBothWith takes other settings, and the login that they ask for, or nil.
+// startBothWith is like startBoth, but takes the settings and, if they require SASL, the credentials to log in with.
 func startBothWith(t *testing.T, install *apachekafka.Install, settings map[string]string, login sasl.Client, suffixes ...string) (kafka, moldau *node) {
 	t.Helper()
 	binary := *binaryPath
@@ -82,14 +82,14 @@ func startBothWith(t *testing.T, install *apachekafka.Install, settings map[stri
 	t.Cleanup(stopKafka)
 	stopMoldau := startMoldau(ctx, t, binary, moldauNode.PropertiesFile())
 	both := func(name string, n *apachekafka.Node) *node {
-		met, err := meet(t.Context(), name, n.Addr(), false, login)
+		probed, err := probe(t.Context(), name, n.Addr(), false, login)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if met.atController, err = meet(t.Context(), name, n.ControllerAddr(), true, login); err != nil {
+		if probed.atController, err = probe(t.Context(), name, n.ControllerAddr(), true, login); err != nil {
 			t.Fatal(err)
 		}
-		return met
+		return probed
 	}
 	kafka, moldau = both("Apache Kafka", kafkaNode), both("Moldau", moldauNode)
 	kafka.stop, kafka.dir = stopKafka, filepath.Join(dir, "kafka", "data")
@@ -97,7 +97,7 @@ func startBothWith(t *testing.T, install *apachekafka.Install, settings map[stri
 	return kafka, moldau
 }
 
-// stop ends a broker, and shows its log if the test has failed.
+// stop stops a broker. It prints the broker's log if the test has failed and COMPAT_LOGS is set.
 func stop(t *testing.T, name string, stop func(context.Context) error, output func() string) {
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
@@ -109,12 +109,12 @@ func stop(t *testing.T, name string, stop func(context.Context) error, output fu
 	}
 }
 
-// startMoldau runs moldau with that server.properties until it serves. What it
-// returns ends it, and is called at the end of the test anyway.
+// startMoldau starts moldau with the given server.properties and waits until it is ready. The returned function stops
+// the process, and is also registered as a test cleanup.
 func startMoldau(ctx context.Context, t *testing.T, binary, properties string) (end func()) {
 	t.Helper()
 	cmd := exec.Command(binary, "start", properties, "--override", "moldau.http.listener=")
-	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "KAFKA_") }) // They would be settings.
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "KAFKA_") }) // The node would read inherited KAFKA_ variables as settings.
 	stderr, err := cmd.StderrPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -129,13 +129,13 @@ func startMoldau(ctx context.Context, t *testing.T, binary, properties string) (
 		exited = make(chan error, 1)
 	)
 	go func() {
-		serves := sync.OnceFunc(func() { close(ready) })
+		markReady := sync.OnceFunc(func() { close(ready) })
 		for lines := bufio.NewScanner(stderr); lines.Scan(); {
 			mu.Lock()
 			log.WriteString(lines.Text() + "\n")
 			mu.Unlock()
 			if strings.Contains(lines.Text(), `msg="Node is ready"`) {
-				serves()
+				markReady()
 			}
 		}
 		exited <- cmd.Wait()
@@ -147,7 +147,7 @@ func startMoldau(ctx context.Context, t *testing.T, binary, properties string) (
 	}
 	end = sync.OnceFunc(func() {
 		stop(t, "Moldau", func(ctx context.Context) error {
-			_ = cmd.Process.Signal(syscall.SIGTERM) // It may have ended by itself, which exited tells.
+			_ = cmd.Process.Signal(syscall.SIGTERM) // The signal fails if the process has already exited. The exited channel reports that case.
 			select {
 			case err := <-exited:
 				return err
@@ -161,9 +161,9 @@ func startMoldau(ctx context.Context, t *testing.T, binary, properties string) (
 	case <-ready:
 	case err := <-exited:
 		exited <- err
-		t.Fatalf("moldau ended while it started: %v\n%s", err, output())
+		t.Fatalf("moldau exited during startup: %v\n%s", err, output())
 	case <-ctx.Done():
-		t.Fatal(fmt.Errorf("moldau does not serve: %w\n%s", ctx.Err(), output()))
+		t.Fatal(fmt.Errorf("moldau did not become ready: %w\n%s", ctx.Err(), output()))
 	}
 	return end
 }

@@ -22,7 +22,7 @@ func offsetScenarios() []scenario {
 		{name: "DeleteRecords", run: deleteRecordsCases},
 		{name: "DeleteRecords: topics that forbid it", run: deleteRecordsForbidden},
 		{name: "InitProducerId", run: initProducerID},
-		{name: "InitProducerId: of a producer that there is", run: initProducerAgain},
+		{name: "InitProducerId: for an existing producer", run: initProducerAgain},
 		{name: "DescribeProducers", run: describeProducers},
 	}
 }
@@ -120,11 +120,11 @@ func listOffsetsEmpty(c *client) {
 	c.quiet(produce("list-empty", id, -1, plain()))
 	c.quiet(produce("list-empty", id, -1, plain()))
 	c.quiet(deleteRecords("list-empty", map[int32]int64{0: 1}))
-	ask("the first is deleted")
+	ask("the first record is deleted")
 	c.quiet(deleteRecords("list-empty", map[int32]int64{0: 2}))
 	ask("the first batch is deleted")
 	c.quiet(deleteRecords("list-empty", map[int32]int64{0: -1}))
-	ask("all are deleted")
+	ask("all records are deleted")
 }
 
 func offsetForLeaderEpoch(c *client) {
@@ -241,8 +241,8 @@ func initProducerID(c *client) {
 	}
 }
 
-// initProducerAgain asks with an id and epoch that there are (KIP-360), and goes on
-// producing with the old and the new ones.
+// initProducerAgain calls InitProducerId with an existing producer ID and epoch (KIP-360), and then produces with both
+// the old and the new ID.
 func initProducerAgain(c *client) {
 	id := c.create("again", 1)
 	ask := func(name string, producer int64, epoch int16, sequence int32) {
@@ -258,20 +258,20 @@ func initProducerAgain(c *client) {
 	}
 	first := c.newProducerID()
 	ask("the first batch", first, 0, 0)
-	second := again("its id and epoch", first, 0)
-	ask("the new id begins", second, 0, 0)
-	ask("the old one goes on", first, 0, 2)
-	ask("the old one bumps its epoch by itself", first, 1, 0)
-	ask("and is fenced with the old epoch", first, 0, 4)
-	third := again("an epoch that it has left", first, 0)
-	ask("the third begins", third, 0, 0)
-	again("an epoch that it has not reached", first, 7)
-	ask("the last epoch but one", first, math.MaxInt16-1, 0)
-	again("the last epoch but one is asked for", first, math.MaxInt16-1)
-	ask("the last epoch", first, math.MaxInt16, 0)
-	again("the last epoch is asked for", first, math.MaxInt16)
-	ask("next in the last epoch", first, math.MaxInt16, 2)
-	c.ask("what is in the log", fetch(id, "again", 0))
+	second := again("init with the current id and epoch", first, 0)
+	ask("the first batch of the new id", second, 0, 0)
+	ask("the old id continues", first, 0, 2)
+	ask("the old id bumps its own epoch", first, 1, 0)
+	ask("the old epoch is fenced", first, 0, 4)
+	third := again("init with a stale epoch", first, 0)
+	ask("the first batch of the third id", third, 0, 0)
+	again("init with a future epoch", first, 7)
+	ask("the maximum epoch minus 1", first, math.MaxInt16-1, 0)
+	again("init with the maximum epoch minus 1", first, math.MaxInt16-1)
+	ask("the maximum epoch", first, math.MaxInt16, 0)
+	again("init with the maximum epoch", first, math.MaxInt16)
+	ask("the next batch in the maximum epoch", first, math.MaxInt16, 2)
+	c.ask("log contents", fetch(id, "again", 0))
 }
 
 func describeProducers(c *client) {

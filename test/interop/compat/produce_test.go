@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// produce is a request with records for partition 0 of a topic. The id is used
-// from version 13.
+// produce returns a Produce request for partition 0 of a topic. Versions 13 and later use the topic ID instead of the
+// name.
 func produce(topic string, id [16]byte, acks int16, records []byte) *kmsg.ProduceRequest {
 	req := kmsg.NewPtrProduceRequest()
 	req.SetVersion(9)
@@ -42,15 +42,15 @@ func produceScenarios() []scenario {
 	return []scenario{
 		{name: "Produce: acks", run: produceAcks},
 		{name: "Produce: every version", run: produceVersions},
-		{name: "Produce: topics and partitions that are not there", run: produceUnknown},
-		{name: "Produce: what is named twice", run: produceTwice},
-		{name: "Produce: what is no batch, but refused", run: produceMalformed},
-		{name: "Produce: what is no batch, but has one in it", run: produceSurplus},
-		{name: "Produce: offset deltas that are wrong", run: produceDeltas},
-		{name: "Produce: LogAppendTime from the client", run: produceMarked},
-		{name: "Produce: headers of batches that are wrong", run: produceWrongHeaders},
-		{name: "Produce: records that are wrong", run: produceWrongRecords},
-		{name: "Produce: times", run: produceTimes},
+		{name: "Produce: unknown topics and partitions", run: produceUnknown},
+		{name: "Produce: duplicate topics and partitions", run: produceTwice},
+		{name: "Produce: malformed batches, rejected", run: produceMalformed},
+		{name: "Produce: malformed batches, with a valid first batch", run: produceTrailingBytes},
+		{name: "Produce: offset deltas out of sequence", run: produceDeltas},
+		{name: "Produce: LogAppendTime from the client", run: produceClientLogAppendTime},
+		{name: "Produce: invalid batch headers", run: produceInvalidHeaders},
+		{name: "Produce: invalid records", run: produceInvalidRecords},
+		{name: "Produce: timestamps", run: produceTimes},
 		{name: "Produce: LogAppendTime", run: produceLogAppendTime},
 		{name: "Produce: sizes", run: produceSizes},
 		{name: "Produce: compacted topics need keys", run: produceCompacted},
@@ -84,7 +84,7 @@ func produceAcks(c *client) {
 		c.ask(fmt.Sprintf("acks=%d", acks), produce("acks", id, acks, plain()))
 	}
 	c.unacknowledged("acks=0", produce("acks", id, 0, plain()))
-	c.unacknowledged("acks=0 and a wrong batch", produce("acks", id, 0, []byte("none")))
+	c.unacknowledged("acks=0 and an invalid batch", produce("acks", id, 0, []byte("none")))
 	c.unacknowledged("acks=0 and an unknown topic", produce("acks-unknown", id, 0, plain()))
 	c.ask("no topics", &kmsg.ProduceRequest{Version: 9, Acks: 1, TimeoutMillis: 1000})
 	c.ask("no partitions", &kmsg.ProduceRequest{Version: 9, Acks: 1, TimeoutMillis: 1000, Topics: []kmsg.ProduceRequestTopic{{Topic: "acks"}}})
@@ -98,11 +98,11 @@ func produceAcks(c *client) {
 		r.TimeoutMillis = -1
 		return r
 	}())
-	c.ask("the end", listOffsets("acks", map[int32]int64{0: -1}))
+	c.ask("the end offset", listOffsets("acks", map[int32]int64{0: -1}))
 }
 
-// unacknowledged sends a request that has no answer, and another which has, and
-// records which of them was answered.
+// unacknowledged sends an acks=0 request followed by an ApiVersions request. The recorded step shows whether the broker
+// responded to the second request or closed the connection.
 func (c *client) unacknowledged(name string, req kmsg.Request) {
 	formatter := kmsg.NewRequestFormatter(kmsg.FormatterClientID(c.clientID))
 	if err := c.write(formatter.AppendRequest(nil, req, c.last+1)); err != nil {
@@ -114,14 +114,14 @@ func (c *client) unacknowledged(name string, req kmsg.Request) {
 func produceVersions(c *client) {
 	id := c.create("versions", 1)
 	c.each("a batch", 0, 14, func(int16) kmsg.Request { return produce("versions", id, -1, plain()) })
-	c.each("a wrong batch", 3, 13, func(int16) kmsg.Request { return produce("versions", id, -1, plain()[:60]) })
+	c.each("an invalid batch", 3, 13, func(int16) kmsg.Request { return produce("versions", id, -1, plain()[:60]) })
 	c.each("an unknown topic", 3, 13, func(int16) kmsg.Request { return produce("versions-not", [16]byte{1}, -1, plain()) })
-	c.each("a record that is wrong", 3, 13, func(int16) kmsg.Request {
+	c.each("an invalid record", 3, 13, func(int16) kmsg.Request {
 		b := newBatch(value("a"), value("b"))
 		b.FirstTimestamp, b.MaxTimestamp = epoch+2*hour, epoch+2*hour
 		return produce("versions", id, -1, seal(b))
 	})
-	c.each("the end", 4, 4, func(int16) kmsg.Request { return listOffsets("versions", map[int32]int64{0: -1}) })
+	c.each("the end offset", 4, 4, func(int16) kmsg.Request { return listOffsets("versions", map[int32]int64{0: -1}) })
 }
 
 func produceUnknown(c *client) {
@@ -150,7 +150,7 @@ func produceUnknown(c *client) {
 	transactional := name("known")
 	transactional.TransactionID = kmsg.StringPtr("t")
 	c.ask("a transactional id without a transactional batch", transactional)
-	c.ask("the end", listOffsets("known", map[int32]int64{0: -1}))
+	c.ask("the end offset", listOffsets("known", map[int32]int64{0: -1}))
 }
 
 func produceTwice(c *client) {
@@ -163,7 +163,7 @@ func produceTwice(c *client) {
 	c.ask("a partition twice", twice)
 }
 
-func produceSurplus(c *client) {
+func produceTrailingBytes(c *client) {
 	id := c.create("surplus", 1)
 	good := plain()
 	c.ask("surplus byte", produce("surplus", id, -1, append(slices.Clone(good), 0)))
@@ -186,16 +186,16 @@ func produceDeltas(c *client) {
 			c.ask(name+", "+codec.name, produce("deltas", id, -1, seal(compressed(batches[name](), codec.codec, codec.attribute))))
 		}
 	}
-	c.ask("what is in the log", fetch(id, "deltas", 0))
+	c.ask("log contents", fetch(id, "deltas", 0))
 }
 
-func produceMarked(c *client) {
+func produceClientLogAppendTime(c *client) {
 	id := c.create("marked", 1)
 	b := newBatch(value("a"), value("b"))
 	b.Attributes |= 8
 	b.MaxTimestamp -= 500
 	c.ask("on a topic with CreateTime", produce("marked", id, -1, seal(b)))
-	c.ask("what is in the log", fetch(id, "marked", 0))
+	c.ask("log contents", fetch(id, "marked", 0))
 }
 
 func produceMalformed(c *client) {
@@ -249,10 +249,10 @@ func produceMalformed(c *client) {
 	} {
 		c.ask(test.name, produce("malformed", id, -1, test.records))
 	}
-	impatient := c.other("compat")
-	defer impatient.close()
-	impatient.patience = time.Second
-	impatient.ask("null", produce("malformed", id, -1, nil))
+	shortTimeout := c.other("compat")
+	defer shortTimeout.close()
+	shortTimeout.timeout = time.Second
+	shortTimeout.ask("null", produce("malformed", id, -1, nil))
 	for _, v := range []int16{3, 13} {
 		for _, m := range []byte{0, 1, 3} {
 			req := produce("malformed", id, -1, magic(m))
@@ -260,10 +260,10 @@ func produceMalformed(c *client) {
 			c.ask(fmt.Sprintf("magic %d, v%d", m, v), req)
 		}
 	}
-	c.ask("the end", listOffsets("malformed", map[int32]int64{0: -1}))
+	c.ask("the end offset", listOffsets("malformed", map[int32]int64{0: -1}))
 }
 
-// message is a message of the formats before batches.
+// message returns a message in the legacy format v0 or v1.
 func message(magic int8) []byte {
 	if magic == 0 {
 		m := kmsg.MessageV0{Offset: 0, MessageSize: 4 + 1 + 1 + 4 + 4 + 1, Magic: 0, Value: []byte("v")}
@@ -273,7 +273,7 @@ func message(magic int8) []byte {
 	return m.AppendTo(nil)
 }
 
-func produceWrongHeaders(c *client) {
+func produceInvalidHeaders(c *client) {
 	id := c.create("headers", 1)
 	for _, test := range []struct {
 		name   string
@@ -297,10 +297,10 @@ func produceWrongHeaders(c *client) {
 		{"transactional without a producer", func(b *kmsg.RecordBatch) { b.Attributes |= 0x10 }},
 		{"codec 5", func(b *kmsg.RecordBatch) { b.Attributes |= 5 }},
 		{"codec 7", func(b *kmsg.RecordBatch) { b.Attributes |= 7 }},
-		{"gzip that is none", func(b *kmsg.RecordBatch) { b.Attributes |= 1 }},
-		{"snappy that is none", func(b *kmsg.RecordBatch) { b.Attributes |= 2 }},
-		{"lz4 that is none", func(b *kmsg.RecordBatch) { b.Attributes |= 3 }},
-		{"zstd that is none", func(b *kmsg.RecordBatch) { b.Attributes |= 4 }},
+		{"gzip attribute on uncompressed data", func(b *kmsg.RecordBatch) { b.Attributes |= 1 }},
+		{"snappy attribute on uncompressed data", func(b *kmsg.RecordBatch) { b.Attributes |= 2 }},
+		{"lz4 attribute on uncompressed data", func(b *kmsg.RecordBatch) { b.Attributes |= 3 }},
+		{"zstd attribute on uncompressed data", func(b *kmsg.RecordBatch) { b.Attributes |= 4 }},
 		{"max timestamp too low", func(b *kmsg.RecordBatch) { b.MaxTimestamp -= 500 }},
 		{"max timestamp too high", func(b *kmsg.RecordBatch) { b.MaxTimestamp += 500 }},
 		{"max timestamp -1", func(b *kmsg.RecordBatch) { b.MaxTimestamp = -1 }},
@@ -315,10 +315,10 @@ func produceWrongHeaders(c *client) {
 		test.change(b)
 		c.ask(test.name, produce("headers", id, -1, seal(b)))
 	}
-	c.ask("what is in the log", fetch(id, "headers", 0))
+	c.ask("log contents", fetch(id, "headers", 0))
 }
 
-func produceWrongRecords(c *client) {
+func produceInvalidRecords(c *client) {
 	id := c.create("records", 1)
 	for _, test := range []struct {
 		name  string
@@ -339,14 +339,14 @@ func produceWrongRecords(c *client) {
 		{"no bytes of records", raw(newBatch(value("a")))},
 		{"a varint that does not end", raw(newBatch(value("a")), 0xff, 0xff, 0xff, 0xff, 0xff, 0xff)},
 		{"record attributes", raw(newBatch(value("a")), 14, 77, 0, 0, 1, 2, 'a', 0)},
-		{"a time before the first one's", newBatch(value("a"), rec{value: []byte("b"), ms: -500})},
+		{"a negative timestamp delta", newBatch(value("a"), rec{value: []byte("b"), ms: -500})},
 	} {
 		c.ask(test.name, produce("records", id, -1, seal(test.batch)))
 	}
-	c.ask("what is in the log", fetch(id, "records", 0))
+	c.ask("log contents", fetch(id, "records", 0))
 }
 
-// raw replaces the records of a batch by bytes.
+// raw replaces the encoded records of a batch with the given bytes.
 func raw(b *kmsg.RecordBatch, records ...byte) *kmsg.RecordBatch {
 	b.Records = records
 	return b
@@ -382,8 +382,8 @@ func produceTimes(c *client) {
 		c.ask(test.name, produce("times", id, -1, test.records))
 		c.ask(test.name+", within half an hour", produce("times-bounded", bounded, -1, test.records))
 	}
-	c.ask("what is in the log", fetch(id, "times", 0))
-	c.ask("what is in the log within half an hour", fetch(bounded, "times-bounded", 0))
+	c.ask("log contents", fetch(id, "times", 0))
+	c.ask("log contents within half an hour", fetch(bounded, "times-bounded", 0))
 }
 
 func produceLogAppendTime(c *client) {
@@ -408,7 +408,7 @@ func produceLogAppendTime(c *client) {
 	producer := c.newProducerID()
 	c.ask("an idempotent producer's", produce("append-time", id, -1, seal(idempotent(newBatch(value("a")), producer, 0, 0))))
 	c.ask("the same again", produce("append-time", id, -1, seal(idempotent(newBatch(value("a")), producer, 0, 0))))
-	c.ask("what is in the log", fetch(id, "append-time", 0))
+	c.ask("log contents", fetch(id, "append-time", 0))
 }
 
 func produceSizes(c *client) {
@@ -423,7 +423,7 @@ func produceSizes(c *client) {
 	segment := c.create("sizes-segment", 1, "segment.bytes", "1048576", "max.message.bytes", "3000000")
 	c.ask("larger than a segment", produce("sizes-segment", segment, -1, large(1_100_000)))
 	c.ask("the default limit", produce("sizes-default", c.create("sizes-default", 1), -1, large(1_048_589)))
-	c.ask("what is in the log", fetch(id, "sizes", 0))
+	c.ask("log contents", fetch(id, "sizes", 0))
 }
 
 func produceCompacted(c *client) {
@@ -446,8 +446,8 @@ func produceCompacted(c *client) {
 			c.ask(fmt.Sprintf("%s, v%d", test.name, v), req)
 		}
 	}
-	c.ask("no key, also deleted", produce("compacted-deleted", both, -1, plain()))
-	c.ask("what is in the log", fetch(id, "compacted", 0))
+	c.ask("no key, with compact,delete", produce("compacted-deleted", both, -1, plain()))
+	c.ask("log contents", fetch(id, "compacted", 0))
 }
 
 var codecs = []struct {
@@ -476,9 +476,9 @@ func produceCodecs(c *client) {
 		b.Records = b.Records[:len(b.Records)-4]
 		c.ask(codec.name+", cut", produce("codecs", id, -1, seal(b)))
 		b = compressed(newBatch(value("a"), rec{value: []byte("b"), ms: 2 * hour}), codec.codec, codec.attribute)
-		c.ask(codec.name+", a time ahead", produce("codecs", id, -1, seal(b)))
+		c.ask(codec.name+", a future timestamp", produce("codecs", id, -1, seal(b)))
 	}
-	c.ask("what is in the log", fetch(id, "codecs", 0))
+	c.ask("log contents", fetch(id, "codecs", 0))
 }
 
 func produceRecompressed(c *client) {
@@ -491,17 +491,17 @@ func produceRecompressed(c *client) {
 		}
 		b := newBatch(value("a"), value("b"))
 		b.MaxTimestamp += 77
-		c.ask("a wrong largest time to "+to, produce(topic, id, -1, seal(b)))
-		c.ask("what is in the log of "+to, fetch(id, topic, 0))
+		c.ask("an incorrect max timestamp to "+to, produce(topic, id, -1, seal(b)))
+		c.ask("log contents of "+to, fetch(id, topic, 0))
 	}
 }
 
-// newProducerID asks for a producer id.
+// newProducerID allocates a producer ID, retrying until the broker has one available.
 func (c *client) newProducerID() int64 {
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.SetVersion(4)
 	var id int64
-	c.until("there are producer ids", req, func(resp kmsg.Response) bool {
+	c.until("producer IDs are available", req, func(resp kmsg.Response) bool {
 		r := resp.(*kmsg.InitProducerIDResponse)
 		id = r.ProducerID
 		return r.ErrorCode == 0
@@ -528,20 +528,20 @@ func produceIdempotent(c *client) {
 	for i := range int32(5) {
 		ask(fmt.Sprintf("batch %d", i), 0, 4+2*i)
 	}
-	ask("a duplicate that is remembered", 0, 4)
-	ask("a duplicate that is forgotten", 0, 2)
+	ask("a duplicate within the last five batches", 0, 4)
+	ask("a duplicate older than the last five batches", 0, 2)
 	ask("a new epoch with a sequence", 1, 5)
 	ask("a new epoch", 1, 0)
 	ask("the old epoch", 0, 14)
 	ask("the old epoch from 0", 0, 0)
 	ask("a duplicate of the new epoch", 1, 0)
-	ask("a new epoch by two", 3, 0)
-	ask("next of it", 3, 2)
+	ask("an epoch bump of two", 3, 0)
+	ask("the next batch of that epoch", 3, 2)
 	producer = c.newProducerID()
 	ask("an unknown producer from 0", 0, 0)
 	producer = c.newProducerID()
 	ask("an unknown producer from 5", 0, 5)
-	ask("next of it", 0, 7)
+	ask("the next batch of that producer", 0, 7)
 	producer = math.MaxInt64
 	ask("the largest id", math.MaxInt16, 0)
 	producer = c.newProducerID()
@@ -558,7 +558,7 @@ func produceIdempotent(c *client) {
 	transactional := idempotent(newBatch(value("a")), producer, 0, 1)
 	transactional.Attributes |= 0x10
 	c.ask("transactional without a transactional id", produce("idempotent", id, -1, seal(transactional)))
-	c.ask("what is in the log", fetch(id, "idempotent", 0))
+	c.ask("log contents", fetch(id, "idempotent", 0))
 }
 
 func produceWrap(c *client) {
@@ -567,31 +567,31 @@ func produceWrap(c *client) {
 	ask := func(name string, sequence int32, records ...rec) {
 		c.ask(name, produce("wrap", id, -1, seal(idempotent(newBatch(records...), producer, 0, sequence))))
 	}
-	ask("close to the end", math.MaxInt32-3, value("a"), value("b"))
-	ask("across the end", math.MaxInt32-1, value("a"), value("b"), value("c"), value("d"))
+	ask("close to the maximum sequence", math.MaxInt32-3, value("a"), value("b"))
+	ask("across the wraparound", math.MaxInt32-1, value("a"), value("b"), value("c"), value("d"))
 	ask("the same again", math.MaxInt32-1, value("a"), value("b"), value("c"), value("d"))
 	ask("a gap", 3, value("a"))
 	ask("next", 2, value("a"))
 	producer = c.newProducerID()
-	ask("exactly to the end", math.MaxInt32-1, value("a"), value("b"))
+	ask("exactly to the maximum sequence", math.MaxInt32-1, value("a"), value("b"))
 	ask("0", 0, value("a"))
 	ask("the last batch before 0 again", math.MaxInt32-1, value("a"), value("b"))
 	ask("0 again", 0, value("a"))
-	ask("the largest again, alone", math.MaxInt32, value("a"))
+	ask("the maximum sequence again, in its own batch", math.MaxInt32, value("a"))
 	producer = c.newProducerID()
-	ask("the largest alone", math.MaxInt32, value("a"))
+	ask("the maximum sequence, in its own batch", math.MaxInt32, value("a"))
 	ask("1 where 0 is next", 1, value("a"))
 	ask("-1 where 0 is next", -1, value("a"))
-	ask("0 after the largest", 0, value("a"))
+	ask("0 after the maximum sequence", 0, value("a"))
 	producer = c.newProducerID()
-	ask("one before the largest", math.MaxInt32-1, value("a"))
-	ask("0 where the largest is next", 0, value("a"))
-	ask("the largest", math.MaxInt32, value("a"))
+	ask("the maximum sequence minus 1", math.MaxInt32-1, value("a"))
+	ask("0 where the maximum sequence is next", 0, value("a"))
+	ask("the maximum sequence", math.MaxInt32, value("a"))
 	for i := range int32(5) {
-		ask(fmt.Sprintf("batch %d after the largest", i), i, value("a"))
+		ask(fmt.Sprintf("batch %d after the maximum sequence", i), i, value("a"))
 	}
-	ask("the largest, which is forgotten", math.MaxInt32, value("a"))
-	c.ask("what is in the log", fetch(id, "wrap", 0))
+	ask("the maximum sequence, older than the last five batches", math.MaxInt32, value("a"))
+	c.ask("log contents", fetch(id, "wrap", 0))
 }
 
 func produceSeveral(c *client) {
@@ -606,6 +606,6 @@ func produceSeveral(c *client) {
 		produceTopic("several", id, map[int32][]byte{0: plain(), 1: seal(bad), 2: plain(), 7: plain()}),
 		produceTopic("several-unknown", [16]byte{1}, map[int32][]byte{0: plain()}),
 	}
-	c.each("some are wrong", 3, 13, func(int16) kmsg.Request { return req })
-	c.ask("the ends", listOffsets("several", map[int32]int64{0: -1, 1: -1, 2: -1}))
+	c.each("some partitions are invalid", 3, 13, func(int16) kmsg.Request { return req })
+	c.ask("the end offsets", listOffsets("several", map[int32]int64{0: -1, 1: -1, 2: -1}))
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// quotaWindow is so long that what a scenario takes does not show in throttle times, which are
-// compared in tenths of it. A quota of 1 allows 100,000 at once.
+// quotaWindow is long enough that the duration of a scenario does not affect throttle times, which are rounded to
+// tenths of the window. With this window, a quota of 1 byte per second allows a burst of 100,000 bytes.
 const quotaWindow = 10_000 * time.Second
 
 func tenthsOfQuotaWindow(ms int64) float64 {
@@ -29,7 +29,8 @@ func quotaScenarios() []scenario {
 	}
 }
 
-// alterQuota takes an entity as "user=alice client-id", the latter a default.
+// alterQuota returns a request that sets one quota. The entity has the form "user=alice client-id", where a type
+// without a name selects the default entity.
 func alterQuota(entity, key string, value float64) *kmsg.AlterClientQuotasRequest {
 	entry := kmsg.AlterClientQuotasRequestEntry{Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: key, Value: value}}}
 	for part := range strings.FieldsSeq(entity) {
@@ -41,7 +42,8 @@ func alterQuota(entity, key string, value float64) *kmsg.AlterClientQuotasReques
 	return &kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{entry}}
 }
 
-// describeQuotas takes a filter as alterQuota an entity, with * for any name.
+// describeQuotas returns a DescribeClientQuotas request. The filter has the same form as the entity of alterQuota, and
+// the name "*" matches any name.
 func describeQuotas(filter string, strict bool) *kmsg.DescribeClientQuotasRequest {
 	req := &kmsg.DescribeClientQuotasRequest{Strict: strict}
 	for _, part := range alterQuota(filter, "", 0).Entries[0].Entity {
@@ -56,7 +58,8 @@ func describeQuotas(filter string, strict bool) *kmsg.DescribeClientQuotasReques
 	return req
 }
 
-// setQuota sets an entity's only quota until remove is called.
+// setQuota sets the only quota of an entity and waits until the broker has applied it. The returned function removes
+// the quota.
 func (c *client) setQuota(entity, key string, value float64) (remove func()) {
 	req := alterQuota(entity, key, value)
 	alter := func(entries int) {
@@ -99,7 +102,7 @@ func alterClientQuotas(c *client) {
 	}
 	req := alterQuota("user=a", "speed", 0)
 	req.Entries[0].Ops[0].Remove = true
-	validate("remove what is unknown", req)
+	validate("remove an unknown key", req)
 	req.Entries[0].Ops = append(req.Entries[0].Ops, req.Entries[0].Ops...)
 	validate("a key twice", req)
 	req.Entries[0].Ops = nil
@@ -121,7 +124,8 @@ func describeClientQuotas(c *client) {
 	}
 }
 
-// askAs asks over a connection of its own, since a throttle mutes it for hours.
+// askAs is like ask, but uses a new connection with the given client ID, because throttling mutes a connection for
+// hours.
 func (c *client) askAs(clientID, name string, req kmsg.Request) {
 	other := c.other(clientID)
 	defer other.close()
@@ -134,7 +138,7 @@ func throttledBytes(c *client) {
 	defer c.setQuota("user client-id=favoured", "producer_byte_rate", 2)()
 	defer c.setQuota("client-id=reader", "consumer_byte_rate", 1)()
 	defer c.setQuota("client-id=busy", "request_percentage", 1e-12)()
-	id := c.create("throttled", 1) // When a later change is known, the quotas hold.
+	id := c.create("throttled", 1) // Once the broker has this topic, it has also applied the earlier quota changes.
 	write := produce("throttled", id, -1, seal(newBatch(value(strings.Repeat("x", 60_000)))))
 	read := fetch(id, "throttled", 0)
 	read.Topics[0].Partitions[0].PartitionMaxBytes = 1
@@ -144,7 +148,7 @@ func throttledBytes(c *client) {
 		c.askAs("reader", fmt.Sprint("60,000 bytes read, ", i), read)
 	}
 	read.SessionEpoch = 0
-	c.askAs("reader", "no session is begun", read)
+	c.askAs("reader", "a throttled fetch creates no session", read)
 	offsets := listOffsets("throttled", map[int32]int64{0: -2})
 	offsets.SetVersion(4)
 	c.askAs("busy", "request time", offsets)
@@ -152,12 +156,12 @@ func throttledBytes(c *client) {
 	muted := c.other("writer")
 	defer muted.close()
 	muted.quiet(write)
-	muted.patience = 300 * time.Millisecond
-	muted.ask("the connection is not read", offsets)
+	muted.timeout = 300 * time.Millisecond
+	muted.ask("the connection is muted", offsets)
 }
 
 func throttledMutations(c *client) {
-	defer c.setQuota("client-id=maker", "controller_mutation_rate", 1e-5)() // 1.1 at once.
+	defer c.setQuota("client-id=maker", "controller_mutation_rate", 1e-5)() // This rate allows a burst of 1.1 partition mutations.
 	c.create("mutated", 1)
 	create := createTopic("mutations", func(t *kmsg.CreateTopicsRequestTopic) { t.NumPartitions = 3 })
 	create.ValidateOnly = true
@@ -165,9 +169,9 @@ func throttledMutations(c *client) {
 	remove := &kmsg.DeleteTopicsRequest{Version: 5, TimeoutMillis: 10_000, TopicNames: []string{"mutated"}}
 	create.SetVersion(6)
 	c.askAs("maker", "more than the bucket holds", create)
-	c.askAs("maker", "what is wrong anyway", createTopic("mutated", nil))
+	c.askAs("maker", "a request that fails for another reason", createTopic("mutated", nil))
 	for _, req := range []kmsg.Request{create, grow, remove} {
-		c.askAs("maker", kmsg.NameForKey(req.Key())+" in debt", req)
+		c.askAs("maker", kmsg.NameForKey(req.Key())+" over the quota", req)
 		req.SetVersion(req.GetVersion() - 1)
 		c.askAs("maker", kmsg.NameForKey(req.Key())+" of an older client", req)
 	}

@@ -13,18 +13,19 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// shareDeliveryScenarios make __share_group_state, which others count on not being there.
+// shareDeliveryScenarios returns the ShareFetch scenarios. They create __share_group_state, so they cannot share
+// brokers with scenarios that assume that this topic does not exist.
 func shareDeliveryScenarios() []scenario {
 	return []scenario{
 		{name: "ShareFetch: sessions, acknowledgements, delivery counts", run: shareDelivery},
-		{name: "ShareFetch: what brokers ask of the share coordinator", run: shareStates},
+		{name: "ShareFetch: requests from brokers to the share coordinator", run: shareStates},
 		{name: "ShareFetch: extreme limits and acquire modes", run: shareLimits},
 		{name: "ShareFetch: renewals and extreme acknowledgements", run: shareRenewals},
 	}
 }
 
-// sharer is a member of the share group that has the name of its topic.
-type sharer struct {
+// shareMember is a member of a share group. By default the group has the same name as its topic.
+type shareMember struct {
 	*client
 	group, member string
 	topicID       kafka.UUID
@@ -32,9 +33,10 @@ type sharer struct {
 	epoch         int32
 }
 
-// sharer makes a topic with six batches of four records, and waits for its share coordinator.
-func (c *client) sharer(name string, version int16) *sharer {
-	s := &sharer{client: c, group: name, member: "a", topicID: c.create(name, 1), version: version}
+// shareMember creates a topic with six batches of four records, waits for the share coordinator, and returns a member
+// of the topic's share group.
+func (c *client) shareMember(name string, version int16) *shareMember {
+	s := &shareMember{client: c, group: name, member: "a", topicID: c.create(name, 1), version: version}
 	for range 6 {
 		req := produce(name, s.topicID, -1, seal(newBatch(value("a"), value("b"), value("c"), value("d"))))
 		req.Version = 12
@@ -44,13 +46,13 @@ func (c *client) sharer(name string, version int16) *sharer {
 	c.until("there is a share coordinator", find, func(resp kmsg.Response) bool {
 		return resp.(*kmsg.FindCoordinatorResponse).Coordinators[0].ErrorCode == 0
 	})
-	c.until("it knows the topic", s.summary(0), func(resp kmsg.Response) bool {
+	c.until("the share coordinator has the topic's metadata", s.summary(0), func(resp kmsg.Response) bool {
 		return resp.(*kmsg.ReadShareGroupStateSummaryResponse).Topics[0].Partitions[0].ErrorCode == 0
 	})
 	return s
 }
 
-func (s *sharer) do(name string, req kmsg.Request) {
+func (s *shareMember) do(name string, req kmsg.Request) {
 	resp := s.ask(fmt.Sprintf("%s: %s, v%d", s.group, name, req.GetVersion()), req)
 	if code := reflect.ValueOf(resp).Elem().FieldByName("ErrorCode"); code.IsValid() && code.IsZero() {
 		s.epoch++
@@ -63,7 +65,7 @@ func acked(first, last int64, types ...int8) shareAck {
 	return shareAck{FirstOffset: first, LastOffset: last, AcknowledgeTypes: types}
 }
 
-func (s *sharer) fetch(records int32, acks ...shareAck) *kmsg.ShareFetchRequest {
+func (s *shareMember) fetch(records int32, acks ...shareAck) *kmsg.ShareFetchRequest {
 	return &kmsg.ShareFetchRequest{
 		Version: s.version, GroupID: &s.group, MemberID: &s.member, ShareSessionEpoch: s.epoch,
 		MaxWaitMillis: 12_000, MinBytes: 1, MaxBytes: 1 << 20, MaxRecords: records, BatchSize: 4,
@@ -71,7 +73,7 @@ func (s *sharer) fetch(records int32, acks ...shareAck) *kmsg.ShareFetchRequest 
 	}
 }
 
-func (s *sharer) acknowledge(acks ...shareAck) *kmsg.ShareAcknowledgeRequest {
+func (s *shareMember) acknowledge(acks ...shareAck) *kmsg.ShareAcknowledgeRequest {
 	var p kmsg.ShareAcknowledgeRequestTopicPartition
 	for _, a := range acks {
 		p.AcknowledgementBatches = append(p.AcknowledgementBatches, kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch(a))
@@ -82,13 +84,13 @@ func (s *sharer) acknowledge(acks ...shareAck) *kmsg.ShareAcknowledgeRequest {
 	}
 }
 
-func (s *sharer) initialize(stateEpoch int32, start int64) kmsg.Request {
+func (s *shareMember) initialize(stateEpoch int32, start int64) kmsg.Request {
 	return &kmsg.InitializeShareGroupStateRequest{GroupID: s.group, Topics: []kmsg.InitializeShareGroupStateRequestTopic{{
 		TopicID: s.topicID, Partitions: []kmsg.InitializeShareGroupStateRequestTopicPartition{{StateEpoch: stateEpoch, StartOffset: start}},
 	}}}
 }
 
-func (s *sharer) summary(partition int32) kmsg.Request {
+func (s *shareMember) summary(partition int32) kmsg.Request {
 	return &kmsg.ReadShareGroupStateSummaryRequest{Version: s.version - 1, GroupID: s.group, Topics: []kmsg.ReadShareGroupStateSummaryRequestTopic{{
 		TopicID: s.topicID, Partitions: []kmsg.ReadShareGroupStateSummaryRequestTopicPartition{{Partition: partition}},
 	}}}
@@ -97,7 +99,7 @@ func (s *sharer) summary(partition int32) kmsg.Request {
 func shareDelivery(c *client) {
 	const gap, accept, release, reject, renew = 0, 1, 2, 3, 4
 	for version := int16(1); version <= 2; version++ {
-		a := c.sharer(fmt.Sprint("delivery", version), version)
+		a := c.shareMember(fmt.Sprint("delivery", version), version)
 		a.do("initialize", a.initialize(2, 0))
 		b := *a
 		b.client, b.member = c.other("b"), "b"
@@ -106,7 +108,7 @@ func shareDelivery(c *client) {
 		a.do("opened with acknowledgements", a.fetch(1, acked(0, 0, accept)))
 		a.do("whole batches", a.fetch(5))
 		b.do("another member", b.fetch(4))
-		for _, wrong := range []sharer{{member: "a", epoch: 7}, {member: "x", epoch: 1}, {member: "x", epoch: -1}, {}, {member: strings.Repeat("x", 37)}} {
+		for _, wrong := range []shareMember{{member: "a", epoch: 7}, {member: "x", epoch: 1}, {member: "x", epoch: -1}, {}, {member: strings.Repeat("x", 37)}} {
 			x := *a
 			x.member, x.epoch = wrong.member, wrong.epoch
 			x.do(fmt.Sprintf("%q fetches in epoch %d", x.member, x.epoch), x.fetch(1))
@@ -123,7 +125,7 @@ func shareDelivery(c *client) {
 			{acked(3, 3, accept), acked(1, 1, accept)},
 			nil,
 		} {
-			a.do(fmt.Sprint("wrong acknowledgement ", i), a.acknowledge(acks...))
+			a.do(fmt.Sprint("invalid acknowledgement ", i), a.acknowledge(acks...))
 		}
 		renewal := a.acknowledge(acked(0, 3, renew))
 		renewal.IsRenewAck = true
@@ -134,16 +136,16 @@ func shareDelivery(c *client) {
 			a.do(fmt.Sprint("delivery ", count), a.fetch(4))
 			a.do(fmt.Sprint("release ", count), a.acknowledge(acked(4, 7, release)))
 		}
-		a.do("half of them", a.fetch(4))
+		a.do("redelivery of half of the records", a.fetch(4))
 		a.do("release the half", a.acknowledge(acked(4, 5, release)))
-		a.do("one alone", a.fetch(4))
-		a.do("release it for good", a.acknowledge(acked(4, 4, release)))
-		a.do("the next alone", a.fetch(4))
+		a.do("redelivery of a single record", a.fetch(4))
+		a.do("release at the delivery limit", a.acknowledge(acked(4, 4, release)))
+		a.do("redelivery of the next single record", a.fetch(4))
 		a.do("the other half", a.fetch(4))
 		exactly := b.fetch(3, acked(8, 11, accept))
 		exactly.ShareAcquireMode = 1
-		b.do("acknowledge, and just so many", exactly)
-		b.do("acknowledged before", b.acknowledge(acked(8, 11, accept)))
+		b.do("acknowledge and fetch with a strict record limit", exactly)
+		b.do("already acknowledged", b.acknowledge(acked(8, 11, accept)))
 		b.topicID = kafka.UUID{1}
 		b.do("acknowledge an unknown topic", b.acknowledge(acked(0, 0, accept)))
 		b.member, b.epoch = "c", 0
@@ -160,7 +162,7 @@ func shareDelivery(c *client) {
 func shareStates(c *client) {
 	type batch = kmsg.WriteShareGroupStateRequestTopicPartitionStateBatch
 	for version := int16(1); version <= 2; version++ {
-		s := c.sharer(fmt.Sprint("states", version), version)
+		s := c.shareMember(fmt.Sprint("states", version), version)
 		read := func(leaderEpoch int32) kmsg.Request {
 			return &kmsg.ReadShareGroupStateRequest{GroupID: s.group, Topics: []kmsg.ReadShareGroupStateRequestTopic{{
 				TopicID: s.topicID, Partitions: []kmsg.ReadShareGroupStateRequestTopicPartition{{LeaderEpoch: leaderEpoch}},
@@ -188,7 +190,7 @@ func shareStates(c *client) {
 			s.do(fmt.Sprint(i, " ", kmsg.NameForKey(req.Key())), req)
 		}
 		for _, partition := range []int32{-1, 7} {
-			c.until("its coordinator is loaded", s.summary(partition), func(resp kmsg.Response) bool {
+			c.until("the partition's share coordinator is loaded", s.summary(partition), func(resp kmsg.Response) bool {
 				code := resp.(*kmsg.ReadShareGroupStateSummaryResponse).Topics[0].Partitions[0].ErrorCode
 				return code != kerr.CoordinatorLoadInProgress.Code && code != kerr.NotCoordinator.Code
 			})

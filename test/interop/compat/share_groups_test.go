@@ -14,27 +14,29 @@ import (
 func shareAndStreamsScenarios() []scenario {
 	return []scenario{
 		{name: "Share groups: members and offsets", run: shareMembers},
-		{name: "Streams groups: wrong heartbeats", run: streamsErrors},
-		{name: "Streams groups: topics, tasks and offsets", run: func(c *client) { streamsLife(c, 0); streamsLife(c, 1) }},
+		{name: "Streams groups: invalid heartbeats", run: streamsErrors},
+		{name: "Streams groups: topics, tasks and offsets", run: func(c *client) { streamsLifecycle(c, 0); streamsLifecycle(c, 1) }},
 		{name: "Streams groups: static members and statuses", run: streamsStatic},
 		{name: "Streams groups: sizes of internal topics", run: streamsSizes},
 	}
 }
 
-// promptSettings are settings with assignments that do not depend on the clock.
-func promptSettings() map[string]string {
-	prompt := map[string]string{
+// immediateAssignmentSettings returns the default settings plus settings that make share and streams assignments
+// independent of timing.
+func immediateAssignmentSettings() map[string]string {
+	all := map[string]string{
 		"group.share.assignment.interval.ms": "0", "group.streams.assignment.interval.ms": "0",
 		"group.streams.initial.rebalance.delay.ms": "0", "group.streams.num.standby.replicas": "1",
 	}
-	maps.Copy(prompt, settings)
-	return prompt
+	maps.Copy(all, settings)
+	return all
 }
 
-// awaitMetadata returns when all parts of the broker have the metadata so far: a later topic is there.
+// awaitMetadata waits until the broker has applied all earlier metadata changes, by creating a marker topic and waiting
+// for it.
 func (c *client) awaitMetadata(name string) { c.create("after-"+name, 1) }
 
-// awaitGroups waits until the coordinator of a group can be read from.
+// awaitGroups waits until the coordinator of a group serves read requests.
 func (c *client) awaitGroups(name string) {
 	c.coordinator(name)
 	c.until("the groups are loaded", describe(name), func(r kmsg.Response) bool {
@@ -57,7 +59,7 @@ func shareMembers(c *client) {
 		}
 		return &kmsg.DescribeShareGroupOffsetsRequest{Version: version, Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{g}}
 	}
-	look := func(when string) {
+	inspect := func(when string) {
 		c.ask(when+": describe", &kmsg.ShareGroupDescribeRequest{Version: 1, GroupIDs: []string{name}, IncludeAuthorizedOperations: true})
 		c.each(when+": all offsets", 0, 1, func(v int16) kmsg.Request { return offsets(v) })
 	}
@@ -68,7 +70,7 @@ func shareMembers(c *client) {
 		c.each(when+": offsets", 0, 1, func(v int16) kmsg.Request { return offsets(v, name, "absent") })
 		c.ask(when+": delete offsets", &kmsg.DeleteShareGroupOffsetsRequest{GroupID: name, Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: topic}}})
 	}
-	look("no group")
+	inspect("no group")
 	beat("no group", "a", 1)
 	beat("no topics", "a", 0)
 	beat("no member id", "", 0, name)
@@ -78,16 +80,16 @@ func shareMembers(c *client) {
 		return r.(*kmsg.FindCoordinatorResponse).Coordinators[0].ErrorCode == 0
 	})
 	beat("the first joins", "a", 0, name)
-	c.until("there is state", offsets(1), func(r kmsg.Response) bool {
+	c.until("the share partition is initialized", offsets(1), func(r kmsg.Response) bool {
 		return len(r.(*kmsg.DescribeShareGroupOffsetsResponse).Groups[0].Topics) > 0
 	})
-	beat("it gets the partition", "a", 2)
-	beat("the second shares it", "b", 0, name, "absent")
+	beat("the first member receives the partition", "a", 2)
+	beat("the second member shares the partition", "b", 0, name, "absent")
 	for i, epoch := range []int32{3, 3, 2, 5, 4} {
 		beat(fmt.Sprintf("heartbeat %d, in epoch %d", i, epoch), "a", epoch)
 	}
-	beat("a stranger", "c", 4)
-	look("two members")
+	beat("an unknown member", "c", 4)
+	inspect("two members")
 	change("two members", name, 0)
 	c.ask("a classic member", join(name, "", "range"))
 	c.ask("delete with members", &kmsg.DeleteGroupsRequest{Version: 2, Groups: []string{name}})
@@ -98,9 +100,9 @@ func shareMembers(c *client) {
 	change("no such topic", "absent", 0)
 	change("empty", name, 0)
 	change("no such partition", name, 1)
-	look("empty")
+	inspect("empty")
 	c.ask("delete", &kmsg.DeleteGroupsRequest{Version: 2, Groups: []string{name}})
-	look("deleted")
+	inspect("deleted")
 }
 
 func normalizeShareAndStreamsGroups(resp kmsg.Response) {

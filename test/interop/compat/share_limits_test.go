@@ -13,7 +13,7 @@ import (
 
 // newGroup returns a member of a new share group that begins at offset 0 of the same topic. Its partition is loaded,
 // and it holds the first batch of records.
-func (s *sharer) newGroup(name string) *sharer {
+func (s *shareMember) newGroup(name string) *shareMember {
 	g := *s
 	g.group, g.epoch = name, 0
 	g.until("the group has state", g.initialize(2, 0), func(resp kmsg.Response) bool {
@@ -27,8 +27,8 @@ func (s *sharer) newGroup(name string) *sharer {
 // A request that must not wait has a MaxWaitMs above the harness's timeout, so that waiting is a difference.
 func shareLimits(c *client) {
 	type request = kmsg.ShareFetchRequest
-	const briefly, forever = 200, math.MaxInt32 // Values of MaxWaitMs.
-	topic := c.sharer("limits", 2)
+	const briefly, forever = 200, math.MaxInt32 // These constants are values for MaxWaitMs.
+	topic := c.shareMember("limits", 2)
 	try := func(name string, change func(*request)) {
 		s := topic.newGroup(name)
 		req := s.fetch(10)
@@ -59,7 +59,7 @@ func shareLimits(c *client) {
 	s := topic.newGroup("empty")
 	s.do("all other records", s.fetch(100))
 	for i, n := range []int32{math.MinInt32, -1, 0} {
-		s.do("accept a record", s.acknowledge(acked(int64(i), int64(i), 1))) // Lets Kafka finish the previous fetch.
+		s.do("accept a record", s.acknowledge(acked(int64(i), int64(i), 1))) // This acknowledgement lets Kafka complete the previous fetch.
 		req := s.fetch(10)
 		req.MinBytes, req.MaxWaitMillis = n, forever
 		s.do(fmt.Sprint("MinBytes ", n), req)
@@ -90,7 +90,7 @@ func shareLimits(c *client) {
 
 func shareRenewals(c *client) {
 	const accept, release, renew = 1, 2, 4
-	topic := c.sharer("renewals", 2)
+	topic := c.shareMember("renewals", 2)
 	s := topic.newGroup("renew")
 	renewal := func(acks ...shareAck) *kmsg.ShareFetchRequest {
 		req := s.fetch(0, acks...)

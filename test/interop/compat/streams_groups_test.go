@@ -9,11 +9,11 @@ import (
 )
 
 type (
-	streamsBeat = kmsg.StreamsGroupHeartbeatRequest
-	subtopology = kmsg.StreamsGroupHeartbeatRequestTopologySubtopology
+	streamsHeartbeat = kmsg.StreamsGroupHeartbeatRequest
+	subtopology      = kmsg.StreamsGroupHeartbeatRequestTopologySubtopology
 )
 
-// application is a streams group. Its name is also that of its source topic.
+// application is a streams group whose source topic has the same name as the group.
 type application struct {
 	*client
 	name          string
@@ -28,8 +28,8 @@ func (c *client) application(name string, version int16) *application {
 	return &application{c, name, version, func() []subtopology { return []subtopology{{SubtopologyID: "0", SourceTopics: []string{name}}} }}
 }
 
-func (a *application) beat(step, member string, epoch int32, changes ...func(*streamsBeat)) *kmsg.StreamsGroupHeartbeatResponse {
-	req := &streamsBeat{Version: a.version, Group: a.name, MemberID: member, MemberEpoch: epoch, RebalanceTimeoutMillis: -1, EndpointInformationEpoch: -1}
+func (a *application) beat(step, member string, epoch int32, changes ...func(*streamsHeartbeat)) *kmsg.StreamsGroupHeartbeatResponse {
+	req := &streamsHeartbeat{Version: a.version, Group: a.name, MemberID: member, MemberEpoch: epoch, RebalanceTimeoutMillis: -1, EndpointInformationEpoch: -1}
 	if epoch == 0 {
 		req.Topology, req.ProcessID, req.RebalanceTimeoutMillis = &kmsg.StreamsGroupHeartbeatRequestTopology{Epoch: 1, Subtopologies: a.subtopologies()}, &member, 1_700_000
 		req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = []kmsg.TaskIDs{}, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
@@ -46,33 +46,35 @@ func (a *application) describe(when string) {
 	})
 }
 
-func asTold(told *kmsg.StreamsGroupHeartbeatResponse) func(*streamsBeat) {
-	return func(r *streamsBeat) {
-		r.ActiveTasks, r.StandbyTasks, r.WarmupTasks = told.ActiveTasks, told.StandbyTasks, told.WarmupTasks
+func owningAssignedTasks(assigned *kmsg.StreamsGroupHeartbeatResponse) func(*streamsHeartbeat) {
+	return func(r *streamsHeartbeat) {
+		r.ActiveTasks, r.StandbyTasks, r.WarmupTasks = assigned.ActiveTasks, assigned.StandbyTasks, assigned.WarmupTasks
 	}
 }
 
 func streamsErrors(c *client) {
 	a := c.application("streams-errors", 1)
-	first := func(r *streamsBeat) *subtopology { return &r.Topology.Subtopologies[0] }
+	first := func(r *streamsHeartbeat) *subtopology { return &r.Topology.Subtopologies[0] }
 	for _, test := range []struct {
 		name   string
-		change func(*streamsBeat)
+		change func(*streamsHeartbeat)
 	}{
-		{"no member id", func(r *streamsBeat) { r.MemberID = " " }},
-		{"no group id", func(r *streamsBeat) { r.Group = "" }},
-		{"an empty rack", func(r *streamsBeat) { r.RackID = new("") }},
-		{"no timeout", func(r *streamsBeat) { r.RebalanceTimeoutMillis = -1 }},
-		{"no topology", func(r *streamsBeat) { r.Topology = nil }},
-		{"a topology later", func(r *streamsBeat) { r.MemberEpoch = 1 }},
-		{"tasks at the start", func(r *streamsBeat) { r.ActiveTasks = []kmsg.TaskIDs{{}} }},
-		{"no list of warm-ups", func(r *streamsBeat) { r.WarmupTasks = nil }},
-		{"a pattern", func(r *streamsBeat) { first(r).SourceTopicRegex = []string{".*"} }},
-		{"a topic of the cluster", func(r *streamsBeat) { first(r).SourceTopics[0] = "__consumer_offsets" }},
-		{"no name of a topic", func(r *streamsBeat) { first(r).SourceTopics[0] = "a b" }},
-		{"no source", func(r *streamsBeat) { first(r).SourceTopics = nil }},
-		{"a changelog with a size", func(r *streamsBeat) { first(r).StateChangelogTopics = []kmsg.TopicInfo{{Topic: "t", NumPartitions: 1}} }},
-		{"nobody writes to a repartition topic", func(r *streamsBeat) { first(r).RepartitionSourceTopics = []kmsg.TopicInfo{{Topic: "t"}} }},
+		{"no member id", func(r *streamsHeartbeat) { r.MemberID = " " }},
+		{"no group id", func(r *streamsHeartbeat) { r.Group = "" }},
+		{"an empty rack", func(r *streamsHeartbeat) { r.RackID = new("") }},
+		{"no timeout", func(r *streamsHeartbeat) { r.RebalanceTimeoutMillis = -1 }},
+		{"no topology", func(r *streamsHeartbeat) { r.Topology = nil }},
+		{"a topology after joining", func(r *streamsHeartbeat) { r.MemberEpoch = 1 }},
+		{"owned tasks when joining", func(r *streamsHeartbeat) { r.ActiveTasks = []kmsg.TaskIDs{{}} }},
+		{"no list of warm-ups", func(r *streamsHeartbeat) { r.WarmupTasks = nil }},
+		{"a pattern", func(r *streamsHeartbeat) { first(r).SourceTopicRegex = []string{".*"} }},
+		{"an internal topic as the source", func(r *streamsHeartbeat) { first(r).SourceTopics[0] = "__consumer_offsets" }},
+		{"an invalid topic name", func(r *streamsHeartbeat) { first(r).SourceTopics[0] = "a b" }},
+		{"no source", func(r *streamsHeartbeat) { first(r).SourceTopics = nil }},
+		{"a changelog with a partition count", func(r *streamsHeartbeat) {
+			first(r).StateChangelogTopics = []kmsg.TopicInfo{{Topic: "t", NumPartitions: 1}}
+		}},
+		{"a repartition topic without a writer", func(r *streamsHeartbeat) { first(r).RepartitionSourceTopics = []kmsg.TopicInfo{{Topic: "t"}} }},
 	} {
 		a.beat(test.name, "a", 0, test.change)
 	}
@@ -80,27 +82,29 @@ func streamsErrors(c *client) {
 		a.beat(fmt.Sprint("no group, epoch ", epoch), "a", epoch)
 	}
 	a.describe("no group")
-	told := a.beat("join", "a", 0)
+	assigned := a.beat("join", "a", 0)
 	a.beat("join again", "a", 0)
-	a.beat("a stranger", "b", 2)
+	a.beat("an unknown member", "b", 2)
 	a.beat("a later epoch", "a", 3)
-	a.beat("an earlier epoch", "a", 1, asTold(told))
-	a.beat("no such task", "a", 2, asTold(told), func(r *streamsBeat) { r.StandbyTasks = []kmsg.TaskIDs{{SubtopologyID: "0", Partitions: []int32{2}}} })
-	a.beat("the answer was lost", "a", 2, asTold(told), func(r *streamsBeat) { r.ActiveTasks = []kmsg.TaskIDs{} })
-	a.beat("another topology", "b", 0, func(r *streamsBeat) { first(r).SubtopologyID = "1" })
-	a.beat("a newer topology", "b", 0, func(r *streamsBeat) { r.Topology.Epoch++ })
+	a.beat("an earlier epoch", "a", 1, owningAssignedTasks(assigned))
+	a.beat("no such task", "a", 2, owningAssignedTasks(assigned), func(r *streamsHeartbeat) {
+		r.StandbyTasks = []kmsg.TaskIDs{{SubtopologyID: "0", Partitions: []int32{2}}}
+	})
+	a.beat("the response was lost", "a", 2, owningAssignedTasks(assigned), func(r *streamsHeartbeat) { r.ActiveTasks = []kmsg.TaskIDs{} })
+	a.beat("another topology", "b", 0, func(r *streamsHeartbeat) { first(r).SubtopologyID = "1" })
+	a.beat("a newer topology", "b", 0, func(r *streamsHeartbeat) { r.Topology.Epoch++ })
 	c.ask("a classic member", join(a.name, "", "range"))
 	a.beat("leave", "a", -1)
 	c.ask("a classic member takes over", join(a.name, "", "range"))
-	c.until("that is committed, which its answer has not waited for", describe(a.name), func(r kmsg.Response) bool {
+	c.until("the conversion to a classic group is committed", describe(a.name), func(r kmsg.Response) bool {
 		return r.(*kmsg.DescribeGroupsResponse).Groups[0].State == "Empty"
 	})
 	a.describe("a classic group")
-	a.beat("and back", "a", 0)
-	a.beat("leave at last", "a", -1)
+	a.beat("a streams member takes over again", "a", 0)
+	a.beat("final leave", "a", -1)
 }
 
-func streamsLife(c *client, version int16) {
+func streamsLifecycle(c *client, version int16) {
 	a := c.application(fmt.Sprint("streams-life-", version), version)
 	repartition, changelog := a.name+"-repartition", a.name+"-changelog"
 	a.subtopologies = func() []subtopology {
@@ -109,7 +113,7 @@ func streamsLife(c *client, version int16) {
 			StateChangelogTopics: []kmsg.TopicInfo{{Topic: changelog, ReplicationFactor: -1, Configs: []kmsg.TopicInfoConfig{{Key: "cleanup.policy", Value: "compact"}}}},
 		}}
 	}
-	a.beat("the first joins", "a", 0, func(r *streamsBeat) {
+	a.beat("the first joins", "a", 0, func(r *streamsHeartbeat) {
 		r.UserEndpoint, r.RackID = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: "a", Port: 1}, new("rack")
 		r.ClientTags = []kmsg.StreamsGroupHeartbeatRequestClientTag{{Key: "zone", Value: "east"}}
 	})
@@ -121,11 +125,13 @@ func streamsLife(c *client, version int16) {
 	}})
 	a.beat("the topics are there", "a", 2)
 	a.beat("the second joins", "b", 0)
-	told := a.beat("the first must give up", "a", 3)
+	assigned := a.beat("the first must revoke tasks", "a", 3)
 	a.describe("reconciling")
-	a.beat("it has", "a", 3, asTold(told), func(r *streamsBeat) { r.TaskOffsets = []kmsg.TaskOffset{{SubtopologyID: "1", Partition: 1, Offset: 5}} })
-	a.beat("it says so again", "a", 3, asTold(told))
-	a.beat("the second gets it", "b", 4)
+	a.beat("the first has revoked them", "a", 3, owningAssignedTasks(assigned), func(r *streamsHeartbeat) {
+		r.TaskOffsets = []kmsg.TaskOffset{{SubtopologyID: "1", Partition: 1, Offset: 5}}
+	})
+	a.beat("the first repeats its heartbeat", "a", 3, owningAssignedTasks(assigned))
+	a.beat("the second receives the tasks", "b", 4)
 	a.describe("stable")
 	for _, epoch := range []int32{-1, 2, 3, 4, 5} {
 		for partition := range int32(2) {
@@ -151,18 +157,18 @@ func streamsLife(c *client, version int16) {
 
 func streamsStatic(c *client) {
 	a := c.application("streams-static", 1)
-	static := func(r *streamsBeat) { r.InstanceID, r.ProcessID = new("i"), new("p") }
+	static := func(r *streamsHeartbeat) { r.InstanceID, r.ProcessID = new("i"), new("p") }
 	a.beat("join", "a", 0, static)
 	a.beat("the instance id is in use", "b", 0, static)
 	a.beat("away", "a", -2, static)
 	a.describe("away")
 	a.beat("back", "b", 0, static)
-	a.beat("its former self", "a", 2, static)
-	a.beat("an unknown instance", "b", 2, func(r *streamsBeat) { r.InstanceID = new("j") })
-	a.beat("an older topology", "c", 0, func(r *streamsBeat) { r.Topology.Epoch-- })
-	a.beat("it leaves, and all shall", "c", -1, func(r *streamsBeat) { r.ShutdownApplication = true })
-	a.beat("the other is told", "b", 2, static)
-	a.beat("leave for good", "b", -1, static)
+	a.beat("the replaced member", "a", 2, static)
+	a.beat("an unknown instance", "b", 2, func(r *streamsHeartbeat) { r.InstanceID = new("j") })
+	a.beat("an older topology", "c", 0, func(r *streamsHeartbeat) { r.Topology.Epoch-- })
+	a.beat("a member leaves and requests an application shutdown", "c", -1, func(r *streamsHeartbeat) { r.ShutdownApplication = true })
+	a.beat("the other member receives the shutdown status", "b", 2, static)
+	a.beat("leave permanently", "b", -1, static)
 
 	a = c.application("streams-joined", 1)
 	a.subtopologies = func() []subtopology {
@@ -174,13 +180,14 @@ func streamsStatic(c *client) {
 	a.beat("a source is missing", "a", 0)
 	c.create("streams-late", 3)
 	c.awaitMetadata("streams-late")
-	a.beat("it has another size", "a", 2)
+	a.beat("the sources have different partition counts", "a", 2)
 	a.describe("not ready")
 	a.beat("leave", "a", -1)
 }
 
-// streamsSizes has a repartition topic with two writers, one with a size of its own, one that is joined
-// with a source, and one behind that. The ids are such that the order of Kafka's hash map decides.
+// streamsSizes compares the partition counts of four repartition topics: one with two writers, one with a fixed count,
+// one that is co-partitioned with a source topic, and one downstream of that. The subtopology IDs are chosen so that
+// the result depends on the iteration order of Kafka's hash map.
 func streamsSizes(c *client) {
 	a := c.application("streams-sizes", 1)
 	const narrow, wide, merged, fixed, joined, behind, changelog = "sizes-1", "sizes-3", "sizes-merged", "sizes-fixed", "sizes-joined", "sizes-behind", "sizes-changelog"

@@ -4,8 +4,8 @@ package compat
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-// clientTelemetry asks for what Apache Kafka serves also without a plug-in, although it does not
-// advertise it then. Intervals are so long that none passes.
+// clientTelemetry tests the client telemetry APIs. Without a telemetry plugin, Apache Kafka serves them but does not
+// advertise them. The push intervals are long enough that none elapses during the test.
 func clientTelemetry(c *client) {
 	var instance [16]byte
 	next := func() {
@@ -41,8 +41,8 @@ func clientTelemetry(c *client) {
 	await(290_000)
 	push("under the old subscription", kmsg.PushTelemetryRequest{SubscriptionID: id})
 	id = get("the new subscription")
-	push("the last, at any time", kmsg.PushTelemetryRequest{SubscriptionID: id, Terminating: true})
-	push("after the last", kmsg.PushTelemetryRequest{SubscriptionID: id})
+	push("a terminating push is allowed at any time", kmsg.PushTelemetryRequest{SubscriptionID: id, Terminating: true})
+	push("after the terminating push", kmsg.PushTelemetryRequest{SubscriptionID: id})
 
 	subscribe("others", "metrics", "*", "interval.ms", "280000")
 	await(280_000)

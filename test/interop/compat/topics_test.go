@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// create makes a topic and waits until it can be used. Its id is written as
-// its name from now on.
+// create creates a topic, waits until its partitions have leaders, and returns its ID. Later steps record the ID as "id
+// of <topic>".
 func (c *client) create(topic string, partitions int32, configs ...string) [16]byte {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.SetVersion(7)
@@ -24,23 +24,23 @@ func (c *client) create(topic string, partitions int32, configs ...string) [16]b
 		t.Configs = append(t.Configs, config)
 	}
 	req.Topics = append(req.Topics, t)
-	answer := c.quiet(req).(*kmsg.CreateTopicsResponse).Topics[0]
-	if err := kerr.ErrorForCode(answer.ErrorCode); err != nil {
-		c.fail("create %s: %v %s", topic, err, *answer.ErrorMessage)
+	created := c.quiet(req).(*kmsg.CreateTopicsResponse).Topics[0]
+	if err := kerr.ErrorForCode(created.ErrorCode); err != nil {
+		c.fail("create %s: %v %s", topic, err, *created.ErrorMessage)
 	}
-	c.script.names.topics[answer.TopicID] = "id of " + topic
+	c.script.names.topics[created.TopicID] = "id of " + topic
 	c.awaitTopic(topic, partitions)
-	return answer.TopicID
+	return created.TopicID
 }
 
-// awaitTopic waits until every partition of a topic has a log with a leader.
+// awaitTopic waits until ListOffsets succeeds for every partition of a topic.
 func (c *client) awaitTopic(topic string, partitions int32) {
 	req := listOffsets(topic, map[int32]int64{})
 	req.SetVersion(4)
 	for p := range partitions {
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, listOffsetsPartition(p, -1))
 	}
-	c.until("every partition of "+topic+" answers", req, func(resp kmsg.Response) bool {
+	c.until("every partition of "+topic+" is available", req, func(resp kmsg.Response) bool {
 		for _, p := range resp.(*kmsg.ListOffsetsResponse).Topics[0].Partitions {
 			if p.ErrorCode != 0 {
 				return false

@@ -14,17 +14,17 @@ import (
 func transactionScenarios() []scenario {
 	return []scenario{
 		{name: "Transactions: every version", run: transactionVersions},
-		{name: "Transactions: wrong requests", run: transactionErrors},
-		{name: "Transactions: fencing, recovery, time-outs", run: transactionFencing},
-		{name: "Transactions: what brokers ask of each other", run: transactionsBetweenBrokers},
+		{name: "Transactions: invalid requests", run: transactionErrors},
+		{name: "Transactions: fencing, recovery, timeouts", run: transactionFencing},
+		{name: "Transactions: inter-broker requests", run: transactionsBetweenBrokers},
 		{name: "Transactions: lists", run: listTransactions},
-		{name: "Transactions: torn by what is late", run: tornTransactions},
-		{name: "Transactions: an upgrade while one is open", run: transactionUpgrade},
+		{name: "Transactions: torn by delayed requests", run: tornTransactions},
+		{name: "Transactions: a transaction.version upgrade during an open transaction", run: transactionUpgrade},
 	}
 }
 
-// transactor is a transactional producer. Its transactional id is also the name of its group, and of
-// its topic of two partitions. A copy is one that has stayed behind.
+// transactor is a transactional producer. Its transactional ID is also the name of its group and of its two-partition
+// topic. A copy of the struct keeps the old ID and epoch, so it acts as a stale producer.
 type transactor struct {
 	*client
 	name     string
@@ -44,15 +44,15 @@ func (c *client) transactor(name string) *transactor {
 	return x
 }
 
-// do sends a request as clients do: again while the error says so. The last answer is the step, and
-// the producer goes on by it.
+// do sends a request and retries it after retriable errors, as clients do. It records the last response as a step and
+// updates the producer's ID, epoch and sequence numbers from it.
 func (x *transactor) do(name string, req kmsg.Request) {
 	var resp kmsg.Response
-	x.until(name+" is answered for good", req, func(r kmsg.Response) bool {
+	x.until(name+" has a final response", req, func(r kmsg.Response) bool {
 		resp = r
 		return !x.retriable(r)
 	})
-	x.script.recordAnswer(fmt.Sprintf("%s: %s, v%d", x.name, name, req.GetVersion()), x.node, req, resp, nil)
+	x.script.recordResponse(fmt.Sprintf("%s: %s, v%d", x.name, name, req.GetVersion()), x.node, req, resp, nil)
 	switch resp := resp.(type) {
 	case *kmsg.InitProducerIDResponse:
 		if resp.ErrorCode == 0 {
@@ -99,7 +99,7 @@ func (x *transactor) init(v int16) *kmsg.InitProducerIDRequest {
 	return &kmsg.InitProducerIDRequest{Version: v, TransactionalID: &x.name, TransactionTimeoutMillis: 600_000, ProducerID: x.id, ProducerEpoch: x.epoch}
 }
 
-// add is the request of a client, or from version 4 on of a broker.
+// add returns an AddPartitionsToTxn request. Clients send versions up to 3, and brokers send versions 4 and later.
 func (x *transactor) add(v int16, partitions ...int32) *kmsg.AddPartitionsToTxnRequest {
 	return &kmsg.AddPartitionsToTxnRequest{
 		Version: v, TransactionalID: x.name, ProducerID: x.id, ProducerEpoch: x.epoch,
@@ -154,8 +154,8 @@ func (x *transactor) stableOffset() *kmsg.OffsetFetchRequest {
 	return req
 }
 
-// look asks all that tells of the transaction.
-func (x *transactor) look(when string) {
+// inspect sends all read requests that expose the state of the transaction.
+func (x *transactor) inspect(when string) {
 	latest := listOffsets(x.name, map[int32]int64{0: -1})
 	latest.Version, latest.IsolationLevel = 7, 1
 	producers := &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: x.name, Partitions: []int32{0}}}}
@@ -164,13 +164,13 @@ func (x *transactor) look(when string) {
 	}
 }
 
-// tryAll sends each request of a producer in the versions at which answers change.
-func (x *transactor) tryAll(who string) {
+// tryAll sends every request type of a transactional producer, in each version in which the response changes.
+func (x *transactor) tryAll(label string) {
 	for _, req := range []kmsg.Request{
 		x.add(1, 1), x.add(3, 1), x.add(5, 1), x.addOffsets(1), x.addOffsets(4), x.write(10, 1, "z"), x.write(11, 0, "z"), x.write(13, 1, "z"),
 		x.offset(3, 9), x.offset(6, 9), x.commit(1), x.abort(4), x.commit(5),
 	} {
-		x.do(kmsg.NameForKey(req.Key())+" of "+who, req)
+		x.do(kmsg.NameForKey(req.Key())+" of "+label, req)
 	}
 }
 
@@ -187,13 +187,13 @@ func transactionVersions(c *client) {
 			x.do("write more", x.write(7+v, 0, "b"))
 			x.do("write elsewhere", x.write(7+v, 1, "c"))
 			x.do("offset", x.offset(v, int64(v)*10+int64(i)))
-			x.look("while it is open")
+			x.inspect("while it is open")
 			req := end(min(v, 5))
 			x.do("end", req)
 			x.do("end again", req)
 			req.Commit = !req.Commit
-			x.do("end the other way", req)
-			x.look("afterwards")
+			x.do("end with the opposite result", req)
+			x.inspect("afterwards")
 		}
 	}
 }
@@ -203,7 +203,7 @@ func transactionErrors(c *client) {
 	for _, timeout := range []int32{-1, 0, 900_001} {
 		req := x.init(5)
 		req.TransactionTimeoutMillis = timeout
-		x.do(fmt.Sprint("a time-out of ", timeout), req)
+		x.do(fmt.Sprint("a timeout of ", timeout), req)
 	}
 	for _, req := range []kmsg.Request{x.write(10, 0, "a"), x.write(11, 0, "a"), x.offset(3, 1), x.offset(4, 1), x.commit(4), x.abort(4), x.commit(5), x.abort(5)} {
 		x.do(kmsg.NameForKey(req.Key())+" without a transaction", req)
@@ -213,9 +213,9 @@ func transactionErrors(c *client) {
 	internal := x.add(3, 0)
 	internal.Topics[0].Topic = "__consumer_offsets"
 	x.do("an internal topic", internal)
-	stranger, ahead, unknown := *x, *x, *x
-	stranger.id += 1 << 20
-	stranger.tryAll("another producer id")
+	otherID, ahead, unknown := *x, *x, *x
+	otherID.id += 1 << 20
+	otherID.tryAll("another producer id")
 	ahead.epoch++
 	ahead.tryAll("an epoch that is too new")
 	unknown.name = "unknown"
@@ -225,13 +225,13 @@ func transactionErrors(c *client) {
 		unknown.topicID = [16]byte{7}
 		unknown.do("offset of no topic", unknown.offset(v, 1))
 		req := x.offset(v, 1)
-		req.Generation, req.MemberID = 3, "nobody"
+		req.Generation, req.MemberID = 3, "unknown"
 		x.do("offset of no member", req)
 		req = x.offset(v, 1)
 		req.Group = ""
 		x.do("offset of no group", req)
 	}
-	x.look("at the end")
+	x.inspect("at the end")
 }
 
 func transactionFencing(c *client) {
@@ -243,21 +243,21 @@ func transactionFencing(c *client) {
 	old.tryAll("a zombie")
 	old.do("a zombie comes back", old.init(3))
 	old.do("a zombie comes back", old.init(4))
-	x.look("after fencing")
+	x.inspect("after fencing")
 	x.do("write", x.write(13, 0, "b"))
 	again := x.init(5)
 	x.do("recover", again)
 	x.do("recover again", again)
-	for _, goOn := range []func() kmsg.Request{func() kmsg.Request { return x.abort(5) }, func() kmsg.Request { return x.init(5) }} {
-		hasty := x.init(5)
-		hasty.TransactionTimeoutMillis = 1
-		x.do("a short time-out", hasty)
+	for _, resume := range []func() kmsg.Request{func() kmsg.Request { return x.abort(5) }, func() kmsg.Request { return x.init(5) }} {
+		shortTimeout := x.init(5)
+		shortTimeout.TransactionTimeoutMillis = 1
+		x.do("a short timeout", shortTimeout)
 		x.do("add", x.add(3, 0))
 		x.awaitNot("Ongoing")
 		x.awaitNot("Prepare")
-		x.tryAll("one that has timed out")
-		x.do("go on", goOn())
-		x.look("after a time-out")
+		x.tryAll("a timed-out producer")
+		x.do("continue", resume())
+		x.inspect("after a timeout")
 	}
 }
 
@@ -281,7 +281,7 @@ func transactionsBetweenBrokers(c *client) {
 		x.do("a marker of an old epoch", marker(x.epoch, 0, 0, 7))
 		x.do("a marker of an old coordinator", marker(x.epoch+1, -1, 0))
 		x.do("abort", x.abort(5))
-		x.look("afterwards")
+		x.inspect("afterwards")
 	}
 }
 
@@ -307,11 +307,11 @@ func listTransactions(c *client) {
 	}
 }
 
-// tornTransactions has requests of transaction version 1 held up on a connection, which the client gives
-// up, until it is in its next transaction (KAFKA-17754). What readers get on each broker stands in deviations.
+// tornTransactions delays requests of transaction version 1 on an abandoned connection until the client has begun its
+// next transaction (KAFKA-17754). The entries in deviations state what consumers then read on each broker.
 func tornTransactions(c *client) {
-	// holdUp has the producer go on with a new connection, and gives what lets the request arrive on the old one.
-	holdUp := func(x *transactor, req kmsg.Request) (arrive func()) {
+	// delay moves the producer to a new connection. It returns a function that delivers req on the old connection.
+	delay := func(x *transactor, req kmsg.Request) (deliver func()) {
 		old := *c
 		c.conn = nil
 		return func() {
@@ -323,11 +323,11 @@ func tornTransactions(c *client) {
 	x := c.transactor("late-commit")
 	x.do("add", x.add(3, 0))
 	x.do("write", x.write(9, 0, "first"))
-	arrive := holdUp(x, x.commit(3))
+	deliver := delay(x, x.commit(3))
 	x.do("commit", x.commit(3))
 	x.do("add", x.add(3, 0))
 	x.do("write", x.write(9, 0, "debit"))
-	arrive()
+	deliver()
 	x.do("add", x.add(3, 1))
 	x.do("write", x.write(9, 1, "credit"))
 	x.do("abort", x.abort(3))
@@ -335,27 +335,27 @@ func tornTransactions(c *client) {
 
 	x = c.transactor("late-write")
 	x.do("add", x.add(3, 0))
-	arrive = holdUp(x, x.write(9, 0, "aborted"))
+	deliver = delay(x, x.write(9, 0, "aborted"))
 	x.do("abort", x.abort(3))
 	x.do("add", x.add(3, 0, 1))
-	arrive()
+	deliver()
 	x.do("write", x.write(9, 1, "committed"))
 	x.do("commit", x.commit(3))
 	x.noteCommitted()
 
 	x = c.transactor("late-offset")
 	x.do("add", x.addOffsets(3))
-	arrive = holdUp(x, x.offset(3, 1))
+	deliver = delay(x, x.offset(3, 1))
 	x.do("offset", x.offset(3, 1))
 	x.do("commit", x.commit(3))
 	x.do("add", x.addOffsets(3))
 	x.do("offset", x.offset(3, 2))
-	arrive()
+	deliver()
 	x.do("commit", x.commit(3))
 	c.script.note(x.name, c.quiet(x.stableOffset()).(*kmsg.OffsetFetchResponse).Topics[0].Partitions[0].Offset)
 }
 
-// noteCommitted adds a step with the values that are followed by a commit marker.
+// noteCommitted adds a step with the values of all records that precede a commit marker.
 func (x *transactor) noteCommitted() {
 	var committed []string
 	resp := x.quiet(x.read()).(*kmsg.FetchResponse)
@@ -405,10 +405,10 @@ func transactionUpgrade(c *client) {
 	x.do("init", x.init(5))
 	x.do("write", x.write(13, 0, "after"))
 	x.do("commit", x.commit(5))
-	x.look("afterwards")
+	x.inspect("afterwards")
 }
 
-// normalizeTransactions is normalize for the answers about transactions.
+// normalizeTransactions sorts the topics, partitions and transactions in the responses of the transaction APIs.
 func normalizeTransactions(resp kmsg.Response) {
 	switch r := resp.(type) {
 	case *kmsg.AddPartitionsToTxnResponse:

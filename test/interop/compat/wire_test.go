@@ -19,61 +19,61 @@ import (
 	"moldau.dev/moldau/internal/security/sasl"
 )
 
-// answerTimeout bounds the wait for one answer.
-const answerTimeout = 15 * time.Second
+// responseTimeout is the default time to wait for one response.
+const responseTimeout = 15 * time.Second
 
-// node is one of the two brokers.
+// node is one listener of Apache Kafka or Moldau.
 type node struct {
 	name      string
 	addr      string
 	port      int32
 	clusterID string
-	// versions are what the node advertises.
+	// versions holds the API versions that the listener advertises.
 	versions map[int16]kmsg.ApiVersionsResponseApiKey
-	// dir is the data directory, which may be read after stop.
+	// dir is the data directory. It may only be read after stop has been called.
 	dir  string
 	stop func()
-	// controller tells that this is the controller's listener of a node, and
-	// atController is that of this one.
+	// controller is true if this is a controller listener. For a broker listener, atController is the controller
+	// listener of the same process.
 	controller   bool
 	atController *node
 }
 
-// client is a scenario's connection to one of the brokers; it connects itself
-// again when the broker has closed it. A second one is made by other.
+// client is a scenario's connection to one broker. It reconnects if the broker has closed the connection. The method
+// other creates additional connections.
 type client struct {
 	ctx      context.Context
 	node     *node
 	clientID string
 	conn     net.Conn
-	last     int32 // The last correlation id.
-	// patience bounds the wait for an answer, if it is not 0.
-	patience time.Duration
-	script   *script
+	last     int32 // The correlation ID of the last request.
+	// timeout overrides responseTimeout if it is not 0.
+	timeout time.Duration
+	script  *script
 }
 
-// script is one run of a scenario on one of the brokers.
+// script holds the recorded steps of one scenario run on one broker.
 type script struct {
 	steps []step
 	names *names
 }
 
-// step is one request and what came of it: the fields of the answer, flat.
+// step is the result of one request, as a flat map of response fields.
 type step struct {
 	name   string
 	fields map[string]string
-	// asked is what the request asks, if it is a whole request of an API.
-	asked *apiVersion
+	// api is the request's API and version. It is nil if the step is not a request of a known API.
+	api *apiVersion
 }
 
-// failure ends a script that cannot go on.
+// failure is the panic value that aborts a scenario.
 type failure struct{ error }
 
 func (c *client) fail(format string, args ...any) {
 	panic(failure{fmt.Errorf(format, args...)})
 }
 
-// other is a further connection of the same script.
+// other returns a client with its own connection that records into the same script.
 func (c *client) other(clientID string) *client {
 	return &client{ctx: c.ctx, node: c.node, clientID: clientID, script: c.script}
 }
@@ -85,18 +85,18 @@ func (c *client) close() {
 	}
 }
 
-// ask sends a request and records the answer as a step. It returns the answer,
-// or nil if the broker closed the connection instead.
+// ask sends a request and records the response as a step. It returns the response, or nil if there is no valid
+// response.
 func (c *client) ask(name string, req kmsg.Request) kmsg.Response {
 	resp, err := c.send(req)
-	c.script.recordAnswer(name, c.node, req, resp, err)
+	c.script.recordResponse(name, c.node, req, resp, err)
 	if err != nil {
 		return nil
 	}
 	return resp
 }
 
-// each asks in every version from first to last.
+// each sends a request in every version from first to last and records the responses.
 func (c *client) each(name string, first, last int16, request func(version int16) kmsg.Request) {
 	for v := first; v <= last; v++ {
 		req := request(v)
@@ -105,7 +105,8 @@ func (c *client) each(name string, first, last int16, request func(version int16
 	}
 }
 
-// quiet sends a request without recording it: the script needs the answer.
+// quiet sends a setup request and returns the response without recording it. It aborts the scenario if there is no
+// response.
 func (c *client) quiet(req kmsg.Request) kmsg.Response {
 	resp, err := c.send(req)
 	if err != nil {
@@ -114,14 +115,14 @@ func (c *client) quiet(req kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// until repeats a request without recording it until the answer is as it should be.
+// until repeats a request, without recording it, until done accepts the response.
 func (c *client) until(what string, req kmsg.Request, done func(kmsg.Response) bool) {
-	for deadline := time.Now().Add(answerTimeout); ; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(responseTimeout); ; time.Sleep(10 * time.Millisecond) {
 		if done(c.quiet(req)) {
 			return
 		}
 		if time.Now().After(deadline) {
-			c.fail("waited too long until %s", what)
+			c.fail("timed out waiting until %s", what)
 		}
 	}
 }
@@ -131,7 +132,7 @@ func (c *client) send(req kmsg.Request) (kmsg.Response, error) {
 	return c.sendFrame(formatter.AppendRequest(nil, req, c.last+1), req)
 }
 
-// sendFrame sends a whole request and decodes the answer as one to req.
+// sendFrame sends an encoded request and decodes the response as the response type of req.
 func (c *client) sendFrame(frame []byte, req kmsg.Request) (kmsg.Response, error) {
 	if err := c.write(frame); err != nil {
 		return nil, err
@@ -141,14 +142,14 @@ func (c *client) sendFrame(frame []byte, req kmsg.Request) (kmsg.Response, error
 
 func (c *client) write(frame []byte) error {
 	if c.conn == nil {
-		conn, err := (&net.Dialer{Timeout: answerTimeout}).DialContext(c.ctx, "tcp", c.node.addr)
+		conn, err := (&net.Dialer{Timeout: responseTimeout}).DialContext(c.ctx, "tcp", c.node.addr)
 		if err != nil {
 			c.fail("connect to %s: %v", c.node.name, err)
 		}
 		c.conn = conn
 	}
 	c.last++
-	_ = c.conn.SetDeadline(time.Now().Add(cmp.Or(c.patience, answerTimeout)))
+	_ = c.conn.SetDeadline(time.Now().Add(cmp.Or(c.timeout, responseTimeout)))
 	_, err := c.conn.Write(frame)
 	if err != nil {
 		c.close()
@@ -156,8 +157,8 @@ func (c *client) write(frame []byte) error {
 	return err
 }
 
-// errSurplus means that an answer is not what its version's schema says.
-var errSurplus = errors.New("the answer is not encoded as its version says")
+// errEncoding indicates that a response does not match the schema of its version.
+var errEncoding = errors.New("the response does not match the schema of its version")
 
 func (c *client) read(req kmsg.Request) (kmsg.Response, error) {
 	frame, err := readFrame(c.conn)
@@ -166,22 +167,22 @@ func (c *client) read(req kmsg.Request) (kmsg.Response, error) {
 		return nil, err
 	}
 	if got := int32(binary.BigEndian.Uint32(frame)); got != c.last {
-		c.fail("answer to request %d where one to %d is due", got, c.last)
+		c.fail("got a response with correlation ID %d, want %d", got, c.last)
 	}
 	body := frame[4:]
 	if req.IsFlexible() && req.Key() != int16(kmsg.ApiVersions) {
-		body = body[1:] // No tagged fields in the header are known.
+		body = body[1:] // Skip the header's tagged field count. No tagged response header fields are defined.
 	}
 	resp := req.ResponseKind()
-	// A version that is not known is answered in version 0.
+	// A broker responds to an unsupported ApiVersions version with a v0 response.
 	if v := c.node.versions[req.Key()]; req.Key() == int16(kmsg.ApiVersions) && req.GetVersion() > v.MaxVersion && c.node.versions != nil {
 		resp.SetVersion(0)
 	}
 	if err := resp.ReadFrom(body); err != nil {
-		return nil, fmt.Errorf("%w: %w", errSurplus, err)
+		return nil, fmt.Errorf("%w: %w", errEncoding, err)
 	}
 	if again := resp.AppendTo(nil); !bytes.Equal(again, body) {
-		return resp, fmt.Errorf("%w: % x, should be % x", errSurplus, body, again)
+		return resp, fmt.Errorf("%w: got % x, want % x", errEncoding, body, again)
 	}
 	return resp, nil
 }
@@ -196,14 +197,14 @@ func readFrame(r io.Reader) ([]byte, error) {
 	return frame, err
 }
 
-// The kinds of endpoints that DescribeCluster tells of; a listener knows its own.
+// These are the endpoint types of DescribeCluster. A listener only describes its own type.
 const (
 	endpointBrokers     = 1
 	endpointControllers = 2
 )
 
-// meet connects to a listener for the first time: it learns its versions and ids.
-func meet(ctx context.Context, name, addr string, controller bool, login sasl.Client) (n *node, err error) {
+// probe connects to a listener and returns a node with the listener's API versions and cluster ID.
+func probe(ctx context.Context, name, addr string, controller bool, login sasl.Client) (n *node, err error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return nil, err
@@ -221,13 +222,13 @@ func meet(ctx context.Context, name, addr string, controller bool, login sasl.Cl
 		}
 	}()
 	if login != nil {
-		c.become(login)
+		c.awaitLogin(login)
 	}
 	versions := kmsg.NewPtrApiVersionsRequest()
 	versions.SetVersion(0)
 	n.versions = map[int16]kmsg.ApiVersionsResponseApiKey{}
 	for _, key := range c.quiet(versions).(*kmsg.ApiVersionsResponse).ApiKeys {
-		if kmsg.RequestForKey(key.ApiKey) != nil { // Else it is Moldau's own; see masks.
+		if kmsg.RequestForKey(key.ApiKey) != nil { // Skip the APIs that only Moldau has, as documented in masks.
 			n.versions[key.ApiKey] = key
 		}
 	}

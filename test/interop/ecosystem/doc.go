@@ -1,10 +1,13 @@
-// Package ecosystem runs what is built on transactions and compaction, with the same script on
-// Apache Kafka and on Moldau: Kafka Streams with exactly_once_v2 and either group protocol, Kafka Connect with an
-// exactly-once source, and a foreign schema registry. Each is killed, and so is the broker, and must
-// find its state again in topics that the cleaner has been through. Kafka Streams also runs on three nodes of
-// Moldau, of which its coordinator is killed.
+// Package ecosystem tests applications that depend on transactions and log compaction. It runs the same tests against
+// Apache Kafka and Moldau, with these applications:
+//   - Kafka Streams with exactly_once_v2, with the classic and the streams group protocol
+//   - Kafka Connect with an exactly-once source connector
+//   - a third-party schema registry
 //
-// `make ecosystem` runs it; it needs Java 17 and Maven. REGISTRY is a program that starts a
-// registry with Confluent's API, such as Karapace, given the broker's address and an HTTP port;
-// without one that part is skipped.
+// Each test kills the application and the broker. The application must then restore its state from compacted topics.
+// Kafka Streams also runs on a three-node Moldau cluster whose group coordinator is killed.
+//
+// `make ecosystem` runs the tests, which need Java 17 and Maven. The make variable REGISTRY names a program that takes
+// a broker address and an HTTP port and starts a Confluent-compatible registry, such as Karapace. Without it, the
+// registry test is skipped.
 package ecosystem

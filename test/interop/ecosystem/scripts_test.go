@@ -15,16 +15,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// streams counts words while they come. Each instance begins without local state.
-func streams(s stage, protocol string) {
+// streams runs a Kafka Streams word count through a crash while input keeps arriving. Each instance starts without
+// local state.
+func streams(s fixture, protocol string) {
 	countWords(s, protocol, func(counts *counter) {
-		survive(counts, protocol+"-store-changelog", func() func() { return s.java("Count", s.Addr(), s.TempDir(), protocol, protocol) })
+		crashAndRecover(counts, protocol+"-store-changelog", func() func() { return s.java("Count", s.Addr(), s.TempDir(), protocol, protocol) })
 	})
 }
 
-// handover has a second instance join a streams group with standbys and warm-ups. Then the coordinator
-// is killed under both, and then the first instance.
-func handover(s stage) {
+// handover adds a second instance to a streams group with standby and warm-up replicas. It then kills the group
+// coordinator, and finally the first instance.
+func handover(s fixture) {
 	const name = "handover"
 	cl := s.client()
 	resp, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
@@ -35,7 +36,7 @@ func handover(s stage) {
 	s.must(err)
 	s.must(kerr.ErrorForCode(resp.Resources[0].ErrorCode))
 	warmedUp := false
-	// await takes, for each member, how many active, standby and warm-up tasks it has.
+	// await waits until the group is stable and each member has the given numbers of active, standby and warm-up tasks.
 	await := func(want ...[3]int) {
 		s.eventually(func(ctx context.Context) error {
 			coordinator := kadm.NewClient(cl).FindGroupCoordinators(ctx, name)[name].NodeID
@@ -53,7 +54,7 @@ func handover(s stage) {
 				warmedUp = warmedUp || len(m.Assignment.WarmupTasks) > 0
 			}
 			if resp.Groups[0].State != "Stable" || !slices.Equal(got, want) {
-				return fmt.Errorf("tasks are %v, not %v: %+v", got, want, resp.Groups[0])
+				return fmt.Errorf("got task counts %v, want %v: %+v", got, want, resp.Groups[0])
 			}
 			s.Logf("tasks in epoch %d: %v", resp.Groups[0].Epoch, got)
 			return nil
@@ -65,8 +66,8 @@ func handover(s stage) {
 		await([3]int{4})
 		s.java("Count", s.Addr(), s.TempDir(), name, "streams")
 		await([3]int{2, 1}, [3]int{2, 1})
-		if warmedUp != (s.kind == "moldau") { // Apache Kafka has only the setting.
-			s.Errorf("a warm-up task was seen: %v", warmedUp)
+		if warmedUp != (s.kind == "moldau") { // Apache Kafka accepts the setting but does not assign warm-up tasks.
+			s.Errorf("warm-up task observed = %v, want true on Moldau only", warmedUp)
 		}
 		s.restartBroker()
 		counts.await(counts.awaitOpen() + 200)
@@ -76,8 +77,8 @@ func handover(s stage) {
 	})
 }
 
-// joins has the broker work out the internal topics of an application that needs all kinds of them.
-func joins(s stage) {
+// joins runs a topology with every kind of internal topic and checks the partition counts that the broker computes.
+func joins(s fixture) {
 	s.createTopics("joins-left", "joins-global", "joins-out")
 	cl := s.client()
 	admin := kadm.NewClient(cl)
@@ -95,13 +96,14 @@ func joins(s stage) {
 		"foreign-subscription-registration-topic": 3, "foreign-subscription-store-changelog": 3, "foreign-subscription-response-topic": 2,
 	} {
 		if got := len(topics["joins-"+name].Partitions); got != want {
-			s.Errorf("%s has %d partitions, want %d; there are %v", name, got, want, topics.Names())
+			s.Errorf("%s has %d partitions, want %d; all topics: %v", name, got, want, topics.Names())
 		}
 	}
 }
 
-// countWords sends words to the application of that name while something happens to it, and sees each counted once.
-func countWords(s stage, name string, meanwhile func(counts *counter)) {
+// countWords produces words for the named application while meanwhile runs, and then checks that each word was counted
+// exactly once.
+func countWords(s fixture, name string, meanwhile func(counts *counter)) {
 	s.createTopics(name+"-words", name+"-counts")
 	producer, counts := s.client(kgo.DefaultProduceTopic(name+"-words")), s.counter(name+"-counts")
 	sending, stop := context.WithCancel(s.Context())
@@ -126,9 +128,9 @@ func countWords(s stage, name string, meanwhile func(counts *counter)) {
 	s.Logf("%d words were counted once each", total)
 }
 
-// survive kills an application within a transaction, once the topic of its state is compacted, and
-// the broker with it. Its successor has to go on where the last commit was.
-func survive(output *counter, state string, start func() (kill func())) {
+// crashAndRecover waits until the application's state topic has been compacted, and then kills the application and the
+// broker during an open transaction. The restarted application must resume from the last commit.
+func crashAndRecover(output *counter, state string, start func() (kill func())) {
 	kill := start()
 	output.await(200)
 	output.eventually(func(ctx context.Context) error { return output.cleaned(ctx, state) })
@@ -139,8 +141,8 @@ func survive(output *counter, state string, start func() (kill func())) {
 	output.await(written + 200)
 }
 
-// connect has a worker in distributed mode run a source.
-func connect(s stage) {
+// connect runs an exactly-once source connector on a distributed-mode Kafka Connect worker through a crash.
+func connect(s fixture) {
 	s.createTopics("numbers")
 	const converter = "org.apache.kafka.connect.storage.StringConverter"
 	address, numbers, created := s.freeAddress(), s.counter("numbers"), false
@@ -149,7 +151,7 @@ func connect(s stage) {
 		"config.storage.topic=connect-configs", "config.storage.replication.factor=1",
 		"offset.storage.topic=connect-offsets", "offset.storage.replication.factor=1", "offset.storage.partitions=2",
 		"status.storage.topic=connect-status", "status.storage.replication.factor=1", "status.storage.partitions=2")
-	survive(numbers, "connect-offsets", func() func() {
+	crashAndRecover(numbers, "connect-offsets", func() func() {
 		kill := s.java("org.apache.kafka.connect.cli.ConnectDistributed", properties)
 		if !created {
 			s.call("PUT", address+"/connectors/numbers/config",
@@ -158,13 +160,13 @@ func connect(s stage) {
 		created = true
 		return kill
 	})
-	s.Logf("%d numbers came once each", numbers.total)
+	s.Logf("%d numbers were delivered exactly once", numbers.total)
 }
 
-// schemaRegistry must know the same from its compacted topic as from all that it wrote.
-func schemaRegistry(s stage) {
+// schemaRegistry checks that a restarted registry restores the same state from its compacted topic.
+func schemaRegistry(s fixture) {
 	if *registry == "" {
-		s.Skip("no -registry is given")
+		s.Skip("the -registry flag is not set")
 	}
 	address := s.freeAddress()
 	_, port, _ := net.SplitHostPort(address)
@@ -179,7 +181,7 @@ func schemaRegistry(s stage) {
 		s.call("DELETE", address+"/subjects/"+path, "")
 	}
 	s.eventually(func(ctx context.Context) error {
-		s.call("PUT", address+"/config/kept", `{"compatibility": "FULL"}`) // It rolls the segment, too.
+		s.call("PUT", address+"/config/kept", `{"compatibility": "FULL"}`) // The repeated write also rolls the active segment, so that it can be compacted.
 		return s.cleaned(ctx, "_schemas")
 	})
 	state := func() (all string) {
@@ -192,10 +194,10 @@ func schemaRegistry(s stage) {
 	kill()
 	s.restartBroker()
 	s.launch(*registry, s.Addr(), port)
-	id := s.call("POST", address+"/subjects/new/versions", `{"schema": "\"int\""}`) // To write it must have read all.
+	id := s.call("POST", address+"/subjects/new/versions", `{"schema": "\"int\""}`) // The registry only accepts a write after it has read the whole topic.
 	s.call("DELETE", address+"/subjects/new", "")
 	if after := state(); after != before {
-		s.Errorf("the registry knew\n%sand knows\n%s", before, after)
+		s.Errorf("registry state before the restart:\n%safter the restart:\n%s", before, after)
 	}
-	s.Logf("the next schema got %s, and it knows\n%s", id, before)
+	s.Logf("the next schema got %s; registry state:\n%s", id, before)
 }

@@ -19,8 +19,8 @@ import (
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
 
-// An Apache Kafka broker joins a controller of Moldau's: it is let in, hosts a topic, replicates it
-// to the Moldau broker and from there, and leaves in order.
+// An Apache Kafka broker registers with a Moldau controller, replicates partitions to and from the Moldau broker, and
+// shuts down cleanly.
 func TestApacheKafkaBrokerUnderAMoldauController(t *testing.T) {
 	if kafkaError != nil {
 		t.Skip(kafkaError)
@@ -54,7 +54,7 @@ func TestApacheKafkaBrokerUnderAMoldauController(t *testing.T) {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(guest.Addr(), controller.Addr()), kgo.ConsumeTopics("there"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	check(t, err, "client")
 	defer cl.Close()
-	create := kmsg.NewPtrCreateTopicsRequest() // The broker puts it into an Envelope.
+	create := kmsg.NewPtrCreateTopicsRequest() // The Kafka broker forwards this request to the controller in an Envelope.
 	topic := kmsg.NewCreateTopicsRequestTopic()
 	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = "there", -1, -1
 	for p := range int32(2) {
@@ -95,12 +95,12 @@ func TestApacheKafkaBrokerUnderAMoldauController(t *testing.T) {
 	}
 	await(ctx, t, "both replicas in sync", inSync(2))
 	check(t, k.Stop(ctx), "stop Apache Kafka")
-	await(ctx, t, "Moldau alone in sync", inSync(1))
+	await(ctx, t, "only Moldau in the ISR", inSync(1))
 	check(t, m.Stop(ctx), "stop moldau")
 }
 
-// Apache Kafka's tool makes a controller a voter, tells of it, and takes it out again.
-func TestApacheKafkasToolChangesTheVoters(t *testing.T) {
+// kafka-metadata-quorum adds a Moldau controller as a voter, describes the quorum, and removes the voter again.
+func TestApacheKafkaQuorumToolAddsAndRemovesVoter(t *testing.T) {
 	if kafkaError != nil {
 		t.Skip(kafkaError)
 	}
@@ -122,7 +122,7 @@ func TestApacheKafkasToolChangesTheVoters(t *testing.T) {
 	check(t, err, string(out))
 	started := make(chan error, 1)
 	var two *moldau
-	go func() { // It is not ready before it is a voter.
+	go func() { // Start node 2 in the background, because it only becomes ready after it has been added as a voter.
 		var err error
 		two, err = startMoldau(ctx, second.PropertiesFile())
 		started <- err
@@ -138,7 +138,7 @@ func TestApacheKafkasToolChangesTheVoters(t *testing.T) {
 	defer func() { _ = two.Kill() }()
 	status := tool("describe", "--status")
 	if voters := regexp.MustCompile(`CurrentVoters:.*"id": 1.*"id": 2`); !voters.MatchString(status) {
-		t.Errorf("the voters are not told:\n%s", status)
+		t.Errorf("the status does not list voters 1 and 2:\n%s", status)
 	}
 	directory := regexp.MustCompile(`"id": 2, "directoryId": "([^"]+)"`).FindStringSubmatch(status)
 	if directory == nil {
@@ -150,13 +150,13 @@ func TestApacheKafkasToolChangesTheVoters(t *testing.T) {
 	}
 }
 
-// await polls until ok.
+// await polls until ok returns true, and fails the test if ctx ends first.
 func await(ctx context.Context, t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for !ok() {
 		select {
 		case <-ctx.Done():
-			t.Fatalf("never: %s", what)
+			t.Fatalf("timed out waiting for: %s", what)
 		case <-time.After(50 * time.Millisecond):
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Each broker finds segments that the other has cleaned, and a transaction that is open there. It
-// lets the producer end that, cleans again, and leaves the same behind.
+// Each broker starts with segments that the other broker has compacted and with an open transaction. It must let the
+// producer commit that transaction, compact the log again, and keep the latest committed value of each key.
 func TestCleanedSegmentsAndOpenTransactions(t *testing.T) {
 	if kafkaError != nil {
 		t.Skip(kafkaError)
@@ -23,12 +23,12 @@ func TestCleanedSegmentsAndOpenTransactions(t *testing.T) {
 	a := &accounts{t: t, latest: map[string]string{}}
 	for i, kind := range []string{"moldau", "kafka", "moldau"} {
 		ch.kill = i == 0
-		ch.visit(kind, func(ctx context.Context, w *writer) {
+		ch.runBroker(kind, func(ctx context.Context, w *writer) {
 			if i == 0 {
 				w.createTopic(ctx, compactedTopic, 1, map[string]*string{
 					"cleanup.policy": new("compact"), "segment.ms": new("1"), "min.cleanable.dirty.ratio": new("0"), "delete.retention.ms": new("0"),
 				})
-				captureOffsets(ctx, t, w.adm, &world{}) // To ask creates their topic.
+				captureOffsets(ctx, t, w.adm, &brokerState{}) // Fetching offsets creates __consumer_offsets.
 				a.cl = dial(t, ch.node.Addr(), kgo.TransactionalID("accounts"), kgo.TransactionTimeout(10*time.Minute), kgo.DefaultProduceTopic(compactedTopic))
 			} else {
 				a.check(w.partition(ctx, compactedTopic))
@@ -46,7 +46,7 @@ func TestCleanedSegmentsAndOpenTransactions(t *testing.T) {
 	ch.verify()
 }
 
-// accounts is a transactional producer that outlives the brokers, and what it has committed.
+// accounts is a transactional producer that outlives the brokers. It tracks the latest committed value of each key.
 type accounts struct {
 	t            *testing.T
 	cl           *kgo.Client
@@ -54,8 +54,9 @@ type accounts struct {
 	latest, open map[string]string
 }
 
-// begin writes some keys of the last transactions and a new one, and deletes one. Its timestamps
-// begin a segment, whenever the marker before is written.
+// begin starts a transaction that writes three recently used keys and a new key. One of the four records is a
+// tombstone. The timestamps are in the future, so that the records roll a new segment no matter when the previous
+// marker was written.
 func (a *accounts) begin(ctx context.Context) {
 	check(a.t, a.cl.BeginTransaction(), "begin")
 	a.begun, a.open = a.begun+1, map[string]string{}
@@ -86,11 +87,11 @@ func (a *accounts) check(p *partitionState) {
 		maps.DeleteFunc(values, func(_, value string) bool { return value == shorten(nil) })
 	}
 	if !maps.Equal(got, a.latest) || p.Start != 0 || p.End-p.Stable != int64(len(a.open)) {
-		a.t.Errorf("offsets %d, %d and %d, and the values\n%v, want\n%v", p.Start, p.Stable, p.End, got, a.latest)
+		a.t.Errorf("start offset %d, last stable offset %d, end offset %d, got values\n%v, want\n%v", p.Start, p.Stable, p.End, got, a.latest)
 	}
 }
 
-// isClean reports whether no key is there twice below the last stable offset.
+// isClean reports whether each key occurs at most once below the last stable offset.
 func isClean(p *partitionState) bool {
 	seen := map[string]bool{}
 	for _, r := range withoutMarkers(p.Records) {
@@ -103,6 +104,6 @@ func isClean(p *partitionState) bool {
 }
 
 func withoutMarkers(records []recordState) []recordState {
-	const control = 2 // The place of the bit in Attributes.
+	const control = 2 // The index of the control bit in the binary string Attributes.
 	return slices.DeleteFunc(slices.Clone(records), func(r recordState) bool { return r.Attributes[control] == '1' })
 }

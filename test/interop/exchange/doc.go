@@ -1,9 +1,8 @@
-// Package exchange proves that a data directory goes from Apache Kafka to Moldau and
-// back: both are started in turn on one directory with one server.properties, each
-// writes to it, is stopped or killed, and the other must find everything as it
-// was (records, configs, ids, committed offsets, epochs, groups with their members). Apache Kafka's own
-// dump-log tool reads every file that Moldau leaves and must not complain.
+// Package exchange tests that Apache Kafka and Moldau can use each other's data directories. The two brokers run in
+// turn on the same directory with the same server.properties. Each broker writes data and is then stopped or killed.
+// The next broker must serve the same records, configurations, IDs, committed offsets, epochs and group members. Apache
+// Kafka's dump-log tool must also read every file that Moldau leaves without reporting a problem.
 //
-// The tests need Java and Apache Kafka's jars, see package apachekafka, and skip
-// themselves without them; `make exchange` fetches the jars and runs them.
+// The tests need Java and Apache Kafka's jars (see package apachekafka) and skip themselves without them. `make
+// exchange` downloads the jars and runs the tests.
 package exchange

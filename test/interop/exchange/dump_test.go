@@ -8,18 +8,18 @@ import (
 	"testing"
 )
 
-// dumpAll lets Apache Kafka's dump-log read every file of a data directory in every way
-// that applies to it. The node must be stopped.
+// dumpAll runs Apache Kafka's dump-log tool on every file of a data directory and reports its problems as test errors.
+// The node must be stopped.
 func dumpAll(ctx context.Context, t *testing.T, dir string) {
 	t.Helper()
-	_, complaints, err := kafka.Dump(ctx, dir, compactedTopic)
+	_, problems, err := kafka.Dump(ctx, dir, compactedTopic)
 	check(t, err, "dump")
-	for _, c := range complaints {
+	for _, c := range problems {
 		t.Error(c)
 	}
 }
 
-// count returns the number of files that match.
+// count returns the number of files that match the glob pattern formed by joining the arguments.
 func count(t *testing.T, pattern ...string) int {
 	t.Helper()
 	found, err := filepath.Glob(filepath.Join(pattern...))

@@ -20,20 +20,21 @@ import (
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
 
-// segment is more than one segment of the topics with small ones.
-const segment = 2_300_000
+// multiSegmentBytes is an amount of data that fills several segments of a topic with the smallSegments configuration.
+const multiSegmentBytes = 2_300_000
 
-// chain is one data directory on its way between the brokers.
+// chain passes one data directory back and forth between Apache Kafka and Moldau.
 type chain struct {
 	t *testing.T
 	scenario
 	root string
-	dirs []string // Within root.
+	dirs []string // The log directories, all inside root.
 	node *apachekafka.Node
 
-	// last is what clients saw when the last broker was ended; nil at first.
-	last *world
-	// producerIDs are all that brokers have given out.
+	// last is the state that clients saw just before the previous broker stopped. It is nil before the first broker has
+	// run.
+	last *brokerState
+	// producerIDs holds all producer IDs that the brokers have allocated.
 	producerIDs map[int64]bool
 	pinned      pinnedProducer
 	round       int
@@ -52,7 +53,7 @@ func TestExchange(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			ch := newChain(t, c)
 			if c.byMoldau {
-				ch.visit("moldau", func(ctx context.Context, w *writer) {
+				ch.runBroker("moldau", func(ctx context.Context, w *writer) {
 					ch.begin(ctx, w)
 					ch.onlyInMoldau(ctx, w)
 				})
@@ -61,50 +62,50 @@ func TestExchange(t *testing.T) {
 				defer cancel()
 				id := mkafka.NewUUID().String()
 				check(t, ch.node.Format(ctx, id, c.release), "format")
-				ch.visit("kafka", func(ctx context.Context, w *writer) {
+				ch.runBroker("kafka", func(ctx context.Context, w *writer) {
 					ch.begin(ctx, w)
 					ch.onlyInKafka(ctx, w)
 				})
-				ch.visit("moldau", func(ctx context.Context, w *writer) {
-					ch.goOn(ctx, w)
+				ch.runBroker("moldau", func(ctx context.Context, w *writer) {
+					ch.writeMore(ctx, w)
 					ch.onlyInMoldau(ctx, w)
-					if ch.kill { // The group changes its protocol, and back with Apache Kafka.
+					if ch.kill { // Convert the group to the classic protocol. Apache Kafka converts it back in the next round.
 						w.consume(ctx, consumerGroup, "codec-zstd")
 					} else {
 						w.consume(ctx, consumerGroup, "codec-zstd", kgo.ServerSideBalancer(), kgo.Balancers(kgo.RangeBalancer()))
 					}
 				})
 				if ch.last.ClusterID != id {
-					t.Errorf("cluster id %s, formatted with %s", ch.last.ClusterID, id)
+					t.Errorf("got cluster ID %s, want %s", ch.last.ClusterID, id)
 				}
 			}
 			ch.dump()
-			ch.visit("kafka", func(ctx context.Context, w *writer) {
-				ch.goOn(ctx, w)
+			ch.runBroker("kafka", func(ctx context.Context, w *writer) {
+				ch.writeMore(ctx, w)
 				ch.onlyInKafka(ctx, w)
 			})
-			ch.visit("moldau", ch.goOn)
+			ch.runBroker("moldau", ch.writeMore)
 			ch.dump()
 		})
 	}
 }
 
-// scenario is one way of a data directory.
+// scenario configures one test of a data directory.
 type scenario struct {
 	name string
-	// byMoldau says who formats the directory and writes first.
+	// byMoldau makes Moldau, rather than Apache Kafka, format the directory and write first.
 	byMoldau bool
-	// static names the quorum by controller.quorum.voters.
+	// static selects a static quorum (controller.quorum.voters).
 	static bool
-	// kill ends both brokers with kill -9.
+	// kill stops both brokers with SIGKILL instead of a clean shutdown.
 	kill bool
-	// snapshots makes either broker write snapshots of the metadata all the time.
+	// snapshots makes both brokers write metadata snapshots frequently.
 	snapshots bool
-	// dirs is the number of log directories; 0 is one.
+	// dirs is the number of log directories. The zero value means 1.
 	dirs int
-	// release is the release of Apache Kafka whose features the directory has.
+	// release is the Apache Kafka release whose feature levels the directory is formatted with.
 	release string
-	// properties are further settings of both brokers.
+	// properties holds additional settings for both brokers.
 	properties map[string]string
 }
 
@@ -118,7 +119,8 @@ func newChain(t *testing.T, c scenario) *chain {
 	}
 	properties := map[string]string{
 		"log.cleaner.backoff.ms": "200", "log.initial.task.delay.ms": "200",
-		// Apache Kafka lets a broker that was killed come back when its session is over.
+		// Apache Kafka only lets a killed broker register again after its session has expired, so keep the session
+		// short.
 		"broker.heartbeat.interval.ms": "500", "broker.session.timeout.ms": "3000",
 	}
 	maps.Copy(properties, c.properties)
@@ -131,14 +133,14 @@ func newChain(t *testing.T, c scenario) *chain {
 	return ch
 }
 
-// visit starts a broker on the directory, checks that everything is as the last one
-// left it, lets work write, and ends the broker.
-func (ch *chain) visit(kind string, work func(ctx context.Context, w *writer)) {
+// runBroker starts a broker on the directory, checks that it serves the state that the previous broker left, calls
+// work, and stops the broker.
+func (ch *chain) runBroker(kind string, work func(ctx context.Context, w *writer)) {
 	ch.t.Helper()
 	began := time.Now()
 	ch.round++
 	b := ch.start(kind)
-	defer func() { _ = b.Kill() }() // If the test fails half-way.
+	defer func() { _ = b.Kill() }() // Kill the broker if the test fails before the regular stop.
 	defer func() {
 		if ch.t.Failed() {
 			ch.t.Logf("%s logged:\n%s", kind, excerpt(b.Output()))
@@ -157,9 +159,9 @@ func (ch *chain) visit(kind string, work func(ctx context.Context, w *writer)) {
 	w.cl.Close()
 	ch.end(b)
 	ch.checkLog(kind, b.Output())
-	ch.t.Logf("round %s: %.1f s until it was compared, %.1f s in all", w.round, started.Seconds(), time.Since(began).Seconds())
+	ch.t.Logf("round %s: %.1f s for startup and comparison, %.1f s in total", w.round, started.Seconds(), time.Since(began).Seconds())
 	if ch.t.Failed() {
-		ch.t.FailNow() // What follows would only repeat it.
+		ch.t.FailNow() // Later rounds would only report the same failure again.
 	}
 }
 
@@ -189,15 +191,15 @@ func (ch *chain) end(b broker) {
 	check(ch.t, b.Stop(ctx), "stop")
 	for _, dir := range ch.dirs {
 		if count(ch.t, dir, ".kafka_cleanshutdown") == 0 {
-			ch.t.Errorf("no marker of a clean shutdown in %s", dir)
+			ch.t.Errorf("%s has no clean-shutdown marker", dir)
 		}
 	}
 }
 
-func (ch *chain) compareWithLast(now *world) {
+func (ch *chain) compareWithLast(now *brokerState) {
 	ch.t.Helper()
 	if ch.kill {
-		forgetDeletion(ch.last, now)
+		reapplyDeletion(ch.last, now)
 	}
 	if ch.last.Topics[compactedTopic] != nil {
 		compareCompacted(ch.t, ch.last, now)
@@ -205,23 +207,23 @@ func (ch *chain) compareWithLast(now *world) {
 	compare(ch.t, ch.last, now, func(topic string) bool { return strings.HasPrefix(topic, "__") || topic == openTxnTopic })
 }
 
-// troubles are lines that a broker which likes its directory does not log. Of Apache
-// Kafka those of the classes count that read the directory: others warn of all sorts
-// of things while it starts.
-var troubles = regexp.MustCompile(`(?m)^FATAL .*$|^(WARN|ERROR) \S+ (Log|UnifiedLog|LocalLog|ProducerStateManager|KafkaMetadataLog|KafkaRaft|Recording|Snapshot|` +
+// logProblems matches log lines that indicate a problem with the data directory. For Apache Kafka it only matches the
+// classes that read the directory, because other classes log unrelated warnings during startup.
+var logProblems = regexp.MustCompile(`(?m)^FATAL .*$|^(WARN|ERROR) \S+ (Log|UnifiedLog|LocalLog|ProducerStateManager|KafkaMetadataLog|KafkaRaft|Recording|Snapshot|` +
 	`Metadata|CoordinatorRuntime|GroupMetadata|OffsetMetadata|ShareCoordinatorShard|TransactionState|OffsetIndex|TimeIndex|BrokerMetadata|DynamicConfig|TopicConfig).*$|level=(WARN|ERROR).*$`)
 
-// harmless is that Moldau leaves small segments without index files; what it says
-// of settings without effect; and that, after a kill,
-// the checkpoint of the high watermark may be older than that of the log start offset.
+// harmless matches the expected warnings:
+//   - Moldau writes no index files for small segments.
+//   - Some settings have no effect in Moldau.
+//   - After a kill, the high watermark checkpoint may be older than the log start offset checkpoint.
 var harmless = regexp.MustCompile(`Could not find offset index file corresponding to log file|` +
 	`(without|no) effect here|Non-monotonic update of high watermark`)
 
 func (ch *chain) checkLog(kind, output string) {
 	ch.t.Helper()
-	for _, line := range troubles.FindAllString(output, -1) {
+	for _, line := range logProblems.FindAllString(output, -1) {
 		if !harmless.MatchString(line) {
-			ch.t.Errorf("%s complains: %s", kind, line)
+			ch.t.Errorf("%s logged a problem: %s", kind, line)
 		}
 	}
 }
@@ -234,15 +236,15 @@ func excerpt(log string) string {
 func (ch *chain) dump() {
 	ch.t.Helper()
 	if n := count(ch.t, ch.root, "data*", "codec-none-0", "*.log"); n < 3 {
-		ch.t.Errorf("a topic has only %d segments", n)
+		ch.t.Errorf("codec-none-0 has %d segments, want at least 3", n)
 	}
 	if n := count(ch.t, ch.root, "data*", "__cluster_metadata-0", "*.checkpoint"); ch.snapshots && n < 2 {
-		ch.t.Errorf("there are only %d snapshots of the metadata", n)
+		ch.t.Errorf("got %d metadata snapshots, want at least 2", n)
 	}
 	ch.verify()
 }
 
-// verify has the tools of both read every file.
+// verify checks every file with Apache Kafka's dump-log tool and with Moldau's log verification.
 func (ch *chain) verify() {
 	ch.t.Helper()
 	began := time.Now()
@@ -264,15 +266,15 @@ func (ch *chain) verify() {
 	}
 }
 
-// begin fills an empty broker.
+// begin writes the initial data to an empty broker.
 func (ch *chain) begin(ctx context.Context, w *writer) {
 	w.createTopics(ctx)
-	w.produceAll(ctx, segment)
-	w.produce(ctx, trimmedTopic, 1, segment)
+	w.produceAll(ctx, multiSegmentBytes)
+	w.produce(ctx, trimmedTopic, 1, multiSegmentBytes)
 	w.deleteRecords(ctx, 1000)
 	w.produce(ctx, deletedTopic, 1, 100_000)
 	w.deleteTopic(ctx, deletedTopic)
-	w.createTopic(ctx, deletedTopic, 3, nil) // Again, as another topic.
+	w.createTopic(ctx, deletedTopic, 3, nil) // Re-create the topic, so that it gets a new topic ID.
 	w.produce(ctx, deletedTopic, 2, 10_000)
 	w.alterTopic(ctx, "codec-lz4", "retention.ms", "86400000")
 	w.alterBroker(ctx, "log.retention.bytes", "5000000000")
@@ -285,17 +287,17 @@ func (ch *chain) begin(ctx context.Context, w *writer) {
 	ch.pinned.send(ctx, ch.t, w)
 }
 
-// goOn continues with what others have begun.
-func (ch *chain) goOn(ctx context.Context, w *writer) {
+// writeMore adds to the data that earlier brokers have written.
+func (ch *chain) writeMore(ctx context.Context, w *writer) {
 	if id := w.producerID(ctx); ch.producerIDs[id] {
-		ch.t.Errorf("producer id %d is given out twice", id)
+		ch.t.Errorf("producer ID %d was allocated twice", id)
 	} else {
 		ch.producerIDs[id] = true
 	}
 	ch.pinned.send(ctx, ch.t, w)
 	w.produceAll(ctx, 300_000)
 	w.produce(ctx, deletedTopic, 3, 10_000)
-	w.produce(ctx, trimmedTopic, 1, segment/4)
+	w.produce(ctx, trimmedTopic, 1, multiSegmentBytes/4)
 	w.deleteRecords(ctx, 1000+int64(ch.round)*200)
 	w.createTopic(ctx, "created-"+w.round, 2, smallSegments)
 	w.produce(ctx, "created-"+w.round, 2, 200_000, kgo.ProducerBatchCompression(kgo.ZstdCompression()))
@@ -307,12 +309,13 @@ func (ch *chain) goOn(ctx context.Context, w *writer) {
 	w.alterBroker(ctx, "log.retention.bytes", fmt.Sprint(5000000000+ch.round))
 	at := w.committed(ctx, classicGroup, "codec-none")
 	if first := w.consume(ctx, classicGroup, "codec-none"); first != at {
-		ch.t.Errorf("the group goes on at %d, it had committed %d", first, at)
+		ch.t.Errorf("the group resumed at offset %d, want the committed offset %d", first, at)
 	}
 	w.commitSimple(ctx, 17+int64(ch.round))
 }
 
-// onlyInKafka does what Moldau cannot do itself yet, but must live with.
+// onlyInKafka writes the data that this test only writes on Apache Kafka: transactions, consumer protocol state and
+// compacted segments. Moldau must preserve it.
 func (ch *chain) onlyInKafka(ctx context.Context, w *writer) {
 	w.transactions(ctx)
 	w.openTransaction(ctx)
@@ -320,14 +323,14 @@ func (ch *chain) onlyInKafka(ctx context.Context, w *writer) {
 	w.awaitCompaction(ctx)
 	txns := w.partition(ctx, txnTopic)
 	if len(txns.Committed) >= len(txns.Records) {
-		ch.t.Error("read_committed hides nothing")
+		ch.t.Error("read_committed did not filter out the aborted records")
 	}
 }
 
-// onlyInMoldau does what Apache Kafka gets wrong: it gives a topic that is created
-// again the settings that its predecessor had, but only after its next start.
+// onlyInMoldau re-creates a topic without its previous configuration. This runs only on Moldau, because Apache Kafka
+// applies the old configuration to the new topic after its next restart.
 func (ch *chain) onlyInMoldau(ctx context.Context, w *writer) {
-	w.deleteTopic(ctx, rebornTopic)
-	w.createTopic(ctx, rebornTopic, 1, nil)
-	w.produce(ctx, rebornTopic, 1, 10_000)
+	w.deleteTopic(ctx, recreatedTopic)
+	w.createTopic(ctx, recreatedTopic, 1, nil)
+	w.produce(ctx, recreatedTopic, 1, 10_000)
 }

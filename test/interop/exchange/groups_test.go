@@ -20,14 +20,15 @@ import (
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
 
-// The members of a consumer, a share and a streams group do not notice that their broker is another
-// one: no epoch rises and nothing moves, until one more joins. Of a queue only that comes again which was released.
-func TestGroupsOutliveTheirBroker(t *testing.T) {
+// Switching between Apache Kafka and Moldau must be invisible to the members of a consumer group, a share group and a
+// streams group. Epochs and assignments stay the same until another member joins, and the share group redelivers only
+// released records.
+func TestGroupStateSurvivesBrokerSwitch(t *testing.T) {
 	if kafkaError != nil {
 		t.Skip(kafkaError)
 	}
 	properties := map[string]string{
-		"broker.rack": "süd", "group.share.delivery.count.limit": "10", // Racks are in the hash of a group's topics.
+		"broker.rack": "süd", "group.share.delivery.count.limit": "10", // The rack is part of the metadata hash of a group's topics, so both brokers must hash it identically.
 		"group.streams.initial.rebalance.delay.ms": "0", "group.streams.num.standby.replicas": "1",
 	}
 	for _, kind := range []string{"group.consumer.", "group.share.", "group.streams."} {
@@ -37,11 +38,11 @@ func TestGroupsOutliveTheirBroker(t *testing.T) {
 	check(t, ch.node.Format(t.Context(), mkafka.NewUUID().String(), ""), "format")
 	g, left := &groups{}, ""
 	for i, kind := range []string{"kafka", "moldau", "kafka"} {
-		ch.visit(kind, func(ctx context.Context, w *writer) {
+		ch.runBroker(kind, func(ctx context.Context, w *writer) {
 			if g.writer = w; i == 0 {
 				g.begin(ctx)
 			} else if diff := cmp.Diff(left, g.settle(ctx)); diff != "" {
-				t.Errorf("the groups (-as they were left, +on %s):\n%s", kind, diff)
+				t.Errorf("group state differs (-before the restart, +on %s):\n%s", kind, diff)
 			}
 			g.join(fmt.Sprint("member-", i))
 			left = g.settle(ctx)
@@ -50,29 +51,31 @@ func TestGroupsOutliveTheirBroker(t *testing.T) {
 	}
 }
 
-// groups are one of each type, and named for it. They read the topic jobs.
+// groups drives three groups named "consumer", "share" and "streams" after their types. All of them consume the topic
+// "jobs".
 type groups struct {
 	*writer
 	topicID [16]byte
 	members []*heartbeats
 }
 
-// heartbeats are the next ones of a client that is in all three groups.
+// heartbeats holds the next heartbeat requests of a client that is a member of all three groups.
 type heartbeats struct {
 	consumer kmsg.ConsumerGroupHeartbeatRequest
 	share    kmsg.ShareGroupHeartbeatRequest
 	streams  kmsg.StreamsGroupHeartbeatRequest
 }
 
-// ask repeats a request while the code in its answer says so.
-func ask[R kmsg.Response](ctx context.Context, g *groups, req kmsg.Request, code func(R) int16) (resp R) {
+// send sends a request and retries while code returns a retriable error code for the response. Any other error fails
+// the test.
+func send[R kmsg.Response](ctx context.Context, g *groups, req kmsg.Request, code func(R) int16) (resp R) {
 	g.t.Helper()
 	var err error
 	name := kmsg.NameForKey(req.Key())
 	g.poll(ctx, name, func() bool {
-		answer, failed := g.cl.Broker(apachekafka.NodeID).Request(ctx, req)
-		check(g.t, failed, name)
-		resp = answer.(R)
+		raw, sendErr := g.cl.Broker(apachekafka.NodeID).Request(ctx, req)
+		check(g.t, sendErr, name)
+		resp = raw.(R)
 		err = kerr.ErrorForCode(code(resp))
 		return !kerr.IsRetriable(err)
 	})
@@ -84,10 +87,10 @@ func (g *groups) begin(ctx context.Context) {
 	created, err := g.adm.CreateTopic(ctx, 3, 1, nil, "jobs")
 	check(g.t, err, "create the topic")
 	g.topicID = created.ID
-	for kind, key := range map[int8]string{0: "share", 2: fmt.Sprintf("share:%v:0", mkafka.UUID(created.ID))} { // To ask creates their topics.
-		ask(ctx, g, &kmsg.FindCoordinatorRequest{CoordinatorType: kind, CoordinatorKeys: []string{key}}, func(r *kmsg.FindCoordinatorResponse) int16 { return r.Coordinators[0].ErrorCode })
+	for kind, key := range map[int8]string{0: "share", 2: fmt.Sprintf("share:%v:0", mkafka.UUID(created.ID))} { // FindCoordinator creates the internal topic of each coordinator type.
+		send(ctx, g, &kmsg.FindCoordinatorRequest{CoordinatorType: kind, CoordinatorKeys: []string{key}}, func(r *kmsg.FindCoordinatorResponse) int16 { return r.Coordinators[0].ErrorCode })
 	}
-	ask(ctx, g, &kmsg.AlterShareGroupOffsetsRequest{GroupID: "share", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
+	send(ctx, g, &kmsg.AlterShareGroupOffsetsRequest{GroupID: "share", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
 		{Topic: "jobs", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: 0}, {Partition: 1}, {Partition: 2}}},
 	}}, func(r *kmsg.AlterShareGroupOffsetsResponse) int16 {
 		if r.ErrorCode != 0 {
@@ -119,15 +122,16 @@ func (g *groups) join(id string) {
 	})
 }
 
-// settle lets all members do as they are told until the groups are stable, and describes these.
+// settle sends heartbeats that acknowledge each member's assignment until all groups are stable. It returns a
+// description of the groups.
 func (g *groups) settle(ctx context.Context) (described string) {
 	g.poll(ctx, "stable groups", func() bool {
 		for _, m := range g.members {
-			g.beat(ctx, m)
+			g.sendHeartbeats(ctx, m)
 		}
-		consumer := ask(ctx, g, &kmsg.ConsumerGroupDescribeRequest{Groups: []string{"consumer"}}, func(r *kmsg.ConsumerGroupDescribeResponse) int16 { return r.Groups[0].ErrorCode })
-		share := ask(ctx, g, &kmsg.ShareGroupDescribeRequest{GroupIDs: []string{"share"}}, func(r *kmsg.ShareGroupDescribeResponse) int16 { return r.Groups[0].ErrorCode })
-		streams := ask(ctx, g, &kmsg.StreamsGroupDescribeRequest{Groups: []string{"streams"}}, func(r *kmsg.StreamsGroupDescribeResponse) int16 { return r.Groups[0].ErrorCode })
+		consumer := send(ctx, g, &kmsg.ConsumerGroupDescribeRequest{Groups: []string{"consumer"}}, func(r *kmsg.ConsumerGroupDescribeResponse) int16 { return r.Groups[0].ErrorCode })
+		share := send(ctx, g, &kmsg.ShareGroupDescribeRequest{GroupIDs: []string{"share"}}, func(r *kmsg.ShareGroupDescribeResponse) int16 { return r.Groups[0].ErrorCode })
+		streams := send(ctx, g, &kmsg.StreamsGroupDescribeRequest{Groups: []string{"streams"}}, func(r *kmsg.StreamsGroupDescribeResponse) int16 { return r.Groups[0].ErrorCode })
 		text, err := json.Marshal([]any{consumer, share, streams})
 		check(g.t, err, "print the groups")
 		var tree any
@@ -139,24 +143,25 @@ func (g *groups) settle(ctx context.Context) (described string) {
 	return described
 }
 
-func (g *groups) beat(ctx context.Context, m *heartbeats) {
-	consumer := ask(ctx, g, &m.consumer, func(r *kmsg.ConsumerGroupHeartbeatResponse) int16 { return r.ErrorCode })
+func (g *groups) sendHeartbeats(ctx context.Context, m *heartbeats) {
+	consumer := send(ctx, g, &m.consumer, func(r *kmsg.ConsumerGroupHeartbeatResponse) int16 { return r.ErrorCode })
 	m.consumer.MemberEpoch, m.consumer.Topics = consumer.MemberEpoch, m.consumer.Topics[:0]
 	for _, t := range consumer.Assignment.Topics {
 		m.consumer.Topics = append(m.consumer.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic(t))
 	}
-	m.share.MemberEpoch = ask(ctx, g, &m.share, func(r *kmsg.ShareGroupHeartbeatResponse) int16 { return r.ErrorCode }).MemberEpoch
-	streams := ask(ctx, g, &m.streams, func(r *kmsg.StreamsGroupHeartbeatResponse) int16 { return r.ErrorCode })
+	m.share.MemberEpoch = send(ctx, g, &m.share, func(r *kmsg.ShareGroupHeartbeatResponse) int16 { return r.ErrorCode }).MemberEpoch
+	streams := send(ctx, g, &m.streams, func(r *kmsg.StreamsGroupHeartbeatResponse) int16 { return r.ErrorCode })
 	if m.streams.MemberEpoch, m.streams.Topology = streams.MemberEpoch, nil; streams.ActiveTasks != nil {
 		m.streams.ActiveTasks, m.streams.StandbyTasks = streams.ActiveTasks, streams.StandbyTasks
 	}
-	// Kafka describes the sizes of internal topics only when it has written something since it worked them out.
-	ask(ctx, g, &kmsg.OffsetCommitRequest{Group: "streams", MemberID: streams.MemberID, Generation: streams.MemberEpoch, Topics: []kmsg.OffsetCommitRequestTopic{
+	// Commit an offset, because Kafka only describes the partition counts of internal topics after a write that follows
+	// their computation.
+	send(ctx, g, &kmsg.OffsetCommitRequest{Group: "streams", MemberID: streams.MemberID, Generation: streams.MemberEpoch, Topics: []kmsg.OffsetCommitRequestTopic{
 		{Topic: "jobs", TopicID: g.topicID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}}},
 	}}, func(r *kmsg.OffsetCommitResponse) int16 { return r.Topics[0].Partitions[0].ErrorCode })
 }
 
-// unordered prints JSON with its lists sorted: Kafka has them in the order of its hash maps.
+// unordered formats a JSON value with all lists sorted, because Kafka returns lists in hash map order.
 func unordered(tree any) string {
 	var parts []string
 	switch tree := tree.(type) {
@@ -175,7 +180,8 @@ func unordered(tree any) string {
 	return "(" + strings.Join(parts, "\n") + ")"
 }
 
-// work adds two records to the queue, takes all that there is, and accepts all but the very first.
+// work produces two records, acquires all available records in the share group, and accepts all of them except offset
+// 0, which it releases.
 func (g *groups) work(ctx context.Context, round int64) {
 	const accept, release = 1, 2
 	check(g.t, g.cl.ProduceSync(ctx, &kgo.Record{Topic: "jobs"}, &kgo.Record{Topic: "jobs"}).FirstErr(), "produce")
@@ -185,7 +191,7 @@ func (g *groups) work(ctx context.Context, round int64) {
 		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: g.topicID, Partitions: []kmsg.ShareFetchRequestTopicPartition{{}}}},
 	}
 	g.poll(ctx, "the records", func() bool {
-		for _, t := range ask(ctx, g, fetch, func(r *kmsg.ShareFetchResponse) int16 { return r.ErrorCode }).Topics {
+		for _, t := range send(ctx, g, fetch, func(r *kmsg.ShareFetchResponse) int16 { return r.ErrorCode }).Topics {
 			for _, acquired := range t.Partitions[0].AcquiredRecords {
 				for offset := acquired.FirstOffset; offset <= acquired.LastOffset; offset++ {
 					deliveries[offset] = acquired.DeliveryCount
@@ -196,9 +202,9 @@ func (g *groups) work(ctx context.Context, round int64) {
 		return deliveries[last] > 0
 	})
 	if want := map[int64]int16{0: int16(round + 1), last - 1: 1, last: 1}; !maps.Equal(deliveries, want) {
-		g.t.Errorf("the delivery counts by offset are %v, want %v", deliveries, want)
+		g.t.Errorf("got delivery counts by offset %v, want %v", deliveries, want)
 	}
-	ask(ctx, g, &kmsg.ShareAcknowledgeRequest{
+	send(ctx, g, &kmsg.ShareAcknowledgeRequest{
 		GroupID: fetch.GroupID, MemberID: fetch.MemberID, ShareSessionEpoch: fetch.ShareSessionEpoch,
 		Topics: []kmsg.ShareAcknowledgeRequestTopic{{TopicID: g.topicID, Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{{
 			AcknowledgementBatches: []kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch{

@@ -16,8 +16,8 @@ import (
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
 
-// pinnedProducer is an idempotent producer that does not notice that its broker
-// is another one: the broker must know its sequence numbers.
+// pinnedProducer is an idempotent producer that keeps its ID and sequence numbers when the broker changes. Each broker
+// must therefore recover the producer state that the previous broker wrote.
 type pinnedProducer struct {
 	id         mkafka.ProducerID
 	sequence   int32
@@ -25,14 +25,14 @@ type pinnedProducer struct {
 	lastOffset int64
 }
 
-// send writes a batch and checks that it is appended, and once only: sent again
-// it is answered with the same offset, and with a gap it is refused.
+// send appends a batch and checks idempotence. A duplicate must return the original offset, and a batch with a sequence
+// gap must be rejected.
 func (p *pinnedProducer) send(ctx context.Context, t *testing.T, w *writer) {
 	t.Helper()
 	if p.last != nil {
 		p.expectDuplicate(ctx, t, w)
 		if code, _ := p.produce(ctx, t, w, p.batch(p.sequence+10)); code != kerr.OutOfOrderSequenceNumber.Code {
-			t.Errorf("a gap in the sequence is answered with %v", kerr.ErrorForCode(code))
+			t.Errorf("sequence gap: got %v, want OUT_OF_ORDER_SEQUENCE_NUMBER", kerr.ErrorForCode(code))
 		}
 	}
 	b := p.batch(p.sequence)
@@ -49,7 +49,7 @@ func (p *pinnedProducer) expectDuplicate(ctx context.Context, t *testing.T, w *w
 	t.Helper()
 	code, offset := p.produce(ctx, t, w, p.last)
 	if err := kerr.ErrorForCode(code); err != nil || offset != p.lastOffset {
-		t.Errorf("a batch sent again is answered with %v at %d, it is at %d", err, offset, p.lastOffset)
+		t.Errorf("duplicate batch: got error %v and offset %d, want offset %d", err, offset, p.lastOffset)
 	}
 }
 
@@ -77,6 +77,6 @@ func (p *pinnedProducer) produce(ctx context.Context, t *testing.T, w *writer, b
 	req.Topics = append(req.Topics, rt)
 	resp, err := req.RequestWith(ctx, w.cl.Broker(apachekafka.NodeID))
 	check(t, err, "produce")
-	answer := resp.Topics[0].Partitions[0]
-	return answer.ErrorCode, answer.BaseOffset
+	result := resp.Topics[0].Partitions[0]
+	return result.ErrorCode, result.BaseOffset
 }

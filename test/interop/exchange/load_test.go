@@ -17,43 +17,43 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Topics of the tests.
+// These are the topics that the tests use.
 const (
-	txnTopic       = "transactions"     // Committed and aborted ones, all ended.
-	openTxnTopic   = "open-transaction" // One that nobody ended.
+	txnTopic       = "transactions"     // Contains committed and aborted transactions, and no open one.
+	openTxnTopic   = "open-transaction" // Contains a transaction that its producer never ends.
 	compactedTopic = "compacted"
 	deletedTopic   = "deleted"
-	rebornTopic    = "reborn"  // With settings, deleted and created without them.
-	trimmedTopic   = "trimmed" // By DeleteRecords.
+	recreatedTopic = "reborn"  // Created with custom configs, then deleted and re-created without them.
+	trimmedTopic   = "trimmed" // Truncated with DeleteRecords.
 	appendTime     = "log-append-time"
-	pinnedTopic    = "idempotent" // Written by a producer that lives across the exchanges.
+	pinnedTopic    = "idempotent" // Written by an idempotent producer that outlives the brokers.
 )
 
-// Groups of the tests.
+// These are the groups that the tests use.
 const (
-	classicGroup  = "classic"    // With members that joined and left.
-	simpleGroup   = "memberless" // Offsets committed by an admin tool. Its hash is negative, which counts for where it is kept.
-	consumerGroup = "consumer"   // KIP-848.
+	classicGroup  = "classic"    // Uses the classic protocol. Its members join and leave.
+	simpleGroup   = "memberless" // Only has offsets committed by an admin client. The name has a negative hash code, which tests the mapping to an offsets partition.
+	consumerGroup = "consumer"   // Uses the consumer protocol of KIP-848.
 )
 
 var groupNames = []string{classicGroup, simpleGroup, consumerGroup}
 
-// codecs are the topics that are written with each codec of the clients.
+// codecs maps topic names to the compression codec that the client uses for the topic.
 var codecs = map[string]kgo.CompressionCodec{
 	"codec-none": kgo.NoCompression(), "codec-gzip": kgo.GzipCompression(), "codec-snappy": kgo.SnappyCompression(),
 	"codec-lz4": kgo.Lz4Compression(), "codec-zstd": kgo.ZstdCompression(),
 }
 
-// smallSegments makes a little data several segments. It is the least that Kafka allows.
+// smallSegments is a topic configuration with the smallest segment size that Kafka allows, so that little data fills
+// several segments.
 var smallSegments = map[string]*string{"segment.bytes": kadm.StringPtr("1048576"), "index.interval.bytes": kadm.StringPtr("2048")}
 
-// writer writes to one broker after the other, and remembers what must be
-// found again everywhere.
+// writer writes test data to the currently running broker.
 type writer struct {
 	t   *testing.T
 	cl  *kgo.Client
 	adm *kadm.Client
-	// round makes what is written unique.
+	// round identifies the current broker run. It makes the written data unique.
 	round string
 }
 
@@ -68,13 +68,13 @@ func (w *writer) createTopic(ctx context.Context, name string, partitions int32,
 	check(w.t, errors.Join(err, resp.Err), "create "+name)
 }
 
-// createTopics makes the topics of the first round.
+// createTopics creates the topics of the first round.
 func (w *writer) createTopics(ctx context.Context) {
 	w.t.Helper()
 	for name := range codecs {
 		w.createTopic(ctx, name, 2, smallSegments)
 	}
-	for _, name := range []string{txnTopic, openTxnTopic, trimmedTopic, pinnedTopic, rebornTopic} {
+	for _, name := range []string{txnTopic, openTxnTopic, trimmedTopic, pinnedTopic, recreatedTopic} {
 		w.createTopic(ctx, name, 1, smallSegments)
 	}
 	w.createTopic(ctx, deletedTopic, 1, nil)
@@ -86,8 +86,8 @@ func (w *writer) createTopics(ctx context.Context) {
 	})
 }
 
-// produce writes about that many bytes to each partition of a topic, in batches,
-// with timestamps that are not in order.
+// produce writes about the given number of bytes to each partition of a topic. The timestamps are out of order on
+// purpose.
 func (w *writer) produce(ctx context.Context, topic string, partitions int32, bytes int, opts ...kgo.Opt) {
 	w.t.Helper()
 	cl := dial(w.t, w.cl.OptValue(kgo.SeedBrokers).([]string)[0], append([]kgo.Opt{
@@ -111,7 +111,7 @@ func (w *writer) produce(ctx context.Context, topic string, partitions int32, by
 				r.Value = nil
 			}
 			if topic == compactedTopic {
-				r.Key = fmt.Appendf(nil, "key-%d", i%50) // A compacted topic takes no record without one.
+				r.Key = fmt.Appendf(nil, "key-%d", i%50) // A compacted topic rejects records without a key.
 			}
 			size += len(r.Value) + 20
 			records = append(records, r)
@@ -120,7 +120,7 @@ func (w *writer) produce(ctx context.Context, topic string, partitions int32, by
 	check(w.t, cl.ProduceSync(ctx, records...).FirstErr(), "produce to "+topic)
 }
 
-// value gives text of which half can be compressed well.
+// value returns a record value of which half is compressible and half is random.
 func (w *writer) value(random *rand.Rand, i int) []byte {
 	b := fmt.Appendf(nil, "%s %d %s", w.round, i, strings.Repeat("Moldau ", 10+random.IntN(80)))
 	for range len(b) {
@@ -129,7 +129,7 @@ func (w *writer) value(random *rand.Rand, i int) []byte {
 	return b
 }
 
-// produceAll adds to every topic that takes plain records.
+// produceAll writes non-transactional records to the codec topics, the LogAppendTime topic and the compacted topic.
 func (w *writer) produceAll(ctx context.Context, bytes int) {
 	w.t.Helper()
 	for name, codec := range codecs {
@@ -139,7 +139,7 @@ func (w *writer) produceAll(ctx context.Context, bytes int) {
 	w.produce(ctx, compactedTopic, 1, bytes)
 }
 
-// transactions writes transactions that end either way, under one id.
+// transactions writes alternately committed and aborted transactions with one transactional ID.
 func (w *writer) transactions(ctx context.Context) {
 	w.t.Helper()
 	cl := dial(w.t, w.cl.OptValue(kgo.SeedBrokers).([]string)[0], kgo.TransactionalID("exchange"), kgo.DefaultProduceTopic(txnTopic))
@@ -170,7 +170,7 @@ func (w *writer) awaitStable(ctx context.Context, topic string) {
 	})
 }
 
-// openTransaction begins a transaction that nobody ends.
+// openTransaction begins a transaction and leaves it open.
 func (w *writer) openTransaction(ctx context.Context) {
 	w.t.Helper()
 	cl := dial(w.t, w.cl.OptValue(kgo.SeedBrokers).([]string)[0], kgo.TransactionalID("open "+w.round), kgo.DefaultProduceTopic(openTxnTopic), kgo.TransactionTimeout(10*time.Minute))
@@ -179,9 +179,8 @@ func (w *writer) openTransaction(ctx context.Context) {
 	w.produce(ctx, openTxnTopic, 1, 10_000)
 }
 
-// consume lets a member of a group read some records of a topic, commit and leave.
-// It returns the offset of the first record of partition 0, which is where the
-// group had been.
+// consume joins a group, reads some records of a topic, commits and leaves. It returns the offset of the first record
+// read from partition 0, which is the position at which the group resumed.
 func (w *writer) consume(ctx context.Context, group, topic string, opts ...kgo.Opt) int64 {
 	w.t.Helper()
 	cl := dial(w.t, w.cl.OptValue(kgo.SeedBrokers).([]string)[0], append([]kgo.Opt{
@@ -206,7 +205,7 @@ func (w *writer) consume(ctx context.Context, group, topic string, opts ...kgo.O
 	return first
 }
 
-// committed gives where a group is in partition 0 of a topic.
+// committed returns a group's committed offset for partition 0 of a topic.
 func (w *writer) committed(ctx context.Context, group, topic string) int64 {
 	w.t.Helper()
 	offsets, err := w.adm.FetchOffsets(ctx, group)
@@ -257,7 +256,7 @@ func (w *writer) alterBroker(ctx context.Context, key, value string, brokers ...
 	}
 }
 
-// producerID asks for a new producer id.
+// producerID allocates a new producer ID.
 func (w *writer) producerID(ctx context.Context) int64 {
 	w.t.Helper()
 	var id int64
@@ -266,7 +265,7 @@ func (w *writer) producerID(ctx context.Context) int64 {
 		check(w.t, err, "producer id")
 		switch err := kerr.ErrorForCode(resp.ErrorCode); {
 		case errors.Is(err, kerr.CoordinatorLoadInProgress):
-			return false // A fresh Apache Kafka says so while it has no block of ids.
+			return false // A newly started Apache Kafka returns this error until it has a block of producer IDs.
 		default:
 			check(w.t, err, "producer id")
 		}
@@ -276,7 +275,7 @@ func (w *writer) producerID(ctx context.Context) int64 {
 	return id
 }
 
-// awaitCompaction waits until the cleaner has been at work.
+// awaitCompaction waits until compaction has removed more than a quarter of the records of the compacted topic.
 func (w *writer) awaitCompaction(ctx context.Context) {
 	w.t.Helper()
 	w.poll(ctx, "compaction", func() bool {
@@ -293,7 +292,7 @@ func (w *writer) partition(ctx context.Context, topic string) *partitionState {
 	return capturePartition(ctx, w.t, w.cl, topic, meta.Topics[topic].ID, 0)
 }
 
-// poll repeats a question until the answer is yes or ctx ends.
+// poll calls done until it returns true, and fails the test if ctx ends first.
 func (w *writer) poll(ctx context.Context, what string, done func() bool) {
 	w.t.Helper()
 	for tick := time.NewTicker(50 * time.Millisecond); !done(); {

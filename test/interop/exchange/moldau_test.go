@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 	os.Exit(harness.Main(m, &binary))
 }
 
-// broker is a running broker of either kind.
+// broker is a running Apache Kafka or Moldau process.
 type broker interface {
 	Stop(ctx context.Context) error
 	Kill() error
@@ -48,10 +48,10 @@ type moldau struct {
 	log strings.Builder
 }
 
-// startMoldau runs moldau with that server.properties until it serves.
+// startMoldau starts moldau with the given server.properties and waits until it is ready.
 func startMoldau(ctx context.Context, properties string) (*moldau, error) {
 	m := &moldau{cmd: exec.Command(binary, "start", properties, "--override", "moldau.http.listener="), exited: make(chan struct{})}
-	m.cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "KAFKA_") }) // They would be settings.
+	m.cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "KAFKA_") }) // The node would read inherited KAFKA_ variables as settings.
 	stderr, err := m.cmd.StderrPipe()
 	if err != nil {
 		return nil, err
@@ -61,14 +61,14 @@ func startMoldau(ctx context.Context, properties string) (*moldau, error) {
 	}
 	ready := make(chan struct{})
 	go func() {
-		serves := sync.OnceFunc(func() { close(ready) })
+		markReady := sync.OnceFunc(func() { close(ready) })
 		lines := bufio.NewScanner(stderr)
 		for lines.Buffer(nil, 1<<20); lines.Scan(); {
 			m.mu.Lock()
 			m.log.WriteString(lines.Text() + "\n")
 			m.mu.Unlock()
 			if strings.Contains(lines.Text(), `msg="Node is ready"`) {
-				serves()
+				markReady()
 			}
 		}
 		m.err = m.cmd.Wait()
@@ -78,10 +78,10 @@ func startMoldau(ctx context.Context, properties string) (*moldau, error) {
 	case <-ready:
 		return m, nil
 	case <-m.exited:
-		return nil, fmt.Errorf("moldau ended while it started: %w\n%s", m.err, m.Output())
+		return nil, fmt.Errorf("moldau exited during startup: %w\n%s", m.err, m.Output())
 	case <-ctx.Done():
 		err := ctx.Err()
-		return nil, fmt.Errorf("moldau does not serve: %w\n%s", errors.Join(err, m.Kill()), m.Output())
+		return nil, fmt.Errorf("moldau did not become ready: %w\n%s", errors.Join(err, m.Kill()), m.Output())
 	}
 }
 
@@ -99,7 +99,7 @@ func (m *moldau) Stop(ctx context.Context) error {
 	case <-m.exited:
 		return m.err
 	case <-ctx.Done():
-		return errors.Join(fmt.Errorf("moldau does not stop: %w\n%s", ctx.Err(), m.Output()), m.Kill())
+		return errors.Join(fmt.Errorf("moldau did not stop: %w\n%s", ctx.Err(), m.Output()), m.Kill())
 	}
 }
 
@@ -109,7 +109,7 @@ func (m *moldau) Kill() error {
 		return nil
 	default:
 	}
-	_ = m.cmd.Process.Kill() // It may have ended by itself.
+	_ = m.cmd.Process.Kill() // The error is ignored because the process may already have exited.
 	<-m.exited
 	return nil
 }

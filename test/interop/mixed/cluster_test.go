@@ -21,15 +21,16 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// cluster is nodes, each a server.properties and a directory, that either program may run.
+// cluster is a set of nodes. Each node has a server.properties file and a data directory, and can be run by Apache
+// Kafka or by Moldau.
 type cluster struct {
 	t     *testing.T
 	ctx   context.Context
 	kafka *apachekafka.Install
 	nodes []*node
-	// initial is --initial-controllers; empty with controller.quorum.voters.
+	// initial holds the entries of --initial-controllers. It is empty for a static quorum.
 	initial []string
-	// release is whose features the cluster begins with.
+	// release is the Apache Kafka release whose feature levels the cluster is formatted with.
 	release string
 	began   time.Time
 }
@@ -37,12 +38,12 @@ type cluster struct {
 type node struct {
 	id               int
 	roles, dir       string
-	addr, controller string // Of its listeners.
+	addr, controller string // The addresses of the broker and controller listeners.
 	settings         *apachekafka.Node
-	running          *process // nil while it is down.
+	running          *process // The process is nil while the node is stopped.
 }
 
-// process is a node at work. The functions are there when started is closed and err is nil.
+// process is a starting or running node. The function fields are valid once started is closed and err is nil.
 type process struct {
 	started chan struct{}
 	err     error
@@ -64,7 +65,7 @@ const (
 	dynamic quorumKind = "controller.quorum.bootstrap.servers"
 )
 
-// newCluster writes the settings of nodes with these roles, and ids from 1.
+// newCluster writes the configuration of one node per role. Node IDs start at 1.
 func newCluster(t *testing.T, quorum quorumKind, properties map[string]string, roles ...string) *cluster {
 	install, err := apachekafka.Find()
 	if err != nil {
@@ -91,8 +92,8 @@ func newCluster(t *testing.T, quorum quorumKind, properties map[string]string, r
 		all := map[string]string{
 			"node.id": fmt.Sprint(n.id), "process.roles": role, string(quorum): strings.Join(controllers, ","), "moldau.http.listener": "",
 			"listeners":    strings.NewReplacer("broker", "PLAINTEXT://"+n.addr, "controller", "CONTROLLER://"+n.controller).Replace(role),
-			snapshotsEvery: fmt.Sprint(1000 + 900*i), // No two nodes have the same snapshots.
-			// JVMs that start together on a busy machine take long.
+			snapshotsEvery: fmt.Sprint(1000 + 900*i), // Use a different interval on each node, so that their snapshots differ.
+			// These timeouts are long because several JVMs start slowly on a busy machine.
 			"initial.broker.registration.timeout.ms": "900000", "controller.quorum.fetch.timeout.ms": "4000", "log.cleaner.dedupe.buffer.size": "2000000",
 		}
 		maps.Copy(all, properties)
@@ -103,13 +104,13 @@ func newCluster(t *testing.T, quorum quorumKind, properties map[string]string, r
 	return c
 }
 
-func (c *cluster) note(format string, args ...any) {
+func (c *cluster) logf(format string, args ...any) {
 	c.t.Helper()
 	c.t.Logf("%4.0f s: %s", time.Since(c.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// begin has Apache Kafka format nodes and run them.
-func (c *cluster) begin(nodes ...*node) {
+// formatAndStart formats the nodes with Apache Kafka's storage tool and starts them as Apache Kafka nodes.
+func (c *cluster) formatAndStart(nodes ...*node) {
 	for _, n := range nodes {
 		args := []string{"format", "--cluster-id", "MoldauMixedCluster0001", "--release-version", c.release, "--config", n.settings.PropertiesFile()}
 		if n.roles != "broker" && len(c.initial) > 0 {
@@ -121,7 +122,8 @@ func (c *cluster) begin(nodes ...*node) {
 	c.start(byKafka, nodes...)
 }
 
-// launch does not wait: a controller is not ready without a majority of its kind.
+// launch starts a node without waiting for it. A controller only becomes ready once a majority of the voters run the
+// same implementation.
 func (c *cluster) launch(by program, n *node) {
 	p := &process{started: make(chan struct{})}
 	n.running = p
@@ -162,7 +164,7 @@ func (c *cluster) start(by program, nodes ...*node) {
 		c.launch(by, n)
 	}
 	c.awaitReady(nodes...)
-	c.note("%s runs nodes %s", by, ids(nodes))
+	c.logf("%s runs nodes %s", by, ids(nodes))
 }
 
 func (c *cluster) stop(nodes ...*node) {
@@ -200,7 +202,7 @@ func (c *cluster) client(opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// command runs the command line against a broker.
+// command runs a moldau CLI command against a broker.
 func (c *cluster) command(at *node, args ...string) (string, error) {
 	out, err := exec.CommandContext(c.ctx, binary, append(args, "-b", at.addr)...).CombinedOutput()
 	if err != nil {
@@ -209,7 +211,7 @@ func (c *cluster) command(at *node, args ...string) (string, error) {
 	return string(out), err
 }
 
-// eventually tries until there is no error.
+// eventually calls try until it returns nil, and fails the test if the cluster's context ends first.
 func (c *cluster) eventually(try func() error) {
 	c.t.Helper()
 	for err := try(); err != nil; {
@@ -224,17 +226,17 @@ func (c *cluster) eventually(try func() error) {
 	}
 }
 
-// batches returns the whole batches in a node's files of a partition, by their offsets.
-func (c *cluster) batches(n *node, folder string) map[int64]record.Batch {
-	files, err := filepath.Glob(filepath.Join(n.dir, folder, "*.log"))
-	check(c.t, err, "list "+folder)
+// batches returns the complete batches in a node's partition directory, keyed by base offset.
+func (c *cluster) batches(n *node, dir string) map[int64]record.Batch {
+	files, err := filepath.Glob(filepath.Join(n.dir, dir, "*.log"))
+	check(c.t, err, "list "+dir)
 	found := map[int64]record.Batch{}
 	for _, file := range files {
 		data, err := os.ReadFile(file)
 		check(c.t, err, "read "+file)
 		for b, err := range record.Batches(data) {
 			if err != nil || b.Check() != nil {
-				break // It is being written.
+				break // The broker is still writing this batch.
 			}
 			found[int64(b.BaseOffset())] = b
 		}

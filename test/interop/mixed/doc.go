@@ -1,8 +1,9 @@
-// Package mixed lets brokers and controllers of different origin be one cluster: brokers of
-// Moldau under a controller of Apache Kafka and under one of Moldau, through the same life:
-// topics, records, configurations, restarts, crashes, and a controller that goes away. And it moves
-// whole clusters from Apache Kafka to Moldau and back under load, by docs/ops/migrate.md.
+// Package mixed tests clusters that contain both Apache Kafka and Moldau nodes.
 //
-// What needs Apache Kafka needs Java and its jars, see package apachekafka, and skips itself
-// without them; `make mixed` fetches the jars and runs it.
+// Moldau brokers run under an Apache Kafka controller and under a Moldau controller. In both cases the tests cover
+// topics, records, configuration changes, restarts, crashes and a controller outage. Other tests migrate whole clusters
+// from Apache Kafka to Moldau and back under load, following docs/ops/migrate.md.
+//
+// Tests that use Apache Kafka need Java and its jars (see package apachekafka) and skip themselves without them. `make
+// mixed` downloads the jars and runs the tests.
 package mixed

@@ -25,33 +25,33 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// The recipe of docs/ops/migrate.md. Brokers of both kinds live through both changes of the
-// controllers, and through changes of metadata.version.
+// This test follows the procedure in docs/ops/migrate.md. Apache Kafka and Moldau brokers keep serving while the
+// controllers migrate in both directions and while metadata.version changes.
 func TestMigrationOfADynamicQuorum(t *testing.T) {
-	patient := maps.Clone(replicated)
-	patient["broker.session.timeout.ms"] = "60000" // A JVM that is fenced for being slow stays so while no controller is active.
-	c := newCluster(t, dynamic, patient, "controller", "controller", "controller", "broker", "broker", "broker", "broker")
-	controllers, theirs, ours := c.nodes[:3], c.nodes[3:5], c.nodes[5:]
+	properties := maps.Clone(replicated)
+	properties["broker.session.timeout.ms"] = "60000" // Use a long session, because a slow JVM that gets fenced cannot be unfenced while no controller is active.
+	c := newCluster(t, dynamic, properties, "controller", "controller", "controller", "broker", "broker", "broker", "broker")
+	controllers, kafkaBrokers, moldauBrokers := c.nodes[:3], c.nodes[3:5], c.nodes[5:]
 	c.release = "4.3"
-	c.begin(controllers...) // First: a broker of Kafka's that sees the very first leader fail may never learn the voters.
-	m := beginMigration(c, theirs)
+	c.formatAndStart(controllers...) // Start the controllers first. A Kafka broker that sees the very first leader fail may never learn the voter set.
+	m := beginMigration(c, kafkaBrokers)
 
-	c.start(byMoldau, ours...)
+	c.start(byMoldau, moldauBrokers...)
 	m.moveControllers(byMoldau, controllers)
-	m.setMetadataVersion(theirs[0], 31, moldau.Upgrade)
-	m.setMetadataVersion(ours[0], 30, moldau.SafeDowngrade)
-	m.setMetadataVersion(theirs[1], 33, moldau.Upgrade)
-	m.drain(ours)
-	m.retire(theirs)
+	m.setMetadataVersion(kafkaBrokers[0], 31, moldau.Upgrade)
+	m.setMetadataVersion(moldauBrokers[0], 30, moldau.SafeDowngrade)
+	m.setMetadataVersion(kafkaBrokers[1], 33, moldau.Upgrade)
+	m.drain(moldauBrokers)
+	m.retire(kafkaBrokers)
 
-	c.start(byKafka, theirs...)
-	m.drain(theirs)
+	c.start(byKafka, kafkaBrokers...)
+	m.drain(kafkaBrokers)
 	m.moveControllers(byKafka, controllers)
-	m.retire(ours)
+	m.retire(moldauBrokers)
 	m.end()
 }
 
-// The same for nodes that are broker and controller in one, in a static quorum.
+// This test migrates combined broker and controller nodes in a static quorum to Moldau and back.
 func TestMigrationOfCombinedNodes(t *testing.T) {
 	const both = "broker,controller"
 	c := newCluster(t, static, replicated, both, both, both, "broker", "broker")
@@ -75,22 +75,23 @@ const (
 	loadPartitions       = 4
 )
 
-// migration is a cluster under load: a producer that must meet no error, and a group that commits.
+// migration is a cluster under load from a producer, which must not see any error, and from a consumer group that
+// commits offsets.
 type migration struct {
 	*cluster
-	serving  []*node // The brokers with the partitions.
+	serving  []*node // The brokers that currently host the partitions.
 	admin    *kadm.Client
 	ledger   *history.Ledger
 	commits  *history.Commits
 	stopLoad func()
-	// marks are topics, changes of the metadata that were acknowledged.
+	// marks lists the topics whose creation was acknowledged. They are used to detect lost metadata changes.
 	marks []string
-	// stored are the acknowledged batches as they were first seen in anybody's files.
+	// stored holds each acknowledged batch as it was first read from any replica's log.
 	stored map[history.Partition]map[int64]record.Batch
 }
 
 func beginMigration(c *cluster, brokers []*node) *migration {
-	c.begin(brokers...)
+	c.formatAndStart(brokers...)
 	m := &migration{
 		cluster: c, serving: brokers, admin: kadm.NewClient(c.client()), ledger: history.NewLedger(), commits: history.NewCommits(),
 		stored: map[history.Partition]map[int64]record.Batch{},
@@ -146,12 +147,12 @@ func (m *migration) consume(ctx context.Context, cl *kgo.Client) {
 	}
 }
 
-// run repeats a command until it succeeds, as an operator does while controllers elect.
+// run repeats a CLI command until it succeeds, as an operator would during a controller election.
 func (m *migration) run(args ...string) {
 	m.eventually(func() error {
 		_, err := m.command(m.serving[0], args...)
 		if err != nil {
-			m.note("%v", err)
+			m.logf("%v", err)
 		}
 		return err
 	})
@@ -170,18 +171,18 @@ func (m *migration) create(topic string, partitions int32) {
 func (m *migration) setMetadataVersion(at *node, level int16, upgradeType int8) {
 	broker := m.client().Broker(at.id)
 	m.eventually(func() error { return moldau.SetFeature(m.ctx, broker, "metadata.version", level, upgradeType) })
-	m.progress()
+	m.awaitProgress()
 }
 
 func (m *migration) drain(to []*node) {
 	m.run("partitions", "move", "--to", ids(to), "--yes")
 	m.serving = to
 	m.verify()
-	m.note("the partitions are on nodes %s", ids(to))
+	m.logf("the partitions are on nodes %s", ids(to))
 }
 
 func (m *migration) retire(brokers []*node) {
-	m.run("partitions", "move", "--from", ids(brokers), "--yes") // Of topics that were created meanwhile.
+	m.run("partitions", "move", "--from", ids(brokers), "--yes") // Move the partitions of topics that were created since the brokers were drained.
 	m.stop(brokers...)
 	for _, n := range brokers {
 		m.run("cluster", "unregister", fmt.Sprint(n.id))
@@ -189,34 +190,35 @@ func (m *migration) retire(brokers []*node) {
 	m.verify()
 }
 
-// moveControllers is harder on them than the recipe: the first one misses a change, the others are
-// killed, and the last one lives on beside the new majority.
+// moveControllers migrates three controllers under harsher conditions than the documented procedure. The first
+// controller misses a metadata change, the other two are killed, and the last one keeps running for a while next to the
+// new majority.
 func (m *migration) moveControllers(to program, nodes []*node) {
 	m.stop(nodes[0])
 	if to == byKafka {
-		m.readByKafkasTools(nodes[0])
+		m.checkWithKafkaTools(nodes[0])
 	}
 	m.launch(to, nodes[0])
 	m.create(fmt.Sprint("missed-", len(m.marks)), 1)
 	m.kill(nodes[1])
-	m.progress() // Neither kind has a majority.
+	m.awaitProgress() // The load must continue while neither implementation has a majority of the voters.
 	m.start(to, nodes[1])
 	m.awaitReady(nodes[0])
 	m.kill(nodes[2])
 	m.start(to, nodes[2])
 	m.create(fmt.Sprint("after-", len(m.marks)), 1)
 	m.verify()
-	m.note("the controllers are %s's", to)
+	m.logf("the controllers run %s", to)
 }
 
-// readByKafkasTools has the dump tool and the metadata shell read what a stopped voter has.
-func (m *migration) readByKafkasTools(n *node) {
-	folder := filepath.Join(n.dir, "__cluster_metadata-0")
-	_, complaints, err := m.kafka.Dump(m.ctx, folder)
-	if err != nil || len(complaints) > 0 {
-		m.t.Errorf("the dump tool: %v %v", err, complaints)
+// checkWithKafkaTools reads the metadata log of a stopped voter with Apache Kafka's dump-log tool and metadata shell.
+func (m *migration) checkWithKafkaTools(n *node) {
+	dir := filepath.Join(n.dir, "__cluster_metadata-0")
+	_, problems, err := m.kafka.Dump(m.ctx, dir)
+	if err != nil || len(problems) > 0 {
+		m.t.Errorf("the dump tool: %v %v", err, problems)
 	}
-	snapshots, err := filepath.Glob(filepath.Join(folder, "*.checkpoint"))
+	snapshots, err := filepath.Glob(filepath.Join(dir, "*.checkpoint"))
 	check(m.t, err, "list the snapshots")
 	topics, _, err := m.kafka.Tool(m.ctx, apachekafka.MetadataShell, "--snapshot", slices.Max(snapshots), "ls", "/image/topics/byName")
 	if newest := m.marks[len(m.marks)-1]; err != nil || !strings.Contains(topics, newest) {
@@ -224,24 +226,24 @@ func (m *migration) readByKafkasTools(n *node) {
 	}
 }
 
-// progress waits until records that are produced from now on are read and committed, in every partition.
-func (m *migration) progress() {
+// awaitProgress waits until newly produced records have been consumed and committed in every partition.
+func (m *migration) awaitProgress() {
 	ends := m.ledger.Partitions()
 	m.eventually(func() error {
 		committed := m.commits.Snapshot()
 		for i := range int32(loadPartitions) {
 			p := history.Partition{Topic: loadTopic, Partition: i}
 			if at := committed[history.GroupPartition{Group: loadGroup, Partition: p}]; at < ends[p]+5 {
-				return fmt.Errorf("%v stands still: acknowledged up to %d, committed %d", p, m.ledger.Partitions()[p], at)
+				return fmt.Errorf("%v makes no progress: acknowledged up to %d, committed %d", p, m.ledger.Partitions()[p], at)
 			}
 		}
 		return nil
 	})
 }
 
-// verify wants a cluster that is well and has all that it has acknowledged.
+// verify checks that the cluster is healthy and still has all acknowledged topics, offsets and records.
 func (m *migration) verify() {
-	m.progress()
+	m.awaitProgress()
 	m.run("cluster", "health", "--wait", "1m")
 	m.eventually(func() error {
 		topics, err := m.admin.ListTopics(m.ctx, m.marks...)
@@ -263,7 +265,7 @@ func (m *migration) compareCommits() error {
 		at, _ := offsets.Lookup(g.Topic, g.Partition.Partition)
 		check(m.t, m.commits.Check(g, at.At, before), "committed offsets")
 	}
-	// A group that commits once: no later commit covers a loss.
+	// Commit once with a new group, so that no later commit can hide the loss of this offset.
 	g, at := history.GroupPartition{Group: fmt.Sprint("once-", len(before)), Partition: history.Partition{Topic: loadTopic}}, int64(len(before))
 	m.commits.Attempt(g, at)
 	err := m.admin.CommitAllOffsets(m.ctx, g.Group, kadm.Offsets{loadTopic: {0: {Topic: loadTopic, At: at, LeaderEpoch: -1}}})
@@ -273,26 +275,27 @@ func (m *migration) compareCommits() error {
 	return err
 }
 
-// compareFiles wants two replicas up to end, with the bytes that all replicas before them had.
+// compareFiles checks that exactly two replicas have the partition up to offset end, and that their batches are
+// identical to those of all earlier replicas.
 func (m *migration) compareFiles(p history.Partition, end int64) error {
 	if m.stored[p] == nil {
 		m.stored[p] = map[int64]record.Batch{}
 	}
-	whole := 0
+	complete := 0
 	for _, n := range m.serving {
 		batches, at := m.batches(n, p.String()), int64(0)
 		for ; at < end && batches[at] != nil; at = int64(batches[at].NextOffset()) {
 			if was, ok := m.stored[p][at]; ok && !bytes.Equal(was, batches[at]) {
-				m.t.Fatalf("%v: node %d has %v, which was %v", p, n.id, batches[at], was)
+				m.t.Fatalf("%v: node %d has batch %v, want %v", p, n.id, batches[at], was)
 			}
 			m.stored[p][at] = batches[at]
 		}
 		if at >= end {
-			whole++
+			complete++
 		}
 	}
-	if whole != 2 {
-		return fmt.Errorf("%v: %d of the nodes %s have it up to offset %d", p, whole, ids(m.serving), end)
+	if complete != 2 {
+		return fmt.Errorf("%v: %d of the nodes %s have the log up to offset %d, want 2", p, complete, ids(m.serving), end)
 	}
 	return nil
 }
@@ -303,7 +306,7 @@ func (m *migration) end() {
 	for p, end := range m.ledger.Partitions() {
 		m.eventually(func() error { return m.compareFiles(p, end) })
 	}
-	m.eventually(func() error { // The controllers have one log.
+	m.eventually(func() error { // The metadata logs of all controllers must be identical where they overlap.
 		first := m.batches(m.nodes[0], "__cluster_metadata-0")
 		for _, n := range m.nodes[1:3] {
 			other := m.batches(n, "__cluster_metadata-0")
@@ -319,5 +322,5 @@ func (m *migration) end() {
 		}
 		return nil
 	})
-	m.note("%d records are as they were acknowledged", m.ledger.AckedRecords())
+	m.logf("verified %d acknowledged records", m.ledger.AckedRecords())
 }

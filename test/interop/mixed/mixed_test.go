@@ -24,16 +24,16 @@ var binary string
 
 func TestMain(m *testing.M) { os.Exit(moldau.Main(m, &binary)) }
 
-// controller is a node that is a controller only, of any origin. start returns when it serves.
+// controller is a controller-only node of Apache Kafka or Moldau. Its start function returns when the node is ready.
 type controller struct {
 	addr string
-	// keeps is how long a session lives on after a clean stop.
-	keeps time.Duration
-	start func(ctx context.Context) (stop func(ctx context.Context) error, err error)
+	// sessionLinger is how long the controller keeps a broker's session after the broker has shut down cleanly.
+	sessionLinger time.Duration
+	start         func(ctx context.Context) (stop func(ctx context.Context) error, err error)
 }
 
-// world is a controller, and a broker of Moldau under it.
-type world struct {
+// fixture is a controller and one Moldau broker that is registered with it.
+type fixture struct {
 	t              *testing.T
 	ctx            context.Context
 	controller     controller
@@ -43,12 +43,13 @@ type world struct {
 	broker         *moldau.Process
 }
 
-// snapshotsEvery has the controllers write snapshots all the time: a new broker is sent to one.
+// snapshotsEvery is the setting that makes controllers write snapshots frequently, so that a new broker has to fetch a
+// snapshot.
 const snapshotsEvery = "metadata.log.max.record.bytes.between.snapshots"
 
-// underEach runs a test under controllers of either origin.
-func underEach(t *testing.T, test func(ctx context.Context, t *testing.T, c controller)) {
-	for name, configure := range map[string]func(ctx context.Context, t *testing.T) controller{"Apache Kafka": apacheKafka, "Moldau": ours} {
+// withEachController runs a test once with an Apache Kafka controller and once with a Moldau controller.
+func withEachController(t *testing.T, test func(ctx context.Context, t *testing.T, c controller)) {
+	for name, configure := range map[string]func(ctx context.Context, t *testing.T) controller{"Apache Kafka": kafkaController, "Moldau": moldauController} {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 			defer cancel()
@@ -57,7 +58,7 @@ func underEach(t *testing.T, test func(ctx context.Context, t *testing.T, c cont
 	}
 }
 
-func apacheKafka(ctx context.Context, t *testing.T) controller {
+func kafkaController(ctx context.Context, t *testing.T) controller {
 	kafka, err := apachekafka.Find()
 	if err != nil {
 		t.Skip(err)
@@ -77,7 +78,7 @@ func apacheKafka(ctx context.Context, t *testing.T) controller {
 	}}
 }
 
-func ours(_ context.Context, t *testing.T) controller {
+func moldauController(_ context.Context, t *testing.T) controller {
 	addresses, err := moldau.FreeAddresses(1)
 	check(t, err, "find a port")
 	options := moldau.Options{Binary: binary, Dir: t.TempDir(), Overrides: []string{
@@ -94,145 +95,147 @@ func ours(_ context.Context, t *testing.T) controller {
 	}}
 }
 
-func TestLifeOfABroker(t *testing.T) { underEach(t, live) }
-
-func live(ctx context.Context, t *testing.T, c controller) {
-	addresses, err := moldau.FreeAddresses(1)
-	check(t, err, "find a port")
-	w := &world{t: t, ctx: ctx, controller: c, addr: addresses[0], options: moldau.Options{Binary: binary, Dir: t.TempDir(), Overrides: []string{
-		"process.roles=broker", "node.id=2", "listeners=PLAINTEXT://" + addresses[0], "controller.quorum.bootstrap.servers=" + c.addr,
-		"offsets.topic.num.partitions=4", "offsets.topic.replication.factor=1", // Apache Kafka wants a broker for each.
-	}}}
-	w.stopController, err = c.start(ctx)
-	check(t, err, "start the controller")
-	w.startBroker()
-	t.Cleanup(func() { w.broker.Kill() })
-
-	w.topic("events")
-	w.produce("events", 0, 100)
-	w.consume("events", 100)
-	w.topic("limited")
-	w.reconfigure("limited")
-
-	check(t, w.broker.Stop(ctx), "stop the broker")
-	if log := w.broker.Output(); strings.Contains(log, "Stopping without a controlled shutdown") {
-		t.Errorf("the shutdown was not controlled:\n%s", log)
-	}
-	if took := w.startBroker(); took > c.keeps+5*time.Second {
-		t.Errorf("the broker was back %v after a clean stop:\n%s", took, w.broker.Output())
-	}
-	w.produce("events", 100, 200)
-	w.consume("events", 200)
-	w.topic("placed") // The controller takes the broker for one like any other again.
-
-	w.broker.Kill()
-	if took := w.startBroker(); took > 15*time.Second {
-		t.Errorf("the broker was back %v after a kill:\n%s", took, w.broker.Output())
-	}
-	w.produce("events", 200, 300)
-	w.consume("events", 300)
-
-	// Without a controller clients are served, and nothing can be changed.
-	check(t, w.stopController(ctx), "stop the controller")
-	w.produce("events", 300, 400)
-	w.consume("events", 400)
-	w.stopController, err = c.start(ctx)
-	check(t, err, "start the controller again")
-	w.topic("late")
-	w.produce("late", 0, 10)
-	w.consume("late", 10)
-	if n := strings.Count(w.broker.Output(), `msg="Registered broker"`); n != 1 {
-		t.Errorf("the broker has registered %d times", n)
-	}
-	check(t, w.broker.Stop(ctx), "stop the broker")
-	check(t, w.stopController(ctx), "stop the controller")
+func TestBrokerSurvivesRestartsAndControllerOutage(t *testing.T) {
+	withEachController(t, testRestartsAndOutage)
 }
 
-// startBroker returns how long it took until the broker served.
-func (w *world) startBroker() time.Duration {
-	w.t.Helper()
+func testRestartsAndOutage(ctx context.Context, t *testing.T, c controller) {
+	addresses, err := moldau.FreeAddresses(1)
+	check(t, err, "find a port")
+	f := &fixture{t: t, ctx: ctx, controller: c, addr: addresses[0], options: moldau.Options{Binary: binary, Dir: t.TempDir(), Overrides: []string{
+		"process.roles=broker", "node.id=2", "listeners=PLAINTEXT://" + addresses[0], "controller.quorum.bootstrap.servers=" + c.addr,
+		"offsets.topic.num.partitions=4", "offsets.topic.replication.factor=1", // Apache Kafka requires as many brokers as the replication factor.
+	}}}
+	f.stopController, err = c.start(ctx)
+	check(t, err, "start the controller")
+	f.startBroker()
+	t.Cleanup(func() { f.broker.Kill() })
+
+	f.topic("events")
+	f.produce("events", 0, 100)
+	f.consume("events", 100)
+	f.topic("limited")
+	f.reconfigure("limited")
+
+	check(t, f.broker.Stop(ctx), "stop the broker")
+	if log := f.broker.Output(); strings.Contains(log, "Stopping without a controlled shutdown") {
+		t.Errorf("the shutdown was not controlled:\n%s", log)
+	}
+	if took := f.startBroker(); took > c.sessionLinger+5*time.Second {
+		t.Errorf("the broker took %v to restart after a clean stop:\n%s", took, f.broker.Output())
+	}
+	f.produce("events", 100, 200)
+	f.consume("events", 200)
+	f.topic("placed") // The controller must assign replicas to the restarted broker again.
+
+	f.broker.Kill()
+	if took := f.startBroker(); took > 15*time.Second {
+		t.Errorf("the broker took %v to restart after a kill:\n%s", took, f.broker.Output())
+	}
+	f.produce("events", 200, 300)
+	f.consume("events", 300)
+
+	// While the controller is down, the broker must keep serving producers and consumers.
+	check(t, f.stopController(ctx), "stop the controller")
+	f.produce("events", 300, 400)
+	f.consume("events", 400)
+	f.stopController, err = c.start(ctx)
+	check(t, err, "start the controller again")
+	f.topic("late")
+	f.produce("late", 0, 10)
+	f.consume("late", 10)
+	if n := strings.Count(f.broker.Output(), `msg="Registered broker"`); n != 1 {
+		t.Errorf("the broker registered %d times, want 1", n)
+	}
+	check(t, f.broker.Stop(ctx), "stop the broker")
+	check(t, f.stopController(ctx), "stop the controller")
+}
+
+// startBroker starts the broker and returns how long it took to become ready.
+func (f *fixture) startBroker() time.Duration {
+	f.t.Helper()
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(w.ctx, time.Minute)
+	ctx, cancel := context.WithTimeout(f.ctx, time.Minute)
 	defer cancel()
 	var err error
-	w.broker, err = moldau.Start(ctx, w.options)
-	check(w.t, err, "start the broker")
+	f.broker, err = moldau.Start(ctx, f.options)
+	check(f.t, err, "start the broker")
 	return time.Since(began)
 }
 
-func (w *world) client(opts ...kgo.Opt) *kgo.Client {
-	w.t.Helper()
-	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(w.addr)}, opts...)...)
-	check(w.t, err, "client")
+func (f *fixture) client(opts ...kgo.Opt) *kgo.Client {
+	f.t.Helper()
+	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(f.addr)}, opts...)...)
+	check(f.t, err, "client")
 	return cl
 }
 
-func (w *world) topic(name string) {
-	w.t.Helper()
-	cl := w.client()
+func (f *fixture) topic(name string) {
+	f.t.Helper()
+	cl := f.client()
 	defer cl.Close()
-	_, err := kadm.NewClient(cl).CreateTopic(w.ctx, 3, 1, nil, name)
-	check(w.t, err, "create "+name)
-	_, err = kadm.NewClient(cl).CreateTopic(w.ctx, 3, 1, nil, name)
+	_, err := kadm.NewClient(cl).CreateTopic(f.ctx, 3, 1, nil, name)
+	check(f.t, err, "create "+name)
+	_, err = kadm.NewClient(cl).CreateTopic(f.ctx, 3, 1, nil, name)
 	if !errors.Is(err, kerr.TopicAlreadyExists) {
-		w.t.Errorf("create %s again: %v", name, err)
+		f.t.Errorf("create %s again: %v", name, err)
 	}
 }
 
-func (w *world) produce(topic string, from, to int) {
-	w.t.Helper()
-	cl := w.client()
+func (f *fixture) produce(topic string, from, to int) {
+	f.t.Helper()
+	cl := f.client()
 	defer cl.Close()
 	var records []*kgo.Record
 	for i := from; i < to; i++ {
 		records = append(records, &kgo.Record{Topic: topic, Key: fmt.Append(nil, i), Value: fmt.Append(nil, "value ", i)})
 	}
-	ctx, cancel := context.WithTimeout(w.ctx, 20*time.Second)
+	ctx, cancel := context.WithTimeout(f.ctx, 20*time.Second)
 	defer cancel()
 	if err := cl.ProduceSync(ctx, records...).FirstErr(); err != nil {
-		w.t.Fatalf("produce %d to %d: %v\n%s", from, to, err, w.broker.Output())
+		f.t.Fatalf("produce %d to %d: %v\n%s", from, to, err, f.broker.Output())
 	}
 }
 
-// consume reads a topic in a group of its own, and checks that each record is there once.
-func (w *world) consume(topic string, count int) {
-	w.t.Helper()
-	cl := w.client(kgo.ConsumeTopics(topic), kgo.ConsumerGroup(fmt.Sprint("group-", topic, count)), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+// consume reads a topic with a new group and checks that it receives count distinct records.
+func (f *fixture) consume(topic string, count int) {
+	f.t.Helper()
+	cl := f.client(kgo.ConsumeTopics(topic), kgo.ConsumerGroup(fmt.Sprint("group-", topic, count)), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	defer cl.Close()
-	ctx, cancel := context.WithTimeout(w.ctx, 20*time.Second)
+	ctx, cancel := context.WithTimeout(f.ctx, 20*time.Second)
 	defer cancel()
 	var got []string
 	for len(got) < count {
 		fetches := cl.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
-			w.t.Fatalf("%d of %d records of %s: %v\n%s", len(got), count, topic, err, w.broker.Output())
+			f.t.Fatalf("%d of %d records of %s: %v\n%s", len(got), count, topic, err, f.broker.Output())
 		}
 		fetches.EachRecord(func(r *kgo.Record) { got = append(got, string(r.Key)) })
 	}
-	check(w.t, cl.CommitUncommittedOffsets(ctx), "commit offsets")
+	check(f.t, cl.CommitUncommittedOffsets(ctx), "commit offsets")
 	slices.Sort(got)
 	if unique := len(slices.Compact(got)); unique != count {
-		w.t.Errorf("%d different records of %s, not %d", unique, topic, count)
+		f.t.Errorf("got %d distinct records of %s, want %d", unique, topic, count)
 	}
 }
 
-// reconfigure changes a topic through the controller and waits until the broker heeds it.
-func (w *world) reconfigure(topic string) {
-	w.t.Helper()
-	cl := w.client()
+// reconfigure changes a topic config through the controller and waits until the broker enforces it.
+func (f *fixture) reconfigure(topic string) {
+	f.t.Helper()
+	cl := f.client()
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
 	alter := func(value string) {
-		resp, err := adm.AlterTopicConfigs(w.ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "max.message.bytes", Value: &value}}, topic)
-		check(w.t, err, "alter "+topic)
-		check(w.t, resp[0].Err, "alter "+topic)
+		resp, err := adm.AlterTopicConfigs(f.ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: "max.message.bytes", Value: &value}}, topic)
+		check(f.t, err, "alter "+topic)
+		check(f.t, resp[0].Err, "alter "+topic)
 	}
 	alter("100")
 	large := &kgo.Record{Topic: topic, Value: make([]byte, 1000)}
 	deadline := time.Now().Add(10 * time.Second)
 	for err := error(nil); !errors.Is(err, kerr.MessageTooLarge); {
-		if err = cl.ProduceSync(w.ctx, large).FirstErr(); time.Now().After(deadline) {
-			w.t.Fatalf("the broker does not heed max.message.bytes: %v", err)
+		if err = cl.ProduceSync(f.ctx, large).FirstErr(); time.Now().After(deadline) {
+			f.t.Fatalf("the broker does not enforce max.message.bytes: %v", err)
 		}
 	}
 	alter("1000000")

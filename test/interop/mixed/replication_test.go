@@ -15,9 +15,9 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// TestReplication lets three brokers replicate a topic under a foreign controller. One leader
-// is killed, another one stopped: no record that was acknowledged is lost, or there twice.
-func TestReplication(t *testing.T) { underEach(t, replicate) }
+// TestReplicationSurvivesLeaderFailures replicates a topic on three Moldau brokers under each kind of controller. It
+// kills one leader and stops another. No acknowledged record may be lost or duplicated.
+func TestReplicationSurvivesLeaderFailures(t *testing.T) { withEachController(t, replicate) }
 
 func replicate(ctx context.Context, t *testing.T, c controller) {
 	const size, all = 3, 4
@@ -64,7 +64,7 @@ func replicate(ctx context.Context, t *testing.T, c controller) {
 		check(t, err, "metadata")
 		return topics["events"].Partitions[0]
 	}
-	whole := func() {
+	awaitFullISR := func() {
 		t.Helper()
 		for len(partition().ISR) < size {
 			if ctx.Err() != nil {
@@ -75,14 +75,14 @@ func replicate(ctx context.Context, t *testing.T, c controller) {
 	}
 
 	produce(100)
-	whole()
+	awaitFullISR()
 	leader := int(partition().Leader) - 10
 	nodes[leader].Kill()
 	began := time.Now()
 	produce(100)
-	t.Logf("produced again %v after the death of the leader", time.Since(began).Round(time.Millisecond))
+	t.Logf("producing resumed %v after the leader was killed", time.Since(began).Round(time.Millisecond))
 	start(leader)
-	whole()
+	awaitFullISR()
 	leader = int(partition().Leader) - 10
 	check(t, nodes[leader].Stop(ctx), "stop the leader")
 	if log := nodes[leader].Output(); strings.Contains(log, "Stopping without a controlled shutdown") {
@@ -90,13 +90,13 @@ func replicate(ctx context.Context, t *testing.T, c controller) {
 	}
 	produce(100)
 	start(leader)
-	whole()
+	awaitFullISR()
 
-	// A broker that comes late is sent to a snapshot, and knows all the same.
+	// A broker that joins late must load a metadata snapshot and then serve the same metadata as the others.
 	start(size)
 	defer func() { nodes[size].Kill() }()
 	if log := nodes[size].Output(); !strings.Contains(log, "Installed a metadata snapshot of the leader") {
-		t.Errorf("the new broker has not begun with a snapshot:\n%s", log)
+		t.Errorf("the new broker did not load a snapshot:\n%s", log)
 	}
 	consumer, err := kgo.NewClient(kgo.SeedBrokers(addresses[size]), kgo.ConsumeTopics("events"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	check(t, err, "client")
@@ -106,7 +106,7 @@ func replicate(ctx context.Context, t *testing.T, c controller) {
 		check(t, fetches.Err(), "consume")
 		fetches.EachRecord(func(r *kgo.Record) {
 			if want := fmt.Sprint(got); string(r.Value) != want {
-				t.Fatalf("record %s where %s should be", r.Value, want)
+				t.Fatalf("got record %s, want %s", r.Value, want)
 			}
 			got++
 		})

@@ -11,10 +11,10 @@ import (
 	"testing"
 )
 
-// TestSecuredNodesOfBothKinds has a broker of each kind replicate from the other, with the same
-// settings and the stores that keytool has made: SASL_SSL between brokers, certificates to the
-// controller. The command line reads a properties file of Kafka's clients.
-func TestSecuredNodesOfBothKinds(t *testing.T) {
+// TestKafkaAndMoldauReplicateOverTLSAndSASL makes an Apache Kafka broker and a Moldau broker replicate from each other.
+// Both use the same settings and key stores created by keytool, with SASL_SSL between the brokers and mutual TLS to the
+// controller. The CLI reads a Kafka client properties file.
+func TestKafkaAndMoldauReplicateOverTLSAndSASL(t *testing.T) {
 	stores, err := filepath.Abs("../../../internal/security/ssl/testdata")
 	check(t, err, "find the stores")
 	const jaas = `org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="secret" user_node="secret";`
@@ -35,11 +35,11 @@ func TestSecuredNodesOfBothKinds(t *testing.T) {
 		"sasl.enabled.mechanisms": "PLAIN", "sasl.mechanism.inter.broker.protocol": "PLAIN", "listener.name.plaintext.plain.sasl.jaas.config": jaas,
 	})
 	c := newCluster(t, static, settings, "broker,controller", "broker")
-	c.begin(c.nodes[0])
+	c.formatAndStart(c.nodes[0])
 	c.start(byMoldau, c.nodes[1])
 	_, err = c.command(c.nodes[1], "topics", "create", "events", "-p", "2", "--replication-factor", "2", "-c", "min.insync.replicas=2")
 	check(t, err, "create a topic")
-	for partition, n := range c.nodes { // Each leads one.
+	for partition, n := range c.nodes { // Each node leads one of the two partitions.
 		_, err = c.command(n, "produce", "events", "-p", fmt.Sprint(partition), strings.Repeat("x", 100_000))
 		check(t, err, "produce")
 		for _, replica := range c.nodes {

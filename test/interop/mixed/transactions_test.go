@@ -15,19 +15,19 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Each kind of broker coordinates transactions of both protocols that write to the other. Then Apache
-// Kafka takes over those that Moldau has left open.
-func TestTransactionsSpanBrokersOfBothKinds(t *testing.T) {
+// An Apache Kafka broker and a Moldau broker each coordinate transactions, in both protocol versions, that write to the
+// other broker. Apache Kafka then takes over the transactions that Moldau left open.
+func TestTransactionsSpanKafkaAndMoldauBrokers(t *testing.T) {
 	c := newCluster(t, static, map[string]string{"transaction.state.log.num.partitions": "2", "transaction.state.log.replication.factor": "2"},
 		"broker,controller", "broker")
-	c.begin(c.nodes[0])
+	c.formatAndStart(c.nodes[0])
 	c.start(byMoldau, c.nodes[1])
 	admin := kadm.NewClient(c.client())
 	_, err := admin.CreateTopic(c.ctx, 2, 2, nil, "t")
 	check(t, err, "create a topic")
 	producers := map[string]*kgo.Client{}
 	for i, versions := range []*kversion.Versions{kversion.V3_5_0(), kversion.V3_5_0(), kversion.Stable(), kversion.Stable()} {
-		id := fmt.Sprint(i) // Neighbours hash to different partitions.
+		id := fmt.Sprint(i) // Consecutive IDs hash to different partitions of __transaction_state.
 		producers[id] = c.client(kgo.TransactionalID(id), kgo.MaxVersions(versions), kgo.TransactionTimeout(10*time.Minute), kgo.RequestRetries(1000), kgo.RetryTimeout(5*time.Minute),
 			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(100*time.Millisecond))
 	}
@@ -42,9 +42,9 @@ func TestTransactionsSpanBrokersOfBothKinds(t *testing.T) {
 			}
 		}
 		if round == 2 {
-			for _, folder := range []string{"t-0", "t-1", kafka.TransactionStateTopic + "-0", kafka.TransactionStateTopic + "-1"} {
-				if len(c.batches(c.nodes[1], folder)) == 0 {
-					t.Errorf("Moldau has nothing of %s", folder)
+			for _, dir := range []string{"t-0", "t-1", kafka.TransactionStateTopic + "-0", kafka.TransactionStateTopic + "-1"} {
+				if len(c.batches(c.nodes[1], dir)) == 0 {
+					t.Errorf("Moldau has no batches in %s", dir)
 				}
 			}
 			c.stop(c.nodes[1])
@@ -59,6 +59,6 @@ func TestTransactionsSpanBrokersOfBothKinds(t *testing.T) {
 	}
 	slices.Sort(got)
 	if slices.Sort(want); !slices.Equal(got, want) {
-		t.Errorf("read %q, committed were %q", got, want)
+		t.Errorf("got records %q, want %q", got, want)
 	}
 }

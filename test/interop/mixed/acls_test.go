@@ -17,17 +17,17 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// Compacted topics and consumer groups are no obstacle to moving, but ACLs keep a
-// broker without an authorizer out.
-func TestWhatDoesNotMoveIsTold(t *testing.T) {
+// Compacted topics and consumer groups do not block a migration. ACLs prevent a Moldau broker without an authorizer
+// from joining, and the brokers that do join must respect them.
+func TestMoldauBrokerJoinsKafkaClusterWithACLs(t *testing.T) {
 	c := newCluster(t, static, map[string]string{
 		"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "allow.everyone.if.no.acl.found": "true",
 	}, "broker,controller")
-	theirs := c.nodes[0]
-	c.begin(theirs)
-	useMoreThanLogs(c)
+	kafkaNode := c.nodes[0]
+	c.formatAndStart(kafkaNode)
+	createCompactedTopicACLsAndGroup(c)
 	c.eventually(func() error {
-		out, err := c.command(theirs, "cluster", "check-migration")
+		out, err := c.command(kafkaNode, "cluster", "check-migration")
 		if err != nil {
 			return fmt.Errorf("%w:\n%s", err, out)
 		}
@@ -35,7 +35,7 @@ func TestWhatDoesNotMoveIsTold(t *testing.T) {
 	})
 
 	join := func(args ...string) (*moldau.Process, error) {
-		cmd := exec.CommandContext(c.ctx, binary, append([]string{"start", "-o", "controller.quorum.bootstrap.servers=" + theirs.controller, "-o", "listeners=PLAINTEXT://127.0.0.1:0", "-o", "moldau.http.listener="}, args...)...)
+		cmd := exec.CommandContext(c.ctx, binary, append([]string{"start", "-o", "controller.quorum.bootstrap.servers=" + kafkaNode.controller, "-o", "listeners=PLAINTEXT://127.0.0.1:0", "-o", "moldau.http.listener="}, args...)...)
 		cmd.Dir = t.TempDir()
 		p, err := moldau.Run(cmd, nil)
 		check(t, err, "start moldau")
@@ -43,12 +43,12 @@ func TestWhatDoesNotMoveIsTold(t *testing.T) {
 		return p, p.Await(c.ctx)
 	}
 	if _, err := join(); err == nil || !strings.Contains(err.Error(), "the cluster has ACLs") {
-		t.Fatalf("a broker that would let everybody in: %v", err)
+		t.Fatalf("a broker without an authorizer joined a cluster with ACLs: got error %v", err)
 	}
 	p, err := join("-o", "authorizer.class.name=")
 	check(t, err, "join")
 
-	// Apache Kafka's controller judges what is forwarded by the client's principal and address.
+	// Apache Kafka's controller authorizes a forwarded request with the client's principal and address.
 	cl, err := kgo.NewClient(kgo.SeedBrokers(p.Addr()))
 	check(t, err, "client")
 	defer cl.Close()
@@ -56,16 +56,16 @@ func TestWhatDoesNotMoveIsTold(t *testing.T) {
 		req := kmsg.NewPtrCreatePartitionsRequest()
 		req.TimeoutMillis, req.Topics = 60_000, []kmsg.CreatePartitionsRequestTopic{{Topic: topic, Count: 2}}
 		resp, err := req.RequestWith(c.ctx, cl.SeedBrokers()[0])
-		check(t, err, "widen "+topic)
+		check(t, err, "add partitions to "+topic)
 		if err := kerr.ErrorForCode(resp.Topics[0].ErrorCode); !errors.Is(err, want) {
-			t.Errorf("widen %s: %v, want %v", topic, err, want)
+			t.Errorf("add partitions to %s: got %v, want %v", topic, err, want)
 		}
 	}
 
-	// A broker with the authorizer decides by the ACLs that Apache Kafka has written.
+	// A Moldau broker with an authorizer enforces the ACLs that Apache Kafka has written.
 	p, err = join("-o", "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "-o", "allow.everyone.if.no.acl.found=true")
 	check(t, err, "join with the authorizer")
-	check(t, cl.UpdateSeedBrokers(p.Addr()), "ask it")
+	check(t, cl.UpdateSeedBrokers(p.Addr()), "update the seed brokers")
 	req := kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("secret")}, {Topic: new("table")}}}
 	resp, err := req.RequestWith(c.ctx, cl.SeedBrokers()[0])
 	check(t, err, "describe")
@@ -76,7 +76,7 @@ func TestWhatDoesNotMoveIsTold(t *testing.T) {
 	}
 }
 
-func useMoreThanLogs(c *cluster) {
+func createCompactedTopicACLsAndGroup(c *cluster) {
 	cl := c.client()
 	admin := kadm.NewClient(cl)
 	_, err := admin.CreateTopic(c.ctx, 1, 1, map[string]*string{"cleanup.policy": new("compact")}, "table")

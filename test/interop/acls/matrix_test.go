@@ -27,9 +27,9 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-func TestMoldauAnswersAsWritten(t *testing.T) {
+func TestMoldauAuthorizationMatrix(t *testing.T) {
 	if flag.Lookup("rewrite").Value.String() == "true" {
-		t.Fatal("the answers are Apache Kafka's to write: add -run ApacheKafka")
+		t.Fatal("only Apache Kafka may rewrite the expected responses: add -run ApacheKafka")
 	}
 	n := newNode(t, slices.Repeat([]string{"127.0.0.1:0"}, 4))
 	hooks := nodehooks.Hooks{FS: memfs.New(), OnReady: func(p nodehooks.Probe) { n.denials = p.AuthorizationDenials }}
@@ -42,14 +42,14 @@ func TestMoldauAnswersAsWritten(t *testing.T) {
 	m := runMatrix(n)
 	for at := range n.addresses {
 		for _, key := range n.served(at) {
-			if !slices.Contains(m.asked[at], key) {
-				t.Errorf("%s is served by the %s, and nobody has compared who may use it: add a request to testdata/matrix", protocol.KeyName(key), at)
+			if !slices.Contains(m.sentKeys[at], key) {
+				t.Errorf("the %[2]s serves %[1]s, but its authorization is not tested: add a request to testdata/matrix", protocol.KeyName(key), at)
 			}
 		}
 	}
 }
 
-func TestApacheKafkaAnswersAsWritten(t *testing.T) {
+func TestApacheKafkaAuthorizationMatrix(t *testing.T) {
 	install, err := apachekafka.Find()
 	if errors.Is(err, apachekafka.ErrNotInstalled) {
 		t.Skip(err)
@@ -67,16 +67,17 @@ func TestApacheKafkaAnswersAsWritten(t *testing.T) {
 	runMatrix(n)
 }
 
-// matrix is one run through the files.
+// matrix holds the state of one run over the files in testdata.
 type matrix struct {
 	*node
-	// values are placeholders and what they stand for, in turns.
+	// values holds alternating placeholders and replacements, as strings.NewReplacer expects them.
 	values []string
-	// doomed is a topic for those who may delete it.
-	doomed   string
-	doomedID [16]byte
-	asked    map[string][]int16
-	requests int
+	// disposable is the name of a topic that requests may delete. It is empty after a deletion, until the next request
+	// needs such a topic.
+	disposable   string
+	disposableID [16]byte
+	sentKeys     map[string][]int16
+	requests     int
 }
 
 func runMatrix(n *node) *matrix {
@@ -87,7 +88,7 @@ func runMatrix(n *node) *matrix {
 		}
 	}
 	n.until("broker", grant, "")
-	m := &matrix{node: n, asked: map[string][]int16{}, values: []string{
+	m := &matrix{node: n, sentKeys: map[string][]int16{}, values: []string{
 		"$t1", numbers(n.createTopic("t1")), "$t2", numbers(n.createTopic("t2")), "$unknown", numbers([16]byte{1, 2, 3}),
 		"$batch", batch(record.NewOptions(0)), "$transactional", batch(record.Options{Transactional: true, ProducerID: 999}),
 	}}
@@ -96,8 +97,8 @@ func runMatrix(n *node) *matrix {
 		datadriven.RunTest(n.t, file, func(_ *testing.T, d *datadriven.TestData) string {
 			got := m.run(d)
 			if got != d.Expected && flag.Lookup("rewrite").Value.String() != "true" {
-				differences = append(differences, fmt.Sprintf("%s: %s\nApache Kafka has answered:\n%s\nnow it is:\n%s", d.Pos, d.Cmd, d.Expected, got))
-				return d.Expected // So that the rest is compared too.
+				differences = append(differences, fmt.Sprintf("%s: %s\nwant (from Apache Kafka):\n%s\ngot:\n%s", d.Pos, d.Cmd, d.Expected, got))
+				return d.Expected // Return the expected text so that datadriven continues with the remaining directives.
 			}
 			return got
 		})
@@ -110,10 +111,10 @@ func runMatrix(n *node) *matrix {
 	return m
 }
 
-// run does one directive; the head of testdata/matrix explains them.
+// run executes one directive. The comment at the top of testdata/matrix describes the directives.
 func (m *matrix) run(d *datadriven.TestData) string {
-	m.settle()
-	var ways grouping
+	m.awaitMetadata()
+	var routes grouping
 	for _, at := range argument(d, "at", "broker") {
 		for _, version := range argument(d, "v", "0") {
 			switch {
@@ -122,62 +123,64 @@ func (m *matrix) run(d *datadriven.TestData) string {
 					m.values = append(m.values, "$producer", fmt.Sprint(resp.ProducerID), "$epoch", fmt.Sprint(resp.ProducerEpoch))
 				}
 			case d.HasArg("root"):
-				ways.add(at+" v"+version, "  "+summary(m.ask(root, at, m.request(d, root, version)))+"\n")
+				routes.add(at+" v"+version, "  "+summary(m.send(root, at, m.request(d, root, version)))+"\n")
 			default:
-				answers := m.askAll(d, at, version)
-				if ways.add(at+" v"+version, answers); d.HasArg("alike") && m.denials != nil {
-					if there := m.askAll(d, "controller", version); there != answers {
-						ways.add("controller", there)
+				summaries := m.sendAsAllUsers(d, at, version)
+				if routes.add(at+" v"+version, summaries); d.HasArg("same-as-controller") && m.denials != nil {
+					if atController := m.sendAsAllUsers(d, "controller", version); atController != summaries {
+						routes.add("controller", atController)
 					}
 				}
 			}
 		}
 	}
-	return ways.format("%s:\n%s", ", ")
+	return routes.format("%s:\n%s", ", ")
 }
 
-func (m *matrix) askAll(d *datadriven.TestData, at, version string) string {
+func (m *matrix) sendAsAllUsers(d *datadriven.TestData, at, version string) string {
 	var all grouping
-	answers := map[*user]string{}
+	summaries := map[*user]string{}
 	for _, u := range m.users {
 		req := m.request(d, u.name, version)
-		resp, logged := m.askAndLook(u.name, at, req)
-		if answers[u] = summary(resp); !logged && refusal.MatchString(answers[u]) && !d.HasArg("incurable") {
-			answers[u] += ", and the log has no hint"
+		resp, logged := m.sendAndCheckLog(u.name, at, req)
+		if summaries[u] = summary(resp); !logged && denialPattern.MatchString(summaries[u]) && !d.HasArg("no-hint") {
+			summaries[u] += ", and the log has no hint"
 		}
 		if d.HasArg("without-ids") {
-			answers[u] = strings.ReplaceAll(answers[u], " #", "")
+			summaries[u] = strings.ReplaceAll(summaries[u], " #", "")
 		}
-		if answers[u] != answers[u.like] {
-			all.add(u.has, answers[u])
+		if summaries[u] != summaries[u.baseline] {
+			all.add(u.label, summaries[u])
 		}
 		if deleted, ok := resp.(*kmsg.DeleteTopicsResponse); ok && slices.ContainsFunc(deleted.Topics, func(t kmsg.DeleteTopicsResponseTopic) bool { return t.ErrorCode == 0 }) {
-			m.doomed = ""
+			m.disposable = ""
 		}
-		m.asked[at] = append(m.asked[at], req.Key())
+		m.sentKeys[at] = append(m.sentKeys[at], req.Key())
 		m.requests++
 	}
 	return all.format("  %s\n    %s\n", " ")
 }
 
-// refusal finds what fails for want of a right. A topic is created even if its configs are not shown.
-var refusal = regexp.MustCompile(`\B!\w+_AUTHORIZATION_FAILED`)
+// denialPattern matches authorization errors in a response summary. It does not match errors of prefixed fields such as
+// ConfigErrorCode, because a topic is created even if the user may not describe its configs.
+var denialPattern = regexp.MustCompile(`\B!\w+_AUTHORIZATION_FAILED`)
 
-// askAndLook also reports whether the node has logged a refusal.
-func (m *matrix) askAndLook(who, at string, req kmsg.Request) (resp kmsg.Response, logged bool) {
+// sendAndCheckLog is like send, but also reports whether the node logged an authorization denial. It always reports
+// true for Apache Kafka.
+func (m *matrix) sendAndCheckLog(username, at string, req kmsg.Request) (resp kmsg.Response, logged bool) {
 	if m.denials == nil {
-		return m.ask(who, at, req), true
+		return m.send(username, at, req), true
 	}
 	before := m.denials()
-	return m.ask(who, at, req), m.denials() > before
+	return m.send(username, at, req), m.denials() > before
 }
 
-func (m *matrix) request(d *datadriven.TestData, who, version string) kmsg.Request {
-	if m.doomed == "" && strings.Contains(d.Input, "$doomed") {
-		m.doomed = m.newName()
-		m.doomedID = m.createTopic(m.doomed)
+func (m *matrix) request(d *datadriven.TestData, username, version string) kmsg.Request {
+	if m.disposable == "" && strings.Contains(d.Input, "$disposable") {
+		m.disposable = m.newName()
+		m.disposableID = m.createTopic(m.disposable)
 	}
-	text := strings.NewReplacer(append(m.values, "$doomedID", numbers(m.doomedID), "$doomed", m.doomed, "$user", who, "$new", m.newName())...).Replace(d.Input)
+	text := strings.NewReplacer(append(m.values, "$disposableID", numbers(m.disposableID), "$disposable", m.disposable, "$user", username, "$new", m.newName())...).Replace(d.Input)
 	for key := range int16(kmsg.MaxKey + 1) {
 		if protocol.KeyName(key) != d.Cmd {
 			continue
@@ -194,20 +197,20 @@ func (m *matrix) request(d *datadriven.TestData, who, version string) kmsg.Reque
 		}
 		return req
 	}
-	d.Fatalf(m.t, "there is no such API")
+	d.Fatalf(m.t, "unknown API")
 	return nil
 }
 
-func argument(d *datadriven.TestData, key, otherwise string) []string {
+func argument(d *datadriven.TestData, key, fallback string) []string {
 	for _, arg := range d.CmdArgs {
 		if arg.Key == key {
 			return arg.Vals
 		}
 	}
-	return []string{otherwise}
+	return []string{fallback}
 }
 
-// grouping has each text once, with the names of those who got it.
+// grouping groups names by the text that they received, so that each distinct text is printed once.
 type grouping struct {
 	texts []string
 	names [][]string

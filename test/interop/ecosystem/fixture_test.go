@@ -29,41 +29,41 @@ import (
 )
 
 var (
-	binary   = flag.String("binary", "", "the `path` of moldau; without it nothing is run")
+	binary   = flag.String("binary", "", "the `path` of the moldau binary; the tests are skipped without it")
 	jars     = flag.String("jars", "", "the `directory` with the jars of pom.xml and the classes of testdata")
-	registry = flag.String("registry", "", "the `program` that becomes a schema registry")
+	registry = flag.String("registry", "", "the `program` that starts a schema registry")
 )
 
-// patience bounds every wait.
-const patience = 5 * time.Minute
+// timeout limits every wait in these tests.
+const timeout = 5 * time.Minute
 
 func TestEcosystem(t *testing.T) {
 	if *binary == "" {
-		t.Skip("it needs Java and Maven: make ecosystem")
+		t.Skip("this test needs Java and Maven: run make ecosystem")
 	}
 	for _, kind := range []string{"kafka", "moldau"} {
 		t.Run(kind, func(t *testing.T) {
 			b := newBroker(t, kind)
-			t.Run("streams in a classic group", func(t *testing.T) { streams(stage{t, b}, "classic") })
-			t.Run("streams in a streams group", func(t *testing.T) { streams(stage{t, b}, "streams") })
-			t.Run("streams handed over", func(t *testing.T) { handover(stage{t, b}) })
-			t.Run("streams with joins", func(t *testing.T) { joins(stage{t, b}) })
-			t.Run("connect", func(t *testing.T) { connect(stage{t, b}) })
-			t.Run("registry", func(t *testing.T) { schemaRegistry(stage{t, b}) })
+			t.Run("streams in a classic group", func(t *testing.T) { streams(fixture{t, b}, "classic") })
+			t.Run("streams in a streams group", func(t *testing.T) { streams(fixture{t, b}, "streams") })
+			t.Run("streams task handover", func(t *testing.T) { handover(fixture{t, b}) })
+			t.Run("streams with joins", func(t *testing.T) { joins(fixture{t, b}) })
+			t.Run("connect", func(t *testing.T) { connect(fixture{t, b}) })
+			t.Run("registry", func(t *testing.T) { schemaRegistry(fixture{t, b}) })
 		})
 	}
 	t.Run("three nodes", func(t *testing.T) {
 		cluster := moldautest.StartCluster(t, 3, moldautest.WithConfig("group.streams.heartbeat.interval.ms=1000", "group.streams.min.heartbeat.interval.ms=1000"))
-		handover(stage{t, &broker{kind: "moldau", cluster: cluster}})
+		handover(fixture{t, &broker{kind: "moldau", cluster: cluster}})
 	})
 }
 
-// broker is a node of either kind, whose cleaner is eager.
+// broker is an Apache Kafka or Moldau node that is configured to compact logs frequently.
 type broker struct {
 	*apachekafka.Node
 	kind string
 	kill func()
-	// cluster, if it is set, stands in for the node.
+	// cluster, if set, is used instead of Node.
 	cluster *moldautest.Cluster
 }
 
@@ -75,7 +75,7 @@ func (b *broker) Addr() string {
 }
 
 func newBroker(t *testing.T, kind string) *broker {
-	s := stage{t, &broker{kind: kind, kill: func() {}}}
+	s := fixture{t, &broker{kind: kind, kill: func() {}}}
 	install, err := apachekafka.Find()
 	s.must(err)
 	s.Node, err = install.NewNode(apachekafka.Options{LogDirs: []string{t.TempDir()}, WorkDir: t.TempDir(), Properties: map[string]string{
@@ -93,21 +93,22 @@ func newBroker(t *testing.T, kind string) *broker {
 	return s.broker
 }
 
-// stage is what a script plays on.
-type stage struct {
+// fixture combines a test with the broker that it runs against.
+type fixture struct {
 	*testing.T
 	*broker
 }
 
-func (s stage) must(err error) {
+func (s fixture) must(err error) {
 	s.Helper()
 	if err != nil {
 		s.Fatal(err)
 	}
 }
 
-// restartBroker kills it, and waits until it serves again. Of a cluster it is the coordinator of all groups, and another takes over.
-func (s stage) restartBroker() {
+// restartBroker kills the broker, starts it again and waits until it is ready. In a cluster it kills the coordinator of
+// all groups, and restarts that node after another one has taken over.
+func (s fixture) restartBroker() {
 	if s.cluster != nil {
 		coordinator := s.cluster.Leader(kafka.ConsumerOffsetsTopic, 0)
 		coordinator.Kill()
@@ -116,7 +117,7 @@ func (s stage) restartBroker() {
 		return
 	}
 	s.kill()
-	ctx, cancel := context.WithTimeout(s.Context(), patience)
+	ctx, cancel := context.WithTimeout(s.Context(), timeout)
 	defer cancel()
 	if s.kind == "kafka" {
 		p, err := s.Start(ctx)
@@ -132,8 +133,8 @@ func (s stage) restartBroker() {
 	s.must(p.Await(ctx))
 }
 
-// launch starts a program, and gives what ends it as kill -9 does.
-func (s stage) launch(name string, args ...string) (kill func()) {
+// launch starts a program and returns a function that kills it with SIGKILL.
+func (s fixture) launch(name string, args ...string) (kill func()) {
 	var out bytes.Buffer
 	cmd := exec.Command(name, args...)
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &out, &out, time.Second
@@ -144,55 +145,55 @@ func (s stage) launch(name string, args ...string) (kill func()) {
 	})
 	s.Cleanup(func() {
 		if kill(); s.Failed() {
-			s.Logf("%s said:\n%s", name, out.Bytes()[max(out.Len()-8000, 0):])
+			s.Logf("output of %s:\n%s", name, out.Bytes()[max(out.Len()-8000, 0):])
 		}
 	})
 	return kill
 }
 
-func (s stage) java(args ...string) (kill func()) {
+func (s fixture) java(args ...string) (kill func()) {
 	flags := []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m", "-Dlog4j2.level=WARN", "-Djava.io.tmpdir=" + s.TempDir(), "-cp", *jars + ":" + *jars + "/*"}
 	return s.launch("java", append(flags, args...)...)
 }
 
-func (s stage) file(lines ...string) string {
+func (s fixture) file(lines ...string) string {
 	path := filepath.Join(s.TempDir(), "file")
 	s.must(os.WriteFile(path, []byte(strings.Join(lines, "\n")), 0o600))
 	return path
 }
 
-func (s stage) freeAddress() string {
+func (s fixture) freeAddress() string {
 	addresses, err := moldau.FreeAddresses(1)
 	s.must(err)
 	return addresses[0]
 }
 
-func (s stage) client(opts ...kgo.Opt) *kgo.Client {
+func (s fixture) client(opts ...kgo.Opt) *kgo.Client {
 	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(strings.Split(s.Addr(), ",")...), kgo.MetadataMinAge(100*time.Millisecond), kgo.UnknownTopicRetries(-1))...)
 	s.must(err)
 	s.Cleanup(cl.Close)
 	return cl
 }
 
-func (s stage) createTopics(topics ...string) {
+func (s fixture) createTopics(topics ...string) {
 	created, err := kadm.NewClient(s.client()).CreateTopics(s.Context(), 2, -1, nil, topics...)
 	s.must(errors.Join(err, created.Error()))
 }
 
-func (s stage) eventually(try func(context.Context) error) {
+func (s fixture) eventually(try func(context.Context) error) {
 	s.Helper()
 	for began := time.Now(); ; time.Sleep(300 * time.Millisecond) {
 		ctx, cancel := context.WithTimeout(s.Context(), 10*time.Second)
 		err := try(ctx)
-		if cancel(); err == nil || time.Since(began) > patience {
+		if cancel(); err == nil || time.Since(began) > timeout {
 			s.must(err)
 			return
 		}
 	}
 }
 
-// cleaned returns an error until the first records of a topic show a gap.
-func (s stage) cleaned(ctx context.Context, topic string) error {
+// cleaned returns nil if the first records of a topic have an offset gap, which shows that the topic was compacted.
+func (s fixture) cleaned(ctx context.Context, topic string) error {
 	cl := s.client(kgo.ConsumeTopics(topic), kgo.KeepControlRecords())
 	defer cl.Close()
 	next := map[int32]int64{}
@@ -202,11 +203,11 @@ func (s stage) cleaned(ctx context.Context, topic string) error {
 		}
 		next[r.Partition]++
 	}
-	return fmt.Errorf("nothing of %s is compacted", topic)
+	return fmt.Errorf("%s has not been compacted", topic)
 }
 
-// call asks over HTTP until it is answered with success.
-func (s stage) call(method, url, body string) (answer string) {
+// call repeats an HTTP request until it succeeds, and returns the response body.
+func (s fixture) call(method, url, body string) (respBody string) {
 	s.Helper()
 	s.eventually(func(ctx context.Context) error {
 		req, err := http.NewRequestWithContext(ctx, method, "http://"+url, strings.NewReader(body))
@@ -218,25 +219,25 @@ func (s stage) call(method, url, body string) (answer string) {
 		}
 		defer resp.Body.Close()
 		text, err := io.ReadAll(resp.Body)
-		if answer = string(text); resp.StatusCode >= 300 {
+		if respBody = string(text); resp.StatusCode >= 300 {
 			return fmt.Errorf("%s %s: %s %s", method, url, resp.Status, text)
 		}
 		return err
 	})
-	return answer
+	return respBody
 }
 
-// counter reads a topic in which the committed values of each key must be 1, 2, 3 and so on.
+// counter consumes a topic and checks that the committed values of each key are 1, 2, 3 and so on.
 type counter struct {
-	stage
+	fixture
 	topic string
 	cl    *kgo.Client
 	last  map[string]int
 	total int
 }
 
-func (s stage) counter(topic string) *counter {
-	return &counter{stage: s, topic: topic, last: map[string]int{}, cl: s.client(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))}
+func (s fixture) counter(topic string) *counter {
+	return &counter{fixture: s, topic: topic, last: map[string]int{}, cl: s.client(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))}
 }
 
 func (c *counter) await(total int) {
@@ -257,7 +258,8 @@ func (c *counter) await(total int) {
 	})
 }
 
-// awaitOpen waits until a transaction is open in the topic, and gives a number that its records do not exceed.
+// awaitOpen waits until the topic has an open transaction. It returns an upper bound for the number of records in the
+// topic.
 func (c *counter) awaitOpen() (records int) {
 	admin := kadm.NewClient(c.cl)
 	c.eventually(func(ctx context.Context) error {

@@ -22,27 +22,27 @@ import (
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
 
-// world is all that clients can see of a broker and that must survive.
-type world struct {
+// brokerState is the client-visible state of a broker, which must survive a switch to the other broker.
+type brokerState struct {
 	ClusterID     string
 	Topics        map[string]*topicState
-	Offsets       map[string]string // "group topic-partition" -> what was committed.
-	BrokerConfigs map[string]string // "broker key" -> dynamic value.
-	Features      map[string]int16  // Finalized levels.
+	Offsets       map[string]string // Maps "group topic-partition" to the committed offset, leader epoch and metadata.
+	BrokerConfigs map[string]string // Maps "broker key" to the value of a dynamic broker config.
+	Features      map[string]int16  // Maps feature names to finalized levels.
 }
 
 type topicState struct {
 	ID         string
-	Configs    map[string]string // Set on the topic itself.
+	Configs    map[string]string // Only the configs that are set on the topic itself.
 	Partitions map[int32]*partitionState
 }
 
 type partitionState struct {
 	Start, Stable, End int64
-	// Records are all of them, with control records; Committed those that
-	// read_committed gives.
+	// Records holds all records, including control records. Committed holds the records that are visible with
+	// read_committed.
 	Records, Committed []recordState
-	// EpochEnds are the ends of the leader epochs that records name.
+	// EpochEnds holds the OffsetForLeaderEpoch result for each leader epoch that occurs in Records.
 	EpochEnds map[int32]string
 }
 
@@ -51,18 +51,18 @@ type recordState struct {
 	LeaderEpoch       int32
 	Attributes        string
 	Key               string
-	Value             string // A hash if it is long.
+	Value             string // A value longer than 32 bytes is replaced by its hash.
 	Headers           string
 }
 
-// capture reads the world of a broker.
-func capture(ctx context.Context, t *testing.T, addr string) *world {
+// capture reads the client-visible state of a broker.
+func capture(ctx context.Context, t *testing.T, addr string) *brokerState {
 	t.Helper()
 	cl := dial(t, addr)
 	adm := kadm.NewClient(cl)
 	meta, err := adm.Metadata(ctx)
 	check(t, err, "metadata")
-	w := &world{ClusterID: meta.Cluster, Topics: map[string]*topicState{}, Offsets: map[string]string{}, BrokerConfigs: map[string]string{}}
+	w := &brokerState{ClusterID: meta.Cluster, Topics: map[string]*topicState{}, Offsets: map[string]string{}, BrokerConfigs: map[string]string{}}
 	names := meta.Topics.Names()
 	configs, err := adm.DescribeTopicConfigs(ctx, names...)
 	check(t, err, "describe topic configs")
@@ -94,7 +94,7 @@ func capture(ctx context.Context, t *testing.T, addr string) *world {
 	return w
 }
 
-func captureBrokerConfigs(ctx context.Context, t *testing.T, adm *kadm.Client, w *world) {
+func captureBrokerConfigs(ctx context.Context, t *testing.T, adm *kadm.Client, w *brokerState) {
 	t.Helper()
 	for _, brokers := range [][]int32{nil, {apachekafka.NodeID}} {
 		resources, err := adm.DescribeBrokerConfigs(ctx, brokers...)
@@ -110,7 +110,7 @@ func captureBrokerConfigs(ctx context.Context, t *testing.T, adm *kadm.Client, w
 	}
 }
 
-func captureOffsets(ctx context.Context, t *testing.T, adm *kadm.Client, w *world) {
+func captureOffsets(ctx context.Context, t *testing.T, adm *kadm.Client, w *brokerState) {
 	t.Helper()
 	for _, name := range groupNames {
 		offsets, err := adm.FetchOffsets(ctx, name)
@@ -155,8 +155,8 @@ func capturePartition(ctx context.Context, t *testing.T, cl *kgo.Client, topic s
 	return s
 }
 
-// fetchAll reads a partition by plain Fetch requests, which, unlike a consumer,
-// tell where they are also when the last records are filtered out.
+// fetchAll reads a range of a partition with raw Fetch requests. Unlike a consumer, this exposes the fetch position
+// even if the last records are filtered out.
 func fetchAll(ctx context.Context, t *testing.T, cl *kgo.Client, topic string, id kadm.TopicID, partition int32, isolation kgo.IsolationLevel, from, to int64) []recordState {
 	t.Helper()
 	records := []recordState{}
@@ -173,7 +173,7 @@ func fetchAll(ctx context.Context, t *testing.T, cl *kgo.Client, topic string, i
 		resp, err := req.RequestWith(ctx, cl.Broker(apachekafka.NodeID))
 		check(t, err, "fetch "+topic)
 		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-			t.Fatalf("fetch %s-%d: an answer without the partition: %v", topic, partition, resp)
+			t.Fatalf("fetch %s-%d: the response does not contain the partition: %v", topic, partition, resp)
 		}
 		p := &resp.Topics[0].Partitions[0]
 		check(t, kerr.ErrorForCode(p.ErrorCode), fmt.Sprintf("fetch %s-%d at %d", topic, partition, at))
@@ -182,7 +182,7 @@ func fetchAll(ctx context.Context, t *testing.T, cl *kgo.Client, topic string, i
 		}, p, kgo.DefaultDecompressor(), nil)
 		check(t, fetched.Err, fmt.Sprintf("records of %s-%d at %d", topic, partition, at))
 		if next <= at {
-			t.Fatalf("fetch %s-%d at %d of %d: nothing comes", topic, partition, at, to)
+			t.Fatalf("fetch %s-%d at %d of %d: no records returned", topic, partition, at, to)
 		}
 		for _, r := range fetched.Records {
 			records = append(records, stateOf(r))
@@ -210,7 +210,8 @@ func stateOf(r *kgo.Record) recordState {
 	}
 }
 
-// attributesOf gives what a record's batch says of it: codec, kind of timestamp, transactional, control.
+// attributesOf returns the attributes of a record's batch: the codec, the timestamp type, and the transactional and
+// control bits.
 func attributesOf(r *kgo.Record) int {
 	bits := int(r.Attrs.CompressionType()) | int(max(r.Attrs.TimestampType(), 0))<<3
 	if r.Attrs.IsTransactional() {
@@ -233,10 +234,10 @@ func shorten(b []byte) string {
 	return fmt.Sprintf("%d bytes %s", len(b), hex.EncodeToString(sum[:8]))
 }
 
-// compare fails the test where after is not what before was. Topics that the
-// brokers themselves write to (coordinators' topics, open transactions that the
-// next coordinator aborts) may have grown.
-func compare(t *testing.T, before, after *world, grows func(topic string) bool) {
+// compare fails the test if the two states differ. The topics for which grows returns true may have additional records,
+// because brokers write to them on their own. Examples are internal topics and topics with an open transaction that the
+// next coordinator aborts.
+func compare(t *testing.T, before, after *brokerState, grows func(topic string) bool) {
 	t.Helper()
 	if d := cmp.Diff(slices.Sorted(maps.Keys(before.Topics)), slices.Sorted(maps.Keys(after.Topics))); d != "" {
 		t.Errorf("topics (-before +after):\n%s", d)
@@ -261,10 +262,9 @@ func compare(t *testing.T, before, after *world, grows func(topic string) bool) 
 	}
 }
 
-// compareCompacted compares a topic that the one who reads may have compacted
-// further: what is left must be of what was there, with the last committed record of each
-// key.
-func compareCompacted(t *testing.T, before, after *world) {
+// compareCompacted compares the compacted topic, which the new broker may have compacted further. The remaining records
+// must be a subset of the earlier records, and must include the last committed record of each key.
+func compareCompacted(t *testing.T, before, after *brokerState) {
 	t.Helper()
 	b, a := before.Topics[compactedTopic].Partitions[0], after.Topics[compactedTopic].Partitions[0]
 	if b.End != a.End || b.Stable != a.Stable {
@@ -274,7 +274,7 @@ func compareCompacted(t *testing.T, before, after *world) {
 	for _, r := range b.Records {
 		was[r.Offset] = r
 	}
-	for _, r := range withoutMarkers(b.Committed) { // Markers and aborted records may go.
+	for _, r := range withoutMarkers(b.Committed) { // Compaction may remove transaction markers and aborted records.
 		last[r.Key] = r
 	}
 	for _, r := range a.Records {
@@ -287,15 +287,15 @@ func compareCompacted(t *testing.T, before, after *world) {
 		}
 	}
 	for key, r := range last {
-		if r.Value != "null" { // A tombstone may go.
+		if r.Value != "null" { // Compaction may remove a tombstone.
 			t.Errorf("%s: the last record of %s is gone: %+v", compactedTopic, key, r)
 		}
 	}
 }
 
-// forgetDeletion takes out of after what DeleteRecords had taken away before a
-// kill: the log start offset is written down once a minute by either broker.
-func forgetDeletion(before, after *world) {
+// reapplyDeletion removes the records from after that DeleteRecords had deleted before a kill. They can reappear
+// because both brokers only checkpoint the log start offset once a minute.
+func reapplyDeletion(before, after *brokerState) {
 	b, a := before.Topics[trimmedTopic].Partitions[0], after.Topics[trimmedTopic].Partitions[0]
 	if a.Start < b.Start {
 		deleted := func(r recordState) bool { return r.Offset < b.Start }
@@ -303,8 +303,7 @@ func forgetDeletion(before, after *world) {
 	}
 }
 
-// compareTopic compares part by part: a diff of everything would be unreadable,
-// and slow.
+// compareTopic compares a topic field by field, because a diff of the whole state would be slow and unreadable.
 func compareTopic(t *testing.T, name string, b, a *topicState) {
 	t.Helper()
 	if b.ID != a.ID || !maps.Equal(b.Configs, a.Configs) {
@@ -340,7 +339,7 @@ func compareRecords(t *testing.T, where string, before, after []recordState) {
 	}
 }
 
-// cutTo returns a without what has come after b.
+// cutTo returns a copy of the later state a without the records that were appended after the earlier state b.
 func cutTo(b, a *topicState) *topicState {
 	cut := &topicState{ID: a.ID, Configs: a.Configs, Partitions: map[int32]*partitionState{}}
 	for id, ap := range a.Partitions {
