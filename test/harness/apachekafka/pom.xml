@@ -1,4 +1,4 @@
-<!-- The jars of Apache Kafka's broker for the tests, see the Makefile. -->
+<!-- Lists the jars of the Apache Kafka broker that the tests run. The Makefile downloads them. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>dev.moldau</groupId>

@@ -105,16 +105,16 @@ func createTopics(c *client) {
 		{"min.insync.replicas 2", "c-30", configured(config("min.insync.replicas", "2"))},
 		{"tiered storage", "c-31", configured(config("remote.storage.enable", "true"))},
 	} {
-		c.ask(test.name, createTopic(test.topic, test.change))
+		c.call(test.name, createTopic(test.topic, test.change))
 	}
 	req := createTopic("c-twice", nil)
 	req.Topics = append(req.Topics, req.Topics[0], createTopic("c-once", nil).Topics[0])
-	c.ask("a topic twice", req)
-	c.ask("no topics", &kmsg.CreateTopicsRequest{Version: 7, TimeoutMillis: 1000})
+	c.call("a topic twice", req)
+	c.call("no topics", &kmsg.CreateTopicsRequest{Version: 7, TimeoutMillis: 1000})
 	for _, timeout := range []int32{0, -1} {
 		late := createTopic("c-late", nil)
 		late.TimeoutMillis = timeout
-		c.ask(fmt.Sprintf("a timeout of %d", timeout), late)
+		c.call(fmt.Sprintf("a timeout of %d", timeout), late)
 	}
 }
 
@@ -134,12 +134,12 @@ func createTopicsVersions(c *client) {
 			req := createTopic(fmt.Sprintf("version-%d", v), assigned(-1, -1))
 			req.SetVersion(v)
 			req.ValidateOnly = validate
-			c.ask(fmt.Sprintf("defaults, validate only %v, v%d", validate, v), req)
+			c.call(fmt.Sprintf("defaults, validate only %v, v%d", validate, v), req)
 		}
 		again := createTopic(fmt.Sprintf("version-%d", v), nil)
 		again.SetVersion(v)
 		again.ValidateOnly = true
-		c.ask(fmt.Sprintf("an existing topic, v%d", v), again)
+		c.call(fmt.Sprintf("an existing topic, v%d", v), again)
 	}
 	c.each("an invalid config", 2, 7, func(int16) kmsg.Request { return createTopic("wrong", configured(config("retention.ms", "long"))) })
 }
@@ -166,7 +166,7 @@ func deleteTopics(c *client) {
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.SetVersion(6)
 		req.TimeoutMillis, req.Topics = 10_000, topics
-		c.ask(name, req)
+		c.call(name, req)
 	}
 	topic := "to-delete"
 	byID("an unknown id", kmsg.DeleteTopicsRequestTopic{TopicID: [16]byte{1}})
@@ -194,22 +194,22 @@ func createPartitions(c *client) {
 	for _, count := range []int32{2, 1, 0, -1, math.MinInt32, math.MaxInt32, 10_003} {
 		c.each(fmt.Sprintf("to %d", count), 0, 3, func(int16) kmsg.Request { return request("grow", count) })
 	}
-	c.ask("unknown topic", request("grow-unknown", 3))
-	c.ask("invalid topic", request("not a name", 3))
-	c.ask("an assignment too short", request("grow", 4, []int32{1}))
-	c.ask("an assignment too long", request("grow", 3, []int32{1}, []int32{1}))
-	c.ask("an unknown broker", request("grow", 3, []int32{9}))
-	c.ask("a broker twice", request("grow", 3, []int32{1, 1}))
-	c.ask("no broker", request("grow", 3, []int32{}))
+	c.call("unknown topic", request("grow-unknown", 3))
+	c.call("invalid topic", request("not a name", 3))
+	c.call("an assignment too short", request("grow", 4, []int32{1}))
+	c.call("an assignment too long", request("grow", 3, []int32{1}, []int32{1}))
+	c.call("an unknown broker", request("grow", 3, []int32{9}))
+	c.call("a broker twice", request("grow", 3, []int32{1, 1}))
+	c.call("no broker", request("grow", 3, []int32{}))
 	only := request("grow", 3)
 	only.ValidateOnly = true
-	c.ask("validate only", only)
-	c.ask("to 3", request("grow", 3, []int32{1}))
+	c.call("validate only", only)
+	c.call("to 3", request("grow", 3, []int32{1}))
 	twice := request("grow", 5)
 	twice.Topics = append(twice.Topics, twice.Topics[0])
-	c.ask("a topic twice", twice)
+	c.call("a topic twice", twice)
 	c.each("add one partition", 0, 3, func(v int16) kmsg.Request { return request("grow", 4+int32(v)) })
-	c.ask("no topics", &kmsg.CreatePartitionsRequest{Version: 3, TimeoutMillis: 1000})
+	c.call("no topics", &kmsg.CreatePartitionsRequest{Version: 3, TimeoutMillis: 1000})
 }
 
 func describeResource(kind kmsg.ConfigResourceType, name string, keys ...string) *kmsg.DescribeConfigsRequest {
@@ -256,7 +256,7 @@ func describeConfigs(c *client) {
 		{"type 0", describeResource(0, "x")},
 		{"nothing", &kmsg.DescribeConfigsRequest{Version: 4}},
 	} {
-		c.ask(test.name, test.req)
+		c.call(test.name, test.req)
 	}
 	c.each("every key of a topic, with synonyms", 1, 4, func(int16) kmsg.Request {
 		req := describeResource(kmsg.ConfigResourceTypeTopic, "described")
@@ -351,17 +351,17 @@ func incrementalAlterConfigs(c *client) {
 	}
 	only := alterKey(topic, "altered", "retention.ms", set, v("777"))
 	only.ValidateOnly = true
-	c.ask("validate only", only)
+	c.call("validate only", only)
 	twice := alterKey(topic, "altered", "retention.ms", set, v("1"))
 	twice.Resources[0].Configs = append(twice.Resources[0].Configs, twice.Resources[0].Configs[0])
-	c.ask("a key twice", twice)
+	c.call("a key twice", twice)
 	twice = alterKey(topic, "altered", "retention.ms", set, v("1"))
 	twice.Resources = append(twice.Resources, twice.Resources[0])
-	c.ask("a resource twice", twice)
+	c.call("a resource twice", twice)
 	several := alterKey(topic, "altered", "retention.ms", set, v("1"))
 	several.Resources = append(several.Resources, alterKey(topic, "altered-not", "retention.ms", set, v("1")).Resources...)
-	c.ask("one of two resources is invalid", several)
-	c.ask("nothing", &kmsg.IncrementalAlterConfigsRequest{Version: 1})
+	c.call("one of two resources is invalid", several)
+	c.call("nothing", &kmsg.IncrementalAlterConfigsRequest{Version: 1})
 }
 
 func alterConfigs(c *client) {
@@ -402,18 +402,18 @@ func alterConfigs(c *client) {
 	}
 	only := request(topic, "replaced", "segment.ms", "300000")
 	only.ValidateOnly = true
-	c.ask("validate only", only)
-	c.ask("describe after validate only", describeResource(topic, "replaced", "segment.ms", "retention.ms"))
-	c.ask("nothing", &kmsg.AlterConfigsRequest{Version: 2})
+	c.call("validate only", only)
+	c.call("describe after validate only", describeResource(topic, "replaced", "segment.ms", "retention.ms"))
+	c.call("nothing", &kmsg.AlterConfigsRequest{Version: 2})
 	null := request(topic, "replaced", "segment.ms", "1")
 	null.Resources[0].Configs[0].Value = nil
-	c.ask("a null value", null)
+	c.call("a null value", null)
 	twice := request(topic, "replaced", "segment.ms", "100000")
 	twice.Resources = append(twice.Resources, twice.Resources[0])
 	shortTimeout := c.other("compat")
 	defer shortTimeout.close()
 	shortTimeout.timeout = time.Second
-	shortTimeout.ask("a resource twice", twice)
+	shortTimeout.call("a resource twice", twice)
 }
 
 func listConfigResources(c *client) {
@@ -587,23 +587,23 @@ func reassignments(c *client) {
 	c.each("replication factor change not allowed", 0, 1, func(int16) kmsg.Request { return fixed })
 	fixed = alter("reassign", 0, []int32{1, 9})
 	fixed.AllowReplicationFactorChange = false
-	c.ask("a new replication factor although changes are not allowed", fixed)
+	c.call("a new replication factor although changes are not allowed", fixed)
 	twice := alter("reassign", 0, []int32{1})
 	twice.Topics[0].Partitions = append(twice.Topics[0].Partitions, twice.Topics[0].Partitions[0])
 	c.each("a partition twice", 0, 1, func(int16) kmsg.Request { return twice })
 	list := kmsg.NewPtrListPartitionReassignmentsRequest()
 	list.TimeoutMillis = 10_000
-	c.ask("list all", list)
+	c.call("list all", list)
 	list.Topics = []kmsg.ListPartitionReassignmentsRequestTopic{{Topic: "reassign", Partitions: []int32{0, 9}}, {Topic: "reassign-not", Partitions: []int32{0}}}
-	c.ask("list some", list)
+	c.call("list some", list)
 	list.Topics = []kmsg.ListPartitionReassignmentsRequestTopic{}
-	c.ask("list none", list)
+	c.call("list none", list)
 }
 
 func unregisterBroker(c *client) {
 	for _, id := range []int32{9, -1} {
 		req := kmsg.NewPtrUnregisterBrokerRequest()
 		req.BrokerID = id
-		c.ask(fmt.Sprintf("broker %d", id), req)
+		c.call(fmt.Sprintf("broker %d", id), req)
 	}
 }

@@ -29,9 +29,9 @@ func apiVersionsVersions(c *client) {
 	for _, v := range []int16{99, 32767, -1} {
 		req := apiVersions("compat", "1.0")
 		req.SetVersion(v)
-		c.ask(fmt.Sprintf("versions, v%d", v), req)
+		c.call(fmt.Sprintf("versions, v%d", v), req)
 	}
-	c.ask("on the same connection", &kmsg.ApiVersionsRequest{Version: 0})
+	c.call("on the same connection", &kmsg.ApiVersionsRequest{Version: 0})
 }
 
 func apiVersionsSoftware(c *client) {
@@ -113,7 +113,7 @@ func unknownRequests(c *client) {
 		for _, v := range []int16{api.low, api.high} {
 			req := kmsg.RequestForKey(api.key)
 			req.SetVersion(v)
-			c.ask(fmt.Sprintf("%s, v%d", kmsg.NameForKey(api.key), v), req)
+			c.call(fmt.Sprintf("%s, v%d", kmsg.NameForKey(api.key), v), req)
 		}
 	}
 }

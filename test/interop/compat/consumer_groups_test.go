@@ -75,8 +75,8 @@ func (g *consumers) delete() kmsg.Request {
 
 // do sends a request and then describes the group. Both responses are compared.
 func (g *consumers) do(name string, req kmsg.Request) {
-	g.ask(fmt.Sprintf("%s, v%d", name, g.version), req)
-	g.ask(fmt.Sprintf("after %s, v%d", name, g.version), g.describe())
+	g.call(fmt.Sprintf("%s, v%d", name, g.version), req)
+	g.call(fmt.Sprintf("after %s, v%d", name, g.version), g.describe())
 }
 
 // offsets commits and fetches offsets as the given member, with every member epoch from -1 to 4.
@@ -126,8 +126,8 @@ func consumerErrors(c *client) {
 		c.each("describe "+when, 0, 1, func(int16) kmsg.Request { return g.describe("", "none") })
 		g.do("join "+when, g.join("a"))
 	}
-	c.ask("a classic heartbeat", heartbeat(g.name, "a", 2))
-	c.ask("a classic sync", syncGroup(g.name, "a", 2))
+	c.call("a classic heartbeat", heartbeat(g.name, "a", 2))
+	c.call("a classic sync", syncGroup(g.name, "a", 2))
 	c.each("a classic describe", 5, 6, func(int16) kmsg.Request { return describe(g.name) })
 	g.do("removed by an operator", leave(g.name, "a", "unknown"))
 	g.do("delete", g.delete())
@@ -171,7 +171,7 @@ func consumerStaticAndRegex(c *client) {
 	g.do("b replaces a", g.join("b", static))
 	g.do("a is fenced", g.beat("a", 2, static))
 	g.do("b leaves permanently", g.beat("b", -1, static))
-	c.ask("c joins", g.join("c", func(r *consumerHeartbeat) {
+	c.call("c joins", g.join("c", func(r *consumerHeartbeat) {
 		r.SubscribedTopicNames, r.SubscribedTopicRegex = nil, new("consumer-st.*|consumer")
 	}))
 	c.until("the regular expression is resolved", g.describe(), func(r kmsg.Response) bool { return r.(*kmsg.ConsumerGroupDescribeResponse).Groups[0].Epoch == 5 })

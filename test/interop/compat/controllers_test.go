@@ -39,26 +39,26 @@ func controllerAdmin(c *client) {
 		})
 	}
 	at.each("versions", 0, 6, func(int16) kmsg.Request { return apiVersions("compat", "1") })
-	at.ask("create", createTopic("at-controller", nil))
-	at.ask("create again", createTopic("at-controller", nil))
+	at.call("create", createTopic("at-controller", nil))
+	at.call("create again", createTopic("at-controller", nil))
 	c.awaitTopic("at-controller", 1)
-	at.ask("describe configs", describeResource(kmsg.ConfigResourceTypeTopic, "at-controller"))
+	at.call("describe configs", describeResource(kmsg.ConfigResourceTypeTopic, "at-controller"))
 	set := kmsg.IncrementalAlterConfigOpSet
-	at.ask("alter", alterKey(kmsg.ConfigResourceTypeTopic, "at-controller", "retention.ms", set, kmsg.StringPtr("1000")))
-	at.ask("alter to an invalid value", alterKey(kmsg.ConfigResourceTypeTopic, "at-controller", "retention.ms", set, kmsg.StringPtr("x")))
-	at.ask("alter an unknown topic", alterKey(kmsg.ConfigResourceTypeTopic, "at-controller-not", "retention.ms", set, kmsg.StringPtr("1000")))
+	at.call("alter", alterKey(kmsg.ConfigResourceTypeTopic, "at-controller", "retention.ms", set, kmsg.StringPtr("1000")))
+	at.call("alter to an invalid value", alterKey(kmsg.ConfigResourceTypeTopic, "at-controller", "retention.ms", set, kmsg.StringPtr("x")))
+	at.call("alter an unknown topic", alterKey(kmsg.ConfigResourceTypeTopic, "at-controller-not", "retention.ms", set, kmsg.StringPtr("1000")))
 	grow := kmsg.NewPtrCreatePartitionsRequest()
 	grow.SetVersion(3)
 	grow.TimeoutMillis = 10_000
 	grow.Topics = []kmsg.CreatePartitionsRequestTopic{{Topic: "at-controller", Count: 2}}
-	at.ask("two partitions", grow)
-	at.ask("two partitions again", grow)
+	at.call("two partitions", grow)
+	at.call("two partitions again", grow)
 	name := "at-controller"
 	gone := kmsg.NewPtrDeleteTopicsRequest()
 	gone.SetVersion(6)
 	gone.TimeoutMillis, gone.Topics = 10_000, []kmsg.DeleteTopicsRequestTopic{{Topic: &name}}
-	at.ask("delete", gone)
-	at.ask("delete again", gone)
+	at.call("delete", gone)
+	at.call("delete again", gone)
 }
 
 // fakeNodeID is the ID that scenarios register brokers and controllers with. No such node is running.
@@ -91,7 +91,7 @@ func brokerLifecycle(c *client) {
 		req := at.registration()
 		req.SetVersion(newest)
 		change(req)
-		at.ask(name, req)
+		at.call(name, req)
 	}
 	register("register in another cluster", func(r *kmsg.BrokerRegistrationRequest) { r.ClusterID = "another" })
 	register("register without features", func(r *kmsg.BrokerRegistrationRequest) { r.Features = nil })
@@ -118,7 +118,7 @@ func brokerLifecycle(c *client) {
 		step := func(what string) string { return fmt.Sprintf("%s, epoch %+d", what, e-epoch) }
 		ids := kmsg.NewPtrAllocateProducerIDsRequest()
 		ids.BrokerID, ids.BrokerEpoch = fakeNodeID, e
-		at.ask(step("producer ids"), ids)
+		at.call(step("producer ids"), ids)
 		at.each(step("change the ISR of another leader's partition"), 2, 3, func(v int16) kmsg.Request {
 			p := kmsg.NewAlterPartitionRequestTopicPartition()
 			if v < 3 {
@@ -135,7 +135,7 @@ func brokerLifecycle(c *client) {
 		})
 		assign := kmsg.NewPtrAssignReplicasToDirsRequest()
 		assign.BrokerID, assign.BrokerEpoch = fakeNodeID, e
-		at.ask(step("assign nothing to directories"), assign)
+		at.call(step("assign nothing to directories"), assign)
 		directory := kmsg.AssignReplicasToDirsRequestDirectory{ID: [16]byte{fakeNodeID}}
 		for _, id := range [][16]byte{topic, {1}} {
 			directory.Topics = append(directory.Topics, kmsg.AssignReplicasToDirsRequestDirectoryTopic{
@@ -143,18 +143,18 @@ func brokerLifecycle(c *client) {
 			})
 		}
 		assign.Directories = append(assign.Directories, directory)
-		at.ask(step("assign another broker's replicas to directories"), assign)
+		at.call(step("assign another broker's replicas to directories"), assign)
 	}
 
 	at.each("heartbeat of a broker that stops", 0, 2, heartbeat(epoch, 1<<40, false, true))
 	gone := kmsg.NewPtrUnregisterBrokerRequest()
 	gone.BrokerID = fakeNodeID
-	c.ask("unregister", gone)
-	c.ask("unregister again", gone)
+	c.call("unregister", gone)
+	c.call("unregister again", gone)
 	at.quiet(req)
-	at.ask("unregister, on the controller's listener", gone)
-	at.ask("unregister again, on the controller's listener", gone)
-	at.ask("heartbeat of an unregistered broker", heartbeat(epoch, 0, false, false)(0))
+	at.call("unregister, on the controller's listener", gone)
+	at.call("unregister again, on the controller's listener", gone)
+	at.call("heartbeat of an unregistered broker", heartbeat(epoch, 0, false, false)(0))
 }
 
 // quorum describes the only voter of the quorum.
@@ -188,10 +188,10 @@ func voters(c *client) {
 		return req
 	}
 	for _, via := range []*client{c, at} {
-		at.ask("register a controller", register)
-		via.ask("unregister the controller", unregister(fakeNodeID))
-		via.ask("unregister the controller again", unregister(fakeNodeID))
-		via.ask("unregister the active controller", unregister(apachekafka.NodeID))
+		at.call("register a controller", register)
+		via.call("unregister the controller", unregister(fakeNodeID))
+		via.call("unregister the controller again", unregister(fakeNodeID))
+		via.call("unregister the active controller", unregister(apachekafka.NodeID))
 	}
 
 	known := at.quorum()
@@ -223,7 +223,7 @@ func voters(c *client) {
 			if voter.directory != known.directory || voter.cluster == &another || voter.id < 0 {
 				remove := kmsg.NewPtrRemoveRaftVoterRequest()
 				remove.ClusterID, remove.VoterID, remove.VoterDirectoryID = voter.cluster, voter.id, voter.directory
-				via.ask("remove a voter: "+voter.name, remove)
+				via.call("remove a voter: "+voter.name, remove)
 			}
 		}
 		for _, epoch := range []int32{-1, 0, 1} {
@@ -234,7 +234,7 @@ func voters(c *client) {
 			update.ClusterID, update.VoterID, update.VoterDirectoryID = voter.cluster, voter.id, voter.directory
 			update.CurrentLeaderEpoch, update.KRaftVersionFeature.MaxSupportedVersion = known.epoch+epoch, 1
 			update.Listeners = []kmsg.UpdateRaftVoterRequestListener{{Name: voter.listener, Host: known.listener.Host, Port: known.listener.Port}}
-			at.ask(fmt.Sprintf("update a voter: %s, epoch %+d", voter.name, epoch), update)
+			at.call(fmt.Sprintf("update a voter: %s, epoch %+d", voter.name, epoch), update)
 		}
 	}
 }
@@ -327,6 +327,6 @@ func forwarded(c *client) {
 		req.RequestPrincipal = []byte("\x00\x00\x05User\x0aANONYMOUS\x00\x00")
 		req.ClientHostAddress = []byte{127, 0, 0, 1}
 		test.change(req)
-		at.ask(test.name, req)
+		at.call(test.name, req)
 	}
 }

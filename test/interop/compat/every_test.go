@@ -47,7 +47,7 @@ func everyByte(c *client) {
 					if changed[at] = b; hasShortTimeout(changed) || isEmptyAddPartitions(changed) || c.describesAllUsersAtController(changed) {
 						continue
 					}
-					c.askFrame(fmt.Sprintf("%s v%d, byte %d is %#x", kmsg.NameForKey(key), v, at-begin, b), changed, req)
+					c.callFrame(fmt.Sprintf("%s v%d, byte %d is %#x", kmsg.NameForKey(key), v, at-begin, b), changed, req)
 				}
 			}
 		}
@@ -103,23 +103,23 @@ func everyAPI(c *client) {
 			}
 			step := func(name string) string { return fmt.Sprintf("%s v%d: %s", kmsg.NameForKey(key), v, name) }
 			if !isEmptyAddPartitions(c.frame(empty())) && !c.describesAllUsersAtController(c.frame(empty())) {
-				c.ask(step("nothing"), empty())
+				c.call(step("nothing"), empty())
 			}
 			full := empty()
 			populate(reflect.ValueOf(full).Elem())
 			full.SetVersion(v)
-			c.ask(step("all fields populated"), full)
+			c.call(step("all fields populated"), full)
 			if full.IsFlexible() {
 				tagged := empty()
 				populate(reflect.ValueOf(tagged).Elem())
 				tagged.SetVersion(v)
 				tag(reflect.ValueOf(tagged).Elem())
-				c.ask(step("unknown tags"), tagged)
-				c.askFrame(step("an unknown tag in the header"), tagHeader(c.frame(full)), full)
+				c.call(step("unknown tags"), tagged)
+				c.callFrame(step("an unknown tag in the header"), tagHeader(c.frame(full)), full)
 			}
 			whole := c.frame(full)
-			c.askFrame(step("truncated by one byte"), whole[:len(whole)-1], full)
-			c.askFrame(step("a byte too long"), append(c.frame(full), 0), full)
+			c.callFrame(step("truncated by one byte"), whole[:len(whole)-1], full)
+			c.callFrame(step("a byte too long"), append(c.frame(full), 0), full)
 		}
 	}
 }
@@ -129,8 +129,8 @@ func (c *client) frame(req kmsg.Request) []byte {
 	return kmsg.NewRequestFormatter(kmsg.FormatterClientID(c.clientID)).AppendRequest(nil, req, c.last+1)
 }
 
-// askFrame is like ask, but sends a modified frame of req. It first sets the size prefix to the frame's actual size.
-func (c *client) askFrame(name string, frame []byte, req kmsg.Request) {
+// callFrame is like call, but sends a modified frame of req. It first sets the size prefix to the frame's actual size.
+func (c *client) callFrame(name string, frame []byte, req kmsg.Request) {
 	binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
 	resp, err := c.sendFrame(frame, req)
 	c.script.recordResponse(name, c.node, req, resp, err)

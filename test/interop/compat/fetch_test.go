@@ -86,26 +86,26 @@ func fetchOffsets(c *client) {
 	id := c.create("fetch-offsets", 1)
 	c.fill("fetch-offsets", id, 3, 10)
 	for _, offset := range []int64{0, 1, 2, 3, 4, -1, -2, -3, math.MaxInt64, math.MinInt64} {
-		c.ask(fmt.Sprint(offset), fetch(id, "fetch-offsets", offset))
+		c.call(fmt.Sprint(offset), fetch(id, "fetch-offsets", offset))
 	}
 }
 
 func fetchUnknown(c *client) {
 	id := c.create("fetch-known", 2)
 	for _, v := range []int16{4, 12, 13, 18} {
-		ask := func(name string, topics ...kmsg.FetchRequestTopic) {
+		call := func(name string, topics ...kmsg.FetchRequestTopic) {
 			req := fetchOf(topics...)
 			req.SetVersion(v)
-			c.ask(fmt.Sprintf("%s, v%d", name, v), req)
+			c.call(fmt.Sprintf("%s, v%d", name, v), req)
 		}
-		ask("nothing")
-		ask("a topic without partitions", fetchTopic(id, "fetch-known"))
-		ask("unknown topic", fetchTopic([16]byte{1}, "unknown", fetchPartition(0, 0)))
-		ask("the zero id", fetchTopic([16]byte{}, "", fetchPartition(0, 0)))
-		ask("unknown partition", fetchTopic(id, "fetch-known", fetchPartition(2, 0)))
-		ask("partition -1", fetchTopic(id, "fetch-known", fetchPartition(-1, 0)))
-		ask("known and unknown", fetchTopic(id, "fetch-known", fetchPartition(1, 0), fetchPartition(7, 0), fetchPartition(0, 0)), fetchTopic([16]byte{1}, "unknown", fetchPartition(0, 0)))
-		ask("a topic twice", fetchTopic(id, "fetch-known", fetchPartition(0, 0)), fetchTopic(id, "fetch-known", fetchPartition(1, 0)))
+		call("nothing")
+		call("a topic without partitions", fetchTopic(id, "fetch-known"))
+		call("unknown topic", fetchTopic([16]byte{1}, "unknown", fetchPartition(0, 0)))
+		call("the zero id", fetchTopic([16]byte{}, "", fetchPartition(0, 0)))
+		call("unknown partition", fetchTopic(id, "fetch-known", fetchPartition(2, 0)))
+		call("partition -1", fetchTopic(id, "fetch-known", fetchPartition(-1, 0)))
+		call("known and unknown", fetchTopic(id, "fetch-known", fetchPartition(1, 0), fetchPartition(7, 0), fetchPartition(0, 0)), fetchTopic([16]byte{1}, "unknown", fetchPartition(0, 0)))
+		call("a topic twice", fetchTopic(id, "fetch-known", fetchPartition(0, 0)), fetchTopic(id, "fetch-known", fetchPartition(1, 0)))
 	}
 }
 
@@ -131,19 +131,19 @@ func fetchLimits(c *client) {
 		for _, partitionMax := range []int32{-1, 0, 1, 500, 1068, 1100, 2136, 3000, math.MaxInt32} {
 			req := three(partitionMax)
 			req.MaxBytes = maxBytes
-			c.ask(fmt.Sprintf("at most %d bytes, %d of a partition", maxBytes, partitionMax), req)
+			c.call(fmt.Sprintf("at most %d bytes, %d of a partition", maxBytes, partitionMax), req)
 		}
 	}
 	req := three(1)
 	req.Topics[0].Partitions[0].FetchOffset = 3
 	req.MaxBytes = 1
-	c.ask("the first partition is empty", req)
+	c.call("the first partition is empty", req)
 	req.Topics[0].Partitions[0].FetchOffset = 9
-	c.ask("the first partition is out of range", req)
+	c.call("the first partition is out of range", req)
 	req = three(1 << 20)
 	req.Topics[0].Partitions[0], req.Topics[0].Partitions[2] = req.Topics[0].Partitions[2], req.Topics[0].Partitions[0]
 	req.MaxBytes = 4000
-	c.ask("in another order", req)
+	c.call("in another order", req)
 }
 
 func fetchWaiting(c *client) {
@@ -168,13 +168,13 @@ func fetchWaiting(c *client) {
 		req := fetch(id, "fetch-waiting", test.offset)
 		req.MinBytes, req.MaxBytes, req.MaxWaitMillis = test.minBytes, test.maxBytes, test.maxWait
 		start := time.Now()
-		c.ask(test.name, req)
+		c.call(test.name, req)
 		c.script.note(test.name+": it waited", waited(start, test.maxWait))
 	}
 	req := fetchOf(fetchTopic(id, "fetch-waiting", fetchPartition(1, 0)), fetchTopic([16]byte{1}, "unknown", fetchPartition(0, 0)))
 	req.MinBytes, req.MaxWaitMillis = 1, 5000
 	start := time.Now()
-	c.ask("another topic is unknown", req)
+	c.call("another topic is unknown", req)
 	c.script.note("another topic is unknown: it waited", waited(start, req.MaxWaitMillis))
 	c.longPoll(id)
 }
@@ -207,14 +207,14 @@ func fetchEpochs(c *client) {
 			req := fetch(id, "fetch-epochs", 0)
 			req.SetVersion(v)
 			req.Topics[0].Partitions[0].CurrentLeaderEpoch = current
-			c.ask(fmt.Sprintf("leader epoch %d, v%d", current, v), req)
+			c.call(fmt.Sprintf("leader epoch %d, v%d", current, v), req)
 		}
 		for _, last := range []int32{-1, 0, 1, -2} {
 			for _, offset := range []int64{0, 2, 3} {
 				req := fetch(id, "fetch-epochs", offset)
 				req.SetVersion(v)
 				req.Topics[0].Partitions[0].LastFetchedEpoch = last
-				c.ask(fmt.Sprintf("from %d, last epoch %d, v%d", offset, last, v), req)
+				c.call(fmt.Sprintf("from %d, last epoch %d, v%d", offset, last, v), req)
 			}
 		}
 	}
@@ -238,7 +238,7 @@ func fetchDeleted(c *client) {
 	c.quiet(produce("fetch-deleted", id, -1, plain()))
 	c.quiet(deleteRecords("fetch-deleted", map[int32]int64{0: 3}))
 	for _, offset := range []int64{0, 2, 3, 4, 5} {
-		c.ask(fmt.Sprint(offset), fetch(id, "fetch-deleted", offset))
+		c.call(fmt.Sprint(offset), fetch(id, "fetch-deleted", offset))
 	}
 }
 
@@ -254,11 +254,11 @@ func fetchSessions(c *client, version int16, topic string) {
 	id, otherID := c.create(topic, 3), c.create(topic+"-other", 2)
 	c.fill(topic, id, 1, 10)
 	session, epoch := int32(0), int32(0)
-	ask := func(name string, forgotten []kmsg.FetchRequestForgottenTopic, topics ...kmsg.FetchRequestTopic) kmsg.Response {
+	call := func(name string, forgotten []kmsg.FetchRequestForgottenTopic, topics ...kmsg.FetchRequestTopic) kmsg.Response {
 		req := fetchOf(topics...)
 		req.SetVersion(version)
 		req.SessionID, req.SessionEpoch, req.ForgottenTopics = session, epoch, forgotten
-		resp := c.ask(name, req)
+		resp := c.call(name, req)
 		epoch++
 		return resp
 	}
@@ -266,72 +266,72 @@ func fetchSessions(c *client, version int16, topic string) {
 		return []kmsg.FetchRequestForgottenTopic{{Topic: topic, TopicID: id, Partitions: partitions}}
 	}
 	all := fetchTopic(id, topic, fetchPartition(0, 0), fetchPartition(1, 0), fetchPartition(2, 0))
-	session = sessionOf(ask("a new session", nil, all))
-	ask("no change, records still unread", nil)
-	ask("records were read", nil, fetchTopic(id, topic, fetchPartition(0, 1)))
-	ask("nothing new", nil)
+	session = sessionOf(call("a new session", nil, all))
+	call("no change, records still unread", nil)
+	call("records were read", nil, fetchTopic(id, topic, fetchPartition(0, 1)))
+	call("nothing new", nil)
 	c.fill(topic, id, 1, 10)
-	ask("new records", nil)
-	ask("the new records were read", nil, fetchTopic(id, topic, fetchPartition(0, 2)))
-	ask("another topic", nil, fetchTopic(otherID, topic+"-other", fetchPartition(1, 0), fetchPartition(0, 0)))
-	ask("an unknown topic", nil, fetchTopic([16]byte{9}, "unknown", fetchPartition(0, 0)))
-	ask("the topic is still unknown", nil)
-	ask("the unknown topic is forgotten", forget([16]byte{9}, "unknown", 0))
-	ask("an unknown partition", nil, fetchTopic(id, topic, fetchPartition(9, 0)))
-	ask("the error is repeated", nil)
-	ask("the unknown partition is forgotten", forget(id, topic, 9))
-	ask("a partition outside the session is forgotten", forget(id, topic, 8))
-	ask("out of range", nil, fetchTopic(id, topic, fetchPartition(0, 99)))
-	ask("still out of range", nil)
-	ask("in range again", nil, fetchTopic(id, topic, fetchPartition(0, 0)))
-	ask("forgotten and added at once", forget(id, topic, 0), fetchTopic(id, topic, fetchPartition(0, 0)))
-	ask("after that", nil)
+	call("new records", nil)
+	call("the new records were read", nil, fetchTopic(id, topic, fetchPartition(0, 2)))
+	call("another topic", nil, fetchTopic(otherID, topic+"-other", fetchPartition(1, 0), fetchPartition(0, 0)))
+	call("an unknown topic", nil, fetchTopic([16]byte{9}, "unknown", fetchPartition(0, 0)))
+	call("the topic is still unknown", nil)
+	call("the unknown topic is forgotten", forget([16]byte{9}, "unknown", 0))
+	call("an unknown partition", nil, fetchTopic(id, topic, fetchPartition(9, 0)))
+	call("the error is repeated", nil)
+	call("the unknown partition is forgotten", forget(id, topic, 9))
+	call("a partition outside the session is forgotten", forget(id, topic, 8))
+	call("out of range", nil, fetchTopic(id, topic, fetchPartition(0, 99)))
+	call("still out of range", nil)
+	call("in range again", nil, fetchTopic(id, topic, fetchPartition(0, 0)))
+	call("forgotten and added at once", forget(id, topic, 0), fetchTopic(id, topic, fetchPartition(0, 0)))
+	call("after that", nil)
 	c.quiet(deleteRecords(topic, map[int32]int64{0: 1}))
-	ask("the log start offset moved", nil, fetchTopic(id, topic, fetchPartition(0, 2)))
-	ask("all partitions are forgotten", append(forget(id, topic, 0, 1, 2), forget(otherID, topic+"-other", 0, 1)...))
-	ask("an empty session", nil)
+	call("the log start offset moved", nil, fetchTopic(id, topic, fetchPartition(0, 2)))
+	call("all partitions are forgotten", append(forget(id, topic, 0, 1, 2), forget(otherID, topic+"-other", 0, 1)...))
+	call("an empty session", nil)
 	old := session
 	epoch = 0
-	session = sessionOf(ask("a new session in place of the old", nil, all))
+	session = sessionOf(call("a new session in place of the old", nil, all))
 	c.script.note("the new session has a different ID", session != old && session != 0)
 	epoch = -1
-	ask("the session is closed", nil, all)
+	call("the session is closed", nil, all)
 	epoch = 2
-	ask("the closed session", nil)
+	call("the closed session", nil)
 }
 
 func fetchSessionErrors(c *client) {
 	id := c.create("session-errors", 1)
 	topic := fetchTopic(id, "session-errors", fetchPartition(0, 0))
-	ask := func(name string, version int16, session, epoch int32, topics ...kmsg.FetchRequestTopic) int32 {
+	call := func(name string, version int16, session, epoch int32, topics ...kmsg.FetchRequestTopic) int32 {
 		req := fetchOf(topics...)
 		req.SetVersion(version)
 		req.SessionID, req.SessionEpoch = session, epoch
-		return sessionOf(c.ask(name, req))
+		return sessionOf(c.call(name, req))
 	}
 	for _, v := range []int16{7, 12, 13, 18} {
 		step := func(name string) string { return fmt.Sprintf("%s, v%d", name, v) }
-		ask(step("unknown session"), v, 12345, 1)
-		ask(step("unknown session, first epoch"), v, 12345, 0, topic)
-		ask(step("unknown session, last epoch"), v, 12345, -1, topic)
-		ask(step("no session, epoch 1"), v, 0, 1, topic)
-		ask(step("no session, epoch -2"), v, 0, -2, topic)
-		ask(step("no partitions"), v, 0, 0)
-		session := ask(step("new"), v, 0, 0, topic)
-		ask(step("epoch too high"), v, session, 2)
-		ask(step("epoch too low"), v, session, -5)
-		ask(step("the correct epoch after an error"), v, session, 1)
-		ask(step("the same epoch again"), v, session, 1)
+		call(step("unknown session"), v, 12345, 1)
+		call(step("unknown session, first epoch"), v, 12345, 0, topic)
+		call(step("unknown session, last epoch"), v, 12345, -1, topic)
+		call(step("no session, epoch 1"), v, 0, 1, topic)
+		call(step("no session, epoch -2"), v, 0, -2, topic)
+		call(step("no partitions"), v, 0, 0)
+		session := call(step("new"), v, 0, 0, topic)
+		call(step("epoch too high"), v, session, 2)
+		call(step("epoch too low"), v, session, -5)
+		call(step("the correct epoch after an error"), v, session, 1)
+		call(step("the same epoch again"), v, session, 1)
 		other := int16(13)
 		if v >= 13 {
 			other = 12
 		}
-		ask(step("switch between topic names and IDs"), other, session, 2)
-		ask(step("switch back"), v, session, 2)
-		ask(step("the next epoch after switching back"), v, session, 3)
-		ask(step("closed"), v, session, -1)
-		ask(step("closed twice"), v, session, -1)
-		ask(step("after it is closed"), v, session, 4)
+		call(step("switch between topic names and IDs"), other, session, 2)
+		call(step("switch back"), v, session, 2)
+		call(step("the next epoch after switching back"), v, session, 3)
+		call(step("closed"), v, session, -1)
+		call(step("closed twice"), v, session, -1)
+		call(step("after it is closed"), v, session, 4)
 	}
 }
 

@@ -152,20 +152,20 @@ func joinErrors(c *client) {
 		req := join(fmt.Sprintf("join-odd-%d", i), "", "range")
 		c.coordinator(req.Group)
 		change(req)
-		first, ok := c.ask(fmt.Sprintf("odd %d", i), req).(*kmsg.JoinGroupResponse)
+		first, ok := c.call(fmt.Sprintf("odd %d", i), req).(*kmsg.JoinGroupResponse)
 		if ok && codeName(first.ErrorCode) == "MEMBER_ID_REQUIRED" {
 			req.MemberID = first.MemberID
-			first, ok = c.ask(fmt.Sprintf("odd %d again", i), req).(*kmsg.JoinGroupResponse)
+			first, ok = c.call(fmt.Sprintf("odd %d again", i), req).(*kmsg.JoinGroupResponse)
 		}
 		if req.RebalanceTimeoutMillis <= 0 {
 			continue // With such a timeout, a timer removes the member at an unpredictable time unless it has synced.
 		}
-		c.ask(fmt.Sprintf("odd %d, the group", i), describe(req.Group))
+		c.call(fmt.Sprintf("odd %d, the group", i), describe(req.Group))
 		if ok && first.ErrorCode == 0 {
-			c.ask(fmt.Sprintf("odd %d leaves", i), leave(req.Group, first.MemberID))
+			c.call(fmt.Sprintf("odd %d leaves", i), leave(req.Group, first.MemberID))
 		}
 	}
-	c.ask("the group", describe("join-errors"))
+	c.call("the group", describe("join-errors"))
 }
 
 // joined joins a group without recording any step. It returns the response to the second JoinGroup request, which has
@@ -187,27 +187,27 @@ func groupVersions(c *client) {
 			req.SetVersion(min(v, last))
 			return req
 		}
-		resp, ok := c.ask(step("join"), at(join(group, "", "range", "roundrobin"), 9)).(*kmsg.JoinGroupResponse)
+		resp, ok := c.call(step("join"), at(join(group, "", "range", "roundrobin"), 9)).(*kmsg.JoinGroupResponse)
 		if ok && codeName(resp.ErrorCode) == "MEMBER_ID_REQUIRED" {
-			resp, ok = c.ask(step("join again"), at(join(group, resp.MemberID, "range", "roundrobin"), 9)).(*kmsg.JoinGroupResponse)
+			resp, ok = c.call(step("join again"), at(join(group, resp.MemberID, "range", "roundrobin"), 9)).(*kmsg.JoinGroupResponse)
 		}
 		if !ok {
 			c.fail("no response to JoinGroup")
 		}
 		member := resp.MemberID
-		c.ask(step("heartbeat before the sync"), at(heartbeat(group, member, resp.Generation), 4))
-		c.ask(step("sync"), at(syncGroup(group, member, resp.Generation, member, "assigned"), 5))
-		c.ask(step("heartbeat"), at(heartbeat(group, member, resp.Generation), 4))
-		c.ask(step("describe"), at(describe(group), 6))
-		c.ask(step("commit"), func() kmsg.Request {
+		c.call(step("heartbeat before the sync"), at(heartbeat(group, member, resp.Generation), 4))
+		c.call(step("sync"), at(syncGroup(group, member, resp.Generation, member, "assigned"), 5))
+		c.call(step("heartbeat"), at(heartbeat(group, member, resp.Generation), 4))
+		c.call(step("describe"), at(describe(group), 6))
+		c.call(step("commit"), func() kmsg.Request {
 			req := offsetCommit(group, "every-version", map[int32]int64{0: 5})
 			req.MemberID, req.Generation = member, resp.Generation
 			req.SetVersion(max(2, min(v, 9)))
 			return req
 		}())
-		c.ask(step("leave"), at(leave(group, member), 5))
-		c.ask(step("describe the empty group"), at(describe(group), 6))
-		c.ask(step("heartbeat after leaving"), at(heartbeat(group, member, resp.Generation), 4))
+		c.call(step("leave"), at(leave(group, member), 5))
+		c.call(step("describe the empty group"), at(describe(group), 6))
+		c.call(step("heartbeat after leaving"), at(heartbeat(group, member, resp.Generation), 4))
 	}
 }
 
@@ -232,37 +232,37 @@ func groupLifecycle(c *client) {
 	defer a.close()
 	defer b.close()
 	first := a.joined("life", "range", "roundrobin")
-	c.ask("describe before the sync", describe("life"))
-	a.ask("sync of the only member", syncGroup("life", first.MemberID, first.Generation, first.MemberID, "all"))
-	a.ask("sync again", syncGroup("life", first.MemberID, first.Generation))
+	c.call("describe before the sync", describe("life"))
+	a.call("sync of the only member", syncGroup("life", first.MemberID, first.Generation, first.MemberID, "all"))
+	a.call("sync again", syncGroup("life", first.MemberID, first.Generation))
 	id := b.quiet(join("life", "", "range")).(*kmsg.JoinGroupResponse).MemberID
 	second := join("life", id, "range")
 	b.begin(second)
 	c.until("the group rebalances", describe("life"), func(r kmsg.Response) bool {
 		return r.(*kmsg.DescribeGroupsResponse).Groups[0].State == "PreparingRebalance"
 	})
-	a.ask("heartbeat while it rebalances", heartbeat("life", first.MemberID, first.Generation))
-	a.ask("sync while it rebalances", syncGroup("life", first.MemberID, first.Generation))
-	a.ask("commit while it rebalances", memberCommit("life", first.MemberID, first.Generation))
-	again := a.ask("the first joins again", join("life", first.MemberID, "range", "roundrobin")).(*kmsg.JoinGroupResponse)
+	a.call("heartbeat while it rebalances", heartbeat("life", first.MemberID, first.Generation))
+	a.call("sync while it rebalances", syncGroup("life", first.MemberID, first.Generation))
+	a.call("commit while it rebalances", memberCommit("life", first.MemberID, first.Generation))
+	again := a.call("the first joins again", join("life", first.MemberID, "range", "roundrobin")).(*kmsg.JoinGroupResponse)
 	b.end("the second has joined", second)
 	generation := again.Generation
-	a.ask("commit before the sync", memberCommit("life", first.MemberID, generation))
+	a.call("commit before the sync", memberCommit("life", first.MemberID, generation))
 	follower := syncGroup("life", id, generation)
 	b.begin(follower)
-	a.ask("the leader syncs", syncGroup("life", first.MemberID, generation, first.MemberID, "half", id, "other half"))
+	a.call("the leader syncs", syncGroup("life", first.MemberID, generation, first.MemberID, "half", id, "other half"))
 	b.end("the follower has synced", follower)
-	c.ask("describe the stable group", describe("life"))
-	a.ask("commit", memberCommit("life", first.MemberID, generation))
-	b.ask("the follower joins again unchanged", join("life", id, "range"))
-	a.ask("heartbeat of the old generation", heartbeat("life", first.MemberID, generation-1))
-	a.ask("commit of the old generation", memberCommit("life", first.MemberID, generation-1))
-	a.ask("sync of the old generation", syncGroup("life", first.MemberID, generation-1))
-	b.ask("the follower leaves", leave("life", id))
-	a.ask("heartbeat after that", heartbeat("life", first.MemberID, generation))
-	alone := a.ask("the leader is alone", join("life", first.MemberID, "range")).(*kmsg.JoinGroupResponse)
-	a.ask("the leader leaves", leave("life", alone.MemberID))
-	c.ask("describe the empty group", describe("life"))
+	c.call("describe the stable group", describe("life"))
+	a.call("commit", memberCommit("life", first.MemberID, generation))
+	b.call("the follower joins again unchanged", join("life", id, "range"))
+	a.call("heartbeat of the old generation", heartbeat("life", first.MemberID, generation-1))
+	a.call("commit of the old generation", memberCommit("life", first.MemberID, generation-1))
+	a.call("sync of the old generation", syncGroup("life", first.MemberID, generation-1))
+	b.call("the follower leaves", leave("life", id))
+	a.call("heartbeat after that", heartbeat("life", first.MemberID, generation))
+	alone := a.call("the leader is alone", join("life", first.MemberID, "range")).(*kmsg.JoinGroupResponse)
+	a.call("the leader leaves", leave("life", alone.MemberID))
+	c.call("describe the empty group", describe("life"))
 }
 
 func memberCommit(group, member string, generation int32) *kmsg.OffsetCommitRequest {
@@ -277,27 +277,27 @@ func groupStatic(c *client) {
 		req.InstanceID = &id
 		return req
 	}
-	first := c.ask("join", instance(join("static", "", "range"), "one")).(*kmsg.JoinGroupResponse)
+	first := c.call("join", instance(join("static", "", "range"), "one")).(*kmsg.JoinGroupResponse)
 	synced := syncGroup("static", first.MemberID, first.Generation, first.MemberID, "all")
 	synced.InstanceID = kmsg.StringPtr("one")
-	c.ask("sync", synced)
-	second := c.ask("the same instance without member id", instance(join("static", "", "range"), "one")).(*kmsg.JoinGroupResponse)
-	c.ask("the old member joins", instance(join("static", first.MemberID, "range"), "one"))
+	c.call("sync", synced)
+	second := c.call("the same instance without member id", instance(join("static", "", "range"), "one")).(*kmsg.JoinGroupResponse)
+	c.call("the old member joins", instance(join("static", first.MemberID, "range"), "one"))
 	beat := heartbeat("static", second.MemberID, second.Generation)
 	beat.InstanceID = kmsg.StringPtr("one")
-	c.ask("heartbeat of the new member", beat)
+	c.call("heartbeat of the new member", beat)
 	beat = heartbeat("static", first.MemberID, first.Generation)
 	beat.InstanceID = kmsg.StringPtr("one")
-	c.ask("heartbeat of the old member", beat)
+	c.call("heartbeat of the old member", beat)
 	beat.InstanceID = kmsg.StringPtr("two")
-	c.ask("heartbeat of an unknown instance", beat)
+	c.call("heartbeat of an unknown instance", beat)
 	commit := memberCommit("static", first.MemberID, first.Generation)
 	commit.InstanceID = kmsg.StringPtr("one")
-	c.ask("commit of the old member", commit)
+	c.call("commit of the old member", commit)
 	synced = syncGroup("static", first.MemberID, first.Generation)
 	synced.InstanceID = kmsg.StringPtr("one")
-	c.ask("sync of the old member", synced)
-	c.ask("describe", describe("static"))
+	c.call("sync of the old member", synced)
+	c.call("describe", describe("static"))
 	gone := leave("static")
 	for _, m := range []struct{ member, instance string }{{"", "two"}, {first.MemberID, "one"}, {"unknown", ""}, {"", "one"}} {
 		entry := kmsg.LeaveGroupRequestMember{MemberID: m.member}
@@ -306,8 +306,8 @@ func groupStatic(c *client) {
 		}
 		gone.Members = append(gone.Members, entry)
 	}
-	c.ask("leave", gone)
-	c.ask("describe the empty group", describe("static"))
+	c.call("leave", gone)
+	c.call("describe the empty group", describe("static"))
 }
 
 func groupErrors(c *client) {
@@ -338,24 +338,24 @@ func groupErrors(c *client) {
 			}
 			return fmt.Sprintf("%q", *s)
 		}
-		c.ask(fmt.Sprintf("sync with protocol type %s and protocol %s", text(names[0]), text(names[1])), req)
+		c.call(fmt.Sprintf("sync with protocol type %s and protocol %s", text(names[0]), text(names[1])), req)
 	}
 	c.each("leave of the member and others", 3, 5, func(v int16) kmsg.Request {
 		gone := leave("wrong", "m", "", "m")
 		gone.Members[1].InstanceID = kmsg.StringPtr("")
 		return gone
 	})
-	c.ask("leave twice", leave("wrong", joined.MemberID, joined.MemberID))
+	c.call("leave twice", leave("wrong", joined.MemberID, joined.MemberID))
 	again := c.joined("wrong", "range")
-	c.ask("sync with assignments for an unknown member and twice for a member", syncGroup("wrong", again.MemberID, again.Generation, "unknown", "a", again.MemberID, "b", again.MemberID, "c"))
-	c.ask("sync again", syncGroup("wrong", again.MemberID, again.Generation))
-	c.ask("describe", describe("wrong"))
-	c.ask("leave", leave("wrong", again.MemberID))
+	c.call("sync with assignments for an unknown member and twice for a member", syncGroup("wrong", again.MemberID, again.Generation, "unknown", "a", again.MemberID, "b", again.MemberID, "c"))
+	c.call("sync again", syncGroup("wrong", again.MemberID, again.Generation))
+	c.call("describe", describe("wrong"))
+	c.call("leave", leave("wrong", again.MemberID))
 	bare := c.joined("wrong", "range")
-	c.ask("sync without assignments", syncGroup("wrong", bare.MemberID, bare.Generation))
-	c.ask("heartbeat after that", heartbeat("wrong", bare.MemberID, bare.Generation))
-	c.ask("describe the members without assignments", describe("wrong"))
-	c.ask("final leave", leave("wrong", bare.MemberID))
+	c.call("sync without assignments", syncGroup("wrong", bare.MemberID, bare.Generation))
+	c.call("heartbeat after that", heartbeat("wrong", bare.MemberID, bare.Generation))
+	c.call("describe the members without assignments", describe("wrong"))
+	c.call("final leave", leave("wrong", bare.MemberID))
 }
 
 func groupProtocols(c *client) {
@@ -370,8 +370,8 @@ func groupProtocols(c *client) {
 		req.ProtocolType = "connect"
 		return req
 	})
-	c.ask("describe", describe("protocols"))
-	c.ask("leave", leave("protocols", member.MemberID))
+	c.call("describe", describe("protocols"))
+	c.call("leave", leave("protocols", member.MemberID))
 }
 
 func offsetCommit(group, topic string, offsets map[int32]int64) *kmsg.OffsetCommitRequest {
@@ -417,7 +417,7 @@ func offsetsSimple(c *client) {
 		req.Topics[0].TopicID = id
 		req.Topics[0].Partitions[0].LeaderEpoch = int32(v)
 		req.SetVersion(v)
-		c.ask(fmt.Sprintf("commit, v%d", v), req)
+		c.call(fmt.Sprintf("commit, v%d", v), req)
 		c.each(fmt.Sprintf("fetch after the commit in v%d", v), 1, 10, func(int16) kmsg.Request { return offsetFetch("simple-group", "simple", id, 0, 1, 2) })
 	}
 	c.each("fetch all", 2, 10, func(int16) kmsg.Request { return offsetFetch("simple-group", "", id) })
@@ -433,12 +433,12 @@ func offsetsSimple(c *client) {
 	})
 	empty := offsetCommit("simple-group", "simple", map[int32]int64{2: 5})
 	empty.Topics[0].Partitions[0].Metadata = nil
-	c.ask("commit without metadata", empty)
-	c.ask("fetch without metadata", offsetFetch("simple-group", "simple", id, 2))
-	c.ask("commit nothing", offsetCommit("simple-group", "simple", nil))
-	c.ask("commit no topics", &kmsg.OffsetCommitRequest{Version: 9, Group: "simple-group", Generation: -1})
-	c.ask("describe", describe("simple-group"))
-	c.ask("delete", &kmsg.DeleteGroupsRequest{Version: 2, Groups: []string{"simple-group"}})
+	c.call("commit without metadata", empty)
+	c.call("fetch without metadata", offsetFetch("simple-group", "simple", id, 2))
+	c.call("commit nothing", offsetCommit("simple-group", "simple", nil))
+	c.call("commit no topics", &kmsg.OffsetCommitRequest{Version: 9, Group: "simple-group", Generation: -1})
+	c.call("describe", describe("simple-group"))
+	c.call("delete", &kmsg.DeleteGroupsRequest{Version: 2, Groups: []string{"simple-group"}})
 }
 
 func offsetCommitErrors(c *client) {
@@ -487,13 +487,13 @@ func offsetCommitErrors(c *client) {
 		})
 	}
 	member := c.joined("commit-errors-group", "range")
-	c.ask("without a member while there is one", offsetCommit("commit-errors-group", "commit-errors", map[int32]int64{0: 1}))
-	c.ask("an unknown member", func() kmsg.Request {
+	c.call("without a member while there is one", offsetCommit("commit-errors-group", "commit-errors", map[int32]int64{0: 1}))
+	c.call("an unknown member", func() kmsg.Request {
 		req := offsetCommit("commit-errors-group", "commit-errors", map[int32]int64{0: 1})
 		req.MemberID, req.Generation = "m", member.Generation
 		return req
 	}())
-	c.ask("leave", leave("commit-errors-group", member.MemberID))
+	c.call("leave", leave("commit-errors-group", member.MemberID))
 }
 
 func offsetFetchErrors(c *client) {
@@ -543,34 +543,34 @@ func offsetDelete(c *client) {
 		req.Topics = append(req.Topics, t)
 		return req
 	}
-	c.ask("an unknown group", request("offset-delete-none", "offset-delete", 0))
-	c.ask("no group", request("", "offset-delete", 0))
+	c.call("an unknown group", request("offset-delete-none", "offset-delete", 0))
+	c.call("no group", request("", "offset-delete", 0))
 	c.quiet(offsetCommit("offset-delete-group", "offset-delete", map[int32]int64{0: 1, 1: 2, 2: 3}))
-	c.ask("one", request("offset-delete-group", "offset-delete", 0))
-	c.ask("the same partition again", request("offset-delete-group", "offset-delete", 0))
-	c.ask("unknown partition", request("offset-delete-group", "offset-delete", 9))
-	c.ask("unknown topic", request("offset-delete-group", "offset-delete-unknown", 0))
-	c.ask("no topics", &kmsg.OffsetDeleteRequest{Group: "offset-delete-group"})
-	c.ask("a topic without partitions", request("offset-delete-group", "offset-delete"))
-	c.ask("a partition twice", request("offset-delete-group", "offset-delete", 2, 2))
-	c.ask("partition -1", request("offset-delete-group", "offset-delete", -1))
+	c.call("one", request("offset-delete-group", "offset-delete", 0))
+	c.call("the same partition again", request("offset-delete-group", "offset-delete", 0))
+	c.call("unknown partition", request("offset-delete-group", "offset-delete", 9))
+	c.call("unknown topic", request("offset-delete-group", "offset-delete-unknown", 0))
+	c.call("no topics", &kmsg.OffsetDeleteRequest{Group: "offset-delete-group"})
+	c.call("a topic without partitions", request("offset-delete-group", "offset-delete"))
+	c.call("a partition twice", request("offset-delete-group", "offset-delete", 2, 2))
+	c.call("partition -1", request("offset-delete-group", "offset-delete", -1))
 	mixed := request("offset-delete-group", "offset-delete", 0, 9, 1)
 	mixed.Topics = append(mixed.Topics, request("", "offset-delete-unknown", 0, 1).Topics[0])
-	c.ask("known and unknown partitions", mixed)
+	c.call("known and unknown partitions", mixed)
 	c.quiet(offsetCommit("offset-delete-group", "offset-delete", map[int32]int64{2: 3}))
 	member := c.quiet(join("offset-delete-group", c.quiet(join("offset-delete-group", "", "range")).(*kmsg.JoinGroupResponse).MemberID, "range")).(*kmsg.JoinGroupResponse)
 	c.quiet(syncGroup("offset-delete-group", member.MemberID, member.Generation, member.MemberID, ""))
-	c.ask("of a stable group that does not subscribe", request("offset-delete-group", "offset-delete", 1))
-	c.ask("fetch", offsetFetch("offset-delete-group", "", [16]byte{}))
+	c.call("of a stable group that does not subscribe", request("offset-delete-group", "offset-delete", 1))
+	c.call("fetch", offsetFetch("offset-delete-group", "", [16]byte{}))
 	c.quiet(offsetCommit("offset-delete-simple", "offset-delete", map[int32]int64{0: 1}))
-	c.ask("the last offset", request("offset-delete-simple", "offset-delete", 0))
-	c.ask("after deleting the last offset", describe("offset-delete-simple"))
+	c.call("the last offset", request("offset-delete-simple", "offset-delete", 0))
+	c.call("after deleting the last offset", describe("offset-delete-simple"))
 }
 
 func offsetDeleteSubscribed(c *client) {
 	c.create("delete-subscribed", 2)
 	c.create("delete-other", 2)
-	ask := func(name, group string, partitions ...int32) {
+	call := func(name, group string, partitions ...int32) {
 		for _, topic := range []string{"delete-subscribed", "delete-other", "delete-unknown"} {
 			for _, p := range partitions {
 				req := kmsg.NewPtrOffsetDeleteRequest()
@@ -578,7 +578,7 @@ func offsetDeleteSubscribed(c *client) {
 				t := kmsg.NewOffsetDeleteRequestTopic()
 				t.Topic, t.Partitions = topic, []kmsg.OffsetDeleteRequestTopicPartition{{Partition: p}}
 				req.Topics = append(req.Topics, t)
-				c.ask(fmt.Sprintf("%s, %s-%d", name, topic, p), req)
+				c.call(fmt.Sprintf("%s, %s-%d", name, topic, p), req)
 			}
 		}
 	}
@@ -617,16 +617,16 @@ func offsetDeleteSubscribed(c *client) {
 		c.coordinator(group)
 		commit(group)
 		member := enter(group, kind.protocolType, kind.metadata)
-		c.ask(kind.name+", a heartbeat", &kmsg.HeartbeatRequest{Version: 4, Group: group, MemberID: member.MemberID, Generation: member.Generation})
-		ask(kind.name+", while it rebalances", group, 0)
+		c.call(kind.name+", a heartbeat", &kmsg.HeartbeatRequest{Version: 4, Group: group, MemberID: member.MemberID, Generation: member.Generation})
+		call(kind.name+", while it rebalances", group, 0)
 		sync := syncGroup(group, member.MemberID, member.Generation, member.MemberID, "")
 		sync.ProtocolType = kmsg.StringPtr(kind.protocolType)
 		c.quiet(sync)
-		ask(kind.name+", stable", group, 0, 1, 9, -1)
-		c.ask(kind.name+", remaining offsets", offsetFetch(group, "", [16]byte{}))
+		call(kind.name+", stable", group, 0, 1, 9, -1)
+		c.call(kind.name+", remaining offsets", offsetFetch(group, "", [16]byte{}))
 		c.quiet(leave(group, member.MemberID))
-		ask(kind.name+", when the member has left", group, 0, 1, 9)
-		c.ask(kind.name+", remaining offsets after the member has left", offsetFetch(group, "", [16]byte{}))
+		call(kind.name+", when the member has left", group, 0, 1, 9)
+		c.call(kind.name+", remaining offsets after the member has left", offsetFetch(group, "", [16]byte{}))
 	}
 }
 
@@ -650,7 +650,7 @@ func describeGroups(c *client) {
 	for _, types := range [][]string{{"classic"}, {"Classic"}, {"consumer"}, {"share"}, {"nonsense"}, {"classic", "consumer"}} {
 		c.each(fmt.Sprintf("list types %v", types), 5, 5, func(int16) kmsg.Request { return &kmsg.ListGroupsRequest{TypesFilter: types} })
 	}
-	c.ask("leave", leave("listed", member.MemberID))
+	c.call("leave", leave("listed", member.MemberID))
 }
 
 func deleteGroups(c *client) {
@@ -664,9 +664,9 @@ func deleteGroups(c *client) {
 	c.each("a group with members", 0, 3, func(int16) kmsg.Request { return request("deleted") })
 	c.each("unknown groups", 0, 3, func(int16) kmsg.Request { return request("deleted-not", "") })
 	c.each("no groups", 0, 3, func(int16) kmsg.Request { return request() })
-	c.ask("leave", leave("deleted", member.MemberID))
-	c.ask("an empty group", request("deleted"))
-	c.ask("once more", request("deleted"))
-	c.ask("a group twice", request("deleted-twice", "deleted-twice"))
-	c.ask("describe", describe("deleted"))
+	c.call("leave", leave("deleted", member.MemberID))
+	c.call("an empty group", request("deleted"))
+	c.call("once more", request("deleted"))
+	c.call("a group twice", request("deleted-twice", "deleted-twice"))
+	c.call("describe", describe("deleted"))
 }

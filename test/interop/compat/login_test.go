@@ -96,7 +96,7 @@ func logins(c, _ *client) {
 		} {
 			c.close()
 			for n, req := range conversation {
-				c.ask(fmt.Sprintf("%s, v%d: conversation %d, request %d", listener(c.node.controller), v, i, n), req)
+				c.call(fmt.Sprintf("%s, v%d: conversation %d, request %d", listener(c.node.controller), v, i, n), req)
 			}
 		}
 	}
@@ -115,14 +115,14 @@ func scramUsers(c, broker *client) {
 	}
 	all := &kmsg.DescribeUserSCRAMCredentialsRequest{}
 	alter := func(name string, left int, deletions []remove, upsertions ...set) {
-		c.ask(name, &kmsg.AlterUserSCRAMCredentialsRequest{Deletions: deletions, Upsertions: upsertions})
+		c.call(name, &kmsg.AlterUserSCRAMCredentialsRequest{Deletions: deletions, Upsertions: upsertions})
 		broker.until("the users are known", all, func(r kmsg.Response) bool { return len(r.(*kmsg.DescribeUserSCRAMCredentialsResponse).Results) == left })
-		broker.ask("after "+name, all)
+		broker.call("after "+name, all)
 	}
 	alter("one", 1, nil, user("a=,ü", 2, 5000))
 	alter("one valid entry among invalid ones", 2, []remove{{Name: "missing", Mechanism: 1}, {Name: "a=,ü", Mechanism: 2}}, user("good", 2, 5000), user("a=,ü", 1, 4096),
 		user("few", 1, 4095), user("many", 2, 16385), user("", 1, 4096), user("unknown", 3, 4096), user("twice", 1, 4096), user("twice", 2, 4096))
-	broker.ask("by name", &kmsg.DescribeUserSCRAMCredentialsRequest{Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "good"}, {Name: "a=,ü"}, {Name: "x"}, {Name: "good"}}})
+	broker.call("by name", &kmsg.DescribeUserSCRAMCredentialsRequest{Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: "good"}, {Name: "a=,ü"}, {Name: "x"}, {Name: "good"}}})
 	for _, auth := range []franzscram.Auth{{User: "good", Pass: "no"}, {User: "x", Pass: "pw"}, {User: "good", Pass: "pw", IsToken: true}} {
 		c.script.note(fmt.Sprint("log in as ", auth), c.logIn(auth.AsSha512Mechanism()))
 	}
@@ -140,7 +140,7 @@ func delegationTokens(c, broker *client) {
 			Renewers: []kmsg.CreateDelegationTokenRequestRenewer{{PrincipalType: "User", PrincipalName: "bob"}},
 		}
 		c.awaitLogin(asUser("alice"))
-		c.ask(step("a renewer that is not a user principal"), &kmsg.CreateDelegationTokenRequest{Version: v, Renewers: []kmsg.CreateDelegationTokenRequestRenewer{{PrincipalType: "Group"}}})
+		c.call(step("a renewer that is not a user principal"), &kmsg.CreateDelegationTokenRequest{Version: v, Renewers: []kmsg.CreateDelegationTokenRequestRenewer{{PrincipalType: "Group"}}})
 		created := c.quiet(create).(*kmsg.CreateDelegationTokenResponse)
 		token := *created
 		c.script.recordResponse(step("create"), c.node, create, created, nil)
@@ -158,20 +158,20 @@ func delegationTokens(c, broker *client) {
 		}
 		awaitKnown(true)
 		for _, owners := range [][]kmsg.DescribeDelegationTokenRequestOwner{nil, {}, {{PrincipalType: "User", PrincipalName: "bob"}}, {{PrincipalType: "User", PrincipalName: "x"}}} {
-			broker.ask(step(fmt.Sprint("describe ", owners == nil, owners)), &kmsg.DescribeDelegationTokenRequest{Version: v, Owners: owners})
+			broker.call(step(fmt.Sprint("describe ", owners == nil, owners)), &kmsg.DescribeDelegationTokenRequest{Version: v, Owners: owners})
 		}
 		byToken := franzscram.Auth{User: token.TokenID, Pass: scram.TokenPassword(token.HMAC), IsToken: true}.AsSha512Mechanism()
 		c.awaitLogin(byToken)
-		c.ask(step("create with a token"), create)
+		c.call(step("create with a token"), create)
 		for i, login := range []sasl.Client{byToken, asUser("carol"), asUser("alice"), asUser("bob")} {
 			c.awaitLogin(login)
-			c.ask(step(fmt.Sprint("renew as user ", i)), renew)
-			c.ask(step(fmt.Sprint("expire as user ", i)), expire)
+			c.call(step(fmt.Sprint("renew as user ", i)), renew)
+			c.call(step(fmt.Sprint("expire as user ", i)), expire)
 		}
 		expire.ExpiryPeriodMillis = -1
-		c.ask(step("remove"), expire)
+		c.call(step("remove"), expire)
 		awaitKnown(false)
-		c.ask(step("remove again"), expire)
+		c.call(step("remove again"), expire)
 	}
 }
 

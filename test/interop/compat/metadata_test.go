@@ -94,9 +94,9 @@ func metadataAutoCreate(c *client) {
 		req := metadata(topic)
 		req.SetVersion(v)
 		req.AllowAutoTopicCreation = true
-		c.ask(fmt.Sprintf("a topic that is not there, v%d", v), req)
+		c.call(fmt.Sprintf("a topic that is not there, v%d", v), req)
 		c.awaitTopic(topic, 1)
-		c.ask(fmt.Sprintf("a topic that has been created, v%d", v), req)
+		c.call(fmt.Sprintf("a topic that has been created, v%d", v), req)
 	}
 	c.each("an invalid name", 4, 13, func(int16) kmsg.Request {
 		req := metadata("in valid")
@@ -129,7 +129,7 @@ func describeTopicPartitions(c *client) {
 	c.create("dtp-a", 5)
 	c.create("dtp-b", 3)
 	c.create("dtp-c", 1)
-	ask := func(name string, limit int32, cursor *kmsg.DescribeTopicPartitionsRequestCursor, topics ...string) {
+	call := func(name string, limit int32, cursor *kmsg.DescribeTopicPartitionsRequestCursor, topics ...string) {
 		req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 		req.ResponsePartitionLimit, req.Cursor = limit, cursor
 		for _, t := range topics {
@@ -137,26 +137,26 @@ func describeTopicPartitions(c *client) {
 			topic.Topic = t
 			req.Topics = append(req.Topics, topic)
 		}
-		c.ask(name, req)
+		c.call(name, req)
 	}
 	at := func(topic string, partition int32) *kmsg.DescribeTopicPartitionsRequestCursor {
 		return &kmsg.DescribeTopicPartitionsRequestCursor{Topic: topic, Partition: partition}
 	}
 	all := []string{"dtp-a", "dtp-b", "dtp-c"}
 	for _, limit := range []int32{-1, 0, 1, 4, 5, 6, 8, 9, 2000, 5000} {
-		ask(fmt.Sprintf("limit %d", limit), limit, nil, all...)
+		call(fmt.Sprintf("limit %d", limit), limit, nil, all...)
 	}
 	for _, cursor := range []*kmsg.DescribeTopicPartitionsRequestCursor{
 		at("dtp-a", 0), at("dtp-a", 3), at("dtp-a", 5), at("dtp-a", 99), at("dtp-b", 1), at("dtp-c", 0), at("dtp-d", 0), at("dtp-0", 2), at("", 0), at("dtp-b", -1), at("dtp-aa", 1),
 	} {
-		ask(fmt.Sprintf("cursor %s %d", cursor.Topic, cursor.Partition), 2000, cursor, all...)
-		ask(fmt.Sprintf("cursor %s %d, limit 2", cursor.Topic, cursor.Partition), 2, cursor, all...)
+		call(fmt.Sprintf("cursor %s %d", cursor.Topic, cursor.Partition), 2000, cursor, all...)
+		call(fmt.Sprintf("cursor %s %d, limit 2", cursor.Topic, cursor.Partition), 2, cursor, all...)
 	}
-	ask("in another order", 2000, nil, "dtp-c", "dtp-a", "dtp-b")
-	ask("twice", 2000, nil, "dtp-c", "dtp-c")
-	ask("unknown", 2000, nil, "dtp-unknown", "dtp-a")
-	ask("invalid", 2000, nil, "not a name", "", "dtp-c")
-	ask("an unknown one, limit 1", 1, nil, "dtp-0", "dtp-a")
+	call("in another order", 2000, nil, "dtp-c", "dtp-a", "dtp-b")
+	call("twice", 2000, nil, "dtp-c", "dtp-c")
+	call("unknown", 2000, nil, "dtp-unknown", "dtp-a")
+	call("invalid", 2000, nil, "not a name", "", "dtp-c")
+	call("an unknown one, limit 1", 1, nil, "dtp-0", "dtp-a")
 }
 
 func findCoordinator(c *client) {

@@ -54,7 +54,7 @@ func alterReplicaLogDirs(c *client) {
 	id := c.create("moved", 2)
 	large := seal(newBatch(value(strings.Repeat("v", 700_000))))
 	c.appendBatches("moved", id, 0, large, large, large)
-	c.ask("the new topic is in the requested directory", describe(0))
+	c.call("the new topic is in the requested directory", describe(0))
 
 	alter("to the current directory", to("3", "moved", 0))
 	alter("unknown partitions", to("3", "moved", 1, 9, -1))
@@ -67,16 +67,16 @@ func alterReplicaLogDirs(c *client) {
 
 	alter("a move", to("2", "moved", 0))
 	await("the first batch is copied", 0, "2", true)
-	c.ask("the move is throttled", describe(0))
+	c.call("the move is throttled", describe(0))
 	alter("redirect the move", to("", "moved", 0))
-	c.ask("the move restarts", describe(0))
+	c.call("the move restarts", describe(0))
 	alter("cancelled", to("3", "moved", 0))
-	c.ask("the replica has not moved", describe(0))
+	c.call("the replica has not moved", describe(0))
 	throttle("1000000000")
 	alter("without a throttle", to("2", "moved", 0))
 	await("the move is done", 0, "2", false)
 	c.appendBatches("moved", id, 0, large)
-	c.ask("the replica has moved", describe(0))
+	c.call("the replica has moved", describe(0))
 }
 
 // TestReassignPartitionsCommandOnMoldau uses kafka-reassign-partitions to throttle, cancel and complete a move to

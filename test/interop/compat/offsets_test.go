@@ -62,7 +62,7 @@ func listOffsetsTimes(c *client) {
 		for _, v := range []int16{1, 4, 7, 11} {
 			req := listOffsets("list-times", map[int32]int64{0: timestamp})
 			req.SetVersion(v)
-			c.ask(fmt.Sprintf("%s, v%d", stamp(timestamp), v), req)
+			c.call(fmt.Sprintf("%s, v%d", stamp(timestamp), v), req)
 		}
 	}
 	appended := c.create("list-append-time", 1, "message.timestamp.type", "LogAppendTime")
@@ -70,7 +70,7 @@ func listOffsetsTimes(c *client) {
 	for _, timestamp := range []int64{0, epoch - 20_000, epoch + hour, -3} {
 		req := listOffsets("list-append-time", map[int32]int64{0: timestamp})
 		req.SetVersion(7)
-		c.ask(stamp(timestamp)+" with LogAppendTime", req)
+		c.call(stamp(timestamp)+" with LogAppendTime", req)
 	}
 }
 
@@ -109,22 +109,22 @@ func listOffsetsErrors(c *client) {
 
 func listOffsetsEmpty(c *client) {
 	id := c.create("list-empty", 1)
-	ask := func(name string) {
+	call := func(name string) {
 		for _, timestamp := range []int64{-1, -2, -3, -4, -5, -6, 0, epoch} {
 			req := listOffsets("list-empty", map[int32]int64{0: timestamp})
 			req.SetVersion(11)
-			c.ask(fmt.Sprintf("%s: %s", name, stamp(timestamp)), req)
+			c.call(fmt.Sprintf("%s: %s", name, stamp(timestamp)), req)
 		}
 	}
-	ask("empty")
+	call("empty")
 	c.quiet(produce("list-empty", id, -1, plain()))
 	c.quiet(produce("list-empty", id, -1, plain()))
 	c.quiet(deleteRecords("list-empty", map[int32]int64{0: 1}))
-	ask("the first record is deleted")
+	call("the first record is deleted")
 	c.quiet(deleteRecords("list-empty", map[int32]int64{0: 2}))
-	ask("the first batch is deleted")
+	call("the first batch is deleted")
 	c.quiet(deleteRecords("list-empty", map[int32]int64{0: -1}))
-	ask("all records are deleted")
+	call("all records are deleted")
 }
 
 func offsetForLeaderEpoch(c *client) {
@@ -197,22 +197,22 @@ func deleteRecordsCases(c *client) {
 	})
 	zero := deleteRecords("delete", map[int32]int64{0: 6})
 	zero.TimeoutMillis = 0
-	c.ask("a timeout of 0", zero)
+	c.call("a timeout of 0", zero)
 	zero.TimeoutMillis = -1
-	c.ask("a timeout of -1", zero)
+	c.call("a timeout of -1", zero)
 }
 
 func deleteRecordsForbidden(c *client) {
 	compacted := c.create("delete-compact", 1, "cleanup.policy", "compact")
 	c.quiet(produce("delete-compact", compacted, -1, seal(newBatch(keyed("k", "v")))))
-	c.ask("compact", deleteRecords("delete-compact", map[int32]int64{0: 1}))
+	c.call("compact", deleteRecords("delete-compact", map[int32]int64{0: 1}))
 	both := c.create("delete-both", 1, "cleanup.policy", "compact,delete")
 	c.quiet(produce("delete-both", both, -1, seal(newBatch(keyed("k", "v")))))
-	c.ask("compact,delete", deleteRecords("delete-both", map[int32]int64{0: 1}))
+	c.call("compact,delete", deleteRecords("delete-both", map[int32]int64{0: 1}))
 	none := c.create("delete-none", 1, "cleanup.policy", "")
 	c.quiet(produce("delete-none", none, -1, plain()))
-	c.ask("no policy", deleteRecords("delete-none", map[int32]int64{0: 1}))
-	c.ask("an internal topic that is not there", deleteRecords("__transaction_state", map[int32]int64{0: 1}))
+	c.call("no policy", deleteRecords("delete-none", map[int32]int64{0: 1}))
+	c.call("an internal topic that is not there", deleteRecords("__transaction_state", map[int32]int64{0: 1}))
 }
 
 func initProducerID(c *client) {
@@ -245,33 +245,33 @@ func initProducerID(c *client) {
 // the old and the new ID.
 func initProducerAgain(c *client) {
 	id := c.create("again", 1)
-	ask := func(name string, producer int64, epoch int16, sequence int32) {
-		c.ask(name, produce("again", id, -1, seal(idempotent(newBatch(value("a"), value("b")), producer, epoch, sequence))))
+	call := func(name string, producer int64, epoch int16, sequence int32) {
+		c.call(name, produce("again", id, -1, seal(idempotent(newBatch(value("a"), value("b")), producer, epoch, sequence))))
 	}
 	again := func(name string, producer int64, epoch int16) int64 {
 		req := kmsg.NewPtrInitProducerIDRequest()
 		req.SetVersion(4)
 		req.ProducerID, req.ProducerEpoch = producer, epoch
-		resp := c.ask(name, req).(*kmsg.InitProducerIDResponse)
+		resp := c.call(name, req).(*kmsg.InitProducerIDResponse)
 		c.script.note(name+": another id", fmt.Sprint(resp.ProducerID != producer, resp.ProducerEpoch, resp.ErrorCode))
 		return resp.ProducerID
 	}
 	first := c.newProducerID()
-	ask("the first batch", first, 0, 0)
+	call("the first batch", first, 0, 0)
 	second := again("init with the current id and epoch", first, 0)
-	ask("the first batch of the new id", second, 0, 0)
-	ask("the old id continues", first, 0, 2)
-	ask("the old id bumps its own epoch", first, 1, 0)
-	ask("the old epoch is fenced", first, 0, 4)
+	call("the first batch of the new id", second, 0, 0)
+	call("the old id continues", first, 0, 2)
+	call("the old id bumps its own epoch", first, 1, 0)
+	call("the old epoch is fenced", first, 0, 4)
 	third := again("init with a stale epoch", first, 0)
-	ask("the first batch of the third id", third, 0, 0)
+	call("the first batch of the third id", third, 0, 0)
 	again("init with a future epoch", first, 7)
-	ask("the maximum epoch minus 1", first, math.MaxInt16-1, 0)
+	call("the maximum epoch minus 1", first, math.MaxInt16-1, 0)
 	again("init with the maximum epoch minus 1", first, math.MaxInt16-1)
-	ask("the maximum epoch", first, math.MaxInt16, 0)
+	call("the maximum epoch", first, math.MaxInt16, 0)
 	again("init with the maximum epoch", first, math.MaxInt16)
-	ask("the next batch in the maximum epoch", first, math.MaxInt16, 2)
-	c.ask("log contents", fetch(id, "again", 0))
+	call("the next batch in the maximum epoch", first, math.MaxInt16, 2)
+	c.call("log contents", fetch(id, "again", 0))
 }
 
 func describeProducers(c *client) {
@@ -286,15 +286,15 @@ func describeProducers(c *client) {
 		req.Topics = append(req.Topics, t)
 		return req
 	}
-	c.ask("one producer", request("producers", 0))
-	c.ask("none", request("producers", 1))
+	c.call("one producer", request("producers", 0))
+	c.call("none", request("producers", 1))
 	c.quiet(produce("producers", id, -1, seal(idempotent(newBatch(value("a")), second, 0, 9))))
 	c.script.note("two producers", len(c.quiet(request("producers", 0)).(*kmsg.DescribeProducersResponse).Topics[0].Partitions[0].ActiveProducers))
-	c.ask("unknown partition", request("producers", 1, 5, -1))
-	c.ask("unknown topic", request("producers-unknown", 0))
-	c.ask("invalid topic", request("not a name", 0))
-	c.ask("empty topic", request("", 0))
-	c.ask("no partitions", request("producers"))
-	c.ask("a partition twice", request("producers", 1, 1))
-	c.ask("no topics", kmsg.NewPtrDescribeProducersRequest())
+	c.call("unknown partition", request("producers", 1, 5, -1))
+	c.call("unknown topic", request("producers-unknown", 0))
+	c.call("invalid topic", request("not a name", 0))
+	c.call("empty topic", request("", 0))
+	c.call("no partitions", request("producers"))
+	c.call("a partition twice", request("producers", 1, 1))
+	c.call("no topics", kmsg.NewPtrDescribeProducersRequest())
 }

@@ -73,7 +73,7 @@ func produceDecompressed(c *client) {
 			if attribute > 0 {
 				b = compressed(b, codec, int16(attribute))
 			}
-			c.ask(fmt.Sprintf("codec %d, %d bytes", attribute, size), produce("decompressed", id, -1, seal(b)))
+			c.call(fmt.Sprintf("codec %d, %d bytes", attribute, size), produce("decompressed", id, -1, seal(b)))
 		}
 	}
 }
@@ -81,24 +81,24 @@ func produceDecompressed(c *client) {
 func produceAcks(c *client) {
 	id := c.create("acks", 1)
 	for _, acks := range []int16{1, -1, 2, -2, math.MaxInt16} {
-		c.ask(fmt.Sprintf("acks=%d", acks), produce("acks", id, acks, plain()))
+		c.call(fmt.Sprintf("acks=%d", acks), produce("acks", id, acks, plain()))
 	}
 	c.unacknowledged("acks=0", produce("acks", id, 0, plain()))
 	c.unacknowledged("acks=0 and an invalid batch", produce("acks", id, 0, []byte("none")))
 	c.unacknowledged("acks=0 and an unknown topic", produce("acks-unknown", id, 0, plain()))
-	c.ask("no topics", &kmsg.ProduceRequest{Version: 9, Acks: 1, TimeoutMillis: 1000})
-	c.ask("no partitions", &kmsg.ProduceRequest{Version: 9, Acks: 1, TimeoutMillis: 1000, Topics: []kmsg.ProduceRequestTopic{{Topic: "acks"}}})
-	c.ask("a timeout of 0", func() *kmsg.ProduceRequest {
+	c.call("no topics", &kmsg.ProduceRequest{Version: 9, Acks: 1, TimeoutMillis: 1000})
+	c.call("no partitions", &kmsg.ProduceRequest{Version: 9, Acks: 1, TimeoutMillis: 1000, Topics: []kmsg.ProduceRequestTopic{{Topic: "acks"}}})
+	c.call("a timeout of 0", func() *kmsg.ProduceRequest {
 		r := produce("acks", id, -1, plain())
 		r.TimeoutMillis = 0
 		return r
 	}())
-	c.ask("a negative timeout", func() *kmsg.ProduceRequest {
+	c.call("a negative timeout", func() *kmsg.ProduceRequest {
 		r := produce("acks", id, -1, plain())
 		r.TimeoutMillis = -1
 		return r
 	}())
-	c.ask("the end offset", listOffsets("acks", map[int32]int64{0: -1}))
+	c.call("the end offset", listOffsets("acks", map[int32]int64{0: -1}))
 }
 
 // unacknowledged sends an acks=0 request followed by an ApiVersions request. The recorded step shows whether the broker
@@ -108,7 +108,7 @@ func (c *client) unacknowledged(name string, req kmsg.Request) {
 	if err := c.write(formatter.AppendRequest(nil, req, c.last+1)); err != nil {
 		c.fail("%v", err)
 	}
-	c.ask(name+", then ApiVersions", kmsg.NewPtrApiVersionsRequest())
+	c.call(name+", then ApiVersions", kmsg.NewPtrApiVersionsRequest())
 }
 
 func produceVersions(c *client) {
@@ -128,47 +128,47 @@ func produceUnknown(c *client) {
 	id := c.create("known", 1)
 	name := func(topic string) *kmsg.ProduceRequest { return produce(topic, id, -1, plain()) }
 	for _, topic := range []string{"unknown", "", ".", "..", "white space", strings.Repeat("x", 250), "__consumer_offsets", "__transaction_state", "__share_group_state", "__cluster_metadata"} {
-		c.ask(fmt.Sprintf("topic %.20q", topic), name(topic))
+		c.call(fmt.Sprintf("topic %.20q", topic), name(topic))
 	}
 	for _, partition := range []int32{1, 2} {
 		req := name("known")
 		req.Topics[0].Partitions[0].Partition = partition
-		c.ask(fmt.Sprintf("partition %d", partition), req)
+		c.call(fmt.Sprintf("partition %d", partition), req)
 	}
 	req := name("known")
 	req.Topics[0].Partitions[0].Partition = -1
-	c.ask("partition -1", req)
+	c.call("partition -1", req)
 	byID := name("known")
 	byID.SetVersion(13)
 	byID.Topics[0].TopicID = [16]byte{15: 1}
-	c.ask("an unknown id", byID)
+	c.call("an unknown id", byID)
 	byID.Topics[0].TopicID = [16]byte{}
-	c.ask("the zero id", byID)
+	c.call("the zero id", byID)
 	admin := c.other("__admin_client")
 	defer admin.close()
-	admin.ask("an internal topic that is not there, as the admin client", name("__transaction_state"))
+	admin.call("an internal topic that is not there, as the admin client", name("__transaction_state"))
 	transactional := name("known")
 	transactional.TransactionID = kmsg.StringPtr("t")
-	c.ask("a transactional id without a transactional batch", transactional)
-	c.ask("the end offset", listOffsets("known", map[int32]int64{0: -1}))
+	c.call("a transactional id without a transactional batch", transactional)
+	c.call("the end offset", listOffsets("known", map[int32]int64{0: -1}))
 }
 
 func produceTwice(c *client) {
 	id := c.create("twice", 1)
 	twice := produce("twice", id, -1, plain())
 	twice.Topics = append(twice.Topics, twice.Topics[0])
-	c.ask("a topic twice", twice)
+	c.call("a topic twice", twice)
 	twice = produce("twice", id, -1, plain())
 	twice.Topics[0].Partitions = append(twice.Topics[0].Partitions, twice.Topics[0].Partitions[0])
-	c.ask("a partition twice", twice)
+	c.call("a partition twice", twice)
 }
 
 func produceTrailingBytes(c *client) {
 	id := c.create("surplus", 1)
 	good := plain()
-	c.ask("surplus byte", produce("surplus", id, -1, append(slices.Clone(good), 0)))
-	c.ask("surplus bytes", produce("surplus", id, -1, append(slices.Clone(good), make([]byte, 40)...)))
-	c.ask("two batches, the second cut", produce("surplus", id, -1, append(slices.Clone(good), good[:len(good)-3]...)))
+	c.call("surplus byte", produce("surplus", id, -1, append(slices.Clone(good), 0)))
+	c.call("surplus bytes", produce("surplus", id, -1, append(slices.Clone(good), make([]byte, 40)...)))
+	c.call("two batches, the second cut", produce("surplus", id, -1, append(slices.Clone(good), good[:len(good)-3]...)))
 }
 
 func produceDeltas(c *client) {
@@ -181,12 +181,12 @@ func produceDeltas(c *client) {
 		"left out": func() *kmsg.RecordBatch { return newBatch(value("a"), rec{value: []byte("b"), delta: 5}) },
 	}
 	for _, name := range slices.Sorted(maps.Keys(batches)) {
-		c.ask(name, produce("deltas", id, -1, seal(batches[name]())))
+		c.call(name, produce("deltas", id, -1, seal(batches[name]())))
 		for _, codec := range codecs {
-			c.ask(name+", "+codec.name, produce("deltas", id, -1, seal(compressed(batches[name](), codec.codec, codec.attribute))))
+			c.call(name+", "+codec.name, produce("deltas", id, -1, seal(compressed(batches[name](), codec.codec, codec.attribute))))
 		}
 	}
-	c.ask("log contents", fetch(id, "deltas", 0))
+	c.call("log contents", fetch(id, "deltas", 0))
 }
 
 func produceClientLogAppendTime(c *client) {
@@ -194,8 +194,8 @@ func produceClientLogAppendTime(c *client) {
 	b := newBatch(value("a"), value("b"))
 	b.Attributes |= 8
 	b.MaxTimestamp -= 500
-	c.ask("on a topic with CreateTime", produce("marked", id, -1, seal(b)))
-	c.ask("log contents", fetch(id, "marked", 0))
+	c.call("on a topic with CreateTime", produce("marked", id, -1, seal(b)))
+	c.call("log contents", fetch(id, "marked", 0))
 }
 
 func produceMalformed(c *client) {
@@ -247,20 +247,20 @@ func produceMalformed(c *client) {
 		{"no records, last offset delta 0", seal(empty)},
 		{"leader epoch", func() []byte { b := slices.Clone(good); b[15] = 9; return b }()},
 	} {
-		c.ask(test.name, produce("malformed", id, -1, test.records))
+		c.call(test.name, produce("malformed", id, -1, test.records))
 	}
 	shortTimeout := c.other("compat")
 	defer shortTimeout.close()
 	shortTimeout.timeout = time.Second
-	shortTimeout.ask("null", produce("malformed", id, -1, nil))
+	shortTimeout.call("null", produce("malformed", id, -1, nil))
 	for _, v := range []int16{3, 13} {
 		for _, m := range []byte{0, 1, 3} {
 			req := produce("malformed", id, -1, magic(m))
 			req.SetVersion(v)
-			c.ask(fmt.Sprintf("magic %d, v%d", m, v), req)
+			c.call(fmt.Sprintf("magic %d, v%d", m, v), req)
 		}
 	}
-	c.ask("the end offset", listOffsets("malformed", map[int32]int64{0: -1}))
+	c.call("the end offset", listOffsets("malformed", map[int32]int64{0: -1}))
 }
 
 // message returns a message in the legacy format v0 or v1.
@@ -313,9 +313,9 @@ func produceInvalidHeaders(c *client) {
 	} {
 		b := newBatch(value("a"), value("b"))
 		test.change(b)
-		c.ask(test.name, produce("headers", id, -1, seal(b)))
+		c.call(test.name, produce("headers", id, -1, seal(b)))
 	}
-	c.ask("log contents", fetch(id, "headers", 0))
+	c.call("log contents", fetch(id, "headers", 0))
 }
 
 func produceInvalidRecords(c *client) {
@@ -341,9 +341,9 @@ func produceInvalidRecords(c *client) {
 		{"record attributes", raw(newBatch(value("a")), 14, 77, 0, 0, 1, 2, 'a', 0)},
 		{"a negative timestamp delta", newBatch(value("a"), rec{value: []byte("b"), ms: -500})},
 	} {
-		c.ask(test.name, produce("records", id, -1, seal(test.batch)))
+		c.call(test.name, produce("records", id, -1, seal(test.batch)))
 	}
-	c.ask("log contents", fetch(id, "records", 0))
+	c.call("log contents", fetch(id, "records", 0))
 }
 
 // raw replaces the encoded records of a batch with the given bytes.
@@ -379,11 +379,11 @@ func produceTimes(c *client) {
 		{"the largest time", at(math.MaxInt64, value("a"))},
 		{"the smallest time", at(math.MinInt64, value("a"))},
 	} {
-		c.ask(test.name, produce("times", id, -1, test.records))
-		c.ask(test.name+", within half an hour", produce("times-bounded", bounded, -1, test.records))
+		c.call(test.name, produce("times", id, -1, test.records))
+		c.call(test.name+", within half an hour", produce("times-bounded", bounded, -1, test.records))
 	}
-	c.ask("log contents", fetch(id, "times", 0))
-	c.ask("log contents within half an hour", fetch(bounded, "times-bounded", 0))
+	c.call("log contents", fetch(id, "times", 0))
+	c.call("log contents within half an hour", fetch(bounded, "times-bounded", 0))
 }
 
 func produceLogAppendTime(c *client) {
@@ -391,24 +391,24 @@ func produceLogAppendTime(c *client) {
 	old := newBatch(value("a"), value("b"))
 	old.FirstTimestamp, old.MaxTimestamp = 1000, 1000
 	c.each("a batch", 3, 13, func(int16) kmsg.Request { return produce("append-time", id, -1, seal(old)) })
-	c.ask("a time of -1", produce("append-time", id, -1, func() []byte {
+	c.call("a time of -1", produce("append-time", id, -1, func() []byte {
 		b := newBatch(value("a"))
 		b.FirstTimestamp, b.MaxTimestamp = -1, -1
 		return seal(b)
 	}()))
 	marked := newBatch(value("a"))
 	marked.Attributes |= 8
-	c.ask("the attribute is set", produce("append-time", id, -1, seal(marked)))
-	c.ask("compressed", produce("append-time", id, -1, seal(compressed(newBatch(value("a"), value("b")), kgo.GzipCompression(), 1))))
-	c.ask("in two hours", produce("append-time", id, -1, func() []byte {
+	c.call("the attribute is set", produce("append-time", id, -1, seal(marked)))
+	c.call("compressed", produce("append-time", id, -1, seal(compressed(newBatch(value("a"), value("b")), kgo.GzipCompression(), 1))))
+	c.call("in two hours", produce("append-time", id, -1, func() []byte {
 		b := newBatch(value("a"))
 		b.FirstTimestamp, b.MaxTimestamp = epoch+2*hour, epoch+2*hour
 		return seal(b)
 	}()))
 	producer := c.newProducerID()
-	c.ask("an idempotent producer's", produce("append-time", id, -1, seal(idempotent(newBatch(value("a")), producer, 0, 0))))
-	c.ask("the same again", produce("append-time", id, -1, seal(idempotent(newBatch(value("a")), producer, 0, 0))))
-	c.ask("log contents", fetch(id, "append-time", 0))
+	c.call("an idempotent producer's", produce("append-time", id, -1, seal(idempotent(newBatch(value("a")), producer, 0, 0))))
+	c.call("the same again", produce("append-time", id, -1, seal(idempotent(newBatch(value("a")), producer, 0, 0))))
+	c.call("log contents", fetch(id, "append-time", 0))
 }
 
 func produceSizes(c *client) {
@@ -416,14 +416,14 @@ func produceSizes(c *client) {
 	large := func(n int) []byte { return seal(newBatch(rec{value: make([]byte, n)})) }
 	base := len(large(1000)) - 1000
 	for _, n := range []int{1999, 2000, 2001, 100_000} {
-		c.ask(fmt.Sprintf("a batch of %d bytes", n), produce("sizes", id, -1, large(n-base)))
+		c.call(fmt.Sprintf("a batch of %d bytes", n), produce("sizes", id, -1, large(n-base)))
 	}
 	c.each("too large", 3, 13, func(int16) kmsg.Request { return produce("sizes", id, -1, large(3000)) })
-	c.ask("too large, but not when compressed", produce("sizes", id, -1, seal(compressed(newBatch(rec{value: make([]byte, 3000)}), kgo.GzipCompression(), 1))))
+	c.call("too large, but not when compressed", produce("sizes", id, -1, seal(compressed(newBatch(rec{value: make([]byte, 3000)}), kgo.GzipCompression(), 1))))
 	segment := c.create("sizes-segment", 1, "segment.bytes", "1048576", "max.message.bytes", "3000000")
-	c.ask("larger than a segment", produce("sizes-segment", segment, -1, large(1_100_000)))
-	c.ask("the default limit", produce("sizes-default", c.create("sizes-default", 1), -1, large(1_048_589)))
-	c.ask("log contents", fetch(id, "sizes", 0))
+	c.call("larger than a segment", produce("sizes-segment", segment, -1, large(1_100_000)))
+	c.call("the default limit", produce("sizes-default", c.create("sizes-default", 1), -1, large(1_048_589)))
+	c.call("log contents", fetch(id, "sizes", 0))
 }
 
 func produceCompacted(c *client) {
@@ -443,11 +443,11 @@ func produceCompacted(c *client) {
 		} {
 			req := produce("compacted", id, -1, seal(test.batch))
 			req.SetVersion(v)
-			c.ask(fmt.Sprintf("%s, v%d", test.name, v), req)
+			c.call(fmt.Sprintf("%s, v%d", test.name, v), req)
 		}
 	}
-	c.ask("no key, with compact,delete", produce("compacted-deleted", both, -1, plain()))
-	c.ask("log contents", fetch(id, "compacted", 0))
+	c.call("no key, with compact,delete", produce("compacted-deleted", both, -1, plain()))
+	c.call("log contents", fetch(id, "compacted", 0))
 }
 
 var codecs = []struct {
@@ -465,34 +465,34 @@ func produceCodecs(c *client) {
 			return seal(compressed(newBatch(records...), codec.codec, codec.attribute))
 		}
 		c.each(codec.name, 3, 13, func(int16) kmsg.Request { return produce("codecs", id, -1, batch(keyed("a", "b"), keyed("c", "d"))) })
-		c.ask(codec.name+", one record", produce("codecs", id, -1, batch(value("a"))))
+		c.call(codec.name+", one record", produce("codecs", id, -1, batch(value("a"))))
 		b := compressed(newBatch(value("a"), value("b")), codec.codec, codec.attribute)
 		b.NumRecords, b.LastOffsetDelta = 3, 2
-		c.ask(codec.name+", a record missing", produce("codecs", id, -1, seal(b)))
+		c.call(codec.name+", a record missing", produce("codecs", id, -1, seal(b)))
 		b = compressed(newBatch(value("a"), value("b")), codec.codec, codec.attribute)
 		b.NumRecords, b.LastOffsetDelta = 1, 0
-		c.ask(codec.name+", a record too many", produce("codecs", id, -1, seal(b)))
+		c.call(codec.name+", a record too many", produce("codecs", id, -1, seal(b)))
 		b = compressed(newBatch(value("a"), value(strings.Repeat("b", 300))), codec.codec, codec.attribute)
 		b.Records = b.Records[:len(b.Records)-4]
-		c.ask(codec.name+", cut", produce("codecs", id, -1, seal(b)))
+		c.call(codec.name+", cut", produce("codecs", id, -1, seal(b)))
 		b = compressed(newBatch(value("a"), rec{value: []byte("b"), ms: 2 * hour}), codec.codec, codec.attribute)
-		c.ask(codec.name+", a future timestamp", produce("codecs", id, -1, seal(b)))
+		c.call(codec.name+", a future timestamp", produce("codecs", id, -1, seal(b)))
 	}
-	c.ask("log contents", fetch(id, "codecs", 0))
+	c.call("log contents", fetch(id, "codecs", 0))
 }
 
 func produceRecompressed(c *client) {
 	for _, to := range []string{"uncompressed", "gzip", "snappy", "lz4", "zstd"} {
 		topic := "codec-" + to
 		id := c.create(topic, 1, "compression.type", to)
-		c.ask("plain to "+to, produce(topic, id, -1, plain()))
+		c.call("plain to "+to, produce(topic, id, -1, plain()))
 		for _, codec := range codecs {
-			c.ask(codec.name+" to "+to, produce(topic, id, -1, seal(compressed(newBatch(keyed("a", "b"), value("c")), codec.codec, codec.attribute))))
+			c.call(codec.name+" to "+to, produce(topic, id, -1, seal(compressed(newBatch(keyed("a", "b"), value("c")), codec.codec, codec.attribute))))
 		}
 		b := newBatch(value("a"), value("b"))
 		b.MaxTimestamp += 77
-		c.ask("an incorrect max timestamp to "+to, produce(topic, id, -1, seal(b)))
-		c.ask("log contents of "+to, fetch(id, topic, 0))
+		c.call("an incorrect max timestamp to "+to, produce(topic, id, -1, seal(b)))
+		c.call("log contents of "+to, fetch(id, topic, 0))
 	}
 }
 
@@ -512,41 +512,41 @@ func (c *client) newProducerID() int64 {
 func produceIdempotent(c *client) {
 	id := c.create("idempotent", 2)
 	producer := c.newProducerID()
-	ask := func(name string, epoch int16, sequence int32, records ...rec) {
+	call := func(name string, epoch int16, sequence int32, records ...rec) {
 		if records == nil {
 			records = []rec{value("a"), value("b")}
 		}
-		c.ask(name, produce("idempotent", id, -1, seal(idempotent(newBatch(records...), producer, epoch, sequence))))
+		c.call(name, produce("idempotent", id, -1, seal(idempotent(newBatch(records...), producer, epoch, sequence))))
 	}
-	ask("first", 0, 0)
-	ask("next", 0, 2)
-	ask("the same again", 0, 2)
-	ask("the first again", 0, 0)
-	ask("a gap", 0, 7)
-	ask("the same sequence, fewer records", 0, 2, value("a"))
-	ask("overlapping", 0, 3)
+	call("first", 0, 0)
+	call("next", 0, 2)
+	call("the same again", 0, 2)
+	call("the first again", 0, 0)
+	call("a gap", 0, 7)
+	call("the same sequence, fewer records", 0, 2, value("a"))
+	call("overlapping", 0, 3)
 	for i := range int32(5) {
-		ask(fmt.Sprintf("batch %d", i), 0, 4+2*i)
+		call(fmt.Sprintf("batch %d", i), 0, 4+2*i)
 	}
-	ask("a duplicate within the last five batches", 0, 4)
-	ask("a duplicate older than the last five batches", 0, 2)
-	ask("a new epoch with a sequence", 1, 5)
-	ask("a new epoch", 1, 0)
-	ask("the old epoch", 0, 14)
-	ask("the old epoch from 0", 0, 0)
-	ask("a duplicate of the new epoch", 1, 0)
-	ask("an epoch bump of two", 3, 0)
-	ask("the next batch of that epoch", 3, 2)
+	call("a duplicate within the last five batches", 0, 4)
+	call("a duplicate older than the last five batches", 0, 2)
+	call("a new epoch with a sequence", 1, 5)
+	call("a new epoch", 1, 0)
+	call("the old epoch", 0, 14)
+	call("the old epoch from 0", 0, 0)
+	call("a duplicate of the new epoch", 1, 0)
+	call("an epoch bump of two", 3, 0)
+	call("the next batch of that epoch", 3, 2)
 	producer = c.newProducerID()
-	ask("an unknown producer from 0", 0, 0)
+	call("an unknown producer from 0", 0, 0)
 	producer = c.newProducerID()
-	ask("an unknown producer from 5", 0, 5)
-	ask("the next batch of that producer", 0, 7)
+	call("an unknown producer from 5", 0, 5)
+	call("the next batch of that producer", 0, 7)
 	producer = math.MaxInt64
-	ask("the largest id", math.MaxInt16, 0)
+	call("the largest id", math.MaxInt16, 0)
 	producer = c.newProducerID()
-	c.ask("acks=1", produce("idempotent", id, 1, seal(idempotent(newBatch(value("a")), producer, 0, 0))))
-	c.ask("acks=1, the same again", produce("idempotent", id, 1, seal(idempotent(newBatch(value("a")), producer, 0, 0))))
+	c.call("acks=1", produce("idempotent", id, 1, seal(idempotent(newBatch(value("a")), producer, 0, 0))))
+	c.call("acks=1, the same again", produce("idempotent", id, 1, seal(idempotent(newBatch(value("a")), producer, 0, 0))))
 	c.unacknowledged("acks=0, the same again", produce("idempotent", id, 0, seal(idempotent(newBatch(value("a")), producer, 0, 0))))
 	c.unacknowledged("acks=0, a gap", produce("idempotent", id, 0, seal(idempotent(newBatch(value("a")), producer, 0, 9))))
 	c.each("a duplicate", 3, 13, func(int16) kmsg.Request {
@@ -557,41 +557,41 @@ func produceIdempotent(c *client) {
 	})
 	transactional := idempotent(newBatch(value("a")), producer, 0, 1)
 	transactional.Attributes |= 0x10
-	c.ask("transactional without a transactional id", produce("idempotent", id, -1, seal(transactional)))
-	c.ask("log contents", fetch(id, "idempotent", 0))
+	c.call("transactional without a transactional id", produce("idempotent", id, -1, seal(transactional)))
+	c.call("log contents", fetch(id, "idempotent", 0))
 }
 
 func produceWrap(c *client) {
 	id := c.create("wrap", 1)
 	producer := c.newProducerID()
-	ask := func(name string, sequence int32, records ...rec) {
-		c.ask(name, produce("wrap", id, -1, seal(idempotent(newBatch(records...), producer, 0, sequence))))
+	call := func(name string, sequence int32, records ...rec) {
+		c.call(name, produce("wrap", id, -1, seal(idempotent(newBatch(records...), producer, 0, sequence))))
 	}
-	ask("close to the maximum sequence", math.MaxInt32-3, value("a"), value("b"))
-	ask("across the wraparound", math.MaxInt32-1, value("a"), value("b"), value("c"), value("d"))
-	ask("the same again", math.MaxInt32-1, value("a"), value("b"), value("c"), value("d"))
-	ask("a gap", 3, value("a"))
-	ask("next", 2, value("a"))
+	call("close to the maximum sequence", math.MaxInt32-3, value("a"), value("b"))
+	call("across the wraparound", math.MaxInt32-1, value("a"), value("b"), value("c"), value("d"))
+	call("the same again", math.MaxInt32-1, value("a"), value("b"), value("c"), value("d"))
+	call("a gap", 3, value("a"))
+	call("next", 2, value("a"))
 	producer = c.newProducerID()
-	ask("exactly to the maximum sequence", math.MaxInt32-1, value("a"), value("b"))
-	ask("0", 0, value("a"))
-	ask("the last batch before 0 again", math.MaxInt32-1, value("a"), value("b"))
-	ask("0 again", 0, value("a"))
-	ask("the maximum sequence again, in its own batch", math.MaxInt32, value("a"))
+	call("exactly to the maximum sequence", math.MaxInt32-1, value("a"), value("b"))
+	call("0", 0, value("a"))
+	call("the last batch before 0 again", math.MaxInt32-1, value("a"), value("b"))
+	call("0 again", 0, value("a"))
+	call("the maximum sequence again, in its own batch", math.MaxInt32, value("a"))
 	producer = c.newProducerID()
-	ask("the maximum sequence, in its own batch", math.MaxInt32, value("a"))
-	ask("1 where 0 is next", 1, value("a"))
-	ask("-1 where 0 is next", -1, value("a"))
-	ask("0 after the maximum sequence", 0, value("a"))
+	call("the maximum sequence, in its own batch", math.MaxInt32, value("a"))
+	call("1 where 0 is next", 1, value("a"))
+	call("-1 where 0 is next", -1, value("a"))
+	call("0 after the maximum sequence", 0, value("a"))
 	producer = c.newProducerID()
-	ask("the maximum sequence minus 1", math.MaxInt32-1, value("a"))
-	ask("0 where the maximum sequence is next", 0, value("a"))
-	ask("the maximum sequence", math.MaxInt32, value("a"))
+	call("the maximum sequence minus 1", math.MaxInt32-1, value("a"))
+	call("0 where the maximum sequence is next", 0, value("a"))
+	call("the maximum sequence", math.MaxInt32, value("a"))
 	for i := range int32(5) {
-		ask(fmt.Sprintf("batch %d after the maximum sequence", i), i, value("a"))
+		call(fmt.Sprintf("batch %d after the maximum sequence", i), i, value("a"))
 	}
-	ask("the maximum sequence, older than the last five batches", math.MaxInt32, value("a"))
-	c.ask("log contents", fetch(id, "wrap", 0))
+	call("the maximum sequence, older than the last five batches", math.MaxInt32, value("a"))
+	c.call("log contents", fetch(id, "wrap", 0))
 }
 
 func produceSeveral(c *client) {
@@ -607,5 +607,5 @@ func produceSeveral(c *client) {
 		produceTopic("several-unknown", [16]byte{1}, map[int32][]byte{0: plain()}),
 	}
 	c.each("some partitions are invalid", 3, 13, func(int16) kmsg.Request { return req })
-	c.ask("the end offsets", listOffsets("several", map[int32]int64{0: -1, 1: -1, 2: -1}))
+	c.call("the end offsets", listOffsets("several", map[int32]int64{0: -1, 1: -1, 2: -1}))
 }

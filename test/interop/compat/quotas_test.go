@@ -124,12 +124,12 @@ func describeClientQuotas(c *client) {
 	}
 }
 
-// askAs is like ask, but uses a new connection with the given client ID, because throttling mutes a connection for
+// callAs is like call, but uses a new connection with the given client ID, because throttling mutes a connection for
 // hours.
-func (c *client) askAs(clientID, name string, req kmsg.Request) {
+func (c *client) callAs(clientID, name string, req kmsg.Request) {
 	other := c.other(clientID)
 	defer other.close()
-	other.ask(name, req)
+	other.call(name, req)
 }
 
 func throttledBytes(c *client) {
@@ -143,21 +143,21 @@ func throttledBytes(c *client) {
 	read := fetch(id, "throttled", 0)
 	read.Topics[0].Partitions[0].PartitionMaxBytes = 1
 	for i := range 4 {
-		c.askAs("writer", fmt.Sprint("60,000 bytes written, ", i), write)
-		c.askAs("favoured", fmt.Sprint("the more specific quota, ", i), write)
-		c.askAs("reader", fmt.Sprint("60,000 bytes read, ", i), read)
+		c.callAs("writer", fmt.Sprint("60,000 bytes written, ", i), write)
+		c.callAs("favoured", fmt.Sprint("the more specific quota, ", i), write)
+		c.callAs("reader", fmt.Sprint("60,000 bytes read, ", i), read)
 	}
 	read.SessionEpoch = 0
-	c.askAs("reader", "a throttled fetch creates no session", read)
+	c.callAs("reader", "a throttled fetch creates no session", read)
 	offsets := listOffsets("throttled", map[int32]int64{0: -2})
 	offsets.SetVersion(4)
-	c.askAs("busy", "request time", offsets)
-	c.askAs("busy", "request time of a produce", write)
+	c.callAs("busy", "request time", offsets)
+	c.callAs("busy", "request time of a produce", write)
 	muted := c.other("writer")
 	defer muted.close()
 	muted.quiet(write)
 	muted.timeout = 300 * time.Millisecond
-	muted.ask("the connection is muted", offsets)
+	muted.call("the connection is muted", offsets)
 }
 
 func throttledMutations(c *client) {
@@ -168,11 +168,11 @@ func throttledMutations(c *client) {
 	grow := &kmsg.CreatePartitionsRequest{Version: 3, TimeoutMillis: 10_000, ValidateOnly: true, Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "mutated", Count: 3}}}
 	remove := &kmsg.DeleteTopicsRequest{Version: 5, TimeoutMillis: 10_000, TopicNames: []string{"mutated"}}
 	create.SetVersion(6)
-	c.askAs("maker", "more than the bucket holds", create)
-	c.askAs("maker", "a request that fails for another reason", createTopic("mutated", nil))
+	c.callAs("maker", "more than the bucket holds", create)
+	c.callAs("maker", "a request that fails for another reason", createTopic("mutated", nil))
 	for _, req := range []kmsg.Request{create, grow, remove} {
-		c.askAs("maker", kmsg.NameForKey(req.Key())+" over the quota", req)
+		c.callAs("maker", kmsg.NameForKey(req.Key())+" over the quota", req)
 		req.SetVersion(req.GetVersion() - 1)
-		c.askAs("maker", kmsg.NameForKey(req.Key())+" of an older client", req)
+		c.callAs("maker", kmsg.NameForKey(req.Key())+" of an older client", req)
 	}
 }

@@ -53,7 +53,7 @@ func (c *client) shareMember(name string, version int16) *shareMember {
 }
 
 func (s *shareMember) do(name string, req kmsg.Request) {
-	resp := s.ask(fmt.Sprintf("%s: %s, v%d", s.group, name, req.GetVersion()), req)
+	resp := s.call(fmt.Sprintf("%s: %s, v%d", s.group, name, req.GetVersion()), req)
 	if code := reflect.ValueOf(resp).Elem().FieldByName("ErrorCode"); code.IsValid() && code.IsZero() {
 		s.epoch++
 	}

@@ -50,7 +50,7 @@ func shareMembers(c *client) {
 	c.awaitMetadata(name)
 	c.awaitGroups(name)
 	beat := func(step, member string, epoch int32, topics ...string) {
-		c.ask(step, &kmsg.ShareGroupHeartbeatRequest{Version: 1, GroupID: name, MemberID: member, MemberEpoch: epoch, SubscribedTopicNames: topics})
+		c.call(step, &kmsg.ShareGroupHeartbeatRequest{Version: 1, GroupID: name, MemberID: member, MemberEpoch: epoch, SubscribedTopicNames: topics})
 	}
 	offsets := func(version int16, topics ...string) kmsg.Request {
 		g := kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: name}
@@ -60,15 +60,15 @@ func shareMembers(c *client) {
 		return &kmsg.DescribeShareGroupOffsetsRequest{Version: version, Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{g}}
 	}
 	inspect := func(when string) {
-		c.ask(when+": describe", &kmsg.ShareGroupDescribeRequest{Version: 1, GroupIDs: []string{name}, IncludeAuthorizedOperations: true})
+		c.call(when+": describe", &kmsg.ShareGroupDescribeRequest{Version: 1, GroupIDs: []string{name}, IncludeAuthorizedOperations: true})
 		c.each(when+": all offsets", 0, 1, func(v int16) kmsg.Request { return offsets(v) })
 	}
 	change := func(when, topic string, partition int32) {
-		c.ask(when+": alter", &kmsg.AlterShareGroupOffsetsRequest{GroupID: name, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
+		c.call(when+": alter", &kmsg.AlterShareGroupOffsetsRequest{GroupID: name, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
 			{Topic: topic, Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: partition}}},
 		}})
 		c.each(when+": offsets", 0, 1, func(v int16) kmsg.Request { return offsets(v, name, "absent") })
-		c.ask(when+": delete offsets", &kmsg.DeleteShareGroupOffsetsRequest{GroupID: name, Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: topic}}})
+		c.call(when+": delete offsets", &kmsg.DeleteShareGroupOffsetsRequest{GroupID: name, Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: topic}}})
 	}
 	inspect("no group")
 	beat("no group", "a", 1)
@@ -91,8 +91,8 @@ func shareMembers(c *client) {
 	beat("an unknown member", "c", 4)
 	inspect("two members")
 	change("two members", name, 0)
-	c.ask("a classic member", join(name, "", "range"))
-	c.ask("delete with members", &kmsg.DeleteGroupsRequest{Version: 2, Groups: []string{name}})
+	c.call("a classic member", join(name, "", "range"))
+	c.call("delete with members", &kmsg.DeleteGroupsRequest{Version: 2, Groups: []string{name}})
 	beat("another subscription", "b", 4, "absent")
 	for i, member := range []string{"a", "b", "b"} {
 		beat(fmt.Sprint("leave ", i), member, -1)
@@ -101,7 +101,7 @@ func shareMembers(c *client) {
 	change("empty", name, 0)
 	change("no such partition", name, 1)
 	inspect("empty")
-	c.ask("delete", &kmsg.DeleteGroupsRequest{Version: 2, Groups: []string{name}})
+	c.call("delete", &kmsg.DeleteGroupsRequest{Version: 2, Groups: []string{name}})
 	inspect("deleted")
 }
 

@@ -37,11 +37,11 @@ func (a *application) beat(step, member string, epoch int32, changes ...func(*st
 	for _, change := range changes {
 		change(req)
 	}
-	return a.ask(a.name+": "+step, req).(*kmsg.StreamsGroupHeartbeatResponse)
+	return a.call(a.name+": "+step, req).(*kmsg.StreamsGroupHeartbeatResponse)
 }
 
 func (a *application) describe(when string) {
-	a.ask(a.name+": describe, "+when, &kmsg.StreamsGroupDescribeRequest{
+	a.call(a.name+": describe, "+when, &kmsg.StreamsGroupDescribeRequest{
 		Version: a.version, Groups: []string{a.name}, IncludeAuthorizedOperations: true, IncludeTopologyDescription: true,
 	})
 }
@@ -93,9 +93,9 @@ func streamsErrors(c *client) {
 	a.beat("the response was lost", "a", 2, owningAssignedTasks(assigned), func(r *streamsHeartbeat) { r.ActiveTasks = []kmsg.TaskIDs{} })
 	a.beat("another topology", "b", 0, func(r *streamsHeartbeat) { first(r).SubtopologyID = "1" })
 	a.beat("a newer topology", "b", 0, func(r *streamsHeartbeat) { r.Topology.Epoch++ })
-	c.ask("a classic member", join(a.name, "", "range"))
+	c.call("a classic member", join(a.name, "", "range"))
 	a.beat("leave", "a", -1)
-	c.ask("a classic member takes over", join(a.name, "", "range"))
+	c.call("a classic member takes over", join(a.name, "", "range"))
 	c.until("the conversion to a classic group is committed", describe(a.name), func(r kmsg.Response) bool {
 		return r.(*kmsg.DescribeGroupsResponse).Groups[0].State == "Empty"
 	})
@@ -120,7 +120,7 @@ func streamsLifecycle(c *client, version int16) {
 	c.awaitTopic(repartition, 2)
 	c.awaitTopic(changelog, 2)
 	c.awaitMetadata(changelog)
-	c.ask(changelog, &kmsg.DescribeConfigsRequest{Version: 4, Resources: []kmsg.DescribeConfigsRequestResource{
+	c.call(changelog, &kmsg.DescribeConfigsRequest{Version: 4, Resources: []kmsg.DescribeConfigsRequestResource{
 		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: changelog, ConfigNames: []string{"cleanup.policy"}},
 	}})
 	a.beat("the topics are there", "a", 2)
@@ -141,17 +141,17 @@ func streamsLifecycle(c *client, version int16) {
 				}}
 			})
 		}
-		c.ask(fmt.Sprint(a.name, ": offsets in epoch ", epoch), &kmsg.OffsetFetchRequest{Version: 9, Groups: []kmsg.OffsetFetchRequestGroup{
+		c.call(fmt.Sprint(a.name, ": offsets in epoch ", epoch), &kmsg.OffsetFetchRequest{Version: 9, Groups: []kmsg.OffsetFetchRequestGroup{
 			{Group: a.name, MemberID: new("a"), MemberEpoch: epoch, Topics: []kmsg.OffsetFetchRequestGroupTopic{{Topic: a.name, Partitions: []int32{0, 1}}}},
 		}})
 	}
 	for _, member := range []string{"a", "b"} {
 		a.beat(member+" leaves", member, -1)
 		a.describe("without " + member)
-		c.ask(a.name+": delete offsets without "+member, &kmsg.OffsetDeleteRequest{Group: a.name, Topics: []kmsg.OffsetDeleteRequestTopic{
+		c.call(a.name+": delete offsets without "+member, &kmsg.OffsetDeleteRequest{Group: a.name, Topics: []kmsg.OffsetDeleteRequestTopic{
 			{Topic: a.name, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}},
 		}})
-		c.ask(a.name+": delete without "+member, &kmsg.DeleteGroupsRequest{Version: 2, Groups: []string{a.name}})
+		c.call(a.name+": delete without "+member, &kmsg.DeleteGroupsRequest{Version: 2, Groups: []string{a.name}})
 	}
 }
 

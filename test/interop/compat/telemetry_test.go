@@ -25,11 +25,11 @@ func clientTelemetry(c *client) {
 		})
 	}
 	get := func(name string) int32 {
-		return c.ask(name, &kmsg.GetTelemetrySubscriptionsRequest{ClientInstanceID: instance}).(*kmsg.GetTelemetrySubscriptionsResponse).SubscriptionID
+		return c.call(name, &kmsg.GetTelemetrySubscriptionsRequest{ClientInstanceID: instance}).(*kmsg.GetTelemetrySubscriptionsResponse).SubscriptionID
 	}
 	push := func(name string, req kmsg.PushTelemetryRequest) {
 		req.ClientInstanceID = instance
-		c.ask(name, &req)
+		c.call(name, &req)
 	}
 	push("without an id", kmsg.PushTelemetryRequest{})
 	next()

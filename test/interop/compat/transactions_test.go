@@ -380,7 +380,7 @@ func (x *transactor) noteCommitted() {
 
 func transactionUpgrade(c *client) {
 	level := func(to int16, upgradeType int8) {
-		c.ask(fmt.Sprint("to level ", to), &kmsg.UpdateFeaturesRequest{Version: 2, TimeoutMillis: 60_000, FeatureUpdates: []kmsg.UpdateFeaturesRequestFeatureUpdate{
+		c.call(fmt.Sprint("to level ", to), &kmsg.UpdateFeaturesRequest{Version: 2, TimeoutMillis: 60_000, FeatureUpdates: []kmsg.UpdateFeaturesRequestFeatureUpdate{
 			{Feature: "transaction.version", MaxVersionLevel: to, UpgradeType: upgradeType},
 		}})
 		c.until("the broker knows", &kmsg.ApiVersionsRequest{Version: 4, ClientSoftwareName: "a", ClientSoftwareVersion: "1"}, func(resp kmsg.Response) bool {

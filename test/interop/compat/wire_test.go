@@ -85,9 +85,9 @@ func (c *client) close() {
 	}
 }
 
-// ask sends a request and records the response as a step. It returns the response, or nil if there is no valid
+// call sends a request and records the response as a step. It returns the response, or nil if there is no valid
 // response.
-func (c *client) ask(name string, req kmsg.Request) kmsg.Response {
+func (c *client) call(name string, req kmsg.Request) kmsg.Response {
 	resp, err := c.send(req)
 	c.script.recordResponse(name, c.node, req, resp, err)
 	if err != nil {
@@ -101,7 +101,7 @@ func (c *client) each(name string, first, last int16, request func(version int16
 	for v := first; v <= last; v++ {
 		req := request(v)
 		req.SetVersion(v)
-		c.ask(fmt.Sprintf("%s, v%d", name, v), req)
+		c.call(fmt.Sprintf("%s, v%d", name, v), req)
 	}
 }
 

@@ -1,4 +1,4 @@
-<!-- The jars of Kafka Streams and Kafka Connect, see the Makefile. -->
+<!-- Lists the jars of Kafka Streams and Kafka Connect. `make ecosystem` downloads them. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>dev.moldau</groupId>

@@ -1,4 +1,5 @@
-<!-- The jars of the command-line tools, apart from the broker: tools of one release do not run with the classes of another. -->
+<!-- Lists the jars of Apache Kafka's command-line tools. They are separate from the broker's jars, because the tools
+     of one release do not run with the classes of another. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>dev.moldau</groupId>

@@ -14,18 +14,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// record is where a record lies in its topic.
+// record identifies a record by its partition and offset.
 type record struct {
 	partition int32
 	offset    int64
 }
 
-// consumed is what all members of a group have read.
+// consumed tracks the records that the members of a group have read.
 type consumed struct {
 	mu    sync.Mutex // Guards the fields below.
 	times map[record]int
 	next  map[int32]int64
-	wrong error // The first record that did not follow the one before it.
+	wrong error // The error for the first record that was read out of order.
 }
 
 func (c *consumed) add(r *kgo.Record) {
@@ -33,7 +33,7 @@ func (c *consumed) add(r *kgo.Record) {
 	defer c.mu.Unlock()
 	c.times[record{r.Partition, r.Offset}]++
 	if want := c.next[r.Partition]; r.Offset != want && c.wrong == nil {
-		c.wrong = fmt.Errorf("offset %d of partition %d was read, where the group had read up to %d", r.Offset, r.Partition, want)
+		c.wrong = fmt.Errorf("read offset %d of partition %d, want offset %d", r.Offset, r.Partition, want)
 	}
 	c.next[r.Partition] = r.Offset + 1
 }
@@ -44,7 +44,7 @@ func (c *consumed) records() int {
 	return len(c.times)
 }
 
-// once reports whether each of n records was read, and none twice.
+// once returns an error unless exactly n records were read, in order and without duplicates.
 func (c *consumed) once(n int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -56,8 +56,8 @@ func (c *consumed) once(n int) error {
 	return errors.Join(equal("records read", len(c.times), n), c.wrong)
 }
 
-// committer is a cooperative member that commits what it has read before it reads on,
-// and before it gives a partition away.
+// committer is a member of a cooperative group. It commits its offsets after every poll, and before any partition is
+// revoked.
 type committer struct {
 	*kgo.Client
 	mu      sync.Mutex // Guards the fields below.
@@ -112,8 +112,8 @@ func newCommitter(ctx context.Context, topic string, all *consumed) (*committer,
 	return m, nil
 }
 
-// commit commits what was read. A cooperative member reads on while its group
-// rebalances: then it is told to try again, maybe in the next generation.
+// commit commits the consumed offsets. A cooperative member keeps consuming during a rebalance, so commit retries after
+// REBALANCE_IN_PROGRESS and ILLEGAL_GENERATION.
 func (m *committer) commit(ctx context.Context) error {
 	for {
 		err := m.CommitUncommittedOffsets(ctx)
@@ -134,21 +134,22 @@ func (m *committer) error() error {
 	return m.err
 }
 
-// owns returns the partitions, sorted.
+// owns returns the sorted partitions that the member owns.
 func (m *committer) owns() []int32 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Sorted(maps.Keys(m.owned))
 }
 
-// gaveUp fails unless the member was asked for exactly these partitions, each once.
+// gaveUp returns an error unless exactly the given partitions were revoked from the member, each of them once, and none
+// was lost.
 func (m *committer) gaveUp(want []int32) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return errors.Join(equal("revoked", fmt.Sprint(slices.Sorted(slices.Values(m.revoked))), fmt.Sprint(want)), equal("lost", fmt.Sprint(m.lost), "[]"))
 }
 
-// leave ends the reading, and then the membership.
+// leave stops polling and then leaves the group.
 func (m *committer) leave() error {
 	m.stop()
 	<-m.ended
@@ -156,9 +157,8 @@ func (m *committer) leave() error {
 	return m.error()
 }
 
-// franzCooperative has a second member join and leave a group while records come. What
-// stays with the first member is not taken from it even for a moment, and the group
-// reads every record once.
+// franzCooperative lets a second member join and leave a group while records are produced. The partitions that stay
+// with the first member must never be revoked, and the group must read every record exactly once.
 func franzCooperative(ctx context.Context, topic string) error {
 	const partitions = 4
 	return franz(func(c *kgo.Client) error {
@@ -181,7 +181,7 @@ func franzCooperative(ctx context.Context, topic string) error {
 					o.err = errors.Join(o.err, c.Flush(ctx))
 					produced <- o
 					return
-				case <-time.After(time.Millisecond): // The rate.
+				case <-time.After(time.Millisecond): // Limit the produce rate.
 					r := kgo.StringRecord("v")
 					r.Partition = int32(o.sent % partitions)
 					o.sent++
@@ -199,12 +199,12 @@ func franzCooperative(ctx context.Context, topic string) error {
 			o := <-produced
 			err = errors.Join(err, o.err)
 			if err == nil {
-				err = eventually(ctx, "all is read", func() bool { return all.records() >= o.sent })
+				err = eventually(ctx, "all records are read", func() bool { return all.records() >= o.sent })
 			}
 			if err = errors.Join(err, a.leave()); err != nil {
 				return err
 			}
-			// What is read twice may come late: nobody reads any more when it is counted.
+			// Count only after all members have left, because a duplicate could arrive late.
 			return all.once(o.sent)
 		}
 		if err := rebalances(); err != nil {
@@ -221,7 +221,7 @@ func franzCooperative(ctx context.Context, topic string) error {
 		for p := range int32(partitions) {
 			end, _ := ends.Lookup(topic, p)
 			committed, _ := offsets.Lookup(topic, p)
-			if err := equal(fmt.Sprintf("committed of partition %d", p), committed.At, end.Offset); err != nil {
+			if err := equal(fmt.Sprintf("committed offset of partition %d", p), committed.At, end.Offset); err != nil {
 				return err
 			}
 		}
@@ -229,9 +229,9 @@ func franzCooperative(ctx context.Context, topic string) error {
 	}, kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 }
 
-// joinAndLeave has a second member come to a and go.
+// joinAndLeave lets a second member join the group of member a and leave it again.
 func joinAndLeave(ctx context.Context, topic string, all *consumed, a *committer) error {
-	if err := eventually(ctx, "one owns all", func() bool { return len(a.owns()) == 4 }); err != nil {
+	if err := eventually(ctx, "one member owns all partitions", func() bool { return len(a.owns()) == 4 }); err != nil {
 		return err
 	}
 	b, err := newCommitter(ctx, topic, all)
@@ -240,8 +240,8 @@ func joinAndLeave(ctx context.Context, topic string, all *consumed, a *committer
 	}
 	before := all.records()
 	err = errors.Join(
-		eventually(ctx, "two share", func() bool { return len(a.owns()) == 2 && len(b.owns()) == 2 }),
-		eventually(ctx, "they read on", func() bool { return all.records() > before+100 }))
+		eventually(ctx, "two members share the partitions", func() bool { return len(a.owns()) == 2 && len(b.owns()) == 2 }),
+		eventually(ctx, "the members keep consuming", func() bool { return all.records() > before+100 }))
 	moved := b.owns()
 	if err == nil {
 		err = errors.Join(a.gaveUp(moved), b.gaveUp([]int32{}), equal("owned by both", len(moved)+len(a.owns()), 4))
@@ -250,6 +250,6 @@ func joinAndLeave(ctx context.Context, topic string, all *consumed, a *committer
 	if err != nil {
 		return err
 	}
-	err = eventually(ctx, "one owns all again", func() bool { return len(a.owns()) == 4 })
+	err = eventually(ctx, "one member owns all partitions again", func() bool { return len(a.owns()) == 4 })
 	return errors.Join(err, a.gaveUp(moved))
 }

@@ -14,11 +14,11 @@ import (
 )
 
 func franzCases() {
-	const who = "franz-go"
+	const clientName = "franz-go"
 	for i, codec := range []kgo.CompressionCodec{
 		kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression(),
 	} {
-		test(who, "produce "+[]string{"none", "gzip", "snappy", "lz4", "zstd"}[i], func(ctx context.Context, topic string) error {
+		test(clientName, "produce "+[]string{"none", "gzip", "snappy", "lz4", "zstd"}[i], func(ctx context.Context, topic string) error {
 			return franz(func(c *kgo.Client) error {
 				var records []*kgo.Record
 				for i := range 500 {
@@ -31,8 +31,8 @@ func franzCases() {
 			}, kgo.DefaultProduceTopic(topic), kgo.ConsumeTopics(topic), kgo.ProducerBatchCompression(codec), kgo.AllowAutoTopicCreation())
 		})
 	}
-	test(who, "group, cooperative", franzCooperative)
-	test(who, "8 MB record", func(ctx context.Context, topic string) error {
+	test(clientName, "group, cooperative", franzCooperative)
+	test(clientName, "8 MB record", func(ctx context.Context, topic string) error {
 		return franz(func(c *kgo.Client) error {
 			limit := fmt.Sprint(bigLimit)
 			if _, err := kadm.NewClient(c).CreateTopic(ctx, 1, 1, map[string]*string{"max.message.bytes": &limit}, topic); err != nil {
@@ -50,14 +50,14 @@ func franzCases() {
 				}
 				got = append(got, fetches.Records()...)
 			}
-			return errors.Join(equal("the value is the same", bytes.Equal(got[0].Value, value), true), equal("the next", string(got[1].Value), "small"))
+			return errors.Join(equal("the value is the same", bytes.Equal(got[0].Value, value), true), equal("the next value", string(got[1].Value), "small"))
 		}, kgo.DefaultProduceTopic(topic), kgo.ConsumeTopics(topic), kgo.ProducerBatchMaxBytes(bigLimit))
 	})
-	test(who, "group of two", franzGroup)
+	test(clientName, "group of two", franzGroup)
 	if os.Getenv("MOLDAU_RESTART") != "" {
-		test(who, "restart in the middle of producing and consuming", franzRestart)
+		test(clientName, "restart in the middle of producing and consuming", franzRestart)
 	}
-	test(who, "admin", func(ctx context.Context, topic string) error {
+	test(clientName, "admin", func(ctx context.Context, topic string) error {
 		return franz(func(c *kgo.Client) error {
 			a := kadm.NewClient(c)
 			_, err := a.CreateTopic(ctx, 2, 1, nil, topic)
@@ -70,10 +70,10 @@ func franzCases() {
 			return errors.Join(err, err2, err3, err4, err5, err6, err7)
 		})
 	})
-	test(who, "transactions: commit and abort", franzTransactions)
+	test(clientName, "transactions: commit and abort", franzTransactions)
 }
 
-// franzMember is a member of a group, until it is closed.
+// franzMember is a group member that consumes in the background until it is closed.
 type franzMember struct {
 	*kgo.Client
 	mu    sync.Mutex
@@ -149,20 +149,20 @@ func franzGroup(ctx context.Context, topic string) error {
 			return err
 		}
 		defer a.close()
-		if err := errors.Join(eventually(ctx, "one owns all", a.owns(4)), eventually(ctx, "it reads all", a.saw(400))); err != nil {
+		if err := errors.Join(eventually(ctx, "one member owns all partitions", a.owns(4)), eventually(ctx, "the member reads all records", a.saw(400))); err != nil {
 			return err
 		}
 		b, err := newFranzMember(ctx, topic)
 		if err != nil {
 			return err
 		}
-		err = eventually(ctx, "two share", func() bool { return a.owns(2)() && b.owns(2)() })
+		err = eventually(ctx, "two members share the partitions", func() bool { return a.owns(2)() && b.owns(2)() })
 		b.close()
-		return errors.Join(err, eventually(ctx, "one owns all again", a.owns(4)))
+		return errors.Join(err, eventually(ctx, "one member owns all partitions again", a.owns(4)))
 	}, kgo.DefaultProduceTopic(topic))
 }
 
-// franzRestart restarts the node under an idempotent producer and a group.
+// franzRestart restarts the node while an idempotent producer and a consumer group are running.
 func franzRestart(ctx context.Context, topic string) error {
 	const n = 5000
 	return franz(func(c *kgo.Client) error {
@@ -177,17 +177,17 @@ func franzRestart(ctx context.Context, topic string) error {
 		restarted := make(chan error, 1)
 		for i := range n {
 			if i == n/4 {
-				if err := eventually(ctx, "the group reads", func() bool { return !m.saw(0)() }); err != nil {
+				if err := eventually(ctx, "the group has read a record", func() bool { return !m.saw(0)() }); err != nil {
 					return err
 				}
 				go func() { restarted <- restart(ctx) }()
 			}
 			if i > n/4 && i%25 == 0 {
-				time.Sleep(5 * time.Millisecond) // Spreads the sends over the restart.
+				time.Sleep(5 * time.Millisecond) // Slow down, so that the sends span the restart.
 			}
 			c.Produce(ctx, kgo.StringRecord(fmt.Sprint(i)), nil)
 		}
-		if err := errors.Join(c.Flush(ctx), <-restarted, eventually(ctx, "all is read", m.saw(n))); err != nil {
+		if err := errors.Join(c.Flush(ctx), <-restarted, eventually(ctx, "all records are read", m.saw(n))); err != nil {
 			return err
 		}
 		ends, err := kadm.NewClient(c).ListEndOffsets(ctx, topic)

@@ -14,10 +14,10 @@ import (
 )
 
 func kafkaGoCases() {
-	const who = "kafka-go"
+	const clientName = "kafka-go"
 	client := &kafka.Client{Addr: kafka.TCP(bootstrap), Timeout: 20 * time.Second}
 	for _, codec := range []kafka.Compression{0, kafka.Gzip, kafka.Snappy, kafka.Lz4, kafka.Zstd} {
-		test(who, "produce "+codec.String(), func(ctx context.Context, topic string) error {
+		test(clientName, "produce "+codec.String(), func(ctx context.Context, topic string) error {
 			w := &kafka.Writer{
 				Addr: kafka.TCP(bootstrap), Topic: topic, Compression: codec, BatchTimeout: 10 * time.Millisecond, AllowAutoTopicCreation: true,
 				RequiredAcks: kafka.RequireAll,
@@ -26,7 +26,7 @@ func kafkaGoCases() {
 		})
 	}
 	for _, acks := range []kafka.RequiredAcks{kafka.RequireNone, kafka.RequireOne} {
-		test(who, fmt.Sprintf("acks=%d", acks), func(ctx context.Context, topic string) error {
+		test(clientName, fmt.Sprintf("acks=%d", acks), func(ctx context.Context, topic string) error {
 			if err := kafkaGoCreate(ctx, client, topic, 1); err != nil {
 				return err
 			}
@@ -34,18 +34,18 @@ func kafkaGoCases() {
 			return errors.Join(kafkaGoProduce(ctx, w, 100), kafkaGoRead(ctx, kafka.ReaderConfig{Topic: topic}, 100))
 		})
 	}
-	test(who, "group", func(ctx context.Context, topic string) error {
+	test(clientName, "group", func(ctx context.Context, topic string) error {
 		if err := kafkaGoCreate(ctx, client, topic, 1); err != nil {
 			return err
 		}
 		w := &kafka.Writer{Addr: kafka.TCP(bootstrap), Topic: topic, BatchTimeout: 10 * time.Millisecond}
 		err := kafkaGoProduce(ctx, w, 300)
-		// The second reader goes on where the first has committed.
+		// The second reader must resume at the offset that the first reader committed.
 		group := kafka.ReaderConfig{Topic: topic, GroupID: topic, StartOffset: kafka.FirstOffset}
 		return errors.Join(err, kafkaGoRead(ctx, group, 100), kafkaGoReadFrom(ctx, group, 100, 200))
 	})
-	test(who, "group of two", func(ctx context.Context, topic string) error { return kafkaGoGroup(ctx, client, topic) })
-	test(who, "8 MB record", func(ctx context.Context, topic string) error {
+	test(clientName, "group of two", func(ctx context.Context, topic string) error { return kafkaGoGroup(ctx, client, topic) })
+	test(clientName, "8 MB record", func(ctx context.Context, topic string) error {
 		if err := kafkaGoCreate(ctx, client, topic, 1, kafka.ConfigEntry{ConfigName: "max.message.bytes", ConfigValue: fmt.Sprint(bigLimit)}); err != nil {
 			return err
 		}
@@ -58,9 +58,9 @@ func kafkaGoCases() {
 		first, err := r.ReadMessage(ctx)
 		second, err2 := r.ReadMessage(ctx)
 		return errors.Join(err, err2, r.Close(),
-			equal("the value is the same", bytes.Equal(first.Value, value), true), equal("the next", string(second.Value), "small"))
+			equal("the value is the same", bytes.Equal(first.Value, value), true), equal("the next value", string(second.Value), "small"))
 	})
-	test(who, "deprecated Conn", func(ctx context.Context, topic string) error {
+	test(clientName, "deprecated Conn", func(ctx context.Context, topic string) error {
 		if err := kafkaGoCreate(ctx, client, topic, 1); err != nil {
 			return err
 		}
@@ -82,16 +82,16 @@ func kafkaGoCases() {
 		}
 		return equal("value", string(m.Value), "1")
 	})
-	test(who, "admin", func(ctx context.Context, topic string) error { return kafkaGoAdmin(ctx, client, topic) })
+	test(clientName, "admin", func(ctx context.Context, topic string) error { return kafkaGoAdmin(ctx, client, topic) })
 	if os.Getenv("MOLDAU_RESTART") != "" {
-		test(who, "restart in the middle of producing, then a group", func(ctx context.Context, topic string) error {
+		test(clientName, "restart in the middle of producing, then a group", func(ctx context.Context, topic string) error {
 			return kafkaGoRestart(ctx, client, topic)
 		})
 	}
 }
 
-// kafkaGoGroup has two readers share the partitions, and one take over. A reader
-// does not tell what it owns; the group does.
+// kafkaGoGroup checks that two readers share the partitions, and that one takes over when the other leaves. It uses
+// DescribeGroups, because a kafka-go reader does not expose its assignment.
 func kafkaGoGroup(ctx context.Context, client *kafka.Client, topic string) error {
 	if err := kafkaGoCreate(ctx, client, topic, 4); err != nil {
 		return err
@@ -117,7 +117,7 @@ func kafkaGoGroup(ctx context.Context, client *kafka.Client, topic string) error
 		}()
 		return r
 	}
-	// shares is how many partitions the members have, the smallest share first.
+	// shares returns the sorted partition counts of the members, or "" if the group is not stable.
 	shares := func() string {
 		d, err := client.DescribeGroups(ctx, &kafka.DescribeGroupsRequest{GroupIDs: []string{topic}})
 		if err != nil || d.Groups[0].GroupState != "Stable" {
@@ -135,20 +135,20 @@ func kafkaGoGroup(ctx context.Context, client *kafka.Client, topic string) error
 		return fmt.Sprint(counts)
 	}
 	a := newReader()
-	err := eventually(ctx, "one owns all", func() bool { return shares() == "[4]" })
+	err := eventually(ctx, "one member owns all partitions", func() bool { return shares() == "[4]" })
 	b := newReader()
-	err = errors.Join(err, eventually(ctx, "two share", func() bool { return shares() == "[2 2]" }))
-	err = errors.Join(err, eventually(ctx, "all is read", func() bool {
+	err = errors.Join(err, eventually(ctx, "two members share the partitions", func() bool { return shares() == "[2 2]" }))
+	err = errors.Join(err, eventually(ctx, "all records are read", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
 		return len(seen) == 400
 	}))
-	err = errors.Join(err, b.Close(), eventually(ctx, "one owns all again", func() bool { return shares() == "[4]" }))
+	err = errors.Join(err, b.Close(), eventually(ctx, "one member owns all partitions again", func() bool { return shares() == "[4]" }))
 	return errors.Join(err, a.Close())
 }
 
-// kafkaGoRestart writes over a restart of the node. The client is not idempotent:
-// every record must be there, some may be there twice.
+// kafkaGoRestart produces across a restart of the node. kafka-go is not idempotent, so duplicates are allowed, but no
+// record may be lost.
 func kafkaGoRestart(ctx context.Context, client *kafka.Client, topic string) error {
 	const n = 300
 	if err := kafkaGoCreate(ctx, client, topic, 1); err != nil {
@@ -194,7 +194,7 @@ func kafkaGoProduce(ctx context.Context, w *kafka.Writer, n int) error {
 		records = append(records, kafka.Message{Key: []byte("k"), Value: fmt.Append(nil, i), Headers: []kafka.Header{{Key: "h"}}})
 	}
 	var err error
-	for range 50 { // It does not wait for a topic that is being created.
+	for range 50 { // Retry, because the kafka-go writer does not wait for a topic that is being created.
 		if err = w.WriteMessages(ctx, records...); !errors.Is(err, kafka.UnknownTopicOrPartition) && !errors.Is(err, kafka.LeaderNotAvailable) {
 			break
 		}
@@ -210,7 +210,7 @@ func kafkaGoReadFrom(ctx context.Context, c kafka.ReaderConfig, from, n int) err
 	c.Brokers, c.MaxWait = []string{bootstrap}, 200*time.Millisecond
 	r := kafka.NewReader(c)
 	for i := range n {
-		m, err := r.ReadMessage(ctx) // Commits, in a group.
+		m, err := r.ReadMessage(ctx) // In a group, ReadMessage also commits the offset.
 		if err != nil || m.Offset != int64(from+i) || string(m.Value) != fmt.Sprint(from+i) {
 			return errors.Join(fmt.Errorf("record %d: %d %q: %w", from+i, m.Offset, m.Value, err), r.Close())
 		}
@@ -226,7 +226,7 @@ func kafkaGoAdmin(ctx context.Context, c *kafka.Client, topic string) error {
 	if err != nil || partitions.Errors[topic] != nil {
 		return fmt.Errorf("create partitions: %+v: %w", partitions, err)
 	}
-	fresh := &kafka.Client{Addr: c.Addr, Transport: &kafka.Transport{}} // A transport answers from what it knows for some seconds.
+	fresh := &kafka.Client{Addr: c.Addr, Transport: &kafka.Transport{}} // Use a new Transport, because a Transport caches metadata for several seconds.
 	m, err := fresh.Metadata(ctx, &kafka.MetadataRequest{Topics: []string{topic}})
 	if err != nil || len(m.Topics[0].Partitions) != 3 {
 		return fmt.Errorf("metadata: %+v: %w", m, err)

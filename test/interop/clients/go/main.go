@@ -1,8 +1,11 @@
-// Command clients runs Go clients of Kafka against a node: sarama, kafka-go and
-// franz-go.
+// Command clients tests the Go Kafka clients sarama, kafka-go and franz-go against a node.
 //
-// Usage: clients HOST:PORT. It prints one line per case; the exit code is 1 if
-// one failed. MOLDAU_RESTART is a command that restarts the node.
+// Usage:
+//
+//	clients HOST:PORT
+//
+// It prints one line per test case and exits with code 1 if any case failed. The environment variable MOLDAU_RESTART
+// holds a command that restarts the node.
 package main
 
 import (
@@ -36,7 +39,7 @@ func main() {
 	}
 }
 
-// test runs one case with the name of a topic of its own.
+// test runs one test case and passes it a unique topic name.
 func test(client, name string, f func(ctx context.Context, topic string) error) {
 	if !strings.Contains(client+": "+name, os.Getenv("CASE")) {
 		return
@@ -49,7 +52,7 @@ func test(client, name string, f func(ctx context.Context, topic string) error) 
 	select {
 	case err = <-done:
 	case <-time.After(limit + time.Second):
-		err = errors.New("still running at its end of time")
+		err = errors.New("timed out")
 	}
 	if err != nil {
 		failed = true
@@ -66,19 +69,19 @@ func equal[T comparable](what string, got, want T) error {
 	return nil
 }
 
-// eventually waits for a condition that another goroutine brings about.
+// eventually polls f until it returns true or ctx ends.
 func eventually(ctx context.Context, what string, f func() bool) error {
 	for !f() {
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("never: %s", what)
+			return fmt.Errorf("timed out waiting until %s", what)
 		case <-time.After(10 * time.Millisecond):
 		}
 	}
 	return nil
 }
 
-// big is a record of 8 MB that does not compress, and the limit it needs.
+// big returns an incompressible 8 MB value. Sending it requires size limits of bigLimit.
 func big() []byte {
 	value := make([]byte, 8_000_000)
 	_, _ = rand.Read(value)

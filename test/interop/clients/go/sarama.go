@@ -22,50 +22,50 @@ func saramaConfig(v sarama.KafkaVersion) *sarama.Config {
 }
 
 func saramaCases() {
-	const who = "sarama"
+	const clientName = "sarama"
 	for _, codec := range []sarama.CompressionCodec{
 		sarama.CompressionNone, sarama.CompressionGZIP, sarama.CompressionSnappy, sarama.CompressionLZ4, sarama.CompressionZSTD,
 	} {
-		test(who, "produce "+codec.String(), func(ctx context.Context, topic string) error {
+		test(clientName, "produce "+codec.String(), func(ctx context.Context, topic string) error {
 			c := saramaConfig(sarama.DefaultVersion)
 			c.Producer.Compression = codec
 			return errors.Join(saramaProduce(c, topic, 500), saramaRead(ctx, c, topic, 500))
 		})
 	}
 	for _, v := range []sarama.KafkaVersion{sarama.V2_1_0_0, sarama.V3_0_0_0, sarama.MaxVersion} {
-		test(who, "as "+v.String(), func(ctx context.Context, topic string) error {
+		test(clientName, "as "+v.String(), func(ctx context.Context, topic string) error {
 			c := saramaConfig(v)
 			return errors.Join(saramaProduce(c, topic, 100), saramaRead(ctx, c, topic, 100), saramaAdmin(c, topic+"-admin"))
 		})
 	}
 	for _, acks := range []sarama.RequiredAcks{sarama.NoResponse, sarama.WaitForLocal, sarama.WaitForAll} {
-		test(who, fmt.Sprintf("acks=%d", acks), func(ctx context.Context, topic string) error {
+		test(clientName, fmt.Sprintf("acks=%d", acks), func(ctx context.Context, topic string) error {
 			c := saramaConfig(sarama.DefaultVersion)
 			c.Producer.RequiredAcks = acks
 			return errors.Join(saramaProduce(c, topic, 100), saramaRead(ctx, c, topic, 100))
 		})
 	}
-	test(who, "idempotent producer", func(ctx context.Context, topic string) error {
+	test(clientName, "idempotent producer", func(ctx context.Context, topic string) error {
 		c := saramaConfig(sarama.DefaultVersion)
 		c.Producer.Idempotent, c.Producer.RequiredAcks, c.Net.MaxOpenRequests = true, sarama.WaitForAll, 1
 		return errors.Join(saramaProduce(c, topic, 2000), saramaRead(ctx, c, topic, 2000))
 	})
-	test(who, "8 MB record", saramaBig)
-	test(who, "admin", func(_ context.Context, topic string) error {
+	test(clientName, "8 MB record", saramaBig)
+	test(clientName, "admin", func(_ context.Context, topic string) error {
 		return saramaAdmin(saramaConfig(sarama.DefaultVersion), topic)
 	})
 	for _, strategy := range []sarama.BalanceStrategy{
 		sarama.NewBalanceStrategyRange(), sarama.NewBalanceStrategyRoundRobin(), sarama.NewBalanceStrategySticky(),
 	} {
-		test(who, "group "+strategy.Name(), func(ctx context.Context, topic string) error { return saramaGroup(ctx, topic, strategy) })
+		test(clientName, "group "+strategy.Name(), func(ctx context.Context, topic string) error { return saramaGroup(ctx, topic, strategy) })
 	}
-	test(who, "transactions: commit and abort", saramaTransactions)
+	test(clientName, "transactions: commit and abort", saramaTransactions)
 	if os.Getenv("MOLDAU_RESTART") != "" {
-		test(who, "restart in the middle of producing and consuming", func(ctx context.Context, topic string) error {
+		test(clientName, "restart in the middle of producing and consuming", func(ctx context.Context, topic string) error {
 			c := saramaConfig(sarama.DefaultVersion)
 			c.Producer.Idempotent, c.Producer.RequiredAcks, c.Net.MaxOpenRequests = true, sarama.WaitForAll, 1
 			c.Producer.Retry.Max, c.Producer.Retry.Backoff = 500, 100*time.Millisecond
-			c.Metadata.Retry.Max = 500 // While nobody answers, it is this bound that counts.
+			c.Metadata.Retry.Max = 500 // While the node is down, the metadata retry limit determines when the producer fails.
 			restarted := make(chan error, 1)
 			p, err := sarama.NewSyncProducer([]string{bootstrap}, c)
 			if err != nil {
@@ -77,19 +77,19 @@ func saramaCases() {
 			}
 			for i := range 1000 {
 				if i == 300 {
-					if err := eventually(ctx, "the group reads", func() bool { return member.count() > 0 }); err != nil {
+					if err := eventually(ctx, "the group has read a record", func() bool { return member.count() > 0 }); err != nil {
 						return err
 					}
 					go func() { restarted <- restart(ctx) }()
 				}
 				if i > 300 && i < 500 {
-					time.Sleep(2 * time.Millisecond) // Spreads the sends over the restart.
+					time.Sleep(2 * time.Millisecond) // Slow down, so that the sends span the restart.
 				}
 				if _, offset, err := p.SendMessage(saramaRecord(topic, i)); err != nil || offset != int64(i) {
 					return fmt.Errorf("record %d: offset %d, %w", i, offset, err)
 				}
 			}
-			read := eventually(ctx, "all is read", func() bool { return member.count() == 1000 })
+			read := eventually(ctx, "all records are read", func() bool { return member.count() == 1000 })
 			return errors.Join(read, <-restarted, p.Close(), group.Close(), saramaRead(ctx, c, topic, 1000))
 		})
 	}
@@ -138,8 +138,7 @@ func saramaRead(ctx context.Context, c *sarama.Config, topic string, n int) erro
 	return nil
 }
 
-// saramaAdmin does what an administrator does, with the versions of the APIs
-// that the configured release knows.
+// saramaAdmin runs common admin operations with the API versions that the configuration selects.
 func saramaAdmin(c *sarama.Config, topic string) (err error) {
 	a, err := sarama.NewClusterAdmin([]string{bootstrap}, c)
 	if err != nil {
@@ -188,7 +187,7 @@ func saramaAlter(a sarama.ClusterAdmin, topic string) error {
 	return nil
 }
 
-// saramaMember is a member of a group.
+// saramaMember is the handler of one consumer group member.
 type saramaMember struct {
 	owned atomic.Int32
 	mu    sync.Mutex
@@ -229,7 +228,7 @@ func (m *saramaMember) count() int {
 	return len(m.seen)
 }
 
-// saramaJoin lets a member join a group, until it is closed.
+// saramaJoin starts a group member that consumes until the returned group is closed.
 func saramaJoin(ctx context.Context, c *sarama.Config, topic string) (*saramaMember, sarama.ConsumerGroup, error) {
 	member := &saramaMember{seen: map[string]bool{}}
 	group, err := sarama.NewConsumerGroup([]string{bootstrap}, topic, c)
@@ -238,7 +237,7 @@ func saramaJoin(ctx context.Context, c *sarama.Config, topic string) (*saramaMem
 	}
 	go func() {
 		for ctx.Err() == nil {
-			// While the node is away it fails, and goes on afterwards.
+			// Consume fails while the node is down, so retry until the node is back.
 			if err := group.Consume(ctx, []string{topic}, member); errors.Is(err, sarama.ErrClosedConsumerGroup) {
 				return
 			}
@@ -247,7 +246,7 @@ func saramaJoin(ctx context.Context, c *sarama.Config, topic string) (*saramaMem
 	return member, group, nil
 }
 
-// saramaBig sends and reads a record for which limits have to be raised.
+// saramaBig produces and consumes a record that exceeds the default size limits.
 func saramaBig(ctx context.Context, topic string) error {
 	c := saramaConfig(sarama.DefaultVersion)
 	c.Producer.MaxMessageBytes, c.Consumer.Fetch.Default = bigLimit, bigLimit
@@ -310,16 +309,16 @@ func saramaGroup(ctx context.Context, topic string, strategy sarama.BalanceStrat
 			return err
 		}
 	}
-	if err := eventually(ctx, "two share", func() bool { return members[0].owned.Load() == 2 && members[1].owned.Load() == 2 }); err != nil {
+	if err := eventually(ctx, "two members share the partitions", func() bool { return members[0].owned.Load() == 2 && members[1].owned.Load() == 2 }); err != nil {
 		return err
 	}
-	if err := eventually(ctx, "all is read", func() bool { return members[0].count()+members[1].count() >= 400 }); err != nil {
+	if err := eventually(ctx, "all records are read", func() bool { return members[0].count()+members[1].count() >= 400 }); err != nil {
 		return err
 	}
 	if err := groups[1].Close(); err != nil {
 		return err
 	}
-	if err := eventually(ctx, "the other takes over", func() bool { return members[0].owned.Load() == 4 }); err != nil {
+	if err := eventually(ctx, "the remaining member takes over", func() bool { return members[0].owned.Load() == 4 }); err != nil {
 		return err
 	}
 	return groups[0].Close()

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// transacted are the values of one transaction each.
+// transacted lists the record values to write, each in its own transaction.
 var transacted = []string{"first", "aborted", "last"}
 
 func franzTransactions(ctx context.Context, topic string) error {

@@ -21,8 +21,9 @@ import org.apache.kafka.common.resource.*;
 import org.apache.kafka.common.serialization.*;
 
 /**
- * Apache Kafka's own Java clients against a node: producers, consumers, groups and the admin client.
- * Usage: java -cp 'jars/*' Clients.java host:port. One line per case; the exit code is 1 if one failed.
+ * Tests Apache Kafka's Java producer, consumers and admin client against a node.
+ * Usage: java -cp 'jars/*' Clients.java host:port
+ * Prints one line per test case, and exits with code 1 if any case failed.
  * MOLDAU_RESTART is a command that restarts the node on the same port.
  */
 @SuppressWarnings("removal")
@@ -71,7 +72,7 @@ public class Clients {
         if (!Objects.equals(got, want)) throw new AssertionError(what + ": got " + got + ", want " + want);
     }
 
-    /** Runs f, which must fail with an error of class want; gives the error. */
+    /** Runs f, which must fail with an exception of class want, and returns that exception. */
     static <T extends Throwable> T fails(Class<T> want, Callable<?> f) {
         Object got;
         try {
@@ -94,7 +95,7 @@ public class Clients {
     static void eventually(String what, Callable<Boolean> f) throws Exception {
         long end = System.nanoTime() + Duration.ofSeconds(30).toNanos();
         while (!f.call()) {
-            if (System.nanoTime() > end) throw new AssertionError("never: " + what);
+            if (System.nanoTime() > end) throw new AssertionError("timed out waiting until " + what);
             Thread.sleep(20);
         }
     }
@@ -121,14 +122,14 @@ public class Clients {
     }
 
     static void create(String topic, int partitions, String... configs) throws Exception {
-        Map<String, String> c = new HashMap<>(Map.of("retention.ms", "-1")); // Timestamps are of 1970.
+        Map<String, String> c = new HashMap<>(Map.of("retention.ms", "-1")); // The test records are from 1970.
         for (int i = 0; i < configs.length; i += 2) c.put(configs[i], configs[i + 1]);
         try (Admin a = admin()) {
             get(a.createTopics(List.of(new NewTopic(topic, partitions, (short) 1).configs(c))).all());
         }
     }
 
-    /** Sends n records to partition 0..p-1 in turn, with keys and values "0", "1", ... */
+    /** Sends n records round-robin to the partitions, with keys and values "0", "1", ... */
     static void produce(String topic, int n, int p, Object... kv) throws Exception {
         try (KafkaProducer<String, String> producer = producer(kv)) {
             List<Future<RecordMetadata>> sent = new ArrayList<>();
@@ -243,7 +244,7 @@ public class Clients {
             create(topic, 1);
             try (KafkaProducer<String, String> p = producer("max.request.size", "10000000")) {
                 fails(RecordTooLargeException.class, () -> p.send(new ProducerRecord<>(topic, "x".repeat(3000000))).get());
-                equal(p.send(new ProducerRecord<>(topic, "small")).get().offset(), 0L, "offset after the refusal");
+                equal(p.send(new ProducerRecord<>(topic, "small")).get().offset(), 0L, "offset after the rejected record");
             }
         });
         test("8 MB record with max.message.bytes raised", topic -> {
@@ -295,7 +296,7 @@ public class Clients {
         });
         test("beginningOffsets, endOffsets, offsetsForTimes, partitionsFor", topic -> {
             create(topic, 2);
-            produce(topic, 200, 2); // Timestamps 1000 ... 1199.
+            produce(topic, 200, 2); // The records have the timestamps 1000 to 1199.
             TopicPartition p0 = new TopicPartition(topic, 0), p1 = new TopicPartition(topic, 1);
             try (KafkaConsumer<String, String> c = consumer()) {
                 equal(c.beginningOffsets(List.of(p0, p1)), Map.of(p0, 0L, p1, 0L), "beginning");
@@ -329,7 +330,7 @@ public class Clients {
                 long start = System.nanoTime();
                 produce(topic, 1, 1);
                 equal(poll(c, 1).size(), 1, "records");
-                check(System.nanoTime() - start < 5_000_000_000L, "the fetch waited on");
+                check(System.nanoTime() - start < 5_000_000_000L, "the fetch kept waiting");
             }
         });
         test("read_committed", topic -> {
@@ -357,7 +358,7 @@ public class Clients {
         });
     }
 
-    /** A member of a group in its own thread, until it is closed. */
+    /** A group member that polls in its own thread until it is closed. */
     static class Member implements AutoCloseable, ConsumerRebalanceListener {
         final KafkaConsumer<String, String> consumer;
         final AtomicBoolean stop = new AtomicBoolean();
@@ -402,7 +403,7 @@ public class Clients {
         }
     }
 
-    /** A cooperative member that commits what it has read before it reads on, and before it gives a partition away. */
+    /** A cooperative group member that commits after every poll and before its partitions are revoked. */
     static class Committer implements AutoCloseable, ConsumerRebalanceListener {
         final KafkaConsumer<String, String> consumer;
         final AtomicBoolean stop = new AtomicBoolean();
@@ -428,7 +429,7 @@ public class Clients {
             });
         }
 
-        /** Gives false while the group rebalances: the next poll takes part in that, and then it is to be tried again. */
+        /** Commits the positions. Returns false during a rebalance, so that the caller retries after a poll. */
         boolean commit(Collection<TopicPartition> partitions) {
             Map<TopicPartition, OffsetAndMetadata> read = new HashMap<>();
             for (TopicPartition p : partitions) read.put(p, new OffsetAndMetadata(consumer.position(p)));
@@ -445,7 +446,7 @@ public class Clients {
         }
 
         public void onPartitionsRevoked(Collection<TopicPartition> partitions) {
-            if (!commit(partitions)) error.set(new IllegalStateException("what was read of " + partitions + " cannot be committed any more"));
+            if (!commit(partitions)) error.set(new IllegalStateException("the offsets of " + partitions + " cannot be committed any more"));
             partitions.forEach(p -> revoked.add(p.partition()));
             partitions.forEach(p -> owned.remove(p.partition()));
         }
@@ -455,7 +456,7 @@ public class Clients {
             partitions.forEach(p -> owned.remove(p.partition()));
         }
 
-        /** Gives what it owns now; fails unless it was asked for exactly what it has no longer, each once. */
+        /** Checks that only the moved partitions were revoked, once each. Returns the owned partitions. */
         Set<Integer> gaveUpOnly(Set<Integer> before, int count) {
             Set<Integer> gone = new TreeSet<>(before);
             gone.removeAll(owned);
@@ -472,8 +473,8 @@ public class Clients {
     }
 
     /**
-     * Members join and leave a group while records come. What stays with a member is not taken from it even for a
-     * moment, and the group reads every record once.
+     * Members join and leave a group while records are produced. A partition that stays with its member must never be
+     * revoked, and the group must read every record exactly once.
      */
     static void cooperative(String topic) throws Exception {
         int partitions = 6;
@@ -486,7 +487,7 @@ public class Clients {
             try (KafkaProducer<String, String> p = producer()) {
                 for (; !stop.get(); sent++) {
                     p.send(new ProducerRecord<>(topic, sent % partitions, "k", "v")).get(30, TimeUnit.SECONDS);
-                    Thread.sleep(1); // The rate.
+                    Thread.sleep(1); // Limit the produce rate.
                 }
             }
             return sent;
@@ -495,17 +496,17 @@ public class Clients {
         List<Committer> members = new ArrayList<>();
         try (Committer a = new Committer(topic, all)) {
             members.add(a);
-            eventually("one member owns all", () -> a.owned.equals(six));
+            eventually("one member owns all partitions", () -> a.owned.equals(six));
             try (Committer b = new Committer(topic, all)) {
                 members.add(b);
-                eventually("two share", () -> a.owned.size() == 3 && b.owned.size() == 3);
+                eventually("two members share the partitions", () -> a.owned.size() == 3 && b.owned.size() == 3);
                 a.gaveUpOnly(six, 3);
                 Set<Integer> ofB = b.gaveUpOnly(b.owned, 0);
                 int before = all.size();
-                eventually("they read on", () -> all.size() > before + 100);
+                eventually("the members keep consuming", () -> all.size() > before + 100);
                 try (Committer c = new Committer(topic, all)) {
                     members.add(c);
-                    eventually("three share", () -> a.owned.size() == 2 && b.owned.size() == 2 && c.owned.size() == 2);
+                    eventually("three members share the partitions", () -> a.owned.size() == 2 && b.owned.size() == 2 && c.owned.size() == 2);
                     a.gaveUpOnly(six, 4);
                     b.gaveUpOnly(ofB, 1);
                     c.gaveUpOnly(c.owned, 0);
@@ -518,15 +519,15 @@ public class Clients {
                 }
             }
             List<Integer> before = List.copyOf(a.revoked);
-            eventually("the last owns all again", () -> a.owned.equals(six));
+            eventually("the last member owns all partitions again", () -> a.owned.equals(six));
             equal(a.revoked, before, "partitions revoked after the others had left");
             stop.set(true);
             sent = producing.get(30, TimeUnit.SECONDS);
-            eventually("all is read", () -> all.size() >= sent);
+            eventually("all records are read", () -> all.size() >= sent);
         } finally {
             stop.set(true);
         }
-        // What is read twice may come late: nobody reads any more when it is counted.
+        // Count only after all members have left, because a duplicate could arrive late.
         for (Committer m : members) equal(m.error.get(), null, "error");
         Map<Integer, Long> next = new TreeMap<>();
         for (ConsumerRecord<String, String> r : all) {
@@ -548,8 +549,8 @@ public class Clients {
                 produce(topic, 600, 6);
                 Object[] kv = {"group.id", topic, "partition.assignment.strategy", "org.apache.kafka.clients.consumer." + assignor + "Assignor"};
                 try (Member a = new Member(topic, kv)) {
-                    eventually("one member owns all", () -> a.owned.size() == 6);
-                    eventually("it reads all", () -> a.records.size() == 600);
+                    eventually("one member owns all partitions", () -> a.owned.size() == 6);
+                    eventually("the member reads all records", () -> a.records.size() == 600);
                     try (Member b = new Member(topic, kv); Member c = new Member(topic, kv)) {
                         eventually("three members share", () -> a.owned.size() == 2 && b.owned.size() == 2 && c.owned.size() == 2);
                         Set<TopicPartition> all = new HashSet<>(a.owned);
@@ -563,7 +564,7 @@ public class Clients {
                             equal(d.members().stream().mapToInt(m -> m.assignment().topicPartitions().size()).sum(), 6, "assigned");
                         }
                     }
-                    eventually("the last owns all again", () -> a.owned.size() == 6);
+                    eventually("the last member owns all partitions again", () -> a.owned.size() == 6);
                     equal(a.error.get(), null, "error");
                     equal(a.records.size(), 600, "records; the offsets of those that left were committed");
                 }
@@ -581,9 +582,9 @@ public class Clients {
                         eventually("three members share", () -> a.owned.size() == 2 && b.owned.size() == 2 && c.owned.size() == 2);
                         equal(get(admin.describeConsumerGroups(List.of(topic)).all()).get(topic).partitionAssignor(), assignor, "assignor");
                         produce(topic, 600, 6);
-                        eventually("each reads its part", () -> a.records.size() == 800 && b.records.size() == 200 && c.records.size() == 200);
+                        eventually("each member reads its partitions", () -> a.records.size() == 800 && b.records.size() == 200 && c.records.size() == 200);
                     }
-                    eventually("the last owns all again", () -> a.owned.size() == 6);
+                    eventually("the last member owns all partitions again", () -> a.owned.size() == 6);
                     equal(a.error.get(), null, "error");
                 }
             });
@@ -594,16 +595,16 @@ public class Clients {
             try (Member ma = new Member(topic, "group.id", topic, "group.protocol", "consumer")) {
                 Set<TopicPartition> before;
                 try (Member mb = new Member(topic, b)) {
-                    eventually("two share", () -> ma.owned.size() == 2 && mb.owned.size() == 2);
+                    eventually("two members share the partitions", () -> ma.owned.size() == 2 && mb.owned.size() == 2);
                     before = Set.copyOf(mb.owned);
                 }
                 try (Member mb = new Member(topic, b)) {
-                    eventually("it has its partitions back", () -> mb.owned.equals(before));
+                    eventually("the static member has its partitions back", () -> mb.owned.equals(before));
                 }
                 try (Admin admin = admin()) {
                     get(admin.removeMembersFromConsumerGroup(topic, new RemoveMembersFromConsumerGroupOptions(List.of(new MemberToRemove("b")))).all());
                 }
-                eventually("the other takes over", () -> ma.owned.size() == 4);
+                eventually("the remaining member takes over", () -> ma.owned.size() == 4);
             }
         });
         test("group.protocol=consumer, regular expression and transaction", topic -> {
@@ -631,15 +632,15 @@ public class Clients {
                      Admin admin = admin()) {
                     eventually("the classic member owns all", () -> old.owned.size() == 4);
                     try (Member young = new Member(topic, "group.id", topic, "group.protocol", "consumer")) {
-                        eventually("two share", () -> old.owned.size() == 2 && young.owned.size() == 2);
+                        eventually("two members share the partitions", () -> old.owned.size() == 2 && young.owned.size() == 2);
                         equal(get(admin.describeConsumerGroups(List.of(topic)).all()).get(topic).type().toString(), "Consumer", "type");
                         produce(topic, 400, 4);
-                        eventually("each reads its part", () -> old.records.size() == 200 && young.records.size() == 200);
+                        eventually("each member reads its partitions", () -> old.records.size() == 200 && young.records.size() == 200);
                     }
                     eventually("the classic member owns all again", () -> old.owned.size() == 4);
                     equal(get(admin.describeConsumerGroups(List.of(topic)).all()).get(topic).type().toString(), "Classic", "type");
                     produce(topic, 400, 4);
-                    eventually("it reads on where the other has stopped", () -> old.records.size() == 600);
+                    eventually("the member resumes at the other member's offset", () -> old.records.size() == 600);
                     check(old.events.stream().noneMatch(e -> e.startsWith("lost")), old.events);
                 }
             });
@@ -651,22 +652,22 @@ public class Clients {
             try (Member ma = new Member(topic, a)) {
                 Set<TopicPartition> before;
                 try (Member mb = new Member(topic, b)) {
-                    eventually("two share", () -> ma.owned.size() == 2 && mb.owned.size() == 2);
+                    eventually("two members share the partitions", () -> ma.owned.size() == 2 && mb.owned.size() == 2);
                     before = Set.copyOf(mb.owned);
                 }
                 int events = ma.events.size();
-                try (Member mb = new Member(topic, b)) { // Comes back before its session has ended: no rebalance.
-                    eventually("it has its partitions back", () -> mb.owned.equals(before));
+                try (Member mb = new Member(topic, b)) { // Rejoining within the session must not rebalance.
+                    eventually("the static member has its partitions back", () -> mb.owned.equals(before));
                     equal(ma.events.size(), events, "rebalances of the other: " + ma.events);
-                    try (Member second = new Member(topic, b)) { // The same instance twice: the older one is fenced.
-                        eventually("the older is fenced", () -> mb.error.get() instanceof FencedInstanceIdException);
-                        eventually("the newer owns", () -> second.owned.equals(before));
+                    try (Member second = new Member(topic, b)) { // A duplicate instance ID fences the older member.
+                        eventually("the older instance is fenced", () -> mb.error.get() instanceof FencedInstanceIdException);
+                        eventually("the newer instance owns the partitions", () -> second.owned.equals(before));
                     }
                 }
                 try (Admin admin = admin()) {
                     get(admin.removeMembersFromConsumerGroup(topic, new RemoveMembersFromConsumerGroupOptions(List.of(new MemberToRemove("b")))).all());
                 }
-                eventually("the other takes over", () -> ma.owned.size() == 4);
+                eventually("the remaining member takes over", () -> ma.owned.size() == 4);
             }
         });
         test("group, session timeout", topic -> {
@@ -674,11 +675,11 @@ public class Clients {
             try (Member a = new Member(topic, "group.id", topic)) {
                 KafkaConsumer<String, String> dead = consumer("group.id", topic, "session.timeout.ms", "6000", "max.poll.interval.ms", "6000", "heartbeat.interval.ms", "1000");
                 dead.subscribe(List.of(topic));
-                eventually("two share", () -> {
+                eventually("two members share the partitions", () -> {
                     dead.poll(Duration.ofMillis(50));
                     return a.owned.size() == 1;
                 });
-                eventually("the one that does not poll is put out", () -> a.owned.size() == 2);
+                eventually("the member that does not poll is removed", () -> a.owned.size() == 2);
                 dead.close(CloseOptions.timeout(Duration.ZERO));
             }
         });
@@ -694,7 +695,7 @@ public class Clients {
                 equal(m.offset() + m.metadata(), "7note", "committed");
                 CompletableFuture<Exception> done = new CompletableFuture<>();
                 c.commitAsync(Map.of(tp, new OffsetAndMetadata(42)), (o, e) -> done.complete(e));
-                eventually("the commit is answered", () -> {
+                eventually("the commit completes", () -> {
                     c.poll(Duration.ofMillis(10));
                     return done.isDone();
                 });
@@ -721,7 +722,7 @@ public class Clients {
                 try (Admin a = admin()) {
                     get(a.createPartitions(Map.of(topic + "-1", NewPartitions.increaseTo(3))).all());
                 }
-                eventually("the new ones", () -> {
+                eventually("the new partitions are assigned", () -> {
                     c.poll(Duration.ofMillis(50));
                     return c.assignment().size() == 5;
                 });
@@ -759,9 +760,9 @@ public class Clients {
         test("createTopics, validateOnly, errors", topic -> {
             try (Admin a = admin()) {
                 CreateTopicsResult r = a.createTopics(List.of(new NewTopic(topic, 3, (short) 1).configs(Map.of("retention.ms", "5000"))), new CreateTopicsOptions().validateOnly(true));
-                equal(get(r.numPartitions(topic)) + "/" + get(r.replicationFactor(topic)), "3/1", "of the validation");
+                equal(get(r.numPartitions(topic)) + "/" + get(r.replicationFactor(topic)), "3/1", "result of validateOnly");
                 equal(get(r.config(topic)).get("retention.ms").value(), "5000", "config");
-                check(!get(a.listTopics().names()).contains(topic), "the validation created it");
+                check(!get(a.listTopics().names()).contains(topic), "validateOnly created the topic");
                 r = a.createTopics(List.of(new NewTopic(topic, Optional.empty(), Optional.empty())));
                 check(!get(r.topicId(topic)).equals(Uuid.ZERO_UUID), "topic id");
                 fails(TopicExistsException.class, () -> get(a.createTopics(List.of(new NewTopic(topic, 1, (short) 1))).all()));
@@ -805,7 +806,7 @@ public class Clients {
                 produce(topic, 10, 1);
                 Uuid id = get(a.describeTopics(List.of(topic)).allTopicNames()).get(topic).topicId();
                 get(a.deleteTopics(TopicCollection.ofTopicIds(List.of(id))).all());
-                check(!get(a.listTopics().names()).contains(topic), "still there");
+                check(!get(a.listTopics().names()).contains(topic), "the topic still exists");
                 fails(UnknownTopicIdException.class, () -> get(a.deleteTopics(TopicCollection.ofTopicIds(List.of(id))).all()));
                 fails(UnknownTopicOrPartitionException.class, () -> get(a.deleteTopics(List.of(topic)).all()));
                 create(topic, 2);
@@ -830,7 +831,7 @@ public class Clients {
             create(topic, 1);
             TopicPartition tp = new TopicPartition(topic, 0);
             try (Admin a = admin(); KafkaProducer<String, String> p = producer()) {
-                equal(get(a.listOffsets(Map.of(tp, OffsetSpec.maxTimestamp())).partitionResult(tp)).offset(), -1L, "max timestamp of nothing");
+                equal(get(a.listOffsets(Map.of(tp, OffsetSpec.maxTimestamp())).partitionResult(tp)).offset(), -1L, "max timestamp of an empty partition");
                 for (long ts : new long[] {1000, 9000, 2000}) p.send(new ProducerRecord<>(topic, 0, ts, "k", "v")).get();
                 Map<OffsetSpec, String> want = new LinkedHashMap<>();
                 want.put(OffsetSpec.earliest(), "0@-1");
@@ -944,7 +945,7 @@ public class Clients {
                 check(d.replicaInfos().get(new TopicPartition(topic, 0)).size() > 100, "size");
                 check(d.totalBytes().getAsLong() > 0 && d.usableBytes().getAsLong() > 0, "bytes");
                 TopicPartitionReplica r = new TopicPartitionReplica(topic, 0, 1);
-                check(get(a.describeReplicaLogDirs(List.of(r)).all()).get(r).getCurrentReplicaLogDir() != null, "replica's folder");
+                check(get(a.describeReplicaLogDirs(List.of(r)).all()).get(r).getCurrentReplicaLogDir() != null, "replica's log directory");
             }
         });
         test("describeFeatures", topic -> {
@@ -1071,7 +1072,7 @@ public class Clients {
                 equal(get(a.listTransactions(open).all()).size(), 0, "listed afterwards");
             }
         });
-        test("transactions: a time-out lets readers and the producer go on", topic -> {
+        test("transactions: consumers and the producer continue after a timeout", topic -> {
             create(topic, 2);
             try (KafkaProducer<String, String> p = transactional(topic, 5000)) {
                 begin(p, topic, "forgotten");
@@ -1102,7 +1103,7 @@ public class Clients {
         test("admin: no ACLs without an authorizer, no delegation tokens without a login", topic -> {
             try (Admin a = admin()) {
                 fails(SecurityDisabledException.class, () -> get(a.describeAcls(AclBindingFilter.ANY).values()));
-                equal(get(a.describeUserScramCredentials().all()).size(), 0, "users of SCRAM");
+                equal(get(a.describeUserScramCredentials().all()).size(), 0, "SCRAM users");
                 fails(UnsupportedByAuthenticationException.class, () -> get(a.createDelegationToken().delegationToken()));
             }
         });
@@ -1116,7 +1117,7 @@ public class Clients {
         return c;
     }
 
-    /** Has a share group begin at the start, with further settings. */
+    /** Configures a share group to start at the earliest offset, and applies the given additional settings. */
     static void shareFromStart(String group, String... kv) throws Exception {
         List<AlterConfigOp> ops = new ArrayList<>(List.of(new AlterConfigOp(new ConfigEntry("share.auto.offset.reset", "earliest"), AlterConfigOp.OpType.SET)));
         for (int i = 0; i < kv.length; i += 2) ops.add(new AlterConfigOp(new ConfigEntry(kv[i], kv[i + 1]), AlterConfigOp.OpType.SET));
@@ -1145,7 +1146,7 @@ public class Clients {
             }
             Set<String> got = new HashSet<>();
             try (var a = sharer(topic); var b = sharer(topic, "share.acquire.mode", "record_limit", "max.poll.records", "70")) {
-                eventually("all is read", () -> {
+                eventually("all records are read", () -> {
                     for (var c : List.of(a, b)) {
                         var records = c.poll(Duration.ofMillis(100));
                         check(c == a || records.count() <= 70, "beyond the limit: " + records.count());
@@ -1164,7 +1165,7 @@ public class Clients {
             produce(topic, 4, 1);
             List<String> got = new ArrayList<>(), letters = new ArrayList<>();
             try (var c = sharer(topic, "share.acknowledgement.mode", "explicit"); var reader = consumer()) {
-                eventually("all is delivered", () -> {
+                eventually("all records are delivered", () -> {
                     for (var r : c.poll(Duration.ofMillis(100))) {
                         var last = got.contains("3/1") ? AcknowledgeType.ACCEPT : AcknowledgeType.RENEW;
                         c.acknowledge(r, List.of(AcknowledgeType.ACCEPT, AcknowledgeType.RELEASE, AcknowledgeType.REJECT, last).get((int) r.offset()));
@@ -1192,22 +1193,22 @@ public class Clients {
     }
 
     static void restarts() {
-        test("share group: a restart while records are held", topic -> {
+        test("share group: restart while records are acquired", topic -> {
             create(topic, 2);
             shareFromStart(topic);
             produce(topic, 600, 2);
             Set<String> got = new HashSet<>(), confirmed = new HashSet<>();
             try (var c = sharer(topic, "share.acquire.mode", "record_limit", "max.poll.records", "50")) {
-                eventually("some are confirmed", () -> {
+                eventually("some records are acknowledged", () -> {
                     c.poll(Duration.ofMillis(100)).forEach(r -> confirmed.add(r.value()));
                     confirm(c);
                     return confirmed.size() >= 100;
                 });
-                eventually("others are held", () -> !c.poll(Duration.ofMillis(100)).isEmpty());
+                eventually("other records are acquired", () -> !c.poll(Duration.ofMillis(100)).isEmpty());
                 restartNode();
-                eventually("these come again, and the rest", () -> {
+                eventually("the acquired and remaining records are delivered", () -> {
                     c.poll(Duration.ofMillis(100)).forEach(r -> got.add(r.value()));
-                    check(got.stream().noneMatch(confirmed::contains), "a confirmed record came again");
+                    check(got.stream().noneMatch(confirmed::contains), "an acknowledged record was redelivered");
                     return got.size() + confirmed.size() == 600;
                 });
             }
@@ -1221,7 +1222,7 @@ public class Clients {
                 for (int i = 0; i < n; i++) {
                     sent.add(p.send(new ProducerRecord<>(topic, i % 3, "" + i, "" + i)));
                     if (i == n / 4) {
-                        eventually("the group reads", () -> !m.records.isEmpty());
+                        eventually("the group has read a record", () -> !m.records.isEmpty());
                         restart = pool.submit(() -> {
                             restartNode();
                             return null;
@@ -1231,10 +1232,10 @@ public class Clients {
                 }
                 for (Future<RecordMetadata> f : sent) f.get(60, TimeUnit.SECONDS);
                 restart.get();
-                eventually("all is read", () -> m.records.stream().map(ConsumerRecord::value).distinct().count() == n);
+                eventually("all records are read", () -> m.records.stream().map(ConsumerRecord::value).distinct().count() == n);
                 equal(m.error.get(), null, "error");
                 Map<Integer, Long> next = new HashMap<>();
-                try (KafkaConsumer<String, String> c = consumer()) { // Idempotence: in order, and each record once.
+                try (KafkaConsumer<String, String> c = consumer()) { // Each record must appear once and in order.
                     assign(c, topic, 0, 1, 2);
                     for (ConsumerRecord<String, String> r : poll(c, n)) {
                         equal(r.value(), "" + (r.offset() * 3 + r.partition()), "record at offset " + r.offset());

@@ -1,4 +1,5 @@
-<!-- The jars Clients.java needs: mvn dependency:copy-dependencies -DoutputDirectory=FOLDER [-Dkafka.version=VERSION] -->
+<!-- Lists the jars that Clients.java needs. Download them with:
+     mvn dependency:copy-dependencies -DoutputDirectory=DIR [-Dkafka.version=VERSION] -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>dev.moldau</groupId>
@@ -21,7 +22,7 @@
     </dependency>
   </dependencies>
   <profiles>
-    <profile><!-- The console tools and the clients of their release: the jars of two releases do not mix. -->
+    <profile><!-- The command-line tools need the client jars of their own release, so they have a profile. -->
       <id>tools</id>
       <properties>
         <kafka.version>4.3.1</kafka.version>

@@ -1,5 +1,5 @@
-// Package moldautest_test uses moldautest with a client other than franz-go. It is a
-// module of its own, so that nobody else has to fetch them.
+// Package moldautest_test tests moldautest with a client other than franz-go. It is a separate module, so that the main
+// module does not depend on that client.
 package moldautest_test
 
 import (
@@ -36,9 +36,9 @@ func TestSarama(t *testing.T) {
 	select {
 	case m := <-orders.Messages():
 		if string(m.Value) != "one beer" {
-			t.Errorf("the order is %s", m.Value)
+			t.Errorf("got value %q, want the produced value", m.Value)
 		}
 	case <-time.After(30 * time.Second):
-		t.Error("there is no order")
+		t.Error("timed out waiting for the record")
 	}
 }

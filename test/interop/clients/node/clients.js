@@ -1,5 +1,6 @@
-// kafkajs and, if it is installed, @confluentinc/kafka-javascript (librdkafka) against a node.
-// Usage: node clients.js HOST:PORT. One line per case; the exit code is 1 if one failed.
+// Tests kafkajs and, if it is installed, @confluentinc/kafka-javascript (librdkafka) against a node.
+// Usage: node clients.js HOST:PORT
+// Prints one line per test case, and exits with code 1 if any case failed.
 import { execFile } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -26,7 +27,7 @@ function equal(what, got, want) {
 }
 
 async function eventually(what, f) {
-  for (const end = Date.now() + 30_000; !(await f()); await sleep(20)) if (Date.now() > end) throw new Error(`never: ${what}`);
+  for (const end = Date.now() + 30_000; !(await f()); await sleep(20)) if (Date.now() > end) throw new Error(`timed out waiting until ${what}`);
 }
 
 async function using(client, f) {
@@ -38,16 +39,17 @@ async function using(client, f) {
   }
 }
 
-// kafkajs has gzip only; the other codecs are packages of their own.
+// kafkajs only includes gzip. The other codecs come from separate packages.
 async function codecs(of, types) {
   of[types.Snappy] = (await import("kafkajs-snappy")).default;
-  const lz4 = (await import("lz4-napi")).default; // lz4js links its blocks, which Kafka refuses.
+  const lz4 = (await import("lz4-napi")).default; // Kafka rejects the linked blocks that lz4js writes.
   of[types.LZ4] = () => ({
     compress: (encoder) => lz4.compressFrame(encoder.buffer),
     decompress: (buffer) => lz4.decompressFrame(buffer),
   });
   const { ZstdCodec } = (await import("zstd-codec")).default;
-  const zstd = await new Promise((ok) => ZstdCodec.run((z) => ok(new z.Streaming()))); // Simple wants the size in the frame.
+  // Use the streaming API, because the simple API requires the content size in the frame header.
+  const zstd = await new Promise((ok) => ZstdCodec.run((z) => ok(new z.Streaming())));
   of[types.ZSTD] = () => ({
     compress: async (encoder) => Buffer.from(zstd.compress(encoder.buffer)),
     decompress: async (buffer) => Buffer.from(zstd.decompress(buffer)),
@@ -69,7 +71,7 @@ async function kafkajs() {
     return using(kafka.producer(options), (p) => p.send({ topic, messages, ...send }));
   }
 
-  // Members of a group read into seen until it has n values.
+  // read consumes a topic in a group until it has seen n distinct values.
   async function read(topic, groupId, n, options = {}, before = async () => {}) {
     const seen = new Set();
     const c = kafka.consumer({ groupId, ...options });
@@ -144,10 +146,10 @@ async function kafkajs() {
         await c.subscribe({ topics: [topic], fromBeginning: true });
         await c.run({ eachMessage: async ({ message }) => void seen.add(message.value.toString()) });
       }
-      await eventually("two share", () => owned.a === 2 && owned.b === 2);
-      await eventually("all is read", () => seen.size === 400);
+      await eventually("two members share the partitions", () => owned.a === 2 && owned.b === 2);
+      await eventually("all records are read", () => seen.size === 400);
       await members[1].disconnect();
-      await eventually("one takes over", () => owned.a === 4);
+      await eventually("the remaining member takes over", () => owned.a === 4);
     } finally {
       for (const c of members) await c.disconnect();
     }
@@ -220,7 +222,7 @@ async function kafkajs() {
             await p.send({ topic, messages: [{ value: `${i}` }] });
           }
           await restarted;
-          await eventually("all is read", () => seen.size === 500);
+          await eventually("all records are read", () => seen.size === 500);
         }),
       );
     });
@@ -231,7 +233,7 @@ async function confluent() {
   const { KafkaJS } = (await import("@confluentinc/kafka-javascript")).default;
   const who = "kafka-javascript";
   const kafka = new KafkaJS.Kafka({ kafkaJS: { brokers: [bootstrap], logLevel: KafkaJS.logLevel.NOTHING } });
-  for (const compression of ["none", "gzip", "snappy", "lz4"]) { // zstd: depends on how it was built.
+  for (const compression of ["none", "gzip", "snappy", "lz4"]) { // zstd support depends on the build options.
     await test(who, `produce ${compression}, group`, async (topic) => {
       await using(kafka.admin(), (a) => a.createTopics({ topics: [{ topic, numPartitions: 2 }] }));
       await using(kafka.producer({ kafkaJS: { compression } }), (p) =>
@@ -242,7 +244,7 @@ async function confluent() {
       await using(c, async () => {
         await c.subscribe({ topic });
         await c.run({ eachMessage: async ({ message }) => void seen.add(message.value.toString()) });
-        await eventually("all is read", () => seen.size === 500);
+        await eventually("all records are read", () => seen.size === 500);
       });
     });
   }

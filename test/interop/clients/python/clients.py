@@ -1,7 +1,9 @@
-"""librdkafka (confluent-kafka) and kafka-python against a node.
+"""Tests librdkafka (confluent-kafka) and kafka-python against a node.
 
-Usage: python clients.py HOST:PORT. One line per case; the exit code is 1 if one failed.
-A client that is not installed is left out. MOLDAU_RESTART restarts the node.
+Usage: python clients.py HOST:PORT
+
+Prints one line per test case, and exits with code 1 if any case failed. A client that is not
+installed is skipped. MOLDAU_RESTART holds a command that restarts the node.
 """
 
 import os
@@ -19,7 +21,7 @@ failed = 0
 
 
 def case(client, name):
-    """Runs the function at once as a case, with a fresh topic's name."""
+    """Returns a decorator that immediately runs the function as a test case with a unique topic name."""
 
     def decorate(f):
         global failed
@@ -32,7 +34,7 @@ def case(client, name):
             try:
                 f(topic)
                 result.append("")
-            except BaseException as e:  # Of a client too.
+            except BaseException as e:  # Any exception, including one raised by a client, fails the case.
                 if os.environ.get("TRACE"):
                     traceback.print_exc()
                 result.append(f"{type(e).__name__}: {e}")
@@ -57,7 +59,7 @@ def eventually(what, f, limit=30):
     end = time.monotonic() + limit
     while not f():
         if time.monotonic() > end:
-            raise AssertionError(f"never: {what}")
+            raise AssertionError(f"timed out waiting until {what}")
         time.sleep(0.02)
 
 
@@ -186,15 +188,15 @@ def confluent():
                     got.extend(m.value() for m in c.consume(100, 0.1) if not m.error())
                 return (len(a.assignment()), len(b.assignment())) == (want_a, want_b)
 
-            eventually("one owns all", lambda: turn(4, 0))
-            eventually("it reads all", lambda: turn(4, 0) and len(got) == 400)
+            eventually("one member owns all partitions", lambda: turn(4, 0))
+            eventually("the member reads all records", lambda: turn(4, 0) and len(got) == 400)
             a.commit(asynchronous=False)
             b.subscribe([topic])
-            eventually("two share", lambda: turn(2, 2))
-            # A cooperative member keeps what stays its own, and reads on meanwhile.
+            eventually("two members share the partitions", lambda: turn(2, 2))
+            # A cooperative member keeps its unmoved partitions and consumes them during the rebalance.
             equal(revoked, [2 if strategy == "cooperative-sticky" else 4], "partitions revoked")
             b.close()
-            eventually("one owns all again", lambda: len(a.consume(1, 0.1)) >= 0 and len(a.assignment()) == 4)
+            eventually("one member owns all partitions again", lambda: len(a.consume(1, 0.1)) >= 0 and len(a.assignment()) == 4)
             a.close()
             equal(len(got), 400, "records")
 
@@ -211,12 +213,12 @@ def confluent():
             c.poll(0.05), d.poll(0.05)
             return len(c.assignment()) == 1 and len(d.assignment()) == 1
 
-        eventually("two share", lambda: turn(a, b))
+        eventually("two members share the partitions", lambda: turn(a, b))
         member, before = a.memberid(), b.assignment()
         b.close()
         b = consumer(**conf, **{"group.instance.id": "b"})
         b.subscribe([topic])
-        eventually("it is back", lambda: turn(a, b))
+        eventually("the static member has its partitions back", lambda: turn(a, b))
         equal(b.assignment()[0].partition, before[0].partition, "partition")
         equal(a.memberid(), member, "member")
         a.close(), b.close()
@@ -271,7 +273,7 @@ def confluent():
 
         for c in members:
             c.subscribe([topic])
-        eventually("all is delivered", work)
+        eventually("all records are delivered", work)
         equal(sorted(got), sorted([(i, 1) for i in range(900)] + [(i, 2) for i in range(0, 900, 3)]), "deliveries")
         for c in members:
             c.close()
@@ -392,12 +394,12 @@ def confluent():
             eventually(f"shares of {want}", lambda: shares() == list(want))
             end = len(got) + 40
             produce(topic, 40, 4)
-            eventually("all is read", lambda: shares() and len(set(got)) == end)
+            eventually("all records are read", lambda: shares() and len(set(got)) == end)
             equal(len(got), end, "records")
             for c in members:
                 c.commit(asynchronous=False)
 
-        join(topic)  # With the classic protocol.
+        join(topic)  # This member uses the classic protocol.
         work(4)
         join(topic, group_protocol="consumer")
         work(2, 2)
@@ -430,14 +432,14 @@ def confluent():
             equal(p.flush(40), 0, "left")
             equal([e for e in errors if e], [], "errors")
             t.join()
-            eventually("all is read", lambda: got.update(m.value() for m in c.consume(1000, 0.2) if not m.error()) or len(got) == n)
+            eventually("all records are read", lambda: got.update(m.value() for m in c.consume(1000, 0.2) if not m.error()) or len(got) == n)
             c.close()
             for m in read_all(topic, n, 3):
                 equal(m.value(), str(m.offset() * 3 + m.partition()).encode(), "record in the log")
 
-        @case(who, "every client comes back after restarts")
+        @case(who, "every client reconnects after restarts")
         def _(topic):
-            # librdkafka may hang for ever if a node that is stopping tells it of no brokers.
+            # librdkafka can hang forever if a node returns an empty broker list while it shuts down.
             create(topic)
             delivered, stop = {}, threading.Event()
 
@@ -459,10 +461,10 @@ def confluent():
                 t.start()
             since = 0.0
             for _ in range(4):
-                eventually("all deliver", lambda: sum(t > since for t in delivered.values()) == len(threads), 20)
+                eventually("all producers deliver", lambda: sum(t > since for t in delivered.values()) == len(threads), 20)
                 restart()
                 since = time.monotonic()
-            eventually("all deliver again", lambda: sum(t > since for t in delivered.values()) == len(threads), 20)
+            eventually("all producers deliver again", lambda: sum(t > since for t in delivered.values()) == len(threads), 20)
             stop.set()
             for t in threads:
                 t.join(5)
@@ -505,7 +507,8 @@ def kafka_python():
 
         p.close()
 
-    for acks in (1, "all"):  # With 0 this client loses records at its own close, Apache Kafka's node or not.
+    # With acks=0, kafka-python loses records when it closes, also with Apache Kafka.
+    for acks in (1, "all"):
 
         @case(who, f"acks={acks}")
         def _(topic, acks=acks):
@@ -547,7 +550,7 @@ def kafka_python():
         p = kafka.KafkaProducer(max_request_size=10_000_000, **conf)
         try:
             p.send(topic, os.urandom(3_000_000)).get(30)
-            raise AssertionError("it was taken")
+            raise AssertionError("the record was accepted")
         except kafka.errors.MessageSizeTooLargeError:
             pass
         p.close()
@@ -572,8 +575,8 @@ def kafka_python():
         threads = [threading.Thread(target=member, args=(name,), daemon=True) for name in "ab"]
         for t in threads:
             t.start()
-        eventually("two share", lambda: owned == {"a": 2, "b": 2})
-        eventually("all is read", lambda: len({m.value for m in got}) == 400)
+        eventually("two members share the partitions", lambda: owned == {"a": 2, "b": 2})
+        eventually("all records are read", lambda: len({m.value for m in got}) == 400)
         stop.set()
         for t in threads:
             t.join(20)
@@ -629,7 +632,7 @@ def kafka_python():
             for i in range(n):
                 sent.append(p.send(topic, str(i).encode()))
                 if i == n // 4:
-                    eventually("the group reads", lambda: got)
+                    eventually("the group has read a record", lambda: got)
                     t = threading.Thread(target=restart)
                     t.start()
                 if i > n // 4:
@@ -637,7 +640,7 @@ def kafka_python():
             equal([f.get(30).offset for f in sent], list(range(n)), "offsets")
             p.close()
             t.join()
-            eventually("all is read", lambda: len(got) == n)
+            eventually("all records are read", lambda: len(got) == n)
             stop.set()
             reader.join(20)
 
@@ -649,7 +652,7 @@ def main():
         except ModuleNotFoundError as e:
             print(f"skip {e.name} is not installed")
     sys.stdout.flush()
-    os._exit(1 if failed else 0)  # Threads of cases that hang must not keep it.
+    os._exit(1 if failed else 0)  # Exit even if the thread of a timed-out case is still running.
 
 
 main()

@@ -4,7 +4,10 @@ import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.kstream.Materialized;
 
-/** Writes, for each record of NAME-words, how often its value has come. Arguments: broker, folder of the state, NAME, group protocol. */
+/**
+ * A word count. For each record of NAME-words, it writes how often the record's value has occurred so far.
+ * Arguments: bootstrap server, state directory, NAME, group protocol.
+ */
 public class Count {
     public static void main(String[] args) {
         Properties p = new Properties();

@@ -5,7 +5,11 @@ import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.kstream.*;
 
-/** Has every kind of internal topic, and writes a 1 to joins-out for each way that a record of joins-left goes. Arguments: broker, folder of the state. */
+/**
+ * A topology with every kind of internal topic. A record of joins-left passes through four branches, and each branch
+ * writes the value 1 to joins-out.
+ * Arguments: bootstrap server, state directory.
+ */
 public class Joins {
     public static void main(String[] args) {
         Properties p = new Properties();
@@ -22,15 +26,15 @@ public class Joins {
         StreamsBuilder builder = new StreamsBuilder();
         KStream<String, String> left = builder.stream("joins-left");
         KTable<String, String> wide = builder.table("joins-wide");
-        tell("global", left.join(builder.<String, String>globalTable("joins-global"), (k, v) -> k, (a, b) -> a));
-        tell("table", left.selectKey((k, v) -> v).leftJoin(wide, (a, b) -> a, Joined.as("rekeyed")));
-        tell("foreign", left.toTable(Materialized.as("rows")).join(wide, v -> v, (a, b) -> a, TableJoined.as("foreign")).toStream());
-        tell("window", left.repartition(Repartitioned.<String, String>as("fixed").withNumberOfPartitions(1))
+        emit("global", left.join(builder.<String, String>globalTable("joins-global"), (k, v) -> k, (a, b) -> a));
+        emit("table", left.selectKey((k, v) -> v).leftJoin(wide, (a, b) -> a, Joined.as("rekeyed")));
+        emit("foreign", left.toTable(Materialized.as("rows")).join(wide, v -> v, (a, b) -> a, TableJoined.as("foreign")).toStream());
+        emit("window", left.repartition(Repartitioned.<String, String>as("fixed").withNumberOfPartitions(1))
             .groupByKey().windowedBy(TimeWindows.ofSizeWithNoGrace(Duration.ofDays(1))).count(Materialized.as("days")).toStream());
         new KafkaStreams(builder.build(p), p).start();
     }
 
-    static void tell(String way, KStream<?, ?> records) {
-        records.selectKey((k, v) -> way).mapValues(v -> "1").to("joins-out", Produced.with(Serdes.String(), Serdes.String()));
+    static void emit(String branch, KStream<?, ?> records) {
+        records.selectKey((k, v) -> branch).mapValues(v -> "1").to("joins-out", Produced.with(Serdes.String(), Serdes.String()));
     }
 }

@@ -5,14 +5,14 @@ import org.apache.kafka.connect.connector.Task;
 import org.apache.kafka.connect.data.Schema;
 import org.apache.kafka.connect.source.*;
 
-/** A source that counts into "numbers", and knows how far it was by its offsets alone. */
+/** A source connector that writes 1, 2, 3, ... to the topic "numbers" and resumes from its stored source offset. */
 public class Numbers extends SourceConnector {
     public String version() { return "1"; }
     public void start(Map<String, String> config) {}
     public void stop() {}
     public ConfigDef config() { return new ConfigDef(); }
     public Class<? extends Task> taskClass() { return Counter.class; }
-    public List<Map<String, String>> taskConfigs(int most) { return List.of(Map.of()); }
+    public List<Map<String, String>> taskConfigs(int maxTasks) { return List.of(Map.of()); }
     public ExactlyOnceSupport exactlyOnceSupport(Map<String, String> config) { return ExactlyOnceSupport.SUPPORTED; }
 
     public static class Counter extends SourceTask {
