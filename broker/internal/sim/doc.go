@@ -1,11 +1,11 @@
-// Package sim is what the two simulations of a cluster share: package nodes, of whole nodes with
-// real clients, and package cores, of the state machines alone.
+// Package sim contains the code shared by the two cluster simulations. Package nodes simulates complete nodes with real
+// clients, and package cores simulates only the state machines.
 //
-// Seeds says which histories are lived through. A Witness is shown the insides of nodes while they
-// do, and tells what must never be; what clients are told is judged by test/harness/history. The test of
-// this package plants bugs in the broker, to show that the simulations find them.
+// [Seeds] selects the simulation runs. A [Checker] observes the internal state of the nodes during a run and reports
+// violated invariants. The results that clients observe are checked by test/harness/history. The mutation test in this
+// package plants bugs in the broker to verify that the simulations detect them.
 //
-// docs/reliability/simulation.md says how to run them, and what they do not cover.
+// docs/reliability/simulation.md describes how to run the simulations and what they do not cover.
 //
-// In Apache Kafka: RaftEventSimulationTest, for the quorum only.
+// The counterpart in Apache Kafka is RaftEventSimulationTest, which covers only the quorum.
 package sim

@@ -8,12 +8,13 @@ import (
 	"testing"
 )
 
-// bug is a change to the source of the broker that a simulation has to notice.
+// bug is a mutation of the broker's source code that a simulation must detect.
 type bug struct {
 	name string
-	// In file, below broker/internal, right is replaced by wrong.
+	// The mutation replaces the text right with the text wrong in file, which is relative to broker/internal.
 	file, right, wrong string
-	// simulation is the package and the flags that look for it; violation matches what they are to say.
+	// simulation holds the "go test" arguments that detect the bug. violation is a regular expression that the first
+	// failure message must match.
 	simulation []string
 	violation  string
 }
@@ -41,7 +42,7 @@ var bugs = []bug{
 		violation:  lost + "|kept",
 	},
 	{
-		name:       "acknowledge before the sync",
+		name:       "acknowledge records before the sync",
 		file:       "storage/offsets.go",
 		right:      "func (l *Log) DurableEnd() kafka.Offset {",
 		wrong:      "func (l *Log) DurableEnd() kafka.Offset { return l.LogEndOffset()",
@@ -54,10 +55,10 @@ var bugs = []bug{
 		right:      "l.records.Flush(ctx, l.records.LogEndOffset())",
 		wrong:      "ctx.Err()",
 		simulation: nodes("blackout"),
-		violation:  lost + "|images differ|ends by itself",
+		violation:  lost + "|images differ|exited unexpectedly",
 	},
 	{
-		name:       "acknowledge records early",
+		name:       "acknowledge records before they are committed",
 		file:       "replica/append.go",
 		right:      "r.reached(r.Log().HighWatermark(),",
 		wrong:      "r.reached(r.Log().LogEndOffset(),",
@@ -65,7 +66,7 @@ var bugs = []bug{
 		violation:  lost,
 	},
 	{
-		name:       "acknowledge offsets early",
+		name:       "acknowledge offset commits before they are replicated",
 		file:       "coordinator/batch.go",
 		right:      "p.raiseHighWatermark(p.rt.opts.Log.HighWatermark(p.tp))",
 		wrong:      "p.raiseHighWatermark(p.lastWritten)",
@@ -73,7 +74,7 @@ var bugs = []bug{
 		violation:  "committed offset",
 	},
 	{
-		name:       "show what is not committed",
+		name:       "serve uncommitted records to consumers",
 		file:       "replica/fetch.go",
 		right:      "default:\n\t\treturn r.Log().HighWatermark()",
 		wrong:      "default:\n\t\treturn r.Log().LogEndOffset()",
@@ -81,7 +82,7 @@ var bugs = []bug{
 		violation:  "has read|acknowledged with offset",
 	},
 	{
-		name:       "append a retry again",
+		name:       "append a duplicate batch",
 		file:       "storage/append.go",
 		right:      "if duplicate != nil {",
 		wrong:      "if duplicate != nil && false {",
@@ -89,7 +90,7 @@ var bugs = []bug{
 		violation:  "twice|second time|acknowledged with offset",
 	},
 	{
-		name:       "forget to truncate",
+		name:       "skip the truncation of a diverging log",
 		file:       "replica/fetch.go",
 		right:      "if epoch < w.LastFetchedEpoch || end < w.Offset {",
 		wrong:      "if false {",
@@ -105,15 +106,15 @@ var bugs = []bug{
 		violation:  "DeleteRecords|replicas differ",
 	},
 	{
-		name:       "keep topics deleted while away",
+		name:       "keep topics that were deleted while the broker was down",
 		file:       "../follower.go",
 		right:      "b.replicas.RemoveStrays(f.latest, f.removed)",
 		wrong:      "",
 		simulation: nodes("kill"),
-		violation:  "stray directory|reborn",
+		violation:  "stray directory|recreated",
 	},
 	{
-		name:       "leave producer ids out of snapshots",
+		name:       "omit producer IDs from snapshots",
 		file:       "metadata/snapshot.go",
 		right:      "im.nextProducerID < 0 ||",
 		wrong:      "true ||",
@@ -121,7 +122,7 @@ var bugs = []bug{
 		violation:  "images differ",
 	},
 	{
-		name:       "remove tombstones that a replica lacks",
+		name:       "remove tombstones while a replica is out of sync",
 		file:       "storage/cleaner/cleaner.go",
 		right:      "KeepsDeletes: !inSync",
 		wrong:      "KeepsDeletes: false",
@@ -129,15 +130,15 @@ var bugs = []bug{
 		violation:  "latest value|transactions are open",
 	},
 	{
-		name:       "let the high watermark go back",
+		name:       "let the high watermark decrease",
 		file:       "storage/offsets.go",
 		right:      "if target <= old {",
 		wrong:      "if target == old {",
 		simulation: nodes("pause,delay and reorder,reassignment"),
-		violation:  "high watermark goes back",
+		violation:  "high watermark decreased",
 	},
 	{
-		name:       "commit what is fenced",
+		name:       "commit the transaction of a fenced producer",
 		file:       "txn/txnstate/requests.go",
 		right:      "t.decided(now, Abort, V2)",
 		wrong:      "t.decided(now, Commit, V2)",
@@ -145,15 +146,15 @@ var bugs = []bug{
 		violation:  "aborted read|zombie",
 	},
 	{
-		name:       "forget transactions at a failover",
+		name:       "drop open transactions on failover",
 		file:       "txn/txnstate/shard.go",
 		right:      "return t.State == Ongoing || t.ending()",
 		wrong:      "return false",
 		simulation: nodes("kill"),
-		violation:  "stuck last stable offset|got nothing done|UNSTABLE",
+		violation:  "stuck last stable offset|has not completed an operation|UNSTABLE",
 	},
 	{
-		name:       "take a refused marker for written",
+		name:       "treat a rejected transaction marker as written",
 		file:       "txn/markers.go",
 		right:      "failures[i].add(tp, err)",
 		wrong:      "_ = err",
@@ -161,7 +162,7 @@ var bugs = []bug{
 		violation:  "torn transaction|lost write|aborted read|zombie",
 	},
 	{
-		name:       "confirm acknowledgements early",
+		name:       "confirm share acknowledgements before they are persisted",
 		file:       "share/acknowledge.go",
 		right:      "r.core.IsSaved(r.version),",
 		wrong:      "true,",
@@ -169,7 +170,7 @@ var bugs = []bug{
 		violation:  "delivers it again",
 	},
 	{
-		name:       "forget dead letters at a failover",
+		name:       "drop pending dead letters on failover",
 		file:       "share/sharepartition/partition.go",
 		right:      "f.state = b.DeliveryState",
 		wrong:      "f.state = sharestate.Archived",
@@ -177,7 +178,7 @@ var bugs = []bug{
 		violation:  "share group has lost",
 	},
 	{
-		name:       "run a task that another still runs",
+		name:       "assign an active task that another member still runs",
 		file:       "group/streams/reconcile.go",
 		right:      ", will == active && taken(claim{task: t, running: true})",
 		wrong:      "",
@@ -185,7 +186,7 @@ var bugs = []bug{
 		violation:  "have .* active",
 	},
 	{
-		name:       "give two threads one directory",
+		name:       "assign one task to two threads of a process",
 		file:       "group/streams/reconcile.go",
 		right:      "taken(claim{task: t, processID: g.Members[id].ProcessID}), ",
 		wrong:      "",
@@ -193,7 +194,7 @@ var bugs = []bug{
 		violation:  "have .* in process",
 	},
 	{
-		name:       "tell where tasks once were",
+		name:       "report stale task endpoints",
 		file:       "group/streams/endpoints.go",
 		right:      "l.current != c || ",
 		wrong:      "",
@@ -201,7 +202,7 @@ var bugs = []bug{
 		violation:  "sends queries",
 	},
 	{
-		name:       "assign before there is share state",
+		name:       "assign partitions before their share state is initialized",
 		file:       "group/share/group.go",
 		right:      "assign(members, g.Initialized())",
 		wrong:      "assign(members, union(g.Initialized(), g.deleting(), flatten(g.state.Initializing)))",
@@ -209,7 +210,7 @@ var bugs = []bug{
 		violation:  "whose state",
 	},
 	{
-		name:       "tell a share consumer only once",
+		name:       "do not resend a lost share assignment",
 		file:       "group/share/group.go",
 		right:      " || req.MemberEpoch != before.MemberEpoch",
 		wrong:      "",
@@ -217,7 +218,7 @@ var bugs = []bug{
 		violation:  "subscribes to|partitions are unassigned",
 	},
 	{
-		name:       "expand the ISR too soon",
+		name:       "expand the ISR with a follower behind the high watermark",
 		file:       "replica/partition/isr.go",
 		right:      " || f.logEndOffset < highWatermark",
 		wrong:      "",
@@ -225,7 +226,7 @@ var bugs = []bug{
 		violation:  incomplete,
 	},
 	{
-		name:       "expand the ISR before the epoch's start",
+		name:       "expand the ISR with a follower behind the start of the epoch",
 		file:       "replica/partition/isr.go",
 		right:      " || f.logEndOffset < p.epochStart",
 		wrong:      "",
@@ -233,7 +234,7 @@ var bugs = []bug{
 		violation:  incomplete,
 	},
 	{
-		name:       "commit without who is joining",
+		name:       "advance the high watermark without pending ISR members",
 		file:       "replica/partition/high_watermark.go",
 		right:      " || p.pending != nil && slices.Contains(p.pending.ISR, id)",
 		wrong:      "",
@@ -241,7 +242,7 @@ var bugs = []bug{
 		violation:  incomplete,
 	},
 	{
-		name:       "commit below the min ISR",
+		name:       "advance the high watermark below the min ISR",
 		file:       "replica/partition/high_watermark.go",
 		right:      " || len(p.registration.ISR) < p.effectiveMinISR(limits.MinInSyncReplicas)",
 		wrong:      "",
@@ -249,7 +250,7 @@ var bugs = []bug{
 		violation:  incomplete,
 	},
 	{
-		name:       "reuse an epoch",
+		name:       "reuse a leader epoch",
 		file:       "metadata/topic.go",
 		right:      "next.LeaderEpoch++",
 		wrong:      "",
@@ -265,7 +266,7 @@ var bugs = []bug{
 		violation:  incomplete,
 	},
 	{
-		name:       "take a crash for a clean shutdown",
+		name:       "treat a crash as a clean shutdown",
 		file:       "kraft/controller/broker_change.go",
 		right:      "!clean || ",
 		wrong:      "",
@@ -273,7 +274,7 @@ var bugs = []bug{
 		violation:  incomplete,
 	},
 	{
-		name:       "elect uncleanly unasked",
+		name:       "elect an unclean leader without permission",
 		file:       "kraft/controller/partition_change.go",
 		right:      "case p.election == electUnclean:",
 		wrong:      "case true:",
@@ -281,7 +282,7 @@ var bugs = []bug{
 		violation:  incomplete,
 	},
 	{
-		name:       "elect the shortest log",
+		name:       "elect the replica with the shortest log",
 		file:       "kraft/controller/recovery.go",
 		right:      "order > 0 ||",
 		wrong:      "order < 0 ||",
@@ -297,7 +298,7 @@ var bugs = []bug{
 		violation:  incomplete,
 	},
 	{
-		name:       "take a crashed log for lossless",
+		name:       "treat the log of a crashed broker as lossless",
 		file:       "kraft/controller/recovery.go",
 		right:      "== logreport.Lossless",
 		wrong:      "!= logreport.Lost",
@@ -305,7 +306,7 @@ var bugs = []bug{
 		violation:  incomplete,
 	},
 	{
-		name:       "keep the ELR under a lower min ISR",
+		name:       "keep the ELR when the min ISR is lowered",
 		file:       "kraft/controller/configs.go",
 		right:      "len(p.LastKnownELR) > 0",
 		wrong:      "len(p.LastKnownELR) < 0",
@@ -329,7 +330,7 @@ var bugs = []bug{
 		violation:  "slow commit",
 	},
 	{
-		name:       "append where logs diverge",
+		name:       "append to a diverging log",
 		file:       "replica/fetcher/fetcher.go",
 		right:      "case diverging:",
 		wrong:      "case false:",
@@ -337,7 +338,7 @@ var bugs = []bug{
 		violation:  "no progress",
 	},
 	{
-		name:       "leave the ELR out of snapshots",
+		name:       "omit the ELR from snapshots",
 		file:       "metadata/topic.go",
 		right:      "r.ELR = p.ELR",
 		wrong:      "",
@@ -345,7 +346,7 @@ var bugs = []bug{
 		violation:  "images differ",
 	},
 	{
-		name:       "forget where an epoch began",
+		name:       "overwrite the start offset of a leader epoch",
 		file:       "storage/leaderepoch/cache.go",
 		right:      "c.entries[n-1].Epoch > entry.Epoch",
 		wrong:      "c.entries[n-1].Epoch >= entry.Epoch",
@@ -353,7 +354,7 @@ var bugs = []bug{
 		violation:  "leader epochs are wrong",
 	},
 	{
-		name:       "take silence for a revocation",
+		name:       "treat an omitted partition list as a revocation",
 		file:       "group/consumer/reconcile.go",
 		right:      "!r.given || r.partitions",
 		wrong:      "r.partitions",
@@ -361,7 +362,7 @@ var bugs = []bug{
 		violation:  "both own|may not commit",
 	},
 	{
-		name:       "hand out what is being revoked",
+		name:       "assign a partition that is still being revoked",
 		file:       "group/consumer/reconcile.go",
 		right:      "!own && g.owners[p] > 0",
 		wrong:      "!own && false",
@@ -369,7 +370,7 @@ var bugs = []bug{
 		violation:  "both own",
 	},
 	{
-		name:       "forget at an upgrade what members own",
+		name:       "drop owned partitions when a group is upgraded",
 		file:       "group/consumer/migration.go",
 		right:      "claim(i, s.owned)",
 		wrong:      "",
@@ -377,7 +378,7 @@ var bugs = []bug{
 		violation:  "both own",
 	},
 	{
-		name:       "overlook new partitions",
+		name:       "ignore new partitions of a subscribed topic",
 		file:       "group/common/env.go",
 		right:      "delete(e.hashes, change.Old.Name)",
 		wrong:      "",
@@ -393,8 +394,8 @@ func TestPlantedBugsMatchSource(t *testing.T) {
 	}
 }
 
-// mutate returns the path of the bug's file and the file's content with the bug in it. A space in b.right matches any
-// white space, so that line breaks do not matter.
+// mutate returns the path of the file to mutate and its mutated content. A space in b.right matches any white space, so
+// that line breaks do not matter.
 func (b *bug) mutate(t *testing.T) (path string, mutated []byte) {
 	t.Helper()
 	path = filepath.Join("..", b.file)

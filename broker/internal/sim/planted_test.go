@@ -11,7 +11,8 @@ import (
 	"testing"
 )
 
-// TestPlantedBugsAreCaught compiles each bug into a simulation, and leaves the source as it is.
+// TestPlantedBugsAreCaught compiles each bug into a simulation and expects a violation. It uses a build overlay, so the
+// source files are not modified.
 func TestPlantedBugsAreCaught(t *testing.T) {
 	caught := regexp.MustCompile(`--- FAIL: Test\w+/(\d+).*\n.*violation: (.*)`)
 	for _, b := range bugs {
@@ -20,7 +21,7 @@ func TestPlantedBugsAreCaught(t *testing.T) {
 			out, _ := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()
 			found := caught.FindSubmatch(out)
 			if found == nil || !regexp.MustCompile(b.violation).Match(found[2]) {
-				t.Fatalf("the first violation is not %q:\n%.1500s", b.violation, out)
+				t.Fatalf("the first violation does not match %q:\n%.1500s", b.violation, out)
 			}
 			t.Logf("%s, seed %s: %.200s", b.simulation[0], found[1], found[2])
 		})

@@ -7,58 +7,58 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Witness remembers what it is shown of all nodes, across their restarts. Its errors say what
-// contradicts that. It belongs to one goroutine.
-type Witness struct {
+// Checker records the state observed on all nodes, across their restarts. Its methods return an error if an observation
+// violates an invariant. It is not safe for concurrent use.
+type Checker struct {
 	images map[kafka.Offset]*metadata.Image
 	terms  map[Partition]map[kafka.LeaderEpoch]*term
 }
 
-// Partition names a partition for all times: the name of its topic may be used again.
+// Partition identifies a partition uniquely. It includes the topic ID because a topic name can be reused.
 type Partition struct {
 	kafka.TopicPartition
 	TopicID kafka.UUID
 }
 
-// term is what was seen of one leader epoch.
+// term holds the leader and the latest high watermark observed in one leader epoch.
 type term struct {
 	leader        kafka.NodeID
 	highWatermark kafka.Offset
 }
 
-// Leader is a node that believes to lead a partition, be it that of the metadata.
+// Leader is the state of a node that considers itself the leader of a partition, which may be the metadata partition.
 type Leader struct {
 	Partition
 	Node                        kafka.NodeID
 	LeaderEpoch                 kafka.LeaderEpoch
 	HighWatermark, LogEndOffset kafka.Offset
-	// Unclean says that its election was allowed to lose records.
+	// Unclean indicates that the leader election was allowed to lose records.
 	Unclean bool
 }
 
-// NewWitness returns one that has seen nothing.
-func NewWitness() *Witness {
-	return &Witness{images: map[kafka.Offset]*metadata.Image{}, terms: map[Partition]map[kafka.LeaderEpoch]*term{}}
+// NewChecker returns a Checker without any observations.
+func NewChecker() *Checker {
+	return &Checker{images: map[kafka.Offset]*metadata.Image{}, terms: map[Partition]map[kafka.LeaderEpoch]*term{}}
 }
 
-// Image checks that Images at equal offsets are equal.
-func (w *Witness) Image(node kafka.NodeID, image *metadata.Image) error {
-	first, seen := w.images[image.Offset()]
+// Image checks that a node's metadata image equals the images observed earlier at the same offset.
+func (c *Checker) Image(node kafka.NodeID, image *metadata.Image) error {
+	first, seen := c.images[image.Offset()]
 	if !seen {
-		w.images[image.Offset()] = image
+		c.images[image.Offset()] = image
 	} else if !first.Equal(image) {
-		return fmt.Errorf("images differ: node %d has other metadata at offset %d than was seen before", node, image.Offset())
+		return fmt.Errorf("images differ: the metadata of node %d at offset %d is not the metadata observed there earlier", node, image.Offset())
 	}
 	return nil
 }
 
-// Leader checks that a leader epoch has one leader, whose high watermark does not go back, and whose log
-// reaches as far as any leader before has committed.
-func (w *Witness) Leader(l Leader) error {
-	terms := w.terms[l.Partition]
+// Leader checks that a leader epoch has only one leader, that the leader's high watermark never decreases, and that the
+// leader's log reaches every offset committed by an earlier leader.
+func (c *Checker) Leader(l Leader) error {
+	terms := c.terms[l.Partition]
 	if terms == nil {
 		terms = map[kafka.LeaderEpoch]*term{}
-		w.terms[l.Partition] = terms
+		c.terms[l.Partition] = terms
 	}
 	t := terms[l.LeaderEpoch]
 	switch {
@@ -68,7 +68,7 @@ func (w *Witness) Leader(l Leader) error {
 	case t.leader != l.Node:
 		return fmt.Errorf("two leaders: %d and %d lead %v in leader epoch %d", t.leader, l.Node, l.TopicPartition, l.LeaderEpoch)
 	case l.HighWatermark < t.highWatermark:
-		return fmt.Errorf("high watermark goes back: from %d to %d in leader epoch %d of %v", t.highWatermark, l.HighWatermark, l.LeaderEpoch, l.TopicPartition)
+		return fmt.Errorf("high watermark decreased: from %d to %d in leader epoch %d of %v", t.highWatermark, l.HighWatermark, l.LeaderEpoch, l.TopicPartition)
 	}
 	t.highWatermark = l.HighWatermark
 	for epoch := l.LeaderEpoch; epoch >= 0 && !l.Unclean; epoch-- {
@@ -80,7 +80,8 @@ func (w *Witness) Leader(l Leader) error {
 	return nil
 }
 
-// InSync tells what a partition has not got over yet.
+// InSync returns an error unless the partition has a leader and a full ISR, is not being reassigned, and is not
+// recovering from an unclean election.
 func InSync(p *metadata.Partition) error {
 	if p.Leader == kafka.NoNode || len(p.ISR) < len(p.Replicas) || p.Reassigning() || p.LeaderRecoveryState == metadata.LeaderRecovering {
 		return fmt.Errorf("not in sync: %+v", *p)

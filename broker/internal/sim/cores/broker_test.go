@@ -12,39 +12,39 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// broker is one run of a broker. Partitions are known by their places in the table of them.
+// broker models a broker process from start to exit. Partitions are identified by their index in the partitions table.
 type broker struct {
 	*process
 	*disk
-	world       *world
+	simulation  *simulation
 	incarnation kafka.UUID
-	// epoch is -1 until it is registered.
-	epoch    kafka.BrokerEpoch
-	leaving  bool
-	image    *metadata.Image
-	replicas [len(partitions)]*replica
-	// links are by the id of the leader, sessions by that of the follower.
+	// epoch is the broker epoch, or -1 until the broker is registered.
+	epoch        kafka.BrokerEpoch
+	shuttingDown bool
+	image        *metadata.Image
+	replicas     [len(partitions)]*replica
+	// links is indexed by leader ID, and sessions is indexed by follower ID.
 	links    [maxBrokers + 1]link
 	sessions [maxBrokers + 1]session
 }
 
-// disk outlives a broker.
+// disk holds the state that survives a broker restart.
 type disk struct {
 	directoryID kafka.UUID
 	logs        [len(partitions)]*log
-	// cleanEpoch is the broker epoch that ended with a clean shutdown, -1 if the last one did not.
+	// cleanEpoch is the previous broker epoch if it ended with a clean shutdown, and -1 otherwise.
 	cleanEpoch kafka.BrokerEpoch
-	// lostEpoch is the last one that lost records.
+	// lostEpoch is the latest broker epoch in which the broker may have lost records.
 	lostEpoch kafka.BrokerEpoch
 }
 
-func (w *world) start(id kafka.NodeID, d *disk) {
-	w.note("%d starts", id)
-	b := &broker{process: &process{loop: w.loop, id: id}, disk: d, world: w, incarnation: w.newUUID(), epoch: -1, image: metadata.EmptyImage()}
-	if w.OneIn(2) {
-		b.image = w.quorum.snapshot()
+func (sm *simulation) start(id kafka.NodeID, d *disk) {
+	sm.tracef("%d starts", id)
+	b := &broker{process: &process{loop: sm.loop, id: id}, disk: d, simulation: sm, incarnation: sm.newUUID(), epoch: -1, image: metadata.EmptyImage()}
+	if sm.OneIn(2) {
+		b.image = sm.quorum.snapshot()
 	}
-	w.brokers[id-1] = b
+	sm.brokers[id-1] = b
 	for i := range b.links {
 		b.links[i].core = fetcher.New(time.Second)
 	}
@@ -58,7 +58,7 @@ func (b *broker) register() {
 	for _, f := range metadata.SupportedFeatures() {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{Name: f.Name, MinSupportedVersion: f.Min, MaxSupportedVersion: f.Max})
 	}
-	ask(b.world.quorum, b.process, (*controller.Core).RegisterBroker, req, func(resp *kmsg.BrokerRegistrationResponse) {
+	callController(b.simulation.quorum, b.process, (*controller.Core).RegisterBroker, req, func(resp *kmsg.BrokerRegistrationResponse) {
 		if resp == nil {
 			b.after(500*time.Millisecond, b.register)
 			return
@@ -72,12 +72,13 @@ func (b *broker) register() {
 
 func (b *broker) heartbeat() {
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
-	req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset, req.WantShutdown = int32(b.id), int64(b.epoch), int64(b.image.Offset()), b.leaving
+	req.BrokerID, req.BrokerEpoch, req.CurrentMetadataOffset, req.WantShutdown = int32(b.id), int64(b.epoch), int64(b.image.Offset()), b.shuttingDown
 	logreport.Attach(req, b.logReports())
-	b.world.quorum.publish(b)
-	ask(b.world.quorum, b.process, (*controller.Core).BrokerHeartbeat, req, func(resp *kmsg.BrokerHeartbeatResponse) {
+	b.simulation.quorum.publish(b)
+	callController(b.simulation.quorum, b.process, (*controller.Core).BrokerHeartbeat, req, func(resp *kmsg.BrokerHeartbeatResponse) {
 		b.after(700*time.Millisecond, b.heartbeat)
-		// A registration of its predecessor that arrives late takes its place: then its start fails.
+		// A delayed registration from the broker's previous incarnation can replace the current registration. The
+		// broker then exits.
 		known := b.image.Broker(b.id)
 		if resp != nil && resp.ShouldShutdown || known != nil && known.Epoch > b.epoch {
 			b.cleanEpoch = b.epoch
@@ -86,12 +87,13 @@ func (b *broker) heartbeat() {
 					l.synced = l.end()
 				}
 			}
-			b.end()
+			b.exit()
 		}
 	})
 }
 
-// logReports describes the logs as package replica does. A leader syncs its log when it has a former ISR.
+// logReports describes the broker's logs to the controller, as package replica does. A leader syncs its log if the
+// partition has a former ISR.
 func (b *broker) logReports() (reports []logreport.Report) {
 	for i, tp := range partitions {
 		p, l := b.image.Partition(tp), b.logs[i]
@@ -117,13 +119,13 @@ func (b *broker) logReports() (reports []logreport.Report) {
 	return reports
 }
 
-// isMisplaced reports whether the metadata has the replica on a disk that the broker does not have any more.
+// isMisplaced reports whether the metadata assigns the replica to a disk that the broker no longer has.
 func (b *broker) isMisplaced(p *metadata.Partition) bool {
 	dir, isReplica := p.Directory(b.id)
 	return isReplica && dir != b.directoryID
 }
 
-// assignDirectory tells the controller of a log that was created again after its disk was replaced.
+// assignDirectory reports to the controller that a log was re-created after its disk was replaced.
 func (b *broker) assignDirectory(tp kafka.TopicPartition) {
 	req := &kmsg.AssignReplicasToDirsRequest{BrokerID: int32(b.id), BrokerEpoch: int64(b.epoch)}
 	req.Directories = []kmsg.AssignReplicasToDirsRequestDirectory{{
@@ -132,25 +134,26 @@ func (b *broker) assignDirectory(tp kafka.TopicPartition) {
 			Partitions: []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{Partition: tp.Partition}},
 		}},
 	}}
-	ask(b.world.quorum, b.process, (*controller.Core).AssignReplicasToDirs, req,
+	callController(b.simulation.quorum, b.process, (*controller.Core).AssignReplicasToDirs, req,
 		func(*kmsg.AssignReplicasToDirsResponse) {})
 }
 
-// end ends the process; another one starts later.
-func (b *broker) end() {
-	w := b.world
+// exit terminates the broker process and schedules a restart.
+func (b *broker) exit() {
+	sm := b.simulation
 	b.dead = true
-	w.operator.after(w.anyDuration(), func() { w.start(b.id, b.disk) })
+	sm.operator.after(sm.randomDuration(), func() { sm.start(b.id, b.disk) })
 }
 
-func (b *broker) follow(committed []metadata.Record) {
+func (b *broker) applyCommitted(committed []metadata.Record) {
 	if next := int(b.image.Offset() + 1); next < len(committed) {
-		b.image = b.world.replay(b.id, b.image, committed[next:], kafka.Offset(len(committed)-1))
+		b.image = b.simulation.replay(b.id, b.image, committed[next:], kafka.Offset(len(committed)-1))
 		b.apply()
 	}
 }
 
-// apply follows the metadata, from the broker's own registration on.
+// apply applies the current metadata image to the replicas and fetchers. It does nothing until the image contains the
+// broker's own registration.
 func (b *broker) apply() {
 	if b.epoch < 0 || b.image.Offset() < kafka.Offset(b.epoch) {
 		return
@@ -161,12 +164,12 @@ func (b *broker) apply() {
 		case p == nil || !p.HasReplica(b.id):
 			b.drop(i)
 		case b.logs[i] == nil && b.isMisplaced(p) && (p.Leader == kafka.NoNode || p.Leader == b.id):
-			// A lost log is created again only when there is a leader to copy it from.
+			// A lost log is re-created only when there is a leader to copy it from.
 		default:
 			b.host(i).update(p)
 			leader = p.Leader
 		}
-		for _, other := range b.world.brokers {
+		for _, other := range b.simulation.brokers {
 			if f, key := b.links[other.id].core, (fetcher.Key{Partition: int32(i)}); other.id == leader && leader != b.id {
 				f.Follow(key, p.LeaderEpoch, b.logs[i].state())
 			} else {
@@ -185,7 +188,7 @@ func (b *broker) tick() {
 			b.assignDirectory(partitions[i])
 		}
 	}
-	for _, leader := range b.world.brokers {
+	for _, leader := range b.simulation.brokers {
 		b.fetch(leader)
 	}
 }

@@ -10,98 +10,99 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// replay returns the Image that records lead to, which must be the one that others have come to in other steps.
-func (w *world) replay(node kafka.NodeID, base *metadata.Image, records []metadata.Record, last kafka.Offset) *metadata.Image {
+// replay applies records to base and returns the new image. It checks that other nodes reached the same image at that
+// offset, however they batched the records.
+func (sm *simulation) replay(node kafka.NodeID, base *metadata.Image, records []metadata.Record, last kafka.Offset) *metadata.Image {
 	delta := metadata.NewDelta(base)
 	for _, r := range records {
-		w.check(delta.Replay(r))
+		sm.check(delta.Replay(r))
 	}
 	image := delta.Apply(last, 0)
-	w.check(w.witness.Image(node, image))
+	sm.check(sm.checker.Image(node, image))
 	return image
 }
 
-func (w *world) metadataCommitted(before *metadata.Image) {
-	for b := range w.quorum.image.Brokers() {
+func (sm *simulation) metadataCommitted(before *metadata.Image) {
+	for b := range sm.quorum.image.Brokers() {
 		if b != before.Broker(b.ID) {
-			w.note("broker %d: epoch %d, fenced %t, shutting down %t", b.ID, b.Epoch, b.Fenced, b.InControlledShutdown)
+			sm.tracef("broker %d: epoch %d, fenced %t, shutting down %t", b.ID, b.Epoch, b.Fenced, b.InControlledShutdown)
 		}
 	}
 	for i, tp := range partitions {
-		if p := w.quorum.image.Partition(tp); p != before.Partition(tp) {
-			w.note("%v: leader %d, epochs %d/%d, replicas %v +%v -%v, ISR %v, ELR %v, last known %v, former %v",
+		if p := sm.quorum.image.Partition(tp); p != before.Partition(tp) {
+			sm.tracef("%v: leader %d, epochs %d/%d, replicas %v +%v -%v, ISR %v, ELR %v, last known %v, former %v",
 				tp, p.Leader, p.LeaderEpoch, p.PartitionEpoch, p.Replicas, p.AddingReplicas, p.RemovingReplicas,
 				p.ISR, p.ELR, p.LastKnownELR, p.FormerISR)
 			if old := before.Partition(tp); old != nil && !slices.Equal(old.Replicas, p.Replicas) {
-				w.forgetDestroyed(i)
+				sm.forgetDestroyed(i)
 			}
 		}
-		w.checkElectable(i)
+		sm.checkElectable(i)
 	}
 }
 
-// recordsCommitted takes all below a leader's high watermark for acknowledged.
-func (w *world) recordsCommitted(r *replica) {
-	tp, known := partitions[r.index], w.committed[r.index]
-	w.note("%d commits %v up to %d", r.broker.id, tp, r.highWatermark)
-	w.lastCommit[r.index] = w.elapsed
+// recordsCommitted treats all records below a leader's high watermark as acknowledged, and checks the invariants.
+func (sm *simulation) recordsCommitted(r *replica) {
+	tp, known := partitions[r.index], sm.committed[r.index]
+	sm.tracef("%d commits %v up to %d", r.broker.id, tp, r.highWatermark)
+	sm.lastCommit[r.index] = sm.elapsed
 	l := sim.Leader{
 		Partition: sim.Partition{TopicPartition: tp}, Node: r.broker.id, LeaderEpoch: r.core.LeaderEpoch(), HighWatermark: r.highWatermark, LogEndOffset: r.end(),
-		Unclean: tp.Topic == uncleanTopic || w.destroyed[r.index],
+		Unclean: tp.Topic == uncleanTopic || sm.destroyed[r.index],
 	}
-	if w.check(w.witness.Leader(l)); tp.Topic == uncleanTopic {
+	if sm.check(sm.checker.Leader(l)); tp.Topic == uncleanTopic {
 		return
 	}
 	both := min(len(known), int(r.highWatermark))
 	if !slices.Equal(known[:both], r.entries[:both]) {
-		w.check(fmt.Errorf("committed records are lost: %d commits others of %v below offset %d", l.Node, tp, both))
+		sm.check(fmt.Errorf("committed records are lost: broker %d commits different records of %v below offset %d", l.Node, tp, both))
 	}
-	w.committed[r.index] = append(known, r.entries[both:r.highWatermark]...) //nolint:gocritic // It is the same slice.
+	sm.committed[r.index] = append(known, r.entries[both:r.highWatermark]...) //nolint:gocritic // known is the destination slice.
 	for _, id := range r.core.Registration().ISR {
-		w.acknowledge(id, r.index)
+		sm.acknowledge(id, r.index)
 	}
-	w.checkElectable(r.index)
+	sm.checkElectable(r.index)
 }
 
-// acknowledge notes that a replica in the ISR is relied on for the committed records that it has.
-func (w *world) acknowledge(id kafka.NodeID, i int) {
-	l, committed := w.brokers[id-1].logs[i], w.committed[i]
+// acknowledge records that the cluster relies on an ISR member for the committed records in its log.
+func (sm *simulation) acknowledge(id kafka.NodeID, i int) {
+	l, committed := sm.brokers[id-1].logs[i], sm.committed[i]
 	for l != nil && int(l.acknowledged) < min(len(l.entries), len(committed)) &&
 		l.entries[l.acknowledged] == committed[l.acknowledged] {
 		l.acknowledged++
 	}
 }
 
-// forgetDestroyed stops expecting the committed records that no replica which acknowledged them has on its disk any
-// more. No election can bring them back. Every other committed record must survive.
-func (w *world) forgetDestroyed(i int) {
+// forgetDestroyed stops expecting committed records that were lost from the disk of every replica that acknowledged
+// them. No election can recover such records. Every other committed record must survive.
+func (sm *simulation) forgetDestroyed(i int) {
 	survived := 0
-	for _, b := range w.brokers {
+	for _, b := range sm.brokers {
 		switch l := b.logs[i]; {
 		case l == nil:
-		case w.quorum.image.Partition(partitions[i]).HasReplica(b.id):
+		case sm.quorum.image.Partition(partitions[i]).HasReplica(b.id):
 			survived = max(survived, int(l.acknowledged))
 		default:
-			l.acknowledged = 0 // The log is about to be deleted.
+			l.acknowledged = 0 // The log of a removed replica is about to be deleted.
 		}
 	}
-	if survived >= len(w.committed[i]) {
+	if survived >= len(sm.committed[i]) {
 		return
 	}
-	w.note("%v has %d of its %d committed records left", partitions[i], survived, len(w.committed[i]))
-	w.committed[i], w.destroyed[i] = w.committed[i][:survived], true
-	for _, b := range w.brokers {
+	sm.tracef("%v has %d of its %d committed records left", partitions[i], survived, len(sm.committed[i]))
+	sm.committed[i], sm.destroyed[i] = sm.committed[i][:survived], true
+	for _, b := range sm.brokers {
 		if l := b.logs[i]; l != nil {
 			l.acknowledged = min(l.acknowledged, kafka.Offset(survived))
 		}
 	}
 }
 
-// commitBound is how long records may stay uncommitted that the whole ISR has. It leaves room for a follower that is
-// joining, and is shorter than replica.lag.time.max.ms.
+// commitBound is how long records may stay uncommitted after the whole ISR has replicated them. It allows for a
+// follower that is joining the ISR, and is shorter than replica.lag.time.max.ms.
 const commitBound = 1500 * time.Millisecond
 
-// commitsPromptly checks that a leader with a healthy ISR does not wait for a replica outside it.
+// commitsPromptly checks that a leader with a healthy ISR does not wait for a replica outside the ISR.
 func (r *replica) commitsPromptly() error {
 	registration, now := r.core.Registration(), r.broker.now()
 	healthy := r.core.IsLeader() && r.core.Pending() == nil &&
@@ -124,45 +125,45 @@ func (r *replica) commitsPromptly() error {
 	return nil
 }
 
-// checkElectable demands all committed records of whoever may be elected cleanly, but for a broker that
-// has lost some and is yet to register again.
-func (w *world) checkElectable(i int) {
-	image, committed := w.quorum.image, w.committed[i]
+// checkElectable checks that every replica in the ISR or ELR has all committed records. A broker that has lost records
+// is exempt until it registers again.
+func (sm *simulation) checkElectable(i int) {
+	image, committed := sm.quorum.image, sm.committed[i]
 	if len(committed) == 0 {
 		return
 	}
 	p := image.Partition(partitions[i])
 	for _, id := range p.ISR {
-		w.acknowledge(id, i)
+		sm.acknowledge(id, i)
 	}
 	for _, id := range slices.Concat(p.ISR, p.ELR) {
-		b := w.brokers[id-1]
+		b := sm.brokers[id-1]
 		l := b.logs[i]
 		complete := l != nil && len(l.entries) >= len(committed) && slices.Equal(l.entries[:len(committed)], committed)
 		if !complete && image.Broker(id).Epoch > b.lostEpoch {
-			w.check(fmt.Errorf("electable and incomplete: %d lacks some of the %d committed records of %v, with ISR %v and ELR %v", id, len(committed), partitions[i], p.ISR, p.ELR))
+			sm.check(fmt.Errorf("electable and incomplete: broker %d is missing some of the %d committed records of %v, with ISR %v and ELR %v", id, len(committed), partitions[i], p.ISR, p.ELR))
 		}
 	}
 }
 
-// epochsFit compares where the epochs of a log are said to begin with its records.
-func (l *log) epochsFit() error {
+// checkEpochs checks that the start offsets in the leader epoch cache match the records in the log.
+func (l *log) checkEpochs() error {
 	for offset, e := range l.entries {
 		if offset > 0 && l.entries[offset-1].epoch == e.epoch {
 			continue
 		}
 		if epoch, _ := l.epochs.EpochForOffset(kafka.Offset(offset)); epoch != e.epoch {
-			return fmt.Errorf("leader epochs are wrong: %d begins at offset %d, and the log knows %v", e.epoch, offset, l.epochs.Entries())
+			return fmt.Errorf("leader epochs are wrong: epoch %d begins at offset %d, but the cache has %v", e.epoch, offset, l.epochs.Entries())
 		}
 	}
 	return nil
 }
 
-func (w *world) inSync() error {
-	image := w.quorum.image
-	for _, b := range w.brokers {
-		if known := image.Broker(b.id); b.dead || b.leaving || known == nil || known.Epoch != b.epoch || !known.Active() {
-			return fmt.Errorf("broker %d does not serve", b.id)
+func (sm *simulation) inSync() error {
+	image := sm.quorum.image
+	for _, b := range sm.brokers {
+		if known := image.Broker(b.id); b.dead || b.shuttingDown || known == nil || known.Epoch != b.epoch || !known.Active() {
+			return fmt.Errorf("broker %d is not active", b.id)
 		}
 	}
 	for _, tp := range partitions {
@@ -175,15 +176,15 @@ func (w *world) inSync() error {
 	return nil
 }
 
-func (w *world) replicasEqual() error {
-	if err := w.inSync(); err != nil {
+func (sm *simulation) replicasEqual() error {
+	if err := sm.inSync(); err != nil {
 		return err
 	}
 	for i, tp := range partitions {
-		p := w.quorum.image.Partition(tp)
+		p := sm.quorum.image.Partition(tp)
 		for _, id := range p.Replicas {
-			l, leaders := w.brokers[id-1].logs[i], w.brokers[p.Leader-1].logs[i]
-			if l == nil || leaders == nil || !slices.Equal(l.entries, leaders.entries) || l.highWatermark != l.end() {
+			l, leaderLog := sm.brokers[id-1].logs[i], sm.brokers[p.Leader-1].logs[i]
+			if l == nil || leaderLog == nil || !slices.Equal(l.entries, leaderLog.entries) || l.highWatermark != l.end() {
 				return fmt.Errorf("replicas differ: leader %d and follower %d of %v", p.Leader, id, tp)
 			}
 		}

@@ -1,10 +1,12 @@
-// Package cores simulates a cluster of the state machines alone: controller, metadata, partition, fetcher
-// and leaderepoch, in one loop on one goroutine. A seed decides everything, so a failure comes again at once,
-// and takes milliseconds. It has tests only.
+// Package cores simulates a cluster that consists only of the state machines in the packages controller, metadata,
+// partition, fetcher and leaderepoch. They run in one event loop on one goroutine. The seed determines the entire run,
+// so a failure is reproducible and takes milliseconds. The package contains only tests.
 //
-// The shells around the cores are models: a log is a slice, and the quorum a list of batches of which a
-// failover loses what is not committed. Package nodes has the real ones, and package quorum a simulation of
-// raft. In return the world is harsher here: single messages are lost and overtake each other, processes
-// stand still with their timers, and each has a clock that jumps. And the checks see more: whenever records or
-// metadata are committed, every replica that could be elected must have all committed records.
+// The I/O around the state machines is modeled. A log is a slice, and the quorum is a list of batches whose uncommitted
+// tail can be lost in a failover. Package nodes tests the real implementations, and package quorum has its own Raft
+// simulation.
+//
+// The models allow harsher faults than package nodes has. Individual messages are lost and reordered, processes pause
+// together with their timers, and each process has a clock that can jump. The checks are also stricter. Whenever
+// records or metadata are committed, every electable replica must have all committed records.
 package cores

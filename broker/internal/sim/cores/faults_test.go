@@ -10,141 +10,144 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// fault strikes a broker that runs, or something else. It ends by itself.
+// fault is a failure injected into a running broker, the controller or the network. It ends without further action.
 type fault struct {
 	name string
-	do   func(*world, *broker)
+	do   func(*simulation, *broker)
 }
 
 var faults = []fault{
-	{"crash", (*world).crash},
-	{"controlled shutdown", func(_ *world, b *broker) { b.leaving = true }},
-	{"taken for dead", (*world).endSession},
-	{"controller fails over", func(w *world, _ *broker) { w.quorum.failOver() }},
-	{"pause", func(w *world, b *broker) { w.orController(b).pausedUntil = w.elapsed + w.anyDuration() }},
-	{"clock jump", func(w *world, b *broker) {
-		w.orController(b).clockError += w.anyDuration() * sim.Pick[time.Duration](w.Dice, -1, 1, 1000)
+	{"crash", (*simulation).crash},
+	{"controlled shutdown", func(_ *simulation, b *broker) { b.shuttingDown = true }},
+	{"session expiry", (*simulation).endSession},
+	{"controller failover", func(sm *simulation, _ *broker) { sm.quorum.failOver() }},
+	{"pause", func(sm *simulation, b *broker) {
+		sm.brokerOrController(b).pausedUntil = sm.elapsed + sm.randomDuration()
 	}},
-	{"partition", func(w *world, b *broker) { w.cut(b, 1) }},
-	{"some ways cut", func(w *world, b *broker) { w.cut(b, 3) }},
-	{"reassignment", (*world).reassign},
-	{"election", (*world).elect},
-	{"full outage", (*world).outage},
-	{"disk replacement", (*world).replaceDisk},
-	{"min.insync.replicas", (*world).changeMinISR},
+	{"clock jump", func(sm *simulation, b *broker) {
+		sm.brokerOrController(b).clockError += sm.randomDuration() * sim.Pick[time.Duration](sm.RNG, -1, 1, 1000)
+	}},
+	{"partition", func(sm *simulation, b *broker) { sm.cut(b, 1) }},
+	{"partial partition", func(sm *simulation, b *broker) { sm.cut(b, 3) }},
+	{"reassignment", (*simulation).reassign},
+	{"election", (*simulation).elect},
+	{"full outage", (*simulation).outage},
+	{"disk replacement", (*simulation).replaceDisk},
+	{"min.insync.replicas", (*simulation).changeMinISR},
 }
 
-func (w *world) anyDuration() time.Duration {
-	return w.UpTo(sim.Pick(w.Dice, time.Second, 6*time.Second))
+func (sm *simulation) randomDuration() time.Duration {
+	return sm.UpTo(sim.Pick(sm.RNG, time.Second, 6*time.Second))
 }
 
-func (w *world) orController(b *broker) *process {
-	return sim.Pick(w.Dice, b.process, b.process, w.quorum.process)
+func (sm *simulation) brokerOrController(b *broker) *process {
+	return sim.Pick(sm.RNG, b.process, b.process, sm.quorum.process)
 }
 
-// outage crashes all brokers, and perhaps the controller. They return in any order.
-func (w *world) outage(victim *broker) {
-	if w.OneIn(3) {
-		w.replaceDisk(victim)
+// outage crashes all brokers and sometimes the controller. The brokers restart in random order.
+func (sm *simulation) outage(victim *broker) {
+	if sm.OneIn(3) {
+		sm.replaceDisk(victim)
 	}
-	for _, b := range sim.Some(w.Dice, len(w.brokers), w.brokers) {
+	for _, b := range sim.Sample(sm.RNG, len(sm.brokers), sm.brokers) {
 		if !b.dead {
-			w.crash(b)
+			sm.crash(b)
 		}
 	}
-	if w.OneIn(2) {
-		w.quorum.failOver()
+	if sm.OneIn(2) {
+		sm.quorum.failOver()
 	}
 }
 
-// replaceDisk has a broker return with an empty disk. All replicas must be in sync before. Otherwise the broker may
-// have the only complete log, and only an operator could give the partition a leader again.
-func (w *world) replaceDisk(b *broker) {
-	if !w.replacesDisks || w.inSync() != nil {
+// replaceDisk restarts a broker with an empty disk. It does nothing unless all replicas are in sync. Otherwise the
+// broker might have the only complete log, and only an operator could elect a new leader.
+func (sm *simulation) replaceDisk(b *broker) {
+	if !sm.replacesDisks || sm.inSync() != nil {
 		return
 	}
-	w.note("%d gets a new disk", b.id)
-	b.directoryID, b.logs, b.cleanEpoch, b.lostEpoch = w.newUUID(), [len(partitions)]*log{}, -1, b.epoch
-	w.crash(b)
+	sm.tracef("%d gets a new disk", b.id)
+	b.directoryID, b.logs, b.cleanEpoch, b.lostEpoch = sm.newUUID(), [len(partitions)]*log{}, -1, b.epoch
+	sm.crash(b)
 }
 
-// changeMinISR sets min.insync.replicas of the kept topic or of the cluster, perhaps to the value that it has.
-func (w *world) changeMinISR(*broker) {
+// changeMinISR sets min.insync.replicas of keptTopic or of the cluster to a random value, which may equal the current
+// value.
+func (sm *simulation) changeMinISR(*broker) {
 	r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic}
 	r.ResourceName = keptTopic
-	if w.OneIn(4) {
+	if sm.OneIn(4) {
 		r.ResourceType, r.ResourceName = kmsg.ConfigResourceTypeBroker, ""
 	}
-	value := sim.Pick(w.Dice, "1", "2", "3")
+	value := sim.Pick(sm.RNG, "1", "2", "3")
 	r.Configs = []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: minInSyncReplicas, Value: &value}}
-	w.note("min.insync.replicas of %q is to be %s", r.ResourceName, value)
+	sm.tracef("set min.insync.replicas of %q to %s", r.ResourceName, value)
 	req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{r}}
-	ask(w.quorum, w.operator, (*controller.Core).IncrementalAlterConfigs, req,
+	callController(sm.quorum, sm.operator, (*controller.Core).IncrementalAlterConfigs, req,
 		func(*kmsg.IncrementalAlterConfigsResponse) {})
 }
 
-// crash loses any part of the logs that was not synced, unless they are durable.
-func (w *world) crash(b *broker) {
-	w.note("%d has crashed", b.id)
-	if !w.durable {
+// crash kills a broker. Unless the logs are durable, the broker loses a random part of its unsynced records.
+func (sm *simulation) crash(b *broker) {
+	sm.tracef("%d has crashed", b.id)
+	if !sm.durable {
 		b.lostEpoch = max(b.lostEpoch, b.epoch)
 	}
 	for i, l := range b.logs {
 		if l != nil {
-			l.highWatermark = kafka.Offset(w.IntN(int(l.highWatermark) + 1)) // Its checkpoint is older.
-			if !w.durable && !w.OneIn(4) {
-				l.truncate(l.synced + kafka.Offset(w.IntN(int(l.end()-l.synced)+1)))
+			l.highWatermark = kafka.Offset(sm.IntN(int(l.highWatermark) + 1)) // The high watermark checkpoint may be stale.
+			if !sm.durable && !sm.OneIn(4) {
+				l.truncate(l.synced + kafka.Offset(sm.IntN(int(l.end()-l.synced)+1)))
 			}
 		}
-		w.forgetDestroyed(i)
+		sm.forgetDestroyed(i)
 	}
-	b.end()
-	if w.OneIn(2) {
-		w.endSession(b)
+	b.exit()
+	if sm.OneIn(2) {
+		sm.endSession(b)
 	}
 }
 
-func (w *world) endSession(b *broker) {
-	q := w.quorum
-	w.operator.send(q.process, func() {
+func (sm *simulation) endSession(b *broker) {
+	q := sm.quorum
+	sm.operator.send(q.process, func() {
 		q.decide(func(time.Time) controller.Result { return q.core.EndSession(b.id, b.epoch) }, nil)
 	})
 }
 
-// cut cuts one in so many of the ways to and from a broker.
-func (w *world) cut(b *broker, oneIn int) {
-	until := w.elapsed + w.anyDuration()
-	for other := range w.cutUntil {
-		if w.OneIn(oneIn) {
-			w.cutUntil[b.id][other] = until
+// cut cuts each network link to and from a broker with probability 1/oneIn.
+func (sm *simulation) cut(b *broker, oneIn int) {
+	until := sm.elapsed + sm.randomDuration()
+	for other := range sm.cutUntil {
+		if sm.OneIn(oneIn) {
+			sm.cutUntil[b.id][other] = until
 		}
-		if w.OneIn(oneIn) {
-			w.cutUntil[other][b.id] = until
+		if sm.OneIn(oneIn) {
+			sm.cutUntil[other][b.id] = until
 		}
 	}
 }
 
-// reassign cancels when it chooses no replicas.
-func (w *world) reassign(*broker) {
-	tp, n := sim.Pick(w.Dice, partitions[:]...), w.IntN(4)
-	if n == 1 && w.replacesDisks {
+// reassign moves a partition to random replicas. An empty replica list cancels the reassignment in progress.
+func (sm *simulation) reassign(*broker) {
+	tp, n := sim.Pick(sm.RNG, partitions[:]...), sm.IntN(4)
+	if n == 1 && sm.replacesDisks {
 		n = 3
 	}
 	p := kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: tp.Partition}
-	for _, b := range sim.Some(w.Dice, n, w.brokers) {
+	for _, b := range sim.Sample(sm.RNG, n, sm.brokers) {
 		p.Replicas = append(p.Replicas, int32(b.id))
 	}
-	w.note("%v is to move to %v", tp, p.Replicas)
+	sm.tracef("reassign %v to %v", tp, p.Replicas)
 	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: tp.Topic, Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{p}}}
-	ask(w.quorum, w.operator, (*controller.Core).AlterPartitionReassignments, req, func(*kmsg.AlterPartitionAssignmentsResponse) {})
+	callController(sm.quorum, sm.operator, (*controller.Core).AlterPartitionReassignments, req, func(*kmsg.AlterPartitionAssignmentsResponse) {})
 }
 
-// elect asks for all preferred leaders, or for an unclean election where that is allowed.
-func (w *world) elect(*broker) {
+// elect requests either a preferred election for all partitions or an unclean election for uncleanTopic.
+func (sm *simulation) elect(*broker) {
 	req := kmsg.NewPtrElectLeadersRequest()
-	if w.OneIn(2) {
+	if sm.OneIn(2) {
 		req.ElectionType, req.Topics = 1, []kmsg.ElectLeadersRequestTopic{{Topic: uncleanTopic, Partitions: []int32{0}}}
 	}
-	ask(w.quorum, w.operator, (*controller.Core).ElectLeaders, req, func(*kmsg.ElectLeadersResponse) {})
+	callController(sm.quorum, sm.operator, (*controller.Core).ElectLeaders, req, func(*kmsg.ElectLeadersResponse) {})
 }

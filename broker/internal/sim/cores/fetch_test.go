@@ -11,27 +11,27 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// link is a follower's way to one leader.
+// link is a follower's connection to one leader.
 type link struct {
-	core   *fetcher.Fetcher
-	asking bool
+	core     *fetcher.Fetcher
+	inFlight bool
 }
 
-// session is what a leader remembers of a follower's requests.
+// session is the leader's side of a follower's fetch session.
 type session struct {
 	id, epoch int32
 	wanted    [len(partitions)]*fetcher.Partition
 }
 
-type fetchAnswer struct {
-	// sessionID is fetchsession.NoSession if the request's is not known.
+type fetchResponse struct {
+	// sessionID is fetchsession.NoSession if the leader does not know the requested session.
 	sessionID  int32
 	partitions []fetched
 }
 
 type fetched struct {
 	key            fetcher.Key
-	refusal        error
+	err            error
 	entries        []entry
 	highWatermark  kafka.Offset
 	diverging      bool
@@ -41,36 +41,36 @@ type fetched struct {
 
 func (b *broker) fetch(leader *broker) {
 	l := &b.links[leader.id]
-	if l.asking {
+	if l.inFlight {
 		return
 	}
 	req, ok := l.core.Next(b.now())
-	if l.asking = ok; !ok {
+	if l.inFlight = ok; !ok {
 		return
 	}
-	call(b.process, leader.process, func(answer func(*fetchAnswer)) { answer(leader.serve(b, req)) }, func(a *fetchAnswer) {
-		switch l.asking = false; {
-		case a == nil:
+	call(b.process, leader.process, func(respond func(*fetchResponse)) { respond(leader.serve(b, req)) }, func(resp *fetchResponse) {
+		switch l.inFlight = false; {
+		case resp == nil:
 			l.core.Lost()
-		case a.sessionID == fetchsession.NoSession:
+		case resp.sessionID == fetchsession.NoSession:
 			l.core.Refused(b.now())
 		default:
-			l.core.Answered(a.sessionID)
-			for i := range a.partitions {
-				b.take(l.core, &a.partitions[i])
+			l.core.Answered(resp.sessionID)
+			for i := range resp.partitions {
+				b.handleFetched(l.core, &resp.partitions[i])
 			}
 		}
 	})
 }
 
-func (b *broker) take(f *fetcher.Fetcher, got *fetched) {
+func (b *broker) handleFetched(f *fetcher.Fetcher, got *fetched) {
 	l := b.logs[got.key.Partition]
-	step, asked := f.Answer(got.key, got.refusal, got.diverging, b.now())
+	step, requested := f.Answer(got.key, got.err, got.diverging, b.now())
 	switch step {
 	case fetcher.Append:
 		l.append(got.entries...)
 		if len(got.entries) > 0 {
-			b.world.check(l.epochsFit())
+			b.simulation.check(l.checkEpochs())
 		}
 		l.highWatermark = max(l.highWatermark, min(got.highWatermark, l.end()))
 	case fetcher.Truncate:
@@ -78,21 +78,21 @@ func (b *broker) take(f *fetcher.Fetcher, got *fetched) {
 		if _, own := l.epochs.EndOffsetFor(got.divergingEpoch, l.end()); own != kafka.UnknownOffset {
 			end = min(end, own)
 		}
-		b.world.note("%d truncates %v from %d to %d", b.id, partitions[got.key.Partition], l.end(), end)
+		b.simulation.tracef("%d truncates %v from %d to %d", b.id, partitions[got.key.Partition], l.end(), end)
 		l.truncate(end)
-		b.world.checkElectable(int(got.key.Partition))
+		b.simulation.checkElectable(int(got.key.Partition))
 	default:
 		return
 	}
-	f.Advanced(asked, l.state())
+	f.Advanced(requested, l.state())
 }
 
-func (b *broker) serve(follower *broker, req fetcher.Request) *fetchAnswer {
+func (b *broker) serve(follower *broker, req fetcher.Request) *fetchResponse {
 	s := &b.sessions[follower.id]
 	if req.SessionEpoch == fetchsession.InitialEpoch {
-		*s = session{id: b.world.Int32() | 1}
+		*s = session{id: b.simulation.Int32() | 1}
 	} else if req.SessionID != s.id || req.SessionEpoch != s.epoch {
-		return &fetchAnswer{sessionID: fetchsession.NoSession}
+		return &fetchResponse{sessionID: fetchsession.NoSession}
 	}
 	s.epoch = fetchsession.NextEpoch(s.epoch)
 	for i, p := range req.Partitions {
@@ -101,36 +101,36 @@ func (b *broker) serve(follower *broker, req fetcher.Request) *fetchAnswer {
 	for _, key := range req.Forgotten {
 		s.wanted[key.Partition] = nil
 	}
-	answer := &fetchAnswer{sessionID: s.id}
+	respond := &fetchResponse{sessionID: s.id}
 	for _, wanted := range s.wanted {
 		if wanted != nil {
-			answer.partitions = append(answer.partitions, b.read(follower, wanted))
+			respond.partitions = append(respond.partitions, b.read(follower, wanted))
 		}
 	}
-	return answer
+	return respond
 }
 
-func (b *broker) read(follower *broker, w *fetcher.Partition) fetched {
-	r, known := b.replicas[w.Partition], b.image.Broker(follower.id)
+func (b *broker) read(follower *broker, sm *fetcher.Partition) fetched {
+	r, known := b.replicas[sm.Partition], b.image.Broker(follower.id)
 	if r == nil || known != nil && known.Epoch > follower.epoch {
-		return fetched{key: w.Key, refusal: kerr.NotLeaderForPartition}
+		return fetched{key: sm.Key, err: kerr.NotLeaderForPartition}
 	}
-	if err := cmp.Or(r.core.CheckEpoch(w.LeaderEpoch), r.core.CheckLeader(), r.core.CheckFollower(follower.id, w.LeaderEpoch)); err != nil {
-		return fetched{key: w.Key, refusal: err}
+	if err := cmp.Or(r.core.CheckEpoch(sm.LeaderEpoch), r.core.CheckLeader(), r.core.CheckFollower(follower.id, sm.LeaderEpoch)); err != nil {
+		return fetched{key: sm.Key, err: err}
 	}
-	if epoch, end := r.epochs.EndOffsetFor(w.LastFetchedEpoch, r.end()); w.LogEndOffset > 0 && (epoch < w.LastFetchedEpoch || end < w.LogEndOffset) {
-		return fetched{key: w.Key, diverging: true, divergingEpoch: epoch, divergingEnd: end}
+	if epoch, end := r.epochs.EndOffsetFor(sm.LastFetchedEpoch, r.end()); sm.LogEndOffset > 0 && (epoch < sm.LastFetchedEpoch || end < sm.LogEndOffset) {
+		return fetched{key: sm.Key, diverging: true, divergingEpoch: epoch, divergingEnd: end}
 	}
-	r.fetched[follower.id] = w.LogEndOffset
+	r.fetched[follower.id] = sm.LogEndOffset
 	r.core.FollowerFetched(partition.Fetch{
-		Replica: follower.id, BrokerEpoch: follower.epoch, LeaderEpoch: w.LeaderEpoch, Offset: w.LogEndOffset,
-		Rests: w.LogEndOffset == r.end(),
+		Replica: follower.id, BrokerEpoch: follower.epoch, LeaderEpoch: sm.LeaderEpoch, Offset: sm.LogEndOffset,
+		Rests: sm.LogEndOffset == r.end(),
 	}, r.end(), b.now())
 	if r.core.ProposeExpand(follower.id, r.highWatermark, r.limits) != nil {
 		r.alter()
 	}
 	r.core.BeginJoin(follower.id, r.limits, b.now())
 	r.advance()
-	end := min(r.end(), w.LogEndOffset+1+kafka.Offset(b.world.IntN(30)))
-	return fetched{key: w.Key, entries: r.entries[w.LogEndOffset:end], highWatermark: r.highWatermark}
+	end := min(r.end(), sm.LogEndOffset+1+kafka.Offset(b.simulation.IntN(30)))
+	return fetched{key: sm.Key, entries: r.entries[sm.LogEndOffset:end], highWatermark: r.highWatermark}
 }

@@ -10,19 +10,19 @@ import (
 
 const requestTimeout = time.Second
 
-// loop is time, and the network.
+// loop is the event loop that simulates time and the network.
 type loop struct {
-	sim.Dice
+	sim.RNG
 	elapsed time.Duration
 	events  events
 	steps   int
-	// unreliable has messages be lost, or late.
+	// unreliable enables random message loss and delay.
 	unreliable bool
-	// cutUntil is by the ids of sender and receiver.
+	// cutUntil holds the time at which each cut link is restored, indexed by sender ID and receiver ID.
 	cutUntil [maxBrokers + 1][maxBrokers + 1]time.Duration
 }
 
-// process is one run of a broker, or of the active controller, whose id is 0.
+// process is one run of a broker or of the active controller. The controller has the ID 0.
 type process struct {
 	loop        *loop
 	id          kafka.NodeID
@@ -50,8 +50,8 @@ func (e *events) Pop() any {
 	return last
 }
 
-// pass lets time pass.
-func (l *loop) pass(d time.Duration) {
+// advance moves the simulated time forward by d and runs the events that become due.
+func (l *loop) advance(d time.Duration) {
 	end := l.elapsed + d
 	for len(l.events) > 0 && l.events[0].at <= end {
 		e := heap.Pop(&l.events).(*event)
@@ -73,36 +73,36 @@ func (p *process) after(d time.Duration, do func()) {
 	heap.Push(&p.loop.events, &event{p.loop.elapsed + d, p, do})
 }
 
-// every calls do again and again, with pauses of up to that long.
-func (p *process) every(longest time.Duration, do func()) {
-	var again func()
-	again = func() {
+// every calls do repeatedly, at random intervals of up to maxInterval.
+func (p *process) every(maxInterval time.Duration, do func()) {
+	var tick func()
+	tick = func() {
 		do()
-		p.after(p.loop.UpTo(longest), again)
+		p.after(p.loop.UpTo(maxInterval), tick)
 	}
-	p.after(p.loop.UpTo(longest), again)
+	p.after(p.loop.UpTo(maxInterval), tick)
 }
 
 func (p *process) send(to *process, arrive func()) {
 	switch l := p.loop; {
 	case l.cutUntil[p.id][to.id] > l.elapsed, l.unreliable && l.OneIn(30):
 	case l.unreliable && l.OneIn(10):
-		to.after(l.UpTo(sim.Pick(l.Dice, requestTimeout, 5*requestTimeout)), arrive)
+		to.after(l.UpTo(sim.Pick(l.RNG, requestTimeout, 5*requestTimeout)), arrive)
 	default:
 		to.after(l.UpTo(20*time.Millisecond), arrive)
 	}
 }
 
-// call has serve run in another process, and done once in the caller: with nil if there is no answer in
-// time. The request may still be served after that.
-func call[Answer any](from, to *process, serve func(answer func(*Answer)), done func(*Answer)) {
-	over := false
-	finish := func(a *Answer) {
-		if !over {
-			over = true
-			done(a)
+// call simulates an RPC. It runs serve in the process to, and then calls done exactly once in the process from. After a
+// timeout, done receives nil, and the request may still be served later.
+func call[Response any](from, to *process, serve func(respond func(*Response)), done func(*Response)) {
+	finished := false
+	finish := func(resp *Response) {
+		if !finished {
+			finished = true
+			done(resp)
 		}
 	}
 	from.after(requestTimeout, func() { finish(nil) })
-	from.send(to, func() { serve(func(a *Answer) { to.send(from, func() { finish(a) }) }) })
+	from.send(to, func() { serve(func(resp *Response) { to.send(from, func() { finish(resp) }) }) })
 }

@@ -11,33 +11,34 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// quorum is the active controller, and the log that outlives it.
+// quorum models the active controller and the metadata log, which survives failovers.
 type quorum struct {
 	*process
-	world *world
-	core  *controller.Core
-	log   []metadata.Record
-	// image is what is committed.
+	simulation *simulation
+	core       *controller.Core
+	log        []metadata.Record
+	// image is the committed metadata.
 	image   *metadata.Image
 	pending []decision
 }
 
-// decision waits until the log is committed up to end.
+// decision is a controller response that is held back until the log is committed up to the offset end.
 type decision struct {
 	end  int
 	then func()
 }
 
-// failOver has another controller take over, which has some of what was not committed, and begins with a snapshot.
+// failOver replaces the active controller. The new controller keeps a random prefix of the uncommitted records and
+// loads its state from a snapshot.
 func (q *quorum) failOver() {
-	w := q.world
+	sm := q.simulation
 	q.dead = true
-	q.process = &process{loop: w.loop}
-	for range w.IntN(len(q.pending) + 1) {
+	q.process = &process{loop: sm.loop}
+	for range sm.IntN(len(q.pending) + 1) {
 		q.commit()
 	}
 	q.log, q.pending = q.log[:q.image.Offset()+1], nil
-	q.core = controller.New(controller.Options{ClusterID: clusterID, Config: w.config, NewUUID: w.newUUID, Rand: w.Rand})
+	q.core = controller.New(controller.Options{ClusterID: clusterID, Config: sm.config, NewUUID: sm.newUUID, Rand: sm.Rand})
 	q.core.Load(q.snapshot())
 	q.decide(func(now time.Time) controller.Result {
 		return q.core.Activate(now, metadata.BootstrapRecords(metadata.NewestMetadataVersion))
@@ -54,65 +55,66 @@ func (q *quorum) snapshot() *metadata.Image {
 	if q.image.Offset() < 0 {
 		return q.image
 	}
-	return q.world.replay(q.id, metadata.EmptyImage(), q.stored(slices.Collect(q.image.Records())), q.image.Offset())
+	return q.simulation.replay(q.id, metadata.EmptyImage(), q.roundTrip(slices.Collect(q.image.Records())), q.image.Offset())
 }
 
-// stored gives records as they are read from a disk.
-func (q *quorum) stored(records []metadata.Record) (read []metadata.Record) {
+// roundTrip encodes and decodes records, as if they were written to disk and read back.
+func (q *quorum) roundTrip(records []metadata.Record) (read []metadata.Record) {
 	for _, r := range records {
 		decoded, err := metadata.Decode(metadata.Encode(r))
-		q.world.check(err)
+		q.simulation.check(err)
 		read = append(read, decoded)
 	}
 	return read
 }
 
 func (q *quorum) decide(operation func(now time.Time) controller.Result, respond func(response any)) {
-	w := q.world
+	sm := q.simulation
 	q.core.SetNextOffset(kafka.Offset(len(q.log)))
 	result := operation(q.now())
 	if len(result.Records) > 0 {
-		w.check(q.core.Replay(result.Records...))
-		q.log = append(q.log, q.stored(result.Records)...)
+		sm.check(q.core.Replay(result.Records...))
+		q.log = append(q.log, q.roundTrip(result.Records)...)
 	}
 	q.pending = append(q.pending, decision{len(q.log), func() {
 		if respond != nil {
 			respond(result.Response)
 		}
 	}})
-	q.after(w.UpTo(50*time.Millisecond), func() { q.commit().then() })
+	q.after(sm.UpTo(50*time.Millisecond), func() { q.commit().then() })
 }
 
 func (q *quorum) commit() decision {
-	w, d := q.world, q.pending[0]
+	sm, d := q.simulation, q.pending[0]
 	q.pending = q.pending[1:]
 	if records := q.log[q.image.Offset()+1 : d.end]; len(records) > 0 {
 		before := q.image
-		q.image = w.replay(q.id, before, records, kafka.Offset(d.end-1))
-		w.metadataCommitted(before)
-		for _, b := range w.brokers {
+		q.image = sm.replay(q.id, before, records, kafka.Offset(d.end-1))
+		sm.metadataCommitted(before)
+		for _, b := range sm.brokers {
 			q.publish(b)
 		}
 	}
 	return d
 }
 
-// publish lets a broker have what is committed now.
+// publish sends the committed metadata records to a broker.
 func (q *quorum) publish(b *broker) {
 	if committed := q.log[:q.image.Offset()+1]; b.image.Offset() < q.image.Offset() {
-		q.send(b.process, func() { b.follow(committed) })
+		q.send(b.process, func() { b.applyCommitted(committed) })
 	}
 }
 
-// ask sends a request to the active controller; done gets nil if that is refused as a whole, or not answered.
-func ask[Request kmsg.Request, Response any](
+// callController sends a request to the active controller. done receives nil if the whole request is rejected or times
+// out.
+func callController[Request kmsg.Request, Response any](
 	q *quorum, from *process, operation func(*controller.Core, time.Time, Request) controller.Result, req Request, done func(*Response),
 ) {
 	req.SetVersion(req.MaxVersion())
-	call(from, q.process, func(answer func(*Response)) {
+	call(from, q.process, func(respond func(*Response)) {
 		q.decide(func(now time.Time) controller.Result { return operation(q.core, now, req) }, func(response any) {
 			typed, _ := response.(*Response)
-			answer(typed)
+			respond(typed)
 		})
 	}, done)
 }

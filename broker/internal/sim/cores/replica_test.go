@@ -23,10 +23,10 @@ type replica struct {
 	index  int
 	core   *partition.Partition
 	limits partition.Limits
-	// altering says that an AlterPartition is on its way.
+	// altering indicates that an AlterPartition request is in flight.
 	altering bool
-	// fetched is how far each follower has fetched in this leader epoch. The whole ISR has had the records up to
-	// replicated since replicatedAt.
+	// fetched holds each follower's fetch offset in the current leader epoch. The whole ISR has had the records up to
+	// the offset replicated since the time replicatedAt.
 	fetched      [maxBrokers + 1]kafka.Offset
 	replicated   kafka.Offset
 	replicatedAt time.Time
@@ -65,15 +65,15 @@ func (r *replica) update(p *metadata.Partition) {
 	}
 	configs := r.broker.image.TopicConfig(partitions[r.index].Topic)
 	r.limits.MinInSyncReplicas, _ = strconv.Atoi(configs[minInSyncReplicas])
-	r.lossless = r.lossless || r.broker.world.durable && slices.Contains(p.ISR, r.broker.id)
+	r.lossless = r.lossless || r.broker.simulation.durable && slices.Contains(p.ISR, r.broker.id)
 	r.core.Update(registration, r.end(), r.broker.now())
 	r.advance()
 }
 
-// lead is what a leader does as time passes. Producers write to whoever believes to be one.
+// lead performs a leader's periodic work. Producers write to every replica that considers itself the leader.
 func (r *replica) lead() {
-	if w := r.broker.world; w.producing && w.OneIn(2) {
-		r.append(entry{r.core.LeaderEpoch(), w.Uint32()})
+	if sm := r.broker.simulation; sm.producing && sm.OneIn(2) {
+		r.append(entry{r.core.LeaderEpoch(), sm.Uint32()})
 	}
 	r.core.ProposeShrink(r.end(), r.limits, r.broker.now())
 	r.core.ProposeRecovered()
@@ -84,19 +84,19 @@ func (r *replica) lead() {
 func (r *replica) advance() {
 	if next, ok := r.core.HighWatermark(r.end(), r.limits, r.broker.now()); ok && next > r.highWatermark {
 		r.highWatermark = next
-		r.broker.world.recordsCommitted(r)
+		r.broker.simulation.recordsCommitted(r)
 	}
-	r.broker.world.check(r.commitsPromptly())
+	r.broker.simulation.check(r.commitsPromptly())
 }
 
-// alter asks for the change of the ISR that is pending, for the first time or again.
+// alter sends or retries the AlterPartition request for the pending ISR change.
 func (r *replica) alter() {
 	b, change, tp := r.broker, r.core.Pending(), partitions[r.index]
 	if change == nil || r.altering {
 		return
 	}
 	r.altering = true
-	b.world.note("%d asks for %v: %+v", b.id, tp, *change)
+	b.simulation.tracef("%d sends AlterPartition for %v: %+v", b.id, tp, *change)
 	p := kmsg.AlterPartitionRequestTopicPartition{Partition: tp.Partition, LeaderEpoch: int32(change.LeaderEpoch), PartitionEpoch: int32(change.PartitionEpoch)}
 	for _, m := range change.Members {
 		p.NewEpochISR = append(p.NewEpochISR, kmsg.AlterPartitionRequestTopicPartitionNewEpochISR{BrokerID: int32(m.ID), BrokerEpoch: int64(m.BrokerEpoch)})
@@ -104,19 +104,19 @@ func (r *replica) alter() {
 	req := &kmsg.AlterPartitionRequest{BrokerID: int32(b.id), BrokerEpoch: int64(b.epoch), Topics: []kmsg.AlterPartitionRequestTopic{
 		{TopicID: b.image.Topic(tp.Topic).ID, Partitions: []kmsg.AlterPartitionRequestTopicPartition{p}},
 	}}
-	ask(b.world.quorum, b.process, (*controller.Core).AlterPartition, req, func(resp *kmsg.AlterPartitionResponse) {
+	callController(b.simulation.quorum, b.process, (*controller.Core).AlterPartition, req, func(resp *kmsg.AlterPartitionResponse) {
 		if r.altering = false; resp == nil {
 			return
 		}
-		answer := resp.Topics[0].Partitions[0]
-		b.world.note("%d is answered for %v: %v", b.id, tp, kerr.ErrorForCode(answer.ErrorCode))
-		switch answer.ErrorCode {
+		result := resp.Topics[0].Partitions[0]
+		b.simulation.tracef("%d receives the AlterPartition response for %v: %v", b.id, tp, kerr.ErrorForCode(result.ErrorCode))
+		switch result.ErrorCode {
 		case 0:
 			var isr []kafka.NodeID
-			for _, id := range answer.ISR {
+			for _, id := range result.ISR {
 				isr = append(isr, kafka.NodeID(id))
 			}
-			r.core.ISRAnswered(change, isr, new(kafka.PartitionEpoch(answer.PartitionEpoch)))
+			r.core.ISRAnswered(change, isr, new(kafka.PartitionEpoch(result.PartitionEpoch)))
 		case kerr.IneligibleReplica.Code:
 			r.core.ISRAnswered(change, nil, nil)
 		}
@@ -128,10 +128,10 @@ type log struct {
 	entries       []entry
 	epochs        *leaderepoch.Cache
 	highWatermark kafka.Offset
-	// synced is how much of the log survives every crash, and acknowledged how much of it the replica has held while
-	// it was in the ISR and the records were committed.
+	// synced is the offset up to which the log survives any crash. acknowledged is the offset up to which the replica
+	// held committed records while it was in the ISR.
 	synced, acknowledged kafka.Offset
-	// lossless is storage.Log.IsLossless.
+	// lossless models storage.Log.IsLossless.
 	lossless bool
 }
 
@@ -149,7 +149,8 @@ func (l *log) append(entries ...entry) {
 	}
 }
 
-// truncate leaves the entries alone that answers on their way refer to.
+// truncate also limits the slice's capacity, so that later appends do not overwrite entries referenced by in-flight
+// fetch responses.
 func (l *log) truncate(end kafka.Offset) {
 	l.entries, l.highWatermark = l.entries[:end:end], min(l.highWatermark, end)
 	l.synced, l.acknowledged = min(l.synced, end), min(l.acknowledged, end)

@@ -1,6 +1,7 @@
 package cores
 
 import (
+	"cmp"
 	"encoding/binary"
 	"flag"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/sim"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
@@ -25,23 +27,25 @@ const (
 	maxBrokers        = 5
 	keptTopic         = "kept"
 	minInSyncReplicas = "min.insync.replicas"
-	// uncleanTopic is the one that may lose records.
+	// uncleanTopic is the only topic that is allowed to lose records.
 	uncleanTopic = "unclean"
-	// recoveryBound has room for the last faults to end, and for clocks that were set back.
+	// recoveryBound is how long the cluster may take to recover. It allows for the last faults to end and for clocks
+	// that were set back.
 	recoveryBound = time.Minute
 )
 
 var (
 	partitions = [...]kafka.TopicPartition{{Topic: keptTopic}, {Topic: keptTopic, Partition: 1}, {Topic: uncleanTopic}}
-	seeds      = sim.Seeds{End: 300}
+	seeds      sim.Seeds
 )
 
 func TestMain(m *testing.M) {
-	flag.Var(&seeds, "seeds", "the seed of a history, which is then shown, or first:end")
+	flag.Var(&seeds, "seeds", "a single seed, whose run is traced, or a range as first:end (default 0:30, or 0:300 in the full tier)")
 	m.Run()
 }
 
 func TestSeeds(t *testing.T) {
+	seeds := cmp.Or(seeds, sim.Seeds{End: testtier.Pick[uint64](30, 300)})
 	static, passed, steps := staticConfig(t), 0, 0
 	for seed := seeds.First; seed < seeds.End; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -49,30 +53,30 @@ func TestSeeds(t *testing.T) {
 			if seeds.End == seeds.First+1 {
 				trace = t.Output()
 			}
-			steps += liveThrough(t, static, seed, trace)
+			steps += runSeed(t, static, seed, trace)
 			passed++
 		})
 	}
 	fmt.Printf("cores: %d seeds passed: %d steps\n", passed, steps)
 }
 
-// TestRegressions has the seeds that have found something.
+// TestRegressions runs the seeds that have found bugs in the past.
 func TestRegressions(t *testing.T) {
 	for name, seed := range map[string]uint64{
-		"an epoch that goes on after an empty one keeps its start": 811,
-		"an ISR that was refused is not accepted later":            10703,
-		"the registration of a dead broker arrives late":           195,
+		"a leader epoch that resumes after an empty epoch keeps its start offset": 811,
+		"a rejected ISR change is not accepted later":                             10703,
+		"the registration of a dead broker arrives late":                          195,
 	} {
-		t.Run(name, func(t *testing.T) { liveThrough(t, staticConfig(t), seed, nil) })
+		t.Run(name, func(t *testing.T) { runSeed(t, staticConfig(t), seed, nil) })
 	}
 }
 
-func TestASeedDecidesEverything(t *testing.T) {
+func TestRunsAreDeterministic(t *testing.T) {
 	static := staticConfig(t)
-	for seed := range uint64(20) {
+	for seed := range testtier.Pick[uint64](5, 20) {
 		var first, second strings.Builder
-		if liveThrough(t, static, seed, &first) != liveThrough(t, static, seed, &second) || first.String() != second.String() {
-			t.Fatalf("seed %d has two histories:\n%s\nand\n%s", seed, &first, &second)
+		if runSeed(t, static, seed, &first) != runSeed(t, static, seed, &second) || first.String() != second.String() {
+			t.Fatalf("seed %d produced two different traces:\n%s\nand\n%s", seed, &first, &second)
 		}
 	}
 }
@@ -86,15 +90,15 @@ func staticConfig(t *testing.T) *config.Static {
 	return static
 }
 
-// world is one history of a cluster.
-type world struct {
+// simulation is the state of one simulation run.
+type simulation struct {
 	*loop
 	t      *testing.T
-	trace  io.Writer // nil for none.
+	trace  io.Writer // trace is nil if tracing is disabled.
 	config *config.Static
-	// durable says that no crash loses records.
+	// durable indicates that crashes do not lose records.
 	durable bool
-	// replacesDisks says that disks are replaced. Then no partition is moved to a single replica.
+	// replacesDisks enables disk replacement faults. In that case, no partition is reassigned to a single replica.
 	replacesDisks bool
 	keptMinISR    int
 	producing     bool
@@ -103,97 +107,97 @@ type world struct {
 	quorum   *quorum
 	brokers  []*broker
 
-	witness   *sim.Witness
+	checker   *sim.Checker
 	committed [len(partitions)][]entry
-	// destroyed says that crashes have taken committed records from every replica that had acknowledged them.
+	// destroyed indicates that crashes have removed committed records from every replica that acknowledged them.
 	destroyed  [len(partitions)]bool
 	lastCommit [len(partitions)]time.Duration
 }
 
-func liveThrough(t *testing.T, static *config.Static, seed uint64, trace io.Writer) (steps int) {
+func runSeed(t *testing.T, static *config.Static, seed uint64, trace io.Writer) (steps int) {
 	t.Helper()
-	w := &world{loop: &loop{Dice: sim.NewDice(seed)}, t: t, trace: trace, config: static, witness: sim.NewWitness(), producing: true}
-	w.keptMinISR = sim.Pick(w.Dice, 1, 2, 2, 2, 3)
-	w.durable, w.replacesDisks = w.OneIn(3), w.OneIn(2)
-	w.note("durable %t, min.insync.replicas %d", w.durable, w.keptMinISR)
-	w.build()
+	sm := &simulation{loop: &loop{RNG: sim.NewRNG(seed)}, t: t, trace: trace, config: static, checker: sim.NewChecker(), producing: true}
+	sm.keptMinISR = sim.Pick(sm.RNG, 1, 2, 2, 2, 3)
+	sm.durable, sm.replacesDisks = sm.OneIn(3), sm.OneIn(2)
+	sm.tracef("durable %t, min.insync.replicas %d", sm.durable, sm.keptMinISR)
+	sm.build()
 
-	w.unreliable = !w.OneIn(4)
-	choices := sim.Some(w.Dice, 2+w.IntN(len(faults)-1), faults)
+	sm.unreliable = !sm.OneIn(4)
+	choices := sim.Sample(sm.RNG, 2+sm.IntN(len(faults)-1), faults)
 	for range 40 {
-		if f, b := sim.Pick(w.Dice, choices...), sim.Pick(w.Dice, w.brokers...); !b.dead {
-			w.note("fault: %s (%d)", f.name, b.id)
-			f.do(w, b)
+		if f, b := sim.Pick(sm.RNG, choices...), sim.Pick(sm.RNG, sm.brokers...); !b.dead {
+			sm.tracef("fault: %s (%d)", f.name, b.id)
+			f.do(sm, b)
 		}
-		w.pass(w.UpTo(sim.Pick(w.Dice, 100*time.Millisecond, 2*time.Second)))
+		sm.advance(sm.UpTo(sim.Pick(sm.RNG, 100*time.Millisecond, 2*time.Second)))
 	}
-	w.unreliable = false
-	w.note("no more faults")
+	sm.unreliable = false
+	sm.tracef("no more faults")
 
-	w.await(w.inSync)
-	w.awaitCommits()
-	w.producing = false
-	w.await(w.replicasEqual)
-	return w.steps
+	sm.await(sm.inSync)
+	sm.awaitCommits()
+	sm.producing = false
+	sm.await(sm.replicasEqual)
+	return sm.steps
 }
 
-func (w *world) build() {
-	w.operator = &process{loop: w.loop}
-	w.quorum = &quorum{process: &process{}, world: w, image: metadata.EmptyImage()}
-	w.quorum.failOver()
-	w.brokers = make([]*broker, 3+w.IntN(maxBrokers-2))
-	for i := range w.brokers {
-		w.start(kafka.NodeID(i+1), &disk{directoryID: w.newUUID(), cleanEpoch: -1, lostEpoch: -1})
+func (sm *simulation) build() {
+	sm.operator = &process{loop: sm.loop}
+	sm.quorum = &quorum{process: &process{}, simulation: sm, image: metadata.EmptyImage()}
+	sm.quorum.failOver()
+	sm.brokers = make([]*broker, 3+sm.IntN(maxBrokers-2))
+	for i := range sm.brokers {
+		sm.start(kafka.NodeID(i+1), &disk{directoryID: sm.newUUID(), cleanEpoch: -1, lostEpoch: -1})
 	}
-	w.await(w.inSync)
+	sm.await(sm.inSync)
 	topic := func(name string, partitions int32, unclean bool) kmsg.CreateTopicsRequestTopic {
 		return kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: partitions, ReplicationFactor: 3, Configs: []kmsg.CreateTopicsRequestTopicConfig{
-			{Name: "min.insync.replicas", Value: new(strconv.Itoa(w.minISR(name)))}, {Name: "unclean.leader.election.enable", Value: new(strconv.FormatBool(unclean))},
+			{Name: "min.insync.replicas", Value: new(strconv.Itoa(sm.minISR(name)))}, {Name: "unclean.leader.election.enable", Value: new(strconv.FormatBool(unclean))},
 		}}
 	}
-	req := &kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{topic(keptTopic, 2, false), topic(uncleanTopic, 1, w.OneIn(2))}}
-	ask(w.quorum, w.operator, (*controller.Core).CreateTopics, req, func(*kmsg.CreateTopicsResponse) {})
-	w.awaitCommits()
+	req := &kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{topic(keptTopic, 2, false), topic(uncleanTopic, 1, sm.OneIn(2))}}
+	callController(sm.quorum, sm.operator, (*controller.Core).CreateTopics, req, func(*kmsg.CreateTopicsResponse) {})
+	sm.awaitCommits()
 }
 
-func (w *world) minISR(topic string) int {
+func (sm *simulation) minISR(topic string) int {
 	if topic == keptTopic {
-		return w.keptMinISR
+		return sm.keptMinISR
 	}
 	return 1
 }
 
-func (w *world) newUUID() (id kafka.UUID) {
-	binary.BigEndian.PutUint64(id[:], w.Uint64())
+func (sm *simulation) newUUID() (id kafka.UUID) {
+	binary.BigEndian.PutUint64(id[:], sm.Uint64())
 	return id
 }
 
-func (w *world) await(condition func() error) {
-	for began := w.elapsed; condition() != nil; w.pass(300 * time.Millisecond) {
-		if w.elapsed > began+recoveryBound {
-			w.check(fmt.Errorf("no progress within %v: %w", recoveryBound, condition()))
+func (sm *simulation) await(condition func() error) {
+	for began := sm.elapsed; condition() != nil; sm.advance(300 * time.Millisecond) {
+		if sm.elapsed > began+recoveryBound {
+			sm.check(fmt.Errorf("no progress within %v: %w", recoveryBound, condition()))
 		}
 	}
 }
 
-func (w *world) awaitCommits() {
-	since := w.elapsed
-	w.await(func() error {
-		if slices.Min(w.lastCommit[:]) <= since {
-			return fmt.Errorf("the last commits to %v were at %v", partitions, w.lastCommit)
+func (sm *simulation) awaitCommits() {
+	since := sm.elapsed
+	sm.await(func() error {
+		if slices.Min(sm.lastCommit[:]) <= since {
+			return fmt.Errorf("the last commits to %v were at %v", partitions, sm.lastCommit)
 		}
 		return nil
 	})
 }
 
-func (w *world) note(format string, args ...any) {
-	if w.trace != nil {
-		fmt.Fprintf(w.trace, "%7.3f %s\n", w.elapsed.Seconds(), fmt.Sprintf(format, args...))
+func (sm *simulation) tracef(format string, args ...any) {
+	if sm.trace != nil {
+		fmt.Fprintf(sm.trace, "%7.3f %s\n", sm.elapsed.Seconds(), fmt.Sprintf(format, args...))
 	}
 }
 
-func (w *world) check(err error) {
+func (sm *simulation) check(err error) {
 	if err != nil {
-		w.t.Fatalf("violation: %v", err)
+		sm.t.Fatalf("violation: %v", err)
 	}
 }

@@ -23,33 +23,34 @@ import (
 	"moldau.dev/moldau/test/harness/history"
 )
 
-// recoveryBound is how long a cluster and its clients may take to get over faults. It has room for one
-// time-out of 30 s: that of a controlled shutdown, or of a request between nodes.
+// recoveryBound is how long a cluster and its clients may take to recover from faults. It allows for one 30 s timeout
+// of a controlled shutdown or of a request between nodes.
 const recoveryBound = 45 * time.Second
 
-// condition says what is not as it should be yet.
+// condition returns an error while the cluster is not yet in the expected state.
 type condition func(*cluster) error
 
 var (
-	recovered = []condition{(*cluster).allServe, (*cluster).allInSync}
-	atRest    = append(slices.Clone(recovered), (*cluster).noStrays, (*cluster).replicasEqual)
+	recovered = []condition{(*cluster).allServing, (*cluster).allInSync}
+	quiescent = append(slices.Clone(recovered), (*cluster).noStrays, (*cluster).replicasEqual)
 )
 
-// await waits until all conditions hold at once.
+// await waits until all conditions hold at the same time.
 func (c *cluster) await(conditions ...condition) { c.within(recoveryBound, conditions...) }
 
-// within blames the furthest condition that it has come to: those before may fail for a moment at any time.
+// within waits at most bound until all conditions hold. On timeout, it reports the failing condition that is furthest
+// down the list, because the earlier conditions can fail briefly at any time.
 func (c *cluster) within(bound time.Duration, conditions ...condition) {
-	furthest, blamed := 0, errors.New("it came later")
+	furthest, cause := 0, errors.New("the conditions held only after the deadline")
 	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
 		var err error
 		for i := 0; i < len(conditions) && err == nil; i++ {
 			if err = conditions[i](c); err != nil && i >= furthest {
-				furthest, blamed = i, err
+				furthest, cause = i, err
 			}
 		}
 		if time.Since(began) > bound || c.ctx.Err() != nil {
-			c.must(fmt.Errorf("no progress within %v: %w", bound, blamed))
+			c.must(fmt.Errorf("no progress within %v: %w", bound, cause))
 		}
 		if err == nil {
 			return
@@ -57,26 +58,27 @@ func (c *cluster) within(bound time.Duration, conditions ...condition) {
 	}
 }
 
-// awaitRecovery also waits until each client has got something done.
+// awaitRecovery waits until the cluster has recovered and each client has completed an operation.
 func (c *cluster) awaitRecovery() {
-	healed := time.Now()
+	faultsEnded := time.Now()
 	c.await(append(slices.Clone(recovered), func(*cluster) error {
 		for name, last := range c.successes.Range {
-			if !last.(time.Time).After(healed) {
-				return fmt.Errorf("%s has got nothing done for %v", name, time.Since(last.(time.Time)))
+			if !last.(time.Time).After(faultsEnded) {
+				return fmt.Errorf("%s has not completed an operation for %v", name, time.Since(last.(time.Time)))
 			}
 		}
 		return nil
 	})...)
-	c.note("recovered after %v", time.Since(healed))
+	c.logEvent("recovered after %v", time.Since(faultsEnded))
 }
 
-// succeeded notes that a client has got something done: from then on it has to after all faults.
+// succeeded records that a client has completed an operation. From then on, awaitRecovery expects that client to make
+// progress.
 func (c *cluster) succeeded(client string) { c.successes.Store(client, time.Now()) }
 
-// watch shows the nodes to a witness, at moments when none of them does anything.
+// watch periodically passes the state of all nodes to a sim.Checker, at moments when all goroutines are blocked.
 func (c *cluster) watch() {
-	witness, shown := sim.NewWitness(), map[*machine]*metadata.Image{}
+	checker, checked := sim.NewChecker(), map[*machine]*metadata.Image{}
 	for pause(c.ctx, 47*time.Millisecond) {
 		synctest.Wait()
 		for _, m := range c.machines {
@@ -84,18 +86,18 @@ func (c *cluster) watch() {
 			if !serves {
 				continue
 			}
-			if image := parts.Metadata.Image(); image != shown[m] {
-				shown[m] = image
-				c.check(witness.Image(m.id, image))
+			if image := parts.Metadata.Image(); image != checked[m] {
+				checked[m] = image
+				c.check(checker.Image(m.id, image))
 			}
-			for _, l := range m.leads(&parts) {
-				c.check(witness.Leader(l))
+			for _, l := range m.leaderStates(&parts) {
+				c.check(checker.Leader(l))
 			}
 		}
 	}
 }
 
-func (m *machine) leads(parts *metrics.Sources) (all []sim.Leader) {
+func (m *machine) leaderStates(parts *metrics.Sources) (all []sim.Leader) {
 	if leader, epoch := parts.Raft.Leader(); leader == m.id && m.isController {
 		all = append(all, sim.Leader{
 			Partition: sim.Partition{TopicPartition: kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic}},
@@ -117,16 +119,16 @@ func (m *machine) leads(parts *metrics.Sources) (all []sim.Leader) {
 	return all
 }
 
-func (c *cluster) allServe() error {
+func (c *cluster) allServing() error {
 	image := c.image()
 	for _, m := range c.machines {
 		switch parts, serves := m.parts(); {
 		case !serves:
-			return fmt.Errorf("%v does not serve", m)
+			return fmt.Errorf("%v is not serving", m)
 		case parts.Metadata.PublishedOffset() < image.Offset():
-			return fmt.Errorf("%v has the metadata up to %d of %d", m, parts.Metadata.PublishedOffset(), image.Offset())
+			return fmt.Errorf("%v has the metadata up to offset %d, want %d", m, parts.Metadata.PublishedOffset(), image.Offset())
 		case m.isController && len(parts.Raft.Voters()) != len(c.controllers):
-			return fmt.Errorf("%v knows the voters %v", m, parts.Raft.Voters())
+			return fmt.Errorf("%v has the incomplete voter set %v", m, parts.Raft.Voters())
 		case m.isBroker && (image.Broker(m.id) == nil || !image.Broker(m.id).Active()):
 			return fmt.Errorf("%v is fenced", m)
 		}
@@ -149,7 +151,7 @@ func (c *cluster) allInSync() error {
 	return c.eachPartition(func(_ kafka.TopicPartition, p *metadata.Partition) error { return sim.InSync(p) })
 }
 
-// replicasEqual compares the files of the replicas, from where all of them have records.
+// replicasEqual compares each follower's segment files with the leader's, starting at the follower's log start offset.
 func (c *cluster) replicasEqual() error {
 	return c.eachPartition(func(tp kafka.TopicPartition, p *metadata.Partition) error {
 		for _, id := range p.Replicas {
@@ -172,7 +174,7 @@ func compare(tp kafka.TopicPartition, leader, follower *machine) error {
 	}
 	start := replica.LogStartOffset()
 	if start < original.LogStartOffset() || replica.HighWatermark() != original.LogEndOffset() {
-		return fmt.Errorf("one has [%d, %d), the other has committed [%d, %d)", original.LogStartOffset(), original.LogEndOffset(), start, replica.HighWatermark())
+		return fmt.Errorf("the leader has [%d, %d), but the follower has committed [%d, %d)", original.LogStartOffset(), original.LogEndOffset(), start, replica.HighWatermark())
 	}
 	want, err := leader.batches(original, start)
 	if err != nil {
@@ -183,7 +185,7 @@ func compare(tp kafka.TopicPartition, leader, follower *machine) error {
 		return history.SameCompacted(want, got)
 	}
 	if err == nil && !bytes.Equal(got, want) {
-		return fmt.Errorf("their %d and %d bytes from offset %d on are not the same", len(want), len(got), start)
+		return fmt.Errorf("the leader's %d bytes and the follower's %d bytes from offset %d differ", len(want), len(got), start)
 	}
 	return err
 }
@@ -191,7 +193,7 @@ func compare(tp kafka.TopicPartition, leader, follower *machine) error {
 func (m *machine) log(tp kafka.TopicPartition) (*storage.Log, error) {
 	parts, serves := m.parts()
 	if !serves {
-		return nil, fmt.Errorf("%v does not serve", m)
+		return nil, fmt.Errorf("%v is not serving", m)
 	}
 	r, err := parts.Replicas.Replica(tp)
 	if err != nil {
@@ -200,7 +202,8 @@ func (m *machine) log(tp kafka.TopicPartition) (*storage.Log, error) {
 	return r.Log(), nil
 }
 
-// batches reads a log from the disk, past the node. Its offsets have to be dense, unless it is compacted.
+// batches reads a log directly from the disk, bypassing the node. Offsets must be contiguous unless the log is
+// compacted.
 func (m *machine) batches(log *storage.Log, next kafka.Offset) (all []byte, err error) {
 	_, disk := m.current()
 	files, err := disk.ReadDir(log.Dir())
@@ -233,7 +236,7 @@ func (m *machine) batches(log *storage.Log, next kafka.Offset) (all []byte, err 
 	return all, nil
 }
 
-// noStrays looks for directories that are neither in use nor set aside.
+// noStrays checks that every partition directory is in use or has the suffix -stray or -delete.
 func (c *cluster) noStrays() error {
 	for _, m := range c.brokers {
 		used := map[string]bool{path.Join(c.dirs()[0], kafka.ClusterMetadataTopic+"-0"): true}
@@ -250,8 +253,8 @@ func (c *cluster) noStrays() error {
 				return err
 			}
 			for _, e := range entries {
-				if folder := path.Join(dir, e.Name()); e.IsDir() && !used[folder] && !strings.HasSuffix(folder, "-stray") && !strings.HasSuffix(folder, "-delete") {
-					return fmt.Errorf("stray directory: %v still has %s", m, folder)
+				if partitionDir := path.Join(dir, e.Name()); e.IsDir() && !used[partitionDir] && !strings.HasSuffix(partitionDir, "-stray") && !strings.HasSuffix(partitionDir, "-delete") {
+					return fmt.Errorf("stray directory: %v still has %s", m, partitionDir)
 				}
 			}
 		}

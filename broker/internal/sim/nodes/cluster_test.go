@@ -24,39 +24,39 @@ import (
 	"moldau.dev/moldau/test/harness/history"
 )
 
-// cluster is machines, clients and the network between them. It is safe for concurrent use.
+// cluster holds the machines, the clients and the network of one simulation run. It is safe for concurrent use.
 type cluster struct {
 	layout
 	t *testing.T
-	// ctx ends with the first violation.
+	// ctx is canceled on the first violation.
 	ctx    context.Context
-	end    context.CancelFunc
+	cancel context.CancelFunc
 	logger *slog.Logger
 
 	network                        *network
 	machines, brokers, controllers []*machine
-	// clientHosts are two, so that there can be clients on both sides of a cut.
+	// clientHosts has two hosts, so that there can be clients on both sides of a network partition.
 	clientHosts []*simnet.Host
 	operator    *kgo.Client
 	admin       *kadm.Client
 	ledger      *history.Ledger
-	// clockError is what producers add to the time.
+	// clockError is the offset, in nanoseconds, that producers add to record timestamps.
 	clockError atomic.Int64
-	// successes has, for the name of each client, when it last got something done.
+	// successes maps each client's name to the time of its last successful operation.
 	successes sync.Map
 	running   sync.WaitGroup
 }
 
-// newCluster formats machines and starts none. It must be called in a bubble.
+// newCluster formats the machines' disks but does not start the nodes. It must be called inside a synctest bubble.
 func newCluster(t *testing.T, l layout) *cluster {
 	t.Helper()
 	var log bytes.Buffer
 	c := &cluster{layout: l, t: t, logger: slog.New(slog.NewTextHandler(&log, nil)), network: newNetwork(l.latency), ledger: history.NewLedger()}
-	c.ctx, c.end = context.WithCancel(t.Context())
-	time.AfterFunc(15*time.Minute, func() { c.check(errors.New("no progress: the history does not end")) })
+	c.ctx, c.cancel = context.WithCancel(t.Context())
+	time.AfterFunc(15*time.Minute, func() { c.check(errors.New("no progress: the simulation run does not finish")) })
 	t.Cleanup(func() {
 		c.running.Wait()
-		time.Sleep(time.Minute) // Clients that are closed may still sleep.
+		time.Sleep(time.Minute) // Goroutines of closed clients may still be sleeping.
 		if t.Failed() {
 			t.Logf("%+v\n%s", l, &log)
 		}
@@ -78,7 +78,7 @@ func newCluster(t *testing.T, l layout) *cluster {
 	}
 	c.clientHosts = []*simnet.Host{c.network.add("client1"), c.network.add("client2")}
 	out, _ := c.network.border(c.clientHosts...)
-	c.network.delay(10*time.Millisecond, out...) // Else a client that asks again without a pause would stop the time.
+	c.network.delay(10*time.Millisecond, out...) // Without latency, a client that retries in a tight loop would keep virtual time from advancing.
 	c.operator = c.client(0)
 	c.admin = kadm.NewClient(c.operator)
 	c.running.Go(c.watch)
@@ -99,7 +99,7 @@ func (c *cluster) boot(machines ...*machine) {
 	}
 }
 
-// client returns one that lives as long as the cluster, on one of clientHosts.
+// client returns a client on the given client host. The client is closed when the cluster stops.
 func (c *cluster) client(host int, opts ...kgo.Opt) *kgo.Client {
 	var addresses []string
 	for _, m := range c.brokers {
@@ -117,7 +117,7 @@ func (c *cluster) client(host int, opts ...kgo.Opt) *kgo.Client {
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProduceRequestTimeout(3 * time.Second), kgo.UnknownTopicRetries(-1),
 	}, opts...)...)
 	if err != nil {
-		panic(err) // The options are wrong.
+		panic(err) // NewClient fails only for invalid options.
 	}
 	c.running.Go(func() {
 		<-c.ctx.Done()
@@ -126,28 +126,28 @@ func (c *cluster) client(host int, opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// note writes between the lines of the nodes' logs.
-func (c *cluster) note(format string, args ...any) {
+// logEvent writes a simulation event to the log that the nodes share.
+func (c *cluster) logEvent(format string, args ...any) {
 	c.logger.Info("SIMULATION", "event", fmt.Sprintf(format, args...))
 }
 
-// check ends the history if there is an error.
+// check reports a non-nil error as a violation and stops the simulation run.
 func (c *cluster) check(err error) {
 	if err != nil && c.ctx.Err() == nil {
-		c.note("violation")
+		c.logEvent("violation")
 		c.t.Errorf("violation: %v", err)
-		c.end()
+		c.cancel()
 	}
 }
 
-// must is check for the test's own goroutine, which does not go on after a violation.
+// must is like check, but also stops the test after any violation. Only the test's own goroutine may call it.
 func (c *cluster) must(err error) {
 	if c.check(err); c.ctx.Err() != nil {
 		c.t.FailNow()
 	}
 }
 
-// image returns the newest metadata that a serving node has.
+// image returns the newest metadata image among the serving nodes.
 func (c *cluster) image() *metadata.Image {
 	newest := metadata.EmptyImage()
 	for _, m := range c.machines {
@@ -158,7 +158,8 @@ func (c *cluster) image() *metadata.Image {
 	return newest
 }
 
-// leader gives who leads a partition, be it that of the metadata; nil if nobody does.
+// leader returns the machine that leads a partition, which may be the metadata partition. It returns nil if there is no
+// leader.
 func (c *cluster) leader(topic string, partition int32) *machine {
 	if p := c.image().Partition(kafka.TopicPartition{Topic: topic, Partition: partition}); p != nil && p.Leader != kafka.NoNode {
 		return c.machines[p.Leader-1]
@@ -171,11 +172,11 @@ func (c *cluster) leader(topic string, partition int32) *machine {
 	return nil
 }
 
-// pause waits, and reports whether ctx still lives.
-func pause(ctx context.Context, d time.Duration) bool {
+// pause sleeps for the duration or until ctx is done, and reports whether ctx is still active.
+func pause(ctx context.Context, duration time.Duration) bool {
 	select {
 	case <-ctx.Done():
-	case <-time.After(d):
+	case <-time.After(duration):
 	}
 	return ctx.Err() == nil
 }

@@ -17,19 +17,19 @@ import (
 
 const compactedTopic = "compacted"
 
-// compactedRecords keep the latest value of each key on every replica, also on one that was away for
-// longer than tombstones last.
+// compactedRecords checks that every replica keeps the latest value of each key, even a replica that was offline for
+// longer than the tombstone retention.
 func compactedRecords(l *load) func() error {
 	const producer, consumer = "producer-" + compactedTopic, "consumer-" + compactedTopic
 	table := history.NewTable(compactedTopic, time.Second)
 	l.createTopic(compactedTopic, 3, table.Configs())
-	cl := l.client(0, kgo.ProducerBatchCompression(sim.Pick(l.Dice, kgo.NoCompression(), kgo.SnappyCompression())))
-	_, _, err := cl.ProducerID(l.ctx) // It holds a mutex meanwhile.
+	cl := l.client(0, kgo.ProducerBatchCompression(sim.Pick(l.RNG, kgo.NoCompression(), kgo.SnappyCompression())))
+	_, _, err := cl.ProducerID(l.ctx) // The client holds a mutex while it requests a producer ID, so do this before any fault.
 	l.must(err)
-	l.repeat(producer, 500*time.Millisecond, func(_ context.Context, d sim.Dice) {
-		records := make([]*kgo.Record, 1+d.IntN(8))
+	l.repeat(producer, 500*time.Millisecond, func(_ context.Context, rng sim.RNG) {
+		records := make([]*kgo.Record, 1+rng.IntN(8))
 		for i := range records {
-			records[i] = table.Record(d.Int32N(partitions), d.IntN)
+			records[i] = table.Record(rng.Int32N(partitions), rng.IntN)
 		}
 		for _, sent := range cl.ProduceSync(l.ctx, records...) {
 			l.check(sent.Err)
@@ -42,7 +42,7 @@ func compactedRecords(l *load) func() error {
 		return nil
 	}, func(context.Context) { l.succeeded(consumer) })
 	return func() error {
-		// After an error the cleaner leaves a log alone for a minute.
+		// After an error, the log cleaner skips the log for a minute.
 		l.within(time.Minute+recoveryBound, func(c *cluster) error {
 			return c.eachPartition(func(tp kafka.TopicPartition, p *metadata.Partition) (err error) {
 				for i := 0; tp.Topic == compactedTopic && i < len(p.Replicas) && err == nil; i++ {
@@ -55,7 +55,8 @@ func compactedRecords(l *load) func() error {
 	}
 }
 
-// hasCompacted wants a replica cleaned to its end, as max.compaction.lag.ms asks, and as the model has it.
+// hasCompacted checks that a replica is compacted up to its end, as max.compaction.lag.ms requires, and that its
+// content matches the model.
 func (m *machine) hasCompacted(tp kafka.TopicPartition, table *history.Table) error {
 	log, err := m.log(tp)
 	if err != nil {

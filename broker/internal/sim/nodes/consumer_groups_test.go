@@ -17,12 +17,12 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// ownership is who consumes which partition, by what the clients tell their applications.
+// ownership tracks which group member owns each partition, according to the clients' rebalance callbacks.
 type ownership struct {
 	*cluster
 	partitions int
 
-	guard  sync.Mutex
+	mu     sync.Mutex
 	owners map[int32]string
 }
 
@@ -33,7 +33,7 @@ func newOwnership(t *testing.T, partitions int) *ownership {
 	return &ownership{cluster: c, partitions: partitions, owners: map[int32]string{}}
 }
 
-// failOver kills the coordinator in the middle of a change.
+// failOver kills the group coordinator during a rebalance, and then waits for the given condition.
 func (o *ownership) failOver(then condition) {
 	time.Sleep(100 * time.Millisecond)
 	old := o.leader(kafka.ConsumerOffsetsTopic, 0)
@@ -47,8 +47,8 @@ func (o *ownership) failOver(then condition) {
 func (o *ownership) member(name string, opts ...kgo.Opt) *kgo.Client {
 	each := func(f func(partition int32)) func(context.Context, *kgo.Client, map[string][]int32) {
 		return func(_ context.Context, _ *kgo.Client, topics map[string][]int32) {
-			o.guard.Lock()
-			defer o.guard.Unlock()
+			o.mu.Lock()
+			defer o.mu.Unlock()
 			for _, p := range topics["wide"] {
 				f(p)
 			}
@@ -60,71 +60,71 @@ func (o *ownership) member(name string, opts ...kgo.Opt) *kgo.Client {
 		}
 	})
 	return o.client(1, append([]kgo.Opt{
-		kgo.ConsumerGroup(stable), kgo.ConsumeTopics("wide"), kgo.DisableAutoCommit(), kgo.OnPartitionsRevoked(release), kgo.OnPartitionsLost(release),
+		kgo.ConsumerGroup(stableGroupID), kgo.ConsumeTopics("wide"), kgo.DisableAutoCommit(), kgo.OnPartitionsRevoked(release), kgo.OnPartitionsLost(release),
 		kgo.SessionTimeout(10 * time.Second), kgo.HeartbeatInterval(time.Second),
 		kgo.OnPartitionsAssigned(each(func(p int32) {
 			if other, ok := o.owners[p]; ok && other != name {
-				o.check(fmt.Errorf("%s gets partition %d, which %s has", name, p, other))
+				o.check(fmt.Errorf("%s is assigned partition %d, which %s still owns", name, p, other))
 			}
 			o.owners[p] = name
 		})),
 	}, opts...)...)
 }
 
-// shared holds when a stable group of that type has spread all partitions evenly.
-func (o *ownership) shared(groupType string, members int) condition {
+// balanced returns a condition that holds when a stable group of the given type has spread all partitions evenly.
+func (o *ownership) balanced(groupType string, members int) condition {
 	return func(*cluster) error {
 		list := kmsg.ListGroupsRequest{StatesFilter: []string{"Stable"}, TypesFilter: []string{groupType}}
 		if resp, err := list.RequestWith(o.ctx, o.operator); err != nil || len(resp.Groups) != 1 {
 			return fmt.Errorf("there is no stable %s group: %w", groupType, err)
 		}
-		o.guard.Lock()
-		defer o.guard.Unlock()
+		o.mu.Lock()
+		defer o.mu.Unlock()
 		counts := map[string]int{}
 		for _, name := range o.owners {
 			counts[name]++
 		}
 		for p := range int32(o.partitions) {
 			if counts[o.owners[p]] != o.partitions/members {
-				return fmt.Errorf("the owners are %v", o.owners)
+				return fmt.Errorf("the assignment is unbalanced: %v", o.owners)
 			}
 		}
 		return nil
 	}
 }
 
-func TestGroupChangesItsProtocolWhileCoordinatorsDie(t *testing.T) {
+func TestGroupProtocolMigrationDuringCoordinatorFailover(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		o := newOwnership(t, 12)
 		o.member("classic 1")
 		o.member("classic 2")
-		o.await(o.shared("classic", 2))
+		o.await(o.balanced("classic", 2))
 		named := o.member("by name", kgo.ServerSideBalancer())
-		o.failOver(o.shared("consumer", 3))
+		o.failOver(o.balanced("consumer", 3))
 		matched := o.member("by pattern", kgo.ServerSideBalancer(), kgo.ConsumeTopics("wi.e"), kgo.ConsumeRegex())
-		o.failOver(o.shared("consumer", 4))
+		o.failOver(o.balanced("consumer", 4))
 		named.LeaveGroup()
-		o.failOver(o.shared("consumer", 3))
+		o.failOver(o.balanced("consumer", 3))
 		matched.LeaveGroup()
-		o.failOver(o.shared("classic", 2))
+		o.failOver(o.balanced("classic", 2))
 	})
 }
 
-var stormMembers = flag.Int("members", 40, "the size of the group of TestStormOfMembersWhileCoordinatorsDie, an even number")
+var stormMembers = flag.Int("members", 40, "group size in TestMassJoinAndLeaveDuringCoordinatorFailover; must be even")
 
-func TestStormOfMembersWhileCoordinatorsDie(t *testing.T) {
+func TestMassJoinAndLeaveDuringCoordinatorFailover(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := *stormMembers
 		o := newOwnership(t, n)
 		members := []*kgo.Client{o.member("first", kgo.ServerSideBalancer())}
-		o.await(o.shared("consumer", 1))
+		o.await(o.balanced("consumer", 1))
 		for i := 1; i < n; i++ {
 			members = append(members, o.member(fmt.Sprint(i), kgo.ServerSideBalancer()))
 		}
-		o.failOver(o.shared("consumer", n))
+		o.failOver(o.balanced("consumer", n))
 		for _, m := range members[:n/2] {
 			o.running.Go(m.LeaveGroup)
 		}
-		o.failOver(o.shared("consumer", n/2))
+		o.failOver(o.balanced("consumer", n/2))
 	})
 }

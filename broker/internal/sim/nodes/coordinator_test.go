@@ -21,7 +21,7 @@ import (
 	"moldau.dev/moldau/test/harness/history"
 )
 
-// stableGroup has one member, which has committed.
+// stableGroup is a group with one member that has committed offsets.
 type stableGroup struct {
 	*cluster
 	commits    *history.Commits
@@ -30,13 +30,13 @@ type stableGroup struct {
 	offset     int64
 }
 
-// stable is kept in partition 0 of the three of __consumer_offsets.
-const stable = "c"
+// stableGroupID maps to partition 0 of the three partitions of __consumer_offsets.
+const stableGroupID = "c"
 
 func newStableGroup(c *cluster) *stableGroup {
 	g := &stableGroup{cluster: c, commits: history.NewCommits()}
 	assigned := make(chan struct{}, 1)
-	cl := c.client(1, kgo.ConsumerGroup(stable), kgo.ConsumeTopics(keptTopic), kgo.DisableAutoCommit(),
+	cl := c.client(1, kgo.ConsumerGroup(stableGroupID), kgo.ConsumeTopics(keptTopic), kgo.DisableAutoCommit(),
 		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) {
 			select {
 			case assigned <- struct{}{}:
@@ -53,7 +53,7 @@ func newStableGroup(c *cluster) *stableGroup {
 
 func (g *stableGroup) commitNext(to kmsg.Requestor) error {
 	g.offset++
-	p := groupPartition(stable, int32(g.offset%partitions))
+	p := groupPartition(stableGroupID, int32(g.offset%partitions))
 	g.commits.Attempt(p, g.offset)
 	err := g.commit(g.ctx, to, p, g.offset, g.member, g.generation)
 	if err == nil {
@@ -64,30 +64,31 @@ func (g *stableGroup) commitNext(to kmsg.Requestor) error {
 
 func (g *stableGroup) coordinator() *machine { return g.leader(kafka.ConsumerOffsetsTopic, 0) }
 
-// servedWithout holds when another leader knows the offsets, and the member in the generation it had.
+// servedWithout returns a condition that holds when a coordinator other than old has the committed offsets and accepts
+// the member's unchanged generation.
 func (g *stableGroup) servedWithout(old *machine) condition {
 	return func(*cluster) error {
 		next := g.coordinator()
 		if next == nil || next == old {
 			return errors.New("there is no new coordinator")
 		}
-		if err := g.checkOffsets(g.ctx, g.operator.Broker(int(next.id)), g.commits, stable); err != nil {
+		if err := g.checkOffsets(g.ctx, g.operator.Broker(int(next.id)), g.commits, stableGroupID); err != nil {
 			return err
 		}
 		return g.commitNext(g.operator.Broker(int(next.id)))
 	}
 }
 
-// redirected holds when all brokers send clients to the leader.
+// redirected checks that all brokers direct clients to the group's current coordinator.
 func (g *stableGroup) redirected(*cluster) error {
 	leader := g.coordinator()
 	for _, m := range g.brokers {
 		to := g.operator.Broker(int(m.id))
-		if id, err := findCoordinator(g.ctx, to, stable); err != nil || id != int32(leader.id) {
-			return fmt.Errorf("%v names coordinator %d, and %v leads: %w", m, id, leader, err)
+		if id, err := findCoordinator(g.ctx, to, stableGroupID); err != nil || id != int32(leader.id) {
+			return fmt.Errorf("%v reports coordinator %d, want %v: %w", m, id, leader, err)
 		}
 		if err := g.commitNext(to); m == leader && err != nil || m != leader && !errors.Is(err, kerr.NotCoordinator) {
-			return fmt.Errorf("%v leads, and %v answers a commit with: %w", leader, m, err)
+			return fmt.Errorf("the coordinator is %v, but %v responds to a commit with: %w", leader, m, err)
 		}
 	}
 	return nil
@@ -95,14 +96,14 @@ func (g *stableGroup) redirected(*cluster) error {
 
 func TestCoordinatorMovesWithLeadership(t *testing.T) {
 	for name, test := range map[string]struct {
-		do    func(*strike)
+		do    func(*injection)
 		bound time.Duration
 	}{
-		"kill":          {func(s *strike) { s.victim.kill(); s.until(s.victim.release) }, time.Second},
-		"restart":       {(*strike).restart, time.Second},
-		"reassignment":  {(*strike).drainCoordinator, 2 * time.Second},
-		"power failure": {(*strike).powerFailure, sessionTimeout + 2*time.Second},
-		"pause":         {(*strike).silence, sessionTimeout + time.Second},
+		"kill":          {func(s *injection) { s.victim.kill(); s.until(s.victim.release) }, time.Second},
+		"restart":       {(*injection).restart, time.Second},
+		"reassignment":  {(*injection).drainCoordinator, 2 * time.Second},
+		"power failure": {(*injection).powerFailure, sessionTimeout + 2*time.Second},
+		"pause":         {(*injection).freeze, sessionTimeout + time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
@@ -111,7 +112,7 @@ func TestCoordinatorMovesWithLeadership(t *testing.T) {
 				g := newStableGroup(c)
 				for range 2 {
 					old := g.coordinator()
-					c.running.Go(func() { c.strike(sim.NewDice(0), fault{name: name, do: test.do}, old, test.bound) })
+					c.running.Go(func() { c.inject(sim.NewRNG(0), fault{name: name, do: test.do}, old, test.bound) })
 					c.within(test.bound, g.servedWithout(old))
 					time.Sleep(test.bound + time.Second)
 					c.await(recovered...)
@@ -122,7 +123,7 @@ func TestCoordinatorMovesWithLeadership(t *testing.T) {
 	}
 }
 
-func (s *strike) drainCoordinator() {
+func (s *injection) drainCoordinator() {
 	var others []int32
 	for _, m := range s.brokers {
 		if m != s.victim {
@@ -133,7 +134,7 @@ func (s *strike) drainCoordinator() {
 	s.check(err)
 }
 
-func TestGroupOutlivesTheBrokerThatWasAlone(t *testing.T) {
+func TestGroupSurvivesLossOfTheOriginalSingleBroker(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newCluster(t, layout{roles: "cbbb", logDirs: 1, latency: time.Millisecond})
 		first := c.brokers[0]
@@ -144,13 +145,13 @@ func TestGroupOutlivesTheBrokerThatWasAlone(t *testing.T) {
 		})
 		g := newStableGroup(c)
 		c.boot(c.brokers[1:]...)
-		c.await((*cluster).allServe)
-		c.createTopic(trimmedTopic, 3, nil) // Internal topics grow with the first replicated topic.
-		time.Sleep(time.Second)             // Virtual time, until the controller's next tick.
-		c.await(atRest...)
+		c.await((*cluster).allServing)
+		c.createTopic(trimmedTopic, 3, nil) // Creating the first replicated topic also adds replicas to the internal topics.
+		time.Sleep(time.Second)             // Wait in virtual time for the controller's next tick.
+		c.await(quiescent...)
 		c.must(c.eachPartition(func(tp kafka.TopicPartition, p *metadata.Partition) error {
 			if tp.Topic == kafka.ConsumerOffsetsTopic && len(p.ISR) != 3 {
-				return fmt.Errorf("it has the replicas %v", p.Replicas)
+				return fmt.Errorf("got the replicas %v, want 3 in sync", p.Replicas)
 			}
 			return nil
 		}))

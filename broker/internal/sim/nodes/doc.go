@@ -1,18 +1,18 @@
-// Package nodes simulates clusters of whole nodes, with franz-go as their clients, on a network and
-// disks in memory and in the time of testing/synctest. It has tests only.
+// Package nodes simulates clusters of complete nodes with franz-go clients. The network and the disks are in memory,
+// and time is the virtual time of testing/synctest. The package contains only tests.
 //
-// A seed chooses a layout and rounds of faults, which strike while workloads run. There are four tables,
-// and a new feature of the broker is a row in some of them:
+// A seed selects a cluster layout and several rounds of faults, which are injected while the workloads run. To cover a
+// new broker feature, add entries to these four tables:
 //
-//	workloads   what clients do, and what they may expect in the end
-//	faults      what goes wrong for a while
-//	recovered   what holds within a bound when nothing goes wrong any more
-//	atRest      what holds within a bound when the clients have gone, too
+//	workloads  client activity, and the checks of its results
+//	faults     temporary failures
+//	recovered  conditions that must hold soon after the last fault ends
+//	quiescent  conditions that must hold soon after the clients have stopped as well
 //
-// What holds at all times is the business of a sim.Witness.
+// A sim.Checker verifies the invariants that must hold at all times.
 //
-// A seed does not choose the order in which goroutines run: a failure may need several tries to come
-// again. Time stands still while anybody waits for a sync.Mutex, so nothing here lets time pass where
-// one may be held: in a disk's operation. franz-go holds some across requests, so the tests need the build tag
-// synctests, with which it makes them of channels.
+// A seed does not determine goroutine scheduling, so reproducing a failure may take several attempts. Virtual time
+// cannot advance while a goroutine waits for a sync.Mutex. Disk operations may run under a mutex, so the simulation
+// never delays them. franz-go holds mutexes across requests, so the tests need the build tag synctests, which makes
+// franz-go implement its mutexes with channels.
 package nodes

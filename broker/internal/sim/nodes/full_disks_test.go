@@ -21,9 +21,9 @@ import (
 
 var fullFor = flag.Duration("full-for", 90*time.Second, "virtual duration of TestAllDisksAreFull, at most 10m")
 
-// TestAllDisksAreFull fills the disks of all brokers while clients keep retrying. The metadata log must stop
-// growing altogether, so that the duration does not matter. The cluster must then still serve reads, restart,
-// and delete a topic.
+// TestAllDisksAreFull fills the disks of all brokers while clients keep retrying. The metadata log must stop growing
+// completely, so that the duration of the outage does not matter. The cluster must still serve reads, restart, and
+// delete a topic.
 func TestAllDisksAreFull(t *testing.T) {
 	for _, roles := range []string{"xxx", "cccbbb"} {
 		t.Run(roles, func(t *testing.T) {
@@ -31,14 +31,14 @@ func TestAllDisksAreFull(t *testing.T) {
 				c := startCluster(t, layout{
 					roles: roles, dynamicQuorum: true, keepsMetadata: true, logDirs: 1, latency: time.Millisecond,
 				})
-				defer c.end()
+				defer c.cancel()
 				c.createTopic(keptTopic, 3, nil)
 				c.createTopic(trimmedTopic, 3, nil)
 				c.must(c.operator.ProduceSync(c.ctx, &kgo.Record{Topic: keptTopic, Value: []byte("kept")}).FirstErr())
 				for _, m := range c.brokers {
 					m.fillExactly()
 				}
-				c.useUpGrowth()
+				c.consumeMetadataHeadroom()
 
 				retrying, stop := context.WithCancel(c.ctx)
 				var clients sync.WaitGroup
@@ -51,7 +51,7 @@ func TestAllDisksAreFull(t *testing.T) {
 					r := &kgo.Record{Topic: trimmedTopic, Partition: partition, Value: make([]byte, 50_000)}
 					producer.Produce(c.ctx, r, nil)
 				}
-				if roles == "xxx" { // Controllers with space accept new topics.
+				if roles == "xxx" { // Dedicated controllers still have disk space and would accept new topics.
 					clients.Go(func() {
 						for pause(retrying, 5*time.Second) {
 							_, _ = c.admin.CreateTopic(retrying, 1, 1, padding(), "refused")
@@ -72,7 +72,7 @@ func TestAllDisksAreFull(t *testing.T) {
 					p.terminate()
 				}
 				time.Sleep(time.Second)
-				c.await((*cluster).allServe)
+				c.await((*cluster).allServing)
 				c.must(c.readFirstRecord(keptTopic))
 				_, err := c.admin.DeleteTopic(c.ctx, trimmedTopic)
 				c.must(err)
@@ -81,8 +81,8 @@ func TestAllDisksAreFull(t *testing.T) {
 	}
 }
 
-// fillExactly leaves no free block on the disk. Unlike with fill, a block that a file releases can be used again, as
-// on a disk that the node itself has filled. The metadata log needs that after it has truncated an uncommitted tail.
+// fillExactly leaves no free block on the disk. Unlike after fill, a block released by a file can be reused, as on a
+// disk that the node itself has filled. The metadata log needs such blocks after it has truncated an uncommitted tail.
 func (m *machine) fillExactly() {
 	_, disk := m.current()
 	total, usable, err := disk.DiskUsage("/")
@@ -96,9 +96,9 @@ func padding() map[string]*string {
 	return map[string]*string{"leader.replication.throttled.replicas": new(strings.Repeat("9:9,", 4000) + "9:9")}
 }
 
-// useUpGrowth writes as much metadata as hours of NoOp records would: 640 KB where the controllers have space,
-// and otherwise as much as they accept.
-func (c *cluster) useUpGrowth() {
+// consumeMetadataHeadroom writes as much metadata as hours of NoOp records would. It writes 640 KB if the controllers
+// have disk space, and otherwise as much as they accept.
+func (c *cluster) consumeMetadataHeadroom() {
 	for i := 0; i < 40 || c.brokers[0].isController; i++ {
 		value := *padding()["leader.replication.throttled.replicas"] + fmt.Sprintf(",9:%d", 10+i)
 		change := []kadm.AlterConfig{{Name: "leader.replication.throttled.replicas", Value: &value}}

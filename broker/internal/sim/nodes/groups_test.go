@@ -16,14 +16,15 @@ import (
 	"moldau.dev/moldau/test/harness/history"
 )
 
-// committedOffsets has groups commit for one partition and then ask the same coordinator for all: one that has just
-// committed is not deposed, and has to know all that those before it have acknowledged.
+// committedOffsets commits an offset for one partition and then fetches all of the group's offsets from the same
+// coordinator. A coordinator that has just accepted a commit is current, so it must have every offset that earlier
+// coordinators acknowledged.
 func committedOffsets(l *load) func() error {
 	commits := history.NewCommits()
 	for host := range l.clientHosts {
 		name, cl := fmt.Sprint("committer", host), l.client(host)
 		group, offset := name, int64(0)
-		l.repeat(name, time.Second, func(ctx context.Context, d sim.Dice) {
+		l.repeat(name, time.Second, func(ctx context.Context, rng sim.RNG) {
 			id, err := findCoordinator(ctx, cl, group)
 			if err != nil {
 				return
@@ -33,8 +34,8 @@ func committedOffsets(l *load) func() error {
 			commits.Attempt(g, offset)
 			err = l.commit(ctx, coordinator, g, offset, "", -1)
 			if err != nil {
-				if _, answered := errors.AsType[*kerr.Error](err); !answered { // It may yet arrive, and undo later ones.
-					group = fmt.Sprint(name, "-", d.Uint32())
+				if _, responded := errors.AsType[*kerr.Error](err); !responded { // A commit without a response may still arrive and overwrite later commits, so switch to a new group.
+					group = fmt.Sprint(name, "-", rng.Uint32())
 				}
 				return
 			}
@@ -52,10 +53,10 @@ func committedOffsets(l *load) func() error {
 	}
 }
 
-// groupMembers share the partitions of a topic, and together miss no record.
+// groupMembers checks that the members of a classic group together consume every record of a topic.
 func groupMembers(l *load) func() error { return l.members("members") }
 
-// consumerGroupMembers do so by the protocol of KIP-848.
+// consumerGroupMembers is like groupMembers, but uses the consumer group protocol of KIP-848.
 func consumerGroupMembers(l *load) func() error {
 	return l.members("consumers", kgo.ServerSideBalancer())
 }
@@ -70,7 +71,7 @@ func (l *load) members(group string, protocol ...kgo.Opt) func() error {
 		l.consume(name, cl, func(r *kgo.Record) error {
 			last = r
 			return deliveries.Delivered(groupPartition(group, r.Partition), r.Offset, 0)
-		}, func(ctx context.Context) { // The client's own commits wait for a mutex while it joins.
+		}, func(ctx context.Context) { // Send the commit directly, because franz-go's own commits wait for a mutex while the client joins the group.
 			member, generation := cl.GroupMetadata()
 			if l.commit(ctx, cl, groupPartition(group, last.Partition), last.Offset+1, member, generation) == nil {
 				l.succeeded(name)
@@ -111,7 +112,8 @@ func (c *cluster) commit(ctx context.Context, to kmsg.Requestor, g history.Group
 	return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 }
 
-// checkOffsets returns an error if there is no answer. A wrong one is a violation.
+// checkOffsets fetches a group's offsets and returns an error if the request fails. It reports a wrong offset as a
+// violation.
 func (c *cluster) checkOffsets(ctx context.Context, to kmsg.Requestor, commits *history.Commits, group string) error {
 	before := commits.Snapshot()
 	req := kmsg.NewPtrOffsetFetchRequest()

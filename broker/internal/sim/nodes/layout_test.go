@@ -14,38 +14,39 @@ import (
 
 const (
 	clusterID = "MoldauSimulation00001A"
-	// sessionTimeout is a third of the default, as are most times here: what costs is time that passes.
+	// sessionTimeout is a third of the default, like most durations in this simulation, because the cost of a run grows
+	// with its simulated time.
 	sessionTimeout = 3 * time.Second
 )
 
-// layout is how a cluster is built.
+// layout describes the topology and configuration of a cluster.
 type layout struct {
-	// roles has a letter for each node: b a broker, c a controller, x both.
+	// roles has one letter per node: b for a broker, c for a controller, and x for a combined node.
 	roles string
-	// dynamicQuorum says that voters may come and go (KIP-853).
+	// dynamicQuorum allows voters to be added and removed (KIP-853).
 	dynamicQuorum bool
-	// durable is flush.messages=1 for all topics.
+	// durable sets flush.messages=1 for all topics.
 	durable bool
 	// keepsMetadata leaves metadata.max.retention.bytes at its default, so that no node needs a snapshot.
 	keepsMetadata bool
-	// logDirs is how many each node has.
+	// logDirs is the number of log directories per node.
 	logDirs int
 	latency time.Duration
 	// proxied makes each broker advertise the address of its proxy, which the test must start.
 	proxied bool
 }
 
-func anyLayout(d sim.Dice) layout {
+func randomLayout(rng sim.RNG) layout {
 	return layout{
-		roles:         sim.Pick(d, "xxx", "xxx", "xxxxx", "xxxbb", "cbbb", "cccbbb", "cccbbbbb"),
-		dynamicQuorum: d.OneIn(2), durable: d.OneIn(2), logDirs: sim.Pick(d, 1, 1, 2),
-		latency: sim.Pick(d, 0, 200*time.Microsecond, 3*time.Millisecond, 15*time.Millisecond),
+		roles:         sim.Pick(rng, "xxx", "xxx", "xxxxx", "xxxbb", "cbbb", "cccbbb", "cccbbbbb"),
+		dynamicQuorum: rng.OneIn(2), durable: rng.OneIn(2), logDirs: sim.Pick(rng, 1, 1, 2),
+		latency: sim.Pick(rng, 0, 200*time.Microsecond, 3*time.Millisecond, 15*time.Millisecond),
 	}
 }
 
 func (l layout) dirs() []string { return []string{"/a", "/b"}[:l.logDirs] }
 
-// properties are the server.properties of a machine.
+// properties returns the server.properties of a machine.
 func (c *cluster) properties(m *machine) map[string]string {
 	p := map[string]string{
 		"node.id": fmt.Sprint(m.id), "log.dirs": strings.Join(c.dirs(), ","), "moldau.http.listener": "",
@@ -61,7 +62,7 @@ func (c *cluster) properties(m *machine) map[string]string {
 		"group.share.record.lock.duration.ms": "2000", "group.share.min.record.lock.duration.ms": "2000",
 		"broker.session.timeout.ms": fmt.Sprint(sessionTimeout.Milliseconds()), "broker.heartbeat.interval.ms": "700",
 		"replica.lag.time.max.ms": "4000", "leader.imbalance.check.interval.seconds": "20",
-		// All that happens to logs now and then is to happen often.
+		// Short intervals make the periodic log maintenance run often.
 		"log.roll.ms": "5000", "log.retention.check.interval.ms": "3000", "log.segment.delete.delay.ms": "1000", "log.cleaner.backoff.ms": "1000",
 		"log.flush.offset.checkpoint.interval.ms": "7000", "log.flush.start.offset.checkpoint.interval.ms": "7000",
 		"metadata.log.max.record.bytes.between.snapshots": "2000", "metadata.log.segment.ms": "2000", "metadata.max.retention.bytes": "4000",

@@ -66,7 +66,7 @@ func runLiveness(t *testing.T, name, roles string, proxied bool, test func(t *te
 		bubble.Test(t, func(t *testing.T) {
 			l := layout{roles: roles, logDirs: 1, latency: time.Millisecond, proxied: proxied}
 			c := &livenessTest{cluster: newCluster(t, l)}
-			defer c.end()
+			defer c.cancel()
 			if proxied {
 				c.startProxies()
 			}
@@ -75,7 +75,7 @@ func runLiveness(t *testing.T, name, roles string, proxied bool, test func(t *te
 			_, err := c.admin.CreateTopic(c.ctx, 3, 3, nil, "t")
 			c.must(err)
 			c.await(recovered...)
-			time.Sleep(2 * sessionTimeout) // The connections of the first election no longer count after this.
+			time.Sleep(2 * sessionTimeout) // After this wait, the connections made during the first election no longer count as signs of liveness.
 			test(t, c)
 		})
 	})
@@ -118,7 +118,7 @@ func (c *livenessTest) forbidFencing(except ...*machine) {
 	}
 }
 
-// killAndAwaitFailover kills the victims, and checks how long their partitions are without a new leader.
+// killAndAwaitFailover kills the victims and checks that their partitions get new leaders within failoverBound.
 func (c *livenessTest) killAndAwaitFailover(victims ...*machine) {
 	c.forbidFencing(victims...)
 	for _, m := range victims {
@@ -177,8 +177,8 @@ func TestProxyRestartFencesNoBroker(t *testing.T) {
 	}
 }
 
-// To the other voters, the restart of a proxy in front of the active controller looks like this: their connections to
-// it are closed, and new ones are refused. The active controller's own connections stay open.
+// This test simulates the restart of a proxy in front of the active controller. The other voters' connections to the
+// controller are closed and new connections fail, while the controller's outgoing connections stay open.
 func TestProxyRestartKeepsTheActiveController(t *testing.T) {
 	runLiveness(t, "restart", "xxx", false, func(t *testing.T, c *livenessTest) {
 		active := c.activeController()
@@ -202,7 +202,7 @@ func TestProxyRestartKeepsTheActiveController(t *testing.T) {
 	})
 }
 
-// The only controller is killed too, so the dead broker is never fenced.
+// The test also kills the only controller, so that the dead broker is never fenced.
 func TestDeadBrokerDelaysOnlyMetadataOfItsTopics(t *testing.T) {
 	runLiveness(t, "metadata", "cbbb", true, func(t *testing.T, c *livenessTest) {
 		_, err := c.admin.CreateTopic(c.ctx, 1, 1, nil, "unrelated")
@@ -216,7 +216,7 @@ func TestDeadBrokerDelaysOnlyMetadataOfItsTopics(t *testing.T) {
 			c.must(err)
 			return time.Since(began)
 		}
-		delay("unrelated") // This opens the connection.
+		delay("unrelated") // The first request opens the connection, so its latency is not used.
 		usual := delay("unrelated")
 		c.activeController().kill()
 		c.brokers[slices.IndexFunc(c.brokers, func(m *machine) bool { return m != leader })].kill()

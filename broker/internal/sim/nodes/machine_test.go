@@ -26,32 +26,34 @@ import (
 
 var errKilled = errors.New("the process has been killed")
 
-// machine is a host with a disk, which starts its node again whenever that has ended.
+// machine is a host with a disk. It restarts its node whenever the node exits.
 type machine struct {
 	cluster                *cluster
 	id                     kafka.NodeID
 	host                   *simnet.Host
 	isBroker, isController bool
-	// rejecting counts the faults that have a firewall refuse what the machine dials.
+	// rejecting counts the active faults that make the machine's outgoing connections fail.
 	rejecting atomic.Int32
 
-	mu      sync.Mutex // Guards the fields below.
+	mu      sync.Mutex // mu guards the fields below.
 	disk    *memfs.FS
-	process *process // The last one; nil before the first.
-	// held counts the faults that keep the node from starting, filled those that fill the disk.
+	process *process // process is the most recent process, or nil before the first start.
+	// held counts the active faults that keep the node from starting. filled counts the active faults that fill the
+	// disk.
 	held, filled int
 }
 
-// process is one run of a node.
+// process is one run of a node, from start to exit.
 type process struct {
 	files *faultfs.FS
-	probe atomic.Pointer[nodehooks.Probe] // From when it is ready until it begins to end.
-	// terminate is SIGTERM; abandon has the process wait for nothing.
+	probe atomic.Pointer[nodehooks.Probe] // probe is set from the time the node is ready until it begins to shut down.
+	// terminate simulates SIGTERM. abandon makes the process exit without waiting for anything.
 	terminate, abandon context.CancelFunc
-	// excused says that it has met a disk for which a node may end.
-	excused atomic.Bool
+	// mayExit indicates that the process was killed or had a disk fault, so that an exit with an error is not a
+	// violation.
+	mayExit atomic.Bool
 
-	mu        sync.Mutex // Guards the fields below.
+	mu        sync.Mutex // mu guards the fields below.
 	killed    bool
 	listeners []net.Listener
 }
@@ -62,7 +64,7 @@ func (m *machine) config() broker.Config {
 	return broker.Config{Properties: m.cluster.properties(m), Logger: m.cluster.logger.With("node", int(m.id))}
 }
 
-// insertDisk returns the machine a disk that has just been formatted.
+// insertDisk replaces the machine's disk with a newly formatted disk.
 func (m *machine) insertDisk(o broker.FormatOptions) {
 	disk, cfg := memfs.New(), m.config()
 	if !m.isController || !m.cluster.dynamicQuorum {
@@ -86,7 +88,7 @@ func (m *machine) supervise(ctx context.Context) {
 func (m *machine) runProcess(ctx context.Context) {
 	alive, abandon := context.WithCancel(ctx)
 	defer abandon()
-	wanted, terminate := context.WithCancel(alive)
+	runCtx, terminate := context.WithCancel(alive)
 	defer terminate()
 	p := &process{terminate: terminate, abandon: abandon}
 	if !m.admit(p) {
@@ -96,26 +98,26 @@ func (m *machine) runProcess(ctx context.Context) {
 	cfg.Internal = nodehooks.Hooks{FS: p.files, OnReady: func(probe nodehooks.Probe) { p.probe.Store(&probe) }}
 	cfg.Listen = func(ctx context.Context, _, address string) (net.Listener, error) { return m.listen(ctx, p, address) }
 	cfg.Dial = func(ctx context.Context, _, address string) (net.Conn, error) { return m.dial(ctx, p, address) }
-	node, err := broker.Start(wanted, cfg)
+	node, err := broker.Start(runCtx, cfg)
 	if err == nil {
 		select {
-		case <-wanted.Done():
+		case <-runCtx.Done():
 		case <-node.Done():
 		}
 		p.probe.Store(nil)
 		err = node.Shutdown(alive)
-	} else if wanted.Err() != nil || errors.Is(err, kerr.StaleBrokerEpoch) { // The registration of a predecessor has arrived late.
+	} else if runCtx.Err() != nil || errors.Is(err, kerr.StaleBrokerEpoch) { // A delayed registration from the previous process causes STALE_BROKER_EPOCH.
 		err = nil
 	}
 	if err != nil && alive.Err() == nil {
-		m.cluster.note("%v ends: %v", m, err)
-		if !p.excused.Load() {
-			m.cluster.check(fmt.Errorf("node ends by itself: %v: %w", m, err))
+		m.cluster.logEvent("%v exited: %v", m, err)
+		if !p.mayExit.Load() {
+			m.cluster.check(fmt.Errorf("node exited unexpectedly: %v: %w", m, err))
 		}
 	}
 }
 
-// admit makes p the machine's process unless it is to stay down.
+// admit makes p the machine's process and returns true, unless a fault is keeping the node down.
 func (m *machine) admit(p *process) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -123,7 +125,7 @@ func (m *machine) admit(p *process) bool {
 		return false
 	}
 	m.process, p.files = p, faultfs.New(m.disk)
-	p.excused.Store(m.filled > 0)
+	p.mayExit.Store(m.filled > 0)
 	return true
 }
 
@@ -159,7 +161,7 @@ func (m *machine) current() (*process, *memfs.FS) {
 	return m.process, m.disk
 }
 
-// parts returns the insides of the node if that serves.
+// parts returns the node's internal components and reports whether the node is serving.
 func (m *machine) parts() (_ metrics.Sources, serves bool) {
 	if p, _ := m.current(); p != nil {
 		if probe := p.probe.Load(); probe != nil {
@@ -169,7 +171,7 @@ func (m *machine) parts() (_ metrics.Sources, serves bool) {
 	return metrics.Sources{}, false
 }
 
-// hold lets no process start until release.
+// hold prevents the node from starting until release is called.
 func (m *machine) hold() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -182,12 +184,12 @@ func (m *machine) release() {
 	m.held--
 }
 
-// kill is SIGKILL, and a hold. Goroutines cannot be killed: they lose the network, then the disk, and
-// then wind up without anybody noticing.
+// kill simulates SIGKILL and keeps the node down until release is called. Goroutines cannot be killed, so the process
+// first loses its network, then its disk, and then shuts down without visible effects.
 func (m *machine) kill() {
 	m.hold()
 	p, _ := m.current()
-	p.excused.Store(true)
+	p.mayExit.Store(true)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.killed = true
@@ -198,14 +200,14 @@ func (m *machine) kill() {
 	for _, l := range p.listeners {
 		_ = l.Close()
 	}
-	for _, conn := range m.host.Conns() { // Those that came meanwhile.
+	for _, conn := range m.host.Conns() { // Reset the connections that were accepted in the meantime.
 		conn.Reset()
 	}
 	p.abandon()
 }
 
-// loseCache takes from the disk of a killed node what a power failure may.
-func (m *machine) loseCache(o memfs.CrashOptions) {
+// losePageCache discards the unsynced data that a power failure could lose. The node must already be killed.
+func (m *machine) losePageCache(o memfs.CrashOptions) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.disk = m.disk.CrashClone(o)
@@ -216,7 +218,7 @@ func (m *machine) fill() (free func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.filled++
-	m.process.excused.Store(true)
+	m.process.mayExit.Store(true)
 	m.disk.SetCapacity(0)
 	return func() {
 		m.mu.Lock()

@@ -10,20 +10,21 @@ import (
 	"moldau.dev/moldau/internal/base/simnet"
 )
 
-// network lets faults overlap: a link is as bad as all of them together make it.
+// network wraps a simulated network so that faults can overlap. The cuts and delays of all active faults add up on each
+// link.
 type network struct {
 	*simnet.Network
 	hosts []*simnet.Host
 
-	mu     sync.Mutex // Guards the fields below.
-	cuts   map[way]int
-	delays map[way]time.Duration
+	mu     sync.Mutex // mu guards the fields below.
+	cuts   map[link]int
+	delays map[link]time.Duration
 }
 
-type way struct{ from, to *simnet.Host }
+type link struct{ from, to *simnet.Host }
 
 func newNetwork(latency time.Duration) *network {
-	n := &network{Network: simnet.New(), cuts: map[way]int{}, delays: map[way]time.Duration{}}
+	n := &network{Network: simnet.New(), cuts: map[link]int{}, delays: map[link]time.Duration{}}
 	n.SetLatency(latency)
 	return n
 }
@@ -33,39 +34,39 @@ func (n *network) add(name string) *simnet.Host {
 	return n.Host(name)
 }
 
-// border returns the ways out of some hosts to all others, and those back.
-func (n *network) border(inside ...*simnet.Host) (out, in []way) {
+// border returns the links from the given hosts to all other hosts, and the links in the opposite direction.
+func (n *network) border(inside ...*simnet.Host) (out, in []link) {
 	for _, a := range inside {
 		for _, b := range n.hosts {
 			if !slices.Contains(inside, b) {
-				out, in = append(out, way{a, b}), append(in, way{b, a})
+				out, in = append(out, link{a, b}), append(in, link{b, a})
 			}
 		}
 	}
 	return out, in
 }
 
-func (n *network) isolate(inside ...*simnet.Host) (heal func()) {
+func (n *network) isolate(inside ...*simnet.Host) (undo func()) {
 	out, in := n.border(inside...)
 	return n.cut(append(out, in...)...)
 }
 
-func (n *network) cut(ways ...way) (heal func()) {
-	n.change(ways, 1, 0)
-	return func() { n.change(ways, -1, 0) }
+func (n *network) cut(links ...link) (undo func()) {
+	n.change(links, 1, 0)
+	return func() { n.change(links, -1, 0) }
 }
 
-func (n *network) delay(by time.Duration, ways ...way) (heal func()) {
-	n.change(ways, 0, by)
-	return func() { n.change(ways, 0, -by) }
+func (n *network) delay(by time.Duration, links ...link) (undo func()) {
+	n.change(links, 0, by)
+	return func() { n.change(links, 0, -by) }
 }
 
-func (n *network) change(ways []way, cuts int, delay time.Duration) {
+func (n *network) change(links []link, cuts int, delay time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for _, w := range ways {
-		n.cuts[w] += cuts
-		n.delays[w] += delay
-		n.SetLink(w.from, w.to, simnet.Link{Cut: n.cuts[w] > 0, Delay: n.delays[w]})
+	for _, l := range links {
+		n.cuts[l] += cuts
+		n.delays[l] += delay
+		n.SetLink(l.from, l.to, simnet.Link{Cut: n.cuts[l] > 0, Delay: n.delays[l]})
 	}
 }

@@ -20,13 +20,13 @@ const rounds = 6
 
 var (
 	seeds = sim.Seeds{End: 1}
-	only  = flag.String("faults", "", "only these faults, by their names with commas between; seeds whose layouts have none of them are left out")
-	// totals are of all histories.
+	only  = flag.String("faults", "", "comma-separated names of the faults to inject; seeds whose layout supports none of them are skipped")
+	// totals accumulates statistics over all simulation runs.
 	totals struct{ seeds, faults, records, transactions, time atomic.Int64 }
 )
 
 func TestMain(m *testing.M) {
-	flag.Var(&seeds, "seeds", "the seed of a history, or first:end")
+	flag.Var(&seeds, "seeds", "a single seed, or a range as first:end")
 	m.Run()
 	fmt.Printf("nodes: %d seeds passed: %d faults, %d acknowledged records, %d committed transactions, %v of simulated time\n",
 		totals.seeds.Load(), totals.faults.Load(), totals.records.Load(), totals.transactions.Load(), time.Duration(totals.time.Load()).Round(time.Second))
@@ -34,35 +34,35 @@ func TestMain(m *testing.M) {
 
 func TestSeeds(t *testing.T) {
 	for seed := seeds.First; seed < seeds.End; seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { liveThrough(t, seed, *only) })
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { runSeed(t, seed, *only) })
 	}
 }
 
-// TestRegressions has the seeds that have found something, with the faults that it took: so they mean the
-// same when there are more kinds.
+// TestRegressions runs the seeds that have found bugs in the past. Each case names its faults, so that adding new kinds
+// of faults does not change the case.
 func TestRegressions(t *testing.T) {
 	for name, found := range map[string]struct {
 		seed   uint64
 		faults string
 	}{
-		"a node with a new disk gets its vote and its replicas again": {4, "new disk"},
-		"a full disk leaves no directory":                             {8, "full disk"},
-		"a metadata log that cannot be read is no panic":              {11, "restart storm,disk error,log directory move,blackout"},
-		"a voter that was removed hears of it":                        {11, "voter removed"},
-		"a deleted directory does not come back beside its successor": {135, "blackout"},
+		"a node with a new disk becomes a voter and gets its replicas again":      {4, "new disk"},
+		"a full disk leaves no stray directory":                                   {8, "full disk"},
+		"an unreadable metadata log does not cause a panic":                       {11, "restart storm,disk error,log directory move,blackout"},
+		"a removed voter learns of its removal":                                   {11, "voter removed"},
+		"a deleted partition directory does not reappear next to its replacement": {135, "blackout"},
 	} {
-		t.Run(name, func(t *testing.T) { liveThrough(t, found.seed, found.faults) })
+		t.Run(name, func(t *testing.T) { runSeed(t, found.seed, found.faults) })
 	}
 }
 
-func liveThrough(t *testing.T, seed uint64, only string) {
+func runSeed(t *testing.T, seed uint64, only string) {
 	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
-		d, began := sim.NewDice(seed), time.Now()
-		l := anyLayout(d)
+		rng, began := sim.NewRNG(seed), time.Now()
+		l := randomLayout(rng)
 		choices := faults(l)
-		if only == "" { // With few kinds in a history those meet each other, and themselves, much more often.
-			choices = sim.Some(d, 3+d.IntN(10), choices)
+		if only == "" { // With only a few kinds of faults per run, each combination of them overlaps much more often.
+			choices = sim.Sample(rng, 3+rng.IntN(10), choices)
 		} else {
 			choices = slices.DeleteFunc(choices, func(f fault) bool { return !slices.Contains(strings.Split(only, ","), f.name) })
 		}
@@ -70,9 +70,9 @@ func liveThrough(t *testing.T, seed uint64, only string) {
 			return
 		}
 		c := startCluster(t, l)
-		c.under(d, workloads, func() {
+		c.runUnderLoad(rng, workloads, func() {
 			for range rounds {
-				c.round(d, choices)
+				c.round(rng, choices)
 			}
 		})
 		totals.seeds.Add(1)
@@ -80,15 +80,16 @@ func liveThrough(t *testing.T, seed uint64, only string) {
 	})
 }
 
-// TestEachFault lets each strike the active controller, which is a broker too, for longer than its session, its log and
-// the records of trimmedTopic last. Unlike a seed it means the same when the tables grow.
+// TestEachFault injects each fault into the active controller, which is also a broker. The fault lasts longer than the
+// broker session, the metadata log retention and the records of trimmedTopic. Unlike a seed, this test does not change
+// when faults or workloads are added.
 func TestEachFault(t *testing.T) {
 	l := layout{roles: "xxx", dynamicQuorum: true, durable: true, logDirs: 2, latency: time.Millisecond}
 	for _, f := range faults(l) {
 		t.Run(f.name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				d, c := sim.NewDice(0), startCluster(t, l)
-				c.under(d, workloads, func() { c.strike(d, f, c.leader(kafka.ClusterMetadataTopic, 0), 3*sessionTimeout) })
+				rng, c := sim.NewRNG(0), startCluster(t, l)
+				c.runUnderLoad(rng, workloads, func() { c.inject(rng, f, c.leader(kafka.ClusterMetadataTopic, 0), 3*sessionTimeout) })
 			})
 		})
 	}

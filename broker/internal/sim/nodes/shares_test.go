@@ -26,12 +26,12 @@ const (
 	deadLetterTopic = "dlq.workers"
 )
 
-// jobs is what the members of shareGroup have done with the records of keptTopic.
+// jobs tracks what the members of shareGroup have done with the records of keptTopic.
 type jobs struct {
 	*load
 	topicID kafka.UUID
-	// handled has the jobs that somebody has accepted, whatever the answer, or that are dead letters. finished
-	// has when an acceptance or a rejection was confirmed.
+	// handled contains the jobs that are in the dead-letter queue or that a member has tried to accept, whatever the
+	// response. finished maps a job to the time at which its confirmed acceptance or rejection was sent.
 	handled, finished sync.Map
 }
 
@@ -40,20 +40,21 @@ type job struct {
 	offset    int64
 }
 
-// sharedRecords are each accepted or end in the dead-letter queue, and do not come again once that was confirmed.
+// sharedRecords checks that a share group accepts each record or writes it to the dead-letter queue, and that a record
+// is not redelivered after a confirmed acknowledgement.
 func sharedRecords(l *load) func() error {
 	l.createTopic(deadLetterTopic, 3, map[string]*string{"errors.deadletterqueue.group.enable": new("true")})
 	configured, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: shareGroup, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
 			{Name: "share.auto.offset.reset", Value: new("earliest")},
-			{Name: "share.delivery.count.limit", Value: new(sim.Pick(l.Dice, "2", "5"))},
+			{Name: "share.delivery.count.limit", Value: new(sim.Pick(l.RNG, "2", "5"))},
 			{Name: "errors.deadletterqueue.topic.name", Value: new(deadLetterTopic)},
 			{Name: "errors.deadletterqueue.copy.record.enable", Value: new("true")},
 		},
 	}}}).RequestWith(l.ctx, l.operator)
 	l.must(err)
 	l.must(kerr.ErrorForCode(configured.Resources[0].ErrorCode))
-	pause(l.ctx, time.Second) // All brokers hear of it.
+	pause(l.ctx, time.Second) // Wait until the group configuration has reached all brokers.
 	j := &jobs{load: l, topicID: l.image().Topic(keptTopic).ID}
 	member := l.client(0, kgo.ShareGroup(shareGroup), kgo.ConsumeTopics(keptTopic))
 	accept := func(r *kgo.Record) error {
@@ -66,25 +67,25 @@ func sharedRecords(l *load) func() error {
 	for p := range int32(partitions) {
 		w, name := &worker{jobs: j, cl: l.client(int(p) % 2), partition: p}, fmt.Sprint("worker", p)
 		workers = append(workers, w)
-		l.repeat(name, 500*time.Millisecond, func(ctx context.Context, d sim.Dice) {
-			if d.OneIn(10) {
-				w.epoch = 0 // It dies, with its records.
+		l.repeat(name, 500*time.Millisecond, func(ctx context.Context, rng sim.RNG) {
+			if rng.OneIn(10) {
+				w.epoch = 0 // Simulate a crash of the worker while it holds acquired records.
 			}
-			if w.step(ctx, d) {
+			if w.step(ctx, rng) {
 				l.succeeded(name)
 			}
 		})
 	}
 	return func() error {
 		member.Close()
-		letters := l.client(0, kgo.ConsumeTopics(deadLetterTopic))
+		deadLetters := l.client(0, kgo.ConsumeTopics(deadLetterTopic))
 		l.within(2*recoveryBound, func(*cluster) (err error) {
 			ctx, cancel := context.WithTimeout(l.ctx, 2*sessionTimeout)
 			defer cancel()
-			letters.PollFetches(nil).EachRecord(j.noteLetter) //nolint:staticcheck // That is how it does not wait.
+			deadLetters.PollFetches(nil).EachRecord(j.recordDeadLetter) //nolint:staticcheck // A nil context makes PollFetches non-blocking.
 			for _, w := range workers {
-				for w.step(ctx, l.Dice); len(w.held) > 0; {
-					w.step(ctx, l.Dice)
+				for w.step(ctx, l.RNG); len(w.held) > 0; {
+					w.step(ctx, l.RNG)
 				}
 				err = errors.Join(err, j.checkDone(ctx, w.partition))
 			}
@@ -94,10 +95,10 @@ func sharedRecords(l *load) func() error {
 	}
 }
 
-func (j *jobs) noteLetter(r *kgo.Record) {
+func (j *jobs) recordDeadLetter(r *kgo.Record) {
 	offset, err := strconv.ParseInt(string(r.Headers[2].Value), 10, 64)
 	if j.check(err); r.Value == nil {
-		j.check(fmt.Errorf("the dead letter for offset %d of partition %d has no copy", offset, r.Partition))
+		j.check(fmt.Errorf("the dead letter for offset %d of partition %d has no copy of the record", offset, r.Partition))
 	}
 	j.handled.Store(job{r.Partition, offset}, true)
 }
@@ -107,7 +108,7 @@ func (j *jobs) checkDone(ctx context.Context, partition int32) error {
 		GroupID: shareGroup, Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{{Topic: keptTopic, Partitions: []int32{partition}}},
 	}}}).RequestWith(ctx, j.operator)
 	if err != nil || resp.Groups[0].ErrorCode != 0 {
-		return fmt.Errorf("the share group is not described: %+v, %w", resp, err)
+		return fmt.Errorf("cannot describe the share group: %+v, %w", resp, err)
 	}
 	p := resp.Groups[0].Topics[0].Partitions[0]
 	if end := j.ledger.Partitions()[history.Partition{Topic: keptTopic, Partition: partition}]; p.StartOffset < end || p.Lag != 0 {
@@ -121,38 +122,39 @@ func (j *jobs) checkDone(ctx context.Context, partition int32) error {
 	return nil
 }
 
-// worker speaks the protocol itself, so that it knows which answer confirms what.
+// worker sends ShareFetch requests directly, so that it knows which response confirms which acknowledgement.
 type worker struct {
 	*jobs
 	cl        *kgo.Client
 	partition int32
 
-	// Its session, unless the epoch is 0.
+	// The fields below describe the worker's share session. An epoch of 0 means that there is no session.
 	epoch  int32
 	id     string
 	broker *machine
 	held   []int64
 }
 
-// step acknowledges what it holds and fetches more. It reports whether an acknowledgement was confirmed.
-func (w *worker) step(ctx context.Context, d sim.Dice) (confirmed bool) {
+// step acknowledges the records that the worker holds and fetches more. It reports whether an acknowledgement was
+// confirmed.
+func (w *worker) step(ctx context.Context, rng sim.RNG) (confirmed bool) {
 	if w.epoch == 0 {
-		if w.id, w.held, w.broker = fmt.Sprint(d.Uint64()), nil, w.leader(keptTopic, w.partition); w.broker == nil {
+		if w.id, w.held, w.broker = fmt.Sprint(rng.Uint64()), nil, w.leader(keptTopic, w.partition); w.broker == nil {
 			return false
 		}
 	}
 	var acks []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch
 	for _, offset := range w.held {
-		kind := sim.Pick(d, sharepartition.Accept, sharepartition.Accept, sharepartition.Accept, sharepartition.Release, sharepartition.Reject)
+		kind := sim.Pick(rng, sharepartition.Accept, sharepartition.Accept, sharepartition.Accept, sharepartition.Release, sharepartition.Reject)
 		if kind == sharepartition.Accept {
 			w.handled.Store(job{w.partition, offset}, true)
 		}
 		acks = append(acks, kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{FirstOffset: offset, LastOffset: offset, AcknowledgeTypes: []int8{kind}})
 	}
-	asked := time.Now()
+	sentAt := time.Now()
 	resp, err := (&kmsg.ShareFetchRequest{
 		GroupID: new(shareGroup), MemberID: new(w.id), ShareSessionEpoch: w.epoch, MaxWaitMillis: 500, MaxBytes: 1 << 20,
-		MaxRecords: 1 + d.Int32N(30), ShareAcquireMode: int8(d.IntN(2)), Topics: []kmsg.ShareFetchRequestTopic{{
+		MaxRecords: 1 + rng.Int32N(30), ShareAcquireMode: int8(rng.IntN(2)), Topics: []kmsg.ShareFetchRequestTopic{{
 			TopicID: w.topicID, Partitions: []kmsg.ShareFetchRequestTopicPartition{{Partition: w.partition, AcknowledgementBatches: acks}},
 		}},
 	}).RequestWith(ctx, w.cl.SeedBrokers()[slices.Index(w.brokers, w.broker)])
@@ -165,7 +167,7 @@ func (w *worker) step(ctx context.Context, d sim.Dice) (confirmed bool) {
 	p := resp.Topics[0].Partitions[0]
 	for _, a := range acks {
 		if confirmed = p.AcknowledgeErrorCode == 0; confirmed && a.AcknowledgeTypes[0] != sharepartition.Release {
-			w.finished.Store(job{w.partition, a.FirstOffset}, asked)
+			w.finished.Store(job{w.partition, a.FirstOffset}, sentAt)
 		}
 	}
 	for _, a := range p.AcquiredRecords {

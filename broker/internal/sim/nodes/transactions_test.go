@@ -15,15 +15,16 @@ import (
 
 const (
 	paymentsTopic = "payments"
-	// balancesTopic is compacted beneath its transactions.
+	// balancesTopic is compacted while transactions write to it.
 	balancesTopic = "balances"
 )
 
-// transactions of both protocols are whole or not at all, and those left open hold nobody back for long.
+// transactions checks that transactions of both protocol versions are atomic, and that abandoned transactions do not
+// block consumers for long.
 func transactions(l *load) func() error {
 	l.createTopic(paymentsTopic, 3, nil)
 	l.createTopic(balancesTopic, 3, map[string]*string{"cleanup.policy": new("compact"), "min.cleanable.dirty.ratio": new("0.01")})
-	h, timeout := history.NewTransactions(paymentsTopic, balancesTopic), sim.Pick(l.Dice, time.Second, sessionTimeout, 3*sessionTimeout)
+	h, timeout := history.NewTransactions(paymentsTopic, balancesTopic), sim.Pick(l.RNG, time.Second, sessionTimeout, 3*sessionTimeout)
 	from := func(host int) func(...kgo.Opt) *kgo.Client {
 		return func(opts ...kgo.Opt) *kgo.Client { return l.client(host, opts...) }
 	}
@@ -32,17 +33,17 @@ func transactions(l *load) func() error {
 			History: h, Name: fmt.Sprint("transactor-v", version), Version: version, Partitions: partitions, Timeout: timeout,
 			Random: l.Fork().Rand, Connect: from(l.IntN(2)),
 		}
-		l.repeat(a.Name, 500*time.Millisecond, func(ctx context.Context, _ sim.Dice) {
+		l.repeat(a.Name, 500*time.Millisecond, func(ctx context.Context, _ sim.RNG) {
 			committed, err := a.Step(ctx)
 			if l.check(err); committed {
 				l.succeeded(a.Name)
 			}
 		})
 	}
-	reader := l.client(1, kgo.ConsumeTopics(h.Topics()...), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.Rack(sim.Pick(l.Dice, "", l.brokers[0].String())))
-	// Judge reports whether what was read is lost. franz-go's own alarm is false here: it passes over markers and
-	// aborted records without taking their leader epoch.
-	l.repeat("read_committed", 500*time.Millisecond, func(ctx context.Context, _ sim.Dice) {
+	reader := l.client(1, kgo.ConsumeTopics(h.Topics()...), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.Rack(sim.Pick(l.RNG, "", l.brokers[0].String())))
+	// The transaction history detects lost records at the end, so franz-go's data loss errors are ignored here. They
+	// are false alarms, because franz-go skips markers and aborted records without updating its leader epoch.
+	l.repeat("read_committed", 500*time.Millisecond, func(ctx context.Context, _ sim.RNG) {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		for r := range reader.PollFetches(ctx).RecordsAll() {

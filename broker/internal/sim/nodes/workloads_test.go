@@ -20,34 +20,34 @@ import (
 )
 
 const (
-	keptTopic    = "kept"
-	trimmedTopic = "trimmed"
-	rebornTopic  = "reborn"
-	// uncleanTopic is the one that may lose records.
+	keptTopic      = "kept"
+	trimmedTopic   = "trimmed"
+	recreatedTopic = "recreated"
+	// uncleanTopic is the only topic that is allowed to lose records.
 	uncleanTopic = "unclean"
 	partitions   = 2
 )
 
-// workload sets clients going while all is well. What it returns is called when they have stopped and the
-// cluster is at rest.
+// workload starts clients on a healthy cluster. The returned function is called after the clients have stopped and the
+// cluster is quiescent.
 type workload func(*load) (verify func() error)
 
-// workloads may use the topics of those before them.
-var workloads = []workload{keptRecords, trimmedRecords, compactedRecords, uncleanRecords, passingTopics, committedOffsets, groupMembers, transactions, consumerGroupMembers, sharedRecords}
+// workloads start in this order, so each may use the topics of earlier workloads.
+var workloads = []workload{keptRecords, trimmedRecords, compactedRecords, uncleanRecords, transientTopics, committedOffsets, groupMembers, transactions, consumerGroupMembers, sharedRecords}
 
-// load is the clients of a cluster.
+// load holds the running clients of a cluster.
 type load struct {
 	*cluster
-	sim.Dice
-	// working ends when they are to stop.
+	sim.RNG
+	// working is canceled when the clients should stop.
 	working context.Context
 	clients sync.WaitGroup
 }
 
-// under calls trouble while workloads run, and then checks everything.
-func (c *cluster) under(d sim.Dice, workloads []workload, trouble func()) {
+// runUnderLoad calls injectFaults while the workloads run, and then verifies the cluster and the workloads.
+func (c *cluster) runUnderLoad(rng sim.RNG, workloads []workload, injectFaults func()) {
 	working, stop := context.WithCancel(c.ctx)
-	l := &load{cluster: c, Dice: d.Fork(), working: working}
+	l := &load{cluster: c, RNG: rng.Fork(), working: working}
 	defer l.clients.Wait()
 	defer stop()
 	var verifiers []func() error
@@ -55,25 +55,26 @@ func (c *cluster) under(d sim.Dice, workloads []workload, trouble func()) {
 		verifiers = append(verifiers, w(l))
 	}
 	c.awaitRecovery()
-	trouble()
+	injectFaults()
 	c.awaitRecovery()
 	stop()
 	l.clients.Wait()
-	c.await(atRest...)
+	c.await(quiescent...)
 	for _, verify := range verifiers {
 		c.must(verify())
 	}
 	totals.records.Add(c.ledger.AckedRecords())
 }
 
-// repeat has a client take steps, with pauses of up to that long. It calls succeeded for those that do.
-func (l *load) repeat(client string, longest time.Duration, step func(ctx context.Context, d sim.Dice)) {
-	d := l.Fork()
+// repeat calls step in a background loop, at random intervals of up to maxInterval. step must call succeeded after each
+// successful operation.
+func (l *load) repeat(client string, maxInterval time.Duration, step func(ctx context.Context, rng sim.RNG)) {
+	rng := l.Fork()
 	l.succeeded(client)
 	l.clients.Go(func() {
-		for pause(l.working, d.UpTo(longest)) {
+		for pause(l.working, rng.UpTo(maxInterval)) {
 			ctx, cancel := context.WithTimeout(l.ctx, 2*sessionTimeout)
-			step(ctx, d)
+			step(ctx, rng)
 			cancel()
 		}
 	})
@@ -85,19 +86,19 @@ func (c *cluster) createTopic(topic string, replicas int16, configs map[string]*
 	c.await(recovered...)
 }
 
-// produce starts an idempotent producer with acks=all, which never gives up.
+// produce starts an idempotent producer with acks=all and unlimited retries.
 func (l *load) produce(host int, topic string) {
 	name := fmt.Sprint("producer-", topic, host)
-	cl := l.client(host, kgo.ProducerBatchCompression(sim.Pick(l.Dice, kgo.NoCompression(), kgo.SnappyCompression())))
-	_, _, err := cl.ProducerID(l.ctx) // It holds a mutex meanwhile.
+	cl := l.client(host, kgo.ProducerBatchCompression(sim.Pick(l.RNG, kgo.NoCompression(), kgo.SnappyCompression())))
+	_, _, err := cl.ProducerID(l.ctx) // The client holds a mutex while it requests a producer ID, so do this before any fault.
 	l.must(err)
-	l.repeat(name, 400*time.Millisecond, func(_ context.Context, d sim.Dice) {
-		for range 1 + d.IntN(4) {
-			a := l.ledger.Attempt(name, history.Partition{Topic: topic, Partition: d.Int32N(partitions)}, d.IntN(600))
+	l.repeat(name, 400*time.Millisecond, func(_ context.Context, rng sim.RNG) {
+		for range 1 + rng.IntN(4) {
+			a := l.ledger.Attempt(name, history.Partition{Topic: topic, Partition: rng.Int32N(partitions)}, rng.IntN(600))
 			a.Record.Timestamp = time.Now().Add(time.Duration(l.clockError.Load()))
 			cl.Produce(l.ctx, a.Record, func(r *kgo.Record, err error) {
 				if err != nil {
-					l.check(fmt.Errorf("%s has to give up: %w", name, err))
+					l.check(fmt.Errorf("%s failed to produce: %w", name, err))
 					return
 				}
 				l.check(l.ledger.Acked(a, r.Offset))
@@ -110,14 +111,15 @@ func (l *load) produce(host int, topic string) {
 		ctx, cancel := context.WithTimeout(l.ctx, recoveryBound)
 		defer cancel()
 		if cl.Flush(ctx) != nil {
-			l.check(fmt.Errorf("no progress: %s is left with %d records", name, cl.BufferedProduceRecords()))
+			l.check(fmt.Errorf("no progress: %s still has %d buffered records", name, cl.BufferedProduceRecords()))
 		}
 	})
 }
 
-// consume has a client hand each record to read.
-func (l *load) consume(name string, cl *kgo.Client, read func(*kgo.Record) error, then func(context.Context)) {
-	l.repeat(name, 500*time.Millisecond, func(ctx context.Context, _ sim.Dice) {
+// consume polls a client in the background. It passes each record to read, and calls afterPoll after each poll that
+// returned records.
+func (l *load) consume(name string, cl *kgo.Client, read func(*kgo.Record) error, afterPoll func(context.Context)) {
+	l.repeat(name, 500*time.Millisecond, func(ctx context.Context, _ sim.RNG) {
 		polling, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		fetches := cl.PollFetches(polling)
@@ -130,18 +132,19 @@ func (l *load) consume(name string, cl *kgo.Client, read func(*kgo.Record) error
 			l.check(read(r))
 		}
 		if fetches.NumRecords() > 0 {
-			then(ctx)
+			afterPoll(ctx)
 		}
 	})
 }
 
-// readBack compares a partition with what its producers were told. Records below deletable may be gone.
+// readBack reads a partition and compares it with the acknowledgements that its producers received. Records below the
+// offset deletable may be missing.
 func (c *cluster) readBack(p history.Partition, deletable int64) (records []*kgo.Record, err error) {
 	ctx, cancel := context.WithTimeout(c.ctx, recoveryBound)
 	defer cancel()
 	cl := c.client(0, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{p.Topic: {p.Partition: kgo.NewOffset().AtStart()}}))
 	var starts, ends kadm.ListedOffsets
-	c.await(func(*cluster) error { // Preferred leaders are elected at rest, too.
+	c.await(func(*cluster) error { // Retry, because preferred leader elections also happen in a quiescent cluster.
 		var startErr, endErr error
 		starts, startErr = kadm.NewClient(cl).ListStartOffsets(ctx, p.Topic)
 		ends, endErr = kadm.NewClient(cl).ListEndOffsets(ctx, p.Topic)
@@ -166,13 +169,14 @@ func (c *cluster) readBack(p history.Partition, deletable int64) (records []*kgo
 	return records, reader.AtEnd(p)
 }
 
-// keptRecords stay where they were acknowledged, and where a consumer has seen them, be it on a follower.
+// keptRecords checks that records stay at the offsets at which they were acknowledged or consumed, even if the consumer
+// fetched from a follower.
 func keptRecords(l *load) func() error {
 	l.createTopic(keptTopic, 3, nil)
 	l.produce(0, keptTopic)
 	l.produce(1, keptTopic)
 	var seen [partitions][]*kgo.Record
-	reader, rack := l.ledger.Reader(), sim.Pick(l.Dice, "", l.brokers[0].String())
+	reader, rack := l.ledger.Reader(), sim.Pick(l.RNG, "", l.brokers[0].String())
 	l.consume("consumer", l.client(1, kgo.ConsumeTopics(keptTopic), kgo.Rack(rack)), func(r *kgo.Record) error {
 		seen[r.Partition] = append(seen[r.Partition], r)
 		return reader.Read(r)
@@ -193,35 +197,37 @@ func keptRecords(l *load) func() error {
 	}
 }
 
-// trimmedRecords are deleted soon after they are written, so that who was away finds nothing that follows its own.
+// trimmedRecords deletes records soon after writing them, so that a follower that was offline falls behind the leader's
+// log start offset.
 func trimmedRecords(l *load) func() error {
 	l.createTopic(trimmedTopic, 3, nil)
 	l.produce(0, trimmedTopic)
-	var asked [partitions]int64
+	var deleteBefore [partitions]int64
 	admin := kadm.NewClient(l.client(1))
-	l.repeat("DeleteRecords", 2*time.Second, func(ctx context.Context, d sim.Dice) {
-		p := d.Int32N(partitions)
-		asked[p] = max(asked[p], l.ledger.Partitions()[history.Partition{Topic: trimmedTopic, Partition: p}]-d.Int64N(5))
+	l.repeat("DeleteRecords", 2*time.Second, func(ctx context.Context, rng sim.RNG) {
+		p := rng.Int32N(partitions)
+		deleteBefore[p] = max(deleteBefore[p], l.ledger.Partitions()[history.Partition{Topic: trimmedTopic, Partition: p}]-rng.Int64N(5))
 		var below kadm.Offsets
-		below.AddOffset(trimmedTopic, p, asked[p], -1)
+		below.AddOffset(trimmedTopic, p, deleteBefore[p], -1)
 		if resp, err := admin.DeleteRecords(ctx, below); err == nil && resp.Error() == nil {
 			l.succeeded("DeleteRecords")
 		}
 	})
 	return func() (err error) {
 		for p := int32(0); p < partitions && err == nil; p++ {
-			_, err = l.readBack(history.Partition{Topic: trimmedTopic, Partition: p}, asked[p])
+			_, err = l.readBack(history.Partition{Topic: trimmedTopic, Partition: p}, deleteBefore[p])
 		}
 		return err
 	}
 }
 
-// uncleanRecords are promised nothing but that replicas agree on them in the end.
+// uncleanRecords produces with acks=1 to a topic with unclean elections. The only guarantee is that the replicas
+// eventually agree.
 func uncleanRecords(l *load) func() error {
 	l.createTopic(uncleanTopic, 2, map[string]*string{"min.insync.replicas": new("1"), "unclean.leader.election.enable": new(strconv.FormatBool(l.OneIn(2)))})
 	cl := l.client(1, kgo.DisableIdempotentWrite(), kgo.RequiredAcks(kgo.LeaderAck()))
-	l.repeat("acks=1", 600*time.Millisecond, func(_ context.Context, d sim.Dice) {
-		cl.Produce(l.working, &kgo.Record{Topic: uncleanTopic, Value: fmt.Append(nil, d.Uint64())}, func(_ *kgo.Record, err error) {
+	l.repeat("acks=1", 600*time.Millisecond, func(_ context.Context, rng sim.RNG) {
+		cl.Produce(l.working, &kgo.Record{Topic: uncleanTopic, Value: fmt.Append(nil, rng.Uint64())}, func(_ *kgo.Record, err error) {
 			if err == nil {
 				l.succeeded("acks=1")
 			}
@@ -230,42 +236,42 @@ func uncleanRecords(l *load) func() error {
 	return func() error { return nil }
 }
 
-// passingTopics come and go, and one of them again and again under the same name.
-func passingTopics(l *load) func() error {
+// transientTopics creates and deletes topics, one of them repeatedly under the same name.
+func transientTopics(l *load) func() error {
 	topics, cl := history.NewTopics(), l.client(0, kgo.DisableIdempotentWrite())
 	admin := kadm.NewClient(cl)
-	var living []string
+	var existing []string
 	deleted := map[string]kadm.TopicID{}
-	l.repeat("CreateTopics", 3*time.Second, func(ctx context.Context, d sim.Dice) {
-		topic := fmt.Sprint("passing", d.Uint32())
-		living = append(living, topic)
+	l.repeat("CreateTopics", 3*time.Second, func(ctx context.Context, rng sim.RNG) {
+		topic := fmt.Sprint("passing", rng.Uint32())
+		existing = append(existing, topic)
 		if created, err := admin.CreateTopic(ctx, 1, 3, nil, topic); err == nil {
 			topics.Created(topic, created.ID)
 			l.succeeded("CreateTopics")
 		}
-		for ; len(living) > 2 && ctx.Err() == nil; living = living[1:] {
-			topics.Deleting(living[0])
-			if resp, err := admin.DeleteTopic(ctx, living[0]); err == nil {
-				topics.Deleted(living[0])
-				deleted[living[0]] = resp.ID
+		for ; len(existing) > 2 && ctx.Err() == nil; existing = existing[1:] {
+			topics.Deleting(existing[0])
+			if resp, err := admin.DeleteTopic(ctx, existing[0]); err == nil {
+				topics.Deleted(existing[0])
+				deleted[existing[0]] = resp.ID
 			}
 		}
 	})
-	l.repeat(rebornTopic, 2*time.Second, func(ctx context.Context, d sim.Dice) {
-		if d.OneIn(4) {
-			_, _ = admin.DeleteTopic(ctx, rebornTopic)
+	l.repeat(recreatedTopic, 2*time.Second, func(ctx context.Context, rng sim.RNG) {
+		if rng.OneIn(4) {
+			_, _ = admin.DeleteTopic(ctx, recreatedTopic)
 		}
-		if _, err := admin.CreateTopic(ctx, 1, 3, nil, rebornTopic); err == nil || errors.Is(err, kerr.TopicAlreadyExists) {
-			cl.PurgeTopicsFromProducing(rebornTopic)
-			if cl.ProduceSync(ctx, &kgo.Record{Topic: rebornTopic, Value: fmt.Append(nil, d.Uint64())}).FirstErr() == nil {
-				l.succeeded(rebornTopic)
+		if _, err := admin.CreateTopic(ctx, 1, 3, nil, recreatedTopic); err == nil || errors.Is(err, kerr.TopicAlreadyExists) {
+			cl.PurgeTopicsFromProducing(recreatedTopic)
+			if cl.ProduceSync(ctx, &kgo.Record{Topic: recreatedTopic, Value: fmt.Append(nil, rng.Uint64())}).FirstErr() == nil {
+				l.succeeded(recreatedTopic)
 			}
 		}
 	})
 	return func() error {
 		listed, err := kadm.NewClient(l.client(0)).ListTopics(l.ctx)
 		for topic, id := range deleted {
-			if listed[topic].ID != id { // A CreateTopics that was given up has arrived late.
+			if listed[topic].ID != id { // A CreateTopics request that timed out has arrived late and re-created the topic.
 				delete(listed, topic)
 			}
 		}
