@@ -19,11 +19,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// requestTimeout is how long clients wait for a node that is silent.
+// requestTimeout is how long clients wait for an unresponsive node.
 const requestTimeout = 3 * time.Second
 
-// client is an idempotent producer with acks=all that never gives up, and a consumer of all
-// topics in a group of its own. It tells its witness of all that it is told.
+// client combines an idempotent producer, with acks=all and unlimited retries, and a consumer that reads all topics in
+// its own group. It reports every acknowledgement and every consumed record to its tracker.
 type client interface {
 	produce(ticket int64, r *kgo.Record)
 	close()
@@ -31,11 +31,11 @@ type client interface {
 
 var libraries = []struct {
 	name string
-	// window bounds the records of one partition that wait for an answer.
+	// window is the maximum number of unacknowledged records per partition.
 	window int64
-	start  func(*cluster, *witness) client
+	start  func(*cluster, *tracker) client
 }{
-	{"franz-go", 200, func(c *cluster, w *witness) client {
+	{"franz-go", 200, func(c *cluster, w *tracker) client {
 		return consume(c.connect(
 			kgo.WithLogger(kgo.BasicLogger(newLog(c.t, w.name), kgo.LogLevelInfo, func() string { return time.Now().Format("15:04:05.000 ") })),
 			kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1), kgo.StopProducerOnDataLossDetected(),
@@ -43,12 +43,13 @@ var libraries = []struct {
 			kgo.SessionTimeout(2*requestTimeout), kgo.RebalanceTimeout(2*requestTimeout),
 		), w)
 	}},
-	// If a batch is turned away and the one behind it is therefore out of order, librdkafka takes a new producer
-	// epoch for all partitions, in which it writes again what had no answer. No broker can know those for duplicates.
-	{"librdkafka", 1, func(c *cluster, w *witness) client {
+	// librdkafka gets a window of one record. If a batch is rejected and the next batch is therefore out of order,
+	// librdkafka bumps the producer epoch for all partitions and resends the unacknowledged records. No broker can
+	// detect those records as duplicates.
+	{"librdkafka", 1, func(c *cluster, w *tracker) client {
 		return startProgram(c, w, filepath.Join(*clients, "python/bin/python"), "testdata/client.py")
 	}},
-	{"Java", 200, func(c *cluster, w *witness) client {
+	{"Java", 200, func(c *cluster, w *tracker) client {
 		return startProgram(c, w, "java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData",
 			"-cp", filepath.Join(*clients, "java/*"), "testdata/Client.java")
 	}},
@@ -67,14 +68,14 @@ func (c *cluster) connect(opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// franz is a client in this process.
+// franz is a franz-go client that runs in the test process.
 type franz struct {
 	cl      *kgo.Client
-	w       *witness
+	w       *tracker
 	polling sync.WaitGroup
 }
 
-func consume(cl *kgo.Client, w *witness) *franz {
+func consume(cl *kgo.Client, w *tracker) *franz {
 	f := &franz{cl: cl, w: w}
 	f.polling.Go(func() {
 		for {
@@ -108,21 +109,23 @@ func (f *franz) close() {
 	f.polling.Wait()
 }
 
-// program is a client in another language. Its arguments are the bootstrap servers, requestTimeout in
-// milliseconds and the topics. It reads the first of these lines and writes the others; any other is an error.
+// program is a client written in another language that runs as a child process. Its arguments are the bootstrap
+// servers, requestTimeout in milliseconds, and the topics. It reads lines of the first form below and writes lines of
+// the other two forms. Any other output is an error.
 //
 //	TICKET RECORD
 //	acked TICKET OFFSET
 //	read OFFSET RECORD
 //
-// A RECORD is TOPIC PARTITION KEY NAME=HEADER VALUE, with "-" for no key or no header. Only VALUE has spaces.
+// A RECORD is TOPIC PARTITION KEY NAME=HEADER VALUE, with "-" for a missing key or header. Only VALUE may contain
+// spaces.
 type program struct {
 	input     io.Writer
 	kill      context.CancelFunc
 	listening sync.WaitGroup
 }
 
-func startProgram(c *cluster, w *witness, name string, args ...string) *program {
+func startProgram(c *cluster, w *tracker, name string, args ...string) *program {
 	ctx, kill := context.WithCancel(c.t.Context())
 	args = slices.Concat(args, []string{strings.Join(c.bootstrap(), ","), fmt.Sprint(requestTimeout.Milliseconds())}, topicNames())
 	cmd := exec.CommandContext(ctx, name, args...)
@@ -136,10 +139,10 @@ func startProgram(c *cluster, w *witness, name string, args ...string) *program 
 	p := &program{input: input, kill: kill}
 	p.listening.Go(func() {
 		for lines := bufio.NewScanner(output); lines.Scan() && ctx.Err() == nil; {
-			w.check(tell(w, lines.Text()))
+			w.check(handleLine(w, lines.Text()))
 		}
 		if _ = cmd.Wait(); ctx.Err() == nil {
-			w.check(fmt.Errorf("the client has ended: %v", cmd.ProcessState))
+			w.check(fmt.Errorf("the client exited unexpectedly: %v", cmd.ProcessState))
 		}
 	})
 	return p
@@ -161,8 +164,8 @@ func (p *program) close() {
 	p.listening.Wait()
 }
 
-// tell passes a line of a program on.
-func tell(w *witness, line string) error {
+// handleLine parses an output line of a client program and reports it to the tracker.
+func handleLine(w *tracker, line string) error {
 	var ticket, offset int64
 	if _, err := fmt.Sscanf(line, "acked %d %d", &ticket, &offset); err == nil {
 		w.acknowledged(ticket, offset)

@@ -6,7 +6,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"math/rand/v2"
+
 	"os"
 	"os/exec"
 	"regexp"
@@ -17,37 +17,37 @@ import (
 )
 
 var (
-	binary  = flag.String("binary", "", "the `path` of moldau; without it nothing is run")
-	clients = flag.String("clients", "", "the `directory` that test/interop/clients/run has installed into")
-	rounds  = flag.Int("rounds", 1, "how often each fault strikes each cluster")
-	only    = flag.String("faults", "", "only the faults whose name matches this `regexp`")
-	seed    = flag.Uint64("seed", 0, "chooses the order of faults and their victims; 0 for any")
-	report  = flag.String("report", "", "the `file` to write the results to; empty for none")
+	binary  = flag.String("binary", "", "`path` of the moldau binary; the test is skipped if it is empty")
+	clients = flag.String("clients", "", "`directory` into which test/interop/clients/run installed the clients")
+	rounds  = flag.Int("rounds", 1, "number of times to inject each fault into each cluster")
+	only    = flag.String("faults", "", "inject only the faults whose names match this `regexp`")
+	seed    = flag.Uint64("seed", 1, "seed that determines the order of the faults and the affected nodes")
+	report  = flag.String("report", "", "`file` to write the report to; empty for no report")
 )
 
-// patience bounds every wait. It tells a cluster that is stuck from a machine that is busy.
-const patience = 2 * time.Minute
+// waitTimeout bounds every wait. It is long enough to distinguish a stuck cluster from a busy machine.
+const waitTimeout = 2 * time.Minute
 
-// shape is of a cluster: all of its nodes are brokers, and the first ones controllers, too.
-type shape struct{ nodes, voters int }
+// topology is the size of a cluster. All nodes are brokers, and the first nodes are also voters.
+type topology struct{ nodes, voters int }
 
-func (s shape) String() string { return fmt.Sprintf("%d nodes, %d voters", s.nodes, s.voters) }
+func (s topology) String() string { return fmt.Sprintf("%d nodes, %d voters", s.nodes, s.voters) }
 
-var shapes = []shape{{3, 3}, {5, 3}, {5, 5}}
+var topologies = []topology{{3, 3}, {5, 3}, {5, 5}}
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	if *binary != "" && os.Getenv(enclosedVariable) == "" {
-		fmt.Fprintf(os.Stderr, "make namespaces: %v: run it as root on Linux, with util-linux\n", enclose())
+	if *binary != "" && os.Getenv(inNamespacesEnv) == "" {
+		fmt.Fprintf(os.Stderr, "cannot create namespaces: %v: run the test as root on Linux with util-linux installed\n", reexecInNamespaces())
 		os.Exit(1)
 	}
 	m.Run()
 }
 
-const enclosedVariable = "MOLDAU_TEST_ENCLOSED"
+const inNamespacesEnv = "MOLDAU_TEST_ENCLOSED"
 
-// enclose starts this program anew as the first process of new namespaces. It returns only if it cannot.
-func enclose() error {
+// reexecInNamespaces re-executes the test binary as the first process in new namespaces. It returns only on failure.
+func reexecInNamespaces() error {
 	unshare, err := exec.LookPath("unshare")
 	if err != nil {
 		return err
@@ -56,49 +56,47 @@ func enclose() error {
 		return os.ErrPermission
 	}
 	args := []string{unshare, "--net", "--mount", "--pid", "--kill-child", "--mount-proc"}
-	return syscall.Exec(unshare, append(args, os.Args...), append(os.Environ(), enclosedVariable+"=1"))
+	return syscall.Exec(unshare, append(args, os.Args...), append(os.Environ(), inNamespacesEnv+"=1"))
 }
 
 func TestFaults(t *testing.T) {
 	if *binary == "" {
-		t.Skip("it needs root on Linux, Java and Python: make cluster")
+		t.Skip("requires root on Linux, Java and Python; run it with make cluster")
 	}
-	if *seed == 0 {
-		*seed = rand.Uint64()
-	}
+
 	t.Logf("-seed %d", *seed)
 	run(t, "mount", "-t", "tmpfs", "tmpfs", scratch)
 	run(t, "ip", "link", "set", "lo", "up")
-	results := make([]result, len(shapes))
+	results := make([]result, len(topologies))
 	t.Cleanup(func() {
 		if *report != "" {
 			must(t, os.WriteFile(*report, []byte(page(results)), 0o644))
 		}
 	})
-	for i, s := range shapes {
+	for i, s := range topologies {
 		t.Run(s.String(), func(t *testing.T) {
 			t.Parallel()
-			endure(startCluster(t, i, s), &results[i])
+			injectFaults(startCluster(t, i, s), &results[i])
 		})
 	}
 }
 
-// endure lets every fault strike a cluster under load, and judges after each.
-func endure(c *cluster, r *result) {
+// injectFaults injects every selected fault into a cluster under load and verifies the cluster after each fault.
+func injectFaults(c *cluster, r *result) {
 	c.load = startLoad(c)
 	c.load.awaitProgress()
-	c.rest()
+	c.settleAndVerify()
 	r.survived = map[string]int{}
 	chosen := slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return !regexp.MustCompile(*only).MatchString(f.name) })
 	for range *rounds {
-		for _, i := range c.random.Perm(len(chosen)) {
+		for _, i := range c.rng.Perm(len(chosen)) {
 			c.load.resume()
 			c.load.awaitProgress()
 			c.logf("== %s", chosen[i].name)
-			chosen[i].strike(c)
-			c.logf("healed")
+			chosen[i].inject(c)
+			c.logf("fault removed")
 			c.load.awaitProgress()
-			r.compared = c.rest()
+			r.compared = c.settleAndVerify()
 			r.survived[chosen[i].name]++
 		}
 	}
@@ -113,7 +111,7 @@ func endure(c *cluster, r *result) {
 	r.passed = !c.t.Failed()
 }
 
-// eventually waits until there is no error. The test ends here if anything has failed meanwhile.
+// eventually retries try until it returns nil. It stops the test if any failure is reported in the meantime.
 func (c *cluster) eventually(what string, try func(context.Context) error) {
 	c.t.Helper()
 	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
@@ -130,13 +128,13 @@ func (c *cluster) eventually(what string, try func(context.Context) error) {
 			return
 		case err == nil:
 			return
-		case waited > patience:
-			c.t.Fatalf("waited %v in vain for %s: %v", patience, what, err)
+		case waited > waitTimeout:
+			c.t.Fatalf("timed out after %v waiting for %s: %v", waitTimeout, what, err)
 		}
 	}
 }
 
-// logf logs with the time, by which the place in the nodes' logs is found.
+// logf logs with a timestamp, so that the message can be matched with the nodes' logs.
 func (c *cluster) logf(format string, args ...any) {
 	c.t.Helper()
 	c.t.Log(time.Now().Format("15:04:05.000"), fmt.Sprintf(format, args...))

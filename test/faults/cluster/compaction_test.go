@@ -22,7 +22,7 @@ const (
 	tableInterval = 100 * time.Millisecond
 )
 
-// table is a compacted topic whose tombstones last shorter than faults do, with a producer and a consumer.
+// table is a compacted topic with a producer and a consumer. Its tombstones expire sooner than a fault ends.
 type table struct {
 	*history.Table
 	c      *cluster
@@ -43,7 +43,7 @@ func startTable(c *cluster) *table {
 	return t
 }
 
-// step sends some records, unless the last ones are still on their way.
+// step produces a few records, unless earlier records are still in flight.
 func (t *table) step(n int) {
 	if t.client.BufferedProduceRecords() > 0 {
 		return
@@ -60,29 +60,29 @@ func (t *table) step(n int) {
 	}
 }
 
-// judge compares, in a pause, what was read and the files of every replica with the model.
-func (t *table) judge(replicas assignment) (removed int) {
+// verify compares the consumed records and every replica's files with the model. The load must be paused.
+func (t *table) verify(replicas assignment) (removed int) {
 	t.c.eventually("all acknowledgements of "+tableTopic, t.client.Flush)
 	must(t.c.t, t.CheckReads())
 	for id := range int32(partitionsPerTopic) {
 		p := history.Partition{Topic: tableTopic, Partition: id}
 		for _, node := range replicas[p] {
 			t.c.eventually(fmt.Sprintf("the latest values of %v on node %d", p, node), func(context.Context) error {
-				batches, err := t.c.nodes[node-1].segments(p) // The cleaner may be changing them.
-				gone, wrong := t.CheckReplica(id, batches)
+				batches, err := t.c.nodes[node-1].segments(p) // The log cleaner may be rewriting the segments.
+				gone, checkErr := t.CheckReplica(id, batches)
 				removed = max(removed, gone)
-				return errors.Join(err, wrong)
+				return errors.Join(err, checkErr)
 			})
 		}
 	}
 	return removed
 }
 
-// awaitCleaning shows that there was something to judge.
+// awaitCleaning waits until compaction has removed records, which proves that verify checked a compacted log.
 func (t *table) awaitCleaning() {
 	t.c.eventually("compaction", func(context.Context) error {
-		if t.judge(t.c.awaitInSync()) == 0 {
-			return errors.New("all records are there")
+		if t.verify(t.c.awaitInSync()) == 0 {
+			return errors.New("no record has been removed yet")
 		}
 		return nil
 	})
@@ -93,8 +93,9 @@ func (t *table) stop() {
 	<-t.ended
 }
 
-// same compares the batches of two replicas. Those of a compacted topic need only mean the same.
-func (c *cluster) same(ctx context.Context, topic string, leader, follower []byte) error {
+// compareBatches compares the batches of two replicas. Replicas of a compacted topic only need to be logically
+// equivalent.
+func (c *cluster) compareBatches(ctx context.Context, topic string, leader, follower []byte) error {
 	if bytes.Equal(leader, follower) {
 		return nil
 	}
@@ -104,5 +105,5 @@ func (c *cluster) same(ctx context.Context, topic string, leader, follower []byt
 			return history.SameCompacted(leader, follower)
 		}
 	}
-	return errors.Join(fmt.Errorf("%d bytes are not the leader's %d", len(follower), len(leader)), err)
+	return errors.Join(fmt.Errorf("the follower's %d bytes differ from the leader's %d bytes", len(follower), len(leader)), err)
 }

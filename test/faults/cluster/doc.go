@@ -1,17 +1,16 @@
-// Package cluster does to processes what happens to machines, and judges the
-// cluster by what real clients are told: `make cluster`.
+// Package cluster injects machine-level faults into a cluster of real processes and verifies the results that real
+// clients observe. Run it with "make cluster".
 //
-// Each node has a host: a network namespace on a bridge, and an ext4 file system
-// of its own. franz-go, librdkafka and the Java client write to every partition and
-// read all of them while one fault after the other strikes. After each the cluster
-// has to come to rest, and then package history judges, and the files of all
+// Each node runs on its own host, which consists of a network namespace on a bridge and an ext4 file system. franz-go,
+// librdkafka and the Java client write to and read from every partition while faults are injected one at a time. After
+// each fault, the cluster must recover. Package history then checks the clients' observations, and the files of all
 // replicas are compared.
 //
-// The test runs inside network, mount and process namespaces of its own, with its
-// disks in memory: no packet can leave, and however it ends, the kernel takes away
-// all that it has made. That needs Linux and root, so it runs only if asked to.
+// The test runs in its own network, mount and PID namespaces and keeps its disks in memory. No packet can leave these
+// namespaces, and the kernel removes all resources when the test exits for any reason. This requires Linux and root, so
+// the test runs only if the -binary flag is set.
 //
-// A killed process loses nothing that it has written; power failures are not here.
+// A killed process keeps its written data in the page cache, so this package does not test power failures.
 //
-// In Apache Kafka: the system tests replication_test.py and reassign_partitions_test.py.
+// The counterparts in Apache Kafka are the system tests replication_test.py and reassign_partitions_test.py.
 package cluster

@@ -14,20 +14,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// fault strikes, lasts, and takes its cause away again. Where the cluster has to go on in spite of it, it
-// lasts until the cluster has; otherwise for a while.
+// fault injects a failure and later removes it. If the cluster must stay available during the failure, the failure
+// lasts until the clients have made progress. Otherwise it lasts for a fixed time.
 type fault struct {
-	name, what string
-	strike     func(*cluster)
+	name, description string
+	inject            func(*cluster)
 }
 
-// aWhile is long enough for every node to draw its conclusions.
-const aWhile = sessionTimeout * 3 / 2
+// faultDuration is long enough for every node to detect a failure and react to it.
+const faultDuration = sessionTimeout * 3 / 2
 
-const goesOn = " All partitions have to take writes meanwhile."
+const staysWritable = " All partitions must accept writes during the fault."
 
 var faults = []fault{
-	{"kill -9", "The active controller, and when it is back, any node." + goesOn, func(c *cluster) {
+	{"kill -9", "The active controller is killed. After it has restarted, a random node is killed." + staysWritable, func(c *cluster) {
 		for _, n := range []*node{c.controller(), c.others()[0]} {
 			c.awaitInSync()
 			c.kill(n)
@@ -36,67 +36,67 @@ var faults = []fault{
 			c.awaitReady()
 		}
 	}},
-	{"kill -9 of all", "All nodes at once.", func(c *cluster) {
+	{"kill -9 of all nodes", "All nodes are killed at the same time.", func(c *cluster) {
 		c.kill(c.nodes...)
 		c.launch(c.others()...)
 	}},
-	{"rolling restart", "SIGTERM to one node after the other.", func(c *cluster) {
+	{"rolling restart", "Each node in turn is stopped with SIGTERM and restarted.", func(c *cluster) {
 		for _, n := range c.others() {
 			c.stop(n)
 			c.launch(n)
 			c.awaitReady()
 		}
 	}},
-	{"restart storm", "Ten times one or two nodes are killed and started, whether or not the last ones are back.", storm},
-	{"SIGSTOP", "A node stands still, and wakes up as the leader that it is no more." + goesOn, func(c *cluster) {
+	{"restart storm", "One or two nodes are killed and restarted ten times, without waiting for recovery.", restartStorm},
+	{"SIGSTOP", "A node is paused, and resumes after it has lost its leaderships." + staysWritable, func(c *cluster) {
 		n := c.victim()
 		c.signal(syscall.SIGSTOP, n)
 		c.load.awaitProgress()
 		c.signal(syscall.SIGCONT, n)
 	}},
-	{"deaf node", "A node hears nobody, and is heard." + goesOn, func(c *cluster) {
+	{"inbound packet loss", "A node can send packets but receives none." + staysWritable, func(c *cluster) {
 		n := c.victim()
-		c.logf("%v hears nobody", n)
+		c.logf("%v drops all inbound packets", n)
 		n.drop("")
 		c.load.awaitProgress()
 		n.dropNothing()
 	}},
-	{"partition", "The active controller, of five nodes with one more, is cut off from the others. Clients reach both sides.", func(c *cluster) {
+	{"partition", "The active controller is cut off from the majority, together with one other node in a cluster of five. Clients can reach both sides.", func(c *cluster) {
 		controller := c.controller()
-		few := append(c.others(controller)[:len(c.nodes)/2-1], controller)
-		c.cut(few, c.others(few...), "")
-		c.cut(c.others(few...), few, "")
-		c.reconnectAfter(aWhile)
+		minority := append(c.others(controller)[:len(c.nodes)/2-1], controller)
+		c.cut(minority, c.others(minority...), "")
+		c.cut(c.others(minority...), minority, "")
+		c.reconnectAfter(faultDuration)
 	}},
-	{"one-way partition", "A node can call the others and they cannot call it, or the other way round.", func(c *cluster) {
+	{"one-way partition", "A node can connect to the other nodes but they cannot connect to it, or the reverse.", func(c *cluster) {
 		from := []*node{c.victim()}
 		to := c.others(from...)
-		if c.random.IntN(2) == 0 {
+		if c.rng.IntN(2) == 0 {
 			from, to = to, from
 		}
 		c.cut(from, to, fmt.Sprintf("tcp dport { %d, %d }", brokerPort, controllerPort))
-		c.reconnectAfter(aWhile)
+		c.reconnectAfter(faultDuration)
 	}},
-	{"partial partition", "Packets from one node to one other are lost; everybody else reaches both.", func(c *cluster) {
+	{"partial partition", "Packets from one node to one other node are dropped. All other links work.", func(c *cluster) {
 		n := c.victim()
 		c.cut([]*node{n}, c.others(n)[:1], "")
-		c.reconnectAfter(aWhile)
+		c.reconnectAfter(faultDuration)
 	}},
-	{"slow disk", "Each write and sync of a node takes 100 ms; then they hang.", func(c *cluster) {
+	{"slow disk", "Each write and sync on one node first takes 100 ms and then hangs.", func(c *cluster) {
 		n := c.victim()
-		for _, delay := range []time.Duration{100 * time.Millisecond, patience} {
+		for _, delay := range []time.Duration{100 * time.Millisecond, waitTimeout} {
 			end := c.delayDisk(n, "pwrite64,pwritev,fsync,fdatasync", delay)
 			time.Sleep(sessionTimeout)
 			end()
 		}
 	}},
-	{"full disk", "No block is left on a node's disk. Half the time it is then killed, and started like that." + goesOn, func(c *cluster) {
+	{"full disk", "One node's disk has no free blocks. In half of the cases, the node is also killed and restarted on the full disk." + staysWritable, func(c *cluster) {
 		n := c.victim()
 		c.logf("the disk of %v is full", n)
 		free := n.fill()
-		time.Sleep(sessionTimeout) // The last blocks of its files fill up.
+		time.Sleep(sessionTimeout) // Wait until the partly used last blocks of the node's files are full too.
 		c.load.awaitProgress()
-		if c.random.IntN(2) == 0 {
+		if c.rng.IntN(2) == 0 {
 			c.kill(n)
 			c.launch(n)
 			time.Sleep(sessionTimeout)
@@ -104,14 +104,14 @@ var faults = []fault{
 		}
 		free()
 	}},
-	{"lost disk", "A node is killed and comes back empty." + goesOn, func(c *cluster) {
+	{"lost disk", "A node is killed and restarts with an empty disk." + staysWritable, func(c *cluster) {
 		n := c.victim()
 		c.kill(n)
 		c.load.awaitProgress()
 		must(c.t, os.RemoveAll(n.dir()))
 		c.launch(n)
 	}},
-	{"reassignment", "All partitions, those of committed offsets too, go to two replicas and on to three others while a node is killed.", func(c *cluster) {
+	{"reassignment", "All partitions, including those of the internal topics, are reassigned to two replicas and then to three others while a node is killed.", func(c *cluster) {
 		n := c.victim()
 		c.reassign(2)
 		c.reassign(3)
@@ -120,16 +120,16 @@ var faults = []fault{
 	}},
 }
 
-func storm(c *cluster) {
+func restartStorm(c *cluster) {
 	for range 10 {
-		nodes := c.others()[:1+c.random.IntN(2)]
+		nodes := c.others()[:1+c.rng.IntN(2)]
 		c.kill(nodes...)
 		c.launch(nodes...)
-		time.Sleep(time.Duration(c.random.IntN(800)) * time.Millisecond)
+		time.Sleep(time.Duration(c.rng.IntN(800)) * time.Millisecond)
 	}
 }
 
-// cut loses the packets from some nodes to others that match.
+// cut drops the packets from the nodes in from to the nodes in to that satisfy the nftables expression match.
 func (c *cluster) cut(from, to []*node, match string) {
 	c.logf("cut from %v to %v %s", from, to, match)
 	var senders []string
@@ -148,7 +148,7 @@ func (c *cluster) reconnectAfter(d time.Duration) {
 	}
 }
 
-// reassign begins to move every partition, so that each node is the preferred leader of some.
+// reassign starts a reassignment of every partition, so that each node is the preferred leader of some partitions.
 func (c *cluster) reassign(replicas int) {
 	ring := slices.Repeat(c.others(), 2)
 	c.eventually("the reassignment to begin", func(ctx context.Context) error {

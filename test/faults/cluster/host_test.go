@@ -15,17 +15,18 @@ import (
 	"time"
 )
 
-// scratch is covered by a file system in memory that only the test sees. It is where ip keeps
-// the names of network namespaces.
+// scratch is the mount point of a tmpfs that only the test sees. The ip command stores the names of network namespaces
+// below it.
 const scratch = "/run"
 
-// host is the machine of a node. Nothing of it is ever removed: it goes with the test's namespaces.
+// host is the simulated machine of a node. It needs no cleanup, because its resources disappear with the test's
+// namespaces.
 type host struct {
 	t              *testing.T
 	name, ip, disk string
 }
 
-// newHosts makes a network, which the test itself and the clients are on, too.
+// newHosts creates count hosts on a new bridge network, to which the test and the clients are also connected.
 func newHosts(t *testing.T, network, count int) []*host {
 	bridge := fmt.Sprint("bridge", network)
 	run(t, "ip", "link", "add", "name", bridge, "up", "type", "bridge")
@@ -47,24 +48,25 @@ func newHosts(t *testing.T, network, count int) []*host {
 	return hosts
 }
 
-// inside gives what runs a command in the host's network.
+// inside returns a command line that runs command in the host's network namespace.
 func (h *host) inside(command ...string) []string {
 	return append([]string{"nsenter", "--net=" + filepath.Join(scratch, "netns", h.name)}, command...)
 }
 
 func (h *host) nft(commands string) { run(h.t, h.inside("nft", commands)...) }
 
-// drop loses the packets from other hosts that match. It does so where they arrive: a sender would be told.
+// drop drops the inbound packets that satisfy the nftables expression match. It drops them at the receiver, because a
+// drop at the sender would return an error to the sending process.
 func (h *host) drop(match string) { h.nft("add rule ip faults in iifname eth0 " + match + " drop") }
 
 func (h *host) dropNothing() { h.nft("flush chain ip faults in") }
 
-// fill takes all the room that there is on the disk.
+// fill uses up all free space on the host's disk.
 func (h *host) fill() (free func()) {
 	path := filepath.Join(h.disk, "ballast")
 	var disk syscall.Statfs_t
 	must(h.t, syscall.Statfs(h.disk, &disk))
-	const written = 8 << 20 // The node takes room meanwhile, so the last of it cannot be asked for by its size.
+	const written = 8 << 20 // The node keeps writing, so the exact free space is unknown. The last 8 MiB are filled block by block.
 	run(h.t, "fallocate", "--length", fmt.Sprint(disk.Bavail*uint64(disk.Bsize)-written), path)
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
 	must(h.t, err)
@@ -78,8 +80,8 @@ func (h *host) fill() (free func()) {
 	return func() { must(h.t, os.Remove(path)) }
 }
 
-// delayDisk holds each of these system calls of a node up, from before it returns. A frozen file system
-// or a control group would do, but they would outlive a test that is killed.
+// delayDisk uses strace to delay the given system calls of a node. A frozen file system or a cgroup would also work,
+// but would outlive a killed test.
 func (c *cluster) delayDisk(n *node, calls string, delay time.Duration) (end func()) {
 	c.logf("%s of %v take %v", calls, n, delay)
 	trace := n.disk + ".trace"
@@ -105,6 +107,6 @@ func run(t *testing.T, command ...string) {
 	t.Helper()
 	out, err := exec.Command(command[0], command[1:]...).CombinedOutput()
 	if err != nil {
-		t.Fatalf("%q: %v (CONTRIBUTING.md says what has to be installed)\n%s", command, err, out)
+		t.Fatalf("%q: %v (CONTRIBUTING.md lists the required programs)\n%s", command, err, out)
 	}
 }

@@ -28,17 +28,17 @@ var topics = map[string]map[string]*string{
 	"synced": {"flush.messages": new("1")},
 }
 
-// load is all that clients do to a cluster. Its methods belong to the goroutine of the test.
+// load holds all client activity on a cluster. Only the test's goroutine may call its methods.
 type load struct {
 	c            *cluster
 	partitions   []history.Partition
 	ledger       *history.Ledger
 	commits      *history.Commits
-	groups       int // How many have tried to commit.
-	witnesses    []*witness
+	groups       int // groups is the number of groups that have attempted a commit.
+	trackers     []*tracker
 	transactions *transactions
 	table        *table
-	// pause returns when nothing is sent any more; consumers go on.
+	// pause stops the producers and waits for them. The consumers keep running.
 	pause func()
 }
 
@@ -52,16 +52,16 @@ func startLoad(c *cluster) *load {
 		}
 	}
 	for _, library := range libraries {
-		w := newWitness(c.t, library.name, l.ledger)
+		w := newTracker(c.t, library.name, l.ledger)
 		w.window, w.client = library.window, library.start(c, w)
-		l.witnesses = append(l.witnesses, w)
-		// A partition takes any sequence number from a producer that it does not know, as in Kafka: if a
-		// first batch is turned away, the second must not be on its way yet.
+		l.trackers = append(l.trackers, w)
+		// As in Kafka, a partition accepts any sequence number from an unknown producer. Wait for the first record of
+		// each partition, so that a second batch cannot overtake a rejected first batch.
 		for _, p := range l.partitions {
 			w.send(p)
 		}
 	}
-	l.judge()
+	l.verify()
 	l.resume()
 	return l
 }
@@ -88,7 +88,7 @@ func (l *load) resume() {
 			}
 		})
 	}
-	for _, w := range l.witnesses {
+	for _, w := range l.trackers {
 		every(sendInterval, func(n int) { w.send(l.partitions[n%len(l.partitions)]) })
 	}
 	for _, a := range l.transactions.applications {
@@ -98,8 +98,8 @@ func (l *load) resume() {
 	every(commitInterval, func(int) { l.commit(ctx) })
 }
 
-// commit commits for a new group each time: no later commit hides that it was lost, and none that
-// was given up and arrives late overwrites it.
+// commit commits an offset for a new group each time. That way, a later commit cannot hide a lost commit, and a delayed
+// commit cannot overwrite a newer one.
 func (l *load) commit(ctx context.Context) {
 	l.groups++
 	g, offset := history.GroupPartition{Group: fmt.Sprint("group-", l.groups), Partition: l.partitions[0]}, int64(l.groups)
@@ -111,25 +111,26 @@ func (l *load) commit(ctx context.Context) {
 	}
 }
 
-// awaitProgress waits until each producer has, in each partition, a record acknowledged that is not yet sent.
+// awaitProgress waits until each producer has had a record acknowledged in each partition that was sent after this
+// call.
 func (l *load) awaitProgress() {
 	var marks []counts
-	for _, w := range l.witnesses {
+	for _, w := range l.trackers {
 		marks = append(marks, w.sentSoFar())
 	}
-	for i, w := range l.witnesses {
+	for i, w := range l.trackers {
 		for p := range marks[i] {
 			marks[i][p]++
 		}
-		l.c.eventually("new acknowledgements to "+w.name, func(context.Context) error { return w.ackedUpTo(marks[i]) })
+		l.c.eventually("new acknowledgements for "+w.name, func(context.Context) error { return w.ackedUpTo(marks[i]) })
 	}
 	l.transactions.awaitProgress()
 }
 
-// ends gives where the partitions end if all that was sent is there once.
+// ends returns the expected end offsets, assuming that every sent record is stored exactly once.
 func (l *load) ends() counts {
 	ends := counts{}
-	for _, w := range l.witnesses {
+	for _, w := range l.trackers {
 		for p, n := range w.sentSoFar() {
 			ends[p] += n
 		}
@@ -137,19 +138,19 @@ func (l *load) ends() counts {
 	return ends
 }
 
-// judge waits, in a pause, until everything is acknowledged and read, and compares.
-func (l *load) judge() {
-	for _, w := range l.witnesses {
-		l.c.eventually("all acknowledgements to "+w.name, func(context.Context) error { return w.ackedUpTo(w.sentSoFar()) })
+// verify waits until all records are acknowledged and consumed, and then checks them. The load must be paused.
+func (l *load) verify() {
+	for _, w := range l.trackers {
+		l.c.eventually("all acknowledgements for "+w.name, func(context.Context) error { return w.ackedUpTo(w.sentSoFar()) })
 	}
-	for _, w := range l.witnesses {
-		l.c.eventually("the consumer of "+w.name, func(context.Context) error { return w.judge(l.ends()) })
+	for _, w := range l.trackers {
+		l.c.eventually("the consumer of "+w.name, func(context.Context) error { return w.verify(l.ends()) })
 	}
-	l.c.eventually("committed offsets", l.judgeCommits)
-	l.transactions.judge()
+	l.c.eventually("committed offsets", l.verifyCommits)
+	l.transactions.verify()
 }
 
-func (l *load) judgeCommits(ctx context.Context) error {
+func (l *load) verifyCommits(ctx context.Context) error {
 	acked := l.commits.Snapshot()
 	var groups []string
 	for g := range acked {
@@ -169,19 +170,20 @@ func (l *load) judgeCommits(ctx context.Context) error {
 	return nil
 }
 
-// readAgain shows, in a pause, that no fault has harmed what was judged before it.
+// readAgain reads all topics from the start, to check that no fault damaged records that were verified earlier. The
+// load must be paused.
 func (l *load) readAgain() {
-	w := newWitness(l.c.t, "the last reader", l.ledger)
+	w := newTracker(l.c.t, "the final reader", l.ledger)
 	defer consume(l.c.connect(kgo.ConsumeTopics(topicNames()...)), w).close()
-	l.c.eventually(w.name, func(context.Context) error { return w.judge(l.ends()) })
+	l.c.eventually(w.name, func(context.Context) error { return w.verify(l.ends()) })
 }
 
 func (l *load) stop() {
 	l.pause()
 	l.transactions.stop()
 	l.table.stop()
-	for _, w := range l.witnesses {
+	for _, w := range l.trackers {
 		w.client.close()
 	}
-	l.witnesses = nil
+	l.trackers = nil
 }

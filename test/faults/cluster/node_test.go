@@ -22,21 +22,21 @@ import (
 
 const (
 	brokerPort, controllerPort = 9092, 9093
-	// sessionTimeout is how long a silent broker, or follower, is waited for: less than by default,
-	// so that more faults fit into a minute.
+	// sessionTimeout is how long the cluster waits for an unresponsive broker or follower. It is shorter than the
+	// default so that the test runs faster.
 	sessionTimeout = 3 * time.Second
 )
 
-// cluster belongs to the goroutine of its test.
+// cluster is a cluster of moldau processes. Only the test's goroutine may use it.
 type cluster struct {
 	t      *testing.T
-	random *rand.Rand
-	nodes  []*node // The one with node.id i+1 is nodes[i].
+	rng    *rand.Rand
+	nodes  []*node // nodes[i] has the node.id i+1.
 	voters []*node
 	client *kgo.Client
 	admin  *kadm.Client
 	load   *load
-	topics int // How many have been created.
+	topics int // topics is the number of topics created so far.
 
 	secured secured
 }
@@ -44,15 +44,15 @@ type cluster struct {
 type node struct {
 	*host
 	id      int32
-	log     *os.File        // Of all its processes; go test -artifacts keeps it.
-	process *moldau.Process // nil while it is meant to be down.
+	log     *os.File        // log receives the output of all of the node's processes. "go test -artifacts" keeps the file.
+	process *moldau.Process // process is nil while the node is intentionally down.
 }
 
 func (n *node) String() string { return fmt.Sprint("node ", n.id) }
 func (n *node) dir() string    { return filepath.Join(n.disk, "data") }
 
-func startCluster(t *testing.T, network int, s shape) *cluster {
-	c := &cluster{t: t, random: rand.New(rand.NewPCG(*seed, uint64(network)))}
+func startCluster(t *testing.T, network int, s topology) *cluster {
+	c := &cluster{t: t, rng: rand.New(rand.NewPCG(*seed, uint64(network)))}
 	for i, h := range newHosts(t, network, s.nodes) {
 		c.nodes = append(c.nodes, &node{host: h, id: int32(i + 1), log: newLog(t, fmt.Sprint("node-", i+1))})
 	}
@@ -75,7 +75,7 @@ func startCluster(t *testing.T, network int, s shape) *cluster {
 	return c
 }
 
-// newLog makes a file whose end is shown if the test fails.
+// newLog creates a log file whose tail is printed if the test fails.
 func newLog(t *testing.T, name string) *os.File {
 	f, err := os.Create(filepath.Join(t.ArtifactDir(), name+".log"))
 	must(t, err)
@@ -89,7 +89,7 @@ func newLog(t *testing.T, name string) *os.File {
 	return f
 }
 
-// launch starts nodes and does not wait.
+// launch starts nodes without waiting for them to become ready.
 func (c *cluster) launch(nodes ...*node) {
 	var voters []string
 	for _, n := range c.voters {
@@ -128,7 +128,7 @@ func (c *cluster) awaitReady() {
 	})
 }
 
-// checkAlive fails the test if a node has ended by itself.
+// checkAlive fails the test if a node has exited unexpectedly.
 func (c *cluster) checkAlive() {
 	for _, n := range c.nodes {
 		if n.process == nil {
@@ -136,7 +136,7 @@ func (c *cluster) checkAlive() {
 		}
 		select {
 		case <-n.process.Exited():
-			c.t.Errorf("%v has ended with exit code %d", n, n.process.ExitCode())
+			c.t.Errorf("%v exited unexpectedly with exit code %d", n, n.process.ExitCode())
 			n.process = nil
 			c.t.FailNow()
 		default:
@@ -160,10 +160,10 @@ func (c *cluster) kill(nodes ...*node) {
 	}
 }
 
-// stop stops nodes cleanly, all at once.
+// stop shuts the nodes down cleanly and concurrently.
 func (c *cluster) stop(nodes ...*node) {
 	c.logf("%v: stop", nodes)
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), waitTimeout)
 	defer cancel()
 	var stopping sync.WaitGroup
 	for _, n := range nodes {
@@ -177,7 +177,7 @@ func (c *cluster) stop(nodes ...*node) {
 	stopping.Wait()
 }
 
-// controller returns the active one.
+// controller returns the active controller.
 func (c *cluster) controller() *node {
 	var id int32
 	c.eventually("an active controller", func(ctx context.Context) (err error) {
@@ -187,17 +187,18 @@ func (c *cluster) controller() *node {
 	return c.nodes[id-1]
 }
 
-// others returns all nodes but these, in any order.
-func (c *cluster) others(but ...*node) []*node {
-	nodes := slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return slices.Contains(but, n) })
-	c.random.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
+// others returns all nodes except the given nodes, in random order.
+func (c *cluster) others(except ...*node) []*node {
+	nodes := slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return slices.Contains(except, n) })
+	c.rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	return nodes
 }
 
-// victim returns the active controller as often as one of the others. Every node leads partitions.
+// victim returns the active controller in half of the cases, and a random other node otherwise. Every node leads some
+// partitions.
 func (c *cluster) victim() *node {
 	controller := c.controller()
-	if c.random.IntN(2) == 0 {
+	if c.rng.IntN(2) == 0 {
 		c.logf("%v is the active controller", controller)
 		return controller
 	}

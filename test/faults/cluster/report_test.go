@@ -9,42 +9,52 @@ import (
 	"time"
 )
 
-// result is what the page tells of one cluster.
+// result holds the numbers that the report shows for one cluster.
 type result struct {
 	passed                     bool
-	survived                   map[string]int   // By fault.
-	acked, read                map[string]int64 // By library.
+	survived                   map[string]int   // survived is keyed by fault name.
+	acked, read                map[string]int64 // acked and read are keyed by client library.
 	commits                    int
 	transactions, notCommitted int
-	compared                   int64 // Bytes.
+	compared                   int64 // compared is the total size of the compared replicas in bytes.
 }
 
-// count takes the numbers of a load that was judged.
+// count copies the statistics of a verified load into the result.
 func (r *result) count(l *load) {
 	r.acked, r.read, r.commits = map[string]int64{}, map[string]int64{}, len(l.commits.Snapshot())
 	r.transactions, r.notCommitted = l.transactions.Count()
-	for _, w := range l.witnesses {
+	for _, w := range l.trackers {
 		r.acked[w.name], r.read[w.name] = w.tickets, w.deliveries
 	}
 }
 
-const introduction = `# Faults of a cluster
+const introduction = `# Cluster faults
 
 Written by ` + "`make cluster ROUNDS=%d`" + ` on %s, %s/%s, %d CPUs, %s, seed %d.
 
-Each node is a process with a network namespace and an ext4 file system of its own. Partitions have three replicas, of which two have to be in sync; half
-of them sync every write. A silent broker or follower is given up after %v, and clients wait %v for an answer: both less than by default. Three client libraries
-write to every partition (idempotent, acks=all, no end of retries) and read all of them in a group. librdkafka has one record of a partition under way at a time
-([why](README.md#what-the-runs-have-found)).
+Each node is a process with its own network namespace and ext4 file system. Partitions have three replicas, of which
+two must be in sync. One of the two main topics syncs every write. An unresponsive broker or follower times out after
+%v, and clients wait %v for a response. Both timeouts are shorter than the defaults.
 
-After each fault: no node has ended by itself, and all replicas are in sync again; every record that was sent is acknowledged; every consumer has read it at that offset,
-unaltered and in its producer's order; none is in the log twice; no committed offset is lost; the replicas of each partition are equal byte by byte, and no other node keeps one.
-Transactional producers of both protocols commit, abort, crash and are fenced, over a compacted topic too: each transaction is whole or unseen, with its offsets, and none stays open.
-At the end everything is read once more, and ` + "`moldau log verify`" + ` checks every node's files. A consumer that loses its place in its group reads some records again.
+Three client libraries write to every partition (idempotent, acks=all, unlimited retries) and read all partitions in a
+consumer group. A consumer that loses its assignment reads some records again. librdkafka is limited to one in-flight
+record per partition ([reason](README.md#what-the-runs-have-found)). Transactional producers of both protocol versions
+commit, abort, crash and are fenced. One of their topics is compacted.
+
+The test checks the following after each fault:
+
+- No node has exited unexpectedly, and all replicas are in sync again.
+- Every record that was sent is acknowledged, and no record is in the log twice.
+- Every consumer has read every record at its acknowledged offset, unaltered and in the producer's order.
+- No committed offset is lost.
+- The replicas of each partition are equal byte for byte, or equivalent if compacted. No other node keeps a copy.
+- Each transaction, including its offsets, is either complete or invisible. No transaction stays open.
+
+At the end, all records are read once more, and ` + "`moldau log verify`" + ` checks the files of every node.
 
 `
 
-// page is the report in Markdown.
+// page returns the report as Markdown.
 func page(results []result) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, introduction, *rounds, time.Now().UTC().Format(time.DateOnly), runtime.GOOS, runtime.GOARCH, runtime.NumCPU(),
@@ -57,23 +67,23 @@ func page(results []result) string {
 		b.WriteString("\n")
 	}
 	head := func(title string) {
-		row(title, func(i int) any { return shapes[i] })
+		row(title, func(i int) any { return topologies[i] })
 		row("---", func(int) any { return "---" })
 	}
 	head("")
-	row("verdict", func(i int) any { return map[bool]string{true: "passed", false: "**not passed**"}[results[i].passed] })
+	row("result", func(i int) any { return map[bool]string{true: "passed", false: "**failed**"}[results[i].passed] })
 	for _, l := range libraries {
 		row("records acknowledged to "+l.name, func(i int) any { return results[i].acked[l.name] })
 		row("records read by "+l.name, func(i int) any { return results[i].read[l.name] })
 	}
-	row("commits acknowledged, and there at the end", func(i int) any { return results[i].commits })
-	row("transactions committed, and whole", func(i int) any { return results[i].transactions })
-	row("transactions aborted, fenced or left open, and unseen", func(i int) any { return results[i].notCommitted })
-	row("MiB of replicas that are equal at the end", func(i int) any { return results[i].compared >> 20 })
+	row("offset commits acknowledged and present at the end", func(i int) any { return results[i].commits })
+	row("transactions committed and complete", func(i int) any { return results[i].transactions })
+	row("transactions aborted, fenced or abandoned, and not visible", func(i int) any { return results[i].notCommitted })
+	row("MiB of replicas verified to be equal at the end", func(i int) any { return results[i].compared >> 20 })
 	b.WriteString("\n")
 	head("faults survived")
 	for _, f := range faults {
-		row("**"+f.name+"**. "+f.what, func(i int) any { return results[i].survived[f.name] })
+		row("**"+f.name+"**. "+f.description, func(i int) any { return results[i].survived[f.name] })
 	}
 	return b.String()
 }

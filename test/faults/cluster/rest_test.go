@@ -16,19 +16,20 @@ import (
 	"moldau.dev/moldau/test/harness/history"
 )
 
-// internalTopics are those of offsets and of transactions.
+// internalTopics counts the topics __consumer_offsets and __transaction_state.
 const internalTopics = 2
 
-// assignment returns the replicas of each partition.
+// assignment maps each partition to its replicas.
 type assignment map[history.Partition][]int32
 
-// rest waits until the cluster is whole, holds the producers, and judges. It gives the bytes that all replicas have.
-func (c *cluster) rest() (compared int64) {
+// settleAndVerify waits until the cluster has recovered, pauses the producers, and runs all checks. It returns the
+// total size of all replicas in bytes.
+func (c *cluster) settleAndVerify() (compared int64) {
 	c.awaitReady()
 	replicas := c.awaitInSync()
 	c.load.pause()
-	c.load.judge()
-	c.load.table.judge(replicas)
+	c.load.verify()
+	c.load.table.verify(replicas)
 	c.eventually("equal replicas", func(ctx context.Context) error {
 		compared = 0
 		for p, ids := range replicas {
@@ -43,7 +44,8 @@ func (c *cluster) rest() (compared int64) {
 	return compared
 }
 
-// awaitInSync waits until every node says that all partitions have three replicas in sync, and their preferred leader.
+// awaitInSync waits until every node reports that all partitions have three in-sync replicas and their preferred
+// leader.
 func (c *cluster) awaitInSync() assignment {
 	var replicas assignment
 	c.eventually("replicas in sync", func(ctx context.Context) error {
@@ -59,28 +61,30 @@ func (c *cluster) awaitInSync() assignment {
 	return replicas
 }
 
-// inSync asks one node, which has to agree with what others have said, and adds to that.
-func (c *cluster) inSync(ctx context.Context, n *node, said assignment) error {
+// inSync checks the metadata of one node. The node must agree with the assignments in reported, to which inSync adds
+// the node's own.
+func (c *cluster) inSync(ctx context.Context, n *node, reported assignment) error {
 	resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c.client.SeedBrokers()[n.id-1])
 	if err != nil {
 		return err
 	}
 	if len(resp.Topics) != c.topics+internalTopics {
-		return fmt.Errorf("there are %d topics", len(resp.Topics))
+		return fmt.Errorf("unexpected number of topics: %d", len(resp.Topics))
 	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			name := history.Partition{Topic: *t.Topic, Partition: p.Partition}
-			if len(p.Replicas) != 3 || len(p.ISR) != 3 || p.Leader != p.Replicas[0] || said[name] != nil && !slices.Equal(said[name], p.Replicas) {
+			if len(p.Replicas) != 3 || len(p.ISR) != 3 || p.Leader != p.Replicas[0] || reported[name] != nil && !slices.Equal(reported[name], p.Replicas) {
 				return fmt.Errorf("%v has leader %d, replicas %v, in sync %v", name, p.Leader, p.Replicas, p.ISR)
 			}
-			said[name] = p.Replicas
+			reported[name] = p.Replicas
 		}
 	}
 	return nil
 }
 
-// compare reports whether the replicas have the same batches, wherever their segments end, and other nodes none.
+// compare checks that all replicas have the same batches, regardless of segment boundaries, and that no other node has
+// data of the partition.
 func (c *cluster) compare(ctx context.Context, p history.Partition, replicas []int32) (size int64, err error) {
 	leader := c.nodes[replicas[0]-1]
 	want, err := leader.segments(p)
@@ -93,11 +97,11 @@ func (c *cluster) compare(ctx context.Context, p history.Partition, replicas []i
 		case err != nil:
 			return 0, err
 		case isReplica:
-			if err := c.same(ctx, p.Topic, want, got); err != nil {
+			if err := c.compareBatches(ctx, p.Topic, want, got); err != nil {
 				return 0, fmt.Errorf("%v: %v differs from %v: %w", p, n, leader, err)
 			}
 		case len(got) > 0:
-			return 0, fmt.Errorf("%v: %v is no replica, and keeps %d bytes", p, n, len(got))
+			return 0, fmt.Errorf("%v: %v is not a replica but still has %d bytes", p, n, len(got))
 		}
 		size += int64(len(got))
 	}

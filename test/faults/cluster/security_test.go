@@ -14,19 +14,19 @@ import (
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
-var security = flag.String("security", "", "the `protocol` of all listeners: SSL, with certificates of clients too, or SASL_SSL; empty for none")
+var security = flag.String("security", "", "security `protocol` of all listeners: SSL (mutual TLS) or SASL_SSL; empty for PLAINTEXT")
 
 const login = `org.apache.kafka.common.security.plain.PlainLoginModule required username="%s" password="secret" user_node="secret" user_client="secret";`
 
-// secured is what nodes and clients need for -security; the zero value is for none.
+// secured holds the node and client settings for the -security flag. The zero value means PLAINTEXT.
 type secured struct {
 	nodes   map[*node][]string
 	options []kgo.Opt
-	// environ has the settings of the programs, one to a line.
+	// environ holds environment variables with the settings of the client programs, one setting per line.
 	environ []string
 }
 
-// secure makes certificates as an operator would.
+// secure creates certificates with "moldau certs", as an operator would, and returns the matching settings.
 func (c *cluster) secure() (s secured) {
 	if *security == "" {
 		return s

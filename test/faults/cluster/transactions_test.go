@@ -17,14 +17,14 @@ import (
 
 const (
 	paymentsTopic = "payments"
-	// balancesTopic is compacted beneath its transactions.
+	// balancesTopic is compacted while transactions write to it.
 	balancesTopic = "balances"
 
 	transactionInterval = 50 * time.Millisecond
 	transactionTimeout  = 2 * sessionTimeout
 )
 
-// transactions is a transactional application of each protocol, and a consumer of what they commit.
+// transactions runs one transactional producer per protocol version, and a read_committed consumer.
 type transactions struct {
 	*history.Transactions
 	c            *cluster
@@ -77,15 +77,15 @@ func (t *transactions) awaitProgress() {
 		before := a.commits.Load()
 		t.c.eventually("a commit of "+a.Name, func(context.Context) error {
 			if a.commits.Load() == before {
-				return fmt.Errorf("it stays at %d", before)
+				return fmt.Errorf("the number of commits is still %d", before)
 			}
 			return nil
 		})
 	}
 }
 
-// judge waits, in a pause, until what was left open has timed out.
-func (t *transactions) judge() {
+// verify waits until all abandoned transactions have timed out and then checks their outcomes. The load must be paused.
+func (t *transactions) verify() {
 	var outcome history.Outcome
 	t.c.eventually("the end of all transactions", func(ctx context.Context) (err error) {
 		outcome, err = t.ReadOutcome(ctx, t.c.connect)

@@ -14,30 +14,30 @@ import (
 	"moldau.dev/moldau/test/harness/history"
 )
 
-// counts are of records.
+// counts holds a number of records per partition.
 type counts map[history.Partition]int64
 
-// witness keeps what one client is told. It is safe for concurrent use.
-type witness struct {
+// tracker records the acknowledgements and records that one client receives. It is safe for concurrent use.
+type tracker struct {
 	t      *testing.T
 	name   string
 	ledger *history.Ledger
 	client client
-	window int64 // That of its library.
+	window int64 // window is the client library's limit on unacknowledged records per partition.
 
-	mu          sync.Mutex // Guards the fields below.
+	mu          sync.Mutex // mu guards the fields below.
 	sent, acked counts
-	waiting     map[int64]history.Attempt // By their tickets.
+	waiting     map[int64]history.Attempt // waiting holds the unacknowledged records, keyed by ticket.
 	tickets     int64
-	// unjudged waits until all that was sent has its answer: only then does it show that a
-	// record was read at an offset which went to another one in the end.
-	unjudged   []*kgo.Record
+	// unverified holds consumed records until all sent records are acknowledged. Only then can the test detect that a
+	// record was read at an offset that was finally assigned to a different record.
+	unverified []*kgo.Record
 	readers    map[history.Partition]*history.Reader
 	deliveries int64
 }
 
-func newWitness(t *testing.T, name string, ledger *history.Ledger) *witness {
-	return &witness{
+func newTracker(t *testing.T, name string, ledger *history.Ledger) *tracker {
+	return &tracker{
 		t: t, name: name, ledger: ledger, sent: counts{}, acked: counts{},
 		waiting: map[int64]history.Attempt{}, readers: map[history.Partition]*history.Reader{},
 	}
@@ -47,8 +47,8 @@ func partitionOf(r *kgo.Record) history.Partition {
 	return history.Partition{Topic: r.Topic, Partition: r.Partition}
 }
 
-// send produces a record, unless too many wait. One goroutine calls it at a time.
-func (w *witness) send(p history.Partition) {
+// send produces a record unless the window is full. It must not be called concurrently.
+func (w *tracker) send(p history.Partition) {
 	w.mu.Lock()
 	if w.sent[p]-w.acked[p] >= w.window {
 		w.mu.Unlock()
@@ -62,8 +62,8 @@ func (w *witness) send(p history.Partition) {
 	w.client.produce(ticket, a.Record)
 }
 
-// acknowledged notes an answer.
-func (w *witness) acknowledged(ticket, offset int64) {
+// acknowledged records the offset at which a record was acknowledged.
+func (w *tracker) acknowledged(ticket, offset int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	a := w.waiting[ticket]
@@ -72,26 +72,26 @@ func (w *witness) acknowledged(ticket, offset int64) {
 	w.check(w.ledger.Acked(a, offset))
 }
 
-func (w *witness) delivered(r *kgo.Record) {
+func (w *tracker) delivered(r *kgo.Record) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.unjudged = append(w.unjudged, r)
+	w.unverified = append(w.unverified, r)
 }
 
-// check fails the test by its first error: the others follow from that.
-func (w *witness) check(err error) {
+// check reports only the test's first error, because later errors are usually its consequences.
+func (w *tracker) check(err error) {
 	if err != nil && !w.t.Failed() {
 		w.t.Errorf("%s: %v", w.name, err)
 	}
 }
 
-func (w *witness) sentSoFar() counts {
+func (w *tracker) sentSoFar() counts {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return maps.Clone(w.sent)
 }
 
-func (w *witness) ackedUpTo(want counts) error {
+func (w *tracker) ackedUpTo(want counts) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for p, n := range want {
@@ -102,23 +102,24 @@ func (w *witness) ackedUpTo(want counts) error {
 	return nil
 }
 
-// judge compares what was delivered with the ledger. Its error says that more has to come.
-func (w *witness) judge(ends counts) error {
+// verify compares the consumed records with the ledger. It returns an error if the consumer has not reached the given
+// end offsets yet.
+func (w *tracker) verify(ends counts) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, r := range w.unjudged {
+	for _, r := range w.unverified {
 		p := partitionOf(r)
 		if w.readers[p] == nil {
 			w.readers[p] = w.ledger.Reader()
 		}
-		if r.Offset < w.readers[p].Next(p) { // The member has lost its place, and goes on from its last commit.
+		if r.Offset < w.readers[p].Next(p) { // The consumer lost its assignment and resumed from its last committed offset.
 			w.readers[p] = w.ledger.Reader()
 			w.check(w.readers[p].Jump(p, r.Offset, r.Offset))
 		}
 		w.check(w.readers[p].Read(r))
 		w.deliveries++
 	}
-	w.unjudged = nil
+	w.unverified = nil
 	for p, end := range ends {
 		if w.readers[p] == nil {
 			return fmt.Errorf("%v: nothing was read", p)

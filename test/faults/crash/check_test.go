@@ -15,11 +15,11 @@ import (
 	"moldau.dev/moldau/test/harness/history"
 )
 
-// check compares all that a node has with what clients were told: it may know
-// more, but not less. It returns the number of records that were compared.
-func (w *world) check(t *testing.T, addr string) (records int64, err error) {
+// check compares a node's data with the acknowledgements that clients received. The node may have more than was
+// acknowledged, but not less. check returns the number of compared records.
+func (expected *expectedState) check(t *testing.T, addr string) (records int64, err error) {
 	t.Helper()
-	ctx, cancel := bounded(t)
+	ctx, cancel := withTimeout(t)
 	defer cancel()
 	cl := client(t, addr)
 	defer cl.Close()
@@ -28,7 +28,7 @@ func (w *world) check(t *testing.T, addr string) (records int64, err error) {
 	if err != nil {
 		return 0, fmt.Errorf("list topics: %w", err)
 	}
-	if err := w.topics.Check(listed); err != nil {
+	if err := expected.topics.Check(listed); err != nil {
 		return 0, err
 	}
 	for _, topic := range listed {
@@ -38,18 +38,18 @@ func (w *world) check(t *testing.T, addr string) (records int64, err error) {
 			}
 		}
 	}
-	ends, err := w.ends(ctx, adm, listed)
+	ends, err := expected.ends(ctx, adm, listed)
 	if err != nil {
 		return 0, err
 	}
-	if err := w.checkCommitted(ctx, adm, ends); err != nil {
+	if err := expected.checkCommitted(ctx, adm, ends); err != nil {
 		return 0, err
 	}
-	return w.checkRecords(ctx, t, addr, ends)
+	return expected.checkRecords(ctx, t, addr, ends)
 }
 
-// ends returns the ends of the partitions that have records, or must have some.
-func (w *world) ends(ctx context.Context, adm *kadm.Client, listed kadm.TopicDetails) (map[history.Partition]int64, error) {
+// ends returns the end offsets of the partitions that have records or are expected to have records.
+func (expected *expectedState) ends(ctx context.Context, adm *kadm.Client, listed kadm.TopicDetails) (map[history.Partition]int64, error) {
 	var names []string
 	for name := range listed {
 		if !listed[name].IsInternal {
@@ -57,8 +57,8 @@ func (w *world) ends(ctx context.Context, adm *kadm.Client, listed kadm.TopicDet
 		}
 	}
 	ends := map[history.Partition]int64{}
-	for p := range w.ledger.Partitions() {
-		if listed.Has(p.Topic) { // Otherwise its deletion was under way.
+	for p := range expected.ledger.Partitions() {
+		if listed.Has(p.Topic) { // A topic that is not listed was being deleted at the time of the crash.
 			ends[p] = 0
 		}
 	}
@@ -66,7 +66,7 @@ func (w *world) ends(ctx context.Context, adm *kadm.Client, listed kadm.TopicDet
 		return ends, nil
 	}
 	offsets, err := adm.ListEndOffsets(ctx, names...)
-	for err == nil && errors.Is(offsets.Error(), kerr.OffsetNotAvailable) { // What was recovered is still being synced.
+	for err == nil && errors.Is(offsets.Error(), kerr.OffsetNotAvailable) { // The recovered records are still being synced.
 		offsets, err = adm.ListEndOffsets(ctx, names...)
 	}
 	if err != nil {
@@ -81,8 +81,8 @@ func (w *world) ends(ctx context.Context, adm *kadm.Client, listed kadm.TopicDet
 	return ends, err
 }
 
-func (w *world) checkCommitted(ctx context.Context, adm *kadm.Client, ends map[history.Partition]int64) error {
-	before := w.commits.Snapshot()
+func (expected *expectedState) checkCommitted(ctx context.Context, adm *kadm.Client, ends map[history.Partition]int64) error {
+	before := expected.commits.Snapshot()
 	offsets, err := adm.FetchOffsets(ctx, loadGroup)
 	if err != nil && (!errors.Is(err, kerr.GroupIDNotFound) || len(before) > 0) {
 		return fmt.Errorf("committed offsets: %w", err)
@@ -95,18 +95,18 @@ func (w *world) checkCommitted(ctx context.Context, adm *kadm.Client, ends map[h
 		if o.Err != nil {
 			return fmt.Errorf("committed offset of %v: %w", gp.Partition, o.Err)
 		}
-		if err := w.commits.Check(gp, o.At, before); err != nil {
+		if err := expected.commits.Check(gp, o.At, before); err != nil {
 			return err
 		}
 		if end := ends[gp.Partition]; o.At > end {
-			return fmt.Errorf("%v ends at %d, and offset %d is committed: the group has read what is lost", gp.Partition, end, o.At)
+			return fmt.Errorf("%v ends at %d, but offset %d is committed, so the group has read records that are now lost", gp.Partition, end, o.At)
 		}
 	}
 	return nil
 }
 
 // checkRecords reads every partition from its start to its end.
-func (w *world) checkRecords(ctx context.Context, t *testing.T, addr string, ends map[history.Partition]int64) (int64, error) {
+func (expected *expectedState) checkRecords(ctx context.Context, t *testing.T, addr string, ends map[history.Partition]int64) (int64, error) {
 	t.Helper()
 	from, todo := map[string]map[int32]kgo.Offset{}, map[history.Partition]int64{}
 	for p, end := range ends {
@@ -119,26 +119,26 @@ func (w *world) checkRecords(ctx context.Context, t *testing.T, addr string, end
 		}
 		from[p.Topic][p.Partition] = kgo.NewOffset().At(0)
 	}
-	reader := w.ledger.Reader()
+	reader := expected.ledger.Reader()
 	cl := client(t, addr, kgo.ConsumePartitions(from))
 	defer cl.Close()
 	for len(todo) > 0 {
 		fetches := cl.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
-			return 0, fmt.Errorf("%d records were read, and not yet all of %v: %w", reader.Records, todo, err)
+			return 0, fmt.Errorf("read %d records but did not reach the end offsets %v: %w", reader.Records, todo, err)
 		}
-		var wrong error
+		var readErr error
 		fetches.EachRecord(func(r *kgo.Record) {
 			p := history.Partition{Topic: r.Topic, Partition: r.Partition}
-			if err := reader.Read(r); err != nil && wrong == nil {
-				wrong = err
+			if err := reader.Read(r); err != nil && readErr == nil {
+				readErr = err
 			}
 			if r.Offset+1 >= todo[p] {
 				delete(todo, p)
 			}
 		})
-		if wrong != nil {
-			return 0, wrong
+		if readErr != nil {
+			return 0, readErr
 		}
 	}
 	for p := range ends {

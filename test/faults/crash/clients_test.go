@@ -20,21 +20,21 @@ import (
 	"moldau.dev/moldau/test/harness/history"
 )
 
-// event is something that clients are about to do, or were told.
+// event is a step in the activity of the clients or the broker that can trigger a crash.
 type event int
 
 const (
 	acked      event = iota // A record was acknowledged.
 	committing              // Offsets are about to be committed.
 	committed               // A commit was acknowledged.
-	joining                 // A member is about to join, or was given partitions.
+	joining                 // A group member is about to join or was assigned partitions.
 	creating                // A topic is about to be created.
 	deleting                // A topic is about to be deleted.
-	rolled                  // A log has a new segment.
+	rolled                  // A log has rolled to a new segment.
 	events
 )
 
-func bounded(t *testing.T) (context.Context, context.CancelFunc) {
+func withTimeout(t *testing.T) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(t.Context(), timeout)
 }
 
@@ -43,7 +43,8 @@ func client(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 	cl, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(addr), kgo.UnknownTopicRetries(-1), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ConsiderMissingTopicDeletedAfter(0),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }),
-		// A connection that a crash ends before its first answer is no wrong configuration.
+		// Retry if a crash closes the connection before its first response. franz-go would otherwise assume a
+		// configuration error.
 		kgo.AlwaysRetryEOF(),
 	}, opts...)...)
 	if err != nil {
@@ -52,27 +53,27 @@ func client(t *testing.T, addr string, opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// clients use a node for one round.
+// clients generates the load on a node for one round.
 type clients struct {
-	t     *testing.T
-	w     *world
-	addr  string
-	round int
-	// happened is told of events; it may be called by many goroutines at once.
-	happened func(event)
+	t        *testing.T
+	expected *expectedState
+	addr     string
+	round    int
+	// notify is called for each event, possibly from many goroutines at once.
+	notify func(event)
 
 	group sync.WaitGroup
 	stop  context.CancelFunc
-	own   []*kgo.Client // To be closed at the end.
+	own   []*kgo.Client // own holds the clients to close at the end of the round.
 }
 
-// begin starts the clients. The producers given live longer than the round.
+// begin starts the round's clients and also runs the given producers, which outlive the round.
 func (c *clients) begin(steady ...*producer) {
 	ctx, cancel := context.WithCancel(context.Background())
 	c.stop = cancel
 	for i, codec := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.Lz4Compression()} {
 		cl := c.client(producerOptions(codec)...)
-		p := &producer{name: fmt.Sprintf("round-%d.%d", c.round, i), cl: cl, answers: make(chan struct{}, 6)}
+		p := &producer{name: fmt.Sprintf("round-%d.%d", c.round, i), cl: cl, inFlight: make(chan struct{}, 6)}
 		c.group.Go(func() { p.run(ctx, c) })
 	}
 	for _, p := range steady {
@@ -81,11 +82,11 @@ func (c *clients) begin(steady ...*producer) {
 	for i := range 2 {
 		c.group.Go(func() { c.member(ctx, fmt.Sprintf("member-%d", i)) })
 	}
-	c.group.Go(func() { c.visitors(ctx) })
+	c.group.Go(func() { c.transientMembers(ctx) })
 	c.group.Go(func() { c.churn(ctx) })
 }
 
-// end stops the clients, whose node is gone or goes.
+// end stops the clients after their node has crashed or while it is shutting down.
 func (c *clients) end() {
 	c.stop()
 	for _, cl := range c.own {
@@ -96,7 +97,7 @@ func (c *clients) end() {
 	select {
 	case <-ended:
 	case <-time.After(timeout):
-		c.t.Fatal("the clients of a node that is gone do not end")
+		c.t.Fatal("the clients did not stop after their node crashed")
 	}
 }
 
@@ -110,57 +111,56 @@ func producerOptions(codec kgo.CompressionCodec) []kgo.Opt {
 	return []kgo.Opt{kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(codec)}
 }
 
-// producer is an idempotent producer that sends again until it has an answer, or
-// its client is closed.
+// producer is an idempotent producer that retries until it gets a response or its client is closed.
 type producer struct {
-	name    string
-	cl      *kgo.Client
-	answers chan struct{} // Bounds the records that wait for one.
-	// steady is set if it lives longer than a round: it never gives up.
+	name     string
+	cl       *kgo.Client
+	inFlight chan struct{} // inFlight is a semaphore that limits the number of unacknowledged records.
+	// steady indicates that the producer outlives a round. None of its records may fail.
 	steady bool
 }
 
 func (p *producer) run(ctx context.Context, c *clients) {
 	for {
 		select {
-		case p.answers <- struct{}{}:
+		case p.inFlight <- struct{}{}:
 		case <-ctx.Done():
 			return
 		}
 		if ctx.Err() != nil {
-			<-p.answers
+			<-p.inFlight
 			return
 		}
 		p.send(c, history.Partition{Topic: loadTopic, Partition: rand.Int32N(loadPartitions)})
-		time.Sleep(rand.N(2 * time.Millisecond)) // Each round reads all that the rounds before have written.
+		time.Sleep(rand.N(2 * time.Millisecond)) // Limit the rate, because each round rereads the records of all earlier rounds.
 	}
 }
 
 func (p *producer) send(c *clients, to history.Partition) {
-	a := c.w.ledger.Attempt(p.name, to, 50+rand.IntN(600))
+	a := c.expected.ledger.Attempt(p.name, to, 50+rand.IntN(600))
 	p.cl.Produce(context.Background(), a.Record, func(r *kgo.Record, err error) {
-		defer func() { <-p.answers }()
+		defer func() { <-p.inFlight }()
 		switch {
 		case err == nil:
-			if err := c.w.ledger.Acked(a, r.Offset); err != nil {
+			if err := c.expected.ledger.Acked(a, r.Offset); err != nil {
 				c.t.Error(err)
 			}
-			c.happened(acked)
+			c.notify(acked)
 		case p.steady:
 			c.t.Errorf("producer %s: %v", p.name, err)
 		default:
-			c.w.ledger.Failed(a) // It may be there or not.
+			c.expected.ledger.Failed(a) // A failed record may or may not be in the log.
 		}
 	})
 }
 
-// settle waits until every record has its answer.
-func (p *producer) settle(t *testing.T) {
+// flush waits until every record is acknowledged.
+func (p *producer) flush(t *testing.T) {
 	t.Helper()
-	ctx, cancel := bounded(t)
+	ctx, cancel := withTimeout(t)
 	defer cancel()
 	if err := p.cl.Flush(ctx); err != nil {
-		t.Fatalf("producer %s has no answers from a node that serves: %v", p.name, err)
+		t.Fatalf("producer %s got no responses from a running node: %v", p.name, err)
 	}
 }
 
@@ -168,28 +168,28 @@ func (c *clients) groupClient(opts ...kgo.Opt) *kgo.Client {
 	return client(c.t, c.addr, append([]kgo.Opt{
 		kgo.ConsumerGroup(loadGroup), kgo.ConsumeTopics(loadTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit(),
 		kgo.BlockRebalanceOnPoll(), kgo.FetchMaxWait(50 * time.Millisecond), kgo.SessionTimeout(600 * time.Millisecond), kgo.HeartbeatInterval(100 * time.Millisecond),
-		kgo.RebalanceTimeout(time.Second), kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { c.happened(joining) }),
+		kgo.RebalanceTimeout(time.Second), kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { c.notify(joining) }),
 	}, opts...)...)
 }
 
-// member reads and commits. It is a static one, which after a crash takes its
-// place without waiting for its session to end.
+// member consumes and commits as a static group member, which can rejoin after a crash without waiting for its session
+// to expire.
 func (c *clients) member(ctx context.Context, instance string) {
 	cl := c.groupClient(kgo.InstanceID(instance))
 	defer cl.CloseAllowingRebalance()
 	c.readAndCommit(ctx, cl)
 }
 
-// visitors join the group and leave it, one after the other.
-func (c *clients) visitors(ctx context.Context) {
+// transientMembers makes one short-lived member after another join and leave the group.
+func (c *clients) transientMembers(ctx context.Context) {
 	for ctx.Err() == nil {
-		c.happened(joining)
+		c.notify(joining)
 		cl := c.groupClient()
-		life, cancel := context.WithTimeout(ctx, time.Duration(rand.IntN(400))*time.Millisecond)
-		c.readAndCommit(life, cl)
+		memberCtx, cancel := context.WithTimeout(ctx, time.Duration(rand.IntN(400))*time.Millisecond)
+		c.readAndCommit(memberCtx, cl)
 		cancel()
 		if ctx.Err() == nil {
-			leave, cancel := context.WithTimeout(ctx, time.Second) // Nobody answers it if the node is gone by now.
+			leave, cancel := context.WithTimeout(ctx, time.Second) // The request gets no response if the node has crashed in the meantime.
 			_ = cl.LeaveGroupContext(leave)
 			cancel()
 		}
@@ -215,65 +215,65 @@ func (c *clients) commit(ctx context.Context, cl *kgo.Client) {
 	}
 	for topic, partitions := range offsets {
 		for partition, o := range partitions {
-			c.w.commits.Attempt(at(topic, partition), o.Offset)
+			c.expected.commits.Attempt(at(topic, partition), o.Offset)
 		}
 	}
-	c.happened(committing)
+	c.notify(committing)
 	cl.CommitOffsetsSync(ctx, offsets, func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
 		if err != nil {
-			return // The group rebalances, or the node is gone.
+			return // The group is rebalancing, or the node has crashed.
 		}
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
 				if kerr.ErrorForCode(p.ErrorCode) == nil {
-					c.w.commits.Acked(at(t.Topic, p.Partition), offsets[t.Topic][p.Partition].Offset)
-					c.happened(committed)
+					c.expected.commits.Acked(at(t.Topic, p.Partition), offsets[t.Topic][p.Partition].Offset)
+					c.notify(committed)
 				}
 			}
 		}
 	})
 }
 
-// topicNumbers number the topics of all rounds and kinds of crashes.
+// topicNumbers makes topic names unique across all rounds and kinds of crashes.
 var topicNumbers atomic.Int64
 
-// churn creates topics, writes a record to each, and deletes two of three.
+// churn creates topics, writes a record to each, and deletes two out of three.
 func (c *clients) churn(ctx context.Context) {
 	cl := client(c.t, c.addr, append(producerOptions(kgo.NoCompression()), kgo.AllowIdempotentProduceCancellation())...)
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
 	for ctx.Err() == nil {
 		number := topicNumbers.Add(1)
-		if err := c.topicLife(ctx, cl, adm, fmt.Sprintf("topic-%d", number), number%3 != 0); err != nil {
-			return // The node is gone.
+		if err := c.topicLifecycle(ctx, cl, adm, fmt.Sprintf("topic-%d", number), number%3 != 0); err != nil {
+			return // The node has crashed.
 		}
 	}
 }
 
-func (c *clients) topicLife(ctx context.Context, cl *kgo.Client, adm *kadm.Client, topic string, deleted bool) error {
-	c.happened(creating)
+func (c *clients) topicLifecycle(ctx context.Context, cl *kgo.Client, adm *kadm.Client, topic string, deleted bool) error {
+	c.notify(creating)
 	created, err := adm.CreateTopic(ctx, 2, 1, nil, topic)
 	if err != nil {
 		return err
 	}
-	c.w.topics.Created(topic, created.ID)
-	a := c.w.ledger.Attempt("churn", history.Partition{Topic: topic, Partition: rand.Int32N(2)}, 100)
+	c.expected.topics.Created(topic, created.ID)
+	a := c.expected.ledger.Attempt("churn", history.Partition{Topic: topic, Partition: rand.Int32N(2)}, 100)
 	if err := cl.ProduceSync(ctx, a.Record).FirstErr(); err != nil {
 		return err
 	}
-	if err := c.w.ledger.Acked(a, a.Record.Offset); err != nil {
+	if err := c.expected.ledger.Acked(a, a.Record.Offset); err != nil {
 		c.t.Error(err)
 	}
 	if !deleted {
 		return nil
 	}
-	c.w.topics.Deleting(topic)
-	c.w.ledger.Forget(topic)
-	c.happened(deleting)
+	c.expected.topics.Deleting(topic)
+	c.expected.ledger.Forget(topic)
+	c.notify(deleting)
 	gone, err := adm.DeleteTopic(ctx, topic)
 	if err != nil || gone.Err != nil {
 		return errors.Join(err, gone.Err)
 	}
-	c.w.topics.Deleted(topic)
+	c.expected.topics.Deleted(topic)
 	return nil
 }

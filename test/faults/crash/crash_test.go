@@ -17,15 +17,15 @@ import (
 )
 
 var (
-	rounds = flag.Int("rounds", 5, "how many crashes of each kind")
-	seed   = flag.Uint64("seed", 1, "the seed of all random choices")
-	report = flag.String("report", "", "the `file` to write the results to; empty for none")
+	rounds = flag.Int("rounds", 5, "number of crashes of each kind")
+	seed   = flag.Uint64("seed", 1, "seed for all random choices")
+	report = flag.String("report", "", "`file` to write the report to; empty for no report")
 )
 
 // binary is the path of the moldau binary under test.
 var binary string
 
-// timeout bounds whatever waits for a node or for clients.
+// timeout bounds every wait for a node or for clients.
 const timeout = 90 * time.Second
 
 func TestMain(m *testing.M) { os.Exit(run(m)) }
@@ -33,7 +33,7 @@ func TestMain(m *testing.M) { os.Exit(run(m)) }
 func run(m *testing.M) int {
 	code := moldau.Main(m, &binary)
 	if *report != "" {
-		if err := os.WriteFile(*report, []byte(page()), 0o644); err != nil { //nolint:gosec // Documentation.
+		if err := os.WriteFile(*report, []byte(page()), 0o644); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			return 1
 		}
@@ -41,20 +41,20 @@ func run(m *testing.M) int {
 	return code
 }
 
-// world is what clients were told in all rounds: it has to survive.
-type world struct {
+// expectedState holds everything that was acknowledged to clients in all rounds, and therefore must survive crashes.
+type expectedState struct {
 	ledger  *history.Ledger
 	commits *history.Commits
 	topics  *history.Topics
 }
 
-func newWorld() *world {
-	return &world{ledger: history.NewLedger(), commits: history.NewCommits(), topics: history.NewTopics()}
+func newExpectedState() *expectedState {
+	return &expectedState{ledger: history.NewLedger(), commits: history.NewCommits(), topics: history.NewTopics()}
 }
 
-// snapshot is the world of this moment.
-func (w *world) snapshot() *world {
-	return &world{ledger: w.ledger.Snapshot(), commits: w.commits.Clone(), topics: w.topics.Snapshot()}
+// snapshot returns a copy of the current expected state.
+func (expected *expectedState) snapshot() *expectedState {
+	return &expectedState{ledger: expected.ledger.Snapshot(), commits: expected.commits.Clone(), topics: expected.topics.Snapshot()}
 }
 
 const (
@@ -63,19 +63,19 @@ const (
 	loadPartitions = 4
 )
 
-// settings let logs have many segments, and groups forget members soon.
+// settings make logs roll often and let group sessions expire quickly.
 var settings = []string{
 	"log.roll.ms=100", "offsets.topic.num.partitions=2", "group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=500",
 	"log.flush.offset.checkpoint.interval.ms=500", "log.flush.start.offset.checkpoint.interval.ms=500",
 }
 
-// synced lets everything that is acknowledged be on disk.
+// synced makes the broker sync records before it acknowledges them.
 const synced = "log.flush.interval.messages=1"
 
-// createLoadTopic makes the topic of the load, unless a crash has left it.
-func (w *world) createLoadTopic(t *testing.T, addr string) {
+// createLoadTopic creates loadTopic unless it has survived an earlier crash.
+func (expected *expectedState) createLoadTopic(t *testing.T, addr string) {
 	t.Helper()
-	ctx, cancel := bounded(t)
+	ctx, cancel := withTimeout(t)
 	defer cancel()
 	cl := client(t, addr)
 	defer cl.Close()
@@ -91,10 +91,10 @@ func (w *world) createLoadTopic(t *testing.T, addr string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.topics.Created(loadTopic, created.ID)
+	expected.topics.Created(loadTopic, created.ID)
 }
 
-// randomFor returns the choices of one round.
-func randomFor(kind string, round int) *rand.Rand {
-	return rand.New(rand.NewPCG(*seed, uint64(round)<<8|uint64(len(kind)))) //nolint:gosec // No secret.
+// newRoundRNG returns the random number generator of one round.
+func newRoundRNG(kind string, round int) *rand.Rand {
+	return rand.New(rand.NewPCG(*seed, uint64(round)<<8|uint64(len(kind))))
 }

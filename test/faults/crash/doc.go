@@ -1,22 +1,18 @@
-// Package crash kills brokers at random moments under load and compares what is
-// left with what clients were told, `make crash ROUNDS=50`.
+// Package crash crashes a broker at random moments under load and compares the surviving data with the acknowledgements
+// that clients received. Run it with "make crash ROUNDS=50". The package contains only tests.
 //
-// Two kinds of crashes share the load and the comparison. A process is killed with
-// SIGKILL: what it has written survives in the page cache, and idempotent
-// producers that live through the kill send again what was not answered. A power
-// failure is played on a file system in memory under a broker inside the test: what
-// was not synced is lost, kept or torn by chance, and the broker runs with
-// flush.messages=1.
+// Two kinds of crashes share the same load and checks:
 //
-// The moment of each crash is chosen by a seed, which is printed, and in relation
-// to what happens: in the middle of produces, of a roll, of a group's rebalance, of
-// a commit of offsets, of the creation or deletion of a topic, of a clean stop, or of the
-// recovery from the crash before.
+//   - A process is killed with SIGKILL. Its writes survive in the page cache, and idempotent producers that outlive the
+//     process retry their unacknowledged records.
+//   - A power failure is simulated on an in-memory file system, under an in-process broker that runs with
+//     flush.messages=1. Unsynced data is randomly lost, kept or torn.
 //
-// After each: no acknowledged record is lost, altered or at another offset, none is
-// there twice, offsets are dense, committed offsets and topics are what was
-// acknowledged. At the end Apache Kafka's dump tool reads every file, if it is
-// installed, and finds nothing wrong.
+// A seed, which the tests print, selects the moment of each crash relative to the broker's activity. Crashes interrupt
+// produce requests, segment rolls, group rebalances, offset commits, topic creations and deletions, clean shutdowns,
+// and the recovery from the previous crash.
 //
-// It holds nothing but tests.
+// After each crash, no acknowledged record may be lost, altered, duplicated or at a different offset. Offsets must be
+// contiguous, and committed offsets and topics must match their acknowledgements. At the end, Apache Kafka's dump tool,
+// if it is installed, must read every file without errors.
 package crash

@@ -21,73 +21,72 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// moment says when a process is killed: after that many events, and up to so much
-// later.
-type moment struct {
-	name   string
-	event  event
-	most   int // The number of events is 1 to most.
-	later  time.Duration
-	signal syscall.Signal // Sent first; later counts from it.
+// killPoint specifies when a process is killed, as a random number of events followed by a random delay.
+type killPoint struct {
+	name      string
+	event     event
+	maxEvents int // The kill follows between 1 and maxEvents events.
+	maxDelay  time.Duration
+	signal    syscall.Signal // signal, if set, is sent first, and the delay starts with it.
 }
 
-// moments are those that rounds go through in turn.
-var moments = []moment{
-	{name: "produces", event: acked, most: 600, later: time.Millisecond},
-	{name: "a roll", event: rolled, most: 12, later: 500 * time.Microsecond},
-	{name: "a rebalance", event: joining, most: 6, later: 10 * time.Millisecond},
-	{name: "a commit of offsets", event: committing, most: 30, later: 2 * time.Millisecond},
-	{name: "the creation of a topic", event: creating, most: 15, later: 4 * time.Millisecond},
-	{name: "the deletion of a topic", event: deleting, most: 10, later: 4 * time.Millisecond},
-	{name: "a clean stop", event: acked, most: 200, later: 40 * time.Millisecond, signal: syscall.SIGTERM},
+// killPoints are used in turn, one per round.
+var killPoints = []killPoint{
+	{name: "produce requests", event: acked, maxEvents: 600, maxDelay: time.Millisecond},
+	{name: "segment roll", event: rolled, maxEvents: 12, maxDelay: 500 * time.Microsecond},
+	{name: "rebalance", event: joining, maxEvents: 6, maxDelay: 10 * time.Millisecond},
+	{name: "offset commit", event: committing, maxEvents: 30, maxDelay: 2 * time.Millisecond},
+	{name: "topic creation", event: creating, maxEvents: 15, maxDelay: 4 * time.Millisecond},
+	{name: "topic deletion", event: deleting, maxEvents: 10, maxDelay: 4 * time.Millisecond},
+	{name: "clean shutdown", event: acked, maxEvents: 200, maxDelay: 40 * time.Millisecond, signal: syscall.SIGTERM},
 }
 
-// killed is what the rounds have in common.
-type killed struct {
-	t       *testing.T
-	w       *world
-	options moldau.Options
-	addr    string
-	steady  []*producer
+// killTest holds the state shared by the rounds of the kill test.
+type killTest struct {
+	t        *testing.T
+	expected *expectedState
+	options  moldau.Options
+	addr     string
+	steady   []*producer
 }
 
-// TestKilledProcessLosesNothing kills a process again and again on the same data
-// directory. Some rounds sync before they acknowledge. Some starts are killed, too:
-// recovery must bear its own interruption.
+// TestKilledProcessLosesNothing repeatedly kills a process that uses the same data directory. In some rounds, the
+// broker syncs before it acknowledges. Some processes are killed during startup, because recovery must tolerate being
+// interrupted.
 func TestKilledProcessLosesNothing(t *testing.T) {
 	t.Logf("seed %d", *seed)
 	addresses, err := moldau.FreeAddresses(1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	k := &killed{t: t, w: newWorld(), addr: addresses[0], options: moldau.Options{Binary: binary, Dir: t.TempDir()}}
+	k := &killTest{t: t, expected: newExpectedState(), addr: addresses[0], options: moldau.Options{Binary: binary, Dir: t.TempDir()}}
 	for i, codec := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.ZstdCompression()} {
 		cl := client(t, k.addr, producerOptions(codec)...)
 		t.Cleanup(cl.Close)
-		k.steady = append(k.steady, &producer{name: fmt.Sprintf("steady-%d", i), cl: cl, answers: make(chan struct{}, 6), steady: true})
+		k.steady = append(k.steady, &producer{name: fmt.Sprintf("steady-%d", i), cl: cl, inFlight: make(chan struct{}, 6), steady: true})
 	}
 	for round := range *rounds {
 		k.round(round)
 	}
 	p := k.start(nil)
 	k.check(p, "the last round")
-	ctx, cancel := bounded(t)
+	ctx, cancel := withTimeout(t)
 	defer cancel()
 	if err := p.Stop(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if created, _ := k.w.topics.Counts(); created < 2 || len(k.w.commits.Snapshot()) == 0 {
-		t.Error("hardly anything was checked")
+	if created, _ := k.expected.topics.Counts(); created < 2 || len(k.expected.commits.Snapshot()) == 0 {
+		t.Error("the run created too few topics or committed no offsets, so the checks prove little")
 	}
-	results.kill.end(k.w)
+	results.kill.end(k.expected)
 	inspect(t, &results.kill, k.options.Dir, k.options.Dir)
 }
 
-func (k *killed) start(random *rand.Rand) *moldau.Process {
+func (k *killTest) start(rng *rand.Rand) *moldau.Process {
 	k.t.Helper()
-	ctx, cancel := bounded(k.t)
+	ctx, cancel := withTimeout(k.t)
 	defer cancel()
-	p, err := moldau.Start(ctx, k.with(random))
+	p, err := moldau.Start(ctx, k.startOptions(rng))
 	if err != nil {
 		k.t.Fatal(err)
 	}
@@ -95,70 +94,71 @@ func (k *killed) start(random *rand.Rand) *moldau.Process {
 	return p
 }
 
-// with returns the options of a start, some of them by chance.
-func (k *killed) with(random *rand.Rand) moldau.Options {
+// startOptions returns the options for starting the node. If rng is not nil, syncing is enabled in one out of three
+// cases.
+func (k *killTest) startOptions(rng *rand.Rand) moldau.Options {
 	o := k.options
 	o.Overrides = append(slices.Clone(settings), "listeners=PLAINTEXT://"+k.addr+",CONTROLLER://127.0.0.1:0")
-	if random != nil && random.IntN(3) == 0 {
+	if rng != nil && rng.IntN(3) == 0 {
 		o.Overrides = append(o.Overrides, synced)
 	}
 	return o
 }
 
-// introduce has the steady producers get their ids: a client does not bear that
-// this very request is cut off.
-func (k *killed) introduce() {
+// initProducerIDs makes the steady producers obtain their producer IDs before the first crash, because the client
+// cannot recover from an interrupted InitProducerId request.
+func (k *killTest) initProducerIDs() {
 	for _, p := range k.steady {
-		p.answers <- struct{}{}
-		p.send(&clients{t: k.t, w: k.w, happened: func(event) {}}, history.Partition{Topic: loadTopic})
-		p.settle(k.t)
+		p.inFlight <- struct{}{}
+		p.send(&clients{t: k.t, expected: k.expected, notify: func(event) {}}, history.Partition{Topic: loadTopic})
+		p.flush(k.t)
 	}
 }
 
-// check compares a node that has just started with what clients were told.
-func (k *killed) check(p *moldau.Process, when string) {
+// check compares a restarted node's data with the acknowledgements that clients received.
+func (k *killTest) check(p *moldau.Process, when string) {
 	k.t.Helper()
 	for _, producer := range k.steady {
-		producer.settle(k.t)
+		producer.flush(k.t)
 	}
-	records, err := k.w.check(k.t, k.addr)
+	records, err := k.expected.check(k.t, k.addr)
 	if err != nil {
 		k.t.Fatalf("after %s: %v\n%s", when, err, p.Output())
 	}
 	results.kill.compared.Add(records)
 }
 
-// round starts the node, compares, and kills it under load.
-func (k *killed) round(round int) {
-	random := randomFor("kill", round)
-	m := moments[round%len(moments)]
-	count := 1 + random.IntN(m.most)
-	later := time.Duration(random.Int64N(int64(m.later) + 1))
-	p := k.start(random)
+// round starts the node, checks its data, and kills it under load.
+func (k *killTest) round(round int) {
+	rng := newRoundRNG("kill", round)
+	m := killPoints[round%len(killPoints)]
+	count := 1 + rng.IntN(m.maxEvents)
+	later := time.Duration(rng.Int64N(int64(m.maxDelay) + 1))
+	p := k.start(rng)
 	if round == 0 {
-		k.w.createLoadTopic(k.t, k.addr)
-		k.introduce()
+		k.expected.createLoadTopic(k.t, k.addr)
+		k.initProducerIDs()
 	}
 	k.check(p, fmt.Sprintf("round %d", round-1))
 
 	due := make(chan struct{})
 	var left atomic.Int64
 	left.Store(int64(count))
-	c := &clients{t: k.t, w: k.w, addr: k.addr, round: round, happened: func(e event) {
+	c := &clients{t: k.t, expected: k.expected, addr: k.addr, round: round, notify: func(e event) {
 		if e == m.event && left.Add(-1) == 0 {
 			close(due)
 		}
 	}}
 	watching, stop := context.WithCancel(context.Background())
 	defer stop()
-	go watchRolls(watching, k.options.Dir, c.happened)
+	go watchRolls(watching, k.options.Dir, c.notify)
 	c.begin(k.steady...)
 	select {
 	case <-due:
 	case <-p.Exited():
-		k.t.Fatalf("the node ended by itself:\n%s", p.Output())
+		k.t.Fatalf("the node exited unexpectedly:\n%s", p.Output())
 	case <-time.After(timeout):
-		k.t.Fatalf("the clients got stuck, %d %s to go:\n%s", left.Load(), m.name, p.Output())
+		k.t.Fatalf("the clients are stuck with %d events left before the kill point %q:\n%s", left.Load(), m.name, p.Output())
 	}
 	if m.signal != 0 {
 		p.Signal(m.signal)
@@ -167,30 +167,30 @@ func (k *killed) round(round int) {
 	p.Kill()
 	c.end()
 	results.kill.round(m.name)
-	k.killStarts(random)
+	k.killDuringStartup(rng)
 	if k.t.Failed() {
 		k.t.Fatalf("in round %d, seed %d", round, *seed)
 	}
 }
 
-// killStarts kills some starts before, while or after the node has become ready.
-func (k *killed) killStarts(random *rand.Rand) {
-	for range random.IntN(3) {
-		p, err := moldau.Launch(k.with(random))
+// killDuringStartup starts the node up to two times and kills it before or just after it becomes ready.
+func (k *killTest) killDuringStartup(rng *rand.Rand) {
+	for range rng.IntN(3) {
+		p, err := moldau.Launch(k.startOptions(rng))
 		if err != nil {
 			k.t.Fatal(err)
 		}
 		select {
 		case <-p.Ready():
-		case <-time.After(time.Duration(random.IntN(80)) * time.Millisecond):
+		case <-time.After(time.Duration(rng.IntN(80)) * time.Millisecond):
 		}
 		p.Kill()
-		results.kill.round("a recovery")
+		results.kill.round("recovery")
 	}
 }
 
-// watchRolls tells when a log of the load has a new segment.
-func watchRolls(ctx context.Context, dir string, happened func(event)) {
+// watchRolls calls notify whenever a partition of loadTopic has a new segment.
+func watchRolls(ctx context.Context, dir string, notify func(event)) {
 	known := map[string]bool{}
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
@@ -198,12 +198,12 @@ func watchRolls(ctx context.Context, dir string, happened func(event)) {
 		for partition := range loadPartitions {
 			entries, err := os.ReadDir(filepath.Join(dir, fmt.Sprintf("%s-%d", loadTopic, partition)))
 			if err != nil {
-				continue // It is not there yet.
+				continue // The partition directory does not exist yet.
 			}
 			for _, e := range entries {
 				if name := fmt.Sprint(partition, e.Name()); strings.HasSuffix(name, ".log") && !known[name] {
 					known[name] = true
-					happened(rolled)
+					notify(rolled)
 				}
 			}
 		}

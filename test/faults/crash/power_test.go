@@ -23,26 +23,26 @@ import (
 	"moldau.dev/moldau/internal/nodehooks"
 )
 
-// outage says just before which operation of the file system the power fails.
+// outage selects the file system operation just before which the power fails.
 type outage struct {
-	name  string
-	kinds []faultfs.Kind
-	path  string // A part of it; empty for any.
-	most  int    // The operation is the first to the most-th that fits.
+	name   string
+	kinds  []faultfs.Kind
+	path   string // path is a substring of the operation's path. An empty path matches every operation.
+	maxOps int    // The power fails before a random one of the first maxOps matching operations.
 }
 
-// outages are those that rounds go through in turn.
+// outages are used in turn, one per round.
 var outages = []outage{
-	{name: "an append", kinds: []faultfs.Kind{faultfs.Write}, path: "/load-", most: 200},
-	{name: "a group commit", kinds: []faultfs.Kind{faultfs.Sync}, path: "/load-", most: 100},
-	{name: "a roll", kinds: []faultfs.Kind{faultfs.Create}, path: "/load-", most: 40},
-	{name: "a commit of offsets", kinds: []faultfs.Kind{faultfs.Write, faultfs.Sync}, path: "/__consumer_offsets-", most: 60},
-	{name: "a change of metadata", kinds: []faultfs.Kind{faultfs.Write, faultfs.Sync}, path: "/__cluster_metadata-", most: 30},
-	{name: "the creation or deletion of a topic", kinds: []faultfs.Kind{faultfs.MkdirAll, faultfs.Rename, faultfs.RemoveAll}, path: "/topic-", most: 20},
-	{name: "a checkpoint", kinds: []faultfs.Kind{faultfs.Rename}, path: "checkpoint", most: 8},
-	{name: "the sync of a directory", kinds: []faultfs.Kind{faultfs.SyncDir}, most: 40},
-	{name: "a start", most: 150},
-	{name: "anything", most: 4000},
+	{name: "append", kinds: []faultfs.Kind{faultfs.Write}, path: "/load-", maxOps: 200},
+	{name: "group commit", kinds: []faultfs.Kind{faultfs.Sync}, path: "/load-", maxOps: 100},
+	{name: "segment roll", kinds: []faultfs.Kind{faultfs.Create}, path: "/load-", maxOps: 40},
+	{name: "offset commit", kinds: []faultfs.Kind{faultfs.Write, faultfs.Sync}, path: "/__consumer_offsets-", maxOps: 60},
+	{name: "metadata change", kinds: []faultfs.Kind{faultfs.Write, faultfs.Sync}, path: "/__cluster_metadata-", maxOps: 30},
+	{name: "topic creation or deletion", kinds: []faultfs.Kind{faultfs.MkdirAll, faultfs.Rename, faultfs.RemoveAll}, path: "/topic-", maxOps: 20},
+	{name: "checkpoint", kinds: []faultfs.Kind{faultfs.Rename}, path: "checkpoint", maxOps: 8},
+	{name: "directory sync", kinds: []faultfs.Kind{faultfs.SyncDir}, maxOps: 40},
+	{name: "startup", maxOps: 150},
+	{name: "any operation", maxOps: 4000},
 }
 
 func (o outage) matches(op faultfs.Op) bool {
@@ -52,24 +52,24 @@ func (o outage) matches(op faultfs.Op) bool {
 	return strings.Contains(filepath.ToSlash(op.Path), o.path) || strings.Contains(filepath.ToSlash(op.NewPath), o.path)
 }
 
-// failure lets the power fail once.
-type failure struct {
-	outage outage
-	mem    *memfs.FS
-	w      *world
-	how    memfs.CrashOptions
+// powerFailure triggers a single simulated power failure.
+type powerFailure struct {
+	outage       outage
+	mem          *memfs.FS
+	expected     *expectedState
+	crashOptions memfs.CrashOptions
 
-	mu   sync.Mutex // Guards the fields below; held while the crash is taken, so that nothing changes meanwhile.
+	mu   sync.Mutex // mu guards the fields below. It is held while the disk is cloned, so that no operation changes the disk meanwhile.
 	left int
 	op   faultfs.Op
-	// fsys and told are what is left, and what clients had been told before.
+	// fsys is the file system after the power failure, and acked is the state that was acknowledged before it.
 	fsys  *memfs.FS
-	told  *world
+	acked *expectedState
 	taken chan struct{}
 }
 
-// hook sees each operation before it happens.
-func (f *failure) hook(op faultfs.Op) {
+// hook is called before each file system operation.
+func (f *powerFailure) hook(op faultfs.Op) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.fsys != nil || !f.outage.matches(op) {
@@ -78,84 +78,83 @@ func (f *failure) hook(op faultfs.Op) {
 	if f.left--; f.left > 0 {
 		return
 	}
-	f.op, f.told = op, f.w.snapshot() // First what was told, then what is on disk.
-	f.fsys = f.mem.CrashClone(f.how)
+	f.op, f.acked = op, f.expected.snapshot() // Copy the acknowledgements before the disk, so that the disk is at least as recent.
+	f.fsys = f.mem.CrashClone(f.crashOptions)
 	close(f.taken)
 }
 
-// TestPowerFailureLosesNothing plays power failures, each on what the one before
-// has left.
+// TestPowerFailureLosesNothing simulates a series of power failures, each on the disk that the previous failure left
+// behind.
 func TestPowerFailureLosesNothing(t *testing.T) {
 	t.Logf("seed %d", *seed)
-	mem, w := memfs.New(), newWorld()
+	mem, expected := memfs.New(), newExpectedState()
 	for round := range *rounds {
-		mem, w = powerRound(t, mem, w, round)
+		mem, expected = powerRound(t, mem, expected, round)
 	}
 	n := startNode(t, mem)
-	records, err := w.check(t, n.addr())
+	records, err := expected.check(t, n.addr())
 	if err != nil {
 		t.Fatalf("after the last round: %v\n%s", err, n.log.text())
 	}
 	results.power.compared.Add(records)
 	n.stop()
-	if w.ledger.AckedRecords() == 0 {
-		t.Error("nothing was checked")
+	if expected.ledger.AckedRecords() == 0 {
+		t.Error("no record was acknowledged, so nothing was checked")
 	}
-	results.power.end(w)
+	results.power.end(expected)
 	dir := t.TempDir()
 	export(t, mem, dataDir, dir)
 	inspect(t, &results.power, dir, filepath.Join(dir, "a"), filepath.Join(dir, "b"))
 }
 
-// powerRound starts a node, compares, and lets the power fail under load, or
-// before that.
-func powerRound(t *testing.T, mem *memfs.FS, w *world, round int) (*memfs.FS, *world) {
+// powerRound starts a node, checks its data, and simulates a power failure during startup or under load.
+func powerRound(t *testing.T, mem *memfs.FS, expected *expectedState, round int) (*memfs.FS, *expectedState) {
 	t.Helper()
-	random := randomFor("power", round)
+	rng := newRoundRNG("power", round)
 	o := outages[round%len(outages)]
-	f := &failure{outage: o, mem: mem, w: w, left: 1 + random.IntN(o.most), taken: make(chan struct{}), how: howItFails(random)}
+	f := &powerFailure{outage: o, mem: mem, expected: expected, left: 1 + rng.IntN(o.maxOps), taken: make(chan struct{}), crashOptions: randomCrashOptions(rng)}
 	faulty := faultfs.New(mem)
 	faulty.SetHook(f.hook)
 	n := startNode(t, faulty)
-	w.createLoadTopic(t, n.addr())
-	records, err := w.check(t, n.addr())
+	expected.createLoadTopic(t, n.addr())
+	records, err := expected.check(t, n.addr())
 	if err != nil {
 		t.Fatalf("round %d, seed %d: %v\n%s", round, *seed, err, n.log.text())
 	}
 	results.power.compared.Add(records)
-	c := &clients{t: t, w: w, addr: n.addr(), round: round, happened: func(event) {}}
+	c := &clients{t: t, expected: expected, addr: n.addr(), round: round, notify: func(event) {}}
 	c.begin()
 	select {
 	case <-f.taken:
 	case <-time.After(timeout):
-		t.Fatalf("the clients got stuck: %d of %s to go\n%s", f.left, o.name, n.log.text())
+		t.Fatalf("the clients are stuck with %d operations left before the outage %q\n%s", f.left, o.name, n.log.text())
 	}
 	c.end()
 	n.stop()
 	results.power.round(o.name)
 	if t.Failed() {
-		t.Fatalf("in round %d, seed %d, a power failure before %v, %+v", round, *seed, f.op, f.how)
+		t.Fatalf("in round %d, seed %d, a power failure before %v, %+v", round, *seed, f.op, f.crashOptions)
 	}
-	return f.fsys, f.told
+	return f.fsys, f.acked
 }
 
-// howItFails chooses what survives of the unsynced.
-func howItFails(random *rand.Rand) memfs.CrashOptions {
-	how := memfs.CrashOptions{Seed: random.Uint64()}
-	switch random.IntN(4) {
-	case 0: // Nothing.
+// randomCrashOptions chooses how much unsynced data survives a power failure.
+func randomCrashOptions(rng *rand.Rand) memfs.CrashOptions {
+	crashOptions := memfs.CrashOptions{Seed: rng.Uint64()}
+	switch rng.IntN(4) {
+	case 0: // No unsynced data survives.
 	case 1:
-		how.KeepPercent = 100
+		crashOptions.KeepPercent = 100
 	default:
-		how.KeepPercent, how.TearPercent = random.IntN(101), random.IntN(101)
+		crashOptions.KeepPercent, crashOptions.TearPercent = rng.IntN(101), rng.IntN(101)
 	}
-	return how
+	return crashOptions
 }
 
-// dataDir holds the data directories in the file system in memory.
+// dataDir is the parent of the log directories in the in-memory file system.
 const dataDir = "/data"
 
-// memNode is a broker inside the test.
+// memNode is a broker that runs in the test process.
 type memNode struct {
 	t    *testing.T
 	node *broker.Node
@@ -164,7 +163,7 @@ type memNode struct {
 
 func startNode(t *testing.T, fsys vfs.FS) *memNode {
 	t.Helper()
-	ctx, cancel := bounded(t)
+	ctx, cancel := withTimeout(t)
 	defer cancel()
 	log := &logTail{}
 	node, err := broker.Start(ctx, broker.Config{Internal: nodehooks.Hooks{FS: fsys}, Logger: slog.New(slog.NewTextHandler(log, nil)), Overrides: append([]string{
@@ -188,9 +187,9 @@ func (n *memNode) stop() {
 	}
 }
 
-// logTail keeps the newest lines of a log.
+// logTail keeps the most recent lines of a log.
 type logTail struct {
-	mu    sync.Mutex // Guards lines.
+	mu    sync.Mutex // mu guards lines.
 	lines []string
 }
 
@@ -209,7 +208,7 @@ func (l *logTail) text() string {
 	return strings.Join(l.lines, "")
 }
 
-// export copies a tree out of a file system in memory.
+// export copies a directory tree from an in-memory file system to the real file system.
 func export(t *testing.T, fsys vfs.FS, from, to string) {
 	t.Helper()
 	entries, err := fsys.ReadDir(from)

@@ -20,12 +20,12 @@ import (
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
 
-// results are what the page tells.
+// results holds the numbers for the report.
 var results struct{ kill, power tally }
 
-// tally counts what happened to one kind of crashes.
+// tally holds the statistics of one kind of crash.
 type tally struct {
-	mu      sync.Mutex // Guards the fields below.
+	mu      sync.Mutex // mu guards the fields below.
 	rounds  map[string]int
 	acked   int64
 	topics  int
@@ -35,7 +35,7 @@ type tally struct {
 	compared atomic.Int64
 }
 
-// round counts a crash.
+// round counts one crash at the named crash point.
 func (r *tally) round(when string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -45,19 +45,19 @@ func (r *tally) round(when string) {
 	r.rounds[when]++
 }
 
-// end counts what the world has at the end.
-func (r *tally) end(w *world) {
+// end records the final numbers of records and topics.
+func (r *tally) end(expected *expectedState) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.acked = w.ledger.AckedRecords()
-	r.topics, r.deleted = w.topics.Counts()
+	r.acked = expected.ledger.AckedRecords()
+	r.topics, r.deleted = expected.topics.Counts()
 }
 
-// inspectTimeout bounds the tools: a JVM reads a thousand files.
+// inspectTimeout bounds the log inspection tools. It is long because a JVM has to read about a thousand files.
 const inspectTimeout = 10 * time.Minute
 
-// inspect lets Apache Kafka's dump tool, if there is one, and our own read every
-// file of a directory.
+// inspect checks every file in a directory with "moldau log verify" and, if it is installed, with Apache Kafka's dump
+// tool.
 func inspect(t *testing.T, r *tally, dir string, logDirs ...string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), inspectTimeout)
@@ -65,7 +65,7 @@ func inspect(t *testing.T, r *tally, dir string, logDirs ...string) {
 	verify(ctx, t, logDirs)
 	install, err := apachekafka.Find()
 	if errors.Is(err, apachekafka.ErrNotInstalled) {
-		t.Logf("Apache Kafka's dump tool does not read the files: %v", err)
+		t.Logf("skipping Apache Kafka's dump tool: %v", err)
 		return
 	}
 	if err != nil {
@@ -83,8 +83,8 @@ func inspect(t *testing.T, r *tally, dir string, logDirs ...string) {
 	r.dumped = files
 }
 
-// verify lets moldau check every byte. Folders that were set aside as stray are
-// as a crash has left them.
+// verify runs "moldau log verify" on the log directories. It ignores findings in -stray directories, which are never
+// recovered after a crash.
 func verify(ctx context.Context, t *testing.T, logDirs []string) {
 	t.Helper()
 	out, err := exec.CommandContext(ctx, binary, append([]string{"log", "verify", "--output", "json"}, logDirs...)...).Output()
@@ -106,22 +106,20 @@ func verify(ctx context.Context, t *testing.T, logDirs []string) {
 	}
 }
 
-// page is the report in Markdown.
+// page returns the report as Markdown.
 func page() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Crashes\n\nWritten by `make crash ROUNDS=%d` on %s, %s/%s, %d CPUs, %s, seed %d.\n\n",
 		*rounds, time.Now().UTC().Format(time.DateOnly), runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), runtime.Version(), *seed)
-	b.WriteString("After every crash everything is read and compared with what clients were told: no acknowledged record is lost, altered or at another offset; none is there twice; " +
-		"a producer's records are in their order; offsets are dense; committed offsets are those acknowledged (or sent last), and not beyond the end of the log; topics are there, or gone, with their ids. " +
-		"At the end `moldau log verify` checks every byte, and Apache Kafka's dump tool reads every file.\n\n")
+	b.WriteString("After every crash, all data is read and compared with the acknowledgements that clients received:\n\n" + "- No acknowledged record is lost, altered, duplicated or at a different offset.\n" + "- Each producer's records are in order, and offsets are contiguous.\n" + "- Each committed offset is an acknowledged or attempted commit, and is not beyond the end of the log.\n" + "- Created topics exist with their original IDs, and deleted topics are gone.\n\n" + "At the end, `moldau log verify` checks every byte, and Apache Kafka's dump tool reads every file.\n\n")
 	for _, part := range []struct {
-		title, what string
-		r           *tally
+		title, description string
+		r                  *tally
 	}{
-		{"Processes killed", "SIGKILL to `bin/moldau` under load. Idempotent producers live through it and send again what was not answered; a third of the processes run with `flush.messages=1`.", &results.kill},
-		{"Power failures", "A broker on a file system in memory with `flush.messages=1`. The power fails just before an operation of the file system: what was not synced is lost, kept or torn.", &results.power},
+		{"Killed processes", "`bin/moldau` is killed with SIGKILL under load. Idempotent producers keep running and retry their\n" + "unacknowledged records. A third of the processes run with `flush.messages=1`.", &results.kill},
+		{"Power failures", "A broker runs on an in-memory file system with `flush.messages=1`. The power fails just before a file\n" + "system operation, and unsynced data is lost, kept or torn.", &results.power},
 	} {
-		fmt.Fprintf(&b, "## %s\n\n%s\n\n", part.title, part.what)
+		fmt.Fprintf(&b, "## %s\n\n%s\n\n", part.title, part.description)
 		part.r.write(&b)
 	}
 	return b.String()
@@ -130,24 +128,24 @@ func page() string {
 func (r *tally) write(b *strings.Builder) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	b.WriteString("| the moment | crashes |\n|---|---|\n")
+	b.WriteString("| crash point | crashes |\n|---|---|\n")
 	total := 0
 	for _, when := range slices.Sorted(maps.Keys(r.rounds)) {
 		fmt.Fprintf(b, "| %s | %d |\n", when, r.rounds[when])
 		total += r.rounds[when]
 	}
-	fmt.Fprintf(b, "| **together** | **%d** |\n\n| | |\n|---|---|\n", total)
+	fmt.Fprintf(b, "| **total** | **%d** |\n\n| | |\n|---|---|\n", total)
 	for _, row := range []struct {
-		what  string
-		count int64
+		description string
+		count       int64
 	}{
-		{"records acknowledged, and there at the end", r.acked},
-		{"records read and compared, in all rounds", r.compared.Load()},
-		{"topics acknowledged, and there at the end", int64(r.topics)},
-		{"topics deleted, and gone at the end", int64(r.deleted)},
-		{"files that Apache Kafka's dump tool has read without complaint (0: it was not installed)", int64(r.dumped)},
+		{"records acknowledged and present at the end", r.acked},
+		{"records read and compared in all rounds", r.compared.Load()},
+		{"topics created and present at the end", int64(r.topics)},
+		{"topics deleted and absent at the end", int64(r.deleted)},
+		{"files that Apache Kafka's dump tool read without errors (0 if it was not installed)", int64(r.dumped)},
 	} {
-		fmt.Fprintf(b, "| %s | %d |\n", row.what, row.count)
+		fmt.Fprintf(b, "| %s | %d |\n", row.description, row.count)
 	}
 	b.WriteString("\n")
 }

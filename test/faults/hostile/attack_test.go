@@ -25,49 +25,49 @@ import (
 	"moldau.dev/moldau/internal/kafka/compress"
 )
 
-// attacker is all that attacks, in a process of its own.
+// attacker runs all attacks. It runs in a separate process.
 type attacker struct {
-	addrs  []string
-	random atomic.Uint64
+	addrs    []string
+	nextSeed atomic.Uint64
 
-	mu     sync.Mutex // Guards counts.
+	mu     sync.Mutex // mu guards counts.
 	counts map[string]int64
 }
 
-// attack is one way to attack: many connections at once do the same.
+// attack is one kind of attack, which runs on many connections at once.
 type attack struct {
 	name        string
 	connections int
-	run         func(*attacker, context.Context, *rand.Rand, net.Conn) int64 // It returns what is counted under the name.
+	run         func(*attacker, context.Context, *rand.Rand, net.Conn) int64 // run returns the number of attempts to add to the attack's count.
 }
 
-// attacks go on at the same time. A connection that has ended is opened again.
+// attacks all run concurrently. Closed connections are reopened.
 var attacks = []attack{
-	{"random and damaged requests", 6, (*attacker).frames},
+	{"random and corrupted requests", 6, (*attacker).frames},
 	{"requests with giant arrays", 2, (*attacker).giantArrays},
-	{"lengths announced that never come", 100, (*attacker).giantLengths},
+	{"huge size prefixes without the announced data", 100, (*attacker).giantLengths},
 	{"decompression bombs", 3, (*attacker).bombs},
-	{"big fetches whose answers nobody reads", 40, (*attacker).neverRead},
-	{"requests sent at a byte a second", 300, (*attacker).slowWrite},
+	{"large fetches whose responses are never read", 40, (*attacker).neverRead},
+	{"requests sent at one byte per second", 300, (*attacker).slowWrite},
 	{"connections that stop in the middle of a request", 400, (*attacker).halfOpen},
-	{"connections reset at once", 2, (*attacker).reset},
-	{"connections that say nothing", 4100, (*attacker).silent},
+	{"connections that are reset immediately", 2, (*attacker).reset},
+	{"idle connections", 4100, (*attacker).silent},
 }
 
-// chosen are the attacks that were asked for.
+// chosen returns the attacks selected by the -only flag.
 func chosen() []attack {
 	return slices.DeleteFunc(slices.Clone(attacks), func(a attack) bool { return !strings.Contains(a.name, *only) })
 }
 
-// attackProcess is the process that attacks: it prints what it did as JSON.
+// attackProcess is the main function of the attacking process. It prints the attack counts as JSON.
 func attackProcess(addrs []string) int {
-	_ = syscall.Setpriority(syscall.PRIO_PROCESS, 0, 10) // It must not win by taking the client's processor.
+	_ = syscall.Setpriority(syscall.PRIO_PROCESS, 0, 10) // Lower the priority, so that the attacker does not simply starve the well-behaved client of CPU.
 	a := &attacker{addrs: addrs, counts: map[string]int64{}}
-	a.random.Store(*seed)
+	a.nextSeed.Store(*seed)
 	bombs()
 	fmt.Println()
 	a.attackFor(*duration, chosen())
-	// On a busy machine some have not had their turn in a short run.
+	// In a short run on a busy machine, some attacks may not have run yet.
 	for range 10 {
 		a.attackFor(4*time.Second, slices.DeleteFunc(chosen(), func(kind attack) bool { return a.counts[kind.name] > 0 }))
 	}
@@ -78,7 +78,7 @@ func attackProcess(addrs []string) int {
 	return 0
 }
 
-// attackFor attacks in these ways at once; without any it returns at once.
+// attackFor runs the given attacks concurrently for the duration d. It returns immediately if there are none.
 func (a *attacker) attackFor(d time.Duration, kinds []attack) {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	defer cancel()
@@ -91,17 +91,17 @@ func (a *attacker) attackFor(d time.Duration, kinds []attack) {
 	wg.Wait()
 }
 
-// keepAttacking opens one connection after the other.
+// keepAttacking runs an attack on one new connection after another until ctx is done.
 func (a *attacker) keepAttacking(ctx context.Context, kind attack) {
-	random := rand.New(rand.NewPCG(a.random.Add(1), 0)) //nolint:gosec // No secret.
+	rng := rand.New(rand.NewPCG(a.nextSeed.Add(1), 0))
 	for ctx.Err() == nil {
-		conn, err := (&net.Dialer{Timeout: 10 * time.Second}).DialContext(ctx, "tcp", a.addrs[a.pick(random, kind)])
+		conn, err := (&net.Dialer{Timeout: 10 * time.Second}).DialContext(ctx, "tcp", a.addrs[a.pick(rng, kind)])
 		if err != nil {
 			sleep(ctx, 100*time.Millisecond)
 			continue
 		}
 		stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
-		n := kind.run(a, ctx, random, conn)
+		n := kind.run(a, ctx, rng, conn)
 		stop()
 		_ = conn.Close()
 		a.mu.Lock()
@@ -110,9 +110,9 @@ func (a *attacker) keepAttacking(ctx context.Context, kind attack) {
 	}
 }
 
-// pick chooses a listener: sometimes the controller's.
-func (a *attacker) pick(random *rand.Rand, kind attack) int {
-	if kind.connections < 10 && random.IntN(4) == 0 {
+// pick returns the index of the listener to attack, which is sometimes the controller listener.
+func (a *attacker) pick(rng *rand.Rand, kind attack) int {
+	if kind.connections < 10 && rng.IntN(4) == 0 {
 		return len(a.addrs) - 1
 	}
 	return 0
@@ -125,8 +125,8 @@ func sleep(ctx context.Context, d time.Duration) {
 	}
 }
 
-// answer reads one response, and waits for it no longer than that.
-func answer(conn net.Conn, wait time.Duration) ([]byte, error) {
+// readResponse reads one response, waiting at most for the given time.
+func readResponse(conn net.Conn, wait time.Duration) ([]byte, error) {
 	_ = conn.SetReadDeadline(time.Now().Add(wait))
 	var size [4]byte
 	if _, err := io.ReadFull(conn, size[:]); err != nil {
@@ -137,24 +137,23 @@ func answer(conn net.Conn, wait time.Duration) ([]byte, error) {
 	return body, err
 }
 
-func (a *attacker) frames(ctx context.Context, random *rand.Rand, conn net.Conn) (sent int64) {
-	f := NewFrames(random.Uint64())
+func (a *attacker) frames(ctx context.Context, rng *rand.Rand, conn net.Conn) (sent int64) {
+	f := NewFrames(rng.Uint64())
 	for ; sent < 50 && ctx.Err() == nil; sent++ {
 		if _, err := conn.Write(f.Next()); err != nil {
 			return sent
 		}
-		if _, err := answer(conn, 20*time.Millisecond); err != nil {
-			return sent + 1 // Closed, or one of those that wait.
+		if _, err := readResponse(conn, 20*time.Millisecond); err != nil {
+			return sent + 1 // The connection was closed, or the request is waiting in the broker, like a long poll.
 		}
 	}
 	return sent
 }
 
-// giantArrays sends requests with as many elements as fit, and with counts of
-// elements that are not there.
-func (a *attacker) giantArrays(ctx context.Context, random *rand.Rand, conn net.Conn) int64 {
+// giantArrays sends requests with very large arrays, or with an array length that far exceeds the actual data.
+func (a *attacker) giantArrays(ctx context.Context, rng *rand.Rand, conn net.Conn) int64 {
 	var frame []byte
-	switch random.IntN(5) {
+	switch rng.IntN(5) {
 	case 0:
 		req := kmsg.NewPtrMetadataRequest()
 		req.Version = 12
@@ -184,7 +183,7 @@ func (a *attacker) giantArrays(ctx context.Context, random *rand.Rand, conn net.
 			req.Topics[i] = kmsg.ListOffsetsRequestTopic{Topic: "victim", Partitions: make([]kmsg.ListOffsetsRequestTopicPartition, 1000)}
 		}
 		frame = Frame(req, 1)
-	case 4: // A count of two billion, and few bytes.
+	case 4: // The request announces two billion elements but contains only a few bytes.
 		req := kmsg.NewPtrMetadataRequest()
 		req.Version = 8
 		frame = Frame(req, 1)
@@ -193,24 +192,23 @@ func (a *attacker) giantArrays(ctx context.Context, random *rand.Rand, conn net.
 	if _, err := conn.Write(frame); err != nil {
 		return 0
 	}
-	_, _ = answer(conn, 5*time.Second)
+	_, _ = readResponse(conn, 5*time.Second)
 	return 1
 }
 
-// giantLengths announces the largest frame that is allowed, or more, and sends
-// next to nothing of it.
-func (a *attacker) giantLengths(ctx context.Context, random *rand.Rand, conn net.Conn) int64 {
+// giantLengths announces a frame of about the maximum allowed size or larger, and sends almost none of it.
+func (a *attacker) giantLengths(ctx context.Context, rng *rand.Rand, conn net.Conn) int64 {
 	sizes := []uint32{maxRequestBytes, maxRequestBytes, maxRequestBytes - 1, maxRequestBytes + 1, math.MaxInt32, 1 << 31, math.MaxUint32}
-	frame := append(binary.BigEndian.AppendUint32(nil, sizes[random.IntN(len(sizes))]), make([]byte, random.IntN(2000))...)
+	frame := append(binary.BigEndian.AppendUint32(nil, sizes[rng.IntN(len(sizes))]), make([]byte, rng.IntN(2000))...)
 	if _, err := conn.Write(frame); err != nil {
 		return 0
 	}
-	_, _ = answer(conn, time.Minute) // The node closes it, at once or in time.
+	_, _ = readResponse(conn, time.Minute) // The node closes the connection, either immediately or after a timeout.
 	sleep(ctx, 20*time.Millisecond)
 	return 1
 }
 
-// bombs are batches that unpack to bombSize, or as far as they fit into a request.
+// bombs returns batches that decompress to bombSize, or to 15 MiB, which fits into a request.
 var bombs = sync.OnceValue(func() [][]byte {
 	return [][]byte{
 		Bomb(compress.Gzip, bombSize), Bomb(compress.Zstd, bombSize), Bomb(compress.LZ4, bombSize),
@@ -218,27 +216,26 @@ var bombs = sync.OnceValue(func() [][]byte {
 	}
 })
 
-// bombs sends a bomb to a topic that keeps batches as they are, or to one that
-// packs them anew.
-func (a *attacker) bombs(ctx context.Context, random *rand.Rand, conn net.Conn) (sent int64) {
+// bombs sends decompression bombs to a topic that stores batches unchanged or to a topic that recompresses them.
+func (a *attacker) bombs(ctx context.Context, rng *rand.Rand, conn net.Conn) (sent int64) {
 	for ; sent < 20 && ctx.Err() == nil; sent++ {
 		req := kmsg.NewPtrProduceRequest()
 		req.Version, req.Acks, req.TimeoutMillis = 9, -1, 10_000
-		batch := bombs()[random.IntN(len(bombs()))]
+		batch := bombs()[rng.IntN(len(bombs()))]
 		req.Topics = []kmsg.ProduceRequestTopic{{
-			Topic: []string{"victim", "recompressed"}[random.IntN(2)], Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}},
+			Topic: []string{"victim", "recompressed"}[rng.IntN(2)], Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}},
 		}}
 		if _, err := conn.Write(Frame(req, 1)); err != nil {
 			return sent
 		}
-		if _, err := answer(conn, 20*time.Second); err != nil {
+		if _, err := readResponse(conn, 20*time.Second); err != nil {
 			return sent + 1
 		}
 	}
 	return sent
 }
 
-// bigFetch asks for all of a topic.
+// bigFetch returns a Fetch request for all of bigTopic.
 func bigFetch() []byte {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.MaxBytes, req.SessionEpoch, req.MaxWaitMillis = 11, 64*mib, -1, 100
@@ -246,9 +243,9 @@ func bigFetch() []byte {
 	return Frame(req, 1)
 }
 
-// neverRead sends requests until the node reads no more, and waits. Some read a
-// little.
-func (a *attacker) neverRead(ctx context.Context, random *rand.Rand, conn net.Conn) (sent int64) {
+// neverRead sends fetch requests until the node stops reading them, and then stalls. Some connections read a few bytes
+// per second.
+func (a *attacker) neverRead(ctx context.Context, rng *rand.Rand, conn net.Conn) (sent int64) {
 	_ = conn.(*net.TCPConn).SetReadBuffer(8 << 10)
 	frame := bigFetch()
 	for ctx.Err() == nil {
@@ -258,7 +255,7 @@ func (a *attacker) neverRead(ctx context.Context, random *rand.Rand, conn net.Co
 		}
 		sent++
 	}
-	until := time.Now().Add(time.Duration(random.IntN(40)) * time.Second)
+	until := time.Now().Add(time.Duration(rng.IntN(40)) * time.Second)
 	for ctx.Err() == nil && time.Now().Before(until) {
 		sleep(ctx, time.Second)
 		_ = conn.SetReadDeadline(time.Now().Add(time.Second))
@@ -269,10 +266,10 @@ func (a *attacker) neverRead(ctx context.Context, random *rand.Rand, conn net.Co
 	return sent
 }
 
-// slowWrite sends a request byte by byte.
-func (a *attacker) slowWrite(ctx context.Context, random *rand.Rand, conn net.Conn) int64 {
+// slowWrite sends a request at one byte per second.
+func (a *attacker) slowWrite(ctx context.Context, rng *rand.Rand, conn net.Conn) int64 {
 	frame := Frame(kmsg.NewPtrMetadataRequest(), 1)
-	if random.IntN(2) == 0 {
+	if rng.IntN(2) == 0 {
 		frame = append(binary.BigEndian.AppendUint32(nil, maxRequestBytes), make([]byte, 100)...)
 	}
 	for i := range frame {
@@ -284,37 +281,36 @@ func (a *attacker) slowWrite(ctx context.Context, random *rand.Rand, conn net.Co
 	return 1
 }
 
-// halfOpen sends a part of a request and nothing more.
-func (a *attacker) halfOpen(ctx context.Context, random *rand.Rand, conn net.Conn) int64 {
-	frame := NewFrames(random.Uint64()).Next()
-	if _, err := conn.Write(frame[:random.IntN(len(frame))]); err != nil {
+// halfOpen sends part of a request and then stalls.
+func (a *attacker) halfOpen(ctx context.Context, rng *rand.Rand, conn net.Conn) int64 {
+	frame := NewFrames(rng.Uint64()).Next()
+	if _, err := conn.Write(frame[:rng.IntN(len(frame))]); err != nil {
 		return 0
 	}
-	_, _ = answer(conn, 40*time.Second)
+	_, _ = readResponse(conn, 40*time.Second)
 	sleep(ctx, 100*time.Millisecond)
 	return 1
 }
 
-// reset breaks the connection with a request on its way.
-func (a *attacker) reset(ctx context.Context, random *rand.Rand, conn net.Conn) int64 {
-	_, _ = conn.Write(NewFrames(random.Uint64()).Next())
+// reset resets the connection while a request is in flight.
+func (a *attacker) reset(ctx context.Context, rng *rand.Rand, conn net.Conn) int64 {
+	_, _ = conn.Write(NewFrames(rng.Uint64()).Next())
 	_ = conn.(*net.TCPConn).SetLinger(0)
-	sleep(ctx, time.Duration(random.IntN(3))*time.Millisecond)
+	sleep(ctx, time.Duration(rng.IntN(3))*time.Millisecond)
 	return 1
 }
 
-// silent keeps a connection open until the node closes it, which it does when
-// nothing has come for so long.
+// silent keeps a connection idle until the node closes it after connections.max.idle.ms.
 func (a *attacker) silent(ctx context.Context, _ *rand.Rand, conn net.Conn) int64 {
-	_, _ = answer(conn, 2*time.Minute)
+	_, _ = readResponse(conn, 2*time.Minute)
 	sleep(ctx, 50*time.Millisecond)
 	return 1
 }
 
-// bigTopic has what big fetches ask for.
+// bigTopic is the topic that large fetches read.
 const bigTopic = "big"
 
-// fillBigTopic writes more than one fetch may return.
+// fillBigTopic writes more data than one fetch may return.
 func fillBigTopic(ctx context.Context, cl *kgo.Client) error {
 	var records []*kgo.Record
 	for range 64 {

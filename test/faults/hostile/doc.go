@@ -1,16 +1,16 @@
-// Package hostile makes what a hostile client sends, and shows that it harms
-// nobody else, `make hostile DURATION=5m`.
+// Package hostile generates malicious requests and checks that they do not harm other clients. Run it with "make
+// hostile DURATION=5m".
 //
-// Frames makes requests of every API in every version from its encoding, filled
-// with what is special, and damages some of them. The tests attack the binary from
-// a process of its own, at full speed: with such frames; with lengths and counts
-// that announce gigabytes; with batches of every codec that unpack to hundreds of
-// MiB; with clients that read nothing, write a byte a second, or stop in the middle; and
-// with thousands of connections.
+// [Frames] generates requests of every API and version, fills them with edge-case values, and corrupts some of them.
+// The tests attack the binary at full speed from a separate process. Besides those requests, the attacks use:
 //
-// Meanwhile a client that behaves is measured. The process does not end, its
-// memory stays within what its configuration allows, the client's latency is hardly
-// touched, the log is not flooded, and afterwards no goroutine is left.
+//   - lengths and counts that announce gigabytes,
+//   - batches of every codec that decompress to hundreds of MiB,
+//   - clients that never read, write one byte per second, or stop in the middle of a request,
+//   - thousands of connections.
 //
-// Frames is for the tests of other packages, too.
+// During the attack, the tests measure a well-behaved client, whose latency must stay low. The broker must keep
+// running, stay within the memory that its configuration allows, limit its logging, and leak no goroutines.
+//
+// Tests in other packages also use Frames.
 package hostile

@@ -13,10 +13,10 @@ import (
 
 const goodTopic = "good"
 
-// patience is how long a client that behaves waits for one record to come back.
-const patience = 30 * time.Second
+// roundTripTimeout is how long the well-behaved client waits to read back a record.
+const roundTripTimeout = 30 * time.Second
 
-// latencies are those of round trips of one record, in microseconds.
+// latencies is a histogram of single-record round-trip times in microseconds.
 type latencies struct {
 	h *hdrhistogram.Histogram
 }
@@ -25,8 +25,8 @@ func (l *latencies) percentile(p float64) time.Duration {
 	return time.Duration(l.h.ValueAtPercentile(p)) * time.Microsecond
 }
 
-// measure lets a client that behaves produce a record a time and read it back.
-func (s *siege) measure(d time.Duration, l *latencies) {
+// measure runs the well-behaved client for the duration d. The client produces one record at a time and reads it back.
+func (s *harness) measure(d time.Duration, l *latencies) {
 	s.t.Helper()
 	l.h = hdrhistogram.New(1, int64(time.Hour/time.Microsecond), 3)
 	cl, err := kgo.NewClient(kgo.SeedBrokers(s.process.Addr()), kgo.DefaultProduceTopic(goodTopic), kgo.ProducerLinger(0), kgo.ConsumePartitions(
@@ -38,21 +38,21 @@ func (s *siege) measure(d time.Duration, l *latencies) {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	if err := roundTrip(cl, strconv.FormatInt(sequence.Add(1), 10)); err != nil {
-		s.t.Fatalf("the client that behaves: its first record: %v\n%s", err, s.process.Output())
+		s.t.Fatalf("the well-behaved client failed on its first record: %v\n%s", err, s.process.Output())
 	}
 	for began := time.Now(); time.Since(began) < d; <-tick.C {
 		value := strconv.FormatInt(sequence.Add(1), 10)
 		sent := time.Now()
 		if err := roundTrip(cl, value); err != nil {
-			s.t.Fatalf("the client that behaves: record %s, %v after it began: %v\n%s", value, time.Since(began), err, s.process.Output())
+			s.t.Fatalf("the well-behaved client failed on record %s after %v: %v\n%s", value, time.Since(began), err, s.process.Output())
 		}
-		_ = l.h.RecordValue(time.Since(sent).Microseconds()) // An hour is longer than patience.
+		_ = l.h.RecordValue(time.Since(sent).Microseconds()) // RecordValue cannot fail, because the histogram's range exceeds roundTripTimeout.
 	}
 }
 
-// roundTrip produces a record and reads until it comes.
+// roundTrip produces a record and consumes until it has read the record back.
 func roundTrip(cl *kgo.Client, value string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), roundTripTimeout)
 	defer cancel()
 	if err := cl.ProduceSync(ctx, kgo.StringRecord(value)).FirstErr(); err != nil {
 		return err

@@ -27,10 +27,10 @@ import (
 )
 
 var (
-	duration = flag.Duration("duration", 4*time.Second, "how long to attack")
-	seed     = flag.Uint64("seed", 1, "the seed of all random choices")
-	report   = flag.String("report", "", "the `file` to write the results to; empty for none")
-	only     = flag.String("only", "", "attack only in ways whose names contain this `text`")
+	duration = flag.Duration("duration", 4*time.Second, "duration of the attack")
+	seed     = flag.Uint64("seed", 1, "seed for all random choices")
+	report   = flag.String("report", "", "`file` to write the report to; empty for no report")
+	only     = flag.String("only", "", "run only the attacks whose names contain this `text`")
 	target   = flag.String("attack", "", "`addresses` to attack, instead of running tests")
 )
 
@@ -49,7 +49,7 @@ var program string
 
 const mib = 1 << 20
 
-// The limits of the node that is attacked.
+// These constants describe the limits of the node under attack.
 const (
 	maxConnections    = 5500
 	maxRequestBytes   = 16 * mib
@@ -57,47 +57,47 @@ const (
 	fetchBytes        = 4 * mib
 	maxMessageBytes   = mib
 	idleAfter         = 10 * time.Second
-	bombsAtOnce       = 2 // Large batches that the node unpacks at once, at most: see package record.
+	bombsAtOnce       = 2 // bombsAtOnce is the maximum number of large batches that package record decompresses concurrently.
 	bombBytes         = record.DefaultMaxDecompressed
-	connectionBytes   = 40 << 10 // What an idle connection may cost, with its goroutine.
-	atRest            = 64 * mib // A node that does nothing has less.
-	collectorOverhead = 2        // The garbage collector lets the heap double.
+	connectionBytes   = 40 << 10 // connectionBytes is the memory allowed for an idle connection, including its goroutine.
+	idleBytes         = 64 * mib // idleBytes is an upper bound on the memory of an idle node.
+	collectorOverhead = 2        // The garbage collector lets the heap grow to twice the live size.
 )
 
-// memoryBound is what the configuration allows: requests, of which one may go
-// beyond the bound; batches that are unpacked; connections; and what is at rest.
-const memoryBound = collectorOverhead*(queuedBytes+maxRequestBytes+bombsAtOnce*bombBytes+maxConnections*connectionBytes) + atRest
+// memoryBound is the memory that the node's configuration allows. It covers the queued requests plus one request beyond
+// the queue limit, the batches being decompressed, the connections, and the idle baseline.
+const memoryBound = collectorOverhead*(queuedBytes+maxRequestBytes+bombsAtOnce*bombBytes+maxConnections*connectionBytes) + idleBytes
 
-// settings are those of the node.
+// settings configures the node under attack.
 var settings = []string{
 	fmt.Sprintf("max.connections=%d", maxConnections), fmt.Sprintf("socket.request.max.bytes=%d", maxRequestBytes),
 	fmt.Sprintf("queued.max.request.bytes=%d", queuedBytes), fmt.Sprintf("fetch.max.bytes=%d", fetchBytes), fmt.Sprintf("message.max.bytes=%d", maxMessageBytes),
 	fmt.Sprintf("connections.max.idle.ms=%d", idleAfter.Milliseconds()), "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=2",
 }
 
-// siege is one run.
-type siege struct {
+// harness holds the node under attack and the measurements of one run.
+type harness struct {
 	t       *testing.T
 	process *moldau.Process
 	http    string
 
 	before, during latencies
 	attacks        map[string]int64
-	// Of the process: bytes, goroutines, bytes logged while attacked.
+	// These fields are measurements of the broker process. Memory and log output are in bytes.
 	peakRSS, rssBefore, rssAfter      int64
 	goroutinesBefore, goroutinesAfter int
 	logged                            int64
 	connections                       int
 }
 
-// TestHostileClientsHarmNobody is the whole run.
-func TestHostileClientsHarmNobody(t *testing.T) {
+// TestHostileClientsDoNotHarmOthers runs all attacks against one node and checks their effects.
+func TestHostileClientsDoNotHarmOthers(t *testing.T) {
 	t.Logf("seed %d", *seed)
 	addresses, err := moldau.FreeAddresses(3)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &siege{t: t, http: addresses[2]}
+	s := &harness{t: t, http: addresses[2]}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	s.process, err = moldau.Start(ctx, moldau.Options{Binary: program, Dir: t.TempDir(), Overrides: append([]string{
@@ -111,16 +111,16 @@ func TestHostileClientsHarmNobody(t *testing.T) {
 	s.measure(max(2*time.Second, *duration/5), &s.before)
 	s.rssBefore, s.goroutinesBefore = s.rss(), s.goroutines()
 	s.attack(addresses[:2])
-	s.afterwards()
-	s.judge()
+	s.awaitCleanup()
+	s.verify()
 	if *report != "" {
-		if err := os.WriteFile(*report, []byte(s.page()), 0o644); err != nil { //nolint:gosec // Documentation.
+		if err := os.WriteFile(*report, []byte(s.page()), 0o644); err != nil {
 			t.Error(err)
 		}
 	}
 }
 
-func (s *siege) createTopics(ctx context.Context) {
+func (s *harness) createTopics(ctx context.Context) {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(s.process.Addr()))
 	if err != nil {
 		s.t.Fatal(err)
@@ -139,9 +139,8 @@ func (s *siege) createTopics(ctx context.Context) {
 	}
 }
 
-// attack lets another process attack for the whole duration while the client that
-// behaves is measured.
-func (s *siege) attack(addresses []string) {
+// attack runs the attacking process for the whole duration and measures the well-behaved client meanwhile.
+func (s *harness) attack(addresses []string) {
 	self, err := os.Executable()
 	if err != nil {
 		s.t.Fatal(err)
@@ -158,25 +157,25 @@ func (s *siege) attack(addresses []string) {
 	if err := attacker.Start(); err != nil {
 		s.t.Fatal(err)
 	}
-	// It begins when it has its bombs.
+	// The attacker prints a newline after it has built its decompression bombs.
 	if _, err := out.Read(make([]byte, 1)); err != nil {
-		s.t.Fatalf("the attacker does not begin: %v", err)
+		s.t.Fatalf("the attacker did not start: %v", err)
 	}
 	stop := s.watch()
 	s.measure(*duration, &s.during)
-	told, err := io.ReadAll(out)
+	output, err := io.ReadAll(out)
 	if err := attacker.Wait(); err != nil {
-		s.t.Errorf("the attacker: %v", err)
+		s.t.Errorf("the attacker failed: %v", err)
 	}
 	stop()
 	s.logged = s.process.Logged() - logged
-	if err != nil || json.Unmarshal(told, &s.attacks) != nil {
-		s.t.Fatalf("the attacker told %q (%v)", told, err)
+	if err != nil || json.Unmarshal(output, &s.attacks) != nil {
+		s.t.Fatalf("cannot parse the attacker's output %q (%v)", output, err)
 	}
 }
 
-// watch follows the process's memory and connections until stop is called.
-func (s *siege) watch() (stop func()) {
+// watch tracks the peak memory and connection count of the broker process until stop is called.
+func (s *harness) watch() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	go func() {
@@ -195,12 +194,12 @@ func (s *siege) watch() (stop func()) {
 	return func() { cancel(); <-ended }
 }
 
-// afterwards waits until the node has got rid of what the attack has left.
-func (s *siege) afterwards() {
+// awaitCleanup waits until the node has released the goroutines that the attack created.
+func (s *harness) awaitCleanup() {
 	deadline := time.Now().Add(idleAfter + time.Minute)
 	for {
 		s.goroutinesAfter = s.goroutines()
-		if s.goroutinesAfter <= s.goroutinesBefore+leftGoroutines || time.Now().After(deadline) {
+		if s.goroutinesAfter <= s.goroutinesBefore+extraGoroutines || time.Now().After(deadline) {
 			break
 		}
 		time.Sleep(time.Second)
@@ -208,8 +207,8 @@ func (s *siege) afterwards() {
 	s.rssAfter = s.rss()
 }
 
-// rss is the process's memory in bytes, -1 if the system does not tell.
-func (s *siege) rss() int64 {
+// rss returns the broker's resident memory in bytes, or -1 if it is unavailable.
+func (s *harness) rss() int64 {
 	f, err := os.Open(fmt.Sprintf("/proc/%d/status", s.process.PID()))
 	if err != nil {
 		return -1
@@ -226,8 +225,8 @@ func (s *siege) rss() int64 {
 	return -1
 }
 
-// files counts the process's open files, most of which are connections.
-func (s *siege) files() int {
+// files returns the number of the broker's open files, most of which are connections.
+func (s *harness) files() int {
 	entries, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", s.process.PID()))
 	if err != nil {
 		return -1
@@ -235,8 +234,8 @@ func (s *siege) files() int {
 	return len(entries)
 }
 
-// goroutines asks the process for the number of its goroutines.
-func (s *siege) goroutines() int {
+// goroutines returns the broker's goroutine count from its metrics endpoint.
+func (s *harness) goroutines() int {
 	client := http.Client{Timeout: 30 * time.Second}
 	resp, err := client.Get("http://" + s.http + "/metrics")
 	if err != nil {
@@ -256,5 +255,5 @@ func (s *siege) goroutines() int {
 	return 0
 }
 
-// sequence numbers the records of the client that behaves.
+// sequence numbers the records of the well-behaved client.
 var sequence atomic.Int64

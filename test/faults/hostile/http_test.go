@@ -23,18 +23,19 @@ import (
 
 const (
 	hugeBytes = 100_000_000
-	// httpMemoryBound has the readers, and one huge record: as a request, fetched, and on its way into JSON.
-	httpMemoryBound = collectorOverhead*(browse.MaxReaders*2*mib+4*hugeBytes) + atRest
+	// httpMemoryBound covers the record browser's readers and the copies of one huge record in the produce request, the
+	// fetch response and the JSON encoder.
+	httpMemoryBound = collectorOverhead*(browse.MaxReaders*2*mib+4*hugeBytes) + idleBytes
 )
 
-// TestHostileBrowsersHarmNobody attacks the REST proxy in one way after the other, while a client of
-// the broker has to get every record through. With -v it tells what that client has felt.
-func TestHostileBrowsersHarmNobody(t *testing.T) {
+// TestHostileBrowsersDoNotHarmOthers runs one attack after another against the REST proxy, while a Kafka client must
+// produce and consume every record. With -v, it logs that client's latency.
+func TestHostileBrowsersDoNotHarmOthers(t *testing.T) {
 	addresses, err := moldau.FreeAddresses(1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &siege{t: t, http: addresses[0]}
+	s := &harness{t: t, http: addresses[0]}
 	if s.process, err = moldau.Start(t.Context(), moldau.Options{Binary: program, Dir: t.TempDir(), Overrides: []string{
 		"moldau.http.listener=" + s.http, "moldau.registry.listener=", "moldau.rest.listener=", "message.max.bytes=104000000",
 	}}); err != nil {
@@ -48,13 +49,13 @@ func TestHostileBrowsersHarmNobody(t *testing.T) {
 	}
 	for target, want := range map[string]string{loops(9): "budget", "huge/records?format=ndjson&max_bytes=3": `"data":"xxx","size":100000000,"truncated":true`} {
 		if got := s.get(t.Context(), target); !strings.Contains(got, want) {
-			t.Errorf("%s: %s", target, got)
+			t.Errorf("%s: unexpected response: %s", target, got)
 		}
 	}
 	for _, attack := range []struct {
 		name, target string
 		clients      int
-		ask          func(context.Context, string) string
+		send         func(context.Context, string) string
 	}{
 		{"nothing", "", 0, nil},
 		{"endless filters", loops(9), 32, s.get},
@@ -68,7 +69,7 @@ func TestHostileBrowsersHarmNobody(t *testing.T) {
 		for range attack.clients {
 			clients.Go(func() {
 				for ctx.Err() == nil {
-					attack.ask(ctx, attack.target)
+					attack.send(ctx, attack.target)
 				}
 			})
 		}
@@ -80,7 +81,7 @@ func TestHostileBrowsersHarmNobody(t *testing.T) {
 		clients.Wait()
 		t.Logf("%s: p50 %v, p99 %v, %d MiB", attack.name, s.during.percentile(50), s.during.percentile(99), s.peakRSS/mib)
 		if s.peakRSS > httpMemoryBound {
-			t.Errorf("%s: %d MiB", attack.name, s.peakRSS/mib)
+			t.Errorf("%s: peak memory of %d MiB exceeds the bound", attack.name, s.peakRSS/mib)
 		}
 	}
 	if err := s.process.Stop(t.Context()); err != nil || strings.Contains(s.process.Output(), "panic") {
@@ -88,7 +89,7 @@ func TestHostileBrowsersHarmNobody(t *testing.T) {
 	}
 }
 
-func (s *siege) fillForBrowsers() {
+func (s *harness) fillForBrowsers() {
 	client, err := kgo.NewClient(kgo.SeedBrokers(s.process.Addr()), kgo.AllowAutoTopicCreation(), kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.RequestTimeoutOverhead(time.Minute), kgo.ProducerBatchMaxBytesFn(func(topic string) int32 { return 64<<10 + map[string]int32{"huge": hugeBytes}[topic] }))
 	if err != nil {
@@ -106,7 +107,7 @@ func (s *siege) fillForBrowsers() {
 
 const topicsPath = "/rest/v3/clusters/-/topics/"
 
-func (s *siege) get(ctx context.Context, target string) string {
+func (s *harness) get(ctx context.Context, target string) string {
 	r, _ := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+s.http+topicsPath+target, nil)
 	resp, err := http.DefaultClient.Do(r)
 	if err != nil {
@@ -117,7 +118,7 @@ func (s *siege) get(ctx context.Context, target string) string {
 	return string(body)
 }
 
-func (s *siege) neverRead(ctx context.Context, target string) string {
+func (s *harness) neverRead(ctx context.Context, target string) string {
 	if conn, err := new(net.Dialer).DialContext(ctx, "tcp", s.http); err == nil {
 		defer conn.Close()
 		fmt.Fprintf(conn, "GET %s%s HTTP/1.1\r\nHost: localhost\r\nUser-Agent: Mozilla/5.0\r\n\r\n", topicsPath, target)

@@ -11,67 +11,65 @@ import (
 )
 
 const (
-	// leftGoroutines may be left when an attack is over: of the client that
-	// behaves and of background work.
-	leftGoroutines = 20
-	// loggedPerMinute bounds what an attack may write to the log, on top of logAtOnce.
+	// extraGoroutines is the number of additional goroutines allowed after an attack, for the well-behaved client and
+	// for background work.
+	extraGoroutines = 20
+	// An attack may cause loggedAtOnce bytes of log output, plus loggedPerMinute bytes per minute.
 	loggedPerMinute, loggedAtOnce = 100 << 10, 100 << 10
-	// slowest bounds the latency of the client that behaves, the 99th percentile
-	// while attacked, in a run of judgedFrom or more. It is generous, because attackers,
-	// clients and the node share the processors of a machine that may be small and
-	// busy: what matters is the page.
-	slowest    = time.Second
-	judgedFrom = time.Minute
+	// maxP99 bounds the well-behaved client's 99th percentile latency during an attack that lasts at least
+	// minLatencyCheckDuration. The bound is generous because the attacker, the client and the node share a machine that
+	// may be small and busy. The report shows the actual latency.
+	maxP99                  = time.Second
+	minLatencyCheckDuration = time.Minute
 )
 
-// judge fails the test for what must not have happened.
-func (s *siege) judge() {
+// verify fails the test if the node has exited or a measurement exceeds its bound.
+func (s *harness) verify() {
 	s.t.Log(s.page())
 	select {
 	case <-s.process.Exited():
-		s.t.Fatalf("the node has ended:\n%s", s.process.Output())
+		s.t.Fatalf("the node exited unexpectedly:\n%s", s.process.Output())
 	default:
 	}
 	if s.peakRSS > memoryBound {
-		s.t.Errorf("the node took %d MiB, and its configuration allows %d", s.peakRSS/mib, memoryBound/mib)
+		s.t.Errorf("the node used %d MiB, but its configuration allows only %d MiB", s.peakRSS/mib, memoryBound/mib)
 	}
-	if s.goroutinesAfter > s.goroutinesBefore+leftGoroutines {
-		s.t.Errorf("%d goroutines are left, there were %d before", s.goroutinesAfter, s.goroutinesBefore)
+	if s.goroutinesAfter > s.goroutinesBefore+extraGoroutines {
+		s.t.Errorf("%d goroutines remain after the attack, compared with %d before it", s.goroutinesAfter, s.goroutinesBefore)
 	}
-	if most := int64(loggedAtOnce + loggedPerMinute*duration.Minutes()); s.logged > most {
-		s.t.Errorf("the attack wrote %d bytes to the log, more than %d:\n%s", s.logged, most, s.process.Output())
+	if limit := int64(loggedAtOnce + loggedPerMinute*duration.Minutes()); s.logged > limit {
+		s.t.Errorf("the attack wrote %d bytes to the log, more than %d:\n%s", s.logged, limit, s.process.Output())
 	}
-	if p99 := s.during.percentile(99); p99 > slowest && *duration >= judgedFrom {
-		s.t.Errorf("the client that behaves waits up to %v (99th percentile)", p99)
+	if p99 := s.during.percentile(99); p99 > maxP99 && *duration >= minLatencyCheckDuration {
+		s.t.Errorf("the well-behaved client's 99th percentile latency is %v, which exceeds the bound", p99)
 	}
 	for _, a := range chosen() {
 		if s.attacks[a.name] == 0 {
-			s.t.Errorf("nothing was attacked by: %s", a.name)
+			s.t.Errorf("the attack %q never ran", a.name)
 		}
 	}
 }
 
-// page is the report in Markdown.
-func (s *siege) page() string {
+// page returns the report as Markdown.
+func (s *harness) page() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Hostile clients\n\nWritten by `make hostile DURATION=%v` on %s, %s/%s, %d CPUs, %s, seed %d.\n\n",
 		*duration, time.Now().UTC().Format(time.DateOnly), runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), runtime.Version(), *seed)
-	b.WriteString("`bin/moldau` is attacked at full speed by another process on the same machine, in all these ways at once:\n\n| attack | connections | how often |\n|---|---|---|\n")
+	b.WriteString("Another process on the same machine runs all of these attacks against `bin/moldau`, concurrently and at full\nspeed:\n\n| attack | connections | attempts |\n|---|---|---|\n")
 	for _, a := range chosen() {
 		fmt.Fprintf(&b, "| %s | %d | %d |\n", a.name, a.connections, s.attacks[a.name])
 	}
-	b.WriteString("\nA client that behaves produces a record (acks=all) and reads it back, one after the other:\n\n| its round trip | before | while attacked |\n|---|---|---|\n")
+	b.WriteString("\nA well-behaved client produces one record at a time with acks=all and reads it back:\n\n| round-trip time | before the attack | during the attack |\n|---|---|---|\n")
 	for _, p := range []float64{50, 99, 99.9} {
 		fmt.Fprintf(&b, "| p%g | %v | %v |\n", p, s.before.percentile(p), s.during.percentile(p))
 	}
 	fmt.Fprintf(&b, "| round trips | %d | %d |\n", s.before.h.TotalCount(), s.during.h.TotalCount())
-	b.WriteString("\n| the process | before | at its peak | afterwards | bound |\n|---|---|---|---|---|\n")
+	b.WriteString("\n| broker process | before | peak | after | limit |\n|---|---|---|---|---|\n")
 	fmt.Fprintf(&b, "| memory (RSS), MiB | %d | %d | %d | %d |\n", s.rssBefore/mib, s.peakRSS/mib, s.rssAfter/mib, memoryBound/mib)
-	fmt.Fprintf(&b, "| goroutines | %d | | %d | %d |\n", s.goroutinesBefore, s.goroutinesAfter, s.goroutinesBefore+leftGoroutines)
-	fmt.Fprintf(&b, "| open files, most of them connections | | %d | | |\n", s.connections)
-	fmt.Fprintf(&b, "| bytes logged while attacked | | %d | | %d |\n", s.logged, int64(loggedAtOnce+loggedPerMinute*duration.Minutes()))
-	b.WriteString("\nThe bound of the memory follows from the configuration: twice (for the garbage collector) the requests in memory " +
-		"(`queued.max.request.bytes` and one more of `socket.request.max.bytes`), two batches that are unpacked to 128 MiB at most, and `max.connections` of 40 KiB; and 64 MiB at rest. Attackers and the client share the machine with the node.\n\n```properties\n")
+	fmt.Fprintf(&b, "| goroutines | %d | | %d | %d |\n", s.goroutinesBefore, s.goroutinesAfter, s.goroutinesBefore+extraGoroutines)
+	fmt.Fprintf(&b, "| open files (mostly connections) | | %d | | |\n", s.connections)
+	fmt.Fprintf(&b, "| bytes logged during the attack | | %d | | %d |\n", s.logged, int64(loggedAtOnce+loggedPerMinute*duration.Minutes()))
+	b.WriteString("\nThe memory limit follows from the configuration below. It is 64 MiB for an idle node, plus twice the sum of\n" + "the following, because the garbage collector lets the heap double:\n\n" + "- `queued.max.request.bytes`, plus one request of `socket.request.max.bytes`\n" + "- two batches that decompress to at most 128 MiB each\n" + "- 40 KiB for each of `max.connections`\n\n" + "The attacker and the client run on the same machine as the node.\n\n```properties\n")
 	for _, setting := range slices.Sorted(slices.Values(settings)) {
 		b.WriteString(setting + "\n")
 	}

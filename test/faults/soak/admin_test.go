@@ -17,26 +17,25 @@ import (
 	"moldau.dev/moldau/test/harness/history"
 )
 
-// answerTimeout bounds one administrative request. One that fails, because the
-// broker is away, may have had its effect or not.
-const answerTimeout = 20 * time.Second
+// adminTimeout bounds one admin request. A request that fails because the broker is down may or may not have taken
+// effect.
+const adminTimeout = 20 * time.Second
 
-// churnTopics creates topics, uses them and deletes them. Names come back, with
-// another topic behind them.
+// churnTopics creates, uses and deletes topics. It reuses the names for new topics.
 func (s *soak) churnTopics(ctx context.Context) {
 	for n := 0; wait(ctx, 4*time.Second); n++ {
 		name := fmt.Sprintf("churn-%d", n%7)
-		if err := s.topicLife(ctx, name, n); err != nil {
-			s.did.adminFailed.Add(1)
-			s.deleteTopic(ctx, name) // For the next one of that name.
+		if err := s.topicLifecycle(ctx, name, n); err != nil {
+			s.stats.adminFailed.Add(1)
+			s.deleteTopic(ctx, name) // Free the name for its next use.
 		}
 		s.ledger.Forget(name)
 	}
 }
 
-// topicLife lets a topic live. An error means that a request failed.
-func (s *soak) topicLife(ctx context.Context, name string, n int) error {
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+// topicLifecycle creates a topic, writes to it, reads it back and deletes it. It returns an error if a request fails.
+func (s *soak) topicLifecycle(ctx context.Context, name string, n int) error {
+	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
 	cl := s.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.AllowIdempotentProduceCancellation())
 	defer cl.Close()
@@ -45,7 +44,7 @@ func (s *soak) topicLife(ctx context.Context, name string, n int) error {
 	if err != nil {
 		return err
 	}
-	s.did.topicsCreated.Add(1)
+	s.stats.topicsCreated.Add(1)
 	partitions := created.NumPartitions
 	if rand.IntN(2) == 0 {
 		grown, err := adm.CreatePartitions(ctx, 1, name)
@@ -73,23 +72,23 @@ func (s *soak) topicLife(ctx context.Context, name string, n int) error {
 	if err != nil || deleted.Error() != nil {
 		return errors.Join(err, deleted.Error())
 	}
-	s.did.topicsDeleted.Add(1)
+	s.stats.topicsDeleted.Add(1)
 	listed, err := adm.ListTopics(ctx)
 	if err == nil && listed.Has(name) {
-		s.violation(fmt.Errorf("topic %s is deleted, and listed", name))
+		s.violation(fmt.Errorf("topic %s was deleted but is still listed", name))
 	}
 	return err
 }
 
 func (s *soak) deleteTopic(ctx context.Context, name string) {
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
 	cl := s.client()
 	defer cl.Close()
-	_, _ = kadm.NewClient(cl).DeleteTopics(ctx, name) // It may not be there.
+	_, _ = kadm.NewClient(cl).DeleteTopics(ctx, name) // The topic may not exist.
 }
 
-// readBack reads the 20 records of a topic.
+// readBack reads and verifies the 20 records that topicLifecycle wrote.
 func (s *soak) readBack(ctx context.Context, topic string, offsets map[int32]kgo.Offset) error {
 	cl := s.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: offsets}))
 	defer cl.Close()
@@ -113,14 +112,14 @@ func (s *soak) readBack(ctx context.Context, topic string, offsets map[int32]kgo
 	return nil
 }
 
-// change is a configuration and the values it takes in turn.
+// change is a configuration key and the values that it cycles through.
 type change struct {
-	topic  string // Empty for the brokers' default.
+	topic  string // topic is empty for the cluster-wide broker default.
 	key    string
 	values []string
 }
 
-// changes weaken nothing that is checked.
+// changes lists configuration changes that do not invalidate any check.
 var changes = []change{
 	{timedTopic, "segment.ms", []string{"10000", "7000", "13000"}},
 	{timedTopic, "compression.type", []string{"producer", "zstd", "lz4"}},
@@ -135,26 +134,26 @@ var changes = []change{
 	{"", "log.index.interval.bytes", []string{"4096", "2048"}},
 }
 
-// changeConfigs changes configurations and asks whether they are what was said.
+// changeConfigs repeatedly changes configurations and checks that the broker returns the acknowledged values.
 func (s *soak) changeConfigs(ctx context.Context) {
 	cl := s.client()
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
-	told := map[int]string{} // What holds, by the index of changes.
+	expected := map[int]string{} // expected holds the acknowledged values, keyed by index in changes.
 	for n := 0; wait(ctx, 5*time.Second); n++ {
 		i := rand.IntN(len(changes))
 		value := changes[i].values[n%len(changes[i].values)]
-		delete(told, i)
-		ask, cancel := context.WithTimeout(ctx, answerTimeout)
-		if err := changes[i].set(ask, adm, value); err == nil {
-			told[i] = value
-			s.did.configsChanged.Add(1)
+		delete(expected, i)
+		reqCtx, cancel := context.WithTimeout(ctx, adminTimeout)
+		if err := changes[i].set(reqCtx, adm, value); err == nil {
+			expected[i] = value
+			s.stats.configsChanged.Add(1)
 		} else {
-			s.did.adminFailed.Add(1)
+			s.stats.adminFailed.Add(1)
 		}
-		for i, want := range told {
-			if got, err := changes[i].get(ask, adm); err == nil && got != want {
-				s.violation(fmt.Errorf("%s of topic %q is %q, and was set to %q", changes[i].key, changes[i].topic, got, want))
+		for i, want := range expected {
+			if got, err := changes[i].get(reqCtx, adm); err == nil && got != want {
+				s.violation(fmt.Errorf("%s of topic %q is %q, want %q", changes[i].key, changes[i].topic, got, want))
 			}
 		}
 		cancel()
@@ -202,14 +201,15 @@ func (c change) get(ctx context.Context, adm *kadm.Client) (string, error) {
 	return "", errors.New("no such configuration")
 }
 
-// deleteRecords deletes records up to where they were read, or somewhat further.
+// deleteRecords periodically deletes the records of trimmedTopic up to a random offset, whether or not they were
+// consumed.
 func (s *soak) deleteRecords(ctx context.Context) {
 	cl := s.client()
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
 	for wait(ctx, 8*time.Second) {
-		ask, cancel := context.WithTimeout(ctx, answerTimeout)
-		s.deleteOnce(ask, adm)
+		reqCtx, cancel := context.WithTimeout(ctx, adminTimeout)
+		s.deleteOnce(reqCtx, adm)
 		cancel()
 	}
 }
@@ -227,35 +227,35 @@ func (s *soak) deleteOnce(ctx context.Context, adm *kadm.Client) {
 	offsets.AddOffset(p.Topic, p.Partition, before, -1)
 	responses, err := adm.DeleteRecords(ctx, offsets)
 	if err != nil {
-		s.did.adminFailed.Add(1)
+		s.stats.adminFailed.Add(1)
 		return
 	}
 	r, ok := responses.Lookup(p.Topic, p.Partition)
 	switch {
 	case ok && errors.Is(r.Err, kerr.OffsetOutOfRange):
-		// It was below the start already.
+		// The requested offset was already below the log start offset.
 	case !ok || r.Err != nil:
-		s.did.adminFailed.Add(1)
+		s.stats.adminFailed.Add(1)
 	case r.LowWatermark < before:
-		s.violation(fmt.Errorf("%v: records before %d are deleted, and the log starts at %d", p, before, r.LowWatermark))
+		s.violation(fmt.Errorf("%v: records before %d were deleted, but the log starts at %d", p, before, r.LowWatermark))
 	default:
-		s.did.recordsDeleted.Add(1)
+		s.stats.recordsDeleted.Add(1)
 	}
 }
 
-// watchLogs compares what partitions begin and end with, and how large they are.
+// watchLogs periodically checks the start offsets, end offsets and sizes of the partitions.
 func (s *soak) watchLogs(ctx context.Context) {
 	cl := s.client()
 	defer cl.Close()
 	w := &logWatch{soak: s, adm: kadm.NewClient(cl), starts: map[history.Partition]start{}}
 	for wait(ctx, 4*time.Second) {
-		ask, cancel := context.WithTimeout(ctx, answerTimeout)
-		w.look(ask)
+		reqCtx, cancel := context.WithTimeout(ctx, adminTimeout)
+		w.check(reqCtx)
 		cancel()
 	}
 }
 
-// logWatch remembers where partitions began.
+// logWatch remembers the last observed start offset of each partition.
 type logWatch struct {
 	*soak
 	adm    *kadm.Client
@@ -267,7 +267,7 @@ type start struct {
 	generation int
 }
 
-func (w *logWatch) look(ctx context.Context) {
+func (w *logWatch) check(ctx context.Context) {
 	ends := w.ledger.Partitions()
 	_, generation, _ := w.node.current()
 	starts, err := w.adm.ListStartOffsets(ctx, names()...)
@@ -286,27 +286,26 @@ func (w *logWatch) look(ctx context.Context) {
 	listed.Each(func(o kadm.ListedOffset) {
 		p := history.Partition{Topic: o.Topic, Partition: o.Partition}
 		if o.Err == nil && o.Offset < ends[p] {
-			w.violation(fmt.Errorf("%v ends at %d, and offset %d was acknowledged", p, o.Offset, ends[p]-1))
+			w.violation(fmt.Errorf("%v ends at %d, but offset %d was acknowledged", p, o.Offset, ends[p]-1))
 		}
 	})
 	w.checkSizes(ctx)
 }
 
-// checkStart wants logs to begin where nothing is deleted too early, and never to
-// grow at the front. A kill may bring back what DeleteRecords has deleted since the
-// last checkpoint, as with Apache Kafka.
+// checkStart checks that no record was deleted too early and that the log start offset never decreases. As in Apache
+// Kafka, a kill may restore records that DeleteRecords deleted after the last checkpoint.
 func (w *logWatch) checkStart(p history.Partition, now start) {
 	if allowed := w.deletions.allowed(p); now.offset > allowed && p.Topic != probeTopic {
-		w.violation(fmt.Errorf("%v starts at %d, and nothing at or above %d may be deleted yet", p, now.offset, allowed))
+		w.violation(fmt.Errorf("%v starts at %d, but records at or above %d must not be deleted yet", p, now.offset, allowed))
 	}
 	before := w.starts[p]
 	if now.offset < before.offset && (p.Topic != trimmedTopic || now.generation == before.generation) {
-		w.violation(fmt.Errorf("%v starts at %d, and has started at %d", p, now.offset, before.offset))
+		w.violation(fmt.Errorf("%v starts at %d, but previously started at %d", p, now.offset, before.offset))
 	}
 	w.starts[p] = now
 }
 
-// checkSizes wants retention by size to leave as much as it has to.
+// checkSizes checks that size-based retention keeps at least retention.bytes.
 func (w *logWatch) checkSizes(ctx context.Context) {
 	dirs, err := w.adm.DescribeAllLogDirs(ctx, nil)
 	if err != nil {
@@ -316,7 +315,7 @@ func (w *logWatch) checkSizes(ctx context.Context) {
 		dir.Topics.Each(func(d kadm.DescribedLogDirPartition) {
 			p := history.Partition{Topic: d.Topic, Partition: d.Partition}
 			if p.Topic == sizedTopic && w.starts[p].offset > 0 && d.Size < sizedRetention {
-				w.violation(fmt.Errorf("%v has %d bytes, and retention.bytes=%d must be left", p, d.Size, sizedRetention))
+				w.violation(fmt.Errorf("%v has %d bytes, want at least retention.bytes=%d", p, d.Size, sizedRetention))
 			}
 		})
 	})
@@ -330,8 +329,7 @@ func names() []string {
 	return all
 }
 
-// restarts stops and kills the broker: for the first part of the run every few
-// minutes, then not for a long stretch, and again at the end.
+// restarts alternately stops and kills the broker at the times that restartTimes returns.
 func (s *soak) restarts(ctx context.Context) {
 	for i, at := range restartTimes(*duration) {
 		select {
@@ -341,9 +339,9 @@ func (s *soak) restarts(ctx context.Context) {
 		}
 		clean := i%2 == 0
 		if clean {
-			s.did.stops.Add(1)
+			s.stats.stops.Add(1)
 		} else {
-			s.did.kills.Add(1)
+			s.stats.kills.Add(1)
 		}
 		if err := s.node.restart(clean, true); err != nil {
 			s.violation(err)
@@ -352,21 +350,21 @@ func (s *soak) restarts(ctx context.Context) {
 	}
 }
 
-// restartTimes gives when the broker is restarted. Between stretchBegin and
-// stretchEnd it is not.
+// restartTimes returns the times at which the broker is restarted. There are no restarts between steadyBegin and
+// steadyEnd.
 func restartTimes(run time.Duration) []time.Duration {
-	const apart = 30 // Restarts are a 30th of the run apart.
+	const intervals = 30 // The interval between restarts is 1/30 of the run.
 	var times []time.Duration
-	for i := 1; i < apart; i++ {
-		at := run * time.Duration(i) / apart
-		if at <= stretchBegin(run) || at >= stretchEnd(run) {
+	for i := 1; i < intervals; i++ {
+		at := run * time.Duration(i) / intervals
+		if at <= steadyBegin(run) || at >= steadyEnd(run) {
 			times = append(times, at)
 		}
 	}
 	return times
 }
 
-// stretchBegin is shortly after the last restart before the long stretch.
-func stretchBegin(run time.Duration) time.Duration { return run * 34 / 100 }
+// steadyBegin returns the start of the long period without restarts, which is shortly after a restart.
+func steadyBegin(run time.Duration) time.Duration { return run * 34 / 100 }
 
-func stretchEnd(run time.Duration) time.Duration { return run * 85 / 100 }
+func steadyEnd(run time.Duration) time.Duration { return run * 85 / 100 }

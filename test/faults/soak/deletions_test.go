@@ -11,67 +11,67 @@ import (
 	"moldau.dev/moldau/test/harness/history"
 )
 
-// deletions knows which records of a partition may be gone.
+// deletions tracks which records of a partition the broker is allowed to have deleted.
 type deletions struct {
-	mu sync.Mutex // Guards the fields below.
-	// marks tell when records were made, about one for each second.
+	mu sync.Mutex // mu guards the fields below.
+	// marks maps record timestamps to offsets, with about one entry per second.
 	marks map[history.Partition][]mark
-	// trimmed are the offsets that DeleteRecords was asked for.
+	// trimmed holds the highest offset requested in a DeleteRecords request.
 	trimmed map[history.Partition]int64
-	// next is where the verifying consumer is.
+	// next holds the position of the verifying consumer.
 	next map[history.Partition]int64
 }
 
 type mark struct {
-	made   time.Time
-	offset int64
+	timestamp time.Time
+	offset    int64
 }
 
 func newDeletions() *deletions {
 	return &deletions{marks: map[history.Partition][]mark{}, trimmed: map[history.Partition]int64{}, next: map[history.Partition]int64{}}
 }
 
-// written notes when a record was made.
-func (d *deletions) written(p history.Partition, made time.Time, offset int64) {
+// written records the timestamp and offset of an acknowledged record.
+func (d *deletions) written(p history.Partition, timestamp time.Time, offset int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	marks := d.marks[p]
-	if n := len(marks); n > 0 && (made.Sub(marks[n-1].made) < time.Second || offset < marks[n-1].offset) {
+	if n := len(marks); n > 0 && (timestamp.Sub(marks[n-1].timestamp) < time.Second || offset < marks[n-1].offset) {
 		return
 	}
 	if len(marks) > 1000 {
 		marks = append(marks[:0], marks[500:]...)
 	}
-	d.marks[p] = append(marks, mark{made, offset})
+	d.marks[p] = append(marks, mark{timestamp, offset})
 }
 
-// trim notes that DeleteRecords is about to be asked for.
+// trim records that a DeleteRecords request is about to be sent.
 func (d *deletions) trim(p history.Partition, before int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.trimmed[p] = max(d.trimmed[p], before)
 }
 
-// verified notes how far a partition was read.
+// verified records the offset up to which a partition has been verified.
 func (d *deletions) verified(p history.Partition, next int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.next[p] = next
 }
 
-// behind names a partition that was not read up to the end, if there is any.
+// behind describes a partition that has not been verified up to its end offset, or returns "" if there is none.
 func (d *deletions) behind(ends map[history.Partition]int64) string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for p, end := range ends {
-		if d.next[p] < max(end, 0) && d.trimmed[p] < end && p.Topic != probeTopic && isLasting(p.Topic) {
+		if d.next[p] < max(end, 0) && d.trimmed[p] < end && p.Topic != probeTopic && isPermanent(p.Topic) {
 			return fmt.Sprintf("%v was read up to %d of %d", p, d.next[p], end)
 		}
 	}
 	return ""
 }
 
-func isLasting(topic string) bool {
+func isPermanent(topic string) bool {
 	for _, t := range topics {
 		if t.name == topic {
 			return true
@@ -80,7 +80,7 @@ func isLasting(topic string) bool {
 	return false
 }
 
-// allowed returns the offset below which records may be gone by now.
+// allowed returns the offset below which records may have been deleted by now.
 func (d *deletions) allowed(p history.Partition) int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -88,11 +88,11 @@ func (d *deletions) allowed(p history.Partition) int64 {
 	case timedTopic:
 		old, allowed := time.Now().Add(-timedRetention), int64(0)
 		for _, m := range d.marks[p] {
-			if m.made.Before(old) {
+			if m.timestamp.Before(old) {
 				allowed = m.offset + 1
 			}
 		}
-		// What was made within a second of the mark is as old, or nearly.
+		// Records between two marks are at most about a second newer than the first, so they may have expired too.
 		for _, m := range d.marks[p] {
 			if m.offset >= allowed {
 				return m.offset
@@ -100,7 +100,7 @@ func (d *deletions) allowed(p history.Partition) int64 {
 		}
 		return allowed
 	case sizedTopic:
-		return math.MaxInt64 // The sizes are compared, see watchLogs.
+		return math.MaxInt64 // checkSizes checks size-based retention instead.
 	case trimmedTopic:
 		return d.trimmed[p]
 	default:

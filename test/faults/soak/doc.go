@@ -1,16 +1,19 @@
-// Package soak runs the binary under mixed load for as long as it is told, `make
-// soak DURATION=1h`, and shows that nothing is lost and nothing grows.
+// Package soak runs the binary under a mixed load for a given duration, and checks that no data is lost and no resource
+// leaks. Run it with "make soak DURATION=1h". The package contains only tests.
 //
-// The load: idempotent producers of every codec that come and go; groups whose
-// members join, leave and vanish; topics with retention by time and by size that
-// roll every few seconds; DeleteRecords; topics that are created, used and deleted;
-// configurations that change; the broker stopped and killed every few minutes in
-// the first part, then a long stretch without restarts, in which leaks would show,
-// and restarts again at the end. Package history judges what clients see, all the time.
+// The load consists of:
 //
-// Samples of the process (memory, goroutines, files, threads, CPU, disk) and of what clients
-// feel (throughput, latencies) become a CSV, a page and a picture in
-// docs/reliability. What the system does not tell (no /proc, say) is left out.
+//   - short-lived idempotent producers for every codec,
+//   - groups whose members join, leave and crash,
+//   - topics with time-based and size-based retention that roll every few seconds,
+//   - DeleteRecords requests and configuration changes,
+//   - topics that are created, used and deleted.
 //
-// It holds nothing but tests.
+// In the first part of the run, the broker is stopped or killed every few minutes. A long period without restarts
+// follows, in which leaks become visible, and the restarts resume at the end. Package history continuously checks what
+// the clients observe.
+//
+// The test samples the process (memory, goroutines, files, threads, CPU, disk) and the clients (throughput, latency),
+// and writes a CSV file, a report and a chart to docs/reliability. Values that the system does not provide, for example
+// without /proc, are omitted.
 package soak

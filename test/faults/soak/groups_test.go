@@ -17,58 +17,58 @@ import (
 	"moldau.dev/moldau/test/harness/history"
 )
 
-// groupSpec is a group of the load.
+// groupSpec describes a consumer group of the load.
 type groupSpec struct {
-	name     string
-	topics   []string
-	steady   int // Members that stay.
-	restless int // Members that come and go.
-	static   bool
-	balancer kgo.GroupBalancer
+	name      string
+	topics    []string
+	steady    int // steady is the number of long-lived members.
+	transient int // transient is the number of members that repeatedly join and leave.
+	static    bool
+	balancer  kgo.GroupBalancer
 }
 
 var groups = []groupSpec{
 	{name: "steady", topics: []string{keptTopic, timedTopic}, steady: 2, balancer: kgo.CooperativeStickyBalancer()},
-	{name: "restless", topics: []string{keptTopic}, steady: 1, restless: 3, balancer: kgo.CooperativeStickyBalancer()},
-	{name: "eager", topics: []string{keptTopic, timedTopic}, restless: 2, balancer: kgo.RangeBalancer()},
-	{name: "static", topics: []string{keptTopic}, restless: 3, static: true, balancer: kgo.StickyBalancer()},
+	{name: "transient", topics: []string{keptTopic}, steady: 1, transient: 3, balancer: kgo.CooperativeStickyBalancer()},
+	{name: "eager", topics: []string{keptTopic, timedTopic}, transient: 2, balancer: kgo.RangeBalancer()},
+	{name: "static", topics: []string{keptTopic}, transient: 3, static: true, balancer: kgo.StickyBalancer()},
 }
 
-// group runs the members of a group until ctx ends.
+// group runs the members of a group until ctx is done.
 func (s *soak) group(ctx context.Context, g groupSpec) {
 	var members sync.WaitGroup
-	for i := range g.steady + g.restless {
+	for i := range g.steady + g.transient {
 		members.Go(func() {
 			for ctx.Err() == nil {
-				life := time.Hour
+				lifetime := time.Hour
 				if i >= g.steady {
-					life = 5*time.Second + rand.N(25*time.Second)
+					lifetime = 5*time.Second + rand.N(25*time.Second)
 				}
-				s.member(ctx, g, i, life)
-				wait(ctx, 4*time.Second) // Longer than a static member's session, at times.
+				s.member(ctx, g, i, lifetime)
+				wait(ctx, 4*time.Second) // The pause sometimes exceeds a static member's session timeout.
 			}
 		})
 	}
 	members.Wait()
 }
 
-// member reads and commits as one member for a while. Dynamic members leave then;
-// static ones vanish, and their session ends, or they come back in time.
-func (s *soak) member(ctx context.Context, g groupSpec, index int, life time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, life)
+// member consumes and commits as one group member for the given lifetime. A dynamic member then leaves the group. A
+// static member just disconnects, so either its session expires or it rejoins in time.
+func (s *soak) member(ctx context.Context, g groupSpec, index int, lifetime time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, lifetime)
 	defer cancel()
 	opts := []kgo.Opt{
 		kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(g.topics...), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.DisableAutoCommit(),
 		kgo.Balancers(g.balancer), kgo.BlockRebalanceOnPoll(), kgo.SessionTimeout(4 * time.Second), kgo.HeartbeatInterval(time.Second), kgo.RebalanceTimeout(10 * time.Second),
 		kgo.FetchMinBytes(16 << 10), kgo.FetchMaxWait(500 * time.Millisecond),
-		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { s.did.assignments.Add(1) }),
+		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { s.stats.assignments.Add(1) }),
 	}
 	if g.static {
 		opts = append(opts, kgo.InstanceID(fmt.Sprintf("%s-%d", g.name, index)))
 	}
 	cl := s.client(opts...)
 	defer cl.CloseAllowingRebalance()
-	s.did.members.Add(1)
+	s.stats.members.Add(1)
 	for ctx.Err() == nil {
 		poll, cancel := context.WithTimeout(ctx, 2*time.Second)
 		cl.PollFetches(poll).EachRecord(func(r *kgo.Record) {
@@ -83,8 +83,7 @@ func (s *soak) member(ctx context.Context, g groupSpec, index int, life time.Dur
 	}
 }
 
-// commit commits what was polled. It may fail: the group may rebalance, the
-// broker be away.
+// commit commits the polled offsets. Failures are expected while the group rebalances or the broker is down.
 func (s *soak) commit(group string, cl *kgo.Client) {
 	offsets := cl.UncommittedOffsets()
 	if len(offsets) == 0 {
@@ -104,7 +103,7 @@ func (s *soak) commit(group string, cl *kgo.Client) {
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
 				if kerr.ErrorForCode(p.ErrorCode) == nil {
-					s.did.commits.Add(1)
+					s.stats.commits.Add(1)
 					s.commits.Acked(history.GroupPartition{Group: group, Partition: history.Partition{Topic: t.Topic, Partition: p.Partition}}, offsets[t.Topic][p.Partition].Offset)
 				}
 			}
@@ -112,7 +111,7 @@ func (s *soak) commit(group string, cl *kgo.Client) {
 	})
 }
 
-// watchGroups asks for committed offsets again and again: they never go back.
+// watchGroups periodically fetches the committed offsets and checks that they never decrease.
 func (s *soak) watchGroups(ctx context.Context) {
 	cl := s.client()
 	defer cl.Close()
@@ -120,11 +119,11 @@ func (s *soak) watchGroups(ctx context.Context) {
 	for wait(ctx, 3*time.Second) {
 		for _, g := range groups {
 			before := s.commits.Snapshot()
-			ask, cancel := context.WithTimeout(ctx, 10*time.Second)
-			responses, err := adm.FetchOffsets(ask, g.name)
+			reqCtx, cancel := context.WithTimeout(ctx, 10*time.Second)
+			responses, err := adm.FetchOffsets(reqCtx, g.name)
 			cancel()
 			if err != nil {
-				continue // The broker is away, or loads the group.
+				continue // The broker is down or is still loading the group.
 			}
 			s.checkCommitted(g.name, responses, before)
 		}

@@ -12,18 +12,18 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// node is a broker at a fixed address that is restarted.
+// node is a broker that keeps its address across restarts.
 type node struct {
 	options    moldau.Options
 	addr, http string
 
-	mu         sync.Mutex // Guards the fields below; not held while a node stops or starts.
+	mu         sync.Mutex // mu guards the fields below. It is not held while the node stops or starts.
 	process    *moldau.Process
 	generation int
-	killed     bool // Whether this generation follows a kill.
+	killed     bool // killed indicates that the previous process was killed.
 }
 
-// startNode starts a node over a directory.
+// startNode starts a node with the given data directory.
 func startNode(dir string) (*node, error) {
 	addresses, err := moldau.FreeAddresses(2)
 	if err != nil {
@@ -59,12 +59,12 @@ func (n *node) current() (p *moldau.Process, generation int, afterKill bool) {
 	return n.process, n.generation, n.killed
 }
 
-// restart ends the node, cleanly or not, and starts it again if it shall.
+// restart stops the node cleanly or kills it. It then starts the node again if again is true.
 func (n *node) restart(clean, again bool) error {
 	p, generation, _ := n.current()
 	select {
 	case <-p.Exited():
-		return fmt.Errorf("generation %d of the node has ended by itself:\n%s", generation, p.Output())
+		return fmt.Errorf("generation %d of the node exited unexpectedly:\n%s", generation, p.Output())
 	default:
 	}
 	n.mu.Lock()
@@ -74,7 +74,7 @@ func (n *node) restart(clean, again bool) error {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 		defer cancel()
 		if err := p.Stop(ctx); err != nil {
-			return fmt.Errorf("a clean stop: %w\n%s", err, p.Output())
+			return fmt.Errorf("clean shutdown failed: %w\n%s", err, p.Output())
 		}
 	} else {
 		p.Kill()
@@ -85,7 +85,7 @@ func (n *node) restart(clean, again bool) error {
 	return n.start()
 }
 
-// kill ends the node at the end of a test, however that went.
+// kill kills the node's process, if any, at the end of a test.
 func (n *node) kill() {
 	if p, _, _ := n.current(); p != nil {
 		p.Kill()

@@ -16,22 +16,22 @@ import (
 	"moldau.dev/moldau/test/harness/history"
 )
 
-// topicSpec is a topic of the load, with one producer for each codec.
+// topicSpec describes a topic of the load, which has one producer per codec.
 type topicSpec struct {
 	name       string
 	partitions int32
 	configs    map[string]*string
 	codecs     []kgo.CompressionCodec
-	// rate is in records per second for each producer, size in bytes.
+	// rate is in records per second per producer, and size is the average record size in bytes.
 	rate, size int
 }
 
 const (
-	keptTopic    = "kept"    // Nothing is ever deleted from it.
-	timedTopic   = "timed"   // Retention by time, and a roll every few seconds.
-	sizedTopic   = "sized"   // Retention by size.
-	trimmedTopic = "trimmed" // DeleteRecords.
-	probeTopic   = "probe"   // A record at a time, whose latency is measured.
+	keptTopic    = "kept"    // keptTopic never deletes records.
+	timedTopic   = "timed"   // timedTopic has time-based retention and rolls every few seconds.
+	sizedTopic   = "sized"   // sizedTopic has size-based retention.
+	trimmedTopic = "trimmed" // trimmedTopic is the target of DeleteRecords requests.
+	probeTopic   = "probe"   // probeTopic receives single records whose latency is measured.
 
 	timedRetention = 45 * time.Second
 	sizedRetention = 4 << 20
@@ -55,20 +55,20 @@ func configs(pairs ...string) map[string]*string {
 	return m
 }
 
-// forgetfulTopics are those whose records go.
-func forgetfulTopics() []string { return []string{timedTopic, sizedTopic, trimmedTopic} }
+// topicsWithDeletion returns the topics whose records are deleted during the run.
+func topicsWithDeletion() []string { return []string{timedTopic, sizedTopic, trimmedTopic} }
 
-// producers writes to a topic with one idempotent producer after the other.
+// producers writes to a topic with a series of short-lived idempotent producers.
 func (s *soak) producers(ctx context.Context, topic topicSpec, index int, codec kgo.CompressionCodec) {
-	for life := 0; ctx.Err() == nil; life++ {
-		name := fmt.Sprintf("%s.%d.%d", topic.name, index, life)
-		ends, cancel := context.WithTimeout(ctx, 20*time.Second+rand.N(100*time.Second))
-		s.produce(ends, name, topic, codec)
+	for generation := 0; ctx.Err() == nil; generation++ {
+		name := fmt.Sprintf("%s.%d.%d", topic.name, index, generation)
+		producerCtx, cancel := context.WithTimeout(ctx, 20*time.Second+rand.N(100*time.Second))
+		s.produce(producerCtx, name, topic, codec)
 		cancel()
 	}
 }
 
-// produce writes at the topic's rate until ctx ends, and waits for the answers.
+// produce writes at the topic's rate until ctx is done, and then waits for the acknowledgements.
 func (s *soak) produce(ctx context.Context, name string, topic topicSpec, codec kgo.CompressionCodec) {
 	cl := s.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(codec), kgo.ProducerLinger(100*time.Millisecond),
 		kgo.MaxBufferedRecords(500))
@@ -88,12 +88,11 @@ func (s *soak) produce(ctx context.Context, name string, topic topicSpec, codec 
 	flush, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	if err := cl.Flush(flush); err != nil {
-		s.violation(fmt.Errorf("producer %s has no answers: %w", name, err))
+		s.violation(fmt.Errorf("producer %s did not receive its acknowledgements: %w", name, err))
 	}
 }
 
-// send produces one record. A producer tries for ever, so that an answer which is
-// an error means that something is wrong.
+// send produces one record. The producer retries without limit, so any error is a violation.
 func (s *soak) send(cl *kgo.Client, producer string, topic topicSpec) {
 	p := history.Partition{Topic: topic.name, Partition: rand.Int32N(topic.partitions)}
 	a := s.ledger.Attempt(producer, p, topic.size/2+rand.IntN(topic.size))
@@ -101,11 +100,11 @@ func (s *soak) send(cl *kgo.Client, producer string, topic topicSpec) {
 	cl.Produce(context.Background(), a.Record, func(r *kgo.Record, err error) {
 		if err != nil {
 			s.ledger.Failed(a)
-			s.did.failed.Add(1)
+			s.stats.failed.Add(1)
 			s.violation(fmt.Errorf("produce to %v: %w", p, err))
 			return
 		}
-		s.did.produced.Add(1)
+		s.stats.produced.Add(1)
 		s.deletions.written(p, r.Timestamp, r.Offset)
 		if err := s.ledger.Acked(a, r.Offset); err != nil {
 			s.violation(err)
@@ -113,7 +112,7 @@ func (s *soak) send(cl *kgo.Client, producer string, topic topicSpec) {
 	})
 }
 
-// probe produces one record after the other, reads each, and measures.
+// probe produces single records, reads them back, and measures the produce and end-to-end latencies.
 func (s *soak) probe(ctx context.Context) {
 	cl := s.client(kgo.DefaultProduceTopic(probeTopic), kgo.ProducerLinger(0), kgo.AllowIdempotentProduceCancellation(), kgo.ConsumePartitions(
 		map[string]map[int32]kgo.Offset{probeTopic: {0: kgo.NewOffset().AtEnd()}}))
@@ -134,7 +133,7 @@ func (s *soak) probe(ctx context.Context) {
 		case err == nil:
 			s.latencies.produce.add(time.Since(began))
 		case ctx.Err() == nil && !errors.Is(err, context.Canceled):
-			s.violation(fmt.Errorf("the probe's produce: %w", err))
+			s.violation(fmt.Errorf("produce a latency probe: %w", err))
 		}
 		select {
 		case <-tick.C:
@@ -152,8 +151,7 @@ func sentAt(r *kgo.Record) time.Time {
 	return time.Unix(0, nanos)
 }
 
-// verify reads every partition from its start and compares each record, until ctx
-// ends.
+// verify consumes every partition from its start and checks each record against the ledger until ctx is done.
 func (s *soak) verify(ctx context.Context) {
 	partitions := map[string]map[int32]kgo.Offset{}
 	for _, topic := range topics {
@@ -179,7 +177,7 @@ func (s *soak) verify(ctx context.Context) {
 			if err := reader.Read(r); err != nil {
 				s.violation(err)
 			}
-			s.did.read.Add(1)
+			s.stats.read.Add(1)
 			s.deletions.verified(p, r.Offset+1)
 		})
 	}

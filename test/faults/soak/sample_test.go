@@ -19,16 +19,16 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// sample is one point of the curve. What could not be measured is below 0.
+// sample holds the measurements at one point in time. Unavailable values are negative.
 type sample struct {
-	at time.Duration // Since the run began.
-	// up is how long the process has run, generation counts the processes.
+	at time.Duration // at is the time since the start of the run.
+	// up is the uptime of the broker process, and generation is the number of processes started so far.
 	up         time.Duration
 	generation int
 	values     [columns]float64
 }
 
-// column is what is measured.
+// column identifies a measured quantity.
 type column int
 
 const (
@@ -39,7 +39,7 @@ const (
 	threads
 	cpu
 	loadCPU
-	disk // Without diskKept.
+	disk // disk does not include diskKept.
 	diskKept
 	produced
 	read
@@ -49,15 +49,15 @@ const (
 	columns
 )
 
-// columnNames are the heads of the CSV.
+// columnNames holds the CSV column headers.
 var columnNames = [columns]string{
 	"rss_mib", "go_heap_inuse_mib", "goroutines", "open_files", "threads", "broker_cpu_percent", "load_cpu_percent", "disk_mib", "disk_kept_mib", "records_acked_per_s", "records_verified_per_s",
 	"produce_p50_ms", "produce_p99_ms", "end_to_end_p99_ms",
 }
 
-// latency is a histogram in microseconds that is emptied by reading it.
+// latency is a histogram in microseconds that is reset when it is read.
 type latency struct {
-	mu sync.Mutex // Guards h.
+	mu sync.Mutex // mu guards h.
 	h  *hdrhistogram.Histogram
 }
 
@@ -69,10 +69,11 @@ func (l *latency) add(d time.Duration) {
 	if l.h == nil {
 		l.h = hdrhistogram.New(1, int64(time.Hour/time.Microsecond), 3)
 	}
-	_ = l.h.RecordValue(max(1, d.Microseconds())) // An hour is longer than anything here.
+	_ = l.h.RecordValue(max(1, d.Microseconds())) // RecordValue cannot fail, because no latency here reaches the histogram's limit of one hour.
 }
 
-// take gives percentiles in milliseconds since it was called last, -1 if there was nothing.
+// take returns the percentiles, in milliseconds, of the latencies recorded since the last call. The values are -1 if
+// none were recorded.
 func (l *latency) take(percentiles ...float64) []float64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -89,7 +90,7 @@ func (l *latency) take(percentiles ...float64) []float64 {
 	return values
 }
 
-// sampler measures the differences from one sample to the next.
+// sampler keeps the previous readings, so that it can compute rates.
 type sampler struct {
 	*soak
 	last struct {
@@ -101,20 +102,20 @@ type sampler struct {
 	}
 }
 
-// sample takes samples until ctx ends.
+// sample takes periodic samples until ctx is done.
 func (s *soak) sample(ctx context.Context) []sample {
 	m := &sampler{soak: s}
 	m.last.at, m.last.loadCPU = time.Now(), ownCPU()
-	var curve []sample
+	var samples []sample
 	tick := time.NewTicker(min(10*time.Second, *duration/8+1))
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-			curve = append(curve, m.take())
-			fmt.Fprintln(os.Stderr, curve[len(curve)-1].csv())
+			samples = append(samples, m.take())
+			fmt.Fprintln(os.Stderr, samples[len(samples)-1].csv())
 		case <-ctx.Done():
-			return curve
+			return samples
 		}
 	}
 }
@@ -147,7 +148,7 @@ func (m *sampler) take() sample {
 		v[heap], v[goroutines] = metrics["go_memstats_heap_inuse_bytes"]/(1<<20), metrics["go_goroutines"]
 	}
 	v[disk], v[diskKept] = diskMiB(m.node.options.Dir)
-	acked, verified := m.did.produced.Load(), m.did.read.Load()
+	acked, verified := m.stats.produced.Load(), m.stats.read.Load()
 	v[produced], v[read] = float64(acked-m.last.produced)/elapsed, float64(verified-m.last.read)/elapsed
 	m.last.produced, m.last.read, m.last.at = acked, verified, now
 	latencies := m.latencies.produce.take(50, 99)
@@ -156,7 +157,7 @@ func (m *sampler) take() sample {
 	return out
 }
 
-// procStatus returns the numbers of /proc/PID/status; absent ones are below 0.
+// procStatus returns the numeric fields of /proc/PID/status. VmRSS and Threads are negative if they are unavailable.
 func procStatus(pid int) map[string]float64 {
 	numbers := map[string]float64{"VmRSS": -1024, "Threads": -1}
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
@@ -174,19 +175,19 @@ func procStatus(pid int) map[string]float64 {
 	return numbers
 }
 
-// procCPU returns the CPU seconds of a process, -1 if unknown.
+// procCPU returns the CPU time of a process in seconds, or -1 if it is unavailable.
 func procCPU(pid int) float64 {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return -1
 	}
-	// The name, in parentheses, may hold spaces. utime and stime are the 14th and 15th field.
+	// Skip the command name, which is in parentheses and may contain spaces. utime and stime are fields 14 and 15.
 	_, rest, _ := strings.Cut(string(text), ") ")
 	fields := strings.Fields(rest)
 	if len(fields) < 13 {
 		return -1
 	}
-	const ticks = 100 // Per second, on every Linux.
+	const ticks = 100 // Linux reports CPU time in 100 ticks per second.
 	user, err1 := strconv.ParseFloat(fields[11], 64)
 	system, err2 := strconv.ParseFloat(fields[12], 64)
 	if err1 != nil || err2 != nil {
@@ -195,7 +196,7 @@ func procCPU(pid int) float64 {
 	return (user + system) / ticks
 }
 
-// ownCPU returns the CPU seconds of this process.
+// ownCPU returns the CPU time of the test process in seconds.
 func ownCPU() float64 {
 	var usage syscall.Rusage
 	if syscall.Getrusage(syscall.RUSAGE_SELF, &usage) != nil {
@@ -204,7 +205,7 @@ func ownCPU() float64 {
 	return float64(usage.Utime.Sec+usage.Stime.Sec) + float64(usage.Utime.Usec+usage.Stime.Usec)/1e6
 }
 
-// scrape returns the metrics without labels of a node.
+// scrape returns a node's metrics by name.
 func scrape(addr string) (map[string]float64, error) {
 	client := http.Client{Timeout: 2 * time.Second}
 	resp, err := client.Get("http://" + addr + "/metrics")
@@ -227,13 +228,13 @@ func scrape(addr string) (map[string]float64, error) {
 	return metrics, lines.Err()
 }
 
-// diskMiB sums what the files of a directory take on disk; apart those of topics from which
-// nothing is deleted, which grow as they are written.
+// diskMiB returns the disk usage of a directory in MiB. Topics without retention grow as they are written, so their
+// usage is returned separately as kept.
 func diskMiB(dir string) (bounded, kept float64) {
 	bytes := map[bool]int64{}
 	_ = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
-			return nil // It was deleted while we looked.
+			return nil // The file was deleted during the walk.
 		}
 		if info, err := d.Info(); err == nil && !d.IsDir() {
 			if stat, ok := info.Sys().(*syscall.Stat_t); ok {
@@ -245,10 +246,10 @@ func diskMiB(dir string) (bounded, kept float64) {
 	return float64(bytes[false]) / (1 << 20), float64(bytes[true]) / (1 << 20)
 }
 
-// isKept reports whether a directory is a partition's from which nothing is deleted. What
-// groups commit is compacted only when a segment of 100 MiB is full.
-func isKept(folder string) bool {
-	return strings.HasPrefix(folder, keptTopic+"-") || strings.HasPrefix(folder, "__consumer_offsets-")
+// isKept reports whether a directory belongs to a partition that never shrinks. That includes __consumer_offsets, which
+// is compacted only after a segment reaches 100 MiB.
+func isKept(dir string) bool {
+	return strings.HasPrefix(dir, keptTopic+"-") || strings.HasPrefix(dir, "__consumer_offsets-")
 }
 
 func (s sample) csv() string {

@@ -22,9 +22,9 @@ import (
 )
 
 var (
-	duration = flag.Duration("duration", 5*time.Second, "how long to keep up the load")
-	data     = flag.String("data", "", "the data `directory`, which is kept; empty for one that is not")
-	report   = flag.String("report", "", "the `directory` to write soak.md, soak.svg and soak.csv to; empty for none")
+	duration = flag.Duration("duration", 5*time.Second, "duration of the load")
+	data     = flag.String("data", "", "data `directory` to use and keep; empty for a temporary directory")
+	report   = flag.String("report", "", "`directory` to write soak.md, soak.svg and soak.csv to; empty for no report")
 )
 
 // binary is the path of the moldau binary under test.
@@ -32,7 +32,7 @@ var binary string
 
 func TestMain(m *testing.M) { os.Exit(moldau.Main(m, &binary)) }
 
-// soak is one run.
+// soak holds the state of one soak test run.
 type soak struct {
 	t     *testing.T
 	node  *node
@@ -44,13 +44,13 @@ type soak struct {
 	deletions  *deletions
 
 	latencies latencies
-	did       counters
+	stats     counters
 
-	mu         sync.Mutex // Guards violations.
+	mu         sync.Mutex // mu guards violations.
 	violations []string
 }
 
-// counters count what the load did.
+// counters holds the statistics of the load.
 type counters struct {
 	produced, failed, read                      atomic.Int64
 	members, assignments, commits               atomic.Int64
@@ -59,14 +59,14 @@ type counters struct {
 	stops, kills                                atomic.Int64
 }
 
-// TestNothingIsLostAndNothingGrows is the whole run.
-func TestNothingIsLostAndNothingGrows(t *testing.T) {
+// TestSoakHasNoDataLossOrLeaks runs the load, verifies the data, and checks the resource usage for leaks.
+func TestSoakHasNoDataLossOrLeaks(t *testing.T) {
 	dir := *data
 	if dir == "" {
 		dir = t.TempDir()
 	}
 	s := &soak{
-		t: t, began: time.Now(), ledger: history.NewLedger(forgetfulTopics()...), commits: history.NewCommits(), deliveries: history.NewDeliveries(),
+		t: t, began: time.Now(), ledger: history.NewLedger(topicsWithDeletion()...), commits: history.NewCommits(), deliveries: history.NewDeliveries(),
 		deletions: newDeletions(),
 	}
 	var err error
@@ -75,43 +75,44 @@ func TestNothingIsLostAndNothingGrows(t *testing.T) {
 	}
 	defer s.node.kill()
 	s.createTopics()
-	curve := s.load()
+	samples := s.load()
 	s.audit()
-	s.endNode()
-	v := judge(curve, *duration)
+	s.stopNode()
+	v := checkLeaks(samples, *duration)
 	for _, line := range v.failures() {
 		t.Error(line)
 	}
 	t.Log(v.text())
 	if *report != "" {
-		if err := s.write(*report, curve, v); err != nil {
+		if err := s.write(*report, samples, v); err != nil {
 			t.Error(err)
 		}
 	}
 }
 
-// violation notes that the broker did what it must not.
+// violation records incorrect broker behavior and fails the test.
 func (s *soak) violation(err error) {
-	const most = 50
+	const maxReported = 50
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.violations = append(s.violations, fmt.Sprintf("after %v: %v", time.Since(s.began).Round(time.Second), err))
-	if len(s.violations) <= most {
+	if len(s.violations) <= maxReported {
 		s.t.Error(s.violations[len(s.violations)-1])
 		fmt.Fprintln(os.Stderr, "VIOLATION", s.violations[len(s.violations)-1])
 	}
 }
 
-// client returns a client of the node, which is always at the same address.
+// client returns a new client for the node, whose address does not change across restarts.
 func (s *soak) client(opts ...kgo.Opt) *kgo.Client {
 	cl, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(s.node.addr), kgo.UnknownTopicRetries(-1), kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }),
 		kgo.MetadataMinAge(250 * time.Millisecond),
-		// A connection that a kill ends before its first answer is no wrong configuration.
+		// Retry if a kill closes the connection before its first response. franz-go would otherwise assume a
+		// configuration error.
 		kgo.AlwaysRetryEOF(),
 	}, opts...)...)
 	if err != nil {
-		panic(err) // The options are wrong, whatever the broker does.
+		panic(err) // NewClient fails only for invalid options.
 	}
 	return cl
 }
@@ -128,8 +129,7 @@ func (s *soak) createTopics() {
 	}
 }
 
-// load runs everything until the time is over and the clients have had their
-// answers, and gives the curve.
+// load runs all workloads for the configured duration, waits for their outstanding requests, and returns the samples.
 func (s *soak) load() []sample {
 	ctx, cancel := context.WithTimeout(context.Background(), *duration)
 	defer cancel()
@@ -148,17 +148,17 @@ func (s *soak) load() []sample {
 	watching, stop := context.WithCancel(context.Background())
 	defer stop()
 	watch.Go(func() { s.verify(watching) })
-	var curve []sample
-	watch.Go(func() { curve = s.sample(watching) })
+	var samples []sample
+	watch.Go(func() { samples = s.sample(watching) })
 	load.Wait()
 	s.awaitVerified()
 	stop()
 	watch.Wait()
-	return curve
+	return samples
 }
 
-// wait waits and reports whether to go on. Half the time is by chance, so that
-// loops meet in every way.
+// wait sleeps for a random time between d/2 and 3d/2, and reports whether ctx is still active. The jitter varies how
+// the workloads interleave.
 func wait(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d/2 + rand.N(d)):
@@ -168,20 +168,19 @@ func wait(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// awaitVerified waits until the verifying consumer has read all that was
-// acknowledged.
+// awaitVerified waits until the verifying consumer has read all acknowledged records.
 func (s *soak) awaitVerified() {
 	deadline := time.Now().Add(time.Minute)
 	for s.deletions.behind(s.ledger.Partitions()) != "" {
 		if time.Now().After(deadline) {
-			s.violation(errors.New("not all that was acknowledged can be read: " + s.deletions.behind(s.ledger.Partitions())))
+			s.violation(errors.New("some acknowledged records cannot be read: " + s.deletions.behind(s.ledger.Partitions())))
 			return
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
 }
 
-// audit reads the topic that nothing is deleted from once more from its start.
+// audit reads and verifies keptTopic once more from its start.
 func (s *soak) audit() {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
@@ -198,7 +197,7 @@ func (s *soak) audit() {
 	for len(ends) > 0 {
 		fetches := cl.PollFetches(ctx)
 		if err := fetches.Err0(); err != nil {
-			s.violation(fmt.Errorf("the audit does not end: %w", err))
+			s.violation(fmt.Errorf("the audit did not finish: %w", err))
 			return
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
@@ -217,8 +216,8 @@ func (s *soak) audit() {
 	}
 }
 
-// endNode stops the node, which must end cleanly.
-func (s *soak) endNode() {
+// stopNode shuts the node down and checks that it exits cleanly.
+func (s *soak) stopNode() {
 	if err := s.node.restart(true, false); err != nil {
 		s.violation(err)
 	}

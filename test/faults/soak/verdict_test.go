@@ -10,12 +10,12 @@ import (
 	"time"
 )
 
-// bound says how much a column may grow from the second to the last quarter of the
-// long stretch without restarts: a share, and an amount that is noise.
+// bound limits how much a column may grow from the second to the last quarter of the period without restarts. The limit
+// is a fraction of the earlier value plus an absolute amount for noise.
 type bound struct {
-	column column
-	share  float64
-	amount float64
+	column   column
+	fraction float64
+	amount   float64
 }
 
 var bounds = []bound{
@@ -27,41 +27,41 @@ var bounds = []bound{
 	{disk, 0.10, 10},
 }
 
-// level is how a column went.
-type level struct {
+// trend describes how a column changed during the period without restarts.
+type trend struct {
 	bound
-	second, last float64 // Medians of these quarters.
-	slope        float64 // Per hour, over the second to fourth quarter.
+	second, last float64 // second and last are the medians of the second and the last quarter.
+	slope        float64 // slope is the growth per hour from the second through the last quarter.
 	measured     bool
 }
 
-func (l level) fine() bool { return !l.measured || l.last <= l.second*(1+l.share)+l.amount }
+func (l trend) isStable() bool { return !l.measured || l.last <= l.second*(1+l.fraction)+l.amount }
 
-type verdict struct {
-	levels []level
-	judged bool // Whether the run was long enough to tell.
+type leakReport struct {
+	trends     []trend
+	conclusive bool // conclusive indicates that the run was long enough to detect leaks.
 }
 
-// shortest is the shortest run of which the levels are judged.
-const shortest = 10 * time.Minute
+// minLeakCheckDuration is the shortest run in which growth counts as a leak.
+const minLeakCheckDuration = 10 * time.Minute
 
-func judge(curve []sample, run time.Duration) verdict {
-	v := verdict{judged: run >= shortest}
-	var stretch []sample
-	for _, s := range curve {
-		if s.at >= stretchBegin(run) && s.at < stretchEnd(run) {
-			stretch = append(stretch, s)
+func checkLeaks(samples []sample, run time.Duration) leakReport {
+	v := leakReport{conclusive: run >= minLeakCheckDuration}
+	var steady []sample
+	for _, s := range samples {
+		if s.at >= steadyBegin(run) && s.at < steadyEnd(run) {
+			steady = append(steady, s)
 		}
 	}
 	for _, b := range bounds {
-		l := level{bound: b}
-		if quarter := len(stretch) / 4; quarter > 0 {
-			second, last := stretch[quarter:2*quarter], stretch[len(stretch)-quarter:]
+		l := trend{bound: b}
+		if quarter := len(steady) / 4; quarter > 0 {
+			second, last := steady[quarter:2*quarter], steady[len(steady)-quarter:]
 			l.second, l.last = median(second, b.column), median(last, b.column)
 			l.measured = l.second >= 0 && l.last >= 0
-			l.slope = slope(stretch[quarter:], b.column)
+			l.slope = slope(steady[quarter:], b.column)
 		}
-		v.levels = append(v.levels, l)
+		v.trends = append(v.trends, l)
 	}
 	return v
 }
@@ -80,7 +80,7 @@ func median(samples []sample, c column) float64 {
 	return values[len(values)/2]
 }
 
-// slope fits a line and gives its growth per hour.
+// slope fits a line to a column and returns its growth per hour.
 func slope(samples []sample, c column) float64 {
 	var n, sx, sy, sxx, sxy float64
 	for _, s := range samples {
@@ -95,37 +95,36 @@ func slope(samples []sample, c column) float64 {
 	return 0
 }
 
-func (v verdict) failures() []string {
+func (v leakReport) failures() []string {
 	var lines []string
-	for _, l := range v.levels {
-		if v.judged && !l.fine() {
+	for _, l := range v.trends {
+		if v.conclusive && !l.isStable() {
 			lines = append(lines, fmt.Sprintf("%s grows: %.4g in the second quarter, %.4g in the last", columnNames[l.column], l.second, l.last))
 		}
 	}
 	return lines
 }
 
-func (v verdict) text() string {
+func (v leakReport) text() string {
 	var b strings.Builder
-	b.WriteString("| | second quarter | last quarter | growth per hour, fitted | may grow by | verdict |\n|---|---|---|---|---|---|\n")
-	for _, l := range v.levels {
-		said := "levels"
+	b.WriteString("| | second quarter | last quarter | fitted growth per hour | allowed growth | result |\n|---|---|---|---|---|---|\n")
+	for _, l := range v.trends {
+		status := "stable"
 		switch {
 		case !l.measured:
-			said = "not measured"
-		case !v.judged:
-			said = "the run is too short to tell"
-		case !l.fine():
-			said = "GROWS"
+			status = "not measured"
+		case !v.conclusive:
+			status = "run too short"
+		case !l.isStable():
+			status = "GROWING"
 		}
-		fmt.Fprintf(&b, "| %s | %.4g | %.4g | %+.3g | %.0f %% + %.0f | %s |\n", columnNames[l.column], l.second, l.last, l.slope, 100*l.share, l.amount, said)
+		fmt.Fprintf(&b, "| %s | %.4g | %.4g | %+.3g | %.0f %% + %.0f | %s |\n", columnNames[l.column], l.second, l.last, l.slope, 100*l.fraction, l.amount, status)
 	}
 	return b.String()
 }
 
-// TestVerdictSeesALeak judges curves that level and curves that do not.
-func TestVerdictSeesALeak(t *testing.T) {
-	curve := func(f func(hours float64) float64) []sample {
+func TestLeakCheckDetectsGrowth(t *testing.T) {
+	samples := func(f func(hours float64) float64) []sample {
 		var all []sample
 		for at := time.Duration(0); at < time.Hour; at += 10 * time.Second {
 			s := sample{at: at}
@@ -136,10 +135,10 @@ func TestVerdictSeesALeak(t *testing.T) {
 		}
 		return all
 	}
-	if failures := judge(curve(func(h float64) float64 { return 100 + 3*h }), time.Hour).failures(); len(failures) > 0 {
-		t.Errorf("a level curve: %v", failures)
+	if failures := checkLeaks(samples(func(h float64) float64 { return 100 + 3*h }), time.Hour).failures(); len(failures) > 0 {
+		t.Errorf("got the failures %v for stable values, want none", failures)
 	}
-	if failures := judge(curve(func(h float64) float64 { return 100 + 300*h }), time.Hour).failures(); len(failures) != len(bounds) {
-		t.Errorf("a growing curve: %v", failures)
+	if failures := checkLeaks(samples(func(h float64) float64 { return 100 + 300*h }), time.Hour).failures(); len(failures) != len(bounds) {
+		t.Errorf("got the failures %v for growing values, want one per bound", failures)
 	}
 }

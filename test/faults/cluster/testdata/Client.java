@@ -11,7 +11,7 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** Apache Kafka's own client as one of test/faults/cluster: see the type program in client_test.go. */
+/** The Java client of test/faults/cluster. The type program in client_test.go describes its protocol. */
 public class Client {
     public static void main(String[] args) throws Exception {
         Thread.setDefaultUncaughtExceptionHandler((thread, e) -> {
@@ -21,7 +21,8 @@ public class Client {
         int timeout = Integer.parseInt(args[1]);
         Map<String, Object> common = new HashMap<>(Map.of("bootstrap.servers", args[0], "request.timeout.ms", timeout,
             "socket.connection.setup.timeout.ms", timeout, "socket.connection.setup.timeout.max.ms", timeout));
-        System.getenv().getOrDefault("JAVA_SETTINGS", "").lines().map(line -> line.split("=", 2)).forEach(pair -> common.put(pair[0], pair[1]));
+        System.getenv().getOrDefault("JAVA_SETTINGS", "").lines()
+            .map(line -> line.split("=", 2)).forEach(pair -> common.put(pair[0], pair[1]));
         new Thread(() -> consume(new HashMap<>(common), 2 * timeout, List.of(args).subList(2, args.length))).start();
         produce(new HashMap<>(common));
         System.exit(0);
@@ -33,11 +34,13 @@ public class Client {
         var input = new BufferedReader(new InputStreamReader(System.in));
         for (String line; (line = input.readLine()) != null; ) {
             String[] words = line.split(" ", 6), header = words[4].split("=");
-            var record = new ProducerRecord<>(words[1], Integer.valueOf(words[2]), words[3].equals("-") ? null : words[3], words[5]);
+            var record = new ProducerRecord<>(words[1], Integer.valueOf(words[2]),
+                words[3].equals("-") ? null : words[3], words[5]);
             if (header.length == 2) {
                 record.headers().add(header[0], header[1].getBytes());
             }
-            producer.send(record, (answer, e) -> System.out.println(e != null ? "produce: " + e : "acked " + words[0] + " " + answer.offset()));
+            producer.send(record, (metadata, e) ->
+                System.out.println(e != null ? "produce: " + e : "acked " + words[0] + " " + metadata.offset()));
         }
     }
 

@@ -1,4 +1,4 @@
-"""librdkafka as a client of test/faults/cluster: see the type program in client_test.go."""
+"""The librdkafka client of test/faults/cluster. The type program in client_test.go describes its protocol."""
 import functools
 import os
 import sys
@@ -30,18 +30,18 @@ consumer = Consumer(common | {
 })
 
 
-def say(*words):
+def emit(*words):
     os.write(1, (" ".join(map(str, words)) + "\n").encode())
 
 
-def answered(ticket, error, message):
+def on_delivery(ticket, error, message):
     if error:
-        say("produce:", error)
+        emit("produce:", error)
     else:
-        say("acked", ticket, message.offset())
+        emit("acked", ticket, message.offset())
 
 
-def await_answers():
+def poll_delivery_reports():
     while True:
         producer.poll(1)
 
@@ -52,18 +52,18 @@ def consume():
         m = consumer.poll(1)
         if m is None:
             continue
-        if m.error():  # It tries again by itself.
+        if m.error():  # librdkafka retries automatically.
             print(m.error(), file=sys.stderr)
             continue
         header = ",".join(f"{name}={value.decode()}" for name, value in m.headers() or [])
-        say("read", m.offset(), m.topic(), m.partition(), (m.key() or b"-").decode(), header or "-", m.value().decode())
+        emit("read", m.offset(), m.topic(), m.partition(), (m.key() or b"-").decode(), header or "-", m.value().decode())
 
 
-threading.excepthook = lambda failure: say(repr(failure.exc_value))
-for work in await_answers, consume:
+threading.excepthook = lambda failure: emit(repr(failure.exc_value))
+for work in poll_delivery_reports, consume:
     threading.Thread(target=work, daemon=True).start()
 for line in sys.stdin:
     ticket, topic, partition, key, header, value = line[:-1].split(" ", 5)
     producer.produce(topic, value, None if key == "-" else key, int(partition),
                      headers=[] if header == "-" else [tuple(header.split("="))],
-                     on_delivery=functools.partial(answered, ticket))
+                     on_delivery=functools.partial(on_delivery, ticket))
