@@ -87,10 +87,10 @@ console: $(UI)/node_modules bin/esbuild ## build the pages of the console (needs
 
 # Set CHROMIUM if the browser is not Debian's chromium-headless-shell.
 console-test: build $(UI)/node_modules ## test the console in a browser; screenshots go to bin/console (needs Node and Chromium)
-	$(E2E) -timeout 20m -v ./test/e2e/console -run TestWalk $(BINARY) -pictures $(CURDIR)/bin/console
+	$(E2E) -timeout 20m -v ./test/e2e/console -run TestConsoleWalkthrough $(BINARY) -pictures $(CURDIR)/bin/console
 
 console-bench: build $(UI)/node_modules ## measure the console with 10,000 partitions and 1,000 groups (needs Node and Chromium)
-	$(E2E) -timeout 20m -v ./test/e2e/console -run TestNumbers $(BINARY)
+	$(E2E) -timeout 20m -v ./test/e2e/console -run TestConsolePerformance $(BINARY)
 
 man: ## write manual pages and shell completions to bin/share
 	$(GO) run ./internal/cli/manual bin/share

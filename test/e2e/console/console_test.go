@@ -26,12 +26,12 @@ import (
 )
 
 var (
-	binary   = flag.String("binary", "", "the moldau to test")
-	pictures = flag.String("pictures", "", "a directory for a picture of each page")
-	topics   = flag.Int("topics", 1000, "for TestNumbers: so many topics of ten partitions, each with a group")
+	binary   = flag.String("binary", "", "path of the moldau binary under test")
+	pictures = flag.String("pictures", "", "directory to write a screenshot of each page to")
+	topics   = flag.Int("topics", 1000, "number of topics in TestConsolePerformance, each with ten partitions and a group")
 )
 
-// node is a process, and a client that may do everything.
+// node is a moldau process together with a client that has all permissions.
 type node struct {
 	*testing.T
 	kafka, http string
@@ -40,7 +40,7 @@ type node struct {
 
 func start(t *testing.T, overrides ...string) *node {
 	if *binary == "" {
-		t.Skip("it needs Node and a browser: make console-test, make console-bench")
+		t.Skip("requires Node.js and a browser; run it with make console-test or make console-bench")
 	}
 	n := &node{T: t}
 	ports, err := moldau.FreeAddresses(4)
@@ -71,7 +71,7 @@ func (n *node) connect(opts ...kgo.Opt) *kgo.Client {
 	return client
 }
 
-// moldau runs commands whose words have no spaces; where one wants a password, it is "secret".
+// moldau runs CLI commands whose arguments contain no spaces. A command that reads a password receives "secret".
 func (n *node) moldau(lines ...string) {
 	for _, line := range lines {
 		cmd := exec.Command(*binary, append(strings.Fields(line), "-b", n.kafka)...)
@@ -82,8 +82,8 @@ func (n *node) moldau(lines ...string) {
 	}
 }
 
-// meanwhile repeats a step until the test ends.
-func (n *node) meanwhile(step func(context.Context)) {
+// repeatInBackground calls step repeatedly in a goroutine until the test ends.
+func (n *node) repeatInBackground(step func(context.Context)) {
 	var running sync.WaitGroup
 	n.Cleanup(running.Wait)
 	running.Go(func() {
@@ -93,10 +93,11 @@ func (n *node) meanwhile(step func(context.Context)) {
 	})
 }
 
-// tick writes so many records a second, each with the Unix milliseconds at which it was sent.
-func (n *node) tick(topic string, perSecond float64) {
+// produceAtRate produces perSecond records per second in the background. Each record contains its send time in Unix
+// milliseconds.
+func (n *node) produceAtRate(topic string, perSecond float64) {
 	began, sent := time.Now(), 0.0
-	n.meanwhile(func(ctx context.Context) {
+	n.repeatInBackground(func(ctx context.Context) {
 		for ; sent < time.Since(began).Seconds()*perSecond; sent++ {
 			n.client.Produce(ctx, &kgo.Record{Topic: topic, Value: fmt.Appendf(nil, `{"sent":%d,"page":"/shop/%.0f"}`, time.Now().UnixMilli(), sent)}, nil)
 		}
@@ -111,8 +112,8 @@ func (n *node) browse(script string, args ...string) {
 	n.must(cmd.Run())
 }
 
-// shop is a cluster with logins, and something to see on every page.
-func shop(t *testing.T) *node {
+// startDemoNode starts a node with authentication and with sample data for every console page.
+func startDemoNode(t *testing.T) *node {
 	n := start(t, "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,PEOPLE:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "sasl.enabled.mechanisms=SCRAM-SHA-512",
 		"listener.name.people.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS;User:admin",
@@ -144,30 +145,30 @@ func shop(t *testing.T) *node {
 	n.must(n.client.ProduceSync(t.Context(), records...).FirstErr())
 
 	n.moldau("groups reset billing -t orders --to-latest -y", "groups reset billing -t orders:1 --to-offset 12 -y")
-	for range 3 { // A member that one record stops each time.
+	for range 3 { // Simulate a consumer that repeatedly crashes on the same record.
 		member := n.connect(kgo.ClientID("invoicer"), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
 		n.must(member.PollFetches(t.Context()).Err())
 		member.Close()
 	}
-	n.tick("clicks", 2)
+	n.produceAtRate("clicks", 2)
 	reader := n.connect(kgo.ClientID("counter"), kgo.ConsumerGroup("analytics"), kgo.ConsumeTopics("clicks"), kgo.AutoCommitInterval(time.Second), kgo.ServerSideBalancer())
-	n.meanwhile(func(ctx context.Context) { reader.PollFetches(ctx) })
+	n.repeatInBackground(func(ctx context.Context) { reader.PollFetches(ctx) })
 	n.moldau("share reset packers -t mirror --to-offset 15 -y")
 	worker := n.connect(kgo.ClientID("archiver"), kgo.ShareGroup("archive"), kgo.ConsumeTopics("clicks"))
-	n.meanwhile(func(ctx context.Context) { worker.PollFetches(ctx) })
+	n.repeatInBackground(func(ctx context.Context) { worker.PollFetches(ctx) })
 	writer := n.connect(kgo.TransactionalID("payments-7"), kgo.TransactionTimeout(15*time.Minute))
 	n.must(writer.BeginTransaction())
 	n.must(writer.ProduceSync(t.Context(), &kgo.Record{Topic: "payments", Value: []byte("{}")}).FirstErr())
 	return n
 }
 
-func TestWalk(t *testing.T) {
+func TestConsoleWalkthrough(t *testing.T) {
 	t.Run("mouse", func(t *testing.T) {
-		n := shop(t)
+		n := startDemoNode(t)
 		n.browse("walk.js", "http://"+n.http+"/", "mouse", "light", "1280", *pictures)
 	})
 	t.Run("keyboard behind a proxy", func(t *testing.T) {
-		n := shop(t)
+		n := startDemoNode(t)
 		forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: n.http})
 		forward.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
 		proxy := httptest.NewServer(http.StripPrefix("/tools/kafka", forward))
@@ -176,8 +177,8 @@ func TestWalk(t *testing.T) {
 	})
 }
 
-// TestNumbers prints what it measures, and judges no time.
-func TestNumbers(t *testing.T) {
+// TestConsolePerformance prints the console's timings on a large cluster. It does not assert any time limit.
+func TestConsolePerformance(t *testing.T) {
 	n := start(t)
 	admin := kadm.NewClient(n.client)
 	admin.SetTimeoutMillis(120_000)
@@ -186,8 +187,8 @@ func TestNumbers(t *testing.T) {
 		names = append(names, fmt.Sprintf("topic-%04d", i))
 	}
 	n.moldau("topics create ticks", "groups reset first -t ticks --to-earliest -y", "groups delete first -y")
-	for some := range slices.Chunk(names, 100) {
-		created, err := admin.CreateTopics(t.Context(), 10, 1, nil, some...)
+	for chunk := range slices.Chunk(names, 100) {
+		created, err := admin.CreateTopics(t.Context(), 10, 1, nil, chunk...)
 		n.must(err)
 		n.must(created.Error())
 	}
@@ -203,6 +204,6 @@ func TestNumbers(t *testing.T) {
 	n.must(n.client.ProduceSync(t.Context(), records...).FirstErr())
 	n.browse("numbers.js", "http://"+n.http+"/", "pages")
 	n.client = n.connect()
-	n.tick("ticks", 1000)
+	n.produceAtRate("ticks", 1000)
 	n.browse("numbers.js", "http://"+n.http+"/", "live")
 }

@@ -1,4 +1,4 @@
-// Package console has a real browser use the console of the binary. The tests here set a cluster up;
-// what the browser does is in internal/service/console/ui/test. They run only with -binary: `make console-test` and
-// `make console-bench`.
+// Package console tests the binary's web console in a real browser. The tests in this package set up a cluster and then
+// run the browser scripts in internal/service/console/ui/test. They need the -binary flag, so run them with "make
+// console-test" and "make console-bench".
 package console

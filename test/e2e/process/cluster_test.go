@@ -18,11 +18,11 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// cluster is three processes, each a broker and a controller. The one with node.id i+1 is nodes[i].
+// cluster consists of three processes, each of which is both a broker and a controller. nodes[i] has the node.id i+1.
 type cluster struct {
 	t         *testing.T
 	overrides []string
-	addresses []string // Of clients' listeners, then of controllers'.
+	addresses []string // addresses holds the broker listeners, followed by the controller listeners.
 	dirs      []string
 	nodes     []*moldau.Process
 }
@@ -46,7 +46,7 @@ func startCluster(t *testing.T, overrides ...string) *cluster {
 	return c
 }
 
-// launch starts a node and does not wait.
+// launch starts a node without waiting for it to become ready.
 func (c *cluster) launch(i int) {
 	c.t.Helper()
 	var voters []string
@@ -65,7 +65,8 @@ func (c *cluster) launch(i int) {
 	c.nodes[i] = p
 }
 
-// stop stops all nodes together: the last one has no majority to ask whether it may.
+// stop stops all nodes concurrently. If they stopped in sequence, the last node would have no quorum to approve its
+// controlled shutdown.
 func (c *cluster) stop(ctx context.Context) {
 	c.t.Helper()
 	var stopping sync.WaitGroup
@@ -89,10 +90,10 @@ func (c *cluster) client(opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// When the active controller is killed, another one takes over, others lead its partitions, and no
-// record is lost; and the killed one comes back. Nobody waits for the end of its session, which
-// would take longer than the test.
-func TestClusterSurvivesItsActiveControllersDeath(t *testing.T) {
+// When the active controller is killed, another controller takes over, its partitions get new leaders, and no record is
+// lost. The killed node can then rejoin. The session timeout is longer than the test, so the failover cannot rely on
+// session expiry.
+func TestClusterSurvivesActiveControllerKill(t *testing.T) {
 	c := startCluster(t, "broker.session.timeout.ms=600000")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -125,9 +126,9 @@ func TestClusterSurvivesItsActiveControllersDeath(t *testing.T) {
 	if _, err := admin.CreateTopic(ctx, 1, 1, nil, "after"); err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("metadata could be changed again after %v", time.Since(began).Round(time.Millisecond))
+	t.Logf("metadata was writable again after %v", time.Since(began).Round(time.Millisecond))
 	produce(count)
-	t.Logf("all partitions could be written again after %v", time.Since(began).Round(time.Millisecond))
+	t.Logf("all partitions were writable again after %v", time.Since(began).Round(time.Millisecond))
 	cl.AddConsumeTopics("replicated")
 	seen := map[string]bool{}
 	for len(seen) < 2*count {
@@ -138,7 +139,7 @@ func TestClusterSurvivesItsActiveControllersDeath(t *testing.T) {
 		fetches.EachRecord(func(r *kgo.Record) { seen[string(r.Value)] = true })
 	}
 	if next := activeController(ctx, t, cl); next == leader {
-		t.Errorf("node %d, which is dead, is said to lead", leader)
+		t.Errorf("the killed node %d is still reported as the active controller", leader)
 	}
 	c.launch(int(leader - 1))
 	await(t, c.nodes[leader-1])
@@ -155,14 +156,14 @@ func activeController(ctx context.Context, t *testing.T, cl *kgo.Client) int32 {
 	return id
 }
 
-// Without a majority nobody fences a broker that is paused, and commands meet it with each request.
-func TestStatusTellsOfAPausedBrokerWithoutAMajority(t *testing.T) {
+// Without a quorum majority, a paused broker is never fenced, so the status command runs into it with every request.
+func TestStatusReportsPausedBrokerWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, "broker.session.timeout.ms=600000")
 	for _, p := range c.nodes {
 		defer p.Kill()
 	}
-	for began := time.Now(); ; { // The node that is asked has to know the others.
+	for began := time.Now(); ; { // Wait until the queried node sees all nodes as up.
 		if out, _ := command(t, c.nodes[2], "cluster", "status"); strings.Count(out, " up ") == clusterSize {
 			break
 		} else if time.Since(began) > time.Minute {

@@ -13,7 +13,7 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// command runs a command of the binary against a node.
+// command runs a CLI command against a node and returns its output and exit code.
 func command(t *testing.T, node *moldau.Process, args ...string) (out string, code int) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), binary, args...)
@@ -27,8 +27,8 @@ func command(t *testing.T, node *moldau.Process, args ...string) (out string, co
 	return string(text), 0
 }
 
-// flip damages the file at one of its bytes, in place.
-func flip(t *testing.T, file string, at int64) {
+// corruptByte flips bits in one byte of a file.
+func corruptByte(t *testing.T, file string, at int64) {
 	t.Helper()
 	f, err := os.OpenFile(file, os.O_RDWR, 0)
 	if err != nil {
@@ -43,24 +43,24 @@ func flip(t *testing.T, file string, at int64) {
 	}
 }
 
-// Whoever cannot read damaged records is told what they are, and led to the hint.
-func TestConsumerIsLedToTheRepairOfDamage(t *testing.T) {
+// When a consumer hits corrupt records, the error must name the partition and point to "moldau log repair".
+func TestConsumeErrorSuggestsLogRepair(t *testing.T) {
 	dir := t.TempDir()
 	n := start(t, dir)
 	if out, code := command(t, n, "produce", "events", "--create", "one", "two", "three"); code != 0 {
 		t.Fatal(out)
 	}
 	consume := []string{"consume", "events", "--to", "end", "-X", "request.timeout.ms=2000"}
-	flip(t, filepath.Join(dir, "events-0", "00000000000000000000.log"), 70) // In the first record.
+	corruptByte(t, filepath.Join(dir, "events-0", "00000000000000000000.log"), 70) // Byte 70 is inside the first record.
 	out, code := command(t, n, consume...)
 	if code != 1 || !strings.Contains(out, "consume events-0: ") || !strings.Contains(out, "damaged") || !strings.Contains(out, "moldau log repair") {
-		t.Errorf("a damaged batch: exit code %d: %s", code, out)
+		t.Errorf("consume a corrupt batch: exit code %d: %s", code, out)
 	}
-	n.Kill() // A start checks what was not shut down cleanly.
+	n.Kill() // After an unclean shutdown, the next start validates the log.
 	n = start(t, dir)
 	out, code = command(t, n, consume...)
 	if code != 1 || !strings.Contains(out, "consume events-0: the partition is offline") || !strings.Contains(out, "moldau log repair") {
-		t.Errorf("a partition that is offline: exit code %d: %s", code, out)
+		t.Errorf("consume an offline partition: exit code %d: %s", code, out)
 	}
 	stop(t, n)
 	if out, code := command(t, n, "log", "repair", "--yes", dir); code != 0 {

@@ -1,5 +1,5 @@
-// Package process tests the binary as an operator meets it: started as a
-// process, stopped by signals, killed, and asked for its exit code and messages.
+// Package process tests the binary from an operator's point of view. The tests start it as a process, stop it with
+// signals or kill it, and check its exit codes and messages.
 //
-// It holds nothing but tests.
+// The package contains only tests.
 package process

@@ -24,7 +24,7 @@ const (
 	lostGroup = "billing"
 )
 
-// serve starts a node, lets clients use it, and stops it.
+// serve starts a node, calls use with clients for it, and stops the node.
 func serve(t *testing.T, dirs string, overrides []string, use func(ctx context.Context, cl *kgo.Client, admin *kadm.Client)) {
 	t.Helper()
 	p, err := moldau.Launch(moldau.Options{Binary: binary, Dir: dirs, Overrides: overrides})
@@ -44,7 +44,7 @@ func serve(t *testing.T, dirs string, overrides []string, use func(ctx context.C
 	stop(t, p)
 }
 
-// fill makes a topic, records in it, and committed offsets.
+// fill creates a topic, produces records to it, and commits offsets.
 func fill(t *testing.T, dirs string, overrides ...string) {
 	t.Helper()
 	serve(t, dirs, overrides, func(ctx context.Context, cl *kgo.Client, admin *kadm.Client) {
@@ -62,8 +62,9 @@ func fill(t *testing.T, dirs string, overrides ...string) {
 	})
 }
 
-// complete checks that the topic has all records, and the group its offsets, and that both go on.
-func complete(t *testing.T, dirs string, overrides ...string) {
+// checkDataIntact checks that the topic has all its records and accepts new ones, and that the group has its committed
+// offsets.
+func checkDataIntact(t *testing.T, dirs string, overrides ...string) {
 	t.Helper()
 	serve(t, dirs, overrides, func(ctx context.Context, cl *kgo.Client, admin *kadm.Client) {
 		if err := cl.ProduceSync(ctx, kgo.StringRecord("30")).FirstErr(); err != nil {
@@ -86,8 +87,8 @@ func complete(t *testing.T, dirs string, overrides ...string) {
 	})
 }
 
-// refused starts a node that must not start, and gives its message.
-func refused(t *testing.T, dirs string, overrides ...string) string {
+// startMustFail starts a node that is expected to exit with an error, and returns its output.
+func startMustFail(t *testing.T, dirs string, overrides ...string) string {
 	t.Helper()
 	args := []string{"start", "-o", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "-o", "moldau.http.listener=", "-o", "log.dirs=" + dirs}
 	for _, o := range overrides {
@@ -97,30 +98,30 @@ func refused(t *testing.T, dirs string, overrides ...string) string {
 	defer cancel()
 	out, err := exec.CommandContext(ctx, binary, args...).CombinedOutput()
 	if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || exit.ExitCode() != 1 {
-		t.Fatalf("the node starts: %v\n%s", err, out)
+		t.Fatalf("got %v, want exit code 1 from a failed start\n%s", err, out)
 	}
 	return string(out)
 }
 
 var adoptCommand = regexp.MustCompile(`moldau format --adopt.*`)
 
-// Whatever makes a node miss its metadata, it does not begin a new cluster, and does what its
-// message says bring everything back.
-func TestLostMetadataComesBackAsTheMessageSays(t *testing.T) {
+// A node that cannot find its metadata must not bootstrap a new cluster, whatever the cause. Following the hint in its
+// error message must restore all data.
+func TestStartupHintRecoversFromLostMetadata(t *testing.T) {
 	const metadata = "__cluster_metadata-0"
 	for name, c := range map[string]struct {
 		overrides []string
-		harm      func(a, b string) error
-		dirs      string // log.dirs afterwards; A, B and NEW are directories.
-		hint      string // An override; empty is the command that the message names.
+		damage    func(a, b string) error
+		dirs      string // dirs is the value of log.dirs after the damage. A, B and NEW stand for directories.
+		hint      string // hint is the override that the error must suggest. If it is empty, the error must suggest a command instead.
 	}{
-		"log.dirs in another order": {dirs: "B,A", hint: "metadata.log.dir=A"},
-		"a new disk in front":       {dirs: "NEW,A,B", hint: "metadata.log.dir=A"},
-		"metadata.log.dir is lost": {dirs: "A,B", overrides: []string{"metadata.log.dir=NEW"}, harm: func(a, _ string) error {
+		"log.dirs is reordered":           {dirs: "B,A", hint: "metadata.log.dir=A"},
+		"a new disk is first in log.dirs": {dirs: "NEW,A,B", hint: "metadata.log.dir=A"},
+		"metadata.log.dir is lost": {dirs: "A,B", overrides: []string{"metadata.log.dir=NEW"}, damage: func(a, _ string) error {
 			return os.RemoveAll(filepath.Join(filepath.Dir(a), "new"))
 		}},
-		metadata + " is lost": {dirs: "A,B", harm: func(a, _ string) error { return os.RemoveAll(filepath.Join(a, metadata)) }},
-		"directories of ZooKeeper's times": {dirs: "A,B", harm: func(a, b string) error {
+		metadata + " is lost": {dirs: "A,B", damage: func(a, _ string) error { return os.RemoveAll(filepath.Join(a, metadata)) }},
+		"directories from a ZooKeeper cluster": {dirs: "A,B", damage: func(a, b string) error {
 			err := os.RemoveAll(filepath.Join(a, metadata))
 			for _, dir := range []string{a, b} {
 				err = errors.Join(err, os.WriteFile(filepath.Join(dir, "meta.properties"), []byte("version=0\nbroker.id=1\ncluster.id=4L6g3nShT-eMCtK--X86sw\n"), 0o600))
@@ -142,26 +143,26 @@ func TestLostMetadataComesBackAsTheMessageSays(t *testing.T) {
 				overrides[i] = place(overrides[i])
 			}
 			fill(t, a+","+b, overrides...)
-			if c.harm != nil {
-				if err := c.harm(a, b); err != nil {
+			if c.damage != nil {
+				if err := c.damage(a, b); err != nil {
 					t.Fatal(err)
 				}
 			}
-			message := refused(t, place(c.dirs), overrides...)
+			message := startMustFail(t, place(c.dirs), overrides...)
 			if c.hint != "" {
 				if !strings.Contains(message, place(c.hint)) {
-					t.Fatalf("the message does not name %s: %s", place(c.hint), message)
+					t.Fatalf("the error does not mention %s: %s", place(c.hint), message)
 				}
-				complete(t, place(c.dirs), append(overrides, place(c.hint))...)
+				checkDataIntact(t, place(c.dirs), append(overrides, place(c.hint))...)
 				return
 			}
 			adopt(t, message)
-			complete(t, place(c.dirs), overrides...)
+			checkDataIntact(t, place(c.dirs), overrides...)
 		})
 	}
 }
 
-// adopt does what the message of a refused start says.
+// adopt runs the "moldau format --adopt" command that a startup error suggests.
 func adopt(t *testing.T, message string) {
 	t.Helper()
 	command := adoptCommand.FindString(message)
@@ -172,9 +173,9 @@ func adopt(t *testing.T, message string) {
 	}
 }
 
-// The disk that held the metadata and all topics is not mounted, and the other one has never held
-// any: that is no new cluster either. If the disk is lost, there is a way on.
-func TestLostDiskWithAllTopicsIsMissed(t *testing.T) {
+// The disk with the metadata and all topics is not mounted, and the other disk has never held any data. The node must
+// not bootstrap a new cluster. If the first disk is really lost, the suggested command lets the node start.
+func TestStartupFailsIfMetadataDiskIsMissing(t *testing.T) {
 	root := t.TempDir()
 	a, b := filepath.Join(root, "a"), filepath.Join(root, "b")
 	fill(t, a)
@@ -182,11 +183,11 @@ func TestLostDiskWithAllTopicsIsMissed(t *testing.T) {
 	if err := os.Rename(a, a+".unmounted"); err != nil {
 		t.Fatal(err)
 	}
-	message := refused(t, a+","+b)
+	message := startMustFail(t, a+","+b)
 	if err := errors.Join(os.RemoveAll(a), os.Rename(a+".unmounted", a)); err != nil {
 		t.Fatal(err)
 	}
-	complete(t, a+","+b)
+	checkDataIntact(t, a+","+b)
 	if err := os.RemoveAll(a); err != nil {
 		t.Fatal(err)
 	}
@@ -194,9 +195,9 @@ func TestLostDiskWithAllTopicsIsMissed(t *testing.T) {
 	stop(t, start(t, a+","+b))
 }
 
-// An old copy of the metadata does not know the topic, and its directories are set aside. With the
-// newer one they are back.
-func TestTopicComesBackWithItsMetadata(t *testing.T) {
+// An old copy of the metadata does not contain the topic, so the partition directories are renamed to -stray. They are
+// restored when the newer metadata returns.
+func TestStrayTopicIsRestoredWithItsMetadata(t *testing.T) {
 	dir := t.TempDir()
 	metadata, old, newer := filepath.Join(dir, "__cluster_metadata-0"), t.TempDir()+"/old", t.TempDir()+"/newer"
 	stop(t, start(t, dir))
@@ -210,10 +211,10 @@ func TestTopicComesBackWithItsMetadata(t *testing.T) {
 	p := start(t, dir)
 	stop(t, p)
 	if strays, _ := filepath.Glob(dir + "/orders-*-stray"); len(strays) != 3 || !strings.Contains(p.Output(), "logEndOffset=10") {
-		t.Fatalf("set aside: %v\n%s", strays, p.Output())
+		t.Fatalf("got the stray directories %v, want 3 and a log line with their end offset\n%s", strays, p.Output())
 	}
 	if err := errors.Join(os.RemoveAll(metadata), os.Rename(newer, metadata)); err != nil {
 		t.Fatal(err)
 	}
-	complete(t, dir)
+	checkDataIntact(t, dir)
 }

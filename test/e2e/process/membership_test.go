@@ -22,7 +22,7 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// operator starts nodes without a file, each in a directory of its own, and uses the command line.
+// operator starts nodes without a configuration file, each in its own directory, and runs CLI commands.
 type operator struct {
 	t         *testing.T
 	ctx       context.Context
@@ -80,12 +80,12 @@ func (o *operator) eventually(try func() error) {
 	}
 }
 
-// until repeats a command until it says something.
-func (o *operator) until(at *moldau.Process, line, says string) {
+// awaitOutput repeats a CLI command until its output contains want.
+func (o *operator) awaitOutput(at *moldau.Process, line, want string) {
 	o.t.Helper()
 	o.eventually(func() error {
-		if out, _ := o.command("", line+" -b "+at.Addr()).CombinedOutput(); !strings.Contains(string(out), says) {
-			return fmt.Errorf("moldau %s does not say %q:\n%s", line, says, out)
+		if out, _ := o.command("", line+" -b "+at.Addr()).CombinedOutput(); !strings.Contains(string(out), want) {
+			return fmt.Errorf("the output of moldau %s does not contain %q:\n%s", line, want, out)
 		}
 		return nil
 	})
@@ -98,16 +98,16 @@ func (o *operator) client(at *moldau.Process) *kgo.Client {
 	return cl
 }
 
-// A node that was started by itself is joined by one that is told nothing but where it is, and by
-// a controller.
-func TestNodesJoinWithoutAFile(t *testing.T) {
+// A broker that is configured only with the bootstrap address joins a standalone node. A second controller then joins
+// too.
+func TestNodesJoinWithoutConfigFile(t *testing.T) {
 	o := newOperator(t, 2)
 	first := o.start(t.TempDir(), "-o moldau.http.listener= -o listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://"+o.addresses[0])
-	dir, told := t.TempDir(), "-o controller.quorum.bootstrap.servers="+o.addresses[0]
+	dir, bootstrap := t.TempDir(), "-o controller.quorum.bootstrap.servers="+o.addresses[0]
 	cl := o.client(first)
 	o.eventually(func() error { return kadm.NewClient(cl).FindGroupCoordinators(o.ctx, "g").Error() })
-	second := o.start(dir, told)
-	// Internal topics grow with the first replicated topic.
+	second := o.start(dir, bootstrap)
+	// Creating the first replicated topic also adds replicas to the internal topics.
 	_, err := kadm.NewClient(cl).CreateTopic(o.ctx, 1, 2, map[string]*string{"min.insync.replicas": new("2")}, "both")
 	o.must(err)
 	o.eventually(func() error {
@@ -118,16 +118,16 @@ func TestNodesJoinWithoutAFile(t *testing.T) {
 		return nil
 	})
 	o.must(second.Stop(o.ctx))
-	second = o.start(dir, told) // It is the same node again.
+	second = o.start(dir, bootstrap) // The restarted node keeps its identity.
 	o.must(cl.ProduceSync(o.ctx, &kgo.Record{Topic: "both"}).FirstErr())
 
-	o.start(t.TempDir(), told+" -o listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://"+o.addresses[1])
-	o.until(second, "quorum describe", o.addresses[1])
+	o.start(t.TempDir(), bootstrap+" -o listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://"+o.addresses[1])
+	o.awaitOutput(second, "quorum describe", o.addresses[1])
 }
 
-// Five controllers begin together and do without two. These come back when the log has gone on
-// without them, one at another address; then one leaves for good.
-func TestLifeOfFiveControllers(t *testing.T) {
+// Five controllers bootstrap a quorum, and two of them are killed. They return after the metadata log has been
+// truncated past their position, one of them at a new address. Finally, one voter is removed permanently.
+func TestFiveControllerQuorumLifecycle(t *testing.T) {
 	const size = 5
 	o := newOperator(t, size+1)
 	var initial, dirs []string
@@ -146,22 +146,22 @@ func TestLifeOfFiveControllers(t *testing.T) {
 		}
 		controllers = append(controllers, o.launch(dirs[i], flags(i)))
 	}
-	broker, awayDir := o.start(t.TempDir(), common), t.TempDir()
-	away := o.start(awayDir, common+" -o node.id=9")
-	o.setFeature(broker, "eligible.leader.replicas.version", 0, moldau.SafeDowngrade) // It takes the registration of all five.
-	o.setFeature(away, "eligible.leader.replicas.version", 1, moldau.Upgrade)
-	o.until(broker, "cluster unregister 9", "stop it first")
+	broker, laggingDir := o.start(t.TempDir(), common), t.TempDir()
+	lagging := o.start(laggingDir, common+" -o node.id=9")
+	o.setFeature(broker, "eligible.leader.replicas.version", 0, moldau.SafeDowngrade) // A feature change requires that all five controllers have registered.
+	o.setFeature(lagging, "eligible.leader.replicas.version", 1, moldau.Upgrade)
+	o.awaitOutput(broker, "cluster unregister 9", "stop it first")
 
-	o.must(away.Stop(o.ctx))
+	o.must(lagging.Stop(o.ctx))
 	controllers[3].Kill()
 	controllers[4].Kill()
-	snapshots := func(dir string) []string { // The oldest first; the log begins there.
+	snapshots := func(dir string) []string { // The names are sorted from oldest to newest. The metadata log starts at the oldest snapshot.
 		names, err := fs.Glob(os.DirFS(dir), "moldau-data/__cluster_metadata-0/*.checkpoint")
 		o.must(err)
 		return names
 	}
 	admin, topics := kadm.NewClient(o.client(broker)), 0
-	for range 4 { // Snapshots may have been under way.
+	for range 4 { // Wait for several generations of snapshots, because some may already have been in progress.
 		newest := slices.Max(slices.Concat(snapshots(dirs[0]), snapshots(dirs[1]), snapshots(dirs[2])))
 		for slices.ContainsFunc(dirs[:3], func(dir string) bool {
 			return slices.ContainsFunc(snapshots(dir), func(name string) bool { return name <= newest })
@@ -175,29 +175,29 @@ func TestLifeOfFiveControllers(t *testing.T) {
 			})
 		}
 	}
-	controllers[0].Kill() // The one that moves knows neither the leader nor its epoch.
+	controllers[0].Kill() // Force an election, so that the controller that changes its address knows neither the leader nor its epoch.
 	controllers[3] = o.start(dirs[3], flags(3))
 	o.addresses[4] = o.addresses[size]
-	controllers[4], away = o.start(dirs[4], flags(4)), o.start(awayDir, common)
-	o.until(away, "quorum describe", o.addresses[size])
-	for _, p := range []*moldau.Process{controllers[3], controllers[4], away} {
+	controllers[4], lagging = o.start(dirs[4], flags(4)), o.start(laggingDir, common)
+	o.awaitOutput(lagging, "quorum describe", o.addresses[size])
+	for _, p := range []*moldau.Process{controllers[3], controllers[4], lagging} {
 		o.eventually(func() error {
 			if !strings.Contains(p.Output(), "Installed a metadata snapshot") {
-				return fmt.Errorf("no snapshot has come:\n%s", p.Output())
+				return fmt.Errorf("the node has not installed a snapshot:\n%s", p.Output())
 			}
 			return nil
 		})
 	}
 
-	o.until(broker, "cluster unregister --controller 1", "it is a voter")
-	o.until(broker, "quorum remove 1 --yes", "no voter") // The second time.
-	o.until(broker, "cluster unregister --controller 1", "CONTROLLER_ID_NOT_REGISTERED")
-	controllers[1].Kill() // The two that were away are needed for a majority now.
-	o.setFeature(away, "group.version", 0, moldau.SafeDowngrade)
-	o.until(away, "topics list", fmt.Sprint("t", topics))
+	o.awaitOutput(broker, "cluster unregister --controller 1", "it is a voter")
+	o.awaitOutput(broker, "quorum remove 1 --yes", "no voter") // The expected output appears on the second attempt, after the voter is removed.
+	o.awaitOutput(broker, "cluster unregister --controller 1", "CONTROLLER_ID_NOT_REGISTERED")
+	controllers[1].Kill() // The two restarted controllers are now needed for a majority.
+	o.setFeature(lagging, "group.version", 0, moldau.SafeDowngrade)
+	o.awaitOutput(lagging, "topics list", fmt.Sprint("t", topics))
 }
 
-// setFeature changes a level through a broker, and waits until that tells its clients of it.
+// setFeature changes a feature level through a broker and waits until that broker reports the new level to clients.
 func (o *operator) setFeature(at *moldau.Process, name string, level int16, upgradeType int8) {
 	o.t.Helper()
 	broker := o.client(at).SeedBrokers()[0]

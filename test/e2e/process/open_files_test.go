@@ -15,9 +15,8 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// With few descriptors, more idle connections than there are must keep out neither clients
-// nor those who ask for the node's health.
-func TestIdleConnectionsLockNobodyOut(t *testing.T) {
+// When idle connections exhaust the file descriptor limit, the node must still accept clients and health checks.
+func TestIdleConnectionsDoNotExhaustFileDescriptors(t *testing.T) {
 	addresses, err := moldau.FreeAddresses(1)
 	if err != nil {
 		t.Fatal(err)
@@ -44,17 +43,17 @@ func TestIdleConnectionsLockNobodyOut(t *testing.T) {
 	body, _ := io.ReadAll(resp.Body)
 	_ = resp.Body.Close()
 	if resp.StatusCode != http.StatusOK || string(body) != "ok\n" {
-		t.Errorf("the node says %d %q", resp.StatusCode, body)
+		t.Errorf("/readyz returned %d %q, want 200 and ok", resp.StatusCode, body)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
-	for { // Idle is who has been silent for some seconds.
+	for { // Retry, because a connection counts as idle only after several seconds of silence.
 		out, err := exec.CommandContext(ctx, binary, "produce", "events", "--create", "-b", p.Addr(), "hello").CombinedOutput()
 		if err == nil {
 			break
 		}
 		if ctx.Err() != nil {
-			t.Fatalf("no client gets in: %v: %s\n%s", err, out, p.Output())
+			t.Fatalf("a new client cannot connect: %v: %s\n%s", err, out, p.Output())
 		}
 		time.Sleep(100 * time.Millisecond)
 	}

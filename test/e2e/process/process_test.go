@@ -23,7 +23,7 @@ var binary string
 // TestMain builds the binary once.
 func TestMain(m *testing.M) { os.Exit(moldau.Main(m, &binary)) }
 
-// timeout bounds each start and stop.
+// timeout bounds each start and stop of a node.
 const timeout = time.Minute
 
 func start(t *testing.T, dir string) *moldau.Process {
@@ -36,7 +36,7 @@ func start(t *testing.T, dir string) *moldau.Process {
 	return p
 }
 
-// await waits until a process serves.
+// await waits until a process is ready to serve.
 func await(t *testing.T, p *moldau.Process) {
 	t.Helper()
 	t.Cleanup(p.Kill)
@@ -47,7 +47,7 @@ func await(t *testing.T, p *moldau.Process) {
 	}
 }
 
-// stop stops a process, which has to end cleanly.
+// stop stops a process and checks that it exits cleanly.
 func stop(t *testing.T, p *moldau.Process) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
@@ -57,29 +57,30 @@ func stop(t *testing.T, p *moldau.Process) {
 	}
 }
 
-// SIGHUP comes when the terminal is closed that a node was started in.
+// SIGHUP is included because a node receives it when its terminal is closed.
 func TestSignalsStopCleanly(t *testing.T) {
-	// Under nohup the node would inherit that it is ignored; what is handled here is not inherited.
+	// Under nohup, the node would inherit an ignored SIGHUP. Handling the signal here makes the child use the default
+	// action.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 	defer signal.Reset(syscall.SIGHUP)
-	for _, ending := range []os.Signal{syscall.SIGTERM, os.Interrupt, syscall.SIGHUP} {
+	for _, sig := range []os.Signal{syscall.SIGTERM, os.Interrupt, syscall.SIGHUP} {
 		dir := t.TempDir()
 		p := start(t, dir)
-		p.Signal(ending)
+		p.Signal(sig)
 		if code := p.ExitCode(); code != 0 {
-			t.Errorf("exit code %d after %v\n%s", code, ending, p.Output())
+			t.Errorf("exit code %d after %v\n%s", code, sig, p.Output())
 		}
 		if _, err := os.Stat(filepath.Join(dir, ".kafka_cleanshutdown")); err != nil {
-			t.Errorf("no marker of a clean shutdown after %v: %v", ending, err)
+			t.Errorf("no clean-shutdown marker after %v: %v", sig, err)
 		}
 		lines := strings.Split(strings.TrimSpace(p.Output()), "\n")
 		if last := lines[len(lines)-1]; !strings.Contains(last, "msg=Stopped") {
-			t.Errorf("the last line after %v is %s", ending, last)
+			t.Errorf("the last line after %v is %s", sig, last)
 		}
 	}
 }
 
-func TestPortInUseIsSaidWithItsHint(t *testing.T) {
+func TestPortInUseErrorHasHint(t *testing.T) {
 	p := start(t, t.TempDir())
 	out, err := exec.CommandContext(t.Context(), binary, "start", "-o", "log.dirs="+t.TempDir(), "-o", "listeners=PLAINTEXT://"+p.Addr()+",CONTROLLER://localhost:0",
 		"-o", "moldau.http.listener=").CombinedOutput()
@@ -89,7 +90,7 @@ func TestPortInUseIsSaidWithItsHint(t *testing.T) {
 	}
 }
 
-func TestWrongUsageExitsWithTwo(t *testing.T) {
+func TestUsageErrorExitsWithCode2(t *testing.T) {
 	out, err := exec.CommandContext(t.Context(), binary, "start", "--nonsense").CombinedOutput()
 	exit := (*exec.ExitError)(nil)
 	if !errors.As(err, &exit) || exit.ExitCode() != 2 || !strings.Contains(string(out), "--help") {
@@ -99,8 +100,8 @@ func TestWrongUsageExitsWithTwo(t *testing.T) {
 
 var controllerAddress = regexp.MustCompile(`CONTROLLER://([^ \]]+\d)`)
 
-// A controller closes the connection of whoever takes it for a broker.
-func TestControllersPortIsNamed(t *testing.T) {
+// A controller closes the connection of a client that mistakes it for a broker. The CLI must explain the mistake.
+func TestCLIDetectsControllerListener(t *testing.T) {
 	p := start(t, t.TempDir())
 	address := controllerAddress.FindStringSubmatch(p.Output())
 	if address == nil {

@@ -24,16 +24,16 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-var registryFaults = flag.Int("registry-faults", 2, "how often the leader of _schemas fails; each third time it is paused, else killed")
+var registryFaults = flag.Int("registry-faults", 2, "number of failures of the _schemas leader; every third is a pause, and the others are kills")
 
-// registrars are eight clients that register schemas at any registry, and the judge of what they are told.
+// registrars runs eight clients that register schemas at random registries, and checks the responses for conflicts.
 type registrars struct {
 	*operator
 	running sync.WaitGroup
 	stop    context.CancelFunc
 
-	mu sync.Mutex // Guards the fields below.
-	// schemas and ids are each other's inverse, and versions has the id of each "subject/versions/n".
+	mu sync.Mutex // mu guards the fields below.
+	// schemas maps IDs to schemas, and ids is its inverse. versions maps each "subject/versions/n" to its ID.
 	schemas       map[int]string
 	ids, versions map[string]int
 	acknowledged  int
@@ -44,8 +44,9 @@ type registered struct {
 	Version, ID     int
 }
 
-// ask returns the status, or 0 if no answer came.
-func (r *registrars) ask(ctx context.Context, address, method, path, body string, answer any) int {
+// request sends an HTTP request, decodes the response into result, and returns the status code. It returns 0 if there
+// is no valid response.
+func (r *registrars) request(ctx context.Context, address, method, path, body string, result any) int {
 	req, _ := http.NewRequestWithContext(ctx, method, "http://"+address+path, strings.NewReader(body))
 	req.Header.Set("Confluent-Accept-Unknown-Properties", "true")
 	resp, err := (&http.Client{Timeout: 5 * time.Second}).Do(req)
@@ -53,7 +54,7 @@ func (r *registrars) ask(ctx context.Context, address, method, path, body string
 		return 0
 	}
 	defer resp.Body.Close()
-	if json.NewDecoder(resp.Body).Decode(answer) != nil {
+	if json.NewDecoder(resp.Body).Decode(result) != nil {
 		return 0
 	}
 	return resp.StatusCode
@@ -69,9 +70,9 @@ func startRegistrars(o *operator) *registrars {
 	for client := range 8 {
 		r.running.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
-				// Clients meet on subjects, and two of them on each schema.
+				// Clients share subjects, and two clients register each schema, so that registrations race.
 				r.register(ctx, fmt.Sprint("no+topic", n/4, "-", client%3), fmt.Sprintf(`{"type":"int","n":%d}`, 4*n+client/2))
-				time.Sleep(20 * time.Millisecond) // Bounds the load.
+				time.Sleep(20 * time.Millisecond) // The sleep limits the request rate.
 			}
 		})
 	}
@@ -79,30 +80,30 @@ func startRegistrars(o *operator) *registrars {
 }
 
 func (r *registrars) register(ctx context.Context, subject, schema string) {
-	var told registered
-	if status := r.ask(ctx, r.addresses[rand.N(len(r.addresses))], "POST", "/subjects/"+subject+"/versions", fmt.Sprintf(`{"schema":%q}`, schema), &told); status != http.StatusOK {
+	var acked registered
+	if status := r.request(ctx, r.addresses[rand.N(len(r.addresses))], "POST", "/subjects/"+subject+"/versions", fmt.Sprintf(`{"schema":%q}`, schema), &acked); status != http.StatusOK {
 		if status/100 == 4 {
-			r.t.Errorf("%s under %s is refused with %d", schema, subject, status)
+			r.t.Errorf("registering %s under %s was rejected with status %d", schema, subject, status)
 		}
 		return
 	}
 	for _, address := range r.addresses {
 		var found registered
-		if status := r.ask(ctx, address, "GET", fmt.Sprint("/schemas/ids/", told.ID), "", &found); status != 0 && status < 500 && found.Schema != schema {
-			r.t.Errorf("id %d was acknowledged for %s, and then %s answers %d %s", told.ID, schema, address, status, found.Schema)
+		if status := r.request(ctx, address, "GET", fmt.Sprint("/schemas/ids/", acked.ID), "", &found); status != 0 && status < 500 && found.Schema != schema {
+			r.t.Errorf("ID %d was acknowledged for %s, but %s responds with %d %s", acked.ID, schema, address, status, found.Schema)
 		}
 	}
-	r.note(registered{subject, schema, told.Version, told.ID})
+	r.record(registered{subject, schema, acked.Version, acked.ID})
 }
 
 func (v registered) path() string { return fmt.Sprint(v.Subject, "/versions/", v.Version) }
 
-// note fails the test if a version contradicts any that was seen before.
-func (r *registrars) note(v registered) {
+// record stores a registered version and fails the test if it conflicts with an earlier one.
+func (r *registrars) record(v registered) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if schema, id, other := r.schemas[v.ID], r.ids[v.Schema], r.versions[v.path()]; schema != "" && schema != v.Schema || id != 0 && id != v.ID || other != 0 && other != v.ID {
-		r.t.Errorf("%+v: before, the id had the schema %s, the schema the id %d, and the version the id %d", v, schema, id, other)
+		r.t.Errorf("%+v conflicts with earlier results: the ID had the schema %s, the schema had the ID %d, and the version had the ID %d", v, schema, id, other)
 	}
 	r.schemas[v.ID], r.ids[v.Schema], r.versions[v.path()] = v.Schema, v.ID, v.ID
 	r.acknowledged++
@@ -112,12 +113,12 @@ func (o *operator) awaitThat(what string, holds func() bool) {
 	o.t.Helper()
 	for !holds() {
 		if time.Sleep(20 * time.Millisecond); o.ctx.Err() != nil {
-			o.t.Fatal("waited in vain for", what)
+			o.t.Fatal("timed out waiting for", what)
 		}
 	}
 }
 
-// awaitMore waits until that many further ids have been acknowledged.
+// awaitMore waits until n more schema IDs have been acknowledged.
 func (r *registrars) awaitMore(n int) {
 	r.t.Helper()
 	count := func() int {
@@ -129,9 +130,9 @@ func (r *registrars) awaitMore(n int) {
 	r.awaitThat("new ids", func() bool { return count() >= n })
 }
 
-// judge ends the load. Each registry must have every version, and none in conflict: also of those
-// that nobody was told of.
-func (r *registrars) judge() {
+// verify stops the load and checks that each registry has every version without conflicts, including versions whose
+// registration was never acknowledged.
+func (r *registrars) verify() {
 	r.stop()
 	r.running.Wait()
 	r.t.Logf("%d registrations were acknowledged, with %d ids", r.acknowledged, len(r.ids))
@@ -140,11 +141,11 @@ func (r *registrars) judge() {
 			listed := map[string]bool{}
 			for offset := 0; ; offset += 1000 {
 				var page []registered
-				if r.ask(r.ctx, address, "GET", fmt.Sprint("/schemas?offset=", offset), "", &page); len(page) == 0 {
+				if r.request(r.ctx, address, "GET", fmt.Sprint("/schemas?offset=", offset), "", &page); len(page) == 0 {
 					return len(listed) == len(r.versions)
 				}
 				for _, v := range page {
-					r.note(v)
+					r.record(v)
 					listed[v.path()] = true
 				}
 			}
@@ -152,7 +153,7 @@ func (r *registrars) judge() {
 	}
 }
 
-func TestRegistryKeepsItsIDsWhileLeadersFail(t *testing.T) {
+func TestRegistryIDsSurviveLeaderFailures(t *testing.T) {
 	o := newOperator(t, 3*clusterSize)
 	c := &cluster{t: t, addresses: o.addresses[clusterSize:], nodes: make([]*moldau.Process, clusterSize)}
 	o.addresses = o.addresses[:clusterSize]
@@ -166,7 +167,8 @@ func TestRegistryKeepsItsIDsWhileLeadersFail(t *testing.T) {
 		launch(i)
 	}
 	client := c.client()
-	// The topic gets as many replicas as its creator knows brokers.
+	// Wait until every node sees all brokers, because the replication factor of _schemas depends on the number of known
+	// brokers.
 	for _, seed := range client.SeedBrokers() {
 		o.awaitThat("all brokers", func() bool {
 			resp, err := new(kmsg.MetadataRequest).RequestWith(o.ctx, seed)
@@ -188,7 +190,7 @@ func TestRegistryKeepsItsIDsWhileLeadersFail(t *testing.T) {
 		})
 		if fault%3 == 0 {
 			c.nodes[leader].Signal(syscall.SIGSTOP)
-			r.awaitMore(9) // More than were on their way.
+			r.awaitMore(9) // Nine is more than the number of requests that can be in flight.
 			c.nodes[leader].Signal(syscall.SIGCONT)
 			continue
 		}
@@ -197,10 +199,10 @@ func TestRegistryKeepsItsIDsWhileLeadersFail(t *testing.T) {
 		launch(leader)
 	}
 	r.awaitMore(20)
-	r.judge()
+	r.verify()
 }
 
-func TestRegistriesShareATopicOfApacheKafka(t *testing.T) {
+func TestRegistriesShareSchemasTopicOnApacheKafka(t *testing.T) {
 	install, err := apachekafka.Find()
 	if errors.Is(err, apachekafka.ErrNotInstalled) {
 		t.Skip(err)
@@ -213,7 +215,7 @@ func TestRegistriesShareATopicOfApacheKafka(t *testing.T) {
 	running, err := node.Start(t.Context())
 	o.must(err)
 	t.Cleanup(func() { running.Kill() })
-	o = newOperator(t, 2) // Its time begins now.
+	o = newOperator(t, 2) // Create a new operator, so that its timeout excludes the startup of Apache Kafka.
 	for _, address := range o.addresses {
 		p, err := moldau.Run(exec.Command(binary, "registry", "-b", node.Addr(), "--listen", address), t.Output())
 		o.must(err)
@@ -221,5 +223,5 @@ func TestRegistriesShareATopicOfApacheKafka(t *testing.T) {
 	}
 	r := startRegistrars(o)
 	r.awaitMore(100)
-	r.judge()
+	r.verify()
 }

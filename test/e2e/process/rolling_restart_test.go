@@ -20,9 +20,9 @@ const (
 	rollingProducers  = 3
 )
 
-// Every node is restarted, one after the other, while producers with default settings write to all
-// partitions: they meet no error, and no record is lost or there twice.
-func TestRollingRestartCostsNothing(t *testing.T) {
+// The nodes are restarted one at a time while producers with default settings write to all partitions. The producers
+// must see no errors, and no record may be lost or duplicated.
+func TestRollingRestartCausesNoErrorsOrDataLoss(t *testing.T) {
 	c := startCluster(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()

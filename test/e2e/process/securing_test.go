@@ -27,14 +27,14 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// The settings and commands are those of docs/ops/security.md. Producers write all the time, first
-// to the open listeners and then to the secured ones, and meet no error.
-func TestSecuringARunningClusterCostsNothing(t *testing.T) {
+// This test runs the settings and commands of docs/ops/security.md. Producers write throughout, first to the plaintext
+// listeners and then to the secured listeners, and must see no errors.
+func TestSecuringRunningClusterCausesNoErrors(t *testing.T) {
 	for _, quorum := range []string{fixedQuorum, "controller.quorum.bootstrap.servers"} {
 		t.Run(quorum, func(t *testing.T) {
-			w := newWalk(t, quorum)
+			w := newWalkthrough(t, quorum)
 			w.begin()
-			t.Parallel() // Now that its ports are taken.
+			t.Parallel() // Run in parallel only after the nodes have bound their ports.
 			w.shell("moldau topics create orders --partitions 3 --replicas 3 -c min.insync.replicas=2")
 			ledger := history.NewLedger()
 			stopOpen := w.produce(ledger, "open", kgo.SeedBrokers(w.at(9092)...))
@@ -59,7 +59,7 @@ func TestSecuringARunningClusterCostsNothing(t *testing.T) {
 			member.Close()
 			intruder := w.client(append(w.as("billing"), kgo.DisableIdempotentWrite())...)
 			if err := intruder.ProduceSync(w.ctx, &kgo.Record{Topic: "orders"}).FirstErr(); !errors.Is(err, kerr.TopicAuthorizationFailed) {
-				t.Errorf("who may only read has written: %v", err)
+				t.Errorf("a read-only user got %v from produce, want TOPIC_AUTHORIZATION_FAILED", err)
 			}
 			w.stop(w.ctx)
 			w.checkAudit()
@@ -71,25 +71,26 @@ const fixedQuorum = "controller.quorum.voters"
 
 var nodeNames = [clusterSize]string{"one", "two", "three"}
 
-// walk is a cluster on its way through the page.
-type walk struct {
+// walkthrough applies the steps of the security guide to a cluster.
+type walkthrough struct {
 	*cluster
 	ctx         context.Context
 	dir, quorum string
-	// blocks are those of the page that are still to come: all of it, its language, its text.
+	// blocks holds the guide's remaining code blocks. Each entry consists of the whole match, the language and the
+	// content.
 	blocks [][]string
-	// here puts this machine's addresses and directories for those of the page.
-	here *strings.Replacer
-	// settings are the blocks of properties so far, exports the shell's lines of that name.
+	// localize replaces the guide's addresses and directories with those of the test.
+	localize *strings.Replacer
+	// settings accumulates the guide's properties blocks, and exports accumulates its shell export lines.
 	settings, exports string
-	// reserved keep others from the ports that each node opens with its first restart.
+	// reserved holds the ports that each node opens on its first restart, so that no other process takes them.
 	reserved [clusterSize][]net.Listener
 }
 
-func newWalk(t *testing.T, quorum string) *walk {
+func newWalkthrough(t *testing.T, quorum string) *walkthrough {
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	t.Cleanup(cancel)
-	w := &walk{cluster: &cluster{t: t, nodes: make([]*moldau.Process, clusterSize)}, ctx: ctx, dir: t.TempDir(), quorum: quorum}
+	w := &walkthrough{cluster: &cluster{t: t, nodes: make([]*moldau.Process, clusterSize)}, ctx: ctx, dir: t.TempDir(), quorum: quorum}
 	page, err := os.ReadFile("../../../docs/ops/security.md")
 	w.must(err)
 	w.blocks = regexp.MustCompile("(?s)```(\\w+)\n(.*?)```").FindAllStringSubmatch(string(page), -1)
@@ -110,11 +111,11 @@ func newWalk(t *testing.T, quorum string) *walk {
 			pairs = append(pairs, fixedQuorum, quorum, fmt.Sprint(i+1, "@"), "")
 		}
 	}
-	w.here, w.exports = strings.NewReplacer(pairs...), "export MOLDAU_BROKERS="+strings.Join(w.at(9092), ",")+"\n"
+	w.localize, w.exports = strings.NewReplacer(pairs...), "export MOLDAU_BROKERS="+strings.Join(w.at(9092), ",")+"\n"
 	return w
 }
 
-func (w *walk) must(err error) {
+func (w *walkthrough) must(err error) {
 	w.t.Helper()
 	if err == nil {
 		return
@@ -127,19 +128,21 @@ func (w *walk) must(err error) {
 	w.t.Fatal(err)
 }
 
-// at returns the addresses that stand for a port of the page.
-func (w *walk) at(port int) []string { return w.addresses[(port-9092)*clusterSize:][:clusterSize] }
+// at returns the test addresses, one per node, that replace a port number in the guide.
+func (w *walkthrough) at(port int) []string {
+	return w.addresses[(port-9092)*clusterSize:][:clusterSize]
+}
 
-func (w *walk) next(language string) string {
+func (w *walkthrough) next(language string) string {
 	if len(w.blocks) == 0 || w.blocks[0][1] != language {
-		w.t.Fatalf("the page does not go on with %s: %q", language, w.blocks)
+		w.t.Fatalf("the guide's next code block is not %s: %q", language, w.blocks)
 	}
 	text := w.blocks[0][2]
 	w.blocks = w.blocks[1:]
 	return text
 }
 
-func (w *walk) try(script string) error {
+func (w *walkthrough) try(script string) error {
 	cmd := exec.CommandContext(w.ctx, "sh", "-ec", w.exports+script)
 	cmd.Dir, cmd.Env = w.dir, []string{"PATH=" + filepath.Dir(binary)}
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -148,21 +151,21 @@ func (w *walk) try(script string) error {
 	return nil
 }
 
-func (w *walk) shell(script string) {
+func (w *walkthrough) shell(script string) {
 	w.t.Helper()
-	script = w.here.Replace(script)
+	script = w.localize.Replace(script)
 	w.must(w.try(script))
 	w.exports += regexp.MustCompile("export .*\n").FindString(script)
 }
 
-// configure writes the next settings into the file of each node.
-func (w *walk) configure() {
+// configure adds the guide's next properties block to each node's configuration file.
+func (w *walkthrough) configure() {
 	w.settings += w.next("properties")
 	for i, name := range nodeNames {
 		text := fmt.Sprintf("node.id=%d\nprocess.roles=broker,controller\nlog.dirs=%s\nmoldau.http.listener=\n", i+1, filepath.Join(w.dir, name)) +
 			"offsets.topic.num.partitions=1\ngroup.initial.rebalance.delay.ms=0\n"
 		set := map[string]string{}
-		for line := range strings.Lines(w.here.Replace(strings.ReplaceAll(w.settings, "NODE", name))) {
+		for line := range strings.Lines(w.localize.Replace(strings.ReplaceAll(w.settings, "NODE", name))) {
 			key, _, _ := strings.Cut(line, "=")
 			set[key] = line
 		}
@@ -173,7 +176,7 @@ func (w *walk) configure() {
 	}
 }
 
-func (w *walk) begin() {
+func (w *walkthrough) begin() {
 	w.configure()
 	format := "moldau format --cluster-id MoldauTestCluster00001 "
 	if w.quorum != fixedQuorum {
@@ -192,7 +195,7 @@ func (w *walk) begin() {
 	}
 }
 
-func (w *walk) start(i int) {
+func (w *walkthrough) start(i int) {
 	cmd := exec.Command(binary, "start", filepath.Join(w.dir, nodeNames[i]+".properties"))
 	cmd.Env = []string{}
 	p, err := moldau.Run(cmd, nil)
@@ -201,7 +204,7 @@ func (w *walk) start(i int) {
 	w.nodes[i] = p
 }
 
-func (w *walk) restartAll() {
+func (w *walkthrough) restartAll() {
 	w.t.Helper()
 	w.configure()
 	for i, p := range w.nodes {
@@ -221,14 +224,14 @@ func (w *walk) restartAll() {
 	}
 }
 
-func (w *walk) read(name string) string {
+func (w *walkthrough) read(name string) string {
 	text, err := os.ReadFile(filepath.Join(w.dir, name))
 	w.must(err)
 	return strings.TrimSpace(string(text))
 }
 
-// as gives what an application needs to come as that user.
-func (w *walk) as(user string) []kgo.Opt {
+// as returns the client options for authenticating as the given user.
+func (w *walkthrough) as(user string) []kgo.Opt {
 	trusted := x509.NewCertPool()
 	trusted.AppendCertsFromPEM([]byte(w.read("certs/ca.pem")))
 	return []kgo.Opt{
@@ -237,8 +240,8 @@ func (w *walk) as(user string) []kgo.Opt {
 	}
 }
 
-func (w *walk) produce(ledger *history.Ledger, name string, opts ...kgo.Opt) (stop func()) {
-	// A broker that stops may close a connection that it has just accepted. By default, franz-go takes that for a
+func (w *walkthrough) produce(ledger *history.Ledger, name string, opts ...kgo.Opt) (stop func()) {
+	// A stopping broker may close a connection that it has just accepted. By default, franz-go interprets that as a
 	// missing TLS setting and fails the records.
 	opts = append(opts, kgo.AlwaysRetryEOF())
 	cl := w.client(append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(100*time.Millisecond))...)
@@ -263,8 +266,9 @@ func (w *walk) produce(ledger *history.Ledger, name string, opts ...kgo.Opt) (st
 	}
 }
 
-// checkAudit wants the way in the trail, and nobody denied on it but the intruder.
-func (w *walk) checkAudit() {
+// checkAudit checks that the audit log records the steps of the guide, and that only the read-only user's write was
+// denied.
+func (w *walkthrough) checkAudit() {
 	var lines []string
 	for _, name := range nodeNames {
 		lines = append(lines, strings.Split(w.read("audit-"+name+".jsonl"), "\n")...)
@@ -275,7 +279,7 @@ func (w *walk) checkAudit() {
 		`"change".*User:CN=admin.*user shop`, `"change".*User:CN=admin.*ALLOW User:shop WRITE`, `"allowed".*User:shop.*"Produce"`, intruder,
 	} {
 		if !slices.ContainsFunc(lines, regexp.MustCompile(want).MatchString) {
-			w.t.Errorf("no line of the audit trail is like %s", want)
+			w.t.Errorf("no line of the audit log matches %s", want)
 		}
 	}
 	for _, line := range slices.DeleteFunc(lines, regexp.MustCompile(intruder).MatchString) {

@@ -14,8 +14,8 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-func TestServiceManagerIsToldTheState(t *testing.T) {
-	dir, err := os.MkdirTemp("", "notify") // t.TempDir may be longer than a socket's name can be.
+func TestSystemdNotifications(t *testing.T) {
+	dir, err := os.MkdirTemp("", "notify") // The path from t.TempDir may be too long for a Unix socket.
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,28 +27,28 @@ func TestServiceManagerIsToldTheState(t *testing.T) {
 	defer func() { _ = socket.Close() }()
 	t.Setenv("NOTIFY_SOCKET", socket.LocalAddr().String())
 	n := start(t, t.TempDir())
-	hear := func(want string) {
+	expectNotification := func(want string) {
 		t.Helper()
 		_ = socket.SetReadDeadline(time.Now().Add(time.Minute))
 		buf := make([]byte, 100)
 		if got, err := socket.Read(buf); err != nil || string(buf[:got]) != want {
-			t.Errorf("the service manager heard %q (%v), want %s", buf[:got], err, want)
+			t.Errorf("the service manager received %q (%v), want %s", buf[:got], err, want)
 		}
 	}
-	hear("READY=1")
+	expectNotification("READY=1")
 	stop(t, n)
-	hear("STOPPING=1")
+	expectNotification("STOPPING=1")
 }
 
-// The container's start command takes its settings from where that of Apache
-// Kafka's image does. Here its directories lie elsewhere.
-func TestContainerTakesKafkasSettings(t *testing.T) {
+// The container's entry point reads its settings from the same places as Apache Kafka's image. The test moves the
+// container's directories to a temporary directory.
+func TestContainerAcceptsKafkaImageSettings(t *testing.T) {
 	for name, c := range map[string]struct {
-		mounted string // The text of a mounted server.properties.
+		mounted string // mounted is the content of a mounted server.properties.
 		environ []string
-		dir     string // Where the records must be, below the container's root.
+		dir     string // dir is the expected log directory, relative to the container's root.
 	}{
-		"nothing": {dir: "data"},
+		"no settings": {dir: "data"},
 		"a few variables": {
 			environ: []string{"KAFKA_NUM_PARTITIONS=7", "CLUSTER_ID=MkU3OEVBNTcwNTJENDM2Qg"}, dir: "data",
 		},
@@ -72,7 +72,7 @@ func TestContainerTakesKafkasSettings(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			// The ports of the file that the image brings may be in use here.
+			// Also replace the ports in the image's default configuration, because they may be in use on this machine.
 			place := strings.NewReplacer("/mnt/shared/config", root+"/config", "/var/lib/kafka/data", root+"/data", "/etc/kafka/docker", root+"/bin",
 				"://:9092", "://localhost:0", "localhost:9093", "localhost:0").Replace
 			for _, file := range []string{"run", "server.properties"} {

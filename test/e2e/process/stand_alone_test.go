@@ -14,20 +14,20 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-func TestRESTProxyApartFromANodeWhosePortIsTaken(t *testing.T) {
+func TestStandaloneRESTProxyWhenDefaultPortIsInUse(t *testing.T) {
 	addresses, err := moldau.FreeAddresses(2)
 	if err != nil {
 		t.Fatal(err)
 	}
-	taken, busy := net.Listen("tcp", "127.0.0.1:8082")
+	taken, listenErr := net.Listen("tcp", "127.0.0.1:8082")
 	node, err := moldau.Start(t.Context(), moldau.Options{Binary: binary, Dir: t.TempDir(), Overrides: []string{"moldau.http.listener=" + addresses[0], "moldau.registry.listener="}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer node.Kill()
-	if busy == nil { // Somebody else may have given it back meanwhile.
+	if listenErr == nil { // Check the warning only if this test holds the port, because another process may have released it in the meantime.
 		if taken.Close(); !strings.Contains(node.Output(), "Set moldau.rest.listener to another one") {
-			t.Errorf("no warning:\n%s", node.Output())
+			t.Errorf("the log has no warning about the occupied port:\n%s", node.Output())
 		}
 	}
 	proxy, err := moldau.Run(exec.Command(binary, "rest", "-b", node.Addr(), "--listen", addresses[1]), nil)
@@ -61,6 +61,6 @@ func TestRESTProxyApartFromANodeWhosePortIsTaken(t *testing.T) {
 	}
 	defer stream.Body.Close()
 	if err := proxy.Stop(t.Context()); err != nil {
-		t.Errorf("a stop while somebody follows: %v", err)
+		t.Errorf("stop the proxy with an open event stream: %v", err)
 	}
 }

@@ -25,12 +25,12 @@ import (
 )
 
 func TestEveryClientWithEveryMechanism(t *testing.T) {
-	w := newWorld(t)
-	n := w.start("PLAIN")[0]
-	admin := kadm.NewClient(w.franz(n.broker, login{"PLAIN", "alice", secret, false}))
+	f := newFixture(t)
+	n := f.start("PLAIN")[0]
+	admin := kadm.NewClient(f.franz(n.broker, login{"PLAIN", "alice", secret, false}))
 	token := func(lifetime time.Duration) login {
-		made := must(admin.CreateDelegationToken(w.ctx, kadm.CreateDelegationToken{MaxLifetime: lifetime}))
-		return login{"SCRAM-SHA-512", made.TokenID, scram.TokenPassword(made.HMAC), true}
+		created := must(admin.CreateDelegationToken(f.ctx, kadm.CreateDelegationToken{MaxLifetime: lifetime}))
+		return login{"SCRAM-SHA-512", created.TokenID, scram.TokenPassword(created.HMAC), true}
 	}
 	good := []login{token(time.Hour), {"GSSAPI", "alice", "kafka", false}, {"OAUTHBEARER", "alice", secret, false}}
 	bad := []login{token(time.Millisecond), {"GSSAPI", "alice", "other", false}, {"OAUTHBEARER", "elsewhere", secret, false}, {"OAUTHBEARER", "expired", secret, false}}
@@ -38,45 +38,46 @@ func TestEveryClientWithEveryMechanism(t *testing.T) {
 		good, bad = append(good, login{m, "alice", secret, false}), append(bad, login{m, "alice", "wrong", false}, login{m, "nobody", secret, false})
 	}
 	admin.Close()
-	refused := regexp.MustCompile(`(?i)Authentication.failed|invalid_token|expired|unexpected data in oauth`)
-	for name, client := range map[string]func(string, []login) []string{"Java": w.java, "librdkafka": each(w.librdkafka), "franz-go": each(w.franzGo), "moldau": each(w.cli)} {
-		again, all := n.count("successful_reauthentication"), append(good, bad...)
+	rejected := regexp.MustCompile(`(?i)Authentication.failed|invalid_token|expired|unexpected data in oauth`)
+	for name, client := range map[string]func(string, []login) []string{"Java": f.java, "librdkafka": each(f.librdkafka), "franz-go": each(f.franzGo), "moldau": each(f.cli)} {
+		reauthsBefore, all := n.count("successful_reauthentication"), append(good, bad...)
 		for i, outcome := range client(n.broker, all) {
 			t.Logf("%s, %s as %s: %.150s", name, all[i].mechanism, all[i].user, strings.ReplaceAll(outcome, "\n", " "))
-			if outcome != noTokens && (i < len(good) && outcome != "ok" || i >= len(good) && !refused.MatchString(outcome)) {
+			if outcome != noTokens && (i < len(good) && outcome != "ok" || i >= len(good) && !rejected.MatchString(outcome)) {
 				t.Errorf("%s, %+v: %s", name, all[i], outcome)
 			}
 		}
-		if name != "moldau" && n.count("successful_reauthentication") == again {
-			t.Errorf("%s has not renewed a session", name)
+		if name != "moldau" && n.count("successful_reauthentication") == reauthsBefore {
+			t.Errorf("%s did not reauthenticate", name)
 		}
 	}
-	// With what kinit has left.
-	w.do(*binary, "topics", "list", "-b", n.broker, "-X", "security.protocol=SASL_PLAINTEXT", "-X", "sasl.kerberos.service.name=kafka")
+	// The CLI can also authenticate with the ticket cache that kinit created.
+	f.do(*binary, "topics", "list", "-b", n.broker, "-X", "security.protocol=SASL_PLAINTEXT", "-X", "sasl.kerberos.service.name=kafka")
 }
 
-// Five nodes, of which each logs in with another mechanism, and Apache Kafka follow each other.
+// Five Moldau nodes, each authenticating with a different mechanism, and an Apache Kafka broker replicate from each
+// other.
 func TestEveryMechanismBetweenNodes(t *testing.T) {
-	w := newWorld(t)
-	nodes := w.start(mechanisms...)
-	settings := w.settings("GSSAPI")
+	f := newFixture(t)
+	nodes := f.start(mechanisms...)
+	settings := f.settings("GSSAPI")
 	settings["controller.quorum.voters"] = voters(nodes)
 	kafka := must(must(apachekafka.Find()).NewNode(apachekafka.Options{
 		LogDirs: []string{t.TempDir()}, WorkDir: t.TempDir(), Controllers: nodes[0].controller, Properties: settings,
 	}))
-	must(0, kafka.Format(w.ctx, clusterID, ""))
-	running, err := kafka.Start(w.ctx)
+	must(0, kafka.Format(f.ctx, clusterID, ""))
+	running, err := kafka.Start(f.ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer running.Kill()
-	client := w.franz(kafka.Addr(), login{"SCRAM-SHA-256", "alice", secret, false})
+	client := f.franz(kafka.Addr(), login{"SCRAM-SHA-256", "alice", secret, false})
 	defer client.Close()
-	must(kadm.NewClient(client).CreateTopic(w.ctx, 6, 6, map[string]*string{"min.insync.replicas": new("6")}, "t"))
+	must(kadm.NewClient(client).CreateTopic(f.ctx, 6, 6, map[string]*string{"min.insync.replicas": new("6")}, "t"))
 	for _, n := range nodes {
 		for before := n.count("successful_reauthentication"); n.count("successful_reauthentication") < before+len(nodes); time.Sleep(session / 10) {
 			for p := range int32(6) {
-				must(0, client.ProduceSync(w.ctx, &kgo.Record{Topic: "t", Partition: p}).FirstErr())
+				must(0, client.ProduceSync(f.ctx, &kgo.Record{Topic: "t", Partition: p}).FirstErr())
 			}
 		}
 		if failed := n.count("failed_authentication") + n.count("failed_reauthentication"); failed > 0 {
@@ -94,7 +95,8 @@ func each(one func(broker string, l login) string) func(string, []login) []strin
 	}
 }
 
-// stay is how long a client keeps asking: with one mechanism for longer than a session.
+// stay returns how long a client keeps sending requests. For one mechanism, it exceeds the session lifetime, which
+// forces a reauthentication.
 func (l login) stay() time.Duration {
 	if l.mechanism == "SCRAM-SHA-256" {
 		return session * 3 / 2
@@ -102,10 +104,10 @@ func (l login) stay() time.Duration {
 	return 0
 }
 
-func (w *world) properties(broker string, l login) []string {
+func (f *fixture) properties(broker string, l login) []string {
 	p := []string{
 		"bootstrap.servers=" + broker, "security.protocol=SASL_PLAINTEXT", "sasl.mechanism=" + l.mechanism,
-		"sasl.oauthbearer.token.endpoint.url=" + w.provider.URL + "/token", "sasl.jaas.config=" + w.jaas(l) + ";",
+		"sasl.oauthbearer.token.endpoint.url=" + f.provider.URL + "/token", "sasl.jaas.config=" + f.jaas(l) + ";",
 	}
 	if l.mechanism == "OAUTHBEARER" {
 		p = append(p, "sasl.login.callback.handler.class="+classes+"oauthbearer.OAuthBearerLoginCallbackHandler")
@@ -113,53 +115,54 @@ func (w *world) properties(broker string, l login) []string {
 	return p
 }
 
-func (w *world) cli(broker string, l login) string {
-	return w.try(*binary, "topics", "list", "--command-config", w.write("cli", w.properties(broker, l)...))
+func (f *fixture) cli(broker string, l login) string {
+	return f.try(*binary, "topics", "list", "--command-config", f.write("cli", f.properties(broker, l)...))
 }
 
-func (w *world) java(broker string, logins []login) []string {
+func (f *fixture) java(broker string, logins []login) []string {
 	args := []string{"-XX:+UseSerialGC", "-Dlog4j2.level=OFF", "-cp", filepath.Join(os.Getenv("KAFKA_LIBS"), "*"), "testdata/Login.java"}
 	for i, l := range logins {
-		args = append(args, w.write(fmt.Sprint("java", i), append(w.properties(broker, l), fmt.Sprint("stay.ms=", l.stay().Milliseconds()))...))
+		args = append(args, f.write(fmt.Sprint("java", i), append(f.properties(broker, l), fmt.Sprint("stay.ms=", l.stay().Milliseconds()))...))
 	}
-	out, err := exec.CommandContext(w.ctx, "java", args...).CombinedOutput()
+	out, err := exec.CommandContext(f.ctx, "java", args...).CombinedOutput()
 	var outcomes []string
 	for _, m := range regexp.MustCompile(`(?m)^outcome: (.*)$`).FindAllStringSubmatch(string(out), -1) {
 		outcomes = append(outcomes, m[1])
 	}
 	if err != nil || len(outcomes) != len(logins) {
-		w.Fatalf("Java: %v\n%s", err, out)
+		f.Fatalf("Java: %v\n%s", err, out)
 	}
 	return outcomes
 }
 
-const noTokens = "the client has no delegation tokens"
+const noTokens = "the client does not support delegation tokens"
 
-// librdkafka is that of Python, which is built without GSSAPI; for that it is the system's.
-func (w *world) librdkafka(broker string, l login) string {
-	args := append([]string{"testdata/login.py", fmt.Sprint("stay.ms=", l.stay().Milliseconds())}, w.properties(broker, l)[:4]...)
+// librdkafka authenticates with Python's librdkafka. That build has no GSSAPI support, so GSSAPI uses kcat with the
+// system's librdkafka.
+func (f *fixture) librdkafka(broker string, l login) string {
+	args := append([]string{"testdata/login.py", fmt.Sprint("stay.ms=", l.stay().Milliseconds())}, f.properties(broker, l)[:4]...)
 	switch {
 	case l.token:
 		return noTokens
 	case l.mechanism == "GSSAPI":
-		return w.try("kcat", "-L", "-b", broker, "-X", "security.protocol=SASL_PLAINTEXT", "-X", "sasl.kerberos.service.name="+l.password, "-X", "sasl.kerberos.kinit.cmd=true")
+		return f.try("kcat", "-L", "-b", broker, "-X", "security.protocol=SASL_PLAINTEXT", "-X", "sasl.kerberos.service.name="+l.password, "-X", "sasl.kerberos.kinit.cmd=true")
 	case l.mechanism == "OAUTHBEARER":
 		args = append(args, "sasl.oauthbearer.method=oidc", "sasl.oauthbearer.client.id="+l.user, "sasl.oauthbearer.client.secret="+l.password)
 	default:
 		args = append(args, "sasl.username="+l.user, "sasl.password="+l.password)
 	}
-	return w.try(filepath.Join(*clients, "python", "bin", "python"), args...)
+	return f.try(filepath.Join(*clients, "python", "bin", "python"), args...)
 }
 
-func (w *world) franzGo(broker string, l login) string {
+func (f *fixture) franzGo(broker string, l login) string {
 	if l.mechanism == "GSSAPI" {
-		return w.try("go", "run", "-C", "testdata/kerberos", ".", broker, w.path("keytab"), l.user, l.password)
+		return f.try("go", "run", "-C", "testdata/kerberos", ".", broker, f.path("keytab"), l.user, l.password)
 	}
-	client := w.franz(broker, l)
+	client := f.franz(broker, l)
 	defer client.Close()
-	err := client.Ping(w.ctx)
+	err := client.Ping(f.ctx)
 	for end := time.Now().Add(l.stay()); err == nil && time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-		err = client.Ping(w.ctx)
+		err = client.Ping(f.ctx)
 	}
 	if err != nil {
 		return err.Error()
@@ -167,11 +170,11 @@ func (w *world) franzGo(broker string, l login) string {
 	return "ok"
 }
 
-func (w *world) franz(broker string, l login) *kgo.Client {
+func (f *fixture) franz(broker string, l login) *kgo.Client {
 	auth := franzscram.Auth{User: l.user, Pass: l.password, IsToken: l.token}
 	mechanism := map[string]sasl.Mechanism{
 		"PLAIN": plain.Auth{User: l.user, Pass: l.password}.AsMechanism(), "SCRAM-SHA-256": auth.AsSha256Mechanism(), "SCRAM-SHA-512": auth.AsSha512Mechanism(),
-		"OAUTHBEARER": oauth.Auth{Token: w.provider.Token(l.user, sasltest.Flaws(l.user))}.AsMechanism(),
+		"OAUTHBEARER": oauth.Auth{Token: f.provider.Token(l.user, sasltest.Flaws(l.user))}.AsMechanism(),
 	}[l.mechanism]
 	return must(kgo.NewClient(kgo.SeedBrokers(broker), kgo.SASL(mechanism), kgo.RecordPartitioner(kgo.ManualPartitioner())))
 }

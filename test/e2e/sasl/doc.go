@@ -1,4 +1,4 @@
-// Package sasl tests logins with real counterparts: MIT's KDC, the Java client, librdkafka, franz-go,
-// and Apache Kafka as a broker among Moldau's controllers. `make sasl` runs it; without -clients it is
-// skipped.
+// Package sasl tests SASL authentication against real implementations: the MIT Kerberos KDC, the Java client,
+// librdkafka, franz-go, and an Apache Kafka broker with Moldau controllers. Run it with "make sasl". The tests are
+// skipped without the -clients flag.
 package sasl

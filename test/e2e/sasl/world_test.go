@@ -24,8 +24,8 @@ import (
 )
 
 var (
-	binary  = flag.String("binary", "", "the moldau to test")
-	clients = flag.String("clients", "", "the directory into which test/interop/clients/run has installed python")
+	binary  = flag.String("binary", "", "path of the moldau binary under test")
+	clients = flag.String("clients", "", "directory into which test/interop/clients/run installed the Python client")
 )
 
 var mechanisms = []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "GSSAPI"}
@@ -33,12 +33,12 @@ var mechanisms = []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARE
 const (
 	classes   = "org.apache.kafka.common.security."
 	clusterID = "4L6g3nShT-eMCtK--X86sw"
-	// node is the user of the nodes, but with GSSAPI; secret is every password.
+	// node is the user name of the nodes for all mechanisms except GSSAPI. secret is the password of every user.
 	node, secret = "kafka", sasltest.Secret
 )
 
-// world is a KDC and an identity provider.
-type world struct {
+// fixture provides a Kerberos KDC and an OAuth identity provider.
+type fixture struct {
 	*testing.T
 	ctx      context.Context
 	dir      string
@@ -52,76 +52,76 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-func newWorld(t *testing.T) *world {
+func newFixture(t *testing.T) *fixture {
 	if *clients == "" {
-		t.Skip("make sasl runs it")
+		t.Skip("requires Java, Python and Kerberos; run it with make sasl")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 9*time.Minute)
 	t.Cleanup(cancel)
-	w := &world{t, ctx, t.TempDir(), sasltest.Start(t)}
+	f := &fixture{t, ctx, t.TempDir(), sasltest.Start(t)}
 	address := must(moldau.FreeAddresses(1))[0]
-	conf := w.write("krb5.conf",
+	conf := f.write("krb5.conf",
 		"[libdefaults]", "default_realm = EXAMPLE", "udp_preference_limit = 1", "rdns = false", "dns_canonicalize_hostname = false", `qualify_shortname = ""`, "dns_lookup_kdc = false",
 		"[realms]", "EXAMPLE = {", "kdc = "+address, "kdc_listen = "+address, "kdc_tcp_listen = "+address,
-		"database_name = "+w.path("principals"), "key_stash_file = "+w.path("stash"), "}")
+		"database_name = "+f.path("principals"), "key_stash_file = "+f.path("stash"), "}")
 	t.Setenv("KRB5_CONFIG", conf)
 	t.Setenv("KRB5_KDC_PROFILE", conf)
-	t.Setenv("KRB5CCNAME", "FILE:"+w.path("tickets"))
-	t.Setenv("JDK_JAVA_OPTIONS", "-XX:TieredStopAtLevel=1 -Djava.security.krb5.conf="+conf+" -Dorg.apache.kafka.sasl.oauthbearer.allowed.urls="+w.provider.URL+"/keys,"+w.provider.URL+"/token")
+	t.Setenv("KRB5CCNAME", "FILE:"+f.path("tickets"))
+	t.Setenv("JDK_JAVA_OPTIONS", "-XX:TieredStopAtLevel=1 -Djava.security.krb5.conf="+conf+" -Dorg.apache.kafka.sasl.oauthbearer.allowed.urls="+f.provider.URL+"/keys,"+f.provider.URL+"/token")
 	t.Setenv("PATH", os.Getenv("PATH")+":/usr/sbin")
-	w.do("kdb5_util", "create", "-s", "-P", secret)
+	f.do("kdb5_util", "create", "-s", "-P", secret)
 	for _, principal := range []string{"kafka/localhost", "other/localhost", "alice"} {
-		w.do("kadmin.local", "addprinc", "-randkey", "+requires_preauth", principal)
-		w.do("kadmin.local", "ktadd", "-k", w.path("keytab"), principal)
+		f.do("kadmin.local", "addprinc", "-randkey", "+requires_preauth", principal)
+		f.do("kadmin.local", "ktadd", "-k", f.path("keytab"), principal)
 	}
 	kdc := exec.CommandContext(ctx, "krb5kdc", "-n")
 	must(0, kdc.Start())
 	t.Cleanup(func() { kdc.Wait() })
-	w.await("the KDC answers", func() bool { return exec.Command("kinit", "-kt", w.path("keytab"), "alice").Run() == nil })
-	return w
+	f.await("the KDC responds", func() bool { return exec.Command("kinit", "-kt", f.path("keytab"), "alice").Run() == nil })
+	return f
 }
 
-func (w *world) path(name string) string { return filepath.Join(w.dir, name) }
+func (f *fixture) path(name string) string { return filepath.Join(f.dir, name) }
 
-func (w *world) write(name string, lines ...string) string {
-	return must(w.path(name), os.WriteFile(w.path(name), []byte(strings.Join(lines, "\n")+"\n"), 0o600))
+func (f *fixture) write(name string, lines ...string) string {
+	return must(f.path(name), os.WriteFile(f.path(name), []byte(strings.Join(lines, "\n")+"\n"), 0o600))
 }
 
-// try gives "ok", or what a command that fails has said.
-func (w *world) try(command string, args ...string) string {
-	if out, err := exec.CommandContext(w.ctx, command, args...).CombinedOutput(); err != nil {
+// try runs a command and returns "ok", or the error and output if the command fails.
+func (f *fixture) try(command string, args ...string) string {
+	if out, err := exec.CommandContext(f.ctx, command, args...).CombinedOutput(); err != nil {
 		return fmt.Sprintf("%v: %s", err, out)
 	}
 	return "ok"
 }
 
-func (w *world) do(command string, args ...string) {
-	w.Helper()
-	if outcome := w.try(command, args...); outcome != "ok" {
-		w.Fatalf("%s %s: %s", command, args, outcome)
+func (f *fixture) do(command string, args ...string) {
+	f.Helper()
+	if outcome := f.try(command, args...); outcome != "ok" {
+		f.Fatalf("%s %s: %s", command, args, outcome)
 	}
 }
 
-func (w *world) await(what string, done func() bool) {
-	w.Helper()
+func (f *fixture) await(what string, done func() bool) {
+	f.Helper()
 	for ; !done(); time.Sleep(100 * time.Millisecond) {
-		if w.ctx.Err() != nil {
-			w.Fatalf("waited in vain until %s", what)
+		if f.ctx.Err() != nil {
+			f.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
 
-// login is a way to log in. With GSSAPI the password is the service that is asked for.
+// login holds a SASL mechanism and its credentials. For GSSAPI, password holds the requested service name.
 type login struct {
 	mechanism, user, password string
 	token                     bool
 }
 
-// jaas returns its entry without the semicolon.
-func (w *world) jaas(l login) string {
+// jaas returns the JAAS configuration entry for a login, without the trailing semicolon.
+func (f *fixture) jaas(l login) string {
 	switch l.mechanism {
 	case "GSSAPI":
-		return fmt.Sprintf(`com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true keyTab=%q principal="%s@EXAMPLE" serviceName=%q`, w.path("keytab"), l.user, l.password)
+		return fmt.Sprintf(`com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true keyTab=%q principal="%s@EXAMPLE" serviceName=%q`, f.path("keytab"), l.user, l.password)
 	case "OAUTHBEARER":
 		return fmt.Sprintf("%soauthbearer.OAuthBearerLoginModule required clientId=%q clientSecret=%q", classes, l.user, l.password)
 	case "PLAIN":
@@ -130,22 +130,23 @@ func (w *world) jaas(l login) string {
 	return fmt.Sprintf("%sscram.ScramLoginModule required username=%q password=%q tokenauth=%v", classes, l.user, l.password, l.token)
 }
 
-// settings are those of a node, of Moldau or Apache Kafka, that takes all mechanisms and uses one.
-func (w *world) settings(own string) map[string]string {
+// settings returns the configuration of a Moldau or Apache Kafka node that accepts all mechanisms and uses the
+// mechanism own to connect to other nodes.
+func (f *fixture) settings(own string) map[string]string {
 	s := map[string]string{
 		"listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT", "inter.broker.listener.name": "PLAINTEXT",
 		"sasl.enabled.mechanisms": strings.Join(mechanisms, ","), "sasl.mechanism.inter.broker.protocol": own, "sasl.mechanism.controller.protocol": own,
-		"sasl.oauthbearer.jwks.endpoint.url": w.provider.URL + "/keys", "sasl.oauthbearer.token.endpoint.url": w.provider.URL + "/token",
+		"sasl.oauthbearer.jwks.endpoint.url": f.provider.URL + "/keys", "sasl.oauthbearer.token.endpoint.url": f.provider.URL + "/token",
 		"sasl.oauthbearer.expected.audience": sasltest.Audience, "sasl.oauthbearer.expected.issuer": sasltest.Issuer,
-		"sasl.kerberos.service.name": "kafka", "moldau.sasl.kerberos.conf": w.path("krb5.conf"),
+		"sasl.kerberos.service.name": "kafka", "moldau.sasl.kerberos.conf": f.path("krb5.conf"),
 		"delegation.token.secret.key": "key", "connections.max.reauth.ms": strconv.Itoa(int(session.Milliseconds())),
 	}
 	for _, listener := range []string{"PLAINTEXT", "CONTROLLER"} {
 		for _, m := range mechanisms {
-			prefix, entry := config.SASLPrefix(listener, m), w.jaas(login{m, node, secret, false})
+			prefix, entry := config.SASLPrefix(listener, m), f.jaas(login{m, node, secret, false})
 			switch m {
 			case "GSSAPI":
-				entry = w.jaas(login{m, "kafka/localhost", "kafka", false})
+				entry = f.jaas(login{m, "kafka/localhost", "kafka", false})
 			case "PLAIN":
 				entry += fmt.Sprintf(" user_%s=%q user_alice=%[2]q", node, secret)
 			case "OAUTHBEARER":
@@ -158,7 +159,7 @@ func (w *world) settings(own string) map[string]string {
 	return s
 }
 
-// session is connections.max.reauth.ms.
+// session is the value of connections.max.reauth.ms.
 const session = 3 * time.Second
 
 type process struct {
@@ -166,8 +167,9 @@ type process struct {
 	broker, controller, http string
 }
 
-// start runs a cluster with a node for each mechanism, by which it logs in at the others.
-func (w *world) start(own ...string) []process {
+// start starts a cluster with one node per given mechanism. Each node uses its mechanism to authenticate to the other
+// nodes.
+func (f *fixture) start(own ...string) []process {
 	nodes := make([]process, len(own))
 	addresses := must(moldau.FreeAddresses(3 * len(own)))
 	for i, address := range addresses {
@@ -179,28 +181,28 @@ func (w *world) start(own ...string) []process {
 	}
 	for i, n := range nodes {
 		lines := []string{
-			fmt.Sprint("node.id=", 10+i), "process.roles=broker,controller", "controller.listener.names=CONTROLLER", "log.dirs=" + w.TempDir(),
+			fmt.Sprint("node.id=", 10+i), "process.roles=broker,controller", "controller.listener.names=CONTROLLER", "log.dirs=" + f.TempDir(),
 			"listeners=PLAINTEXT://" + n.broker + ",CONTROLLER://" + n.controller, "controller.quorum.voters=" + voters(nodes), "moldau.http.listener=" + n.http,
 		}
-		for key, value := range w.settings(own[i]) {
+		for key, value := range f.settings(own[i]) {
 			lines = append(lines, key+"="+value)
 		}
-		file := w.write(own[i], lines...)
+		file := f.write(own[i], lines...)
 		format := []string{"format", file, "--cluster-id", clusterID}
 		for _, user := range []string{"256=[name=alice", "512=[name=alice", "256=[name=" + node, "512=[name=" + node} {
 			format = append(format, "--add-scram", "SCRAM-SHA-"+user+",password="+secret+"]")
 		}
-		w.do(*binary, format...)
+		f.do(*binary, format...)
 		nodes[i].Process = must(moldau.Run(exec.Command(*binary, "start", file), nil))
-		w.Cleanup(func() {
-			if nodes[i].Kill(); w.Failed() || strings.Contains(nodes[i].Output(), secret) {
-				w.Errorf("log of the node with %s, which must have no secret:\n%s", own[i], nodes[i].Output())
+		f.Cleanup(func() {
+			if nodes[i].Kill(); f.Failed() || strings.Contains(nodes[i].Output(), secret) {
+				f.Errorf("log of the node that uses %s (it must not contain the secret):\n%s", own[i], nodes[i].Output())
 			}
 		})
 	}
 	for _, n := range nodes {
-		if err := n.Await(w.ctx); err != nil {
-			w.Fatal(err)
+		if err := n.Await(f.ctx); err != nil {
+			f.Fatal(err)
 		}
 	}
 	return nodes
@@ -214,7 +216,7 @@ func voters(nodes []process) string {
 	return strings.Join(all, ",")
 }
 
-// count adds up a metric of all listeners.
+// count returns the sum of a metric over all listeners.
 func (p process) count(metric string) (n int) {
 	resp := must(http.Get("http://" + p.http + "/metrics"))
 	defer resp.Body.Close()

@@ -1,4 +1,4 @@
-"""Logs in with librdkafka and the settings key=value, stays for stay.ms, and fails at the first error."""
+"""Authenticates with librdkafka and the key=value arguments, sends requests for stay.ms, and exits on any error."""
 import os
 import sys
 import time

@@ -1,4 +1,5 @@
-// Command kerberos logs in with franz-go's GSSAPI, which is a module with wishes of its own:
+// Command kerberos authenticates with franz-go's GSSAPI mechanism. It is a separate module, so that its dependencies
+// stay out of the main module. Usage:
 //
 //	kerberos BROKER KEYTAB USER SERVICE
 package main
@@ -16,7 +17,8 @@ import (
 )
 
 func main() {
-	kdc := client.NewWithKeytab(os.Args[3], "EXAMPLE", must(keytab.Load(os.Args[2])), must(config.Load(os.Getenv("KRB5_CONFIG"))))
+	keys := must(keytab.Load(os.Args[2]))
+	kdc := client.NewWithKeytab(os.Args[3], "EXAMPLE", keys, must(config.Load(os.Getenv("KRB5_CONFIG"))))
 	login := kerberos.Auth{Client: kdc, Service: os.Args[4]}.AsMechanism()
 	must(0, must(kgo.NewClient(kgo.SeedBrokers(os.Args[1]), kgo.SASL(login))).Ping(context.Background()))
 }
