@@ -35,7 +35,7 @@ func TestEveryClientWithEveryMechanism(t *testing.T) {
 	good := []login{token(time.Hour), {"GSSAPI", "alice", "kafka", false}, {"OAUTHBEARER", "alice", secret, false}}
 	bad := []login{token(time.Millisecond), {"GSSAPI", "alice", "other", false}, {"OAUTHBEARER", "elsewhere", secret, false}, {"OAUTHBEARER", "expired", secret, false}}
 	for _, m := range mechanisms[:3] {
-		good, bad = append(good, login{m, "alice", secret, false}), append(bad, login{m, "alice", "wrong", false}, login{m, "nobody", secret, false})
+		good, bad = append(good, login{m, "alice", secret, false}), append(bad, login{m, "alice", "wrong", false}, login{m, "unknown", secret, false})
 	}
 	admin.Close()
 	rejected := regexp.MustCompile(`(?i)Authentication.failed|invalid_token|expired|unexpected data in oauth`)
