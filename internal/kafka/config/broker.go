@@ -9,35 +9,33 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Broker is the effective configuration of this node: what Load read, with the
-// dynamic configurations of the metadata laid over it by ResolveBroker. It is
-// immutable. The embedded structs are one per area; a field is named for its
-// key, without the unit where it is a time.Duration.
+// Broker is the effective configuration of this node: the static configuration from Load, with the dynamic
+// configurations applied by ResolveBroker. It is immutable. There is one embedded struct per area. Each field is named
+// after its key, without the unit if the field is a time.Duration.
 type Broker struct {
 	NodeID       kafka.NodeID // node.id
 	IsBroker     bool         // process.roles
 	IsController bool         // process.roles
-	Rack         string       // broker.rack; empty is none.
+	Rack         string       // broker.rack; empty if the broker has no rack.
 
-	// Listeners is where the node listens, those of the controller included.
+	// Listeners are all listeners of the node, including the controller listeners.
 	Listeners []Listener
 	// ControllerListenerNames are the names of the controller's listeners.
 	ControllerListenerNames []string
-	// AdvertisedListeners is what clients are told, one for each listener that
-	// is not the controller's. Port 0 stands for the port the system gave.
+	// AdvertisedListeners are the endpoints advertised to clients, one for each listener that is not a controller
+	// listener. Port 0 stands for the port that the operating system assigned.
 	AdvertisedListeners []Listener
-	// AdvertisedControllerListeners is what other nodes are told of this
-	// controller.
+	// AdvertisedControllerListeners are the controller endpoints advertised to other nodes.
 	AdvertisedControllerListeners []Listener
 	// InterBrokerListener is the name of the listener other brokers use.
 	InterBrokerListener string
 	// ListenerProtocols maps every known listener name to its protocol.
 	ListenerProtocols map[string]SecurityProtocol
-	// SSL is how listeners with TLS speak it.
+	// SSL holds the TLS settings of the listeners.
 	SSL SSLSettings
 
 	LogDirs      []string // log.dirs, or log.dir
-	CordonedDirs []string // cordoned.log.dirs, "*" resolved
+	CordonedDirs []string // cordoned.log.dirs, with "*" expanded
 	MetadataDir  string   // metadata.log.dir, or the first log dir
 
 	Voters           []Voter  // controller.quorum.voters
@@ -50,10 +48,10 @@ type Broker struct {
 
 	NetworkEpollEnable bool // moldau.network.epoll.enable
 
-	HTTPListener string // moldau.http.listener: host:port, empty is off.
+	HTTPListener string // moldau.http.listener as host:port; empty disables HTTP.
 	HTTPPprof    bool   // moldau.http.pprof
 	HTTP         HTTP
-	// MetricsMaxTopics, -Partitions and -Groups are moldau.metrics.max.*.
+	// MetricsMaxTopics, MetricsMaxPartitions and MetricsMaxGroups are the values of moldau.metrics.max.*.
 	MetricsMaxTopics, MetricsMaxPartitions, MetricsMaxGroups int
 
 	ServerSettings
@@ -69,22 +67,22 @@ type Broker struct {
 	ShareSettings
 	TransactionSettings
 
-	// SASL is without what is set for single listeners: see SASLOf.
+	// SASL holds the SASL settings without per-listener overrides. SASLOf applies the overrides.
 	SASL             SASL
 	DelegationTokens DelegationTokens
 
-	// TopicDefaults is what a topic without own values has: message.max.bytes,
-	// log.segment.bytes and the like are here.
+	// TopicDefaults is the configuration of a topic without overrides. It holds the values of broker keys such as
+	// message.max.bytes and log.segment.bytes.
 	TopicDefaults *Topic
 
 	groupDefaults *Group
 
 	values values
-	raw    map[string]string // Every value set, by the name it was set under.
+	raw    map[string]string // raw maps each explicitly set key to its unparsed value.
 }
 
-// Value returns the text of a broker key's effective value; not ok is null or
-// unknown. Values of sensitive keys are given too: they are for connecting.
+// Value returns the effective value of a broker key as text. It returns false if the value is null or the key is
+// unknown. It also returns sensitive values, because callers need them to connect.
 func (b *Broker) Value(name string) (string, bool) {
 	if v := b.values[name]; v != nil {
 		return format(v), true
@@ -103,12 +101,11 @@ func (b *Broker) ListenerValue(listener, name string) (string, bool) {
 	return b.Value(name)
 }
 
-// Raw returns every value that was set, by name: the node's and the dynamic
-// ones. The map is a copy.
+// Raw returns a copy of all explicitly set values, static and dynamic, by key.
 func (b *Broker) Raw() map[string]string { return maps.Clone(b.raw) }
 
-// newBroker builds the typed view. The values have been checked one by one; errors are
-// about what can only be read together. The view comes with them, as far as it goes.
+// newBroker builds a Broker from values that have been validated individually. The errors describe values that are
+// invalid in combination. Even with errors, it returns a partially filled Broker.
 func newBroker(v values, raw map[string]string) (*Broker, []error) {
 	b := &Broker{
 		NodeID:                   kafka.NodeID(v.int("node.id")),
@@ -149,10 +146,10 @@ func newBroker(v values, raw map[string]string) (*Broker, []error) {
 	var errs []error
 	var err error
 	if b.Voters, err = parseVoters(v.list("controller.quorum.voters")); err != nil {
-		errs = append(errs, of(err, "controller.quorum.voters"))
+		errs = append(errs, withKey(err, "controller.quorum.voters"))
 	}
 	if err := b.setIPOverrides(v); err != nil {
-		errs = append(errs, of(err, "max.connections.per.ip.overrides"))
+		errs = append(errs, withKey(err, "max.connections.per.ip.overrides"))
 	}
 	if err := b.setTelemetry(v); err != nil {
 		errs = append(errs, err)

@@ -9,16 +9,16 @@ import (
 	"moldau.dev/moldau/internal/kafka/acl"
 )
 
-// StandardAuthorizer is the value of authorizer.class.name that has the cluster's ACLs enforced.
+// StandardAuthorizer is the value of authorizer.class.name that enables ACL enforcement.
 const StandardAuthorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 
-// The keys of that authorizer. In Kafka they are a plug-in's, and so in no table.
+// These are the keys of StandardAuthorizer. Kafka treats them as plug-in keys, so they are not in any key table.
 const (
 	SuperUsersKey   = "super.users"
 	AllowIfNoACLKey = "allow.everyone.if.no.acl.found"
 )
 
-// Policy gives what a node with these settings, by their keys, allows beside its ACLs.
+// Policy returns the authorization policy that the given broker settings define in addition to the ACLs.
 func Policy(set map[string]string) acl.Policy {
 	return acl.Policy{
 		Open: javaTrim(set["authorizer.class.name"]) == "", SuperUsers: principals(set[SuperUsersKey]),
@@ -26,41 +26,40 @@ func Policy(set map[string]string) acl.Policy {
 	}
 }
 
-// auditKeys are the keys of the audit trail, which Kafka does not have.
+// auditKeys are the keys of the audit log, which Kafka does not have.
 var auditKeys = []Key{
 	{
 		Name: "moldau.audit.file", Type: String, Default: "", Importance: Medium, Own: true,
-		Doc: "The file to which the node appends who did what from where, as lines of JSON. Empty is none.",
+		Doc: "The file to which the node appends audit events as JSON lines. If empty, no audit file is written.",
 	},
 	{
 		Name: "moldau.audit.topic", Type: String, Default: "", Importance: Medium, Own: true,
-		Doc: "The topic to which a broker writes the same, a record for each line. It is created if it is missing. Empty is none.",
+		Doc: "The topic to which the broker writes audit events, one record per event. The topic is created if it does not exist. If empty, no audit topic is written.",
 	},
 	{
 		Name: "moldau.audit.max.bytes", Type: Long, Default: int64(1 << 30), Valid: atLeast(16 << 20), Importance: Low, Own: true,
-		Doc: "How many bytes of the audit trail are kept: in the file and its nine predecessors together, and as retention.bytes of the topic when it is created.",
+		Doc: "The maximum size in bytes of the audit log. The limit covers the audit file and its nine rotated files together, and is used as retention.bytes when the audit topic is created.",
 	},
 	{
 		Name: "moldau.audit.events", Type: List, Default: []string{"login", "denied", "change", "allowed"}, Importance: Low, Own: true,
 		Valid: listOf{allowed: []string{"login", "denied", "change", "allowed", "describe", "cluster"}},
-		Doc: "What the audit trail has: logins, failed ones too; whatever is denied; requests that change topics, groups, settings, users or rights; " +
-			"and what is allowed, of which the rights to describe and CLUSTER_ACTION are kinds of their own.",
+		Doc:   "The event types to audit: login (including failures), denied, change (to topics, groups, configurations, users or ACLs) and allowed. Allowed describe and CLUSTER_ACTION operations have their own types, describe and cluster.",
 	},
 	{
 		Name: "moldau.audit.exclude.principals", Type: String, Default: "", Importance: Low, Own: true,
-		Doc: "Principals, parted by semicolons, of whom the audit trail has only changes and what is denied.",
+		Doc: "A semicolon-separated list of principals for which only changes and denied operations are audited.",
 	},
 	{
 		Name: "moldau.audit.resource.prefixes", Type: List, Default: []string{}, Importance: Low, Own: true,
-		Doc: "Of what is allowed, the audit trail has only resources whose names begin with one of these. Empty is all.",
+		Doc: "Allowed operations are audited only for resources whose names start with one of these prefixes. If empty, all resources are audited.",
 	},
 	{
 		Name: "moldau.audit.repeat.interval.ms", Type: Long, Default: int64(60_000), Valid: atLeast(0), Importance: Low, Own: true,
-		Doc: "An event that repeats is written at once, and then once in so many milliseconds with its count. 0 writes each. Changes are always written each.",
+		Doc: "The interval in milliseconds over which repeated audit events are aggregated. The first event is written immediately, and repeats are written once per interval with a count. 0 disables aggregation. Changes are never aggregated.",
 	},
 }
 
-// AuthorizerSettings are the values of the keys of the authorizer and the audit trail.
+// AuthorizerSettings holds the values of the authorizer and audit log keys.
 type AuthorizerSettings struct {
 	HasAuthorizer          bool          // authorizer.class.name
 	EarlyStartListeners    []string      // early.start.listeners, or else controller.listener.names
@@ -91,7 +90,8 @@ func authorizerSettings(v values) AuthorizerSettings {
 	return s
 }
 
-// principals parts a list at its semicolons: the names of certificates have commas.
+// principals splits a list of principals at semicolons. Commas cannot be used, because distinguished names contain
+// them.
 func principals(list string) (all []string) {
 	for p := range strings.SplitSeq(list, ";") {
 		if p = javaTrim(p); p != "" {
@@ -102,11 +102,11 @@ func principals(list string) (all []string) {
 }
 
 func checkAuthorizer(b *Broker) (errs []error) {
-	require(&errs, !b.HasAuthorizer || b.values.text("authorizer.class.name") == StandardAuthorizer, about{"authorizer.class.name"},
-		"Set "+StandardAuthorizer+", which is built in, and give the rights as ACLs.", "An authorizer that is a class of Java cannot run here")
-	require(&errs, !b.HasAuthorizer || !slices.ContainsFunc(Policy(b.raw).SuperUsers, func(p string) bool { return !strings.Contains(p, ":") }), about{"authorizer.class.name"},
-		"Write super.users=User:alice;User:bob.", "super.users names somebody without a type")
-	require(&errs, b.AuditTopic == "" || kafka.ValidateTopicName(b.AuditTopic) == nil && !kafka.IsInternalTopic(b.AuditTopic), about{"moldau.audit.topic"},
-		"Choose a name such as _audit.", "The audit trail needs a topic of its own, with a valid name")
+	require(&errs, !b.HasAuthorizer || b.values.text("authorizer.class.name") == StandardAuthorizer, keyNames{"authorizer.class.name"},
+		"Set "+StandardAuthorizer+", which is built in, and grant permissions with ACLs.", "A custom Java authorizer class is not supported")
+	require(&errs, !b.HasAuthorizer || !slices.ContainsFunc(Policy(b.raw).SuperUsers, func(p string) bool { return !strings.Contains(p, ":") }), keyNames{"authorizer.class.name"},
+		"Write super.users=User:alice;User:bob.", "super.users contains a principal without a type")
+	require(&errs, b.AuditTopic == "" || kafka.ValidateTopicName(b.AuditTopic) == nil && !kafka.IsInternalTopic(b.AuditTopic), keyNames{"moldau.audit.topic"},
+		"Choose a name such as _audit.", "The audit topic must have a valid name and must not be an internal topic")
 	return errs
 }

@@ -9,52 +9,52 @@ import (
 var cleanerKeys = []Key{
 	{
 		Name: "log.cleaner.threads", Type: Int, Default: int32(1), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
-		Doc: "How many threads compact logs.",
+		Doc: "The number of log cleaner threads.",
 	},
 	{
 		Name: "log.cleaner.io.max.bytes.per.second", Type: Double, Default: math.MaxFloat64, Importance: Medium, Dynamic: ClusterWide,
-		Doc: "How many bytes per second compaction reads and writes at most, all threads together.",
+		Doc: "The maximum total rate in bytes per second at which the log cleaner threads read and write.",
 	},
 	{
 		Name: "log.cleaner.dedupe.buffer.size", Type: Long, Default: int64(134217728), Importance: Medium, Dynamic: ClusterWide,
-		Doc: "How many bytes all compacting threads together may use for remembering keys.",
+		Doc: "The total memory in bytes that the log cleaner threads use to deduplicate keys.",
 	},
 	{
 		Name: "log.cleaner.io.buffer.size", Type: Int, Default: int32(524288), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
-		Doc: "How many bytes all compacting threads together may use for reading and writing.",
+		Doc: "The total memory in bytes that the log cleaner threads use for I/O buffers.",
 	},
 	{
 		Name: "log.cleaner.io.buffer.load.factor", Type: Double, Default: 0.9, Importance: Medium, Dynamic: ClusterWide,
-		Doc: "How full the memory for keys may become, from 0 to 1. More keys per pass, more collisions.",
+		Doc: "The maximum load factor of the deduplication buffer, from 0 to 1. A higher value compacts more keys per pass but causes more hash collisions.",
 	},
 	{
 		Name: "log.cleaner.backoff.ms", Type: Long, Default: int64(15000), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
-		Doc: "How long, in milliseconds, to wait when there is nothing to compact.",
+		Doc: "The time in milliseconds that the log cleaner sleeps when no log needs compaction.",
 	},
 	{
 		Name: "log.cleaner.min.cleanable.ratio", Type: Double, Default: 0.5, Valid: between{0, 1}, Importance: Medium, Dynamic: ClusterWide,
-		Doc: "Which part of a log, from 0 to 1, must be not yet compacted before it is compacted again.",
+		Doc: "The minimum ratio of uncompacted bytes to total bytes, from 0 to 1, at which a log becomes eligible for compaction.",
 	},
 	{
 		Name: "log.cleaner.enable", Type: Boolean, Default: true, Importance: Medium,
-		Doc: "Whether logs are compacted at all. Topics with cleanup.policy=compact grow without end where it is off.",
+		Doc: "Whether the log cleaner runs. If it is disabled, topics with cleanup.policy=compact grow without limit.",
 	},
 	{
 		Name: "log.cleaner.delete.retention.ms", Type: Long, Default: int64(86400000), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
-		Doc: "How long, in milliseconds, tombstones and transaction markers of compacted topics stay readable.",
+		Doc: "The time in milliseconds for which compacted topics retain tombstones and transaction markers.",
 	},
 	{
 		Name: "log.cleaner.min.compaction.lag.ms", Type: Long, Default: int64(0), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
-		Doc: "How long, in milliseconds, a record stays uncompacted at least.",
+		Doc: "The minimum time in milliseconds before a record becomes eligible for compaction.",
 	},
 	{
 		Name: "log.cleaner.max.compaction.lag.ms", Type: Long, Default: int64(math.MaxInt64), Valid: atLeast(1), Importance: Medium, Dynamic: ClusterWide,
-		Doc: "How long, in milliseconds, a record that can be compacted stays uncompacted at most.",
+		Doc: "The maximum time in milliseconds for which a record may remain uncompacted.",
 	},
 }
 
-// CleanerSettings are the values of these keys as Broker has them; each field is
-// named for its key. Times keep negative values as they are given.
+// CleanerSettings holds the values of the log cleaner keys. Each field is named after its key. Negative durations are
+// preserved.
 type CleanerSettings struct {
 	LogCleanerThreads             int           // log.cleaner.threads
 	LogCleanerDedupeBufferSize    int64         // log.cleaner.dedupe.buffer.size

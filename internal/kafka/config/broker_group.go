@@ -10,284 +10,284 @@ import (
 var groupCoordinatorKeys = []Key{
 	{
 		Name: "group.coordinator.rebalance.protocols", Type: List, Default: []string{"classic", "consumer", "streams"}, Valid: listOf{allowed: []string{"consumer", "classic", "share", "streams"}}, Importance: Medium,
-		Doc: "The kinds of groups the broker serves. Deprecated: the cluster's features decide.",
+		Doc: "The rebalance protocols that the broker supports. Deprecated: the cluster's feature versions control this instead.",
 	},
 	{
 		Name: "group.coordinator.threads", Type: Int, Default: int32(4), Valid: atLeast(1),
-		Doc: "How many threads of work the group coordinator spreads its partitions over.",
+		Doc: "The number of threads over which the group coordinator distributes its partitions.",
 	},
 	{
 		Name: "group.coordinator.background.threads", Type: Int, Default: int32(2), Valid: atLeast(1),
-		Doc: "How many threads resolve regular expressions beside the group coordinator's own.",
+		Doc: "The number of background threads that the group coordinator uses to resolve regular expression subscriptions.",
 	},
 	{
 		Name: "group.coordinator.append.linger.ms", Type: Int, Default: int32(-1), Valid: atLeast(-1), Importance: Medium,
-		Doc: "How long, in milliseconds, the group coordinator gathers records before it writes them. 0 does not wait, -1 adapts to the load.",
+		Doc: "The time in milliseconds for which the group coordinator batches records before writing them. 0 writes immediately, and -1 adapts the time to the load.",
 	},
 	{
 		Name: "offsets.commit.timeout.ms", Type: Int, Default: int32(5000), Valid: atLeast(1),
-		Doc: "How long, in milliseconds, an offset commit may wait for its replicas before it fails.",
+		Doc: "The maximum time in milliseconds that an offset commit waits for replication before it fails.",
 	},
 	{
 		Name: "offsets.load.buffer.size", Type: Int, Default: int32(5242880), Valid: atLeast(1),
-		Doc: "How many bytes of __consumer_offsets are read at once when a coordinator loads a partition.",
+		Doc: "The size in bytes of the buffer for reading __consumer_offsets when a coordinator loads a partition.",
 	},
 	{
 		Name: "offsets.topic.replication.factor", Type: Short, Default: int16(3), Valid: atLeast(1),
-		Doc: "How many replicas __consumer_offsets gets: with fewer brokers one on each, and more as brokers join.",
+		Doc: "The replication factor of __consumer_offsets. With fewer brokers, the topic starts with one replica per broker and gains replicas as brokers join.",
 	},
 	{
 		Name: "offsets.topic.num.partitions", Type: Int, Default: int32(50), Valid: atLeast(1),
-		Doc: "How many partitions __consumer_offsets gets. It must not change once the topic exists.",
+		Doc: "The number of partitions of __consumer_offsets. Do not change it after the topic has been created.",
 	},
 	{
 		Name: "offsets.topic.segment.bytes", Type: Int, Default: int32(104857600), Valid: atLeast(1),
-		Doc: "The size, in bytes, of the segments of __consumer_offsets. Small ones make loading faster.",
+		Doc: "The segment size in bytes of __consumer_offsets. Smaller segments make coordinator loading faster.",
 	},
 	{
 		Name: "offsets.topic.compression.codec", Type: Int, Default: int32(0),
-		Doc: "The codec for the records of __consumer_offsets, by number: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.",
+		Doc: "The ID of the compression codec for __consumer_offsets: 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd).",
 	},
 	{
 		Name: "group.coordinator.cached.buffer.max.bytes", Type: Int, Default: int32(1048588), Valid: atLeast(524288), Importance: Medium, Dynamic: ClusterWide,
-		Doc: "The largest write buffer, in bytes, that the group coordinator keeps for reuse.",
+		Doc: "The maximum size in bytes of a write buffer that the group coordinator keeps for reuse.",
 	},
 	{
 		Name: "offset.metadata.max.bytes", Type: Int, Default: int32(4096),
-		Doc: "The longest text, in bytes, that a consumer may attach to a committed offset.",
+		Doc: "The maximum size in bytes of the metadata that a consumer can attach to a committed offset.",
 	},
 	{
 		Name: "offsets.retention.minutes", Type: Int, Default: int32(10080), Valid: atLeast(1),
-		Doc: "How long, in minutes, committed offsets are kept after the group has become empty, or after the commit where a consumer has no group.",
+		Doc: "The time in minutes for which committed offsets are retained after a group becomes empty. For consumers with manual assignment, the time starts at the commit.",
 	},
 	{
 		Name: "offsets.retention.check.interval.ms", Type: Long, Default: int64(600000), Valid: atLeast(1),
-		Doc: "How often, in milliseconds, the coordinator looks for offsets to drop.",
+		Doc: "The interval in milliseconds at which the coordinator checks for expired offsets.",
 	},
 	{
 		Name: "group.min.session.timeout.ms", Type: Int, Default: int32(6000), Importance: Medium,
-		Doc: "The shortest session, in milliseconds, that a member of a classic group may ask for.",
+		Doc: "The minimum session timeout in milliseconds that a member of a classic group can request.",
 	},
 	{
 		Name: "group.max.session.timeout.ms", Type: Int, Default: int32(1800000), Importance: Medium,
-		Doc: "The longest session, in milliseconds, that a member of a classic group may ask for.",
+		Doc: "The maximum session timeout in milliseconds that a member of a classic group can request.",
 	},
 	{
 		Name: "group.initial.rebalance.delay.ms", Type: Int, Default: int32(3000), Importance: Medium,
-		Doc: "How long, in milliseconds, an empty classic group waits for more members before its first assignment.",
+		Doc: "The time in milliseconds that an empty classic group waits for more members before its first rebalance.",
 	},
 	{
 		Name: "group.max.size", Type: Int, Default: int32(math.MaxInt32), Valid: atLeast(1), Importance: Medium,
-		Doc: "How many members a classic group has at most.",
+		Doc: "The maximum number of members in a classic group.",
 	},
 	{
 		Name: "group.consumer.session.timeout.ms", Type: Int, Default: int32(45000), Valid: atLeast(1), Importance: Medium,
-		Doc: "After how many milliseconds without a heartbeat a member leaves a consumer group.",
+		Doc: "The time in milliseconds without a heartbeat after which a member is removed from a consumer group.",
 	},
 	{
 		Name: "group.consumer.min.session.timeout.ms", Type: Int, Default: int32(45000), Valid: atLeast(1), Importance: Medium,
-		Doc: "The smallest consumer.session.timeout.ms that a group may set, in milliseconds.",
+		Doc: "The minimum value that a group can set for consumer.session.timeout.ms.",
 	},
 	{
 		Name: "group.consumer.max.session.timeout.ms", Type: Int, Default: int32(60000), Valid: atLeast(1), Importance: Medium,
-		Doc: "The largest consumer.session.timeout.ms that a group may set, in milliseconds.",
+		Doc: "The maximum value that a group can set for consumer.session.timeout.ms.",
 	},
 	{
 		Name: "group.consumer.heartbeat.interval.ms", Type: Int, Default: int32(5000), Valid: atLeast(1), Importance: Medium,
-		Doc: "How often, in milliseconds, members of consumer groups send heartbeats.",
+		Doc: "The interval in milliseconds at which members of consumer groups send heartbeats.",
 	},
 	{
 		Name: "group.consumer.min.heartbeat.interval.ms", Type: Int, Default: int32(5000), Valid: atLeast(1), Importance: Medium,
-		Doc: "The smallest consumer.heartbeat.interval.ms that a group may set, in milliseconds.",
+		Doc: "The minimum value that a group can set for consumer.heartbeat.interval.ms.",
 	},
 	{
 		Name: "group.consumer.max.heartbeat.interval.ms", Type: Int, Default: int32(15000), Valid: atLeast(1), Importance: Medium,
-		Doc: "The largest consumer.heartbeat.interval.ms that a group may set, in milliseconds.",
+		Doc: "The maximum value that a group can set for consumer.heartbeat.interval.ms.",
 	},
 	{
 		Name: "group.consumer.max.size", Type: Int, Default: int32(math.MaxInt32), Valid: atLeast(1), Importance: Medium,
-		Doc: "How many members a consumer group has at most.",
+		Doc: "The maximum number of members in a consumer group.",
 	},
 	{
 		Name: "group.consumer.assignors", Type: List, Default: []string{"uniform", "range"}, Valid: listOf{}, Importance: Medium,
-		Doc: "The assignors that consumer groups can choose from, the default first: uniform spreads partitions evenly, range keeps same-numbered partitions of topics together.",
+		Doc: "The server-side assignors available to consumer groups. The first one is the default. uniform distributes partitions evenly, and range assigns partitions with the same number to the same member.",
 	},
 	{
 		Name: "group.consumer.migration.policy", Type: String, Default: "bidirectional", Valid: oneOfFold{"DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL"}, Importance: Medium,
-		Doc: "Whether groups may change between the classic and the consumer protocol while they run: disabled, upgrade, downgrade or bidirectional.",
+		Doc: "The directions in which a running group can migrate between the classic and consumer protocols: disabled, upgrade, downgrade or bidirectional.",
 	},
 	{
 		Name: "group.consumer.assignment.interval.ms", Type: Int, Default: int32(1000), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
-		Doc: "The shortest time, in milliseconds, between two assignments of a consumer group. Changes in between are gathered.",
+		Doc: "The minimum time in milliseconds between two assignment computations for a consumer group. Changes within the interval are batched.",
 	},
 	{
 		Name: "group.consumer.min.assignment.interval.ms", Type: Int, Default: int32(0), Valid: atLeast(0), Importance: Medium,
-		Doc: "The smallest consumer.assignment.interval.ms that a group may set, in milliseconds.",
+		Doc: "The minimum value that a group can set for consumer.assignment.interval.ms.",
 	},
 	{
 		Name: "group.consumer.max.assignment.interval.ms", Type: Int, Default: int32(15000), Valid: atLeast(0), Importance: Medium,
-		Doc: "The largest consumer.assignment.interval.ms that a group may set, in milliseconds.",
+		Doc: "The maximum value that a group can set for consumer.assignment.interval.ms.",
 	},
 	{
 		Name: "group.consumer.assignor.offload.enable", Type: Boolean, Default: true, Importance: Medium, Dynamic: ClusterWide, Internal: true,
-		Doc: "Whether assignments of consumer groups are computed beside the coordinator's own work.",
+		Doc: "Whether assignments for consumer groups are computed on background threads.",
 	},
 	{
 		Name: "group.consumer.regex.refresh.interval.ms", Type: Int, Default: int32(600000), Valid: atLeast(10000), Importance: Medium, Internal: true,
-		Doc: "How often, in milliseconds, subscriptions by regular expression are matched against the topics again.",
+		Doc: "The interval in milliseconds at which regular expression subscriptions are re-evaluated.",
 	},
 	{
 		Name: "group.share.session.timeout.ms", Type: Int, Default: int32(45000), Valid: atLeast(1), Importance: Medium,
-		Doc: "After how many milliseconds without a heartbeat a member leaves a share group.",
+		Doc: "The time in milliseconds without a heartbeat after which a member is removed from a share group.",
 	},
 	{
 		Name: "group.share.min.session.timeout.ms", Type: Int, Default: int32(45000), Valid: atLeast(1), Importance: Medium,
-		Doc: "The smallest share.session.timeout.ms that a group may set, in milliseconds.",
+		Doc: "The minimum value that a group can set for share.session.timeout.ms.",
 	},
 	{
 		Name: "group.share.max.session.timeout.ms", Type: Int, Default: int32(60000), Valid: atLeast(1), Importance: Medium,
-		Doc: "The largest share.session.timeout.ms that a group may set, in milliseconds.",
+		Doc: "The maximum value that a group can set for share.session.timeout.ms.",
 	},
 	{
 		Name: "group.share.heartbeat.interval.ms", Type: Int, Default: int32(5000), Valid: atLeast(1), Importance: Medium,
-		Doc: "How often, in milliseconds, members of share groups send heartbeats.",
+		Doc: "The interval in milliseconds at which members of share groups send heartbeats.",
 	},
 	{
 		Name: "group.share.min.heartbeat.interval.ms", Type: Int, Default: int32(5000), Valid: atLeast(1), Importance: Medium,
-		Doc: "The smallest share.heartbeat.interval.ms that a group may set, in milliseconds.",
+		Doc: "The minimum value that a group can set for share.heartbeat.interval.ms.",
 	},
 	{
 		Name: "group.share.max.heartbeat.interval.ms", Type: Int, Default: int32(15000), Valid: atLeast(1), Importance: Medium,
-		Doc: "The largest share.heartbeat.interval.ms that a group may set, in milliseconds.",
+		Doc: "The maximum value that a group can set for share.heartbeat.interval.ms.",
 	},
 	{
 		Name: "group.share.max.size", Type: Int, Default: int32(200), Valid: between{1, 1000}, Importance: Medium,
-		Doc: "How many members a share group has at most.",
+		Doc: "The maximum number of members in a share group.",
 	},
 	{
 		Name: "group.share.assignors", Type: List, Default: []string{"simple"}, Valid: listOf{}, Importance: Medium,
-		Doc: "The assignor of share groups; exactly one.",
+		Doc: "The assignor for share groups. The list must have exactly one entry.",
 	},
 	{
 		Name: "group.share.assignment.interval.ms", Type: Int, Default: int32(1000), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
-		Doc: "The shortest time, in milliseconds, between two assignments of a share group.",
+		Doc: "The minimum time in milliseconds between two assignment computations for a share group.",
 	},
 	{
 		Name: "group.share.min.assignment.interval.ms", Type: Int, Default: int32(0), Valid: atLeast(0), Importance: Medium,
-		Doc: "The smallest share.assignment.interval.ms that a group may set, in milliseconds.",
+		Doc: "The minimum value that a group can set for share.assignment.interval.ms.",
 	},
 	{
 		Name: "group.share.max.assignment.interval.ms", Type: Int, Default: int32(15000), Valid: atLeast(0), Importance: Medium,
-		Doc: "The largest share.assignment.interval.ms that a group may set, in milliseconds.",
+		Doc: "The maximum value that a group can set for share.assignment.interval.ms.",
 	},
 	{
 		Name: "group.share.assignor.offload.enable", Type: Boolean, Default: true, Importance: Medium, Dynamic: ClusterWide, Internal: true,
-		Doc: "Whether assignments of share groups are computed beside the coordinator's own work.",
+		Doc: "Whether assignments for share groups are computed on background threads.",
 	},
 	{
 		Name: "group.share.initialize.retry.interval.ms", Type: Int, Default: int32(30000), Valid: atLeast(1), Importance: Low, Internal: true,
-		Doc: "How long, in milliseconds, to wait before a share partition whose state could not be set up is tried again.",
+		Doc: "The time in milliseconds to wait before retrying a failed initialization of a share partition.",
 	},
 	{
 		Name: "errors.deadletterqueue.auto.create.topics.enable", Type: Boolean, Default: false, Importance: Medium, Dynamic: ClusterWide,
-		Doc: "Whether the topic for records that a share group gave up on is created by itself.",
+		Doc: "Whether the dead-letter topic of a share group is created automatically.",
 	},
 	{
 		Name: "errors.deadletterqueue.topic.name.prefix", Type: String, Default: "dlq.", Importance: Medium, Dynamic: ClusterWide,
-		Doc: "What the names of topics for given-up records must begin with where they are created by themselves.",
+		Doc: "The required name prefix of automatically created dead-letter topics.",
 	},
 	{
 		Name: "group.streams.session.timeout.ms", Type: Int, Default: int32(45000), Valid: atLeast(1), Importance: Medium,
-		Doc: "After how many milliseconds without a heartbeat a member leaves a streams group.",
+		Doc: "The time in milliseconds without a heartbeat after which a member is removed from a streams group.",
 	},
 	{
 		Name: "group.streams.min.session.timeout.ms", Type: Int, Default: int32(45000), Valid: atLeast(1), Importance: Medium,
-		Doc: "The smallest streams.session.timeout.ms that a group may set, in milliseconds.",
+		Doc: "The minimum value that a group can set for streams.session.timeout.ms.",
 	},
 	{
 		Name: "group.streams.max.session.timeout.ms", Type: Int, Default: int32(60000), Valid: atLeast(1), Importance: Medium,
-		Doc: "The largest streams.session.timeout.ms that a group may set, in milliseconds.",
+		Doc: "The maximum value that a group can set for streams.session.timeout.ms.",
 	},
 	{
 		Name: "group.streams.heartbeat.interval.ms", Type: Int, Default: int32(5000), Valid: atLeast(1), Importance: Medium,
-		Doc: "How often, in milliseconds, members of streams groups send heartbeats.",
+		Doc: "The interval in milliseconds at which members of streams groups send heartbeats.",
 	},
 	{
 		Name: "group.streams.min.heartbeat.interval.ms", Type: Int, Default: int32(5000), Valid: atLeast(1), Importance: Medium,
-		Doc: "The smallest streams.heartbeat.interval.ms that a group may set, in milliseconds.",
+		Doc: "The minimum value that a group can set for streams.heartbeat.interval.ms.",
 	},
 	{
 		Name: "group.streams.max.heartbeat.interval.ms", Type: Int, Default: int32(15000), Valid: atLeast(1), Importance: Medium,
-		Doc: "The largest streams.heartbeat.interval.ms that a group may set, in milliseconds.",
+		Doc: "The maximum value that a group can set for streams.heartbeat.interval.ms.",
 	},
 	{
 		Name: "group.streams.max.size", Type: Int, Default: int32(math.MaxInt32), Valid: atLeast(1), Importance: Medium,
-		Doc: "How many members a streams group has at most.",
+		Doc: "The maximum number of members in a streams group.",
 	},
 	{
 		Name: "group.streams.num.standby.replicas", Type: Int, Default: int32(0), Valid: atLeast(0), Importance: Medium,
-		Doc: "How many standby copies of each task's state a streams group keeps.",
+		Doc: "The default number of standby replicas for each task of a streams group.",
 	},
 	{
 		Name: "group.streams.max.standby.replicas", Type: Int, Default: int32(2), Valid: atLeast(0), Importance: Medium,
-		Doc: "The largest streams.num.standby.replicas that a group may set.",
+		Doc: "The maximum value that a group can set for streams.num.standby.replicas.",
 	},
 	{
 		Name: "group.streams.initial.rebalance.delay.ms", Type: Int, Default: int32(3000), Valid: atLeast(0), Importance: Medium,
-		Doc: "How long, in milliseconds, an empty streams group waits for more members before its first assignment.",
+		Doc: "The time in milliseconds that an empty streams group waits for more members before its first rebalance.",
 	},
 	{
 		Name: "group.streams.assignment.interval.ms", Type: Int, Default: int32(1000), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
-		Doc: "The shortest time, in milliseconds, between two assignments of a streams group.",
+		Doc: "The minimum time in milliseconds between two assignment computations for a streams group.",
 	},
 	{
 		Name: "group.streams.min.assignment.interval.ms", Type: Int, Default: int32(0), Valid: atLeast(0), Importance: Medium,
-		Doc: "The smallest streams.assignment.interval.ms that a group may set, in milliseconds.",
+		Doc: "The minimum value that a group can set for streams.assignment.interval.ms.",
 	},
 	{
 		Name: "group.streams.max.assignment.interval.ms", Type: Int, Default: int32(15000), Valid: atLeast(0), Importance: Medium,
-		Doc: "The largest streams.assignment.interval.ms that a group may set, in milliseconds.",
+		Doc: "The maximum value that a group can set for streams.assignment.interval.ms.",
 	},
 	{
 		Name: "group.streams.assignors", Type: List, Default: []string{"sticky"}, Valid: listOf{}, Importance: Medium,
-		Doc: "The task assignors that streams groups can choose from, the default first.",
+		Doc: "The task assignors available to streams groups. The first one is the default.",
 	},
 	{
 		Name: "group.streams.assignor.offload.enable", Type: Boolean, Default: true, Importance: Medium, Dynamic: ClusterWide, Internal: true,
-		Doc: "Whether assignments of streams groups are computed beside the coordinator's own work.",
+		Doc: "Whether assignments for streams groups are computed on background threads.",
 	},
 	{
 		Name: "group.streams.task.offset.interval.ms", Type: Int, Default: int32(60000), Valid: atLeast(1), Importance: Medium, Internal: true,
-		Doc: "How often, in milliseconds, members of streams groups report how far their tasks are.",
+		Doc: "The interval in milliseconds at which members of streams groups report their task offsets.",
 	},
 	{
 		Name: "group.streams.min.task.offset.interval.ms", Type: Int, Default: int32(15000), Valid: atLeast(1), Importance: Medium, Internal: true,
-		Doc: "The smallest streams.task.offset.interval.ms that a group may set, in milliseconds.",
+		Doc: "The minimum value that a group can set for streams.task.offset.interval.ms.",
 	},
 	{
 		Name: "group.streams.num.warmup.replicas", Type: Int, Default: int32(2), Valid: atLeast(0), Importance: Medium, Internal: true,
-		Doc: "How many extra copies of tasks may be warmed up on other members at once before they move there.",
+		Doc: "The maximum number of warm-up replicas, which restore a task's state on another member before the task moves there.",
 	},
 	{
 		Name: "group.streams.max.warmup.replicas", Type: Int, Default: int32(20), Valid: atLeast(0), Importance: Medium, Internal: true,
-		Doc: "The largest streams.num.warmup.replicas that a group may set.",
+		Doc: "The maximum value that a group can set for streams.num.warmup.replicas.",
 	},
 	{
 		Name: "group.streams.rack.aware.assignment.tags", Type: List, Default: []string{}, Valid: listOf{empty: true}, Importance: Low,
-		Doc: "The client tags over which standby tasks are spread, separated by commas.",
+		Doc: "A comma-separated list of the client tags across which standby tasks are distributed.",
 	},
 	{
 		Name: "group.streams.topology.description.plugin.class", Type: Class, Importance: Medium,
-		Doc: "The class that keeps descriptions of the topologies of streams groups.",
+		Doc: "The plug-in class that stores the topology descriptions of streams groups.",
 	},
 	{
 		Name: "group.streams.acceptable.recovery.lag", Type: Long, Default: int64(10000), Valid: atLeast(0), Importance: Medium, Internal: true,
-		Doc: "How many records a task's copy may be behind to count as caught up.",
+		Doc: "The maximum lag, in records, at which a task replica counts as caught up.",
 	},
 }
 
-// GroupCoordinatorSettings are the values of these keys as Broker has them; each field is
-// named for its key. Times keep negative values as they are given.
+// GroupCoordinatorSettings holds the values of the group coordinator keys. Each field is named after its key. Negative
+// durations are preserved.
 type GroupCoordinatorSettings struct {
 	GroupCoordinatorThreads              int           // group.coordinator.threads
 	GroupCoordinatorBackgroundThreads    int           // group.coordinator.background.threads
@@ -348,7 +348,7 @@ func groupCoordinatorSettings(v values) GroupCoordinatorSettings {
 	}
 }
 
-// consumerAssignors returns the names of the assignors, also of those named by Kafka's classes.
+// consumerAssignors returns the configured consumer assignors. It converts Kafka's class names to short names.
 func consumerAssignors(v values) []string {
 	var names []string
 	for _, name := range v.list("group.consumer.assignors") {

@@ -9,136 +9,136 @@ import (
 var kraftKeys = []Key{
 	{
 		Name: "process.roles", Type: List, Required: true, Valid: listOf{allowed: []string{"broker", "controller"}},
-		Doc: "What this node is: broker, controller, or broker,controller for both.",
+		Doc: "The roles of this node: broker, controller, or broker,controller for a combined node.",
 	},
 	{
 		Name: "node.id", Type: Int, Required: true, Valid: atLeast(0),
-		Doc: "The number of this node, unique in the cluster, the same after every restart.",
+		Doc: "The ID of this node. It must be unique in the cluster and must not change across restarts.",
 	},
 	{
 		Name: "initial.broker.registration.timeout.ms", Type: Int, Default: int32(60000), Importance: Medium,
-		Doc: "How long, in milliseconds, a broker tries to register with the controllers when it starts before it gives up.",
+		Doc: "The maximum time in milliseconds that a starting broker tries to register with the controller quorum before it fails.",
 	},
 	{
 		Name: "broker.heartbeat.interval.ms", Type: Int, Default: int32(2000), Importance: Medium,
-		Doc: "How often, in milliseconds, a broker tells the controllers that it is alive.",
+		Doc: "The interval in milliseconds at which a broker sends heartbeats to the active controller.",
 	},
 	{
 		Name: "broker.session.timeout.ms", Type: Int, Default: int32(9000), Importance: Medium,
-		Doc: "After how many milliseconds without a heartbeat the controllers take a broker for dead and move its leaderships.",
+		Doc: "The time in milliseconds without a heartbeat after which the controller fences a broker and moves its partition leaderships.",
 	},
 	{
 		Name: "controller.listener.names", Type: List, Required: true, Valid: listOf{},
-		Doc: "The listeners of the controllers, separated by commas. A broker talks to the controllers over the first one.",
+		Doc: "A comma-separated list of the controller listener names. Brokers use the first one to connect to the controllers.",
 	},
 	{
 		Name: "sasl.mechanism.controller.protocol", Type: String, Default: "GSSAPI",
-		Doc: "The SASL mechanism with which this node logs in at the controllers.",
+		Doc: "The SASL mechanism that this node uses to authenticate to the controllers.",
 	},
 	{
 		Name: "controller.performance.sample.period.ms", Type: Long, Default: int64(60000), Valid: atLeast(100), Importance: Medium, Internal: true,
-		Doc: "How often, in milliseconds, the controller sums up how long its events took.",
+		Doc: "The interval in milliseconds at which the controller summarizes event processing times.",
 	},
 	{
 		Name: "controller.performance.always.log.threshold.ms", Type: Long, Default: int64(2000), Valid: atLeast(0), Importance: Medium, Internal: true,
-		Doc: "Events that keep the controller busy for more than this many milliseconds are always logged.",
+		Doc: "The processing time in milliseconds above which a controller event is always logged.",
 	},
 	{
 		Name: "server.max.startup.time.ms", Type: Long, Default: int64(math.MaxInt64), Valid: atLeast(0), Importance: Medium, Internal: true,
-		Doc: "How long, in milliseconds, the node may take to start before it stops itself.",
+		Doc: "The maximum time in milliseconds that startup may take before the node shuts down.",
 	},
 	{
 		Name: "metadata.log.max.record.bytes.between.snapshots", Type: Long, Default: int64(20971520), Valid: atLeast(1),
-		Doc: "After how many bytes of new metadata records a snapshot is written.",
+		Doc: "The number of bytes of new metadata records after which a snapshot is written.",
 	},
 	{
 		Name: "metadata.log.max.snapshot.interval.ms", Type: Long, Default: int64(3600000), Valid: atLeast(0),
-		Doc: "The longest time, in milliseconds, between two snapshots of the metadata while it changes. 0 leaves it to the bytes alone.",
+		Doc: "The maximum time in milliseconds between metadata snapshots while the metadata is changing. 0 disables time-based snapshots.",
 	},
 	{
 		Name: "metadata.log.dir", Type: String,
-		Doc: "The directory of the metadata log. Not set means the first log directory.",
+		Doc: "The directory of the metadata log. If not set, the first log directory is used.",
 	},
 	{
 		Name: "metadata.log.segment.bytes", Type: Int, Default: int32(1073741824), Valid: atLeast(8388608),
-		Doc: "The size, in bytes, at which a segment file of the metadata log is closed and the next begun.",
+		Doc: "The size in bytes at which a metadata log segment is rolled.",
 	},
 	{
 		Name: "metadata.log.segment.ms", Type: Long, Default: int64(604800000),
-		Doc: "The age, in milliseconds, at which a segment file of the metadata log is closed and the next begun.",
+		Doc: "The age in milliseconds at which a metadata log segment is rolled.",
 	},
 	{
 		Name: "metadata.max.retention.bytes", Type: Long, Default: int64(104857600),
-		Doc: "How many bytes of metadata log and snapshots are kept, once newer snapshots make the older part unnecessary. Negative keeps everything.",
+		Doc: "The maximum total size in bytes of the metadata log and its snapshots. Only data covered by a newer snapshot is deleted. A negative value means no limit.",
 	},
 	{
 		Name: "metadata.max.retention.ms", Type: Long, Default: int64(604800000),
-		Doc: "How long, in milliseconds, metadata log and snapshots are kept, once newer snapshots make the older part unnecessary. Negative keeps everything.",
+		Doc: "The time in milliseconds for which metadata log segments and snapshots are retained. Only data covered by a newer snapshot is deleted. A negative value means no limit.",
 	},
 	{
 		Name: "metadata.max.idle.interval.ms", Type: Int, Default: int32(500), Valid: atLeast(0), Importance: Low,
-		Doc: "How often, in milliseconds, the active controller writes an empty record when nothing happens, so that followers see progress. 0 writes none.",
+		Doc: "The interval in milliseconds at which an idle active controller writes a no-op record, so that followers can observe progress. 0 disables no-op records.",
 	},
 	{
 		Name: "internal.metadata.log.segment.bytes", Type: Int, Importance: Low, Internal: true,
-		Doc: "Overrides metadata.log.segment.bytes without its lower bound. For tests.",
+		Doc: "Overrides metadata.log.segment.bytes and has no lower bound. For testing only.",
 	},
 	{
 		Name: "internal.metadata.max.batch.size.in.bytes", Type: Int, Default: int32(8388608), Importance: Low, Internal: true,
-		Doc: "The largest batch of metadata records, in bytes.",
+		Doc: "The maximum size in bytes of a batch of metadata records.",
 	},
 	{
 		Name: "internal.metadata.delete.delay.millis", Type: Long, Default: int64(60000), Importance: Low, Internal: true,
-		Doc: "How long, in milliseconds, removed files of the metadata log stay on disk.",
+		Doc: "The delay in milliseconds before deleted metadata log files are removed from disk.",
 	},
 	{
 		Name: "controller.quorum.voters", Type: List, Default: []string{}, Valid: quorumVoters{},
-		Doc: "The fixed set of controllers, as id@host:port separated by commas. Leave it empty and set controller.quorum.bootstrap.servers where the set may change.",
+		Doc: "The static controller quorum, as a comma-separated list of id@host:port entries. For a dynamic quorum, leave this empty and set controller.quorum.bootstrap.servers.",
 	},
 	{
 		Name: "controller.quorum.bootstrap.servers", Type: List, Default: []string{}, Valid: bootstrapServers{},
-		Doc: "Where to find controllers, as host:port separated by commas; the actual set is learned from them.",
+		Doc: "A comma-separated list of host:port pairs used to discover the controller quorum.",
 	},
 	{
 		Name: "controller.quorum.election.timeout.ms", Type: Int, Default: int32(1000), Valid: atLeast(0),
-		Doc: "How long, in milliseconds, a controller that wants to lead waits for votes before it tries again.",
+		Doc: "The time in milliseconds that a candidate controller waits for votes before it starts a new election.",
 	},
 	{
 		Name: "controller.quorum.fetch.timeout.ms", Type: Int, Default: int32(2000), Valid: atLeast(0),
-		Doc: "After how many milliseconds without hearing from each other a follower calls for an election, and a leader gives up.",
+		Doc: "The time in milliseconds without contact after which a follower starts an election and a leader resigns.",
 	},
 	{
 		Name: "controller.quorum.election.backoff.max.ms", Type: Int, Default: int32(1000), Valid: atLeast(0),
-		Doc: "The longest wait, in milliseconds, before a lost election is tried again.",
+		Doc: "The maximum backoff in milliseconds before a failed election is retried.",
 	},
 	{
 		Name: "controller.quorum.append.linger.ms", Type: Int, Default: int32(25), Valid: atLeast(0), Importance: Medium,
-		Doc: "How long, in milliseconds, the active controller gathers records before it writes them to disk.",
+		Doc: "The time in milliseconds for which the active controller batches records before writing them to disk.",
 	},
 	{
 		Name: "controller.quorum.request.timeout.ms", Type: Int, Default: int32(2000), Valid: atLeast(0), Importance: Medium,
-		Doc: "How long, in milliseconds, a request between controllers may take before it is tried again.",
+		Doc: "The timeout in milliseconds for requests between controllers. A request that times out is retried.",
 	},
 	{
 		Name: "controller.quorum.retry.backoff.ms", Type: Int, Default: int32(20), Valid: atLeast(0), Importance: Low,
-		Doc: "How long, in milliseconds, to wait before a failed request between controllers is tried again.",
+		Doc: "The backoff in milliseconds before a failed request between controllers is retried.",
 	},
 	{
 		Name: "controller.quorum.auto.join.enable", Type: Boolean, Default: false, Importance: Low,
-		Doc: "Whether a controller that is not yet a voter asks to become one by itself.",
+		Doc: "Whether a controller that is not a voter joins the quorum automatically.",
 	},
 	{
 		Name: "controller.quorum.fetch.snapshot.max.bytes", Type: Int, Default: int32(1048576), Valid: atLeast(1), Importance: Low,
-		Doc: "The most bytes of a metadata snapshot fetched by one request.",
+		Doc: "The maximum number of bytes of a metadata snapshot to fetch in one request.",
 	},
 	{
 		Name: "controller.quorum.fetch.max.bytes", Type: Int, Default: int32(1048576), Valid: atLeast(1), Importance: Low,
-		Doc: "The most bytes of the metadata log fetched by one request.",
+		Doc: "The maximum number of bytes of the metadata log to fetch in one request.",
 	},
 }
 
-// KRaftSettings are the values of these keys as Broker has them; each field is
-// named for its key. Times keep negative values as they are given.
+// KRaftSettings holds the values of the KRaft keys. Each field is named after its key. Negative durations are
+// preserved.
 type KRaftSettings struct {
 	InitialBrokerRegistrationTimeout          time.Duration // initial.broker.registration.timeout.ms
 	BrokerHeartbeatInterval                   time.Duration // broker.heartbeat.interval.ms

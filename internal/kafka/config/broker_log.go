@@ -9,144 +9,143 @@ import (
 var logKeys = []Key{
 	{
 		Name: "num.partitions", Type: Int, Default: int32(1), Valid: atLeast(1), Importance: Medium,
-		Doc: "How many partitions a topic gets when its creator does not say.",
+		Doc: "The default number of partitions for a new topic.",
 	},
 	{
 		Name: "log.dir", Type: List, Default: []string{"/tmp/kafka-logs"}, Valid: listOf{},
-		Doc: "The directory for all data, where log.dirs is not set.",
+		Doc: "The log directory to use if log.dirs is not set.",
 	},
 	{
 		Name: "log.dirs", Type: List, Valid: listOf{null: true},
-		Doc: "The directories for data, separated by commas, one per disk. New partitions go where the fewest are.",
+		Doc: "A comma-separated list of log directories, usually one per disk. A new partition is placed in the directory with the fewest partitions.",
 	},
 	{
 		Name: "cordoned.log.dirs", Type: List, Default: []string{}, Valid: listOf{empty: true, null: true}, Importance: Medium, Dynamic: PerBroker,
-		Doc: "Log directories, separated by commas, that get no new partitions; * for all of them. It is not supported yet: the node does not start with any.",
+		Doc: "A comma-separated list of log directories that receive no new partitions, or * for all. This is not supported yet: the node does not start if the list is not empty.",
 	},
 	{
 		Name: "log.segment.bytes", Type: Int, Default: int32(1073741824), Valid: atLeast(1048576), Dynamic: ClusterWide,
-		Doc: "The size, in bytes, at which a segment file is closed and the next begun.",
+		Doc: "The size in bytes at which a log segment is rolled.",
 	},
 	{
 		Name: "log.roll.ms", Type: Long, Dynamic: ClusterWide,
-		Doc: "The age, in milliseconds, at which a segment file is closed and the next begun. Not set means log.roll.hours.",
+		Doc: "The age in milliseconds at which a log segment is rolled. If not set, log.roll.hours is used.",
 	},
 	{
 		Name: "log.roll.hours", Type: Int, Default: int32(168), Valid: atLeast(1),
-		Doc: "The age, in hours, at which a segment file is closed and the next begun. log.roll.ms comes first.",
+		Doc: "The age in hours at which a log segment is rolled. log.roll.ms takes precedence.",
 	},
 	{
 		Name: "log.roll.jitter.ms", Type: Long, Dynamic: ClusterWide,
-		Doc: "Up to how many milliseconds earlier segments are closed, at random, so that not all are at once. Not set means log.roll.jitter.hours.",
+		Doc: "The maximum random jitter in milliseconds subtracted from the roll time, so that segments do not all roll at once. If not set, log.roll.jitter.hours is used.",
 	},
 	{
 		Name: "log.roll.jitter.hours", Type: Int, Default: int32(0), Valid: atLeast(0),
-		Doc: "Up to how many hours earlier segments are closed, at random. log.roll.jitter.ms comes first.",
+		Doc: "The maximum random jitter in hours subtracted from the roll time. log.roll.jitter.ms takes precedence.",
 	},
 	{
 		Name: "log.retention.ms", Type: Long, Dynamic: ClusterWide,
-		Doc: "How long, in milliseconds, records are kept; -1 for ever. Not set means log.retention.minutes.",
+		Doc: "The retention time of records in milliseconds. -1 means no limit. If not set, log.retention.minutes is used.",
 	},
 	{
 		Name: "log.retention.minutes", Type: Int,
-		Doc: "How long, in minutes, records are kept. Not set means log.retention.hours.",
+		Doc: "The retention time of records in minutes. If not set, log.retention.hours is used.",
 	},
 	{
 		Name: "log.retention.hours", Type: Int, Default: int32(168),
-		Doc: "How long, in hours, records are kept, if neither the value in minutes nor that in milliseconds is set.",
+		Doc: "The retention time of records in hours. log.retention.ms and log.retention.minutes take precedence.",
 	},
 	{
 		Name: "log.retention.bytes", Type: Long, Default: int64(-1), Dynamic: ClusterWide,
-		Doc: "How many bytes a partition may have before its oldest segments are deleted. -1 has no limit.",
+		Doc: "The size in bytes above which the oldest segments of a partition are deleted. -1 means no limit.",
 	},
 	{
 		Name: "log.retention.check.interval.ms", Type: Long, Default: int64(300000), Valid: atLeast(1), Importance: Medium,
-		Doc: "How often, in milliseconds, the broker looks for segments to delete.",
+		Doc: "The interval in milliseconds at which the broker checks for segments to delete.",
 	},
 	{
 		Name: "log.cleanup.policy", Type: List, Default: []string{"delete"}, Valid: listOf{allowed: []string{"compact", "delete"}, empty: true}, Importance: Medium, Dynamic: ClusterWide,
-		Doc: "What happens to old records: delete removes them, compact keeps the last of each key, both do both, and an empty list keeps everything.",
+		Doc: "The default cleanup policy. delete removes old segments, and compact retains the latest record for each key. The policies can be combined. An empty list retains all records.",
 	},
 	{
 		Name: "log.index.size.max.bytes", Type: Int, Default: int32(10485760), Valid: atLeast(4), Importance: Medium, Dynamic: ClusterWide,
-		Doc: "The largest size, in bytes, of a segment's index file. A full index closes the segment.",
+		Doc: "The maximum size in bytes of a segment's index file. The segment is rolled when its index is full.",
 	},
 	{
 		Name: "log.index.interval.bytes", Type: Int, Default: int32(4096), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
-		Doc: "After how many bytes of records the index gets an entry. Smaller finds records faster and costs space.",
+		Doc: "The number of bytes of records between two index entries. A smaller value makes lookups faster and the index larger.",
 	},
 	{
 		Name: "log.flush.interval.messages", Type: Long, Default: int64(math.MaxInt64), Valid: atLeast(1), Dynamic: ClusterWide,
-		Doc: "After how many records a log is forced to disk. 1 makes every record durable before it is acknowledged.",
+		Doc: "The number of records after which a log is flushed to disk. 1 makes every record durable before it is acknowledged.",
 	},
 	{
 		Name: "log.segment.delete.delay.ms", Type: Long, Default: int64(60000), Valid: atLeast(0), Dynamic: ClusterWide,
-		Doc: "How long, in milliseconds, the files of a deleted segment stay on disk.",
+		Doc: "The delay in milliseconds before the files of a deleted segment are removed from disk.",
 	},
 	{
 		Name: "log.flush.scheduler.interval.ms", Type: Long, Default: int64(math.MaxInt64),
-		Doc: "How often, in milliseconds, the broker looks for logs that are due to be forced to disk.",
+		Doc: "The interval in milliseconds at which the broker checks whether logs need to be flushed.",
 	},
 	{
 		Name: "log.flush.interval.ms", Type: Long, Dynamic: ClusterWide,
-		Doc: "How long, in milliseconds, a record may be in memory only before its log is forced to disk. Not set means log.flush.scheduler.interval.ms.",
+		Doc: "The maximum time in milliseconds before an appended record is flushed to disk. If not set, log.flush.scheduler.interval.ms is used.",
 	},
 	{
 		Name: "log.flush.offset.checkpoint.interval.ms", Type: Int, Default: int32(60000), Valid: atLeast(0),
-		Doc: "How often, in milliseconds, it is noted up to where logs are on disk; recovery starts there.",
+		Doc: "The interval in milliseconds at which the recovery point (the last flushed offset) of each log is checkpointed.",
 	},
 	{
 		Name: "log.flush.start.offset.checkpoint.interval.ms", Type: Int, Default: int32(60000), Valid: atLeast(0),
-		Doc: "How often, in milliseconds, it is noted where logs begin.",
+		Doc: "The interval in milliseconds at which log start offsets are checkpointed.",
 	},
 	{
 		Name: "log.preallocate", Type: Boolean, Default: false, Importance: Medium, Dynamic: ClusterWide,
-		Doc: "Whether the space of a segment is reserved when it is begun.",
+		Doc: "Whether disk space is preallocated for new segments.",
 	},
 	{
 		Name: "num.recovery.threads.per.data.dir", Type: Int, Default: int32(2), Valid: atLeast(1), Dynamic: ClusterWide,
-		Doc: "How many threads load and recover logs at start, and force them to disk at the end, for each log directory.",
+		Doc: "The number of threads per log directory that load and recover logs at startup and flush them at shutdown.",
 	},
 	{
 		Name: "auto.create.topics.enable", Type: Boolean, Default: true,
-		Doc: "Whether a topic is created when a client asks for one that does not exist.",
+		Doc: "Whether a topic is created automatically when a client requests one that does not exist.",
 	},
 	{
 		Name: "min.insync.replicas", Type: Int, Default: int32(1), Valid: atLeast(1), Dynamic: ClusterWide,
-		Doc: "How many replicas must have a record before acks=all is answered, and must be in sync for it to be taken at all.",
+		Doc: "The minimum number of in-sync replicas for writes with acks=all. With fewer in-sync replicas, these writes are rejected.",
 	},
 	{
 		Name: "log.message.timestamp.type", Type: String, Default: "CreateTime", Valid: oneOf{"CreateTime", "LogAppendTime"}, Importance: Medium, Dynamic: ClusterWide,
-		Doc: "Whose time a record bears: CreateTime is the producer's, LogAppendTime the broker's.",
+		Doc: "The source of record timestamps: CreateTime uses the producer's timestamp, and LogAppendTime uses the broker's clock.",
 	},
 	{
 		Name: "log.message.timestamp.before.max.ms", Type: Long, Default: int64(math.MaxInt64), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
-		Doc: "How many milliseconds a record's timestamp may be before the broker's clock. Older ones are refused.",
+		Doc: "The maximum time in milliseconds by which a record's timestamp may be earlier than the broker's clock. Older records are rejected.",
 	},
 	{
 		Name: "log.message.timestamp.after.max.ms", Type: Long, Default: int64(3600000), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
-		Doc: "How many milliseconds a record's timestamp may be after the broker's clock. Later ones are refused.",
+		Doc: "The maximum time in milliseconds by which a record's timestamp may be later than the broker's clock. Later records are rejected.",
 	},
 	{
 		Name: "create.topic.policy.class.name", Type: Class, Importance: Low,
-		Doc: "The class that may refuse the creation of a topic. Read by the controllers.",
+		Doc: "The policy class that validates topic creation on the controllers.",
 	},
 	{
 		Name: "alter.config.policy.class.name", Type: Class, Importance: Low,
-		Doc: "The class that may refuse changes of configurations. Read by the controllers.",
+		Doc: "The policy class that validates configuration changes on the controllers.",
 	},
 	{
 		Name: "log.dir.failure.timeout.ms", Type: Long, Default: int64(30000), Valid: atLeast(1), Importance: Low,
-		Doc: "A broker that cannot tell the controllers of a failed log directory for this many milliseconds stops itself.",
+		Doc: "The time in milliseconds after which a broker shuts down if it cannot report a failed log directory to the controller.",
 	},
 	{
 		Name: "log.initial.task.delay.ms", Type: Long, Default: int64(30000), Valid: atLeast(0), Importance: Low, Internal: true,
-		Doc: "How long, in milliseconds, after the start the log's housekeeping begins.",
+		Doc: "The delay in milliseconds between startup and the first run of the log maintenance tasks.",
 	},
 }
 
-// LogSettings are the values of these keys as Broker has them; each field is
-// named for its key. Times keep negative values as they are given.
+// LogSettings holds the values of the log keys. Each field is named after its key. Negative durations are preserved.
 type LogSettings struct {
 	NumPartitions                         int           // num.partitions
 	LogRetentionCheckInterval             time.Duration // log.retention.check.interval.ms

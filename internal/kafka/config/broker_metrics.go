@@ -4,30 +4,30 @@ package config
 var metricsKeys = []Key{
 	{
 		Name: "metrics.num.samples", Type: Int, Default: int32(2), Valid: atLeast(1), Importance: Low,
-		Doc: "How many samples rates and averages are computed from.",
+		Doc: "The number of samples used to compute rates and averages.",
 	},
 	{
 		Name: "metrics.sample.window.ms", Type: Long, Default: int64(30000), Valid: atLeast(1), Importance: Low,
-		Doc: "The time, in milliseconds, that one sample of a rate or average covers.",
+		Doc: "The duration in milliseconds of one metrics sample.",
 	},
 	{
 		Name: "metric.reporters", Type: List, Default: []string{"org.apache.kafka.common.metrics.JmxReporter"}, Valid: listOf{empty: true}, Importance: Low, Dynamic: ClusterWide,
-		Doc: "Classes that report metrics elsewhere. Classes of Java cannot be run here; metrics are served over HTTP.",
+		Doc: "The Java classes to use as metrics reporters.",
 	},
 	{
 		Name: "metrics.recording.level", Type: String, Default: "INFO", Importance: Low,
-		Doc: "How detailed metrics are: INFO, DEBUG or TRACE.",
+		Doc: "The level of detail of metrics: INFO, DEBUG or TRACE.",
 	},
 	{
 		Name: "kafka.metrics.reporters", Type: List, Default: []string{}, Valid: listOf{empty: true}, Importance: Low,
-		Doc: "Classes that report the older kind of metrics elsewhere. They cannot be run here.",
+		Doc: "The Java classes to use as reporters for Yammer metrics.",
 	},
 	{
 		Name: "kafka.metrics.polling.interval.secs", Type: Int, Default: int32(10), Valid: atLeast(1), Importance: Low,
-		Doc: "How often, in seconds, classes of kafka.metrics.reporters are asked.",
+		Doc: "The interval in seconds at which the reporters in kafka.metrics.reporters poll metrics.",
 	},
 	{
 		Name: "telemetry.max.bytes", Type: Int, Default: int32(1048576), Valid: atLeast(1), Importance: Low,
-		Doc: "The largest set of client metrics, in bytes both compressed and not, that a client may push.",
+		Doc: "The maximum size in bytes of the metrics that a client can push in one request, both before and after decompression.",
 	},
 }

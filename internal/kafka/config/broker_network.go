@@ -9,72 +9,72 @@ import (
 var networkKeys = []Key{
 	{
 		Name: "listeners", Type: List, Default: []string{"PLAINTEXT://:9092"}, Valid: listOf{}, Dynamic: PerBroker,
-		Doc: "Where this node listens, as NAME://host:port separated by commas. No host means all interfaces, port 0 any free port.",
+		Doc: "A comma-separated list of the listeners to bind, each as NAME://host:port. An empty host binds all interfaces, and port 0 selects a free port.",
 	},
 	{
 		Name: "advertised.listeners", Type: List, Valid: listOf{null: true},
-		Doc: "What clients are told to connect to, as NAME://host:port separated by commas. Not set means the listeners themselves, with this machine's name where a listener is on all interfaces.",
+		Doc: "A comma-separated list of the addresses that clients connect to, each as NAME://host:port. If not set, the value of listeners is used, with this machine's host name for listeners that bind all interfaces.",
 	},
 	{
 		Name: "listener.security.protocol.map", Type: String, Default: "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT", Importance: Low, Dynamic: PerBroker,
-		Doc: "What each listener speaks, as NAME:PROTOCOL separated by commas; the protocols are PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL.",
+		Doc: "The security protocol of each listener, as a comma-separated list of NAME:PROTOCOL pairs. The protocols are PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL.",
 	},
 	{
 		Name: "socket.send.buffer.bytes", Type: Int, Default: int32(102400),
-		Doc: "The size, in bytes, of the system's send buffer of each connection. -1 leaves it to the system.",
+		Doc: "The size in bytes of each connection's socket send buffer (SO_SNDBUF). -1 uses the operating system's default.",
 	},
 	{
 		Name: "socket.receive.buffer.bytes", Type: Int, Default: int32(102400),
-		Doc: "The size, in bytes, of the system's receive buffer of each connection. -1 leaves it to the system.",
+		Doc: "The size in bytes of each connection's socket receive buffer (SO_RCVBUF). -1 uses the operating system's default.",
 	},
 	{
 		Name: "socket.request.max.bytes", Type: Int, Default: int32(104857600), Valid: atLeast(1),
-		Doc: "The largest request, in bytes, that is read. A connection that sends more is closed.",
+		Doc: "The maximum size of a request in bytes. A connection that sends a larger request is closed.",
 	},
 	{
 		Name: "socket.listen.backlog.size", Type: Int, Default: int32(50), Valid: atLeast(1), Importance: Medium,
-		Doc: "How many connections may wait to be accepted. The system may allow fewer.",
+		Doc: "The maximum number of connections waiting to be accepted. The operating system may impose a lower limit.",
 	},
 	{
 		Name: "max.connections.per.ip", Type: Int, Default: int32(math.MaxInt32), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
-		Doc: "How many connections one address may have at once. 0 refuses all that max.connections.per.ip.overrides does not name.",
+		Doc: "The maximum number of connections from one IP address. 0 rejects all addresses that are not listed in max.connections.per.ip.overrides.",
 	},
 	{
 		Name: "max.connections.per.ip.overrides", Type: String, Default: "", Importance: Medium, Dynamic: ClusterWide,
-		Doc: "Other limits for single addresses or host names, as address:number separated by commas.",
+		Doc: "Connection limits for individual IP addresses or host names, as a comma-separated list of address:limit pairs.",
 	},
 	{
 		Name: "max.connections", Type: Int, Default: int32(math.MaxInt32), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
-		Doc: "How many connections the broker has at most; with a listener's prefix, that listener. At the limit, connections of other listeners are closed for those between brokers.",
+		Doc: "The maximum number of connections to the broker or, with a listener prefix, to that listener. At the limit, connections on other listeners are closed to admit inter-broker connections.",
 	},
 	{
 		Name: "max.connection.creation.rate", Type: Int, Default: int32(math.MaxInt32), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
-		Doc: "How many new connections per second the broker accepts at most; with a listener's prefix, that listener.",
+		Doc: "The maximum number of new connections per second for the broker or, with a listener prefix, for that listener.",
 	},
 	{
 		Name: "connections.max.idle.ms", Type: Long, Default: int64(600000), Importance: Medium,
-		Doc: "Connections that were silent for this many milliseconds are closed. Negative never closes them.",
+		Doc: "The idle time in milliseconds after which a connection is closed. A negative value disables the timeout.",
 	},
 	{
 		Name: "connection.failed.authentication.delay.ms", Type: Int, Default: int32(100), Valid: atLeast(0), Importance: Low,
-		Doc: "How long, in milliseconds, the answer to a failed login is held back, to slow down guessing.",
+		Doc: "The delay in milliseconds before responding to a failed authentication. The delay slows down password guessing.",
 	},
 	{
 		Name: "queued.max.requests", Type: Int, Default: int32(500), Valid: atLeast(1),
-		Doc: "How many requests may wait for being handled before no more are read.",
+		Doc: "The maximum number of queued requests. At the limit, the broker stops reading new requests.",
 	},
 	{
 		Name: "queued.max.request.bytes", Type: Long, Default: int64(-1), Importance: Medium,
-		Doc: "How many bytes of requests may wait for being handled before no more are read. Not positive means no limit.",
+		Doc: "The maximum total size in bytes of queued requests. At the limit, the broker stops reading new requests. Zero or a negative value means no limit.",
 	},
 	{
 		Name: "num.network.threads", Type: Int, Default: int32(3), Valid: atLeast(1), Dynamic: ClusterWide,
-		Doc: "Threads for reading and writing sockets in Apache Kafka.",
+		Doc: "The number of threads that Apache Kafka uses for network I/O.",
 	},
 }
 
-// NetworkSettings are the values of these keys as Broker has them; each field is
-// named for its key. Times keep negative values as they are given.
+// NetworkSettings holds the values of the network keys. Each field is named after its key. Negative durations are
+// preserved.
 type NetworkSettings struct {
 	SocketSendBufferBytes               int           // socket.send.buffer.bytes
 	SocketReceiveBufferBytes            int           // socket.receive.buffer.bytes

@@ -9,59 +9,59 @@ import (
 var quotaKeys = []Key{
 	{
 		Name: "quota.window.num", Type: Int, Default: int32(11), Valid: atLeast(1), Importance: Low,
-		Doc: "How many windows client quotas are measured over.",
+		Doc: "The number of sample windows used to measure client quotas.",
 	},
 	{
 		Name: "replication.quota.window.num", Type: Int, Default: int32(11), Valid: atLeast(1), Importance: Low,
-		Doc: "How many windows throttles of replication are measured over.",
+		Doc: "The number of sample windows used to measure replication quotas.",
 	},
 	{
 		Name: "alter.log.dirs.replication.quota.window.num", Type: Int, Default: int32(11), Valid: atLeast(1), Importance: Low,
-		Doc: "How many windows the throttle of moves between log directories is measured over.",
+		Doc: "The number of sample windows used to measure the quota for moving replicas between log directories.",
 	},
 	{
 		Name: "controller.quota.window.num", Type: Int, Default: int32(11), Valid: atLeast(1), Importance: Low,
-		Doc: "How many windows quotas on changes by the controller are measured over.",
+		Doc: "The number of sample windows used to measure controller mutation quotas.",
 	},
 	{
 		Name: "quota.window.size.seconds", Type: Int, Default: int32(1), Valid: atLeast(1), Importance: Low,
-		Doc: "The length, in seconds, of a window of client quotas.",
+		Doc: "The duration in seconds of each sample window for client quotas.",
 	},
 	{
 		Name: "replication.quota.window.size.seconds", Type: Int, Default: int32(1), Valid: atLeast(1), Importance: Low,
-		Doc: "The length, in seconds, of a window of replication throttles.",
+		Doc: "The duration in seconds of each sample window for replication quotas.",
 	},
 	{
 		Name: "alter.log.dirs.replication.quota.window.size.seconds", Type: Int, Default: int32(1), Valid: atLeast(1), Importance: Low,
-		Doc: "The length, in seconds, of a window of the throttle of moves between log directories.",
+		Doc: "The duration in seconds of each sample window for the quota for moving replicas between log directories.",
 	},
 	{
 		Name: "controller.quota.window.size.seconds", Type: Int, Default: int32(1), Valid: atLeast(1), Importance: Low,
-		Doc: "The length, in seconds, of a window of quotas on changes by the controller.",
+		Doc: "The duration in seconds of each sample window for controller mutation quotas.",
 	},
 	{
 		Name: "client.quota.callback.class", Type: Class, Importance: Low,
-		Doc: "The class that decides which quota holds for a client. Not set means by user and client id.",
+		Doc: "The class that determines the quota for a client. If not set, quotas apply by user and client ID.",
 	},
 }
 
-// dynamicQuotaKeys throttle replication; they are dynamic only.
+// dynamicQuotaKeys are the replication throttle keys, which can be set only dynamically.
 var dynamicQuotaKeys = []Key{
 	{
 		Name: "leader.replication.throttled.rate", Type: Long, Default: int64(math.MaxInt64), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
-		Doc: "How many bytes per second this broker sends at most as the leader of the replicas that a topic marks as throttled.",
+		Doc: "The maximum rate in bytes per second at which this broker sends data as a leader, for the replicas in leader.replication.throttled.replicas.",
 	},
 	{
 		Name: "follower.replication.throttled.rate", Type: Long, Default: int64(math.MaxInt64), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
-		Doc: "How many bytes per second this broker reads at most as a follower for the replicas that a topic marks as throttled.",
+		Doc: "The maximum rate in bytes per second at which this broker fetches data as a follower, for the replicas in follower.replication.throttled.replicas.",
 	},
 	{
 		Name: "replica.alter.log.dirs.io.max.bytes.per.second", Type: Long, Default: int64(math.MaxInt64), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
-		Doc: "How many bytes per second moves between this broker's log directories copy at most.",
+		Doc: "The maximum rate in bytes per second at which this broker copies replicas between its log directories.",
 	},
 }
 
-// QuotaSettings are the values of these keys as Broker has them; each field is named for its key.
+// QuotaSettings holds the values of the quota keys. Each field is named after its key.
 type QuotaSettings struct {
 	QuotaWindowNum                         int           // quota.window.num
 	QuotaWindowSize                        time.Duration // quota.window.size.seconds

@@ -8,100 +8,100 @@ import (
 var replicationKeys = []Key{
 	{
 		Name: "controller.socket.timeout.ms", Type: Int, Default: int32(30000), Importance: Medium,
-		Doc: "How long, in milliseconds, a request from the controllers' side to a broker may take.",
+		Doc: "The timeout in milliseconds for requests between a controller and a broker.",
 	},
 	{
 		Name: "default.replication.factor", Type: Int, Default: int32(1), Importance: Medium,
-		Doc: "How many replicas a topic gets when neither its creator nor a broker's automatic creation says.",
+		Doc: "The default replication factor for new topics, including automatically created topics.",
 	},
 	{
 		Name: "replica.lag.time.max.ms", Type: Long, Default: int64(30000),
-		Doc: "A follower that has not caught up with its leader for this many milliseconds leaves the in-sync replicas.",
+		Doc: "The time in milliseconds after which a follower that has not caught up with the leader is removed from the ISR.",
 	},
 	{
 		Name: "replica.socket.timeout.ms", Type: Int, Default: int32(30000),
-		Doc: "How long, in milliseconds, a follower waits for the answer to a fetch. At least replica.fetch.wait.max.ms.",
+		Doc: "The time in milliseconds that a follower waits for a fetch response. It must be at least replica.fetch.wait.max.ms.",
 	},
 	{
 		Name: "replica.socket.receive.buffer.bytes", Type: Int, Default: int32(65536),
-		Doc: "The size, in bytes, of the system's receive buffer of a follower's connections.",
+		Doc: "The size in bytes of the socket receive buffer for a follower's connections.",
 	},
 	{
 		Name: "replica.fetch.max.bytes", Type: Int, Default: int32(1048576), Valid: atLeast(0), Importance: Medium,
-		Doc: "How many bytes of one partition a follower asks for at once. A first batch that is larger still comes.",
+		Doc: "The maximum number of bytes that a follower fetches per partition in one request. The first batch is returned even if it is larger.",
 	},
 	{
 		Name: "replica.fetch.wait.max.ms", Type: Int, Default: int32(500),
-		Doc: "How long, in milliseconds, a leader may hold back a follower's fetch for more data. At most replica.lag.time.max.ms.",
+		Doc: "The maximum time in milliseconds that a leader delays a follower's fetch while waiting for data. It must not exceed replica.lag.time.max.ms.",
 	},
 	{
 		Name: "replica.fetch.backoff.ms", Type: Int, Default: int32(1000), Valid: atLeast(0), Importance: Medium,
-		Doc: "How long, in milliseconds, a follower leaves a partition alone after an error.",
+		Doc: "The time in milliseconds that a follower waits before fetching a partition again after an error.",
 	},
 	{
 		Name: "replica.fetch.min.bytes", Type: Int, Default: int32(1),
-		Doc: "How many bytes a follower's fetch waits for, at most for replica.fetch.wait.max.ms.",
+		Doc: "The minimum number of bytes in a response to a follower's fetch. The leader waits up to replica.fetch.wait.max.ms for this much data.",
 	},
 	{
 		Name: "replica.fetch.response.max.bytes", Type: Int, Default: int32(10485760), Valid: atLeast(0), Importance: Medium,
-		Doc: "How many bytes of all partitions a follower asks for at once. A first batch that is larger still comes.",
+		Doc: "The maximum number of bytes that a follower fetches for all partitions in one request. The first batch is returned even if it is larger.",
 	},
 	{
 		Name: "num.replica.fetchers", Type: Int, Default: int32(1), Valid: atLeast(1), Dynamic: ClusterWide,
-		Doc: "How many fetchers a follower runs for each leading broker. More of them use more of the network, and of the leader.",
+		Doc: "The number of fetchers that replicate from each source broker. More fetchers increase parallelism, and also the load on the network and the leader.",
 	},
 	{
 		Name: "replica.high.watermark.checkpoint.interval.ms", Type: Long, Default: int64(5000),
-		Doc: "How often, in milliseconds, the high watermarks are written to disk.",
+		Doc: "The interval in milliseconds at which high watermarks are checkpointed to disk.",
 	},
 	{
 		Name: "fetch.purgatory.purge.interval.requests", Type: Int, Default: int32(1000), Importance: Medium,
-		Doc: "After how many finished fetches the waiting room is tidied up.",
+		Doc: "The number of completed requests after which the fetch purgatory is purged.",
 	},
 	{
 		Name: "producer.purgatory.purge.interval.requests", Type: Int, Default: int32(1000), Importance: Medium,
-		Doc: "After how many finished produce requests the waiting room is tidied up.",
+		Doc: "The number of completed requests after which the produce purgatory is purged.",
 	},
 	{
 		Name: "delete.records.purgatory.purge.interval.requests", Type: Int, Default: int32(1), Importance: Medium,
-		Doc: "After how many finished deletions of records the waiting room is tidied up.",
+		Doc: "The number of completed requests after which the DeleteRecords purgatory is purged.",
 	},
 	{
 		Name: "auto.leader.rebalance.enable", Type: Boolean, Default: true,
-		Doc: "Whether partitions are led by their preferred replica again by themselves, once it is back.",
+		Doc: "Whether the controller automatically moves leadership back to the preferred replica when that replica is available.",
 	},
 	{
 		Name: "leader.imbalance.check.interval.seconds", Type: Long, Default: int64(300), Valid: atLeast(1),
-		Doc: "How often, in seconds, the controller looks for partitions not led by their preferred replica.",
+		Doc: "The interval in seconds at which the controller checks for partitions whose leader is not the preferred replica.",
 	},
 	{
 		Name: "unclean.leader.election.interval.ms", Type: Long, Default: int64(300000), Valid: atLeast(1), Importance: Medium, Internal: true,
-		Doc: "How often, in milliseconds, the controller looks for partitions without leader that may get an unclean one.",
+		Doc: "The interval in milliseconds at which the controller checks for leaderless partitions that allow an unclean election.",
 	},
 	{
 		Name: "unclean.leader.election.enable", Type: Boolean, Default: false, Dynamic: ClusterWide,
-		Doc: "Whether a replica that is not in sync may lead when no other is left. It brings a partition back at the price of lost records.",
+		Doc: "Whether an out-of-sync replica can be elected leader when no in-sync replica is available. This restores availability but can lose records.",
 	},
 	{
 		Name: "security.inter.broker.protocol", Type: String, Default: "PLAINTEXT", Valid: oneOf{"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}, Importance: Medium,
-		Doc: "What brokers speak among each other, naming the listener of the same name. Not together with inter.broker.listener.name.",
+		Doc: "The security protocol for communication between brokers. It selects the listener with the same name. Do not set it together with inter.broker.listener.name.",
 	},
 	{
 		Name: "inter.broker.listener.name", Type: String, Importance: Medium,
-		Doc: "The listener over which brokers talk to each other. Not set means the one named like security.inter.broker.protocol.",
+		Doc: "The listener for communication between brokers. If not set, the listener named by security.inter.broker.protocol is used.",
 	},
 	{
 		Name: "replica.selector.class", Type: String, Valid: oneOfOrNull{RackAwareReplicaSelector}, Importance: Medium,
-		Doc: "The class that picks the replica a consumer reads from. org.apache.kafka.common.replica.RackAwareReplicaSelector picks one in the consumer's rack; not set means the leader.",
+		Doc: "The class that selects the replica from which a consumer fetches. org.apache.kafka.common.replica.RackAwareReplicaSelector prefers a replica in the consumer's rack. If not set, consumers fetch from the leader.",
 	},
 	{
 		Name: "follower.fetch.last.tiered.offset.enable", Type: Boolean, Default: false, Importance: Medium, Dynamic: ClusterWide,
-		Doc: "Whether a new follower starts where tiered storage ends instead of copying what is there.",
+		Doc: "Whether a new follower starts replicating at the last tiered offset and skips the data that is already in remote storage.",
 	},
 }
 
-// ReplicationSettings are the values of these keys as Broker has them; each field is
-// named for its key. Times keep negative values as they are given.
+// ReplicationSettings holds the values of the replication keys. Each field is named after its key. Negative durations
+// are preserved.
 type ReplicationSettings struct {
 	DefaultReplicationFactor               int           // default.replication.factor
 	ReplicaLagTimeMax                      time.Duration // replica.lag.time.max.ms
@@ -119,7 +119,8 @@ type ReplicationSettings struct {
 	ReplicaSelectorClass                   string        // replica.selector.class
 }
 
-// RackAwareReplicaSelector is the value of replica.selector.class that has consumers read in their rack.
+// RackAwareReplicaSelector is the value of replica.selector.class that lets consumers fetch from a replica in their own
+// rack.
 const RackAwareReplicaSelector = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
 
 func replicationSettings(v values) ReplicationSettings {

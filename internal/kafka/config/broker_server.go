@@ -4,63 +4,63 @@ import (
 	"time"
 )
 
-// serverKeys are the keys of the node in general.
+// serverKeys are the general keys of a node.
 var serverKeys = []Key{
 	{
 		Name: "broker.id", Type: Int, Default: int32(-1),
-		Doc: "The former name of node.id, kept for old files. Both must be the same.",
+		Doc: "A deprecated alias of node.id. If both keys are set, they must have the same value.",
 	},
 	{
 		Name: "message.max.bytes", Type: Int, Default: int32(1048588), Valid: atLeast(0), Dynamic: ClusterWide,
-		Doc: "The largest record batch, in bytes as stored, that a topic takes unless it sets max.message.bytes.",
+		Doc: "The maximum size in bytes of a record batch, after compression. A topic can override it with max.message.bytes.",
 	},
 	{
 		Name: "max.decompressed.message.bytes", Type: Int, Default: int32(2147483639), Valid: between{1, 2147483639}, Importance: Medium, Dynamic: ClusterWide,
-		Doc: "The largest single record, in bytes once decompressed, that the broker reads out of a compressed batch; larger ones are refused. The default of a topic's key of this name.",
+		Doc: "The maximum decompressed size in bytes of a record in a compressed batch. Larger records are rejected. A topic can override it with the key of the same name.",
 	},
 	{
 		Name: "num.io.threads", Type: Int, Default: int32(8), Valid: atLeast(1), Dynamic: ClusterWide,
-		Doc: "Threads for handling requests in Apache Kafka.",
+		Doc: "The number of threads that Apache Kafka uses to process requests.",
 	},
 	{
 		Name: "num.replica.alter.log.dirs.threads", Type: Int,
-		Doc: "How many partitions may be moved between log directories at the same time. Not set means one per log directory.",
+		Doc: "The maximum number of replicas that are moved between log directories concurrently. If not set, it is the number of log directories.",
 	},
 	{
 		Name: "background.threads", Type: Int, Default: int32(10), Valid: atLeast(1), Dynamic: ClusterWide,
-		Doc: "Threads for housekeeping in Apache Kafka.",
+		Doc: "The number of threads that Apache Kafka uses for background tasks.",
 	},
 	{
 		Name: "request.timeout.ms", Type: Int, Default: int32(30000),
-		Doc: "How long, in milliseconds, a request of this node to another one may take before it is given up or tried again.",
+		Doc: "The timeout in milliseconds for requests from this node to other nodes. A request that times out fails or is retried.",
 	},
 	{
 		Name: "socket.connection.setup.timeout.ms", Type: Long, Default: int64(10000), Importance: Medium,
-		Doc: "How long, in milliseconds, this node waits for a connection to another one to be set up. Doubled after each failure.",
+		Doc: "The initial timeout in milliseconds for connecting to another node. It doubles after each consecutive failure.",
 	},
 	{
 		Name: "socket.connection.setup.timeout.max.ms", Type: Long, Default: int64(30000), Importance: Medium,
-		Doc: "The highest value, in milliseconds, that the waiting time for setting up a connection grows to.",
+		Doc: "The maximum timeout in milliseconds for connecting to another node.",
 	},
 	{
 		Name: "config.providers", Type: List, Default: []string{}, Valid: listOf{empty: true}, Importance: Low, Dynamic: ClusterWide,
-		Doc: "Names of config providers, separated by commas. Each needs config.providers.<name>.class; values may then contain ${name:path:key}.",
+		Doc: "A comma-separated list of config provider names. Each provider requires config.providers.<name>.class. Other values can then contain references of the form ${name:path:key}.",
 	},
 	{
 		Name: "authorizer.class.name", Type: String, Default: "", Valid: nonNull{}, Importance: Low,
-		Doc: "The class that decides who may do what. Empty allows everybody everything; org.apache.kafka.metadata.authorizer.StandardAuthorizer checks the cluster's ACLs.",
+		Doc: "The authorizer class. If empty, all operations are allowed. Set it to org.apache.kafka.metadata.authorizer.StandardAuthorizer to enforce ACLs.",
 	},
 	{
 		Name: "early.start.listeners", Type: List, Valid: listOf{empty: true, null: true},
-		Doc: "Listeners that serve before the authorizer has loaded its rules. Not set means the controller's listeners.",
+		Doc: "The listeners that accept requests before the authorizer has loaded the ACLs. If not set, these are the controller listeners.",
 	},
 	{
 		Name: "broker.rack", Type: String, Importance: Medium,
-		Doc: "The rack, zone or room this broker stands in. Replicas are spread over racks, and consumers may read from their own.",
+		Doc: "The rack or availability zone of this broker. It is used to spread replicas across racks and to let consumers fetch from their own rack.",
 	},
 	{
 		Name: "controlled.shutdown.enable", Type: Boolean, Default: true, Importance: Medium,
-		Doc: "Whether a broker that is told to stop first hands its partitions to others.",
+		Doc: "Whether a broker transfers its partition leaderships to other brokers before it shuts down.",
 	},
 	{
 		Name: "delete.topic.enable", Type: Boolean, Default: true,
@@ -68,46 +68,46 @@ var serverKeys = []Key{
 	},
 	{
 		Name: "compression.type", Type: String, Default: "producer", Valid: oneOf{"uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"}, Dynamic: ClusterWide,
-		Doc: "How batches are stored unless a topic says otherwise: as the producer sent them, uncompressed, or with one codec.",
+		Doc: "The default compression type of topics: producer keeps the producer's codec, uncompressed removes compression, and a codec name recompresses batches with that codec.",
 	},
 	{
 		Name: "compression.gzip.level", Type: Int, Default: int32(-1), Valid: gzipLevel{}, Importance: Medium, Dynamic: ClusterWide,
-		Doc: "The level for gzip where the broker compresses, 1 (fast) to 9 (small); -1 is the codec's default.",
+		Doc: "The gzip level that the broker uses to compress batches, from 1 (fastest) to 9 (smallest). -1 uses the codec's default.",
 	},
 	{
 		Name: "compression.lz4.level", Type: Int, Default: int32(9), Valid: between{1, 17}, Importance: Medium, Dynamic: ClusterWide,
-		Doc: "The level for lz4 where the broker compresses, 1 (fast) to 17 (small).",
+		Doc: "The lz4 level that the broker uses to compress batches, from 1 (fastest) to 17 (smallest).",
 	},
 	{
 		Name: "compression.zstd.level", Type: Int, Default: int32(3), Valid: between{-131072, 22}, Importance: Medium, Dynamic: ClusterWide,
-		Doc: "The level for zstd where the broker compresses; higher is smaller and slower.",
+		Doc: "The zstd level that the broker uses to compress batches. Higher levels are slower and produce smaller output.",
 	},
 	{
 		Name: "max.incremental.fetch.session.cache.slots", Type: Int, Default: int32(1000), Valid: atLeast(0), Importance: Medium,
-		Doc: "How many incremental fetch sessions the broker keeps for consumers and followers. 0 switches them off.",
+		Doc: "The maximum number of incremental fetch sessions for consumers and followers. 0 disables fetch sessions.",
 	},
 	{
 		Name: "fetch.max.bytes", Type: Int, Default: int32(57671680), Valid: atLeast(1024), Importance: Medium,
-		Doc: "The largest answer, in bytes, to one fetch request. A first batch that is larger is still sent.",
+		Doc: "The maximum size in bytes of a fetch response. The first batch is returned even if it is larger.",
 	},
 	{
 		Name: "max.request.partition.size.limit", Type: Int, Default: int32(2000), Valid: atLeast(1), Importance: Medium,
-		Doc: "The largest number of partitions that one request for describing topics is answered with; the rest comes in further pages.",
+		Doc: "The maximum number of partitions in one DescribeTopicPartitions response. The remaining partitions are returned in later pages.",
 	},
 	{
 		Name: "unstable.api.versions.enable", Type: Boolean, Default: false, Internal: true,
-		Doc: "Whether versions of requests that are not final yet are offered. For tests.",
+		Doc: "Whether unstable API versions are enabled. For testing only.",
 	},
 	{
 		Name: "unstable.feature.versions.enable", Type: Boolean, Default: false, Internal: true,
-		Doc: "Whether levels of features that are not final yet can be used. For tests.",
+		Doc: "Whether unstable feature versions are enabled. For testing only.",
 	},
 }
 
-// ServerSettings are the values of these keys as Broker has them; each field is
-// named for its key. Times keep negative values as they are given.
+// ServerSettings holds the values of the general server keys. Each field is named after its key. Negative durations are
+// preserved.
 type ServerSettings struct {
-	NumReplicaAlterLogDirsThreads        int           // num.replica.alter.log.dirs.threads; 0 is not set.
+	NumReplicaAlterLogDirsThreads        int           // num.replica.alter.log.dirs.threads; 0 if the key is not set.
 	RequestTimeout                       time.Duration // request.timeout.ms
 	SocketConnectionSetupTimeout         time.Duration // socket.connection.setup.timeout.ms
 	SocketConnectionSetupTimeoutMax      time.Duration // socket.connection.setup.timeout.max.ms

@@ -6,112 +6,112 @@ import "time"
 var shareKeys = []Key{
 	{
 		Name: "group.share.delivery.count.limit", Type: Int, Default: int32(5), Valid: between{2, 10}, Importance: Medium,
-		Doc: "How often a record of a share group is delivered before it is given up.",
+		Doc: "The maximum number of delivery attempts for a record in a share group.",
 	},
 	{
 		Name: "group.share.max.delivery.count.limit", Type: Int, Default: int32(10), Valid: between{5, 25}, Importance: Medium,
-		Doc: "The largest share.delivery.count.limit that a group may set.",
+		Doc: "The maximum value that a group can set for share.delivery.count.limit.",
 	},
 	{
 		Name: "group.share.min.delivery.count.limit", Type: Int, Default: int32(2), Valid: between{2, 5}, Importance: Medium,
-		Doc: "The smallest share.delivery.count.limit that a group may set.",
+		Doc: "The minimum value that a group can set for share.delivery.count.limit.",
 	},
 	{
 		Name: "group.share.record.lock.duration.ms", Type: Int, Default: int32(30000), Valid: between{1000, 3600000}, Importance: Medium,
-		Doc: "For how many milliseconds a delivered record of a share group is kept from other members.",
+		Doc: "The time in milliseconds for which a share group member holds the acquisition lock on a delivered record.",
 	},
 	{
 		Name: "group.share.min.record.lock.duration.ms", Type: Int, Default: int32(15000), Valid: between{1000, 30000}, Importance: Medium,
-		Doc: "The smallest share.record.lock.duration.ms that a group may set, in milliseconds.",
+		Doc: "The minimum value that a group can set for share.record.lock.duration.ms.",
 	},
 	{
 		Name: "group.share.max.record.lock.duration.ms", Type: Int, Default: int32(60000), Valid: between{30000, 3600000}, Importance: Medium,
-		Doc: "The largest share.record.lock.duration.ms that a group may set, in milliseconds.",
+		Doc: "The maximum value that a group can set for share.record.lock.duration.ms.",
 	},
 	{
 		Name: "group.share.partition.max.record.locks", Type: Int, Default: int32(2000), Valid: between{100, 10000}, Importance: Medium,
-		Doc: "How many records of one partition may be delivered and not yet acknowledged.",
+		Doc: "The maximum number of in-flight (delivered but unacknowledged) records per share partition.",
 	},
 	{
 		Name: "group.share.max.partition.max.record.locks", Type: Int, Default: int32(4000), Valid: between{2000, 10000}, Importance: Medium,
-		Doc: "The largest share.partition.max.record.locks that a group may set.",
+		Doc: "The maximum value that a group can set for share.partition.max.record.locks.",
 	},
 	{
 		Name: "group.share.min.partition.max.record.locks", Type: Int, Default: int32(100), Valid: between{100, 2000}, Importance: Medium,
-		Doc: "The smallest share.partition.max.record.locks that a group may set.",
+		Doc: "The minimum value that a group can set for share.partition.max.record.locks.",
 	},
 	{
 		Name: "share.fetch.purgatory.purge.interval.requests", Type: Int, Default: int32(1000), Importance: Medium,
-		Doc: "After how many finished share fetches the waiting room is tidied up.",
+		Doc: "The number of completed requests after which the share fetch purgatory is purged.",
 	},
 	{
 		Name: "group.share.max.share.sessions", Type: Int, Default: int32(2000), Valid: atLeast(1), Importance: Medium,
-		Doc: "How many share sessions one broker keeps.",
+		Doc: "The maximum number of share sessions per broker.",
 	},
 	{
 		Name: "group.share.persister.class.name", Type: String, Default: "org.apache.kafka.server.share.persister.DefaultStatePersister", Importance: Medium, Internal: true,
-		Doc: "The class that keeps the state of share groups.",
+		Doc: "The class that persists the state of share groups.",
 	},
 	{
 		Name: "group.share.dlq.manager.class.name", Type: String, Default: "org.apache.kafka.server.share.dlq.DefaultShareGroupDLQManager", Importance: Medium, Internal: true,
-		Doc: "The class that writes given-up records of share groups.",
+		Doc: "The class that writes undeliverable records of share groups to the dead-letter topic.",
 	},
 	{
 		Name: "share.coordinator.state.topic.num.partitions", Type: Int, Default: int32(50), Valid: atLeast(1),
-		Doc: "How many partitions __share_group_state gets. It must not change once the topic exists.",
+		Doc: "The number of partitions of __share_group_state. Do not change it after the topic has been created.",
 	},
 	{
 		Name: "share.coordinator.state.topic.replication.factor", Type: Short, Default: int16(3), Valid: atLeast(1),
-		Doc: "How many replicas __share_group_state gets. It is only created once there are as many brokers.",
+		Doc: "The replication factor of __share_group_state. The topic is not created until the cluster has this many brokers.",
 	},
 	{
 		Name: "share.coordinator.state.topic.min.isr", Type: Short, Default: int16(2), Valid: atLeast(1),
-		Doc: "The min.insync.replicas of __share_group_state.",
+		Doc: "The value of min.insync.replicas for __share_group_state.",
 	},
 	{
 		Name: "share.coordinator.state.topic.segment.bytes", Type: Int, Default: int32(104857600), Valid: atLeast(1),
-		Doc: "The size, in bytes, of the segments of __share_group_state.",
+		Doc: "The segment size in bytes of __share_group_state.",
 	},
 	{
 		Name: "share.coordinator.threads", Type: Int, Default: int32(1), Valid: atLeast(1), Importance: Medium,
-		Doc: "How many threads of work the share coordinator spreads its partitions over.",
+		Doc: "The number of threads over which the share coordinator distributes its partitions.",
 	},
 	{
 		Name: "share.coordinator.snapshot.update.records.per.snapshot", Type: Int, Default: int32(500), Valid: between{0, 500}, Importance: Medium,
-		Doc: "After how many update records the share coordinator writes a whole snapshot of a share partition.",
+		Doc: "The number of update records after which the share coordinator writes a full snapshot of a share partition.",
 	},
 	{
 		Name: "share.coordinator.load.buffer.size", Type: Int, Default: int32(5242880), Valid: atLeast(1),
-		Doc: "How many bytes of __share_group_state are read at once when a coordinator loads a partition.",
+		Doc: "The size in bytes of the buffer for reading __share_group_state when a coordinator loads a partition.",
 	},
 	{
 		Name: "share.coordinator.state.topic.compression.codec", Type: Int, Default: int32(0),
-		Doc: "The codec for the records of __share_group_state, by number: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.",
+		Doc: "The ID of the compression codec for __share_group_state: 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd).",
 	},
 	{
 		Name: "share.coordinator.append.linger.ms", Type: Int, Default: int32(-1), Valid: atLeast(-1), Importance: Medium,
-		Doc: "How long, in milliseconds, the share coordinator gathers records before it writes them. 0 does not wait, -1 adapts to the load.",
+		Doc: "The time in milliseconds for which the share coordinator batches records before writing them. 0 writes immediately, and -1 adapts the time to the load.",
 	},
 	{
 		Name: "share.coordinator.write.timeout.ms", Type: Int, Default: int32(5000), Valid: atLeast(1),
-		Doc: "How long, in milliseconds, a write of the share coordinator may wait for its replicas.",
+		Doc: "The maximum time in milliseconds that a share coordinator write waits for replication.",
 	},
 	{
 		Name: "share.coordinator.state.topic.prune.interval.ms", Type: Int, Default: int32(300000), Valid: atLeast(1), Importance: Low, Internal: true,
-		Doc: "How often, in milliseconds, records that are no longer needed are deleted from __share_group_state.",
+		Doc: "The interval in milliseconds at which obsolete records are deleted from __share_group_state.",
 	},
 	{
 		Name: "share.coordinator.cold.partition.snapshot.interval.ms", Type: Int, Default: int32(300000), Valid: atLeast(1), Importance: Low, Internal: true,
-		Doc: "How often, in milliseconds, share partitions that do not change get a new snapshot, so that old records can go.",
+		Doc: "The interval in milliseconds at which inactive share partitions get a new snapshot, so that their old records can be deleted.",
 	},
 	{
 		Name: "share.coordinator.cached.buffer.max.bytes", Type: Int, Default: int32(1048588), Valid: atLeast(524288), Importance: Medium, Dynamic: ClusterWide,
-		Doc: "The largest write buffer, in bytes, that the share coordinator keeps for reuse.",
+		Doc: "The maximum size in bytes of a write buffer that the share coordinator keeps for reuse.",
 	},
 }
 
-// ShareSettings are the values of these keys as Broker has them; each field is
-// named for its key. Times keep negative values as they are given.
+// ShareSettings holds the values of the share group and share coordinator keys. Each field is named after its key.
+// Negative durations are preserved.
 type ShareSettings struct {
 	ShareCoordinatorStateTopicNumPartitions     int   // share.coordinator.state.topic.num.partitions
 	ShareCoordinatorStateTopicReplicationFactor int16 // share.coordinator.state.topic.replication.factor

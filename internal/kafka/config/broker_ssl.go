@@ -6,39 +6,39 @@ import "strings"
 var sslKeys = []Key{
 	{
 		Name: "security.providers", Type: String, Importance: Low,
-		Doc: "Classes that add security algorithms to a Java machine.",
+		Doc: "The Java classes that provide additional security algorithms.",
 	},
 	{
 		Name: "principal.builder.class", Type: Class, Default: "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder", Importance: Medium, Dynamic: PerBroker,
-		Doc: "The class that makes the name of a user from a login or certificate.",
+		Doc: "The class that builds the principal from a SASL login or a client certificate.",
 	},
 	{
 		Name: "ssl.client.auth", Type: String, Default: "none", Valid: oneOf{"required", "requested", "none"}, Importance: Medium, Dynamic: PerBroker,
-		Doc: "Whether clients must show a certificate: required, requested or none.",
+		Doc: "Whether clients must present a certificate: required, requested or none.",
 	},
 	{
 		Name: "ssl.principal.mapping.rules", Type: String, Default: "DEFAULT", Importance: Low,
-		Doc: "Rules, separated by commas, that make a user's name from the name in a certificate. DEFAULT takes the whole name.",
+		Doc: "A comma-separated list of rules that map a certificate's distinguished name to a user name. DEFAULT uses the whole distinguished name.",
 	},
 	{
 		Name: "ssl.allow.dn.changes", Type: Boolean, Default: false, Importance: Low,
-		Doc: "Whether a new certificate, put in place while the node runs, may bear another name.",
+		Doc: "Whether a dynamically updated certificate may have a different distinguished name.",
 	},
 	{
 		Name: "ssl.allow.san.changes", Type: Boolean, Default: false, Importance: Low,
-		Doc: "Whether a new certificate, put in place while the node runs, may lack alternative names of the old one.",
+		Doc: "Whether a dynamically updated certificate may omit subject alternative names of the old certificate.",
 	},
 	{
 		Name: "ssl.protocol", Type: String, Default: "TLSv1.3", Importance: Medium, Dynamic: PerBroker,
-		Doc: "The version of TLS to start with. Use ssl.enabled.protocols to choose which ones are accepted.",
+		Doc: "The protocol of the Java SSLContext. Use ssl.enabled.protocols to select the accepted TLS versions.",
 	},
 	{
 		Name: "ssl.provider", Type: String, Importance: Medium, Dynamic: PerBroker,
-		Doc: "The implementation of TLS in a Java machine.",
+		Doc: "The Java security provider for TLS.",
 	},
 	{
 		Name: "ssl.enabled.protocols", Type: List, Default: []string{"TLSv1.2", "TLSv1.3"}, Valid: listOf{empty: true}, Importance: Medium, Dynamic: PerBroker,
-		Doc: "The versions of TLS that are accepted, separated by commas.",
+		Doc: "A comma-separated list of the accepted TLS versions.",
 	},
 	{
 		Name: "ssl.keystore.type", Type: String, Default: "JKS", Importance: Medium, Dynamic: PerBroker,
@@ -46,23 +46,23 @@ var sslKeys = []Key{
 	},
 	{
 		Name: "ssl.keystore.location", Type: String, Importance: Medium, Dynamic: PerBroker,
-		Doc: "The file with the node's key and certificate.",
+		Doc: "The path of the key store, which contains the node's private key and certificate.",
 	},
 	{
 		Name: "ssl.keystore.password", Type: Password, Importance: Medium, Dynamic: PerBroker,
-		Doc: "The password of the key store. PEM files need none.",
+		Doc: "The password of the key store. It is not needed for PEM files.",
 	},
 	{
 		Name: "ssl.key.password", Type: Password, Importance: Medium, Dynamic: PerBroker,
-		Doc: "The password that the key of ssl.keystore.location or ssl.keystore.key is encrypted with.",
+		Doc: "The password of the private key in ssl.keystore.location or ssl.keystore.key.",
 	},
 	{
 		Name: "ssl.keystore.key", Type: Password, Importance: Medium, Dynamic: PerBroker,
-		Doc: "The private key itself, as PEM text (PKCS#8).",
+		Doc: "The private key in PEM format (PKCS#8).",
 	},
 	{
 		Name: "ssl.keystore.certificate.chain", Type: Password, Importance: Medium, Dynamic: PerBroker,
-		Doc: "The certificate chain itself, as PEM text.",
+		Doc: "The certificate chain in PEM format.",
 	},
 	{
 		Name: "ssl.truststore.type", Type: String, Default: "JKS", Importance: Medium, Dynamic: PerBroker,
@@ -70,50 +70,50 @@ var sslKeys = []Key{
 	},
 	{
 		Name: "ssl.truststore.location", Type: String, Importance: Medium, Dynamic: PerBroker,
-		Doc: "The file with the certificates of the authorities that are trusted.",
+		Doc: "The path of the trust store, which contains the trusted CA certificates.",
 	},
 	{
 		Name: "ssl.truststore.password", Type: Password, Importance: Medium, Dynamic: PerBroker,
-		Doc: "The password of the trust store. Without it the file is read but not checked.",
+		Doc: "The password of the trust store. If not set, the trust store is read without an integrity check.",
 	},
 	{
 		Name: "ssl.truststore.certificates", Type: Password, Importance: Medium, Dynamic: PerBroker,
-		Doc: "The trusted certificates themselves, as PEM text.",
+		Doc: "The trusted CA certificates in PEM format.",
 	},
 	{
 		Name: "ssl.keymanager.algorithm", Type: String, Default: "SunX509", Importance: Medium, Dynamic: PerBroker,
-		Doc: "The algorithm of the key manager in a Java machine.",
+		Doc: "The algorithm of the Java key manager factory.",
 	},
 	{
 		Name: "ssl.trustmanager.algorithm", Type: String, Default: "PKIX", Importance: Medium, Dynamic: PerBroker,
-		Doc: "The algorithm of the trust manager in a Java machine.",
+		Doc: "The algorithm of the Java trust manager factory.",
 	},
 	{
 		Name: "ssl.endpoint.identification.algorithm", Type: String, Default: "https", Importance: Low, Dynamic: PerBroker,
-		Doc: "How the name of a server is checked against its certificate: https checks it, empty does not.",
+		Doc: "The algorithm that verifies a server's host name against its certificate. https enables verification, and an empty value disables it.",
 	},
 	{
 		Name: "ssl.secure.random.implementation", Type: String, Importance: Low, Dynamic: PerBroker,
-		Doc: "The source of random numbers in a Java machine.",
+		Doc: "The Java SecureRandom implementation for TLS.",
 	},
 	{
 		Name: "ssl.cipher.suites", Type: List, Default: []string{}, Valid: listOf{empty: true}, Importance: Medium, Dynamic: PerBroker,
-		Doc: "The cipher suites that are accepted, separated by commas. Empty means the safe ones.",
+		Doc: "A comma-separated list of the accepted cipher suites. If empty, a secure default set is used.",
 	},
 	{
 		Name: "ssl.engine.factory.class", Type: Class, Importance: Low, Dynamic: PerBroker,
-		Doc: "The class that makes TLS engines in a Java machine.",
+		Doc: "The Java class that creates SSLEngine objects.",
 	},
 }
 
-// SSLSettings are the ssl.* keys that have an effect, and what listeners set for themselves, by
-// their whole names. Passwords are among them.
+// SSLSettings maps the supported ssl.* keys and their listener overrides, by full name, to their values. It contains
+// passwords.
 type SSLSettings map[string]string
 
 func sslSettings(v values, raw map[string]string) SSLSettings {
 	s := SSLSettings{}
 	for i := range brokerDef.keys {
-		if k := &brokerDef.keys[i]; strings.HasPrefix(k.Name, "ssl.") && k.lack == nil {
+		if k := &brokerDef.keys[i]; strings.HasPrefix(k.Name, "ssl.") && k.unsupported == nil {
 			if s[k.Name] = ""; v[k.Name] != nil {
 				s[k.Name] = format(v[k.Name])
 			}
@@ -127,8 +127,8 @@ func sslSettings(v values, raw map[string]string) SSLSettings {
 	return s
 }
 
-// Of returns the keys of one listener, without its prefix. With SASL_SSL clients are asked for
-// certificates only if the listener itself says so (KIP-684).
+// Of returns the effective ssl.* settings of one listener, without the listener prefix. For a SASL listener,
+// ssl.client.auth applies only if it is set with the listener prefix (KIP-684).
 func (s SSLSettings) Of(listener string, protocol SecurityProtocol) map[string]string {
 	keys := map[string]string{}
 	for name, value := range s {

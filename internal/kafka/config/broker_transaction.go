@@ -8,68 +8,68 @@ import (
 var transactionKeys = []Key{
 	{
 		Name: "transaction.state.log.min.isr", Type: Int, Default: int32(2), Valid: atLeast(1),
-		Doc: "The min.insync.replicas of __transaction_state.",
+		Doc: "The value of min.insync.replicas for __transaction_state.",
 	},
 	{
 		Name: "transaction.state.log.load.buffer.size", Type: Int, Default: int32(5242880), Valid: atLeast(1),
-		Doc: "How many bytes of __transaction_state are read at once when a coordinator loads a partition.",
+		Doc: "The size in bytes of the buffer for reading __transaction_state when a coordinator loads a partition.",
 	},
 	{
 		Name: "transaction.state.log.replication.factor", Type: Short, Default: int16(3), Valid: atLeast(1),
-		Doc: "How many replicas __transaction_state gets. It is only created once there are as many brokers.",
+		Doc: "The replication factor of __transaction_state. The topic is not created until the cluster has this many brokers.",
 	},
 	{
 		Name: "transaction.state.log.num.partitions", Type: Int, Default: int32(50), Valid: atLeast(1),
-		Doc: "How many partitions __transaction_state gets. It must not change once the topic exists.",
+		Doc: "The number of partitions of __transaction_state. Do not change it after the topic has been created.",
 	},
 	{
 		Name: "transaction.state.log.segment.bytes", Type: Int, Default: int32(104857600), Valid: atLeast(1),
-		Doc: "The size, in bytes, of the segments of __transaction_state.",
+		Doc: "The segment size in bytes of __transaction_state.",
 	},
 	{
 		Name: "transaction.partition.verification.enable", Type: Boolean, Default: true, Importance: Low, Dynamic: ClusterWide,
-		Doc: "Whether a partition asks the coordinator about a transaction before it takes its first record.",
+		Doc: "Whether a partition leader verifies a transaction with the coordinator before accepting the transaction's first record.",
 	},
 	{
 		Name: "producer.id.expiration.ms", Type: Int, Default: int32(86400000), Valid: atLeast(1), Importance: Low, Dynamic: ClusterWide,
-		Doc: "How long, in milliseconds, a partition remembers a producer that no longer writes. Duplicates are recognised that long.",
+		Doc: "The time in milliseconds after which a partition discards the state of an inactive producer. Duplicates are detected only within this time.",
 	},
 	{
 		Name: "producer.id.expiration.check.interval.ms", Type: Int, Default: int32(600000), Valid: atLeast(1), Importance: Low, Internal: true,
-		Doc: "How often, in milliseconds, partitions look for producers to forget.",
+		Doc: "The interval in milliseconds at which expired producer IDs are removed.",
 	},
 	{
 		Name: "transactional.id.expiration.ms", Type: Int, Default: int32(604800000), Valid: atLeast(1),
-		Doc: "How long, in milliseconds, the coordinator remembers a transactional id that is not used.",
+		Doc: "The time in milliseconds after which the coordinator expires an unused transactional ID.",
 	},
 	{
 		Name: "transaction.max.timeout.ms", Type: Int, Default: int32(900000), Valid: atLeast(1),
-		Doc: "The longest timeout, in milliseconds, that a producer may ask for its transactions.",
+		Doc: "The maximum transaction timeout in milliseconds that a producer can request.",
 	},
 	{
 		Name: "transaction.abort.timed.out.transaction.cleanup.interval.ms", Type: Int, Default: int32(10000), Valid: atLeast(1), Importance: Low,
-		Doc: "Within how many milliseconds the leader of a partition ends a hanging transaction, which no coordinator knows of. All others are aborted at their timeout.",
+		Doc: "The time in milliseconds within which a partition leader ends a hanging transaction, which no coordinator tracks. Other transactions are aborted when they time out.",
 	},
 	{
 		Name: "transaction.remove.expired.transaction.cleanup.interval.ms", Type: Int, Default: int32(3600000), Valid: atLeast(1), Importance: Low,
-		Doc: "How often, in milliseconds, the coordinator looks for transactional ids to forget.",
+		Doc: "The interval in milliseconds at which the coordinator removes expired transactional IDs.",
 	},
 	{
 		Name: "transaction.two.phase.commit.enable", Type: Boolean, Default: false, Importance: Low,
-		Doc: "Whether producers may take part in a two-phase commit, with transactions that never time out.",
+		Doc: "Whether producers can participate in two-phase commit. Such transactions never time out.",
 	},
 	{
 		Name: "add.partitions.to.txn.retry.backoff.max.ms", Type: Int, Default: int32(100), Valid: atLeast(0),
-		Doc: "How long, in milliseconds, a broker tries in all to add a partition to a transaction while the last one is still ending.",
+		Doc: "The maximum total time in milliseconds for which a broker retries adding a partition to a transaction while the previous transaction is still completing.",
 	},
 	{
 		Name: "add.partitions.to.txn.retry.backoff.ms", Type: Int, Default: int32(20), Valid: atLeast(1),
-		Doc: "How long, in milliseconds, a broker waits between two tries to add a partition to a transaction.",
+		Doc: "The backoff in milliseconds between attempts to add a partition to a transaction.",
 	},
 }
 
-// TransactionSettings are the values of these keys as Broker has them; each field is
-// named for its key. Times keep negative values as they are given.
+// TransactionSettings holds the values of the producer and transaction keys. Each field is named after its key.
+// Negative durations are preserved.
 type TransactionSettings struct {
 	TransactionStateLogMinISR               int           // transaction.state.log.min.isr
 	TransactionStateLogReplicationFactor    int16         // transaction.state.log.replication.factor

@@ -4,14 +4,14 @@ package config
 var clientMetricsKeys = []Key{
 	{
 		Name: "metrics", Type: List, Default: []string{}, Valid: listOf{empty: true}, Importance: Medium,
-		Doc: "The metrics clients push, as prefixes of their names separated by commas; * for all, empty for none.",
+		Doc: "A comma-separated list of name prefixes of the metrics that clients push. * selects all metrics, and an empty list selects none.",
 	},
 	{
 		Name: "interval.ms", Type: Int, Default: int32(300000), Importance: Medium,
-		Doc: "How often, in milliseconds, clients push their metrics, from 100 to 3600000.",
+		Doc: "The interval in milliseconds, from 100 to 3600000, at which clients push metrics.",
 	},
 	{
 		Name: "match", Type: List, Default: []string{}, Valid: listOf{empty: true}, Importance: Medium,
-		Doc: "Which clients are meant, as key=expression separated by commas; all must match. Keys are client_id, client_instance_id, client_software_name, client_software_version, client_source_address and client_source_port.",
+		Doc: "A comma-separated list of attribute=regex conditions that a client must all match. The attributes are client_id, client_instance_id, client_software_name, client_software_version, client_source_address and client_source_port.",
 	},
 }

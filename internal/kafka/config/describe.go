@@ -7,28 +7,27 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Entry is one line of a DescribeConfigs response.
+// Entry is one configuration entry of a DescribeConfigs response.
 type Entry struct {
 	Name      string
-	Value     *string // nil is null: not set, or sensitive.
+	Value     *string // Value is nil if the key is not set or is sensitive.
 	Source    kmsg.ConfigSource
 	ReadOnly  bool
 	Sensitive bool
 	Type      kmsg.ConfigType
-	// Synonyms are all places the value can come from, the strongest first;
-	// the first one is in force.
+	// Synonyms lists all sources of the value in order of precedence. The first synonym is in effect.
 	Synonyms []Synonym
 	Doc      string
 }
 
-// Synonym is one of the places a value comes from.
+// Synonym is the value of a key at one configuration source.
 type Synonym struct {
 	Name   string
 	Value  *string
 	Source kmsg.ConfigSource
 }
 
-// Sources of values.
+// These are short names for the configuration sources.
 const (
 	sourceTopic         = kmsg.ConfigSourceDynamicTopicConfig
 	sourceBroker        = kmsg.ConfigSourceDynamicBrokerConfig
@@ -39,7 +38,7 @@ const (
 	sourceGroup         = kmsg.ConfigSourceGroupConfig
 )
 
-// describer knows the levels below a resource's own configuration.
+// describer holds the broker-level configurations that topics and groups fall back on.
 type describer struct {
 	static                *Static
 	dynBroker, dynDefault map[string]string
@@ -49,22 +48,21 @@ type describer struct {
 func newDescriber(static *Static, dynDefault, dynBroker map[string]string) *describer {
 	return &describer{
 		static:     static,
-		dynDefault: usable(dynDefault, false),
-		dynBroker:  usable(dynBroker, true),
+		dynDefault: applicable(dynDefault, false),
+		dynBroker:  applicable(dynBroker, true),
 		broker:     ResolveBroker(static, dynDefault, dynBroker),
 	}
 }
 
-// synonyms lists where a broker key's value may come from. As in Kafka, what
-// comes before the first entry of that very name is left out: when only
-// log.roll.hours is set, log.roll.ms has no synonyms.
+// synonyms lists the sources of a broker key's value in order of precedence. As in Kafka, entries before the first one
+// with exactly that name are omitted. For example, log.roll.ms has no synonyms if only log.roll.hours is set.
 func (d *describer) synonyms(name string, sensitive bool) []Synonym {
 	var out []Synonym
 	names := brokerSynonyms(name, true)
 	add := func(level map[string]string, source kmsg.ConfigSource) {
 		for _, n := range names {
 			if raw, ok := level[n]; ok {
-				out = append(out, Synonym{Name: n, Value: hide(raw, sensitive), Source: source})
+				out = append(out, Synonym{Name: n, Value: redact(raw, sensitive), Source: source})
 			}
 		}
 	}
@@ -73,7 +71,7 @@ func (d *describer) synonyms(name string, sensitive bool) []Synonym {
 	add(d.static.explicit, sourceStatic)
 	for _, n := range names {
 		if k, ok := staticKey(n); ok && k.Default != nil {
-			out = append(out, Synonym{Name: n, Value: hide(format(k.Default), sensitive), Source: sourceDefault})
+			out = append(out, Synonym{Name: n, Value: redact(format(k.Default), sensitive), Source: sourceDefault})
 		}
 	}
 	first := slices.IndexFunc(out, func(s Synonym) bool { return s.Name == name })
@@ -83,7 +81,7 @@ func (d *describer) synonyms(name string, sensitive bool) []Synonym {
 	return out[first:]
 }
 
-// staticKey finds a key of server.properties, ours included.
+// staticKey looks up a server.properties key, including the moldau.* keys.
 func staticKey(name string) (*Key, bool) {
 	if k, ok := brokerDef.Lookup(name); ok {
 		return k, true
@@ -91,7 +89,7 @@ func staticKey(name string) (*Key, bool) {
 	return ownDef.Lookup(name)
 }
 
-func hide(value string, sensitive bool) *string {
+func redact(value string, sensitive bool) *string {
 	if sensitive {
 		return nil
 	}
@@ -102,11 +100,11 @@ func text(value any, sensitive bool) *string {
 	if value == nil {
 		return nil
 	}
-	return hide(format(value), sensitive)
+	return redact(format(value), sensitive)
 }
 
-// finish sets what follows from the synonyms.
-func (e Entry) finish() Entry {
+// withSource returns the entry with Source set from its first synonym.
+func (e Entry) withSource() Entry {
 	e.Source = sourceDefault
 	if len(e.Synonyms) > 0 {
 		e.Source = e.Synonyms[0].Source
@@ -114,7 +112,7 @@ func (e Entry) finish() Entry {
 	return e
 }
 
-// DescribeTopic lists the configuration of a topic with these own values.
+// DescribeTopic lists the configuration of a topic with the given overrides.
 func DescribeTopic(static *Static, dynDefault, dynBroker, topic map[string]string) []Entry {
 	d := newDescriber(static, dynDefault, dynBroker)
 	v := topicValues(d.broker.values, topic)
@@ -132,12 +130,12 @@ func DescribeTopic(static *Static, dynDefault, dynBroker, topic map[string]strin
 		if len(k.Synonyms) > 0 {
 			e.Synonyms = append(e.Synonyms, d.synonyms(k.Synonyms[0], k.Sensitive())...)
 		}
-		out = append(out, e.finish())
+		out = append(out, e.withSource())
 	}
 	return out
 }
 
-// DescribeGroup lists the configuration of a group with these own values.
+// DescribeGroup lists the configuration of a group with the given overrides.
 func DescribeGroup(static *Static, dynDefault, dynBroker, group map[string]string) []Entry {
 	d := newDescriber(static, dynDefault, dynBroker)
 	v := groupValues(d.broker.values, group)
@@ -157,7 +155,7 @@ func DescribeGroup(static *Static, dynDefault, dynBroker, group map[string]strin
 		} else if k.Default != nil {
 			e.Synonyms = append(e.Synonyms, Synonym{Name: k.Name, Value: text(k.Default, false), Source: sourceDefault})
 		}
-		out = append(out, e.finish())
+		out = append(out, e.withSource())
 	}
 	return out
 }
@@ -166,8 +164,7 @@ func (d *describer) setOnBroker(k *Key) bool {
 	return slices.ContainsFunc(k.Synonyms, func(s string) bool { _, set := d.broker.raw[s]; return set })
 }
 
-// DescribeClientMetrics lists the configuration of a client-metrics
-// subscription with these own values.
+// DescribeClientMetrics lists the configuration of a client-metrics subscription with the given values.
 func DescribeClientMetrics(subscription map[string]string) []Entry {
 	out := make([]Entry, 0, len(clientMetricsDef.keys))
 	for i := range clientMetricsDef.keys {
@@ -179,7 +176,7 @@ func DescribeClientMetrics(subscription map[string]string) []Entry {
 			}
 			e.Synonyms = []Synonym{{Name: k.Name, Value: e.Value, Source: sourceClientMetrics}}
 		}
-		out = append(out, e.finish())
+		out = append(out, e.withSource())
 	}
 	return out
 }
@@ -197,8 +194,7 @@ func DescribeBroker(static *Static, dynDefault, dynBroker map[string]string) []E
 			}
 		}
 	}
-	// What is set under other names: internal keys, overrides of listeners,
-	// throttles, settings of plug-ins.
+	// Add the remaining keys that are set: internal keys, listener overrides, throttles and plug-in settings.
 	for _, name := range slices.Sorted(maps.Keys(d.broker.raw)) {
 		if !described[name] {
 			raw := d.broker.raw[name]
@@ -208,8 +204,7 @@ func DescribeBroker(static *Static, dynDefault, dynBroker map[string]string) []E
 	return out
 }
 
-// DescribeBrokerDefaults lists the dynamic configuration that holds for every
-// broker of the cluster: only what is set.
+// DescribeBrokerDefaults lists the dynamic cluster-wide defaults. It includes only the keys that are set.
 func DescribeBrokerDefaults(static *Static, dynDefault map[string]string) []Entry {
 	d := newDescriber(static, dynDefault, nil)
 	out := make([]Entry, 0, len(d.dynDefault))
@@ -217,16 +212,16 @@ func DescribeBrokerDefaults(static *Static, dynDefault map[string]string) []Entr
 		raw := d.dynDefault[name]
 		e := d.brokerEntry(name, &raw)
 		e.Synonyms = slices.DeleteFunc(e.Synonyms, func(s Synonym) bool { return s.Source != sourceDefaultBroker })
-		out = append(out, e.finish())
+		out = append(out, e.withSource())
 	}
 	return out
 }
 
-// brokerEntry describes one broker key. Names that are no keys are taken for
-// secrets: they may be a plug-in's password.
+// brokerEntry describes one broker key. Unknown keys are treated as sensitive, because they may hold a plug-in's
+// password.
 //
-// Differs from Kafka: DescribeConfigs shows super.users and allow.everyone.if.no.acl.found, without
-// which nobody can tell who may do what; there they are hidden like every key of a plug-in.
+// Differs from Kafka: DescribeConfigs shows super.users and allow.everyone.if.no.acl.found, because permissions cannot
+// be determined without them. Kafka hides them like all plug-in keys.
 func (d *describer) brokerEntry(name string, value *string) Entry {
 	e := Entry{Name: name, Value: value, ReadOnly: true, Sensitive: name != SuperUsersKey && name != AllowIfNoACLKey}
 	if k, ok := describedKey(name); ok {
@@ -242,10 +237,10 @@ func (d *describer) brokerEntry(name string, value *string) Entry {
 		e.Value = nil
 	}
 	e.Synonyms = d.synonyms(name, e.Sensitive)
-	return e.finish()
+	return e.withSource()
 }
 
-// IsPublic reports whether the value of a key is known to be no secret.
+// IsPublic reports whether a key is known and its value is not sensitive.
 func IsPublic(of kmsg.ConfigResourceType, name string) bool {
 	lookup := describedKey
 	switch of {
@@ -262,8 +257,8 @@ func IsPublic(of kmsg.ConfigResourceType, name string) bool {
 	return known && !k.Sensitive()
 }
 
-// describedKey finds the key that gives a name its type: the key itself, or
-// for an override of a listener the key that is overridden.
+// describedKey returns the key definition that determines the type of name. For a listener override, that is the
+// overridden key.
 func describedKey(name string) (*Key, bool) {
 	if k, ok := staticKey(name); ok {
 		return k, true

@@ -11,12 +11,11 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// The golden file holds what a broker of Apache Kafka 4.4.0, started with
-// testdata/describe.properties, answered to DescribeConfigs: first with the
-// topic, group and subscription altered as below, then with dynamic broker
-// configurations too. min.insync.replicas was set by Kafka itself, when the
-// cluster was formatted with eligible leader replicas.
-func TestDescribeAsKafka(t *testing.T) {
+// The golden file holds the DescribeConfigs responses of an Apache Kafka 4.4.0 broker that was started with
+// testdata/describe.properties. They were recorded after altering the topic, group and subscription, and again after
+// setting dynamic broker configurations. Kafka itself set min.insync.replicas, because the cluster was formatted with
+// eligible leader replicas.
+func TestDescribeMatchesKafka(t *testing.T) {
 	static, _, err := Load(Sources{File: "testdata/describe.properties"})
 	if err != nil {
 		t.Fatal(err)
@@ -58,7 +57,7 @@ func TestDescribeAsKafka(t *testing.T) {
 	}
 	for part, lines := range want {
 		if diff := cmp.Diff(lines, render(got[part])); diff != "" {
-			t.Errorf("%s: -Kafka +we\n%s", part, diff)
+			t.Errorf("%s (-Kafka +Moldau):\n%s", part, diff)
 		}
 	}
 }
@@ -82,8 +81,7 @@ func readGolden(t *testing.T) map[string][]string {
 	return parts
 }
 
-// render prints entries as the golden file has them, by name, without our own
-// keys.
+// render formats entries like the golden file: sorted by name and without the moldau.* keys.
 func render(entries []Entry) []string {
 	slices.SortFunc(entries, func(a, b Entry) int { return strings.Compare(a.Name, b.Name) })
 	sources := map[int8]string{1: "topic", 2: "broker", 3: "default-broker", 4: "static", 5: "default", 7: "client-metrics", 8: "group"}

@@ -1,35 +1,26 @@
-// Package config knows every configuration key of Kafka: the broker's own
-// (server.properties), and those of topics, groups and client-metrics
-// subscriptions.
+// Package config defines every Kafka configuration key: the broker keys (server.properties) and the keys of topics,
+// groups and client-metrics subscriptions.
 //
-// The keys are plain tables, one file per area (broker_log.go, topic.go, ...):
-// name, type, default, validator, importance, how it may change while the node
-// runs, and a line of documentation. Everything else is derived from them:
+// The keys are plain tables, with one file per area (broker_log.go, topic_keys.go, ...). Each entry has a name, type,
+// default, validator, importance, update mode and description. Everything else is derived from the tables:
 //
-//   - Load reads a node's start-up configuration from server.properties, the
-//     environment and the command line, checks it as a whole, and answers what
-//     is wrong with the cause and the hint;
-//   - ResolveBroker and ResolveTopic lay the dynamic
-//     configurations of the metadata over it and give typed structs;
-//   - DescribeBroker and its siblings answer DescribeConfigs;
-//   - ValidateBroker and its siblings judge what a client wants to alter, with
-//     Kafka's own messages.
+//   - Load reads a node's static configuration from server.properties, the environment and the command line. It
+//     validates the result and reports each problem with its cause and a hint.
+//   - ResolveBroker and ResolveTopic apply the dynamic configurations from the metadata log and return typed structs.
+//   - DescribeBroker and the other Describe functions build DescribeConfigs responses.
+//   - ValidateBroker and the other Validate functions check configuration changes and return Kafka's error messages.
 //
-// What a key sets and nobody reads is in one list, lacks, with the reason: a key is refused
-// if security or data rest on it, and else named in a warning.
+// The list unsupportedFeatures names every key that Moldau does not read, with the reason. Setting such a key is an
+// error if security or data depend on it, and causes a warning otherwise.
 //
-// A value is looked for in this order: the resource itself (topic, group), the
-// dynamic configuration of this broker, the dynamic default of the cluster, the
-// node's start-up configuration, the default. Some values have several names
-// (log.roll.ms, log.roll.hours); within one level the finer unit wins.
+// Values take precedence in this order: the resource itself (topic or group), the dynamic configuration of this broker,
+// the dynamic cluster-wide default, the static configuration, and the built-in default. Some values have several keys
+// (log.roll.ms, log.roll.hours). Within one level, the key with the finer unit takes precedence.
 //
-// The structs are immutable once handed out and may be shared freely. The
-// package holds no state, does no I/O but reading the files it is pointed to,
-// and starts nothing; it does not apply a changed value, its readers do.
+// The returned structs are immutable and may be shared. The package holds no state, starts no goroutines, and reads
+// only the files that the caller names. Applying a changed value is the job of the code that uses it.
 //
-// Apache Kafka's classes: ConfigDef, AbstractConfig, KafkaConfig, LogConfig,
-// GroupConfig, ClientMetricsConfigs, DynamicBrokerConfig, ConfigHelper and
-// ControllerConfigurationValidator. KIP-226 (dynamic broker configs), KIP-297
-// and KIP-421 (config providers), KIP-1030 (bounds and defaults) and KIP-1161
-// (lists).
+// The corresponding Apache Kafka classes are ConfigDef, AbstractConfig, KafkaConfig, LogConfig, GroupConfig,
+// ClientMetricsConfigs, DynamicBrokerConfig, ConfigHelper and ControllerConfigurationValidator. See KIP-226 (dynamic
+// broker configs), KIP-297 and KIP-421 (config providers), KIP-1030 (bounds and defaults) and KIP-1161 (lists).
 package config

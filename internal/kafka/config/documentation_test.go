@@ -7,16 +7,18 @@ import (
 	"moldau.dev/moldau/test/harness/docgen"
 )
 
-//go:generate go test -run TestPageOfConfigs -update .
+//go:generate go test -run TestConfigReferenceIsCurrent -update .
 
-func TestPageOfConfigs(t *testing.T) {
+func TestConfigReferenceIsCurrent(t *testing.T) {
 	var page strings.Builder
 	page.WriteString("# Configuration keys\n\n" +
-		"Every key that this node knows, from `internal/kafka/config` (`make generate`). Apache Kafka's configuration files are\n" +
-		"read as they are. What a key says of a part that is not there yet is refused if security or data rest on it, and else\n" +
-		"named in one warning, as are keys that Kafka does not know either.\n\n" +
-		"*Changes* tells how a broker's key may change: read-only, at the next start; per-broker and cluster-wide, while the\n" +
-		"node runs, for one broker or also for all of them.\n")
+		"This page lists every configuration key. `make generate` creates it from `internal/kafka/config`.\n\n" +
+		"Moldau reads Apache Kafka's configuration files unchanged. Setting a key of an unsupported feature is an error\n" +
+		"if security or data depend on the feature. Other unsupported keys and unknown keys cause a warning.\n\n" +
+		"*Update mode* shows how a broker key can be changed:\n\n" +
+		"- `read-only`: the change requires a restart.\n" +
+		"- `per-broker`: the key can be updated dynamically for one broker.\n" +
+		"- `cluster-wide`: the key can be updated dynamically for one broker or as a default for all brokers.\n")
 	for _, section := range []struct {
 		title string
 		def   *Def
@@ -37,7 +39,7 @@ func TestEveryKeyIsDocumented(t *testing.T) {
 	for _, def := range []*Def{BrokerKeys(), OwnKeys(), DynamicQuotaKeys(), TopicKeys(), GroupKeys(), ClientMetricsKeys()} {
 		for _, k := range def.Keys() {
 			if !k.Internal && !strings.HasSuffix(k.Doc, ".") {
-				t.Errorf("%s: the documentation %q is no sentence", k.Name, k.Doc)
+				t.Errorf("%s: the documentation %q does not end with a period", k.Name, k.Doc)
 			}
 		}
 	}

@@ -15,32 +15,30 @@ func dynamicKey(name string) (*Key, bool) {
 	return k, ok && k.Dynamic != ReadOnly
 }
 
-// needsRestart are the keys that Kafka follows while it runs and this node does
-// not.
+// needsRestart lists the keys that Kafka can update dynamically but Moldau cannot.
 //
-// Differs from Kafka: a change that would have no effect is refused.
+// Differs from Kafka: a dynamic change that would have no effect is rejected.
 var needsRestart = []string{"listeners", "listener.security.protocol.map", "cordoned.log.dirs"}
 
-// isStartOnly tells of a key that Kafka's table lacks, so that it takes any dynamic value, that it
-// is only read at the start.
+// isStartOnly reports whether name is read only at startup although it is not in Kafka's key table. Kafka accepts any
+// dynamic value for such a key.
 //
-// Differs from Kafka: a new dynamic value of super.users or allow.everyone.if.no.acl.found is refused,
-// and an old one is not described. There they are taken and shown, and the file's stay in force.
+// Differs from Kafka: a new dynamic value of super.users or allow.everyone.if.no.acl.found is rejected, and an existing
+// one is not described. Kafka accepts and shows these values, but keeps using the static ones.
 func isStartOnly(name string) bool {
 	_, own := ownDef.Lookup(name)
 	return own || name == SuperUsersKey || name == AllowIfNoACLKey
 }
 
-// isReadOnly tells of a known key that it needs a restart. Unknown keys may be
-// set: they are for plug-ins.
+// isReadOnly reports whether name is a known key that requires a restart. Unknown keys may be set dynamically, because
+// they may belong to plug-ins.
 func isReadOnly(name string) bool {
 	_, dynamic := dynamicKey(name)
 	_, known := brokerDef.Lookup(name)
 	return known && !dynamic
 }
 
-// securityFiles are the keys of key and trust stores: dynamic only with a
-// listener prefix.
+// securityFiles are the key store and trust store keys. They can be updated dynamically only with a listener prefix.
 var securityFiles = map[string]bool{
 	"ssl.keystore.type": true, "ssl.keystore.location": true, "ssl.keystore.password": true,
 	"ssl.key.password": true, "ssl.keystore.key": true, "ssl.keystore.certificate.chain": true,
@@ -70,7 +68,7 @@ func listenerBase(name string) (base string, isOverride bool) {
 	return name, false
 }
 
-// perBrokerOnly tells of a key that it cannot be set for the whole cluster.
+// perBrokerOnly reports whether a key cannot be set as a cluster-wide default.
 func perBrokerOnly(name string) bool {
 	if k, ok := brokerDef.Lookup(name); ok {
 		return k.Dynamic == PerBroker
@@ -85,9 +83,8 @@ var synonymGroups = [][]string{
 	{"log.retention.ms", "log.retention.minutes", "log.retention.hours"},
 }
 
-// brokerSynonyms returns the names under which a broker key's value may be set,
-// the first that is set counts. With listeners, the override of a listener
-// falls back on the key without prefix.
+// brokerSynonyms returns the keys that can set a broker value, in order of precedence. If listeners is true, a listener
+// override falls back on the key without the prefix.
 func brokerSynonyms(name string, listeners bool) []string {
 	for _, group := range synonymGroups {
 		if slices.Contains(group, name) {

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// imageVariables belong to Kafka's container images and start scripts; they
-// are no configuration of the node.
+// imageVariables are environment variables of Kafka's container images and start scripts that do not map to
+// configuration keys.
 var imageVariables = map[string]bool{
 	"KAFKA_VERSION": true, "KAFKA_HEAP_OPTS": true, "KAFKA_LOG4J_OPTS": true, "KAFKA_OPTS": true,
 	"KAFKA_JMX_OPTS": true, "KAFKA_JVM_PERFORMANCE_OPTS": true, "KAFKA_GC_LOG_OPTS": true,
@@ -15,14 +15,13 @@ var imageVariables = map[string]bool{
 	"KAFKA_CLUSTER_ID": true, "KAFKA_KRAFT_CLUSTER_ID": true, "KAFKA_ENABLE_KRAFT": true,
 }
 
-// clusterIDVariables name the cluster's id, the strongest last: KAFKA_KRAFT_CLUSTER_ID in
-// Bitnami's container image, CLUSTER_ID in the official one.
+// clusterIDVariables are the environment variables that set the cluster ID, in increasing order of precedence.
+// Bitnami's image uses KAFKA_KRAFT_CLUSTER_ID, and the official image uses CLUSTER_ID.
 var clusterIDVariables = []string{"KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CLUSTER_ID", "CLUSTER_ID"}
 
-// EnvironmentKey returns the configuration key that a variable of the official
-// container image sets: KAFKA_LOG_DIRS is log.dirs; two underscores stand for
-// one, three for a dash. In Bitnami's image it is KAFKA_CFG_LOG_DIRS. Not ok is a
-// variable that sets none.
+// EnvironmentKey returns the configuration key that an environment variable sets, following the official container
+// image. KAFKA_LOG_DIRS sets log.dirs, as does Bitnami's KAFKA_CFG_LOG_DIRS. Two underscores stand for an underscore,
+// and three for a dash. It returns false if the variable sets no key.
 func EnvironmentKey(variable string) (string, bool) {
 	name, ok := strings.CutPrefix(variable, "KAFKA_")
 	name = strings.TrimPrefix(name, "CFG_")
@@ -33,12 +32,12 @@ func EnvironmentKey(variable string) (string, bool) {
 	return strings.NewReplacer("...", "-", "..", "_").Replace(name), true
 }
 
-func (l *loader) environment() {
-	named := -1 // The variable that the cluster's id is from.
+func (l *loader) readEnvironment() {
+	clusterIDRank := -1 // Index in clusterIDVariables of the variable that set the cluster ID.
 	for _, entry := range l.src.Environ {
 		variable, value, _ := strings.Cut(entry, "=")
-		if i := slices.Index(clusterIDVariables, variable); i > named {
-			l.clusterID, named = value, i
+		if i := slices.Index(clusterIDVariables, variable); i > clusterIDRank {
+			l.clusterID, clusterIDRank = value, i
 		}
 		if variable == "KAFKA_OPTS" {
 			for name, file := range javaProperties(value) {
@@ -50,9 +49,9 @@ func (l *loader) environment() {
 			continue
 		}
 		_, known := brokerDef.Lookup(name)
-		if !known && serviceLink(name, value) {
-			// Differs from Kafka: it takes the variables of a service that is
-			// named "kafka", which Kubernetes sets in every pod, for configuration.
+		if !known && isServiceLink(name, value) {
+			// Differs from Kafka: the variables that Kubernetes sets in every pod for a service named "kafka" are
+			// ignored. Kafka treats them as configuration.
 			continue
 		}
 		l.set(name, value, originVariable+variable)
@@ -60,10 +59,10 @@ func (l *loader) environment() {
 	l.secretFiles()
 }
 
-// secretFiles reads the variables by which the images of Apache and Confluent name stores, and
-// files with their passwords. A variable for the key itself goes first.
+// secretFiles reads the variables with which the Apache and Confluent images name key stores, trust stores and password
+// files. A variable that sets the target key directly takes precedence.
 func (l *loader) secretFiles() {
-	const folder = "/etc/kafka/secrets/"
+	const dir = "/etc/kafka/secrets/"
 	for _, v := range []struct{ name, key string }{
 		{"ssl.keystore.filename", "ssl.keystore.location"},
 		{"ssl.keystore.credentials", "ssl.keystore.password"},
@@ -75,11 +74,11 @@ func (l *loader) secretFiles() {
 		if l.explicit[v.name] == "" || !strings.HasPrefix(origin, originVariable) || strings.HasPrefix(l.origins[v.key], originVariable) {
 			continue
 		}
-		value := folder + l.explicit[v.name]
+		value := dir + l.explicit[v.name]
 		if strings.HasSuffix(v.key, ".password") {
 			text, err := l.src.ReadFile(value)
-			if err != nil { // It has the file's name, where people put the password by mistake.
-				l.warn("The %s names no readable file in %s and has no effect: mount the file with the password there, or set %s", origin, folder, v.key)
+			if err != nil { // Do not log err. It contains the file name, which users sometimes set to the password by mistake.
+				l.warn("The %s has no effect because it does not name a readable file in %s: mount the password file there, or set %s", origin, dir, v.key)
 				continue
 			}
 			value = javaTrim(string(text))
@@ -88,9 +87,9 @@ func (l *loader) secretFiles() {
 	}
 }
 
-// serviceLink tells variables by which Kubernetes and old Docker links
-// announce a service named kafka (KAFKA_PORT=tcp://10.0.0.1:9092 and the like).
-func serviceLink(name, value string) bool {
+// isServiceLink reports whether a variable was set by Kubernetes or a legacy Docker link for a service named kafka,
+// such as KAFKA_PORT=tcp://10.0.0.1:9092.
+func isServiceLink(name, value string) bool {
 	return strings.HasPrefix(value, "tcp://") && strings.HasPrefix(name, "port") ||
 		strings.HasPrefix(name, "port.") || strings.HasPrefix(name, "service.host") || strings.HasPrefix(name, "service.port")
 }

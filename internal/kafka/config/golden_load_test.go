@@ -7,18 +7,17 @@ import (
 	"testing"
 )
 
-// Where we start although Kafka does not, or give another reason, by what is
-// added.
-var otherStarts = map[string]string{
-	// On all interfaces, without anything advertised: see fillAdvertised.
+// loadDifferences maps added configuration lines to the expected result, for cases in which Moldau differs from Kafka.
+var loadDifferences = map[string]string{
+	// Moldau accepts 0.0.0.0 without advertised.listeners (see fillAdvertised).
 	"listeners=PLAINTEXT://0.0.0.0:9092,CONTROLLER://:9093": "OK",
-	// Names of listeners mean the same in any case.
+	// Listener names are case-insensitive in Moldau.
 	"controller.listener.names=controller": "OK",
 	"listeners=nonsense":                   "Unable to parse nonsense to a broker endpoint",
 	"listeners=PLAINTEXT://:9092":          "controller.listener.names must only contain values appearing in the 'listeners' configuration",
 }
 
-func TestLoadAsKafka(t *testing.T) {
+func TestLoadMatchesKafka(t *testing.T) {
 	golden, err := os.ReadFile("testdata/load.txt")
 	if err != nil {
 		t.Fatal(err)
@@ -32,11 +31,11 @@ func TestLoadAsKafka(t *testing.T) {
 		if err := json.Unmarshal([]byte(line), &[]any{&add, &want}); err != nil {
 			t.Fatalf("%s: %v", line, err)
 		}
-		if other, ok := otherStarts[add]; ok {
+		if other, ok := loadDifferences[add]; ok {
 			want = other
 		}
 		_, _, err := Load(Sources{File: "f", ReadFile: files(map[string]string{"f": combined + add}), Hostname: host})
-		// The full stop goes where more follows.
+		// Ignore the final period of Kafka's message, because Moldau appends details.
 		if want == "OK" && err != nil || want != "OK" && (err == nil || !strings.Contains(err.Error(), strings.TrimSuffix(want, "."))) {
 			t.Errorf("%q:\n got %v\nwant %s", add, err, want)
 		}

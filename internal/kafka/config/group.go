@@ -2,8 +2,7 @@ package config
 
 import "time"
 
-// Group is the effective configuration of a group (KIP-848); each field is named for its key.
-// Nobody changes it.
+// Group is the effective configuration of a group (KIP-848). Each field is named after its key. A Group is immutable.
 type Group struct {
 	ConsumerSessionTimeout          time.Duration // consumer.session.timeout.ms
 	ConsumerHeartbeatInterval       time.Duration // consumer.heartbeat.interval.ms
@@ -30,9 +29,9 @@ type Group struct {
 	DeadLetterQueueCopyRecordEnable bool          // errors.deadletterqueue.copy.record.enable
 }
 
-// ResolveGroup returns the configuration of a group with these own values. One beyond the broker's
-// bounds, which may have changed since it was set, counts as the bound. Groups that set nothing
-// share one; for others it takes some microseconds.
+// ResolveGroup returns the configuration of a group with the given overrides. Values are clamped to the broker's
+// bounds, which may have changed since the values were set. Groups without overrides share one struct. For other
+// groups, the call takes a few microseconds.
 func (b *Broker) ResolveGroup(own map[string]string) *Group {
 	if len(own) == 0 {
 		return b.groupDefaults
@@ -116,7 +115,7 @@ func groupValues(broker values, group map[string]string) values {
 	return v
 }
 
-// brokerGroupValue gives what a group key is when the group does not set it.
+// brokerGroupValue returns the value of a group key for a group that does not override it.
 func brokerGroupValue(broker values, k *Key) any {
 	switch {
 	case len(k.Synonyms) == 0:

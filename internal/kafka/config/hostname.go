@@ -7,17 +7,14 @@ import (
 	"time"
 )
 
-// lookupTimeout bounds the wait for a name service that does not answer.
+// lookupTimeout bounds the wait for an unresponsive DNS server.
 const lookupTimeout = 2 * time.Second
 
-// Hostname returns the name by which other machines reach this one: the host's
-// name where it has an address, else the first address that is not loopback,
-// else "localhost".
+// Hostname returns the name by which other machines reach this one. That is the host name if it resolves, otherwise the
+// first non-loopback address, otherwise "localhost".
 //
-// Differs from Kafka: it takes what reverse lookup makes of the host's name,
-// which may be a name that no client can look up, and takes long where the
-// name service does not answer. Nothing is looked up here that /etc/hosts or
-// the host's own name service does not know.
+// Differs from Kafka: there is no reverse lookup of the host name. Kafka's reverse lookup can return a name that
+// clients cannot resolve, and is slow when DNS does not respond.
 func Hostname() string {
 	if name, err := os.Hostname(); err == nil && name != "" {
 		ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)

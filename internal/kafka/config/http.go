@@ -8,86 +8,84 @@ import (
 	"time"
 )
 
-// httpKeys are the keys of schema registry, REST proxy and console.
+// httpKeys are the keys of the schema registry, the REST proxy and the console.
 var httpKeys = []Key{
 	{
 		Name: "moldau.registry.listener", Type: String, Default: "localhost:8081", Valid: hostPortText{}, Importance: Medium, Own: true,
-		Doc: "The schema registry's own port, as host:port; empty for none. It is also served under /registry/ of moldau.http.listener. If that is empty or has port 0, so does this by default.",
+		Doc: "The dedicated host:port of the schema registry, or empty for none. The registry is also served under /registry/ on moldau.http.listener. If that listener is empty or uses port 0, the same applies to this one by default.",
 	},
 	{
 		Name: "moldau.rest.listener", Type: String, Default: "localhost:8082", Valid: hostPortText{}, Importance: Medium, Own: true,
-		Doc: "The REST proxy's own port, as host:port; empty for none. It is also served under /rest/ of moldau.http.listener. If that is empty or has port 0, so does this by default.",
+		Doc: "The dedicated host:port of the REST proxy, or empty for none. The proxy is also served under /rest/ on moldau.http.listener. If that listener is empty or uses port 0, the same applies to this one by default.",
 	},
 	{
 		Name: "moldau.console.enable", Type: Boolean, Default: true, Importance: Medium, Own: true,
-		Doc: "Whether moldau.http.listener serves the console, /registry/ and /rest/. Without them it has only health and metrics. " +
-			"Unless this is set, it does so only if its host is localhost or a loopback address.",
+		Doc: "Whether moldau.http.listener serves the console, /registry/ and /rest/ in addition to health checks and metrics. If not set, they are served only when the listener's host is localhost or a loopback address.",
 	},
 	{
 		Name: "moldau.registry.url", Type: String, Default: "", Valid: httpURL, Importance: Low, Own: true,
-		Doc: "A schema registry elsewhere, which is then asked in place of the built-in one, with the user's credentials. Set it while another registry writes _schemas. moldau.registry.listener is then empty by default.",
+		Doc: "The URL of an external schema registry to use instead of the built-in one, with the user's credentials. Set it while another registry writes to _schemas. moldau.registry.listener then defaults to empty.",
 	},
 	{
 		Name: "moldau.http.kafka.listener", Type: String, Default: "", Importance: Medium, Own: true,
-		Doc: "The name of the listener by which users of registry, REST proxy and console reach the cluster: they log in if it has SASL, else they are User:ANONYMOUS. " +
-			"By default it is the most strictly secured one, and HTTP lets nobody in whom that would keep out.",
+		Doc: "The listener through which registry, REST proxy and console users access the cluster. Users authenticate if it uses SASL, and are User:ANONYMOUS otherwise. Defaults to the most secure listener, so HTTP admits no client that it would reject.",
 	},
 	{
 		Name: "moldau.http.ssl.enable", Type: Boolean, Default: false, Importance: Medium, Own: true,
-		Doc: "Whether all HTTP ports speak HTTPS, with the key store of listener.name.http.ssl.*, or else of ssl.*.",
+		Doc: "Whether all HTTP ports use HTTPS. The key store is taken from listener.name.http.ssl.* or, if that is not set, from ssl.*.",
 	},
 	{
 		Name: "moldau.http.allowed.hosts", Type: List, Default: []string{}, Importance: Medium, Own: true,
-		Doc: "Names by which browsers may call the HTTP ports, beside addresses, localhost and the hosts of the listeners. Others are refused, against DNS rebinding. *.example.com stands for all of a domain.",
+		Doc: "The host names that browsers may use for the HTTP ports, in addition to IP addresses, localhost and the listener hosts. Other names are rejected to prevent DNS rebinding. *.example.com matches all hosts of a domain.",
 	},
 	{
 		Name: "moldau.http.allowed.origins", Type: List, Default: []string{}, Valid: httpOrigins, Importance: Low, Own: true,
-		Doc: "Origins, such as https://shop.example.com, whose pages may use registry and REST proxy (CORS); * is every page of the web. Cookies do not count for them.",
+		Doc: "The origins, such as https://shop.example.com, that may send cross-origin (CORS) requests to the registry and the REST proxy. * allows every origin. Cookies are ignored in these requests.",
 	},
 	{
 		Name: "moldau.http.read.only", Type: Boolean, Default: false, Importance: Medium, Own: true,
-		Doc: "Whether registry, REST proxy and console refuse every change, whoever asks.",
+		Doc: "Whether the registry, the REST proxy and the console reject all changes, regardless of the user's permissions.",
 	},
 	{
 		Name: "moldau.http.masked.fields", Type: List, Default: []string{}, Valid: httpMasks, Importance: Medium, Own: true,
-		Doc: "What is hidden in records that are read over HTTP, each as topic:field, such as payments*:value.card.number, *:headers.token or users:key. In a field * is any name, and ** any depth.",
+		Doc: "The fields to mask in records read over HTTP, each as topic:field, such as payments*:value.card.number, *:headers.token or users:key. In a field path, * matches any name and ** matches any depth.",
 	},
 	{
 		Name: "moldau.http.unmasked.users", Type: List, Default: []string{}, Importance: Low, Own: true,
-		Doc: "Principals, such as User:auditor, to whom moldau.http.masked.fields does not apply.",
+		Doc: "The principals, such as User:auditor, that are exempt from moldau.http.masked.fields.",
 	},
 	{
 		Name: "moldau.http.read.bytes.per.second", Type: Long, Default: int64(512 << 20), Valid: atLeast(1024), Importance: Low, Own: true,
-		Doc: "How many bytes of records all reads and searches over HTTP together may go through in a second on this node. Each user's own quotas hold as well.",
+		Doc: "The maximum total rate in bytes per second at which HTTP reads and searches scan records on this node. Each user's quotas also apply.",
 	},
 	{
 		Name: "moldau.http.max.request.bytes", Type: Int, Default: int32(16 << 20), Valid: atLeast(1024), Importance: Low, Own: true,
-		Doc: "The size in bytes of the largest body of an HTTP request, and of one record in a stream of them.",
+		Doc: "The maximum size in bytes of an HTTP request body, and of each record in a streaming request.",
 	},
 	{
 		Name: "moldau.http.oidc.issuer", Type: String, Default: "", Valid: httpURL, Importance: Low, Own: true,
-		Doc: "The OpenID provider to which the console sends people to log in. Its access tokens must be those that the listener takes by OAUTHBEARER.",
+		Doc: "The issuer URL of the OpenID Connect provider for console login. The listener must accept the provider's access tokens through OAUTHBEARER.",
 	},
 	{
 		Name: "moldau.http.oidc.client.id", Type: String, Default: "moldau", Importance: Low, Own: true,
-		Doc: "The console's name at the OpenID provider.",
+		Doc: "The client ID of the console at the OpenID Connect provider.",
 	},
 	{
 		Name: "moldau.http.oidc.client.secret", Type: Password, Importance: Low, Own: true,
-		Doc: "The console's secret at the OpenID provider; none for a public client.",
+		Doc: "The client secret of the console at the OpenID Connect provider. Leave it unset for a public client.",
 	},
 	{
 		Name: "moldau.http.oidc.scopes", Type: List, Default: []string{"openid"}, Importance: Low, Own: true,
-		Doc: "The scopes that the console asks the OpenID provider for.",
+		Doc: "The scopes that the console requests from the OpenID Connect provider.",
 	},
 	{
 		Name: "moldau.rest.consumer.instance.timeout.ms", Type: Int, Default: int32(300_000), Valid: atLeast(1), Importance: Low, Own: true,
-		Doc: "After how many milliseconds without a request a consumer instance of the REST proxy is closed.",
+		Doc: "The idle time in milliseconds after which the REST proxy closes a consumer instance.",
 	},
 }
 
-// HTTP is the configuration of schema registry, REST proxy and console. A field is named for its
-// key, which is under moldau.http. unless the name tells otherwise.
+// HTTP is the configuration of the schema registry, the REST proxy and the console. Each field is named after its key.
+// Most of the keys start with "moldau.http.".
 type HTTP struct {
 	// ServiceListeners maps the key of each service's own port, such as moldau.rest.listener, to its host:port. An
 	// empty address means that the service has no port of its own.
@@ -113,24 +111,24 @@ type HTTP struct {
 type MaskedField struct {
 	// Topics is a pattern of path.Match.
 	Topics string
-	// Path begins with key, value or headers. Of headers, the rest is one name.
+	// Path starts with "key", "value" or "headers". After "headers", the remainder is a single header name.
 	Path []string
 }
 
 func httpSettings(v values, raw map[string]string) HTTP {
-	// Who wants no port of the node, or any free one, does not want two fixed ones.
+	// If moldau.http.listener is disabled or uses an ephemeral port, the service listeners do the same by default.
 	port := func(key string) string {
 		switch _, set := raw[key]; {
 		case !set && v.text("moldau.http.listener") == "":
 			return ""
 		case !set && key == "moldau.registry.listener" && v.text("moldau.registry.url") != "":
-			return "" // That registry may be on this machine, and want the port.
+			return "" // The external registry may run on this machine and need the port.
 		case !set && strings.HasSuffix(v.text("moldau.http.listener"), ":0"):
 			return "localhost:0"
 		}
 		return v.text(key)
 	}
-	// Who opens the port for Prometheus does not mean to open the records.
+	// Exposing the port to Prometheus must not expose records, so the console is on by default only for loopback hosts.
 	host, _, _ := ParseHostPort(v.text("moldau.http.listener"))
 	_, chosen := raw["moldau.console.enable"]
 	h := HTTP{
@@ -157,7 +155,7 @@ func httpSettings(v values, raw map[string]string) HTTP {
 		}
 	}
 	for _, text := range v.list("moldau.http.masked.fields") {
-		field, _ := parseMaskedField(text) // The key's validator has seen it.
+		field, _ := parseMaskedField(text) // The key's validator has already checked the value.
 		h.MaskedFields = append(h.MaskedFields, field)
 	}
 	return h
@@ -173,38 +171,38 @@ func parseMaskedField(text string) (MaskedField, bool) {
 	return m, err == nil && topics != "" && !slices.Contains(m.Path, "") && slices.Contains([]string{"key", "value", "headers"}, m.Path[0])
 }
 
-// textForm allows texts of one form, alone or in a list, and the empty text.
-type textForm struct {
+// formatValidator accepts strings, or lists of strings, that have a given format. It also accepts the empty string.
+type formatValidator struct {
 	name, example string
-	fits          func(string) bool
+	matches       func(string) bool
 }
 
 var (
-	httpURL = textForm{"a URL", "https://example.com/path", func(s string) bool {
+	httpURL = formatValidator{"a URL", "https://example.com/path", func(s string) bool {
 		u, err := url.Parse(s)
 		return err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != "" && u.User == nil
 	}}
-	httpOrigins = textForm{"scheme://host[:port] or *", "https://example.com", func(s string) bool {
+	httpOrigins = formatValidator{"scheme://host[:port] or *", "https://example.com", func(s string) bool {
 		u, err := url.Parse(s)
 		return s == "*" || err == nil && u.Host != "" && s == u.Scheme+"://"+u.Host
 	}}
-	httpMasks = textForm{"topic:field", "payments:value.card.number", func(s string) bool {
+	httpMasks = formatValidator{"topic:field", "payments:value.card.number", func(s string) bool {
 		_, ok := parseMaskedField(s)
 		return ok
 	}}
 )
 
-func (f textForm) Check(name string, value any) error {
+func (f formatValidator) Check(name string, value any) error {
 	texts, _ := value.([]string)
 	if s, _ := value.(string); s != "" {
 		texts = []string{s}
 	}
 	for _, s := range texts {
-		if !f.fits(s) {
+		if !f.matches(s) {
 			return valueError(name, s, "Expected "+f.name+", for instance "+f.example)
 		}
 	}
 	return nil
 }
 
-func (f textForm) String() string { return f.name }
+func (f formatValidator) String() string { return f.name }

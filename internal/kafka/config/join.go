@@ -7,8 +7,9 @@ import (
 	"strings"
 )
 
-// adaptToJoin returns a node that is told of other controllers the defaults of one that joins them:
-// it is a broker only, unless roles or listeners say more, and listens where they reach it.
+// adaptToJoin applies the defaults for joining an existing cluster if the bootstrap servers name other controllers. The
+// node is then only a broker, unless process.roles or listeners make it a controller, and it listens on an interface
+// that the controllers can reach.
 func (l *loader) adaptToJoin() {
 	if !l.given("controller.quorum.bootstrap.servers") || l.given("controller.quorum.voters") {
 		return
@@ -18,17 +19,17 @@ func (l *loader) adaptToJoin() {
 	if l.given("process.roles") {
 		controller = slices.Contains(l.list("process.roles"), "controller")
 	}
-	nearby := true
+	allLoopback := true
 	for _, server := range l.list("controller.quorum.bootstrap.servers") {
 		host, port, ok := ParseHostPort(server)
 		if !ok || port == 0 || controller && (!listens || l.isOwnController(server)) {
 			return
 		}
-		nearby = nearby && isLoopback(host)
+		allLoopback = allLoopback && isLoopback(host)
 	}
 	l.joins = true
 	defaults := map[string]string{"process.roles": "broker", "listeners": "PLAINTEXT://:9092"}
-	if nearby { // The usual ports are those of the first node.
+	if allLoopback { // The first node on this machine already uses the default ports.
 		defaults["listeners"], defaults["moldau.http.listener"] = "PLAINTEXT://localhost:0", "localhost:0"
 	}
 	if controller {
@@ -68,7 +69,7 @@ func (l *loader) isOwnController(server string) bool {
 	case sameHost(own), host == "", isWildcard(host):
 		return true
 	case port == advertisedPort && slices.ContainsFunc(advertised, sameHost):
-		return true // Another port of an advertised host may be mapped to another container.
+		return true // A different port on an advertised host may be mapped to another container, so the port must match too.
 	case isLoopback(host):
 		return own.wildcard() || isLocalhost(host) && isLocalhost(own.Host)
 	case !own.wildcard():
@@ -113,6 +114,6 @@ func isLocalhost(host string) bool {
 }
 
 func isLoopback(host string) bool {
-	addr, _ := netip.ParseAddr(host) // A name is no address, and so none of the loopback interface.
+	addr, _ := netip.ParseAddr(host) // A host name parses to the zero address, which is not a loopback address.
 	return addr.IsLoopback() || strings.EqualFold(host, "localhost")
 }

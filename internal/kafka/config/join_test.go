@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-func TestDefaultsOfANodeThatIsToldOfControllers(t *testing.T) {
-	for told, want := range map[string]string{
+func TestBootstrapServersSelectJoinDefaults(t *testing.T) {
+	for overrides, want := range map[string]string{
 		"localhost:9093":                          "joins broker PLAINTEXT://localhost:0",
 		"one:9093,two:9093":                       "joins broker PLAINTEXT://:9092",
 		"one:9093 process.roles=broker":           "joins broker PLAINTEXT://:9092",
@@ -19,13 +19,13 @@ func TestDefaultsOfANodeThatIsToldOfControllers(t *testing.T) {
 		"one:9093 listeners=CONTROLLER://:9093 process.roles=controller":  "joins controller CONTROLLER://:9093",
 		"here:9093 listeners=CONTROLLER://:9093 process.roles=controller": "begins controller CONTROLLER://:9093",
 	} {
-		s, _, err := Load(Sources{Overrides: strings.Fields("controller.quorum.bootstrap.servers=" + told), Hostname: func() string { return "here" }})
+		s, _, err := Load(Sources{Overrides: strings.Fields("controller.quorum.bootstrap.servers=" + overrides), Hostname: func() string { return "here" }})
 		if err != nil {
-			t.Fatalf("%s: %v", told, err)
+			t.Fatalf("%s: %v", overrides, err)
 		}
-		does := map[bool]string{true: "joins", false: "begins"}[s.Joins]
-		if got := does + " " + s.explicit["process.roles"] + " " + s.explicit["listeners"]; got != want {
-			t.Errorf("%s: %s, want %s", told, got, want)
+		mode := map[bool]string{true: "joins", false: "begins"}[s.Joins]
+		if got := mode + " " + s.explicit["process.roles"] + " " + s.explicit["listeners"]; got != want {
+			t.Errorf("%s: got %s, want %s", overrides, got, want)
 		}
 	}
 }

@@ -6,10 +6,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Type is the type of a key's value, with the numbers of the wire.
+// Type is the type of a key's value. The constants match the wire protocol.
 type Type = kmsg.ConfigType
 
-// Types of values, and what Parse makes of them.
+// These are the value types. The comments name the Go type that Key.Parse returns.
 const (
 	Boolean  = kmsg.ConfigTypeBoolean  // bool
 	String   = kmsg.ConfigTypeString   // string
@@ -25,7 +25,7 @@ const (
 // Importance ranks keys in the documentation.
 type Importance int8
 
-// The ranks.
+// These are the importance levels.
 const (
 	High Importance = iota
 	Medium
@@ -36,7 +36,7 @@ func (i Importance) String() string {
 	return [...]string{"high", "medium", "low"}[i]
 }
 
-// Dynamic tells how a broker key may change while the node runs.
+// Dynamic is the update mode of a broker key. It indicates whether the key can change without a restart.
 type Dynamic int8
 
 const (
@@ -56,29 +56,28 @@ func (d Dynamic) String() string {
 type Key struct {
 	Name string
 	Type Type
-	// Default is the value in the form Parse gives; nil is Kafka's null.
+	// Default is the default value, in the type that Parse returns. Nil is Kafka's null.
 	Default any
-	// Required keys have no default: the node does not start without them.
+	// Required indicates that the key has no default and must be set for the node to start.
 	Required   bool
 	Valid      Validator // nil accepts every value of the type.
 	Importance Importance
-	// Dynamic is meaningful for broker keys.
+	// Dynamic is the update mode. It applies only to broker keys.
 	Dynamic Dynamic
-	// Synonyms are the broker keys that a topic or group key falls back on,
-	// the first one set winning.
+	// Synonyms are the broker keys that a topic or group key falls back on, in order of precedence.
 	Synonyms []string
 	// Internal keys are accepted, but neither documented nor described.
 	Internal bool
-	// Own marks keys of this broker that Kafka does not have.
+	// Own marks keys that Moldau has and Apache Kafka does not.
 	Own bool
-	// Doc says in a sentence or two what the value does, in which unit.
+	// Doc describes the effect and the unit of the value in a few sentences.
 	Doc string
 
-	// lack is why nobody reads the value, nil if somebody does.
-	lack *lack
+	// unsupported is the unsupported feature that the key belongs to. It is nil if Moldau reads the value.
+	unsupported *unsupportedFeature
 }
 
-// Sensitive keys are never shown: not in DescribeConfigs, not in logs.
+// Sensitive reports whether the key's value must be hidden in DescribeConfigs responses and in logs.
 func (k *Key) Sensitive() bool { return k.Type == Password }
 
 // Def is an ordered table of keys.
@@ -111,31 +110,30 @@ var (
 		serverKeys, kraftKeys, networkKeys, replicationKeys, logKeys, cleanerKeys,
 		groupCoordinatorKeys, shareKeys, transactionKeys, quotaKeys, metricsKeys,
 		sslKeys, saslKeys, oauthKeys, tokenKeys, remoteKeys,
-	).without(func(l *lack) []string { return l.broker })
+	).markUnsupported(func(l *unsupportedFeature) []string { return l.broker })
 	ownDef = newDef(ownKeys, httpKeys, auditKeys)
 	// dynamicQuotaDef holds the broker keys that exist only as dynamic configs.
 	dynamicQuotaDef  = newDef(dynamicQuotaKeys)
-	topicDef         = newDef(topicKeys, schemaKeys).without(func(l *lack) []string { return l.topic })
-	groupDef         = newDef(groupKeys).without(func(l *lack) []string { return l.group })
+	topicDef         = newDef(topicKeys, schemaKeys).markUnsupported(func(l *unsupportedFeature) []string { return l.topic })
+	groupDef         = newDef(groupKeys).markUnsupported(func(l *unsupportedFeature) []string { return l.group })
 	clientMetricsDef = newDef(clientMetricsKeys)
 )
 
-// BrokerKeys are the keys of server.properties that Kafka has.
+// BrokerKeys returns Apache Kafka's server.properties keys.
 func BrokerKeys() *Def { return brokerDef }
 
-// OwnKeys are the keys of server.properties that only this broker has; their
-// names start with "moldau.".
+// OwnKeys returns the server.properties keys that only Moldau has. Their names start with "moldau.".
 func OwnKeys() *Def { return ownDef }
 
-// DynamicQuotaKeys are the replication throttles of a broker: they can be set
-// by altering the broker's configuration, never in server.properties.
+// DynamicQuotaKeys returns the broker's replication throttle keys. They can be set only dynamically, not in
+// server.properties.
 func DynamicQuotaKeys() *Def { return dynamicQuotaDef }
 
-// TopicKeys are the keys of a topic.
+// TopicKeys returns the topic keys.
 func TopicKeys() *Def { return topicDef }
 
-// GroupKeys are the keys of a consumer, share or streams group.
+// GroupKeys returns the keys of consumer, share and streams groups.
 func GroupKeys() *Def { return groupDef }
 
-// ClientMetricsKeys are the keys of a client-metrics subscription (KIP-714).
+// ClientMetricsKeys returns the keys of a client-metrics subscription (KIP-714).
 func ClientMetricsKeys() *Def { return clientMetricsDef }

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestTables(t *testing.T) {
+func TestKeyTablesAreConsistent(t *testing.T) {
 	for name, d := range map[string]*Def{
 		"broker": brokerDef, "own": ownDef, "quota": dynamicQuotaDef, "topic": topicDef, "group": groupDef, "client metrics": clientMetricsDef,
 	} {
@@ -35,12 +35,12 @@ func TestTables(t *testing.T) {
 			}
 			for _, s := range k.Synonyms {
 				if _, ok := brokerDef.Lookup(s); !ok {
-					t.Errorf("%s: synonym %s is no broker key", k.Name, s)
+					t.Errorf("%s: synonym %s is not a broker key", k.Name, s)
 				}
 			}
 		}
 	}
-	// As Apache Kafka 4.4.0 has them.
+	// The key counts are those of Apache Kafka 4.4.0.
 	if n, m, g := len(brokerDef.keys), len(topicKeys), len(groupDef.keys); n != 379 || m != 38 || g != 27 {
 		t.Errorf("%d broker, %d topic and %d group keys", n, m, g)
 	}
@@ -65,8 +65,8 @@ func TestNearest(t *testing.T) {
 	}
 }
 
-// Of a name of one or two letters the other ones are not near.
-func TestNearestOfShortNames(t *testing.T) {
+// A name of one or two letters must not match a candidate with which it shares no letter.
+func TestNearestWithShortNames(t *testing.T) {
 	for name, want := range map[string]string{"x": "", "ab": "a", "qq": "", "orde": "orders"} {
 		if got, _ := Nearest(name, slices.Values([]string{"a", "b", "orders"})); got != want {
 			t.Errorf("%s: %q, want %q", name, got, want)
@@ -74,7 +74,7 @@ func TestNearestOfShortNames(t *testing.T) {
 	}
 }
 
-func TestDoublesAsJava(t *testing.T) {
+func TestDoubleFormatAndParseMatchJava(t *testing.T) {
 	for f, want := range map[float64]string{
 		0: "0.0", math.Copysign(0, -1): "-0.0", 1: "1.0", 0.5: "0.5", 0.001: "0.001", 0.0001: "1.0E-4", 1e7: "1.0E7", 9999999: "9999999.0",
 		math.MaxFloat64: "1.7976931348623157E308", 1.25e-10: "1.25E-10", -2.5: "-2.5", math.Inf(1): "Infinity", math.Inf(-1): "-Infinity",
@@ -90,7 +90,7 @@ func TestDoublesAsJava(t *testing.T) {
 	}
 }
 
-func TestDurations(t *testing.T) {
+func TestDurationConversionAndISOParsing(t *testing.T) {
 	for ms, want := range map[int64]time.Duration{1: time.Millisecond, -1: -time.Millisecond, math.MaxInt64: Forever, math.MinInt64: -Forever, 0: 0} {
 		if got := duration(ms, time.Millisecond); got != want {
 			t.Errorf("%d ms: %v", ms, got)
@@ -112,15 +112,15 @@ func TestDurations(t *testing.T) {
 
 func TestMarkdown(t *testing.T) {
 	text := brokerDef.Markdown()
-	for _, want := range []string{"| `node.id` | int | (required) | [0,...] | high | read-only | The number", "| `listeners` | list | `PLAINTEXT://:9092` |", "| `log.dirs` | list | (not set) |"} {
+	for _, want := range []string{"| `node.id` | int | (required) | [0,...] | high | read-only | The ID", "| `listeners` | list | `PLAINTEXT://:9092` |", "| `log.dirs` | list | (not set) |"} {
 		if !strings.Contains(text, want) {
-			t.Errorf("the table lacks %s", want)
+			t.Errorf("the table does not contain %s", want)
 		}
 	}
 	if strings.Contains(text, "unstable.api.versions.enable") {
 		t.Error("the table has internal keys")
 	}
 	if !strings.Contains(topicDef.Markdown(), "| any time |") {
-		t.Error("topic keys can be altered any time")
+		t.Error("the topic table does not show the update mode \"any time\"")
 	}
 }

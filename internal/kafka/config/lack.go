@@ -6,75 +6,73 @@ import (
 	"strings"
 )
 
-// lack is a part of Apache Kafka that this node does without, and the keys that are for
-// nothing as long as it does.
-type lack struct {
-	// why ends a sentence that says that a key has no effect.
-	why string
-	// instead says what to do. It is there where nobody must believe that a key does what it
-	// says, since security or data rest on it: to set the key is refused. What has none is
-	// harmless, and worth a warning.
-	instead string
-	// broker, topic and group are the keys, by their tables. A * at the end
-	// stands for any rest.
+// unsupportedFeature is an Apache Kafka feature that Moldau does not implement, with the keys that have no effect as a
+// result.
+type unsupportedFeature struct {
+	// reason completes a sentence which states that a key has no effect.
+	reason string
+	// hint is set if security or data depend on the feature. Setting one of the keys is then an error, and hint advises
+	// the operator. Without a hint, setting a key only causes a warning.
+	hint string
+	// broker, topic and group list the keys in each table. A trailing * matches any suffix.
 	broker, topic, group []string
 }
 
-// lacks names every key whose value nobody reads, and only those: a test of test/arch
-// compares the list with the code. Of two that match a key the first one counts.
-var lacks = []lack{
+// unsupportedFeatures lists exactly the keys that Moldau does not read. A test in test/arch compares the list with the
+// code. If two entries match a key, the first one applies.
+var unsupportedFeatures = []unsupportedFeature{
 	{
-		why: "classes of Java cannot run here", instead: "Remove it only if every topic may be created.",
+		reason: "Java classes are not supported", hint: "Remove it only if topic creation does not need to be restricted.",
 		broker: []string{"create.topic.policy.class.name"},
 	},
 	{
-		why: "classes of Java cannot run here", instead: "Remove it only if every configuration may be changed.",
+		reason: "Java classes are not supported", hint: "Remove it only if configuration changes do not need to be restricted.",
 		broker: []string{"alter.config.policy.class.name"},
 	},
 	{
-		why: "classes of Java cannot run here", instead: "Remove it, and name users by ssl.principal.mapping.rules or sasl.kerberos.principal.to.local.rules.",
+		reason: "Java classes are not supported", hint: "Remove it, and map principals with ssl.principal.mapping.rules or sasl.kerberos.principal.to.local.rules.",
 		broker: []string{"principal.builder.class"},
 	},
 	{
-		why: "classes of Java cannot run here", instead: "Remove it, and name the certificates by ssl.keystore.location and ssl.truststore.location.",
+		reason: "Java classes are not supported", hint: "Remove it, and configure certificates with ssl.keystore.location and ssl.truststore.location.",
 		broker: []string{"ssl.engine.factory.class"},
 	},
 	{
-		why: "TLS is Go's, whose versions ssl.enabled.protocols chooses",
+		reason: "Moldau uses Go's TLS implementation, and ssl.enabled.protocols selects the versions",
 		broker: []string{
 			"ssl.protocol", "ssl.provider", "security.providers", "ssl.keymanager.algorithm", "ssl.trustmanager.algorithm", "ssl.secure.random.implementation",
 		},
 	},
 	{
-		why: "there is no tiered storage yet", instead: "Remove it, and give log.dirs room for all that is kept.",
+		reason: "tiered storage is not supported yet", hint: "Remove it, and make sure that log.dirs has enough space for all retained data.",
 		broker: []string{"remote.log.storage.system.enable"},
 	},
 	{
-		why:    "there is no tiered storage yet",
+		reason: "tiered storage is not supported yet",
 		broker: []string{"remote.*", "log.local.retention.*", "log.remote.copy.lag.*", "follower.fetch.last.tiered.offset.enable"},
 		topic:  []string{"remote.*", "local.retention.*"},
 	},
 	{
-		why: "a ticket or a token is renewed by the first login after the window factor of its life",
+		reason: "tickets and tokens are renewed at the first login after the window factor of their lifetime has elapsed",
 		broker: []string{
 			"sasl.kerberos.kinit.cmd", "sasl.kerberos.ticket.renew.jitter", "sasl.kerberos.min.time.before.relogin",
 			"sasl.login.refresh.window.jitter", "sasl.login.refresh.min.period.seconds", "sasl.login.refresh.buffer.seconds",
 		},
 	},
 	{
-		why:    "rights come from ACLs, not from the scopes of tokens",
+		reason: "permissions come from ACLs, not from token scopes",
 		broker: []string{"sasl.oauthbearer.scope.claim.name"},
 	},
 	{
-		why:    "classes of Java cannot run here, so that quotas go by user and client id",
+		reason: "Java classes are not supported, so quotas apply by user and client ID",
 		broker: []string{"client.quota.callback.class"},
 	},
 	{
-		why:    "two-phase commit (KIP-939) is not offered, as in Apache Kafka 4.4",
+		reason: "two-phase commit (KIP-939) is not available, as in Apache Kafka 4.4",
 		broker: []string{"transaction.two.phase.commit.enable"},
 	},
 	{
-		why: "classes of Java cannot run here, and what Apache Kafka has built in is built in",
+		reason: "Java classes are not supported, and the equivalents of Apache Kafka's built-in classes are always used",
 		broker: []string{
 			"group.share.assignors", "group.share.persister.class.name", "group.share.dlq.manager.class.name",
 			"group.streams.assignors", "group.streams.topology.description.plugin.class",
@@ -82,12 +80,12 @@ var lacks = []lack{
 		group: []string{"streams.assignor.name"},
 	},
 	{
-		why:    "assignments are computed by the coordinator's own threads",
+		reason: "assignments are always computed on the coordinator's own threads",
 		broker: []string{"group.consumer.assignor.offload.enable", "group.share.assignor.offload.enable", "group.streams.assignor.offload.enable"},
 		group:  []string{"consumer.assignor.offload.enable", "share.assignor.offload.enable", "streams.assignor.offload.enable"},
 	},
 	{
-		why: "the nodes of a cluster do without these times and sizes",
+		reason: "communication between nodes does not use these timeouts and sizes",
 		broker: []string{
 			"controller.quorum.fetch.timeout.ms", "controller.quorum.election.backoff.max.ms", "controller.quorum.append.linger.ms",
 			"controller.quorum.retry.backoff.ms", "controller.socket.timeout.ms", "replica.socket.receive.buffer.bytes",
@@ -95,11 +93,11 @@ var lacks = []lack{
 		},
 	},
 	{
-		why:    "metrics are served for Prometheus, at /metrics of moldau.http.listener, and not by classes of Java",
+		reason: "metrics are served in Prometheus format at /metrics on moldau.http.listener, not through Java reporters",
 		broker: []string{"metric.reporters", "metrics.*", "kafka.metrics.*"},
 	},
 	{
-		why: "this node does without these threads, queues and buffers",
+		reason: "Moldau does not use these thread pools, queues and buffers",
 		broker: []string{
 			"num.io.threads", "num.network.threads", "background.threads", "queued.max.requests", "fetch.purgatory.purge.interval.requests",
 			"producer.purgatory.purge.interval.requests", "delete.records.purgatory.purge.interval.requests",
@@ -110,14 +108,14 @@ var lacks = []lack{
 	},
 }
 
-// without notes at the keys of a table what they lack.
-func (d *Def) without(names func(*lack) []string) *Def {
-	for i := range lacks {
-		for _, name := range names(&lacks[i]) {
+// markUnsupported links each key of the table to the unsupported feature that lists it, and returns d.
+func (d *Def) markUnsupported(names func(*unsupportedFeature) []string) *Def {
+	for i := range unsupportedFeatures {
+		for _, name := range names(&unsupportedFeatures[i]) {
 			prefix, all := strings.CutSuffix(name, "*")
 			for j := range d.keys {
-				if k := &d.keys[j]; k.lack == nil && (k.Name == name || all && strings.HasPrefix(k.Name, prefix)) {
-					k.lack = &lacks[i]
+				if k := &d.keys[j]; k.unsupported == nil && (k.Name == name || all && strings.HasPrefix(k.Name, prefix)) {
+					k.unsupported = &unsupportedFeatures[i]
 				}
 			}
 		}
@@ -125,65 +123,67 @@ func (d *Def) without(names func(*lack) []string) *Def {
 	return d
 }
 
-// Lack says why this node does not read the key; it is empty if it does.
+// UnsupportedReason returns the reason why Moldau ignores the key, or "" if the key is supported.
 func (k *Key) Lack() string {
-	if k.lack == nil {
+	if k.unsupported == nil {
 		return ""
 	}
-	return k.lack.why
+	return k.unsupported.reason
 }
 
-// lacking gives what it would take for a value to have an effect; nil if it has one, or asks
-// for nothing: one that is empty, the default, or refused anyway.
-func (k *Key) lacking(raw string) *lack {
-	if k.lack == nil {
+// missingFeature returns the unsupported feature that a value requires. It returns nil if the key is supported or if
+// the value is empty, the default, or invalid.
+func (k *Key) missingFeature(raw string) *unsupportedFeature {
+	if k.unsupported == nil {
 		return nil
 	}
 	value, err := k.Parse(raw)
 	if err != nil || format(value) == "" || k.Default != nil && format(value) == format(k.Default) {
 		return nil
 	}
-	return k.lack
+	return k.unsupported
 }
 
-// refusing returns the lack for which a setting of a broker, or of one of its listeners, is refused; nil
-// if it is not.
-func refusing(name, raw string) *lack {
+// rejectedFeature returns the unsupported feature that causes a broker or listener setting to be rejected. It returns
+// nil if the setting is accepted.
+func rejectedFeature(name, raw string) *unsupportedFeature {
 	base, _ := listenerBase(name)
 	if k, ok := brokerDef.Lookup(base); ok {
-		if l := k.lacking(raw); l != nil && l.instead != "" {
+		if l := k.missingFeature(raw); l != nil && l.hint != "" {
 			return l
 		}
 	}
 	return nil
 }
 
+// noEffect precedes the reason in the documentation of an ineffective value. Clients search DescribeConfigs responses
+// for this text (see IneffectiveNote), so it must not change.
 const noEffect = " has no effect here: "
 
-// doc is the documentation of a key with this value, as DescribeConfigs answers it.
+// doc returns the documentation that DescribeConfigs reports for the key with the given value.
 func (k *Key) doc(value any) string {
 	if value != nil {
-		if l := k.lacking(format(value)); l != nil {
-			return k.Doc + " It" + noEffect + l.why + "."
+		if l := k.missingFeature(format(value)); l != nil {
+			return k.Doc + " It" + noEffect + l.reason + "."
 		}
 	}
 	return k.Doc
 }
 
-// IdleSetting reads from the documentation that a broker gives with a value whether it does
-// nothing about it, and says so.
+// IneffectiveNote reports whether the documentation in a DescribeConfigs response marks a value as having no effect. If
+// so, it also returns a message with the reason.
 func IdleSetting(name, value, documentation string) (string, bool) {
-	_, why, idle := strings.Cut(documentation, noEffect)
-	return name + "=" + value + noEffect + strings.TrimSuffix(why, "."), idle
+	_, reason, ineffective := strings.Cut(documentation, noEffect)
+	return name + "=" + value + noEffect + strings.TrimSuffix(reason, "."), ineffective
 }
 
-// Ineffective names what is set and has no effect on this node, with the reasons; it is empty
-// if everything has. What is not in the table is not judged.
+// Ineffective returns a description of the settings that have no effect, with the reasons, or "" if there are none. It
+// ignores keys that are not in the table.
 func (d *Def) Ineffective(set map[string]string) string {
-	names := map[*lack][]string{}
+	names := map[*unsupportedFeature][]string{}
 	for _, name := range slices.Sorted(maps.Keys(set)) {
 		k, ok := d.Lookup(name)
-		for _, overridden := range brokerSynonyms(name, true) { // By a listener.
+		for _, overridden := range brokerSynonyms(name, true) { // Resolve a listener override to the key that it overrides.
 			if !ok && d == brokerDef {
 				k, ok = d.Lookup(overridden)
 			}
@@ -191,14 +191,14 @@ func (d *Def) Ineffective(set map[string]string) string {
 		if !ok {
 			continue
 		}
-		if l := k.lacking(set[name]); l != nil && l.instead == "" {
+		if l := k.missingFeature(set[name]); l != nil && l.hint == "" {
 			names[l] = append(names[l], name)
 		}
 	}
 	var parts []string
-	for i := range lacks {
-		if of := names[&lacks[i]]; of != nil {
-			parts = append(parts, strings.Join(of, ", ")+" ("+lacks[i].why+")")
+	for i := range unsupportedFeatures {
+		if keys := names[&unsupportedFeatures[i]]; keys != nil {
+			parts = append(parts, strings.Join(keys, ", ")+" ("+unsupportedFeatures[i].reason+")")
 		}
 	}
 	return strings.Join(parts, "; ")

@@ -5,18 +5,18 @@ import (
 	"testing"
 )
 
-func TestLacks(t *testing.T) {
-	defs := map[*Def]func(*lack) []string{
-		brokerDef: func(l *lack) []string { return l.broker }, topicDef: func(l *lack) []string { return l.topic },
-		groupDef: func(l *lack) []string { return l.group },
+func TestUnsupportedFeaturesNameExistingKeys(t *testing.T) {
+	defs := map[*Def]func(*unsupportedFeature) []string{
+		brokerDef: func(l *unsupportedFeature) []string { return l.broker }, topicDef: func(l *unsupportedFeature) []string { return l.topic },
+		groupDef: func(l *unsupportedFeature) []string { return l.group },
 	}
 	for def, names := range defs {
-		for i := range lacks {
-			for _, name := range names(&lacks[i]) {
+		for i := range unsupportedFeatures {
+			for _, name := range names(&unsupportedFeatures[i]) {
 				prefix, all := strings.CutSuffix(name, "*")
 				found := 0
 				for _, k := range def.keys {
-					if k.lack == &lacks[i] && (k.Name == name || all && strings.HasPrefix(k.Name, prefix)) {
+					if k.unsupported == &unsupportedFeatures[i] && (k.Name == name || all && strings.HasPrefix(k.Name, prefix)) {
 						found++
 					}
 				}
@@ -28,15 +28,15 @@ func TestLacks(t *testing.T) {
 	}
 }
 
-func TestIneffective(t *testing.T) {
+func TestIneffectiveListsUnsupportedSettings(t *testing.T) {
 	for _, c := range []struct {
 		set  map[string]string
 		want string
 	}{
 		{map[string]string{"cleanup.policy": "delete", "retention.ms": "1", "nonsense": "1"}, ""},
 		{map[string]string{"local.retention.ms": "-2"}, ""},
-		{map[string]string{"local.retention.bytes": "5", "local.retention.ms": "5"}, "local.retention.bytes, local.retention.ms (there is no tiered"},
-		{map[string]string{"errors.deadletterqueue.group.enable": "true", "local.retention.ms": "5"}, "local.retention.ms (there is no tiered storage yet)"},
+		{map[string]string{"local.retention.bytes": "5", "local.retention.ms": "5"}, "local.retention.bytes, local.retention.ms (tiered storage is not"},
+		{map[string]string{"errors.deadletterqueue.group.enable": "true", "local.retention.ms": "5"}, "local.retention.ms (tiered storage is not supported yet)"},
 	} {
 		if got := topicDef.Ineffective(c.set); !strings.HasPrefix(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%v: %q, want %q", c.set, got, c.want)
@@ -44,9 +44,9 @@ func TestIneffective(t *testing.T) {
 	}
 }
 
-func TestIdleSetting(t *testing.T) {
+func TestIneffectiveNote(t *testing.T) {
 	for _, c := range []struct{ name, value, want string }{
-		{"local.retention.ms", "5", "local.retention.ms=5 has no effect here: there is no tiered storage yet"},
+		{"local.retention.ms", "5", "local.retention.ms=5 has no effect here: tiered storage is not supported yet"},
 		{"local.retention.ms", "-2", ""},
 		{"cleanup.policy", "delete", ""},
 	} {
@@ -55,25 +55,25 @@ func TestIdleSetting(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, idle := IdleSetting(c.name, c.value, k.doc(value)); idle != (c.want != "") || idle && !strings.HasPrefix(got, c.want) {
-			t.Errorf("%s=%s: %q %t, want %q", c.name, c.value, got, idle, c.want)
+		if got, ineffective := IdleSetting(c.name, c.value, k.doc(value)); ineffective != (c.want != "") || ineffective && !strings.HasPrefix(got, c.want) {
+			t.Errorf("%s=%s: %q %t, want %q", c.name, c.value, got, ineffective, c.want)
 		}
 	}
 }
 
-func TestWhatIsRefusedAtTheStartCannotComeLaterOrByAListener(t *testing.T) {
+func TestUnsupportedKeysAreRejectedDynamicallyAndPerListener(t *testing.T) {
 	static, _, _ := Load(Sources{})
 	for _, def := range []*Def{brokerDef, topicDef, groupDef, clientMetricsDef} {
 		for _, k := range def.keys {
-			if k.lack == nil || k.lack.instead == "" {
+			if k.unsupported == nil || k.unsupported.hint == "" {
 				continue
 			}
 			for _, name := range []string{k.Name, "listener.name.plaintext." + k.Name} {
 				if _, _, err := Load(Sources{Overrides: []string{name + "=true"}}); err == nil {
-					t.Errorf("a node starts with %s", name)
+					t.Errorf("Load accepted %s", name)
 				}
 				if ValidateBroker(static, nil, nil, true, map[string]string{name: "true"}) == nil {
-					t.Errorf("%s can be altered later", name)
+					t.Errorf("ValidateBroker accepted %s", name)
 				}
 			}
 		}

@@ -5,9 +5,8 @@ import (
 	"strings"
 )
 
-// AppendToList returns the value of a LIST key after adding the elements of added,
-// separated by commas, that it has not yet. It starts from current, or from the
-// key's default if current is nil: the key is not set.
+// AppendToList returns the value of a LIST key after appending the comma-separated elements of added that are not in
+// the list yet. It starts from current, or from the key's default if current is nil.
 func (d *Def) AppendToList(name string, current *string, added string) string {
 	list := d.list(name, current)
 	for value := range strings.SplitSeq(added, ",") {
@@ -18,7 +17,7 @@ func (d *Def) AppendToList(name string, current *string, added string) string {
 	return strings.Join(list, ",")
 }
 
-// SubtractFromList is the reverse of AppendToList.
+// SubtractFromList is like AppendToList but removes the elements.
 func (d *Def) SubtractFromList(name string, current *string, removed string) string {
 	list := d.list(name, current)
 	for value := range strings.SplitSeq(removed, ",") {
@@ -29,7 +28,7 @@ func (d *Def) SubtractFromList(name string, current *string, removed string) str
 	return strings.Join(list, ",")
 }
 
-// list splits a list's value; empty elements do not count.
+// list returns the non-empty elements of current, or of the key's default if current is nil.
 func (d *Def) list(name string, current *string) []string {
 	var list []string
 	if current != nil {

@@ -2,7 +2,7 @@ package config
 
 import "testing"
 
-func TestListsAreAppendedToAndSubtractedFrom(t *testing.T) {
+func TestAppendToListAndSubtractFromList(t *testing.T) {
 	set := func(s string) *string { return &s }
 	for _, c := range []struct {
 		current              *string

@@ -11,10 +11,10 @@ import (
 	"strings"
 )
 
-// SecurityProtocol says what a listener speaks, with the numbers of the wire.
+// SecurityProtocol is the security protocol of a listener. The constants match the wire protocol.
 type SecurityProtocol int16
 
-// The security protocols.
+// These are the security protocols.
 const (
 	Plaintext     SecurityProtocol = 0
 	SSL           SecurityProtocol = 1
@@ -29,16 +29,16 @@ func (p SecurityProtocol) String() string { return securityProtocolNames[p] }
 // TLS reports whether connections are encrypted.
 func (p SecurityProtocol) TLS() bool { return p == SSL || p == SASLSSL }
 
-// SASL reports whether clients log in by SASL.
+// SASL reports whether clients authenticate with SASL.
 func (p SecurityProtocol) SASL() bool { return p == SASLPlaintext || p == SASLSSL }
 
-// ParseSecurityProtocol reads the name in any case.
+// ParseSecurityProtocol parses a protocol name, ignoring case.
 func ParseSecurityProtocol(s string) (SecurityProtocol, bool) {
 	i := slices.IndexFunc(securityProtocolNames[:], func(name string) bool { return strings.EqualFold(name, s) })
 	return SecurityProtocol(max(i, 0)), i >= 0
 }
 
-// Listener is one endpoint: where the node listens, or what it tells clients.
+// Listener is an endpoint that the node binds or advertises.
 type Listener struct {
 	// Name is in upper case.
 	Name string
@@ -46,16 +46,15 @@ type Listener struct {
 	Host             string
 	Port             int
 	SecurityProtocol SecurityProtocol
-	// Derived says that the host was not configured but found out: the listener
-	// is on all interfaces and advertised.listeners is not set.
+	// Derived indicates that Host was detected and not configured, because the listener binds all interfaces and
+	// advertised.listeners is not set.
 	Derived bool
 }
 
-// HostFor returns the host to tell a client that came in on this local address.
+// HostFor returns the host to advertise to a client that connected to the given local address.
 //
-// Differs from Kafka: a client on the same machine, connected over loopback to
-// a node that was not told what to advertise, is sent back over loopback. The
-// host's name may not even be known to it, and this address works.
+// Differs from Kafka: if the advertised host is not configured, a client that connected over loopback receives
+// "localhost". That address always works, whereas the client may be unable to resolve the host name.
 func (l Listener) HostFor(local netip.Addr) string {
 	if l.Derived && local.IsValid() && local.Unmap().IsLoopback() {
 		return "localhost"
@@ -63,17 +62,16 @@ func (l Listener) HostFor(local netip.Addr) string {
 	return l.Host
 }
 
-// Address gives host:port for net.Listen and net.Dial.
+// Address returns host:port for net.Listen and net.Dial.
 func (l Listener) Address() string { return net.JoinHostPort(l.Host, strconv.Itoa(l.Port)) }
 
-// String returns the form of the listeners key.
+// String returns the listener in the format of the listeners key, NAME://host:port.
 func (l Listener) String() string { return l.Name + "://" + l.Address() }
 
 var listenerURI = regexp.MustCompile(`^(.*)://\[?([0-9a-zA-Z\-%._:]*)\]?:(-?[0-9]+)$`)
 
-// ParseListeners reads the value of listeners, or of advertised.listeners with
-// distinctPorts false. The protocols map gives the protocol of each upper-case
-// listener name. Port 0 lets the system choose.
+// ParseListeners parses the value of listeners or, if distinctPorts is false, of advertised.listeners. The protocols
+// map holds the protocol of each upper-case listener name. Port 0 selects an ephemeral port.
 func ParseListeners(list []string, protocols map[string]SecurityProtocol, distinctPorts bool) ([]Listener, error) {
 	listeners := make([]Listener, 0, len(list))
 	for _, entry := range list {
@@ -112,8 +110,8 @@ func parseListener(entry string, protocols map[string]SecurityProtocol) (Listene
 	l := Listener{Name: strings.ToUpper(m[1]), Host: m[2]}
 	port, err := strconv.ParseInt(m[3], 10, 32)
 	if err != nil || port < 0 || port > 65535 {
-		// Differs from Kafka: it lets a negative port pass and fails to bind a
-		// large one.
+		// Differs from Kafka: a port outside the valid range is rejected. Kafka accepts a negative port, and fails to
+		// bind one that is too large.
 		return Listener{}, &Error{Reason: "Unable to parse " + entry + " to a broker endpoint: the port must be between 0 and 65535", Hint: endpointForm}
 	}
 	l.Port = int(port)
@@ -128,8 +126,7 @@ func parseListener(entry string, protocols map[string]SecurityProtocol) (Listene
 	return l, nil
 }
 
-// checkPorts refuses two listeners on one port, except one on IPv4 and one on
-// IPv6.
+// checkPorts rejects two listeners on the same port, unless one uses IPv4 and the other IPv6.
 func checkPorts(listeners []Listener, list []string) error {
 	byPort := map[int][]Listener{}
 	for _, l := range listeners {
@@ -137,7 +134,7 @@ func checkPorts(listeners []Listener, list []string) error {
 			byPort[l.Port] = append(byPort[l.Port], l)
 		}
 	}
-	for _, l := range listeners { // In order, so that the message is always the same.
+	for _, l := range listeners { // Iterate over the slice, not the map, so that the error is deterministic.
 		same := byPort[l.Port]
 		if l.Port == 0 || len(same) < 2 {
 			continue
@@ -161,8 +158,8 @@ func checkPorts(listeners []Listener, list []string) error {
 		case v4+v6 > 2:
 			return messageError("Each listener must have a different port unless exactly one listener has an IPv4 address and the other IPv6 address, listeners: %s, port: %d", show(list), l.Port)
 		case v4+v6 == 1 && names == 1:
-			// Differs from Kafka: it lets an address and a name on one port
-			// pass, and fails to bind.
+			// Differs from Kafka: an IP address and a host name on the same port are rejected. Kafka accepts them and
+			// then fails to bind.
 			return messageError("Each listener must have a different port, listeners: %s", show(list))
 		}
 	}

@@ -8,27 +8,27 @@ import (
 	"strings"
 )
 
-// setListeners works out where the node listens and what it tells of itself. There are
-// no Listeners if that cannot be said.
+// setListeners computes the node's listeners and advertised listeners. It leaves b.Listeners nil if they cannot be
+// parsed.
 func (b *Broker) setListeners(v values) []error {
 	listeners, advertised := v.list("listeners"), v.list("advertised.listeners")
 	protocols, err := parseProtocolMap(v.text("listener.security.protocol.map"))
 	if err != nil {
-		return []error{of(err, "listener.security.protocol.map")}
+		return []error{withKey(err, "listener.security.protocol.map")}
 	}
 	if _, set := b.raw["listener.security.protocol.map"]; !set {
 		addControllerProtocols(protocols, b.ControllerListenerNames, listeners)
 	}
 	b.ListenerProtocols = protocols
 	if b.Listeners, err = ParseListeners(listeners, protocols, true); err != nil {
-		return []error{of(err, "listeners")}
+		return []error{withKey(err, "listeners")}
 	}
 	var errs []error
 	b.AdvertisedListeners = b.brokerListeners(b.Listeners)
 	var advertisedAll []Listener
 	if advertised != nil {
 		if advertisedAll, err = ParseListeners(advertised, protocols, false); err != nil {
-			errs = append(errs, of(err, "advertised.listeners"))
+			errs = append(errs, withKey(err, "advertised.listeners"))
 		}
 		b.AdvertisedListeners = b.brokerListeners(advertisedAll)
 	}
@@ -39,16 +39,16 @@ func (b *Broker) setListeners(v values) []error {
 	return errs
 }
 
-// of notes the key whose value an error is about.
-func of(err error, key string) error {
+// withKey records in err, if it is an *Error, the key that caused it.
+func withKey(err error, key string) error {
 	if e := (*Error)(nil); errors.As(err, &e) {
 		e.Keys = []string{key}
 	}
 	return err
 }
 
-// addControllerProtocols gives controller listeners plaintext, unless the node
-// uses TLS or SASL anywhere: then the operator must say what is meant.
+// addControllerProtocols maps the controller listeners to PLAINTEXT. It does nothing if any listener uses TLS or SASL,
+// because the operator must then choose the protocol explicitly.
 func addControllerProtocols(protocols map[string]SecurityProtocol, controllers, listeners []string) {
 	secured := func(name string) bool {
 		p, ok := ParseSecurityProtocol(name)
@@ -109,7 +109,7 @@ func (b *Broker) controllerListeners(advertised []Listener) []Listener {
 // wildcard reports whether the listener is on all interfaces.
 func (l Listener) wildcard() bool { return isWildcard(l.Host) }
 
-// isWildcard reports whether a host stands for all interfaces, where nobody can connect to.
+// isWildcard reports whether host is empty or an unspecified address such as 0.0.0.0, which clients cannot connect to.
 func isWildcard(host string) bool {
 	ip, err := netip.ParseAddr(host)
 	return host == "" || err == nil && ip.IsUnspecified()

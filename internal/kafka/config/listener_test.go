@@ -66,22 +66,22 @@ func TestListenersOnAllInterfaces(t *testing.T) {
 	}
 	for local, want := range map[string]string{"127.0.0.1": "localhost", "::1": "localhost", "::ffff:127.0.0.1": "localhost", "10.0.0.1": "box"} {
 		if got := l.HostFor(netip.MustParseAddr(local)); got != want {
-			t.Errorf("a client at %s is told %s, want %s", local, got, want)
+			t.Errorf("HostFor(%s) = %s, want %s", local, got, want)
 		}
 	}
-	// What was configured is told to everybody.
+	// An explicitly configured host is advertised to loopback clients too.
 	l.Derived = false
 	if got := l.HostFor(netip.MustParseAddr("127.0.0.1")); got != "box" {
-		t.Errorf("told %s", got)
+		t.Errorf("HostFor(127.0.0.1) = %s, want box", got)
 	}
-	// A dynamic change keeps what was found out.
+	// A dynamic change of the listeners keeps the detected host name.
 	b := ResolveBroker(s, nil, map[string]string{"listeners": "PLAINTEXT://:9099,CONTROLLER://0.0.0.0:9093"})
 	if got := b.AdvertisedListeners[0].Address(); got != "box:9099" {
 		t.Errorf("after a change: %s", got)
 	}
 }
 
-func TestControllerProtocols(t *testing.T) {
+func TestControllerListenerDefaultsToPlaintextWithoutTLS(t *testing.T) {
 	load := func(lines string) (*Static, error) {
 		s, _, err := Load(Sources{File: "f", Hostname: host, ReadFile: files(map[string]string{"f": combined + lines})})
 		return s, err
@@ -91,7 +91,7 @@ func TestControllerProtocols(t *testing.T) {
 		t.Errorf("plaintext is the default of controllers: %v", err)
 	}
 	if _, err = load("listeners=SSL://:9092,CONTROLLER://:9093\nsecurity.inter.broker.protocol=SSL"); err == nil {
-		t.Error("with TLS anywhere the controller's protocol must be said")
+		t.Error("Load accepted a TLS listener without an explicit protocol for the controller listener")
 	}
 }
 

@@ -12,36 +12,33 @@ import (
 	"sync"
 )
 
-// Sources says where Load reads a node's configuration. Later fields win over
-// earlier ones: Defaults, File, Properties, Environ, Overrides.
+// Sources specifies where Load reads a node's configuration. In increasing order of precedence, the sources are
+// Defaults, File, Properties, Environ and Overrides.
 type Sources struct {
-	// Defaults is used only where neither File nor Properties is given; nil
-	// means Defaults().
+	// Defaults is used only if neither File nor Properties is set. If it is nil, Load uses Defaults().
 	Defaults map[string]string
-	// File is the path of a server.properties; empty is none.
+	// File is the path of a server.properties file, or empty for no file.
 	File string
-	// Properties are values given by a program instead of a file.
+	// Properties are values that an embedding program supplies.
 	Properties map[string]string
-	// Environ holds "NAME=value" as os.Environ does. KAFKA_* variables are read
-	// as the official container image does, and CLUSTER_ID.
+	// Environ holds "NAME=value" entries as returned by os.Environ. Load reads CLUSTER_ID and the KAFKA_* variables in
+	// the same way as the official container image.
 	Environ []string
 	// Overrides are "key=value", from --override.
 	Overrides []string
-	// Hostname returns the name of this machine by which other machines reach it.
-	// It is asked only where a listener is on all interfaces and nothing is
-	// advertised. nil means Hostname.
+	// Hostname returns the name by which other machines reach this one. It is needed only if a listener binds all
+	// interfaces. If it is nil, Load uses the package's Hostname function.
 	Hostname func() string
 	// ReadFile reads File and the files of config providers; nil means
 	// os.ReadFile.
 	ReadFile func(name string) ([]byte, error)
 }
 
-// Warning is something odd that does not keep the node from starting.
+// Warning describes a configuration problem that does not prevent the node from starting.
 type Warning string
 
-// Defaults is the configuration of a node that is given none: a cluster of one
-// that only this machine can reach. Internal topics keep Kafka's replication
-// factors, which they grow to when other brokers join.
+// Defaults returns the configuration of an unconfigured node: a single-node cluster that is reachable only from this
+// machine. Internal topics keep Kafka's replication factors, and gain replicas as other brokers join.
 func Defaults() map[string]string {
 	return map[string]string{
 		"process.roles":                         "broker,controller",
@@ -57,10 +54,9 @@ func Defaults() map[string]string {
 	}
 }
 
-// Load reads and checks a node's start-up configuration. The error names everything that
-// is wrong with it: the keys, where they were set, what is allowed and what to do. It comes
-// with a configuration if the sources could be read, for a caller that has more to say
-// about it: what could not be used there is as for a node without settings.
+// Load reads and validates a node's static configuration. The error lists every problem, with the key, where it was
+// set, the allowed values and a hint. If the sources could be read, Load returns a configuration along with the error,
+// so that the caller can run further checks. Invalid values are replaced by defaults in that configuration.
 func Load(src Sources) (*Static, []Warning, error) {
 	if src.ReadFile == nil {
 		src.ReadFile = os.ReadFile
@@ -69,8 +65,8 @@ func Load(src Sources) (*Static, []Warning, error) {
 		src.Hostname = Hostname
 	}
 	src.Hostname = sync.OnceValue(src.Hostname)
-	l := &loader{src: src, explicit: map[string]string{}, origins: map[string]string{}, wrong: map[string]bool{}}
-	if err := l.gather(); err != nil {
+	l := &loader{src: src, explicit: map[string]string{}, origins: map[string]string{}, invalidKeys: map[string]bool{}}
+	if err := l.readSources(); err != nil {
 		return nil, l.warnings, err
 	}
 	l.resolveProviders()
@@ -86,15 +82,14 @@ type loader struct {
 	joins     bool
 	warnings  []Warning
 	errs      []error
-	// wrong are the keys that have been complained about: what follows from them is not worth a
-	// second complaint.
-	wrong map[string]bool
+	// invalidKeys holds the keys that already have an error. Follow-up errors about these keys are suppressed.
+	invalidKeys map[string]bool
 }
 
 func (l *loader) fail(err error, keys ...string) {
 	l.errs = append(l.errs, err)
 	for _, key := range keys {
-		l.wrong[key] = true
+		l.invalidKeys[key] = true
 	}
 }
 
@@ -107,9 +102,9 @@ func (l *loader) set(name, value, origin string) {
 	l.origins[name] = origin
 }
 
-// gather reads all sources, the strongest last. The error is that of a file that cannot
-// be read: without it, nothing else can be said.
-func (l *loader) gather() error {
+// readSources reads all sources in increasing order of precedence. It returns an error only if the file cannot be read,
+// because validation is pointless in that case.
+func (l *loader) readSources() error {
 	defaults := l.src.Defaults
 	if defaults == nil {
 		defaults = Defaults()
@@ -123,7 +118,7 @@ func (l *loader) gather() error {
 	if l.src.File != "" {
 		text, err := l.src.ReadFile(l.src.File)
 		if err != nil {
-			return fmt.Errorf("read the configuration: %w. Give the path of a server.properties, or none to start with defaults", err)
+			return fmt.Errorf("read the configuration: %w. Pass the path of a server.properties file, or omit it to start with the defaults", err)
 		}
 		properties, err := parseProperties(text)
 		if err != nil {
@@ -131,7 +126,7 @@ func (l *loader) gather() error {
 		}
 		for _, p := range properties {
 			if first, again := l.origins[p.Name]; again {
-				l.warn("%s is set twice, at %s and at %s:%d; the last one counts", p.Name, first, l.src.File, p.Line)
+				l.warn("%s is set twice, at %s and at %s:%d; the last value is used", p.Name, first, l.src.File, p.Line)
 			}
 			l.set(p.Name, p.Value, fmt.Sprintf("%s:%d", l.src.File, p.Line))
 		}
@@ -139,7 +134,7 @@ func (l *loader) gather() error {
 	for name, value := range l.src.Properties {
 		l.set(name, value, originProgram)
 	}
-	l.environment()
+	l.readEnvironment()
 	for _, override := range l.src.Overrides {
 		name, value, ok := CutSetting(override)
 		if !ok {
@@ -154,9 +149,8 @@ func (l *loader) gather() error {
 	return nil
 }
 
-// configuredByEnvironment reports whether the environment holds a node's whole
-// configuration, as with the official image, or did so in ZooKeeper's times: then our
-// defaults, those for a single node, would only be in the way.
+// configuredByEnvironment reports whether the environment holds a complete node configuration, for KRaft or for
+// ZooKeeper mode, as with the official image. The single-node defaults are not applied in that case.
 func (l *loader) configuredByEnvironment() bool {
 	return slices.ContainsFunc(l.src.Environ, func(entry string) bool {
 		variable, _, _ := strings.Cut(entry, "=")
@@ -165,7 +159,7 @@ func (l *loader) configuredByEnvironment() bool {
 	})
 }
 
-// adaptDefaults makes the defaults follow what was set beside them.
+// adaptDefaults adjusts the single-node defaults to match the explicitly set keys.
 func (l *loader) adaptDefaults() {
 	drop := func(name string) {
 		if !l.given(name) {
@@ -190,7 +184,7 @@ func (l *loader) adaptDefaults() {
 		l.explicit["listeners"] = "CONTROLLER://localhost:9093"
 	}
 	l.addControllerListener(l.list("controller.listener.names"))
-	// A node on its own finds itself at its own controller listener.
+	// A single node bootstraps from its own controller listener.
 	if own, ok := l.controllerListener(); ok && l.given("listeners") && !l.given("controller.quorum.bootstrap.servers") {
 		if own.wildcard() {
 			own.Host = "localhost"
@@ -199,13 +193,13 @@ func (l *loader) adaptDefaults() {
 	}
 }
 
-// given reports whether a key was set by somebody, not by the defaults.
+// given reports whether a key was set explicitly and not by the defaults.
 func (l *loader) given(name string) bool { return l.origins[name] != "" }
 
 func (l *loader) list(name string) []string { return splitList(javaTrim(l.explicit[name])) }
 
-// addControllerListener has a node on its own that was given listeners for clients only
-// listen for controllers on the port after the first of them.
+// addControllerListener adds a controller listener to a single node that has only client listeners. The new listener
+// uses the port after that of the first listener.
 func (l *loader) addControllerListener(controllers []string) {
 	listeners := splitList(javaTrim(l.explicit["listeners"]))
 	port := 0
@@ -225,24 +219,24 @@ func (l *loader) addControllerListener(controllers []string) {
 
 // build parses every value, then checks them together.
 func (l *loader) build() *Static {
-	l.nodeID()
+	l.syncNodeID()
 	v := l.parse()
-	l.missing()
+	l.checkRequired()
 	for _, k := range brokerDef.keys {
 		if k.Required && v[k.Name] == nil {
-			v[k.Name], _ = k.Parse(Defaults()[k.Name]) // It has one of each.
+			v[k.Name], _ = k.Parse(Defaults()[k.Name]) // Defaults has a valid value for every required key.
 		}
 	}
 	b, errs := newBroker(v, l.explicit)
-	l.failTogether(errs)
+	l.reportConflicts(errs)
 	if b.Listeners == nil {
-		l.wrong["listeners"] = true
+		l.invalidKeys["listeners"] = true
 	}
-	l.failTogether(checkTogether(b, v))
+	l.reportConflicts(checkConsistency(b, v))
 	b.fillAdvertised(l.src.Hostname)
 	b.BootstrapsFromItself = len(b.BootstrapServers) == 1 && l.isOwnController(b.BootstrapServers[0])
 	if len(l.errs) == 0 {
-		l.oddities(b)
+		l.addWarnings(b)
 	}
 	return &Static{
 		Broker: b, ClusterID: l.clusterID, File: l.src.File, Joins: l.joins,
@@ -250,54 +244,52 @@ func (l *loader) build() *Static {
 	}
 }
 
-// parse returns the value of every key, that of a node without settings where another one
-// cannot be used.
+// parse returns the value of every key. It uses the default in place of an invalid value.
 func (l *loader) parse() values {
 	v := defaultValues()
 	for _, name := range slices.Sorted(maps.Keys(l.explicit)) {
 		k, ok := staticKey(name)
 		if !ok {
-			l.unknown(name)
+			l.warnUnknown(name)
 			continue
 		}
-		if l.wrong[name] {
+		if l.invalidKeys[name] {
 			continue
 		}
 		value, err := k.Parse(l.explicit[name])
 		if err != nil {
-			l.wrong[name] = true
-			if name != "broker.id" || l.explicit["node.id"] != l.explicit[name] { // That is told already.
+			l.invalidKeys[name] = true
+			if name != "broker.id" || l.explicit["node.id"] != l.explicit[name] { // Skip broker.id if it is a copy of node.id, whose error is reported.
 				l.fail(l.explain(k, err))
 			}
 			continue
 		}
 		if quoted(l.explicit[name]) {
-			l.warn("%s is in quotes, which are a part of its value here: remove them", name)
+			l.warn("%s is enclosed in quotes, which become part of the value: remove them", name)
 		}
 		if list, ok := value.([]string); ok && len(list) < len(splitList(javaTrim(l.explicit[name]))) {
-			l.warn("%s names something twice; it counts once: %s", name, strings.Join(list, ","))
+			l.warn("%s contains duplicates, which are ignored: %s", name, strings.Join(list, ","))
 		}
 		v[name] = value
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.explicit)) {
-		if lack := refusing(name, l.explicit[name]); lack != nil {
-			l.fail(fmt.Errorf("%s=%s%s asks for what this node cannot do: %s. %s", name, l.explicit[name], l.setAt(name), lack.why, lack.instead))
+		if feature := rejectedFeature(name, l.explicit[name]); feature != nil {
+			l.fail(fmt.Errorf("%s=%s%s requires an unsupported feature: %s. %s", name, l.explicit[name], l.setAt(name), feature.reason, feature.hint))
 		}
 	}
-	if what := brokerDef.Ineffective(l.explicit); what != "" {
-		l.warn("Settings without effect here: %s", what)
+	if ineffective := brokerDef.Ineffective(l.explicit); ineffective != "" {
+		l.warn("These settings have no effect: %s", ineffective)
 	}
 	return v
 }
 
-// quoted reports whether somebody has put a value in quotes, which properties files do not
-// know.
+// quoted reports whether a value is enclosed in quotes. Properties files treat quotes as part of the value.
 func quoted(value string) bool {
 	return len(value) > 1 && (value[0] == '"' || value[0] == '\'') && value[len(value)-1] == value[0]
 }
 
-// nodeID copies node.id to broker.id, or the other way round: both are read.
-func (l *loader) nodeID() {
+// syncNodeID copies node.id to broker.id, or the reverse, if only one of them is set.
+func (l *loader) syncNodeID() {
 	node, hasNode := l.explicit["node.id"]
 	broker, hasBroker := l.explicit["broker.id"]
 	switch {
@@ -309,20 +301,19 @@ func (l *loader) nodeID() {
 	}
 }
 
-// explain adds to Kafka's message where the value came from, what is allowed
-// and what to do.
+// explain extends Kafka's error message with the origin of the value and a hint that lists the allowed values.
 func (l *loader) explain(k *Key, err error) error {
 	if k.Sensitive() {
 		err = fmt.Errorf("the value of %s is not valid", k.Name)
 	}
-	hint := advice(k)
+	hint := valueHint(k)
 	if quoted(l.explicit[k.Name]) {
-		hint = "Remove the quotes: here they are a part of the value."
+		hint = "Remove the quotes, because they become part of the value."
 	}
 	return fmt.Errorf("%s%s. %s", strings.TrimSuffix(err.Error(), "."), l.setAt(k.Name), hint)
 }
 
-// setAt says in brackets where a value was set; it is empty for a default.
+// setAt returns the origin of a value as a parenthesized message suffix, or "" for a default.
 func (l *loader) setAt(name string) string {
 	if l.origins[name] == "" {
 		return ""
@@ -330,9 +321,9 @@ func (l *loader) setAt(name string) string {
 	return " (set " + placeOf(l.origins[name]) + ")"
 }
 
-// failTogether complains about values that do not go together: Kafka's sentence, the values
-// with where they were set, and what to do.
-func (l *loader) failTogether(errs []error) {
+// reportConflicts records errors about conflicting values. Each error has Kafka's message, the values with their
+// origins, and a hint.
+func (l *loader) reportConflicts(errs []error) {
 	var wrong []string
 	for _, err := range errs {
 		e := (*Error)(nil)
@@ -340,24 +331,25 @@ func (l *loader) failTogether(errs []error) {
 			l.fail(err)
 			continue
 		}
-		if slices.ContainsFunc(e.Keys, func(key string) bool { return l.wrong[key] }) {
+		if slices.ContainsFunc(e.Keys, func(key string) bool { return l.invalidKeys[key] }) {
 			continue
 		}
 		wrong = append(wrong, e.Keys...)
-		var are []string
+		var settings []string
 		for _, key := range e.Keys {
 			if value := l.valueOf(key); value != "" {
-				are = append(are, value)
+				settings = append(settings, value)
 			}
 		}
-		l.fail(fmt.Errorf("%s (%s). %s", strings.TrimSuffix(err.Error(), "."), cmp.Or(strings.Join(are, ", "), "not set"), e.Hint))
+		l.fail(fmt.Errorf("%s (%s). %s", strings.TrimSuffix(err.Error(), "."), cmp.Or(strings.Join(settings, ", "), "not set"), e.Hint))
 	}
 	for _, key := range wrong {
-		l.wrong[key] = true
+		l.invalidKeys[key] = true
 	}
 }
 
-// valueOf returns a value as it was set, and where; empty if it is not set and has no default.
+// valueOf formats a key with its value and origin for an error message. It returns "" if the key is not set and has no
+// default.
 func (l *loader) valueOf(key string) string {
 	k, _ := brokerDef.Lookup(key)
 	value, set := l.explicit[key]
@@ -374,8 +366,8 @@ func (l *loader) valueOf(key string) string {
 	return key + "=" + format(k.Default) + " by default"
 }
 
-// advice says in words what a key accepts.
-func advice(k *Key) string {
+// valueHint returns a hint that describes the values that a key accepts.
+func valueHint(k *Key) string {
 	var allowed string
 	switch valid := k.Valid.(type) {
 	case atLeast:
@@ -389,12 +381,12 @@ func advice(k *Key) string {
 	case oneOfFold:
 		allowed = "Set one of " + strings.Join(valid, ", ")
 	case listOf:
-		allowed = "Set a list of values with commas between them"
+		allowed = "Set a comma-separated list"
 		if valid.allowed != nil {
-			allowed = "Set a list of " + strings.Join(valid.allowed, ", ") + " with commas between them"
+			allowed = "Set a comma-separated list of " + strings.Join(valid.allowed, ", ")
 		}
 	default:
-		allowed = "Set " + typeInWords(k.Type)
+		allowed = "Set " + describeType(k.Type)
 	}
 	if k.Default != nil && !k.Sensitive() {
 		allowed += fmt.Sprintf(", or remove the line for the default, %s", orEmpty(format(k.Default)))
@@ -409,35 +401,35 @@ func orEmpty(s string) string {
 	return s
 }
 
-func typeInWords(t Type) string {
+func describeType(t Type) string {
 	switch t {
 	case Boolean:
 		return "true or false"
 	case Short:
-		return "a whole number up to 32767"
+		return "an integer up to 32767"
 	case Int:
-		return "a whole number up to 2147483647"
+		return "an integer up to 2147483647"
 	case Long:
-		return "a whole number"
+		return "an integer"
 	case Double:
 		return "a number"
 	case List:
-		return "a list of values with commas between them"
+		return "a comma-separated list"
 	}
-	return "a text"
+	return "a string"
 }
 
-// missing complains about required keys that are not set.
-func (l *loader) missing() {
+// checkRequired records an error for each required key that is not set.
+func (l *loader) checkRequired() {
 	hints := map[string]string{
-		"process.roles":             "Set it to broker,controller for a node that is both, or to one of them.",
-		"node.id":                   "Give every node of the cluster a number of its own, from 0.",
-		"controller.listener.names": "Name the listener of the controllers, for instance CONTROLLER.",
+		"process.roles":             "Set it to broker, controller, or broker,controller for a combined node.",
+		"node.id":                   "Give each node in the cluster a unique, non-negative ID.",
+		"controller.listener.names": "Set it to the name of the controller listener, for instance CONTROLLER.",
 	}
 	if _, zookeeper := l.explicit[zookeeperConnect]; zookeeper && l.explicit["process.roles"] == "" {
-		l.fail(l.withoutZooKeeper(), "process.roles", "node.id", "controller.listener.names", "controller.quorum.bootstrap.servers")
+		l.fail(l.zookeeperError(), "process.roles", "node.id", "controller.listener.names", "controller.quorum.bootstrap.servers")
 		if l.explicit["listeners"] == "" {
-			l.wrong["listeners"] = true // They are among the lines.
+			l.invalidKeys["listeners"] = true // The ZooKeeper migration error already suggests a value for listeners.
 		}
 		return
 	}
@@ -448,12 +440,13 @@ func (l *loader) missing() {
 	}
 }
 
-// zookeeperConnect is what every broker of former times had.
+// zookeeperConnect is the key that identifies a ZooKeeper-mode configuration.
 const zookeeperConnect = "zookeeper.connect"
 
-// withoutZooKeeper returns the lines that a broker of former times needs now, or the variables.
-func (l *loader) withoutZooKeeper() error {
-	listeners := cmp.Or(l.explicit["listeners"], everywhere(l.explicit["advertised.listeners"]), "PLAINTEXT://:9092")
+// zookeeperError returns an error that lists the properties, or environment variables, which convert a ZooKeeper-mode
+// configuration to KRaft.
+func (l *loader) zookeeperError() error {
+	listeners := cmp.Or(l.explicit["listeners"], wildcardListeners(l.explicit["advertised.listeners"]), "PLAINTEXT://:9092")
 	port := 9093
 	for strings.Contains(listeners+",", fmt.Sprintf(":%d,", port)) {
 		port++
@@ -479,13 +472,12 @@ func (l *loader) withoutZooKeeper() error {
 			lines[i] = name + "=" + value
 		}
 	}
-	return errors.New("This is the configuration of a broker with ZooKeeper, which Kafka has done without since 4.0.\n" +
-		"For a cluster of this node alone, these lines take the place of zookeeper.*, broker.id and listeners:\n" + strings.Join(lines, "\n"))
+	return errors.New("This configuration uses ZooKeeper, which Kafka removed in version 4.0.\n" + "To run a single-node cluster, replace zookeeper.*, broker.id and listeners with these lines:\n" + strings.Join(lines, "\n"))
 }
 
-// everywhere gives listeners on all interfaces for those that are advertised, as container images
-// do that are told nothing else.
-func everywhere(advertised string) string {
+// wildcardListeners derives listeners on all interfaces from the advertised listeners, as container images do when
+// listeners is not set.
+func wildcardListeners(advertised string) string {
 	var listeners []string
 	for _, entry := range splitList(javaTrim(advertised)) {
 		if m := listenerURI.FindStringSubmatch(entry); m != nil {

@@ -39,7 +39,7 @@ func TestDefaultsLoad(t *testing.T) {
 	}
 }
 
-func TestDefaultsFollowWhatIsSet(t *testing.T) {
+func TestDefaultsAdaptToOverrides(t *testing.T) {
 	for _, c := range []struct {
 		overrides []string
 		name      string
@@ -74,7 +74,7 @@ controller.listener.names=CONTROLLER
 log.dirs=/d
 `
 
-func TestLaterSourcesWin(t *testing.T) {
+func TestSourcePrecedence(t *testing.T) {
 	read := files(map[string]string{"f": combined + "num.partitions=2\nnum.io.threads=2\nnum.network.threads=2\nbackground.threads=2"})
 	s, _, err := Load(Sources{
 		File: "f", ReadFile: read,
@@ -126,8 +126,8 @@ func TestEnvironmentKeys(t *testing.T) {
 	}
 }
 
-// Bitnami's image has other names for the same.
-func TestEnvironmentOfBitnamisImage(t *testing.T) {
+// Bitnami's image uses the prefix KAFKA_CFG_ and its own variable for the cluster ID.
+func TestBitnamiEnvironmentVariables(t *testing.T) {
 	s, warnings, err := Load(Sources{Environ: []string{
 		"KAFKA_CFG_PROCESS_ROLES=broker,controller", "KAFKA_CFG_NODE_ID=7", "KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=7@localhost:9093",
 		"KAFKA_CFG_LISTENERS=PLAINTEXT://localhost:9092,CONTROLLER://:9093", "KAFKA_CFG_CONTROLLER_LISTENER_NAMES=CONTROLLER",
@@ -141,8 +141,7 @@ func TestEnvironmentOfBitnamisImage(t *testing.T) {
 	}
 }
 
-// A configuration that comes whole from the environment gets none of our
-// defaults for a single node.
+// The single-node defaults are not applied if the environment holds a complete configuration.
 func TestEnvironmentReplacesDefaults(t *testing.T) {
 	s, _, err := Load(Sources{Environ: []string{
 		"KAFKA_PROCESS_ROLES=broker,controller", "KAFKA_NODE_ID=3", "KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:9093,3@b:9093",
@@ -160,14 +159,14 @@ func TestEnvironmentReplacesDefaults(t *testing.T) {
 	}
 }
 
-func TestLoadSaysWhatIsWrong(t *testing.T) {
+func TestLoadErrorMessages(t *testing.T) {
 	for _, c := range []struct{ add, want string }{
 		{"num.io.threads=0", "Invalid value 0 for configuration num.io.threads: Value must be at least 1 (set at f:7). Set a number of 1 or more, or remove the line for the default, 8."},
 		{"num.io.threads=x", "Invalid value x for configuration num.io.threads: Not a number of type INT (set at f:7). Set a number of 1 or more"},
 		{`num.io.threads="8"`, "(set at f:7). Remove the quotes"},
 		{"group.share.max.size=5000", "Set a number from 1 to 1000"},
 		{"auto.create.topics.enable=yes", "Expected value to be either true or false (set at f:7). Set true or false"},
-		{"log.cleanup.policy=keep", "String must be one of: compact, delete (set at f:7). Set a list of compact, delete with commas between them"},
+		{"log.cleanup.policy=keep", "String must be one of: compact, delete (set at f:7). Set a comma-separated list of compact, delete"},
 		{"sasl.login.refresh.window.factor=x", "Set a number, or remove"},
 		{"listeners=PLAINTEXT://:9092", "controller.listener.names must only contain values appearing in the 'listeners' configuration when running the KRaft controller role (process.roles=broker,controller at f:1, controller.listener.names=CONTROLLER at f:5, listeners=PLAINTEXT://:9092 at f:7). Add CONTROLLER://:9093 to listeners."},
 		{"listeners=nonsense", "Unable to parse nonsense to a broker endpoint (listeners=nonsense at f:7). Write NAME://host:port"},
@@ -175,7 +174,7 @@ func TestLoadSaysWhatIsWrong(t *testing.T) {
 		{"listeners=PLAINTEXT://:1,CONTROLLER://:1", "Each listener must have a different port"},
 		{"listeners=PLAINTEXT://:1,PLAINTEXT://:2", "Each listener must have a different name"},
 		{"listeners=CONTROLLER://:9093", "There must be at least one broker advertised listener."},
-		{"advertised.listeners=PLAINTEXT://0.0.0.0:9092", "advertised.listeners cannot use the nonroutable meta-address 0.0.0.0. Use a routable IP address (advertised.listeners=PLAINTEXT://0.0.0.0:9092 at f:7). Clients connect to what this key says"},
+		{"advertised.listeners=PLAINTEXT://0.0.0.0:9092", "advertised.listeners cannot use the nonroutable meta-address 0.0.0.0. Use a routable IP address (advertised.listeners=PLAINTEXT://0.0.0.0:9092 at f:7). Clients connect to the advertised address"},
 		{"advertised.listeners=PLAINTEXT://[::]:9092", "nonroutable meta-address ::"},
 		{"advertised.listeners=SSL://a:1", "inter.broker.listener.name must be a listener name defined in advertised.listeners"},
 		{"inter.broker.listener.name=NOPE", "Listener with name NOPE defined in inter.broker.listener.name not found"},
@@ -205,19 +204,19 @@ func TestLoadSaysWhatIsWrong(t *testing.T) {
 			t.Errorf("%s:\n got %v\nwant %s", c.add, err, c.want)
 		}
 	}
-	// What is not said of the controller's listener follows from the voters, where it is a warning.
+	// A wildcard controller address that is derived from controller.quorum.voters causes only a warning.
 	voters := combined + "advertised.listeners=PLAINTEXT://a:9092\ncontroller.quorum.voters=1@0.0.0.0:9093\ncontroller.quorum.bootstrap.servers=\nlisteners=PLAINTEXT://:9092,CONTROLLER://:9093\n"
-	if _, warnings, err := Load(Sources{File: "f", ReadFile: files(map[string]string{"f": voters}), Hostname: host}); err != nil || !strings.Contains(fmt.Sprint(warnings), "controller.quorum.voters=1@0.0.0.0:9093 stands for all") {
+	if _, warnings, err := Load(Sources{File: "f", ReadFile: files(map[string]string{"f": voters}), Hostname: host}); err != nil || !strings.Contains(fmt.Sprint(warnings), "controller.quorum.voters=1@0.0.0.0:9093 is a wildcard address") {
 		t.Errorf("0.0.0.0 among the voters: %v, %v", warnings, err)
 	}
 	_, _, err := Load(Sources{File: "missing", ReadFile: files(nil)})
 	if err == nil || !strings.Contains(err.Error(), "missing") {
-		t.Errorf("a file that is not there: %v", err)
+		t.Errorf("missing file: got %v", err)
 	}
 	_, _, err = Load(Sources{Properties: map[string]string{"num.io.threads": "0"}})
 	for _, want := range []string{"num.io.threads", `"process.roles" which has no default value`, `"node.id"`, `"controller.listener.names"`} {
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("all errors at once: %v lacks %s", err, want)
+			t.Errorf("error %v does not contain %s", err, want)
 		}
 	}
 	if _, _, err = Load(Sources{Overrides: []string{"novalue"}}); err == nil {
@@ -225,8 +224,8 @@ func TestLoadSaysWhatIsWrong(t *testing.T) {
 	}
 }
 
-// One run names all that is wrong, each thing once, wherever it was set.
-func TestAllErrorsAtOnce(t *testing.T) {
+// A single call of Load reports every problem exactly once, from all sources.
+func TestLoadReportsAllErrorsAtOnce(t *testing.T) {
 	text := combined + `num.io.threads=0
 log.retention.bytes=much
 replica.fetch.wait.max.ms=60000
@@ -249,14 +248,14 @@ listeners=PLAINTEXT://:9092
 		"line 11: malformed", `--override "novalue"`, `config.providers names "vault"`,
 		"configuration num.io.threads: Value must be at least 1 (set at f:7)", "configuration log.retention.bytes: Not a number of type LONG (set at f:8)",
 		"configuration group.max.size: Not a number of type INT (set by environment variable KAFKA_GROUP_MAX_SIZE)",
-		"cannot run here (authorizer.class.name=com.example.Authorizer at f:12)",
+		"is not supported (authorizer.class.name=com.example.Authorizer at f:12)",
 		"(replica.socket.timeout.ms=30000 by default, replica.fetch.wait.max.ms=60000 at f:9)", "(replica.fetch.wait.max.ms=60000 at f:9, replica.lag.time.max.ms=30000 by default)",
 		"log.roll.ms must be greater than or equal to 1 (log.roll.ms=0 at f:10)", `"a" has no colon (max.connections.per.ip.overrides=a by --override)`,
 		"inter.broker.listener.name not found in listener.security.protocol.map (inter.broker.listener.name=NOPE by --override)",
 		"must only contain values appearing in the 'listeners' configuration",
 	} {
 		if strings.Count(err.Error(), want) != 1 {
-			t.Errorf("there is not once %q", want)
+			t.Errorf("the error does not contain %q exactly once", want)
 		}
 	}
 	if n := strings.Count(err.Error(), "\n") + 1; n != 13 || t.Failed() {
@@ -271,7 +270,7 @@ func TestSecretsStayOutOfErrors(t *testing.T) {
 	}
 }
 
-func TestWarnings(t *testing.T) {
+func TestLoadWarnings(t *testing.T) {
 	for _, c := range []struct{ add, want string }{
 		{"zookeeper.connect=localhost:2181", "zookeeper.connect (f:7) has no effect: there is no ZooKeeper since Kafka 4.0"},
 		{"zookeeper.session.timeout.ms=1", "there is no ZooKeeper"},
@@ -280,40 +279,39 @@ func TestWarnings(t *testing.T) {
 		{"broker.id=1", ""},
 		{"num.io.thread=3", "num.io.thread (f:7) is not a known configuration and has no effect; did you mean num.io.threads?"},
 		{"ssl.keystore.locatoin=x", "did you mean ssl.keystore.location?"},
-		{"retention.ms=3", "it is a topic's configuration; the broker's default for all topics is log.retention.ms"},
+		{"retention.ms=3", "it is a topic configuration; the broker-level default for all topics is log.retention.ms"},
 		{"totally.different.thing.of.a.plugin=1", "is not a known configuration and has no effect"},
-		{"num.partitions=1\nnum.partitions=2", "num.partitions is set twice, at f:7 and at f:8; the last one counts"},
+		{"num.partitions=1\nnum.partitions=2", "num.partitions is set twice, at f:7 and at f:8; the last value is used"},
 		{"broker.heartbeat.interval.ms=8000", "broker.heartbeat.interval.ms (8000 ms) must be less than or equal to half"},
-		{"controller.quorum.voters=1@0.0.0.0:9093", "controller.quorum.voters=1@0.0.0.0:9093 stands for all addresses of a machine, and no other node can connect to it: set 1@box:9093"},
-		{"controller.quorum.bootstrap.servers=[::]:9093", "no other node can connect to it: set box:9093"},
+		{"controller.quorum.voters=1@0.0.0.0:9093", "controller.quorum.voters=1@0.0.0.0:9093 is a wildcard address, which other nodes cannot connect to: set 1@box:9093"},
+		{"controller.quorum.bootstrap.servers=[::]:9093", "other nodes cannot connect to: set box:9093"},
 		{"controller.quorum.bootstrap.servers=:9093", "set box:9093"},
 		{"listener.name.plaintext.max.connections=5", ""},
-		{"listener.name.plaintext.ssl.provider=x", "without effect here: listener.name.plaintext.ssl.provider (TLS is Go's"},
-		{"listener.name.plaintext.sasl.kerberos.kinit.cmd=x", "without effect here: listener.name.plaintext.sasl.kerberos.kinit.cmd (a ticket"},
+		{"listener.name.plaintext.ssl.provider=x", "have no effect: listener.name.plaintext.ssl.provider (Moldau uses Go's TLS"},
+		{"listener.name.plaintext.sasl.kerberos.kinit.cmd=x", "have no effect: listener.name.plaintext.sasl.kerberos.kinit.cmd (tickets"},
 		{"listener.name.http.ssl.client.auth=required\nlistener.name.controller.scram-sha-512.sasl.jaas.config=x", ""},
-		{"listener.name.CONTROLLER.ssl.client.auth=required", "listener.name.CONTROLLER.ssl.client.auth (f:7) has no effect: write it in small letters"},
-		{"listener.name.controller.PLAIN.sasl.jaas.config=x", "write it in small letters"},
-		{"listener.name.controler.ssl.client.auth=required", "has no effect: it names none of the listeners of listener.security.protocol.map"},
+		{"listener.name.CONTROLLER.ssl.client.auth=required", "listener.name.CONTROLLER.ssl.client.auth (f:7) has no effect: write the key in lower case"},
+		{"listener.name.controller.PLAIN.sasl.jaas.config=x", "write the key in lower case"},
+		{"listener.name.controler.ssl.client.auth=required", "has no effect: it does not name a listener in listener.security.protocol.map"},
 		{"listener.name.controller.ssl.client.auht=required", "has no effect: ssl.client.auht is not a known configuration; did you mean ssl.client.auth?"},
 		{"listener.name.controller.scram.sha.512.sasl.jaas.config=x", "scram.sha.512.sasl.jaas.config is not a known configuration"},
 		{"listener.name.controller.plain.ssl.client.auth=required", "plain.ssl.client.auth is not a known configuration"},
-		{"listener.name.controller.sasl.jaas.config=x", "has no effect: it counts only as listener.name.<listener>.<mechanism>.sasl.jaas.config"},
-		{"sasl.jaas.config=x", "sasl.jaas.config (f:7) has no effect: it counts only as"},
+		{"listener.name.controller.sasl.jaas.config=x", "has no effect: it must be set as listener.name.<listener>.<mechanism>.sasl.jaas.config"},
+		{"sasl.jaas.config=x", "sasl.jaas.config (f:7) has no effect: it must be set as"},
 		{"super.users=User:a", ""},
 		{"num.io.threads=8\nnum.network.threads=3", ""},
 		{
 			"num.io.threads=16\nlog.local.retention.ms=5\nnum.network.threads=8",
-			"Settings without effect here: log.local.retention.ms (there is no tiered storage yet); " +
-				"num.io.threads, num.network.threads (this node does without these threads",
+			"These settings have no effect: log.local.retention.ms (tiered storage is not supported yet); " + "num.io.threads, num.network.threads (Moldau does not use these thread pools",
 		},
-		{"sasl.enabled.mechanisms=PLAIN,PLAIN", "sasl.enabled.mechanisms names something twice; it counts once: PLAIN"},
-		{"listeners=PLAINTEXT://:9092,CONTROLLER://localhost:9093", "clients on other machines are told box:9092"},
+		{"sasl.enabled.mechanisms=PLAIN,PLAIN", "sasl.enabled.mechanisms contains duplicates, which are ignored: PLAIN"},
+		{"listeners=PLAINTEXT://:9092,CONTROLLER://localhost:9093", "remote clients are directed to box:9092"},
 	} {
 		_, warnings, err := Load(Sources{File: "f", ReadFile: files(map[string]string{"f": combined + c.add}), Hostname: host})
 		if err != nil {
 			t.Errorf("%s: %v", c.add, err)
 		}
-		// listeners is also in the part above; its repetition is not the point.
+		// The base configuration also sets listeners. Ignore the warning about the duplicate.
 		warnings = slices.DeleteFunc(warnings, func(w Warning) bool { return strings.HasPrefix(string(w), "listeners is set twice") })
 		if got := fmt.Sprint(warnings); c.want == "" && len(warnings) > 0 || !strings.Contains(got, c.want) {
 			t.Errorf("%s:\n got %s\nwant %s", c.add, got, c.want)
@@ -362,7 +360,7 @@ ssl.truststore.password=${file:/etc/passwd:root}
 			t.Errorf("%q was accepted", bad)
 		}
 	}
-	// Without config.providers the text stays.
+	// Without config.providers, variable references are left unchanged.
 	s, _, err = Load(Sources{File: "f", ReadFile: files(map[string]string{"f": combined + "broker.rack=${env:HOME}"})})
 	if err != nil || s.Broker.Rack != "${env:HOME}" {
 		t.Errorf("%v, rack %q", err, s.Broker.Rack)
@@ -385,7 +383,7 @@ func FuzzLoad(f *testing.F) {
 	})
 }
 
-// Whoever starts a second node on a machine names one address.
+// A client listener is enough to start a second node on a machine, because the controller listener is derived from it.
 func TestControllerListenerIsImplied(t *testing.T) {
 	for listeners, want := range map[string]string{
 		"PLAINTEXT://localhost:9192":                          "localhost:9193",
@@ -403,7 +401,7 @@ func TestControllerListenerIsImplied(t *testing.T) {
 	}
 }
 
-// The lines that take the place of those for ZooKeeper make a configuration that works.
+// The replacement lines in the error about a ZooKeeper configuration form a valid KRaft configuration.
 func TestConfigurationWithZooKeeperIsTranslated(t *testing.T) {
 	old := map[string]string{"broker.id": "3", "listeners": "PLAINTEXT://localhost:9192", "zookeeper.connect": "localhost:2181"}
 	_, _, err := Load(Sources{Properties: old})
@@ -422,7 +420,8 @@ func TestConfigurationWithZooKeeperIsTranslated(t *testing.T) {
 	}
 }
 
-// So do the variables for a container, whose image had made listeners of those advertised.
+// The replacement variables in the error about a ZooKeeper environment form a valid KRaft configuration, also if only
+// the advertised listeners were set.
 func TestEnvironmentWithZooKeeperIsTranslated(t *testing.T) {
 	for _, prefix := range []string{"KAFKA_", "KAFKA_CFG_"} {
 		old := []string{
@@ -432,13 +431,13 @@ func TestEnvironmentWithZooKeeperIsTranslated(t *testing.T) {
 		}
 		_, _, err := Load(Sources{Environ: old})
 		if err == nil || strings.Contains(err.Error(), "must be equal to or a subset") {
-			t.Fatalf("it is accepted, or complains of what follows: %v", err)
+			t.Fatalf("got %v, want a ZooKeeper error without follow-up errors", err)
 		}
 		for _, line := range strings.Split(err.Error(), "\n") {
 			if variable, _, ok := strings.Cut(line, "="); ok && strings.HasPrefix(variable, "KAFKA_") {
 				at := slices.IndexFunc(old, func(entry string) bool { return strings.HasPrefix(entry, variable+"=") })
 				if at < 0 {
-					old = append([]string{line}, old...) // Their order is nobody's choice.
+					old = append([]string{line}, old...) // Prepend the variable, because the result must not depend on the order of the environment.
 				} else {
 					old[at] = line
 				}
@@ -451,20 +450,20 @@ func TestEnvironmentWithZooKeeperIsTranslated(t *testing.T) {
 	}
 }
 
-func TestAPastedKeyIsNeitherLoggedNorDescribed(t *testing.T) {
+func TestPastedPrivateKeyIsNotLoggedOrDescribed(t *testing.T) {
 	const secret = "MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQg"
 	s, warnings, err := Load(Sources{File: "f", Hostname: host, ReadFile: files(map[string]string{"f": combined + "ssl.keystore.key=-----BEGIN\n" + secret + "\n"})})
-	if told := fmt.Sprint(warnings, err, DescribeBroker(s, nil, nil)); strings.Contains(told, secret) || !strings.Contains(told, "(f:8) is no setting") {
+	if output := fmt.Sprint(warnings, err, DescribeBroker(s, nil, nil)); strings.Contains(output, secret) || !strings.Contains(output, "(f:8) is not a setting") {
 		t.Errorf("%v, %v", warnings, err)
 	}
 }
 
-func TestEnvironmentNamesFilesOfSecrets(t *testing.T) {
+func TestSecretFileEnvironmentVariables(t *testing.T) {
 	s, warnings, err := Load(Sources{ReadFile: files(map[string]string{"/etc/kafka/secrets/creds": "secret\n"}), Environ: []string{
 		"KAFKA_SSL_KEYSTORE_FILENAME=node.jks", "KAFKA_SSL_KEYSTORE_CREDENTIALS=creds", "KAFKA_SSL_KEY_CREDENTIALS=hunter2",
 		"KAFKA_SSL_TRUSTSTORE_LOCATION=/own.jks", "KAFKA_SSL_TRUSTSTORE_FILENAME=trust.jks", "KAFKA_SSL_TRUSTSTORE_CREDENTIALS=creds",
 	}})
-	if told := fmt.Sprint(warnings); err != nil || !strings.Contains(told, "KAFKA_SSL_KEY_CREDENTIALS") || strings.Contains(told, "hunter2") {
+	if output := fmt.Sprint(warnings); err != nil || !strings.Contains(output, "KAFKA_SSL_KEY_CREDENTIALS") || strings.Contains(output, "hunter2") {
 		t.Fatal(warnings, err)
 	}
 	for key, want := range map[string]string{
@@ -477,7 +476,7 @@ func TestEnvironmentNamesFilesOfSecrets(t *testing.T) {
 	}
 }
 
-func TestSuperUsersWithCommasAreWarnedOf(t *testing.T) {
+func TestCommaSeparatedSuperUsersCauseWarning(t *testing.T) {
 	for users, want := range map[string]int{"User:a,User:b": 1, "User:a, User:b;User:c": 1, "User:CN=a,OU=b;User:c": 0} {
 		if _, warnings, err := Load(Sources{Overrides: []string{"super.users=" + users}}); err != nil || len(warnings) != want {
 			t.Error(users, warnings, err)
@@ -485,18 +484,18 @@ func TestSuperUsersWithCommasAreWarnedOf(t *testing.T) {
 	}
 }
 
-func TestAnotherRegistryKeepsItsPort(t *testing.T) {
+func TestExternalRegistryDisablesRegistryListener(t *testing.T) {
 	s, _, err := Load(Sources{Overrides: []string{"moldau.registry.url=http://localhost:8081"}})
 	if h := s.Broker.HTTP; err != nil || h.ServiceListeners["moldau.registry.listener"] != "" || h.ServiceListeners["moldau.rest.listener"] == "" {
 		t.Error(h.ServiceListeners["moldau.registry.listener"], h.ServiceListeners["moldau.rest.listener"], err)
 	}
 }
 
-func TestMalformedOverridesShowNoValue(t *testing.T) {
+func TestMalformedOverrideErrorHidesValue(t *testing.T) {
 	for _, override := range []string{"ssl.key.password:hush", "ssl.key.password hush==", "=hush"} {
 		_, warnings, err := Load(Sources{Overrides: []string{override}})
-		if told := fmt.Sprint(warnings, err); err == nil || strings.Contains(told, "hush") {
-			t.Errorf("%s: %s", override, told)
+		if output := fmt.Sprint(warnings, err); err == nil || strings.Contains(output, "hush") {
+			t.Errorf("%s: %s", override, output)
 		}
 	}
 }

@@ -2,7 +2,7 @@ package config
 
 import "log/slog"
 
-// logLevels are the levels of KIP-412, from the most severe on, and what they are in slog.
+// logLevels maps the log levels of KIP-412 to slog levels, most severe first.
 var logLevels = []struct {
 	name  string
 	level slog.Level
@@ -15,7 +15,7 @@ var logLevels = []struct {
 	{"TRACE", slog.LevelDebug - 4},
 }
 
-// ParseLogLevel returns the level of one of Kafka's names, in upper case.
+// ParseLogLevel returns the slog level for an upper-case Kafka log level name.
 func ParseLogLevel(name string) (level slog.Level, ok bool) {
 	for _, l := range logLevels {
 		if l.name == name {
@@ -25,7 +25,7 @@ func ParseLogLevel(name string) (level slog.Level, ok bool) {
 	return 0, false
 }
 
-// LogLevelName gives Kafka's name of a level: that of the least severe lines it shows.
+// LogLevelName returns the least severe Kafka log level that is enabled at the given slog level.
 func LogLevelName(level slog.Level) string {
 	name := logLevels[0].name
 	for _, l := range logLevels {

@@ -5,11 +5,11 @@ import (
 	"strings"
 )
 
-// Markdown prints the keys as a table for the documentation, without internal
-// ones. How a key changes is said of broker keys; all others can be altered.
+// Markdown returns the non-internal keys as a Markdown table for the documentation. Only broker keys have an update
+// mode. All other keys can be altered at any time.
 func (d *Def) Markdown() string {
 	var out strings.Builder
-	out.WriteString("| Key | Type | Default | Valid | Importance | Changes | |\n|---|---|---|---|---|---|---|\n")
+	out.WriteString("| Key | Type | Default | Valid values | Importance | Update mode | Description |\n|---|---|---|---|---|---|---|\n")
 	broker := d == brokerDef || d == ownDef
 	for i := range d.keys {
 		k := &d.keys[i]
@@ -21,12 +21,12 @@ func (d *Def) Markdown() string {
 			changes = k.Dynamic.String()
 		}
 		fmt.Fprintf(&out, "| `%s` | %s | %s | %s | %s | %s | %s |\n", k.Name, strings.ToLower(k.Type.String()),
-			k.defaultInWords(), cell(k.validInWords()), k.Importance, changes, cell(k.Doc+k.lackInWords()))
+			k.describeDefault(), cell(k.describeValidValues()), k.Importance, changes, cell(k.Doc+k.unsupportedNote()))
 	}
 	return out.String()
 }
 
-func (k *Key) defaultInWords() string {
+func (k *Key) describeDefault() string {
 	switch {
 	case k.Required:
 		return "(required)"
@@ -38,23 +38,22 @@ func (k *Key) defaultInWords() string {
 	return "`" + format(k.Default) + "`"
 }
 
-func (k *Key) validInWords() string {
+func (k *Key) describeValidValues() string {
 	if k.Valid == nil {
 		return ""
 	}
 	return k.Valid.String()
 }
 
-func (k *Key) lackInWords() string {
+func (k *Key) unsupportedNote() string {
 	switch {
-	case k.lack == nil:
+	case k.unsupported == nil:
 		return ""
-	case k.lack.instead != "":
-		return " It is refused here: " + k.lack.why + "."
+	case k.unsupported.hint != "":
+		return " Setting it is an error: " + k.unsupported.reason + "."
 	}
-	return " It" + noEffect + k.lack.why + "."
+	return " It" + noEffect + k.unsupported.reason + "."
 }
 
-// cell keeps a text from ending its cell of the table, and from being taken for
-// HTML.
+// cell escapes text for a Markdown table cell, so that it neither ends the cell nor is parsed as HTML.
 func cell(s string) string { return strings.NewReplacer("|", `\|`, "<", "&lt;").Replace(s) }

@@ -2,9 +2,8 @@ package config
 
 import "iter"
 
-// Nearest returns the key whose name is closest to a misspelled one, by the
-// number of letters to change, insert, drop or swap. Not ok says that none is
-// close enough to be meant.
+// Nearest returns the non-internal key with the smallest edit distance to a misspelled name. It returns false if no key
+// is close enough.
 func (d *Def) Nearest(name string) (string, bool) {
 	return Nearest(name, func(yield func(string) bool) {
 		for _, k := range d.keys {
@@ -15,11 +14,10 @@ func (d *Def) Nearest(name string) (string, bool) {
 	})
 }
 
-// Nearest returns the candidate that is closest to a misspelled name, of any kind
-// of name, by the number of bytes to change, insert, drop or swap. Not ok says
-// that none is close enough to be meant.
+// Nearest returns the candidate with the smallest edit distance to a misspelled name, counting substituted, inserted,
+// deleted and transposed bytes. It returns false if no candidate is close enough.
 func Nearest(name string, candidates iter.Seq[string]) (string, bool) {
-	// Of a short name not every letter may be wrong.
+	// For a short name, limit the distance so that at least one letter must match.
 	best, bestDistance := "", min(len(name)/4+2, max(len(name), 1))
 	for candidate := range candidates {
 		if n := distance(name, candidate, bestDistance); n < bestDistance {
@@ -29,8 +27,8 @@ func Nearest(name string, candidates iter.Seq[string]) (string, bool) {
 	return best, best != ""
 }
 
-// distance counts the edits between two names (optimal string alignment), but
-// gives up with limit where they are at least that.
+// distance returns the edit distance (optimal string alignment) between a and b. It may stop early and return limit if
+// the distance is at least limit.
 func distance(a, b string, limit int) int {
 	if len(a)-len(b) >= limit || len(b)-len(a) >= limit {
 		return limit

@@ -4,11 +4,11 @@ package config
 var ownKeys = []Key{
 	{
 		Name: "moldau.http.listener", Type: String, Default: "localhost:9080", Valid: hostPortText{}, Importance: Medium, Own: true,
-		Doc: "Where the node serves /healthz, /readyz and /metrics over HTTP, as host:port, and its console as moldau.console.enable says. Empty serves nothing.",
+		Doc: "The host:port on which the node serves /healthz, /readyz and /metrics over HTTP, and the console if moldau.console.enable allows it. If empty, the listener is disabled.",
 	},
 	{
 		Name: "moldau.http.pprof", Type: Boolean, Default: false, Importance: Low, Own: true,
-		Doc: "Whether moldau.http.listener also serves Go's profiles under /debug/pprof/. They tell much about the node: only for a listener that nobody else reaches.",
+		Doc: "Whether moldau.http.listener serves Go profiles under /debug/pprof/. Profiles reveal internal details, so enable this only on a listener that untrusted clients cannot reach.",
 	},
 	{
 		Name: "moldau.network.epoll.enable", Type: Boolean, Default: true, Importance: Low, Own: true,
@@ -16,39 +16,39 @@ var ownKeys = []Key{
 	},
 	{
 		Name: "moldau.sasl.jaas.file", Type: String, Importance: Low, Own: true,
-		Doc: "A JAAS file with a section KafkaServer, for the mechanisms without sasl.jaas.config. -Djava.security.auth.login.config in KAFKA_OPTS sets it too.",
+		Doc: "A JAAS file with a KafkaServer section, used for mechanisms that have no sasl.jaas.config. It can also be set with -Djava.security.auth.login.config in KAFKA_OPTS.",
 	},
 	{
 		Name: "moldau.sasl.kerberos.conf", Type: String, Default: "/etc/krb5.conf", Importance: Low, Own: true,
-		Doc: "The file that names the realms of Kerberos and their KDCs. -Djava.security.krb5.conf in KAFKA_OPTS sets it too.",
+		Doc: "The Kerberos configuration file, which lists the realms and their KDCs. It can also be set with -Djava.security.krb5.conf in KAFKA_OPTS.",
 	},
 	{
 		Name: "moldau.metrics.max.topics", Type: Int, Default: int32(1000), Valid: atLeast(0), Importance: Low, Own: true,
-		Doc: "How many topics have series of their own in /metrics. The totals count all of them.",
+		Doc: "The maximum number of topics with per-topic series in /metrics. Totals always include all topics.",
 	},
 	{
 		Name: "moldau.metrics.max.partitions", Type: Int, Default: int32(10000), Valid: atLeast(0), Importance: Low, Own: true,
-		Doc: "How many partitions have series of their own in /metrics, of logs and, apart from these, of groups' lags.",
+		Doc: "The maximum number of partitions with per-partition series in /metrics. The limit applies separately to log metrics and to group lag metrics.",
 	},
 	{
 		Name: "moldau.metrics.max.groups", Type: Int, Default: int32(1000), Valid: atLeast(0), Importance: Low, Own: true,
-		Doc: "How many groups have series of their own in /metrics.",
+		Doc: "The maximum number of groups with per-group series in /metrics.",
 	},
 	{
 		Name: "moldau.metrics.max.client.series", Type: Int, Default: int32(20000), Valid: atLeast(0), Importance: Low, Own: true,
-		Doc: "How many series of the metrics that clients push are in /metrics, of all clients together. One client has at most 2000.",
+		Doc: "The maximum total number of series in /metrics for metrics that clients push. Each client is limited to 2000 series.",
 	},
 	{
 		Name: "moldau.telemetry.otlp.url", Type: String, Default: "", Valid: httpURL, Importance: Low, Own: true,
-		Doc: "A receiver of OTLP over HTTP for the metrics that clients push, such as http://collector:4318/v1/metrics. Empty is none.",
+		Doc: "The OTLP/HTTP endpoint to which client metrics are forwarded, such as http://collector:4318/v1/metrics. If empty, they are not forwarded.",
 	},
 	{
 		Name: "moldau.telemetry.otlp.headers", Type: Password, Importance: Low, Own: true,
-		Doc: "Headers for moldau.telemetry.otlp.url, as in OTEL_EXPORTER_OTLP_HEADERS: name=value with commas between, such as Authorization=Bearer abc.",
+		Doc: "The HTTP headers for moldau.telemetry.otlp.url as comma-separated name=value pairs, such as Authorization=Bearer abc. The format is that of OTEL_EXPORTER_OTLP_HEADERS.",
 	},
 }
 
-// hostPortText allows host:port and the empty text.
+// hostPortText accepts host:port and the empty string.
 type hostPortText struct{}
 
 func (hostPortText) Check(name string, value any) error {

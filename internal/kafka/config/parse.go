@@ -10,18 +10,18 @@ import (
 	"moldau.dev/moldau/internal/base/invariant"
 )
 
-// Error says why a value was refused, in the words Kafka uses.
+// Error describes why a value was rejected, using Kafka's wording.
 type Error struct {
 	// Name is the key, empty where Kafka's message does not follow the form
 	// "Invalid value ... for configuration ...".
 	Name string
-	// Value is the refused value as the message shows it; null for none.
+	// Value is the rejected value as shown in the message, or "null".
 	Value string
 	// Reason ends the message, or is all of it if Name is empty.
 	Reason string
-	// Keys are those whose values do not go together, where it is not about one alone.
+	// Keys lists the keys involved, for errors about conflicting values.
 	Keys []string
-	// Hint says what to do. It is no part of Kafka's message.
+	// Hint suggests how to fix the error. It is not part of Kafka's message.
 	Hint string
 }
 
@@ -56,9 +56,8 @@ func show(value any) string {
 	}
 }
 
-// Parse reads the raw text of the key's value and checks it against the key's
-// validator. The result has the Go type given at the Type constants. Kafka
-// drops repeated entries of a list before it validates them, and so do we.
+// Parse parses a raw value and checks it with the key's validator. The Go type of the result is documented at the Type
+// constants. As in Kafka, duplicate list entries are removed before validation.
 func (k *Key) Parse(raw string) (any, error) {
 	v, err := parseType(k.Name, raw, k.Type)
 	if err != nil {
@@ -115,18 +114,17 @@ func parseType(name, raw string, t Type) (any, error) {
 	return nil, nil
 }
 
-// javaTrim removes what String.trim does: every character up to the space.
+// javaTrim trims like Java's String.trim, which removes leading and trailing characters up to U+0020.
 func javaTrim(s string) string {
 	return strings.TrimFunc(s, func(r rune) bool { return r <= ' ' })
 }
 
-// parseInt accepts what Java's parseInt does: no underscores, no base prefix,
-// one optional sign.
+// parseInt parses like Java's Integer.parseInt. It accepts an optional sign, but no underscores or base prefix.
 func parseInt(s string, bits int) (int64, error) {
 	return strconv.ParseInt(s, 10, bits)
 }
 
-// parseDouble accepts what Double.parseDouble does, but no hexadecimal.
+// parseDouble parses like Java's Double.parseDouble, except that it rejects hexadecimal numbers.
 func parseDouble(s string) (float64, error) {
 	switch s {
 	case "NaN", "+NaN", "-NaN":
@@ -147,8 +145,8 @@ func parseDouble(s string) (float64, error) {
 	return f, err
 }
 
-// splitList cuts at commas with the white space around them; the empty text is
-// the empty list, never nil, which stands for null.
+// splitList splits s at commas and removes the white space around them. For an empty string it returns an empty,
+// non-nil slice, because nil represents null.
 func splitList(s string) []string {
 	if s == "" {
 		return []string{}
@@ -178,8 +176,7 @@ func distinct(l []string) []string {
 	return out
 }
 
-// format returns the text of a parsed value as DescribeConfigs shows it. Null
-// has no text: check for nil before.
+// format returns a parsed value as DescribeConfigs shows it. The value must not be nil.
 func format(value any) string {
 	switch v := value.(type) {
 	case string:
@@ -233,12 +230,11 @@ func formatDouble(f float64) string {
 	return mantissa + "E" + strconv.Itoa(n)
 }
 
-// Forever is what a number of milliseconds too large for a time.Duration
-// becomes: about 292 years.
+// Forever is the largest time.Duration, about 292 years. Larger configured durations are clamped to it.
 const Forever = time.Duration(math.MaxInt64)
 
-// duration converts a count of units, keeping negative values (Kafka's "no
-// limit" and the like) negative.
+// duration converts n units to a time.Duration, clamped to ±Forever. Negative values, which often mean "no limit" in
+// Kafka, stay negative.
 func duration(n int64, unit time.Duration) time.Duration {
 	switch {
 	case n > int64(Forever/unit):

@@ -15,13 +15,12 @@ type property struct {
 	Line        int
 }
 
-// parseProperties reads a Java properties file: ISO 8859-1 text, entries split
-// by "=", ":" or white space, lines that start with # or ! left out, a
-// backslash at the end of a line joining the next, and \t \n \r \f \uXXXX in
-// names and values. A "${...}" stays as it is: that is for config providers.
+// parseProperties parses a Java properties file. The text is ISO 8859-1. A key and its value are separated by "=", ":"
+// or white space. Lines that start with # or ! are comments, and a trailing backslash continues a line. Keys and values
+// may contain the escapes \t, \n, \r, \f and \uXXXX. References of the form "${...}" are left for the config providers.
 //
-// Later entries of a name follow earlier ones, the caller decides. The error names
-// every line that is malformed; the other ones come with it.
+// Duplicate keys are returned in file order. The error lists every malformed line, and the valid entries are returned
+// along with it.
 func parseProperties(text []byte) ([]property, error) {
 	var out []property
 	var errs []error
@@ -39,8 +38,7 @@ func parseProperties(text []byte) ([]property, error) {
 	return out, errors.Join(errs...)
 }
 
-// ReadProperties reads a Java properties file of any content: the last value of
-// each name.
+// ReadProperties parses an arbitrary Java properties file and returns the last value of each key.
 func ReadProperties(text []byte) (map[string]string, error) {
 	entries, err := parseProperties(text)
 	if err != nil {
@@ -53,22 +51,22 @@ func ReadProperties(text []byte) (map[string]string, error) {
 	return values, nil
 }
 
-// lineScanner gives logical lines: without comments and blank lines, with
-// continuations joined and the white space before each of them removed.
+// lineScanner scans the logical lines of a properties file. It skips comments and blank lines, joins continuation
+// lines, and removes their leading white space.
 type lineScanner struct {
 	text   []byte
 	pos    int
-	number int // Natural lines read.
+	number int // number counts the physical lines read so far.
 
 	line  []byte
-	start int // Natural line at which line starts, from 1.
+	start int // start is the 1-based physical line on which the logical line starts.
 }
 
 func (s *lineScanner) next() bool {
 	s.line = nil
 	lone := false // The last line read was a backslash and nothing else.
 	for s.pos < len(s.text) {
-		natural := trimBlank(s.natural())
+		natural := trimBlank(s.physicalLine())
 		if len(s.line) == 0 {
 			lone = false
 			if len(natural) == 0 || natural[0] == '#' || natural[0] == '!' {
@@ -84,15 +82,15 @@ func (s *lineScanner) next() bool {
 		if !continued && len(s.line) > 0 {
 			return true
 		}
-		// After a lone backslash Java goes on as if nothing had been read, but
-		// at the end of the file it makes an entry without name of it.
+		// Java ignores a line that holds only a backslash, except at the end of the file, where the line produces an
+		// entry with an empty key.
 		lone = continued && len(s.line) == 0
 	}
 	return len(s.line) > 0 || lone
 }
 
-// natural returns the bytes up to the next line end, which may be \n, \r or both.
-func (s *lineScanner) natural() []byte {
+// physicalLine returns the bytes up to the next line terminator, which may be \n, \r or \r\n.
+func (s *lineScanner) physicalLine() []byte {
 	s.number++
 	rest := s.text[s.pos:]
 	for i, c := range rest {
@@ -129,7 +127,7 @@ func trailingBackslashes(b []byte) int {
 	return n
 }
 
-// splitProperty cuts at the first "=", ":" or white space not escaped.
+// splitProperty splits a line at the first unescaped "=", ":" or white space.
 func splitProperty(line []byte) (name, value []byte) {
 	end := len(line)
 	for i := 0; i < len(line); i++ {
@@ -150,10 +148,10 @@ func splitProperty(line []byte) (name, value []byte) {
 	return line[:end], value
 }
 
-// unescape resolves backslashes and turns ISO 8859-1 into a Go string.
+// unescape resolves backslash escapes and converts ISO 8859-1 to UTF-8.
 func unescape(b []byte) (string, error) {
 	var out strings.Builder
-	var units []uint16 // \u escapes waiting, as surrogates come in pairs.
+	var units []uint16 // Buffer \u escapes so that surrogate pairs are decoded together.
 	flush := func() {
 		for _, r := range utf16.Decode(units) {
 			out.WriteRune(r)

@@ -21,7 +21,7 @@ func latin1(s string) []byte {
 	return b
 }
 
-// latin1UTF8 returns the same text in UTF-8.
+// latin1UTF8 converts ISO 8859-1 text to UTF-8.
 func latin1UTF8(b []byte) []byte {
 	var out []byte
 	for _, c := range b {
@@ -38,7 +38,7 @@ func asMap(list []property) map[string]string {
 	return m
 }
 
-func TestPropertiesAsJava(t *testing.T) {
+func TestParsePropertiesMatchesJava(t *testing.T) {
 	golden, err := os.ReadFile("testdata/properties.txt")
 	if err != nil {
 		t.Fatal(err)
@@ -58,13 +58,13 @@ func TestPropertiesAsJava(t *testing.T) {
 		}
 		if err == nil {
 			if diff := cmp.Diff(want, asMap(list)); diff != "" {
-				t.Errorf("%q: -Java +we\n%s", input, diff)
+				t.Errorf("%q (-Java +Moldau):\n%s", input, diff)
 			}
 		}
 	}
 }
 
-func TestPropertiesLines(t *testing.T) {
+func TestParsePropertiesLineNumbers(t *testing.T) {
 	list, err := parseProperties([]byte("# one\n\na=1,\\\n  2\n\rb=3\r\nc=4"))
 	want := []property{{"a", "1,2", 3}, {"b", "3", 6}, {"c", "4", 7}}
 	if diff := cmp.Diff(want, list); err != nil || diff != "" {
@@ -75,8 +75,8 @@ func TestPropertiesLines(t *testing.T) {
 	}
 }
 
-// FuzzProperties looks for panics, and compares plain lines with another
-// reader of such files.
+// FuzzProperties checks that the parser does not panic, and compares it with a third-party parser on input without
+// escapes.
 func FuzzProperties(f *testing.F) {
 	for _, seed := range []string{"a=b", "a=b\\\r\n c", "a\\u0041 : x\\", "# c\n!d\nk", "\\u00", "=\\", "a=\xff\x00"} {
 		f.Add([]byte(seed))
@@ -93,16 +93,16 @@ func FuzzProperties(f *testing.F) {
 		}
 		for _, p := range list {
 			if p.Name == "" {
-				return // The other reader has no empty names.
+				return // The third-party parser does not support empty keys.
 			}
 		}
 		loader := properties.Loader{Encoding: properties.ISO_8859_1, DisableExpansion: true}
 		other, err := loader.LoadBytes(b)
 		if err != nil {
-			t.Skip("the other reader refuses it")
+			t.Skip("the third-party parser rejects the input")
 		}
 		if diff := cmp.Diff(other.Map(), asMap(list)); diff != "" {
-			t.Errorf("%q: -other +we\n%s", b, diff)
+			t.Errorf("%q (-third party +Moldau):\n%s", b, diff)
 		}
 	})
 }

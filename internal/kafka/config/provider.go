@@ -12,14 +12,14 @@ import (
 	"moldau.dev/moldau/internal/base/saferegexp"
 )
 
-// variable is ${provider:key} or ${provider:path:key} (KIP-297).
+// variable matches ${provider:key} and ${provider:path:key} (KIP-297).
 var variable = regexp.MustCompile(`\$\{([^}]*?):(([^}]*?):)?([^}]*?)\}`)
 
-// provider looks a variable up; not ok leaves the text as it is, as Kafka does.
+// provider resolves a variable. If ok is false, the reference is left unchanged, as in Kafka.
 type provider func(path, key string) (value string, ok bool, err error)
 
-// resolveProviders replaces the variables in all values by what the providers
-// of config.providers know. Without that key nothing is replaced.
+// resolveProviders expands the variables in all values with the providers listed in config.providers. It does nothing
+// if that key is not set.
 func (l *loader) resolveProviders() {
 	names := splitList(javaTrim(l.explicit["config.providers"]))
 	if len(names) == 0 {
@@ -40,7 +40,7 @@ func (l *loader) resolveProviders() {
 		}
 		value, err := expand(l.explicit[key], providers)
 		if err != nil {
-			l.wrong[key] = true
+			l.invalidKeys[key] = true
 			if !errors.Is(err, errNoProvider) {
 				l.fail(fmt.Errorf("%s%s: %w", key, l.setAt(key), err))
 			}
@@ -50,16 +50,16 @@ func (l *loader) resolveProviders() {
 	}
 }
 
-// ResolveProviders does the same to the properties of a client, and takes the providers' own away.
-// Of src it uses Environ and ReadFile, which must be set.
+// ResolveProviders expands the config provider variables in a client's properties and then removes the config.providers
+// keys. It uses only src.Environ and src.ReadFile, which must be set.
 func ResolveProviders(properties map[string]string, src Sources) error {
-	l := &loader{src: src, explicit: properties, wrong: map[string]bool{}}
+	l := &loader{src: src, explicit: properties, invalidKeys: map[string]bool{}}
 	l.resolveProviders()
 	maps.DeleteFunc(properties, func(key, _ string) bool { return strings.HasPrefix(key, "config.providers") })
 	return errors.Join(l.errs...)
 }
 
-// errNoProvider is that of values that name a provider which has been complained about.
+// errNoProvider marks a reference to a provider whose creation error has already been reported.
 var errNoProvider = errors.New("no such provider")
 
 func expand(text string, providers map[string]provider) (string, error) {

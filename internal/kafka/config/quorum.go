@@ -17,7 +17,7 @@ type Voter struct {
 	Port int
 }
 
-// Address gives host:port for net.Dial.
+// Address returns host:port for net.Dial.
 func (v Voter) Address() string { return net.JoinHostPort(v.Host, strconv.Itoa(v.Port)) }
 
 var hostCharacters = regexp.MustCompile(`^[0-9a-zA-Z\-%._:]*$`)
@@ -55,7 +55,7 @@ func parseVoters(list []string) ([]Voter, error) {
 	return voters, nil
 }
 
-// quorumVoters and bootstrapServers check the two ways to name controllers.
+// quorumVoters and bootstrapServers validate controller.quorum.voters and controller.quorum.bootstrap.servers.
 type (
 	quorumVoters     struct{}
 	bootstrapServers struct{}

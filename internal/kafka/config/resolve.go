@@ -5,31 +5,29 @@ import (
 	"slices"
 )
 
-// ResolveBroker lays the dynamic configurations of the metadata over the
-// node's start-up configuration: first the cluster's default, then this
-// broker's own. Entries that cannot be changed while the node runs, or whose
-// value cannot be used, count as not set; ValidateBroker keeps clients from
-// setting such.
+// ResolveBroker applies the dynamic configurations to the node's static configuration: first the cluster-wide defaults,
+// then the per-broker values. It ignores read-only keys and invalid values. ValidateBroker prevents clients from
+// setting those.
 func ResolveBroker(static *Static, dynDefault, dynBroker map[string]string) *Broker {
 	if len(dynDefault) == 0 && len(dynBroker) == 0 {
 		return static.Broker
 	}
 	v, raw := static.values.clone(), maps.Clone(static.explicit)
-	overlay(v, raw, usable(dynDefault, false))
-	overlay(v, raw, usable(dynBroker, true))
+	overlay(v, raw, applicable(dynDefault, false))
+	overlay(v, raw, applicable(dynBroker, true))
 	clampIntervals(v, raw)
 	b, errs := newBroker(v, raw)
 	if len(errs) > 0 {
-		// The values are right one by one, but not together, for instance
-		// listeners without a protocol. Better the old ones than none.
+		// The values are valid individually but conflict, for example a listener without a security protocol. Fall back
+		// to the static configuration.
 		return static.Broker
 	}
 	b.fillAdvertised(static.hostname)
 	return b
 }
 
-// usable drops what ResolveBroker must not apply.
-func usable(dynamic map[string]string, perBroker bool) map[string]string {
+// applicable returns the entries of a dynamic configuration that ResolveBroker may apply.
+func applicable(dynamic map[string]string, perBroker bool) map[string]string {
 	out := make(map[string]string, len(dynamic))
 	for name, raw := range dynamic {
 		base, listener := listenerBase(name)
@@ -49,8 +47,8 @@ func usable(dynamic map[string]string, perBroker bool) map[string]string {
 	return out
 }
 
-// overlay sets values by name. Setting one name of a value that has several
-// unsets the others, so that the dynamic value counts whatever its unit.
+// overlay copies the entries of set into v and raw. Setting a key unsets its synonyms, so that the dynamic value takes
+// precedence regardless of its unit.
 func overlay(v values, raw, set map[string]string) {
 	for name, text := range set {
 		for _, synonym := range brokerSynonyms(name, false) {
@@ -61,7 +59,7 @@ func overlay(v values, raw, set map[string]string) {
 		}
 		raw[name] = text
 		if k, ok := dynamicKey(name); ok {
-			v[name], _ = k.Parse(text) // usable has checked it.
+			v[name], _ = k.Parse(text) // The function applicable has already validated the value.
 		}
 	}
 }
@@ -79,11 +77,11 @@ func clampIntervals(v values, raw map[string]string) {
 	}
 }
 
-// IgnoredDynamic returns the names that ResolveBroker leaves out of a dynamic
-// configuration, this broker's own if perBroker, sorted. They are worth a line
-// in the log: another version of the cluster let them in.
+// IgnoredDynamic returns the sorted keys of a dynamic configuration that ResolveBroker ignores. perBroker selects a
+// per-broker configuration instead of the cluster-wide defaults. Callers should log these keys, because a different
+// software version must have accepted them.
 func IgnoredDynamic(dynamic map[string]string, perBroker bool) []string {
-	used := usable(dynamic, perBroker)
+	used := applicable(dynamic, perBroker)
 	var ignored []string
 	for _, name := range slices.Sorted(maps.Keys(dynamic)) {
 		if _, ok := used[name]; !ok {

@@ -33,7 +33,7 @@ func TestTopicPrecedence(t *testing.T) {
 	}
 }
 
-func TestValuesWithSeveralNames(t *testing.T) {
+func TestSynonymPrecedence(t *testing.T) {
 	hour, minute := int64(3600000), int64(60000)
 	for _, c := range []struct {
 		static          []string
@@ -46,7 +46,7 @@ func TestValuesWithSeveralNames(t *testing.T) {
 		{[]string{"log.retention.minutes=3", "log.retention.ms=4", "log.roll.ms=5", "log.roll.hours=6"}, nil, 5, 4},
 		{[]string{"log.retention.hours=-1"}, nil, 168 * hour, -1},
 		{[]string{"log.retention.hours=2", "log.roll.hours=6"}, map[string]string{"log.retention.ms": "7", "log.roll.ms": "8"}, 8, 7},
-		{nil, map[string]string{"log.retention.hours": "1", "log.roll.hours": "1"}, 168 * hour, 168 * hour}, // Not dynamic.
+		{nil, map[string]string{"log.retention.hours": "1", "log.roll.hours": "1"}, 168 * hour, 168 * hour}, // The keys in hours cannot be set dynamically.
 	} {
 		got := ResolveTopic(load(t, c.static...), c.dynamic, nil, nil)
 		if got.SegmentMs != c.roll || got.RetentionMs != c.retention {
@@ -61,11 +61,11 @@ func TestValuesWithSeveralNames(t *testing.T) {
 	}
 }
 
-func TestTopic(t *testing.T) {
+func TestResolveTopic(t *testing.T) {
 	b := load(t).Broker
 	d := b.TopicDefaults
 	if b.ResolveTopic(nil) != d {
-		t.Error("topics without own values do not share")
+		t.Error("topics without overrides do not share the default struct")
 	}
 	if d.Cleanup != (Cleanup{Delete: true}) || d.FlushMessages != math.MaxInt64 || d.TimestampType != CreateTime {
 		t.Errorf("defaults: %+v", d)
@@ -75,7 +75,7 @@ func TestTopic(t *testing.T) {
 			t.Errorf("cleanup.policy %q: %+v", policy, got)
 		}
 	}
-	// What cannot be used counts as not set.
+	// Invalid values are ignored.
 	if got := b.ResolveTopic(map[string]string{"retention.ms": "x", "segment.bytes": "1"}); got.RetentionMs != d.RetentionMs || got.SegmentBytes != d.SegmentBytes {
 		t.Errorf("unusable values: %+v", got)
 	}
@@ -91,10 +91,10 @@ func TestTopic(t *testing.T) {
 	}
 }
 
-func TestDynamicBroker(t *testing.T) {
+func TestResolveBrokerAppliesDynamicConfigs(t *testing.T) {
 	s := load(t)
 	if ResolveBroker(s, nil, nil) != s.Broker {
-		t.Error("without dynamic configurations there is nothing to resolve")
+		t.Error("ResolveBroker without dynamic configurations did not return the static Broker")
 	}
 	b := ResolveBroker(s, map[string]string{"num.io.threads": "9", "max.connections": "5", "listeners": "x", "group.consumer.assignment.interval.ms": "99999"},
 		map[string]string{"num.io.threads": "10", "node.id": "7", "max.connections.per.ip": "no", "listener.name.plaintext.max.connections": "3", "leader.replication.throttled.rate": "42"})
@@ -118,9 +118,8 @@ func TestDynamicBroker(t *testing.T) {
 	}
 }
 
-// Whatever the metadata holds, the node's configuration stays usable, and what
-// is set twice comes from the stronger level.
-func TestResolveAnything(t *testing.T) {
+// Arbitrary dynamic configurations must leave the node with a usable configuration.
+func TestResolveBrokerToleratesArbitraryValues(t *testing.T) {
 	s := load(t)
 	names := slices.Sorted(maps.Keys(brokerDef.index))
 	rapid.Check(t, func(t *rapid.T) {

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// SASL is what the keys sasl.* say of logins, those at this node and its own elsewhere. It holds
-// secrets: do not log it. A field is named for its key.
+// SASL holds the values of the sasl.* keys for inbound and outbound authentication. Each field is named after its key.
+// The struct contains secrets and must not be logged.
 type SASL struct {
 	EnabledMechanisms                         []string
 	InterBrokerMechanism, ControllerMechanism string
@@ -17,7 +17,7 @@ type SASL struct {
 	MaxReauth                                 time.Duration // connections.max.reauth.ms
 	FailedDelay                               time.Duration // connection.failed.authentication.delay.ms
 	JAASConfig, JAASFile                      string
-	// Classes are the values of the keys that name classes of Java, by key; empty if not set.
+	// Classes maps each key that names a Java class to its value, which is empty if the key is not set.
 	Classes map[string]string
 	// Retry is sasl.login.retry.backoff.*.
 	Retry    Backoff
@@ -25,19 +25,20 @@ type SASL struct {
 	OAuth    OAuth
 }
 
-// Backoff is a pause after a failure, which doubles with each further one.
+// Backoff holds the initial and the maximum delay of an exponential back-off that doubles after each failure.
 type Backoff struct{ First, Max time.Duration }
 
-// Kerberos is what the keys sasl.kerberos.* say.
+// Kerberos holds the values of the sasl.kerberos.* keys.
 type Kerberos struct {
 	ServiceName       string
 	Rules             []string
 	RenewWindowFactor float64
-	// ConfFile is krb5.conf. TicketCache is where kinit leaves tickets; no key sets it.
+	// ConfFile is the path of krb5.conf. TicketCache is the credential cache that kinit writes, and has no
+	// configuration key.
 	ConfFile, TicketCache string
 }
 
-// OAuth is what the keys sasl.oauthbearer.* and sasl.login.* say.
+// OAuth holds the values of the sasl.oauthbearer.* and sasl.login.* keys.
 type OAuth struct {
 	JWKSURL                string
 	JWKSRefresh, ClockSkew time.Duration
@@ -48,11 +49,11 @@ type OAuth struct {
 
 	TokenURL, ClientID, ClientSecret, Scope string
 	RefreshWindowFactor                     float64
-	ConnectTimeout, ReadTimeout             time.Duration // 0 if not set.
+	ConnectTimeout, ReadTimeout             time.Duration // The timeouts are 0 if they are not set.
 	Assertion                               Assertion
 }
 
-// Assertion is what the keys sasl.oauthbearer.assertion.* say.
+// Assertion holds the values of the sasl.oauthbearer.assertion.* keys.
 type Assertion struct {
 	File, TemplateFile, KeyFile, Passphrase, Algorithm string
 	Audience, Issuer, Subject                          string
@@ -60,23 +61,23 @@ type Assertion struct {
 	HasID                                              bool
 }
 
-// DelegationTokens is what the keys delegation.token.* say.
+// DelegationTokens holds the values of the delegation.token.* keys.
 type DelegationTokens struct {
-	// SecretKey is empty if there are no tokens.
+	// SecretKey is empty if delegation tokens are disabled.
 	SecretKey                   string
 	MaxLifetimeMs, ExpiryTimeMs int64
 	ExpiryCheckInterval         time.Duration
 }
 
-// SASLPrefix is what the keys of one mechanism of one listener begin with.
+// SASLPrefix returns the key prefix for one SASL mechanism on one listener.
 func SASLPrefix(listener, mechanism string) string {
 	return strings.ToLower("listener.name." + listener + "." + mechanism + ".")
 }
 
-// SASLOf returns the settings of one mechanism of a listener, or with an empty mechanism of the
-// listener: a key with both prefixes goes before one with the listener's, and that before the plain
-// one. As in Apache Kafka sasl.jaas.config counts only with both. The error names a value that
-// cannot be used.
+// SASLOf returns the SASL settings of one mechanism on a listener, or of the listener itself if mechanism is empty. A
+// key with both prefixes takes precedence over a key with only the listener prefix, which takes precedence over the
+// plain key. As in Apache Kafka, sasl.jaas.config applies only with both prefixes. The error identifies an invalid
+// value.
 func (b *Broker) SASLOf(listener, mechanism string) (SASL, error) {
 	v := b.values.clone()
 	for _, prefix := range []string{"listener.name." + strings.ToLower(listener) + ".", SASLPrefix(listener, mechanism)} {
@@ -88,8 +89,8 @@ func (b *Broker) SASLOf(listener, mechanism string) (SASL, error) {
 	return saslSettings(v), nil
 }
 
-// ClientSASL returns the settings of a client with these properties; javaOptions is $KAFKA_OPTS. The
-// error names a value that cannot be used.
+// ClientSASL returns the SASL settings of a client with the given properties. javaOptions is the value of $KAFKA_OPTS.
+// The error identifies an invalid value.
 func ClientSASL(properties map[string]string, javaOptions string) (SASL, error) {
 	v, all := defaultValues(), javaProperties(javaOptions)
 	maps.Copy(all, properties)
@@ -97,14 +98,14 @@ func ClientSASL(properties map[string]string, javaOptions string) (SASL, error) 
 	return saslSettings(v), err
 }
 
-// setPrefixed sets the keys that raw has behind the prefix.
+// setPrefixed parses the entries of raw that start with prefix and stores them in v without the prefix.
 func (v values) setPrefixed(raw map[string]string, prefix string) error {
 	for _, full := range slices.Sorted(maps.Keys(raw)) {
 		name, prefixed := strings.CutPrefix(full, prefix)
 		if k, known := staticKey(name); prefixed && known {
 			value, err := k.Parse(raw[full])
 			if err != nil {
-				return fmt.Errorf("the value of %s is not valid. %s", full, advice(k))
+				return fmt.Errorf("the value of %s is not valid. %s", full, valueHint(k))
 			}
 			v[name] = value
 		}
@@ -112,7 +113,7 @@ func (v values) setPrefixed(raw map[string]string, prefix string) error {
 	return nil
 }
 
-// javaProperties returns the keys that stand here for what options of a Java machine set.
+// javaProperties translates the supported JVM system properties in options to the equivalent Moldau keys.
 func javaProperties(options string) map[string]string {
 	set := map[string]string{}
 	for option := range strings.FieldsSeq(options) {

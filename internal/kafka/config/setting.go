@@ -2,21 +2,21 @@ package config
 
 import "strings"
 
-// afterKey is what people put behind a key, rightly or not.
-const afterKey = "=: \t\r\n\"'"
+// keyDelimiters are the characters that may follow a key in a well-formed or malformed setting.
+const keyDelimiters = "=: \t\r\n\"'"
 
-// CutSetting splits key=value, and trims the key. It is not ok if the first = comes behind something
-// that is no key, and so may be inside the value. Errors show such a text only by WithoutValue.
+// CutSetting splits key=value and trims the key. It returns false if the text before the first "=" is not a valid key,
+// because that "=" may be part of the value. Error messages must pass such text through WithoutValue.
 func CutSetting(text string) (key, value string, ok bool) {
 	key, value, ok = strings.Cut(text, "=")
 	key = javaTrim(key)
-	return key, value, ok && key != "" && !strings.ContainsAny(key, afterKey)
+	return key, value, ok && key != "" && !strings.ContainsAny(key, keyDelimiters)
 }
 
-// WithoutValue gives what was meant to be key=value with dots for the value, which may be a password.
+// WithoutValue replaces the value in a possibly malformed key=value with "...", because the value may be a password.
 func WithoutValue(text string) string {
 	text = javaTrim(text)
-	if end := strings.IndexAny(text, afterKey); end >= 0 {
+	if end := strings.IndexAny(text, keyDelimiters); end >= 0 {
 		return text[:end+1] + "..."
 	}
 	return text

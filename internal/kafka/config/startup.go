@@ -8,11 +8,10 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// fillAdvertised finds out what to tell of listeners on all interfaces where
-// nothing is configured.
+// fillAdvertised sets the advertised host of each wildcard listener to the machine's host name.
 //
-// Differs from Kafka: it refuses listeners=PLAINTEXT://0.0.0.0:9092 without
-// advertised.listeners; here that is the same as an empty host.
+// Differs from Kafka: listeners=PLAINTEXT://0.0.0.0:9092 without advertised.listeners is treated like an empty host.
+// Kafka rejects it.
 func (b *Broker) fillAdvertised(hostname func() string) {
 	for _, list := range [][]Listener{b.AdvertisedListeners, b.AdvertisedControllerListeners} {
 		for i := range list {
@@ -23,7 +22,8 @@ func (b *Broker) fillAdvertised(hostname func() string) {
 	}
 }
 
-// hostOf returns a host name for an example: this machine's if the node is this one.
+// hostOf returns a host name to use in a hint. It is this machine's name if id is this node, and a placeholder
+// otherwise.
 func (l *loader) hostOf(b *Broker, id kafka.NodeID) string {
 	if id == b.NodeID {
 		return l.src.Hostname()
@@ -31,10 +31,10 @@ func (l *loader) hostOf(b *Broker, id kafka.NodeID) string {
 	return "its.host.name"
 }
 
-// oddities are worth a warning.
-func (l *loader) oddities(b *Broker) {
+// addWarnings warns about settings that are valid but probably mistakes.
+func (l *loader) addWarnings(b *Broker) {
 	if 2*b.BrokerHeartbeatInterval > b.BrokerSessionTimeout {
-		l.warn("broker.heartbeat.interval.ms (%d ms) must be less than or equal to half of the broker.session.timeout.ms (%d ms), else one late heartbeat costs the broker its leadership: increase the latter or decrease the former",
+		l.warn("broker.heartbeat.interval.ms (%d ms) must be less than or equal to half of the broker.session.timeout.ms (%d ms), otherwise one late heartbeat can fence the broker: increase the latter or decrease the former",
 			b.BrokerHeartbeatInterval.Milliseconds(), b.BrokerSessionTimeout.Milliseconds())
 	}
 	if largest := b.TopicDefaults.MaxMessageBytes; int64(largest) > int64(b.SocketRequestMaxBytes) {
@@ -43,24 +43,24 @@ func (l *loader) oddities(b *Broker) {
 	}
 	for _, user := range principals(l.explicit[SuperUsersKey]) {
 		if strings.Count(user, "User:") > 1 {
-			l.warn("super.users takes %q for one user: put semicolons between several", user)
+			l.warn("super.users treats %q as one principal: separate principals with semicolons", user)
 		}
 	}
-	l.idleOverrides(b)
+	l.warnUnusedOverrides(b)
 	for _, a := range b.AdvertisedListeners {
 		if a.Derived {
-			l.warn("listener %s is on all interfaces and advertised.listeners is not set: clients on other machines are told %s", a.Name, a.Address())
+			l.warn("listener %s binds all interfaces and advertised.listeners is not set: remote clients are directed to %s", a.Name, a.Address())
 		}
 	}
 	for _, v := range b.Voters {
 		if isWildcard(v.Host) {
-			l.warn("controller.quorum.voters=%d@%s stands for all addresses of a machine, and no other node can connect to it: set %d@%s",
+			l.warn("controller.quorum.voters=%d@%s is a wildcard address, which other nodes cannot connect to: set %d@%s",
 				v.ID, v.Address(), v.ID, net.JoinHostPort(l.hostOf(b, v.ID), strconv.Itoa(v.Port)))
 		}
 	}
 	for _, server := range b.BootstrapServers {
 		if host, port, _ := ParseHostPort(server); isWildcard(host) {
-			l.warn("controller.quorum.bootstrap.servers=%s stands for all addresses of a machine, and no other node can connect to it: set %s",
+			l.warn("controller.quorum.bootstrap.servers=%s is a wildcard address, which other nodes cannot connect to: set %s",
 				server, net.JoinHostPort(l.src.Hostname(), strconv.Itoa(port)))
 		}
 	}
@@ -75,6 +75,6 @@ func (l *loader) oddities(b *Broker) {
 		}
 	}
 	if _, set := l.explicit["group.coordinator.rebalance.protocols"]; set {
-		l.warn("group.coordinator.rebalance.protocols is deprecated: the features group.version, streams.version and share.version decide")
+		l.warn("group.coordinator.rebalance.protocols is deprecated: use the features group.version, streams.version and share.version")
 	}
 }

@@ -10,14 +10,13 @@ import (
 type Static struct {
 	// Broker is the typed view, without any dynamic configuration.
 	Broker *Broker
-	// ClusterID is the cluster's id where the environment gives one (CLUSTER_ID
-	// of the container image), for formatting an empty log directory. Empty
-	// otherwise.
+	// ClusterID is the cluster ID from the environment (CLUSTER_ID in the container image), or empty. It is used to
+	// format an empty log directory.
 	ClusterID string
-	// File is the properties file that was read; empty is none.
+	// File is the path of the properties file that was read, or empty.
 	File string
-	// Joins says that the node has no file and is told of controllers that it is none of: it
-	// never begins a cluster.
+	// Joins indicates that the node has no configuration file and bootstraps from other controllers. Such a node never
+	// creates a new cluster.
 	Joins bool
 
 	values   values
@@ -26,8 +25,8 @@ type Static struct {
 	hostname func() string
 }
 
-// Get returns the value of a key of server.properties as text: as it was set, or
-// the default. Not ok is null or an unknown key that is not set.
+// Get returns the explicit or default value of a server.properties key as text. It returns false if the value is null,
+// or if the key is unknown and not set.
 func (s *Static) Get(name string) (string, bool) {
 	if raw, ok := s.explicit[name]; ok {
 		return raw, true
@@ -38,16 +37,16 @@ func (s *Static) Get(name string) (string, bool) {
 	return "", false
 }
 
-// Explicit gives what was set, by name, unknown keys included. The map is a
-// copy. It holds secrets: do not log it.
+// Explicit returns a copy of all explicitly set values by key, including unknown keys. The map contains secrets and
+// must not be logged.
 func (s *Static) Explicit() map[string]string { return maps.Clone(s.explicit) }
 
-// Origin says where a value was set, for messages: "server.properties:12",
-// "environment variable KAFKA_NODE_ID", "--override"; empty is the default.
+// Origin returns where a value was set, such as "server.properties:12", "environment variable KAFKA_NODE_ID" or
+// "--override". It returns "" for a default.
 func (s *Static) Origin(name string) string { return s.origins[name] }
 
-// Place says where a value was set, for the middle of a sentence: "at
-// server.properties:12", "by --override"; "by default" if it was not.
+// Place is like Origin but returns a phrase for use in a sentence, such as "at server.properties:12", "by --override"
+// or "by default".
 func (s *Static) Place(name string) string { return placeOf(s.origins[name]) }
 
 func placeOf(origin string) string {
@@ -60,7 +59,7 @@ func placeOf(origin string) string {
 	return "at " + origin
 }
 
-// The origins beside lines of files.
+// These are the origins of values that do not come from a file.
 const (
 	originProgram  = "the program"
 	originOverride = "--override"

@@ -7,12 +7,12 @@ import (
 	"time"
 )
 
-// TelemetrySettings say what a broker does with the metrics that clients push (KIP-714).
+// TelemetrySettings configures how a broker handles the metrics that clients push (KIP-714).
 type TelemetrySettings struct {
 	TelemetryMaxBytes      int               // telemetry.max.bytes
 	MetricsMaxClientSeries int               // moldau.metrics.max.client.series
-	TelemetryURL           string            // moldau.telemetry.otlp.url; empty is none.
-	TelemetryHeaders       map[string]string // moldau.telemetry.otlp.headers, by name; they are secrets.
+	TelemetryURL           string            // moldau.telemetry.otlp.url; empty disables forwarding.
+	TelemetryHeaders       map[string]string // moldau.telemetry.otlp.headers, by header name; the values are secrets.
 }
 
 func (b *Broker) setTelemetry(v values) error {
@@ -26,22 +26,22 @@ func (b *Broker) setTelemetry(v values) error {
 		name, escaped, ok := strings.Cut(pair, "=")
 		value, err := url.PathUnescape(escaped)
 		if name = strings.TrimSpace(name); !ok || name == "" || err != nil {
-			return of(messageError("%s: expected name=value with commas between, and %%2C and %%25 for a comma and a %% in a value", key), key)
+			return withKey(messageError("%s: expected comma-separated name=value pairs; in a value, write a comma as %%2C and a percent sign as %%25", key), key)
 		}
 		b.TelemetryHeaders[name] = strings.TrimSpace(value)
 	}
 	return nil
 }
 
-// ClientMetrics is a subscription to metrics of clients.
+// ClientMetrics is a client-metrics subscription (KIP-714).
 type ClientMetrics struct {
 	MetricPrefixes []string                  // metrics
 	PushInterval   time.Duration             // interval.ms
-	ClientPatterns map[string]*regexp.Regexp // match: see ParseClientMatch.
+	ClientPatterns map[string]*regexp.Regexp // The match key, parsed by ParseClientMatch.
 }
 
-// ResolveClientMetrics reads the values of a subscription; what is not set has its default. The error
-// is about a value that cannot be parsed.
+// ResolveClientMetrics parses the values of a subscription and fills in the defaults. It returns an error if a value is
+// invalid.
 func ResolveClientMetrics(subscription map[string]string) (*ClientMetrics, error) {
 	parsed, err := clientMetricsDef.parseAll(subscription)
 	if err != nil {

@@ -7,8 +7,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// ThrottledReplicas are the replicas of a topic whose replication counts against a quota (KIP-73).
-// The zero value is none.
+// ThrottledReplicas is the set of a topic's replicas that are subject to replication quotas (KIP-73). The zero value is
+// the empty set.
 type ThrottledReplicas struct {
 	all   bool
 	named map[namedReplica]bool
@@ -28,7 +28,7 @@ func parseThrottledReplicas(items []string) (t ThrottledReplicas) {
 		partition, errPartition := strconv.ParseInt(left, 10, 32)
 		broker, errBroker := strconv.ParseInt(right, 10, 32)
 		if errPartition != nil || errBroker != nil {
-			continue // Empty, or too large to name anything.
+			continue // Skip entries that are empty or out of range.
 		}
 		if t.named == nil {
 			t.named = map[namedReplica]bool{}
@@ -38,7 +38,7 @@ func parseThrottledReplicas(items []string) (t ThrottledReplicas) {
 	return t
 }
 
-// Has reports whether the replica of a partition on a broker is among them.
+// Has reports whether the set contains the replica of a partition on a broker.
 func (t ThrottledReplicas) Has(partition int32, broker kafka.NodeID) bool {
 	return t.all || t.named != nil && t.named[namedReplica{partition, broker}]
 }

@@ -5,20 +5,20 @@ import (
 	"strings"
 )
 
-// Topic is the effective configuration of one topic. It is immutable and may
-// be shared between topics that set the same.
+// Topic is the effective configuration of one topic. It is immutable and may be shared by topics with the same
+// overrides.
 type Topic struct {
-	SegmentBytes       int   // segment.bytes: size at which a segment is rolled.
-	SegmentMs          int64 // segment.ms: age at which it is rolled.
-	SegmentJitterMs    int64 // segment.jitter.ms: at most subtracted from that age.
+	SegmentBytes       int   // segment.bytes
+	SegmentMs          int64 // segment.ms
+	SegmentJitterMs    int64 // segment.jitter.ms
 	SegmentIndexBytes  int   // segment.index.bytes
 	IndexIntervalBytes int   // index.interval.bytes
 
-	FlushMessages int64 // flush.messages: MaxInt64 leaves it to the system.
-	FlushMs       int64 // flush.ms: likewise.
+	FlushMessages int64 // flush.messages; MaxInt64 leaves flushing to the operating system.
+	FlushMs       int64 // flush.ms; MaxInt64 leaves flushing to the operating system.
 
-	RetentionBytes    int64 // retention.bytes: negative is without limit.
-	RetentionMs       int64 // retention.ms: -1 is without limit.
+	RetentionBytes    int64 // retention.bytes; a negative value means no limit.
+	RetentionMs       int64 // retention.ms; -1 means no limit.
 	FileDeleteDelayMs int64 // file.delete.delay.ms
 	Preallocate       bool  // preallocate
 
@@ -28,8 +28,8 @@ type Topic struct {
 	MinCompactionLagMs     int64   // min.compaction.lag.ms
 	MaxCompactionLagMs     int64   // max.compaction.lag.ms
 
-	MaxMessageBytes             int // max.message.bytes, of a batch as stored.
-	MaxDecompressedMessageBytes int // max.decompressed.message.bytes, of a record.
+	MaxMessageBytes             int // max.message.bytes, which limits a batch as stored.
+	MaxDecompressedMessageBytes int // max.decompressed.message.bytes, which limits a single record.
 
 	CompressionType      string // compression.type: "producer", "uncompressed" or a codec.
 	CompressionGzipLevel int    // compression.gzip.level; -1 is the codec's default.
@@ -53,7 +53,7 @@ type Topic struct {
 	Schemas SchemaValidation
 }
 
-// Cleanup says what happens to old records. Neither keeps them forever.
+// Cleanup is a topic's cleanup policy. If neither field is set, records are retained forever.
 type Cleanup struct{ Delete, Compact bool }
 
 // String returns the value of cleanup.policy.
@@ -68,11 +68,11 @@ func (c Cleanup) String() string {
 	return strings.Join(policies, ",")
 }
 
-// TimestampType says who sets the timestamp of a record, with the numbers of
-// the record format.
+// TimestampType indicates whether the producer or the broker sets a record's timestamp. The constants match the record
+// format.
 type TimestampType int8
 
-// The timestamp types.
+// These are the timestamp types.
 const (
 	CreateTime    TimestampType = 0
 	LogAppendTime TimestampType = 1
@@ -85,9 +85,8 @@ func (t TimestampType) String() string {
 	return "CreateTime"
 }
 
-// MaxSegmentMs is the age at which the active segment is rolled: compaction
-// must reach every record within max.compaction.lag.ms, and passes over the
-// active segment.
+// MaxSegmentMs returns the age in milliseconds at which the active segment is rolled. For compacted topics it is at
+// most max.compaction.lag.ms, because the cleaner skips the active segment.
 func (t *Topic) MaxSegmentMs() int64 {
 	if t.Cleanup.Compact && t.MaxCompactionLagMs > 0 {
 		return min(t.MaxCompactionLagMs, t.SegmentMs)
@@ -95,8 +94,8 @@ func (t *Topic) MaxSegmentMs() int64 {
 	return t.SegmentMs
 }
 
-// topicValues returns the value of every topic key, from the broker's values and
-// the topic's own, which are parsed. Own values that do not parse are skipped.
+// topicValues returns the value of every topic key, given the broker's values and the topic's raw overrides. Invalid
+// overrides are skipped.
 func topicValues(broker values, topic map[string]string) values {
 	v := make(values, len(topicDef.keys))
 	for i := range topicDef.keys {
@@ -114,7 +113,7 @@ func topicValues(broker values, topic map[string]string) values {
 	return v
 }
 
-// brokerTopicValue gives what the broker's configuration says for a topic key.
+// brokerTopicValue returns the broker-level default of a topic key.
 func brokerTopicValue(broker values, k *Key) any {
 	switch k.Name {
 	case "segment.ms":
@@ -178,17 +177,16 @@ func parseCleanup(policies []string) Cleanup {
 	}
 }
 
-// ResolveTopic returns the effective configuration of a topic with these own
-// values. Values that cannot be parsed count as not set: they were refused
-// when a client tried to set them, and a topic must stay usable.
+// ResolveTopic returns the effective configuration of a topic with the given overrides. It ignores invalid values, so
+// that the topic stays usable. Validation normally prevents clients from setting them.
 //
-// With many topics, resolve the broker once and call Broker.ResolveTopic.
+// To resolve many topics, resolve the broker once and call Broker.ResolveTopic.
 func ResolveTopic(static *Static, dynDefault, dynBroker, topic map[string]string) *Topic {
 	return ResolveBroker(static, dynDefault, dynBroker).ResolveTopic(topic)
 }
 
-// ResolveTopic returns the effective configuration of a topic with these own
-// values. Topics without any share one struct.
+// ResolveTopic returns the effective configuration of a topic with the given overrides. Topics without overrides share
+// one struct.
 func (b *Broker) ResolveTopic(topic map[string]string) *Topic {
 	if len(topic) == 0 {
 		return b.TopicDefaults

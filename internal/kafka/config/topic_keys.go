@@ -8,154 +8,154 @@ import (
 var topicKeys = []Key{
 	{
 		Name: "segment.bytes", Type: Int, Default: int32(1073741824), Valid: atLeast(1048576), Importance: Medium, Synonyms: []string{"log.segment.bytes"},
-		Doc: "The size, in bytes, at which a segment file is closed and the next begun. Retention and compaction work on whole closed segments.",
+		Doc: "The size in bytes at which a log segment is rolled. Retention and compaction operate on whole closed segments.",
 	},
 	{
 		Name: "segment.ms", Type: Long, Default: int64(604800000), Valid: atLeast(1), Importance: Medium, Synonyms: []string{"log.roll.ms", "log.roll.hours"},
-		Doc: "The age, in milliseconds, at which a segment file is closed and the next begun, even if it is not full.",
+		Doc: "The age in milliseconds at which a log segment is rolled even if it is not full.",
 	},
 	{
 		Name: "segment.jitter.ms", Type: Long, Default: int64(0), Valid: atLeast(0), Importance: Medium, Synonyms: []string{"log.roll.jitter.ms", "log.roll.jitter.hours"},
-		Doc: "Up to how many milliseconds earlier segments are closed, at random, so that not all are at once.",
+		Doc: "The maximum random jitter in milliseconds subtracted from segment.ms, so that segments do not all roll at once.",
 	},
 	{
 		Name: "segment.index.bytes", Type: Int, Default: int32(10485760), Valid: atLeast(4), Importance: Medium, Synonyms: []string{"log.index.size.max.bytes"},
-		Doc: "The largest size, in bytes, of a segment's index file. A full index closes the segment.",
+		Doc: "The maximum size in bytes of a segment's index file. The segment is rolled when its index is full.",
 	},
 	{
 		Name: "flush.messages", Type: Long, Default: int64(math.MaxInt64), Valid: atLeast(1), Importance: Medium, Synonyms: []string{"log.flush.interval.messages"},
-		Doc: "After how many records the log is forced to disk. 1 makes every record durable before it is acknowledged.",
+		Doc: "The number of records after which the log is flushed to disk. 1 makes every record durable before it is acknowledged.",
 	},
 	{
 		Name: "flush.ms", Type: Long, Default: int64(math.MaxInt64), Valid: atLeast(0), Importance: Medium, Synonyms: []string{"log.flush.interval.ms", "log.flush.scheduler.interval.ms"},
-		Doc: "How long, in milliseconds, a record may be in memory only before the log is forced to disk.",
+		Doc: "The maximum time in milliseconds before an appended record is flushed to disk.",
 	},
 	{
 		Name: "retention.bytes", Type: Long, Default: int64(-1), Importance: Medium, Synonyms: []string{"log.retention.bytes"},
-		Doc: "How many bytes a partition may have before its oldest segments are deleted, with cleanup.policy=delete. -1 has no limit.",
+		Doc: "The size in bytes above which the oldest segments of a partition are deleted if cleanup.policy includes delete. -1 means no limit.",
 	},
 	{
 		Name: "retention.ms", Type: Long, Default: int64(604800000), Valid: atLeast(-1), Importance: Medium, Synonyms: []string{"log.retention.ms", "log.retention.minutes", "log.retention.hours"},
-		Doc: "How long, in milliseconds, records are kept with cleanup.policy=delete. -1 for ever.",
+		Doc: "The retention time of records in milliseconds if cleanup.policy includes delete. -1 means no limit.",
 	},
 	{
 		Name: "max.message.bytes", Type: Int, Default: int32(1048588), Valid: atLeast(0), Importance: Medium, Synonyms: []string{"message.max.bytes"},
-		Doc: "The largest record batch, in bytes as stored, that is taken.",
+		Doc: "The maximum size in bytes of a record batch, after compression.",
 	},
 	{
 		Name: "max.decompressed.message.bytes", Type: Int, Default: int32(2147483639), Valid: between{1, 2147483639}, Importance: Medium, Synonyms: []string{"max.decompressed.message.bytes"},
-		Doc: "The largest single record, in bytes once decompressed, that the broker reads out of a compressed batch; larger ones are refused.",
+		Doc: "The maximum decompressed size in bytes of a record in a compressed batch. Larger records are rejected.",
 	},
 	{
 		Name: "index.interval.bytes", Type: Int, Default: int32(4096), Valid: atLeast(0), Importance: Medium, Synonyms: []string{"log.index.interval.bytes"},
-		Doc: "After how many bytes of records the index gets an entry. Smaller finds records faster and costs space.",
+		Doc: "The number of bytes of records between two index entries. A smaller value makes lookups faster and the index larger.",
 	},
 	{
 		Name: "delete.retention.ms", Type: Long, Default: int64(86400000), Valid: atLeast(0), Importance: Medium, Synonyms: []string{"log.cleaner.delete.retention.ms"},
-		Doc: "How long, in milliseconds, tombstones and transaction markers stay readable in a compacted topic. A reader that starts at the beginning must be done by then.",
+		Doc: "The time in milliseconds for which a compacted topic retains tombstones and transaction markers. A consumer that reads from the beginning must finish within this time to see all deletions.",
 	},
 	{
 		Name: "min.compaction.lag.ms", Type: Long, Default: int64(0), Valid: atLeast(0), Importance: Medium, Synonyms: []string{"log.cleaner.min.compaction.lag.ms"},
-		Doc: "How long, in milliseconds, a record stays uncompacted at least.",
+		Doc: "The minimum time in milliseconds before a record becomes eligible for compaction.",
 	},
 	{
 		Name: "max.compaction.lag.ms", Type: Long, Default: int64(math.MaxInt64), Valid: atLeast(1), Importance: Medium, Synonyms: []string{"log.cleaner.max.compaction.lag.ms"},
-		Doc: "How long, in milliseconds, a record that can be compacted stays uncompacted at most.",
+		Doc: "The maximum time in milliseconds for which a record may remain uncompacted.",
 	},
 	{
 		Name: "file.delete.delay.ms", Type: Long, Default: int64(60000), Valid: atLeast(0), Importance: Medium, Synonyms: []string{"log.segment.delete.delay.ms"},
-		Doc: "How long, in milliseconds, the files of a deleted segment stay on disk.",
+		Doc: "The delay in milliseconds before the files of a deleted segment are removed from disk.",
 	},
 	{
 		Name: "min.cleanable.dirty.ratio", Type: Double, Default: 0.5, Valid: between{0, 1}, Importance: Medium, Synonyms: []string{"log.cleaner.min.cleanable.ratio"},
-		Doc: "Which part of the log, from 0 to 1, must be not yet compacted before it is compacted again.",
+		Doc: "The minimum ratio of uncompacted bytes to total bytes, from 0 to 1, at which the log becomes eligible for compaction.",
 	},
 	{
 		Name: "cleanup.policy", Type: List, Default: []string{"delete"}, Valid: listOf{allowed: []string{"compact", "delete"}, empty: true}, Importance: Medium, Synonyms: []string{"log.cleanup.policy"},
-		Doc: "What happens to old records: delete removes them, compact keeps the last of each key, both do both, and an empty list keeps everything.",
+		Doc: "The cleanup policy. delete removes old segments, and compact retains the latest record for each key. The policies can be combined. An empty list retains all records.",
 	},
 	{
 		Name: "unclean.leader.election.enable", Type: Boolean, Default: false, Importance: Medium, Synonyms: []string{"unclean.leader.election.enable"},
-		Doc: "Whether a replica that is not in sync may lead when no other is left. It brings a partition back at the price of lost records.",
+		Doc: "Whether an out-of-sync replica can be elected leader when no in-sync replica is available. This restores availability but can lose records.",
 	},
 	{
 		Name: "min.insync.replicas", Type: Int, Default: int32(1), Valid: atLeast(1), Importance: Medium, Synonyms: []string{"min.insync.replicas"},
-		Doc: "How many replicas must have a record before acks=all is answered, and must be in sync for it to be taken at all.",
+		Doc: "The minimum number of in-sync replicas for writes with acks=all. With fewer in-sync replicas, these writes are rejected.",
 	},
 	{
 		Name: "compression.type", Type: String, Default: "producer", Valid: oneOf{"uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"}, Importance: Medium, Synonyms: []string{"compression.type"},
-		Doc: "How batches are stored: as the producer sent them, uncompressed, or with one codec.",
+		Doc: "The compression type of the topic: producer keeps the producer's codec, uncompressed removes compression, and a codec name recompresses batches with that codec.",
 	},
 	{
 		Name: "compression.gzip.level", Type: Int, Default: int32(-1), Valid: gzipLevel{}, Importance: Medium, Synonyms: []string{"compression.gzip.level"},
-		Doc: "The level for gzip where the broker compresses, 1 (fast) to 9 (small); -1 is the codec's default.",
+		Doc: "The gzip level that the broker uses to compress batches, from 1 (fastest) to 9 (smallest). -1 uses the codec's default.",
 	},
 	{
 		Name: "compression.lz4.level", Type: Int, Default: int32(9), Valid: between{1, 17}, Importance: Medium, Synonyms: []string{"compression.lz4.level"},
-		Doc: "The level for lz4 where the broker compresses, 1 (fast) to 17 (small).",
+		Doc: "The lz4 level that the broker uses to compress batches, from 1 (fastest) to 17 (smallest).",
 	},
 	{
 		Name: "compression.zstd.level", Type: Int, Default: int32(3), Valid: between{-131072, 22}, Importance: Medium, Synonyms: []string{"compression.zstd.level"},
-		Doc: "The level for zstd where the broker compresses; higher is smaller and slower.",
+		Doc: "The zstd level that the broker uses to compress batches. Higher levels are slower and produce smaller output.",
 	},
 	{
 		Name: "preallocate", Type: Boolean, Default: false, Importance: Medium, Synonyms: []string{"log.preallocate"},
-		Doc: "Whether the space of a segment is reserved when it is begun.",
+		Doc: "Whether disk space is preallocated for new segments.",
 	},
 	{
 		Name: "message.timestamp.type", Type: String, Default: "CreateTime", Valid: oneOf{"CreateTime", "LogAppendTime"}, Importance: Medium, Synonyms: []string{"log.message.timestamp.type"},
-		Doc: "Whose time a record bears: CreateTime is the producer's, LogAppendTime the broker's.",
+		Doc: "The source of record timestamps: CreateTime uses the producer's timestamp, and LogAppendTime uses the broker's clock.",
 	},
 	{
 		Name: "message.timestamp.before.max.ms", Type: Long, Default: int64(math.MaxInt64), Valid: atLeast(0), Importance: Medium, Synonyms: []string{"log.message.timestamp.before.max.ms"},
-		Doc: "How many milliseconds a record's timestamp may be before the broker's clock. Older ones are refused. Without effect with LogAppendTime.",
+		Doc: "The maximum time in milliseconds by which a record's timestamp may be earlier than the broker's clock. Older records are rejected. Ignored with LogAppendTime.",
 	},
 	{
 		Name: "message.timestamp.after.max.ms", Type: Long, Default: int64(3600000), Valid: atLeast(0), Importance: Medium, Synonyms: []string{"log.message.timestamp.after.max.ms"},
-		Doc: "How many milliseconds a record's timestamp may be after the broker's clock. Later ones are refused. Without effect with LogAppendTime.",
+		Doc: "The maximum time in milliseconds by which a record's timestamp may be later than the broker's clock. Later records are rejected. Ignored with LogAppendTime.",
 	},
 	{
 		Name: "leader.replication.throttled.replicas", Type: List, Default: []string{}, Valid: throttledReplicas{}, Importance: Medium,
-		Doc: "The replicas whose leaders are throttled, as partition:broker separated by commas, or * for all.",
+		Doc: "The replicas whose replication is throttled on the leader side, as a comma-separated list of partition:broker pairs, or * for all.",
 	},
 	{
 		Name: "follower.replication.throttled.replicas", Type: List, Default: []string{}, Valid: throttledReplicas{}, Importance: Medium,
-		Doc: "The replicas that are throttled as followers, as partition:broker separated by commas, or * for all.",
+		Doc: "The replicas whose replication is throttled on the follower side, as a comma-separated list of partition:broker pairs, or * for all.",
 	},
 	{
 		Name: "remote.storage.enable", Type: Boolean, Default: false, Importance: Medium,
-		Doc: "Whether closed segments are copied to tiered storage.",
+		Doc: "Whether tiered storage is enabled for the topic, so that closed segments are copied to remote storage.",
 	},
 	{
 		Name: "local.retention.ms", Type: Long, Default: int64(-2), Valid: atLeast(-2), Importance: Medium, Synonyms: []string{"log.local.retention.ms"},
-		Doc: "How long, in milliseconds, records that are in tiered storage also stay on local disk. -2 means retention.ms.",
+		Doc: "The time in milliseconds for which segments stay on local disk when tiered storage is enabled. -2 uses retention.ms.",
 	},
 	{
 		Name: "local.retention.bytes", Type: Long, Default: int64(-2), Valid: atLeast(-2), Importance: Medium, Synonyms: []string{"log.local.retention.bytes"},
-		Doc: "How many bytes that are in tiered storage also stay on local disk. -2 means retention.bytes.",
+		Doc: "The number of bytes per partition that stay on local disk when tiered storage is enabled. -2 uses retention.bytes.",
 	},
 	{
 		Name: "remote.log.copy.disable", Type: Boolean, Default: false, Importance: Medium,
-		Doc: "Whether tiered storage is only read and no longer added to.",
+		Doc: "Whether copying to remote storage is disabled. Existing remote data stays readable.",
 	},
 	{
 		Name: "remote.copy.lag.ms", Type: Long, Default: int64(0), Valid: atLeast(-1), Importance: Medium, Synonyms: []string{"log.remote.copy.lag.ms"},
-		Doc: "How old, in milliseconds, a closed segment must be before it is copied to tiered storage. -1 means when it could leave the local disk.",
+		Doc: "The minimum age in milliseconds of a closed segment before it is copied to remote storage. -1 delays the copy until the segment reaches the local retention limit.",
 	},
 	{
 		Name: "remote.copy.lag.bytes", Type: Long, Default: int64(-1), Valid: atLeast(-1), Importance: Medium, Synonyms: []string{"log.remote.copy.lag.bytes"},
-		Doc: "How many newer bytes a closed segment must be behind before it is copied to tiered storage. -1 means when it could leave the local disk.",
+		Doc: "The minimum number of newer bytes in the log before a closed segment is copied to remote storage. -1 delays the copy until the segment reaches the local retention limit.",
 	},
 	{
 		Name: "remote.log.delete.on.disable", Type: Boolean, Default: false, Importance: Medium,
-		Doc: "Whether tiered data is deleted when remote.storage.enable is switched off.",
+		Doc: "Whether remote data is deleted when remote.storage.enable is set to false.",
 	},
 	{
 		Name: "errors.deadletterqueue.group.enable", Type: Boolean, Default: false, Importance: Medium,
-		Doc: "Whether share groups may use this topic for the records they gave up on.",
+		Doc: "Whether share groups can use this topic as a dead-letter topic.",
 	},
 	{
 		Name: "internal.segment.bytes", Type: Int, Importance: Medium, Internal: true,
-		Doc: "Overrides segment.bytes without its lower bound. For tests.",
+		Doc: "Overrides segment.bytes and has no lower bound. For testing only.",
 	},
 }

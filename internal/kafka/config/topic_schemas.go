@@ -2,54 +2,54 @@ package config
 
 import "slices"
 
-// SchemaValidation says which schema ids a topic checks when records are produced.
+// SchemaValidation specifies which schema IDs the broker validates when records are produced to a topic.
 type SchemaValidation struct {
 	KeySubject, ValueSubject SubjectStrategy
 	// ChecksKeys and ChecksValues are confluent.key.schema.validation and confluent.value.schema.validation.
 	ChecksKeys, ChecksValues bool
-	// OnlyCounts lets bad records in.
+	// OnlyCounts indicates that invalid records are counted but still accepted.
 	OnlyCounts bool
 }
 
-// Enabled reports whether anything is checked.
+// Enabled reports whether keys or values are validated.
 func (v *SchemaValidation) Enabled() bool { return v.ChecksKeys || v.ChecksValues }
 
-// SubjectStrategy says under which subject a record's schema must be registered.
+// SubjectStrategy determines the subject under which a record's schema must be registered.
 type SubjectStrategy int8
 
-// The strategies.
+// These are the subject name strategies.
 const (
-	TopicNameStrategy       SubjectStrategy = iota // orders-key, orders-value
-	RecordNameStrategy                             // shop.Order
-	TopicRecordNameStrategy                        // orders-shop.Order
+	TopicNameStrategy       SubjectStrategy = iota // Subjects such as orders-key and orders-value.
+	RecordNameStrategy                             // Subjects such as shop.Order.
+	TopicRecordNameStrategy                        // Subjects such as orders-shop.Order.
 )
 
 const strategyPackage = "io.confluent.kafka.serializers.subject."
 
 var subjectStrategies = oneOf{strategyPackage + "TopicNameStrategy", strategyPackage + "RecordNameStrategy", strategyPackage + "TopicRecordNameStrategy"}
 
-// schemaKeys are keys of a topic that Apache Kafka lacks. They are described only where they are
-// set, so that tools which copy a topic's configuration can take it there.
+// schemaKeys are topic keys that Apache Kafka does not have. They are described only if set, so that tools can copy a
+// topic's configuration to an Apache Kafka cluster.
 var schemaKeys = []Key{
 	{
 		Name: "confluent.key.schema.validation", Type: Boolean, Default: false, Importance: Medium, Own: true,
-		Doc: "Whether a key that is not null must have the id of a schema of its subject, in front or in the header __key_schema_id.",
+		Doc: "Whether each non-null key must carry the ID of a schema registered under its subject, either as a prefix or in the __key_schema_id header.",
 	},
 	{
 		Name: "confluent.value.schema.validation", Type: Boolean, Default: false, Importance: Medium, Own: true,
-		Doc: "Whether a value that is not null must have the id of a schema of its subject, in front or in the header __value_schema_id.",
+		Doc: "Whether each non-null value must carry the ID of a schema registered under its subject, either as a prefix or in the __value_schema_id header.",
 	},
 	{
 		Name: "confluent.key.subject.name.strategy", Type: String, Default: subjectStrategies[0], Valid: subjectStrategies, Importance: Low, Own: true,
-		Doc: "Whether the subject of keys is named after the topic, the record type, or both.",
+		Doc: "The subject name strategy for keys. The subject is derived from the topic name, the record name, or both.",
 	},
 	{
 		Name: "confluent.value.subject.name.strategy", Type: String, Default: subjectStrategies[0], Valid: subjectStrategies, Importance: Low, Own: true,
-		Doc: "Whether the subject of values is named after the topic, the record type, or both.",
+		Doc: "The subject name strategy for values. The subject is derived from the topic name, the record name, or both.",
 	},
 	{
 		Name: "moldau.schema.validation.count.only", Type: Boolean, Default: false, Importance: Low, Own: true,
-		Doc: "Whether records that fail schema validation are taken all the same, and only counted in moldau_schema_invalid_records_total.",
+		Doc: "Whether records that fail schema validation are accepted and only counted in moldau_schema_invalid_records_total.",
 	},
 }
 

@@ -13,16 +13,15 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// invalid makes an INVALID_CONFIG error of a message.
-func invalid(err error) error {
+// invalidConfig converts err to an INVALID_CONFIG error. It returns nil if err is nil.
+func invalidConfig(err error) error {
 	if err == nil {
 		return nil
 	}
 	return kafka.Errorf(kerr.InvalidConfig, "%v", err)
 }
 
-// Splittable reports whether a key of the table is a list, to which alterations
-// may append and from which they may subtract.
+// Splittable reports whether a key is a list and therefore supports the APPEND and SUBTRACT operations.
 func (d *Def) Splittable(name string) bool {
 	k, ok := d.index[name]
 	return ok && k.Type == List
@@ -43,7 +42,7 @@ func (d *Def) parseAll(raw map[string]string) (map[string]any, error) {
 	return parsed, nil
 }
 
-// checkNames refuses names that the table does not have.
+// checkNames rejects keys that are not in the table.
 func (d *Def) checkNames(raw map[string]string, code *kerr.Error, message string) error {
 	for _, name := range slices.Sorted(maps.Keys(raw)) {
 		if _, ok := d.index[name]; !ok {
@@ -53,9 +52,8 @@ func (d *Def) checkNames(raw map[string]string, code *kerr.Error, message string
 	return nil
 }
 
-// ValidateTopic judges what a topic's own values shall become, given what they
-// are. Both hold all of the topic's values. Errors are INVALID_CONFIG with
-// Kafka's message.
+// ValidateTopic validates a change of a topic's overrides from existing to topic. Both maps hold the complete set of
+// overrides. Errors are INVALID_CONFIG with Kafka's message.
 func (b *Broker) ValidateTopic(existing, topic map[string]string) error {
 	return validateTopic(b.values, existing, topic)
 }
@@ -65,14 +63,14 @@ func validateTopic(broker values, existing, topic map[string]string) error {
 		return err
 	}
 	if _, err := topicDef.parseAll(topic); err != nil {
-		return invalid(err)
+		return invalidConfig(err)
 	}
 	v := topicValues(broker, topic)
 	if lowest, highest := v.int64("min.compaction.lag.ms"), v.int64("max.compaction.lag.ms"); lowest > highest {
 		return kafka.Errorf(kerr.InvalidConfig, "conflict topic config setting min.compaction.lag.ms (%d) > max.compaction.lag.ms (%d)", lowest, highest)
 	}
 	if v.bool("remote.storage.enable") {
-		return invalid(checkTiered(broker, v))
+		return invalidConfig(checkTiered(broker, v))
 	}
 	if strings.EqualFold(existing["remote.storage.enable"], "true") && !v.bool("remote.log.delete.on.disable") {
 		return kafka.Errorf(kerr.InvalidConfig, "It is invalid to disable remote storage without deleting remote data. "+
@@ -82,7 +80,7 @@ func validateTopic(broker values, existing, topic map[string]string) error {
 	return nil
 }
 
-// checkTiered holds the rules of topics with tiered storage.
+// checkTiered checks the constraints on topics with tiered storage.
 func checkTiered(broker, v values) error {
 	if !broker.bool("remote.log.storage.system.enable") {
 		return messageError("Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.")
@@ -133,8 +131,7 @@ func checkCopyLag(name string, lag int64, localName string, local, all int64) er
 	return nil
 }
 
-// ValidateGroup judges what a group's own values shall become. Errors are
-// INVALID_CONFIG with Kafka's message.
+// ValidateGroup validates the complete new set of a group's overrides. Errors are INVALID_CONFIG with Kafka's message.
 func (b *Broker) ValidateGroup(group map[string]string) error {
 	if err := groupDef.checkNames(group, kerr.InvalidConfig, "Unknown group config name"); err != nil {
 		return err
@@ -145,12 +142,12 @@ func (b *Broker) ValidateGroup(group map[string]string) error {
 	}
 	parsed, err := groupDef.parseAll(group)
 	if err != nil {
-		return invalid(err)
+		return invalidConfig(err)
 	}
 	rules := []func(map[string]any) error{b.checkGroupBounds, b.checkAssignor, b.checkHeartbeats}
 	for _, rule := range rules {
 		if err := rule(parsed); err != nil {
-			return invalid(err)
+			return invalidConfig(err)
 		}
 	}
 	if topic, _ := parsed["errors.deadletterqueue.topic.name"].(string); strings.HasPrefix(topic, "__") {
@@ -159,7 +156,7 @@ func (b *Broker) ValidateGroup(group map[string]string) error {
 	return nil
 }
 
-// checkGroupBounds holds group values to the bounds that the broker sets.
+// checkGroupBounds checks group overrides against the broker's minimum and maximum values.
 func (b *Broker) checkGroupBounds(parsed map[string]any) error {
 	for _, bound := range groupBounds {
 		n, set := parsed[bound.key].(int32)
@@ -191,7 +188,7 @@ func (b *Broker) checkAssignor(parsed map[string]any) error {
 	return nil
 }
 
-// checkHeartbeats keeps heartbeats more frequent than sessions are long.
+// checkHeartbeats checks that each heartbeat interval is shorter than its session timeout.
 func (b *Broker) checkHeartbeats(parsed map[string]any) error {
 	for _, group := range []string{"consumer", "share", "streams"} {
 		sessionKey, heartbeatKey := group+".session.timeout.ms", group+".heartbeat.interval.ms"
@@ -210,31 +207,31 @@ func (b *Broker) checkHeartbeats(parsed map[string]any) error {
 	return nil
 }
 
-// clientMatchKeys are what a client-metrics subscription can match clients by.
+// clientMatchKeys are the client attributes that a client-metrics subscription can match.
 var clientMatchKeys = []string{
 	"client_instance_id", "client_id", "client_software_name", "client_software_version", "client_source_address", "client_source_port",
 }
 
-// ValidateClientMetrics judges what the values of a subscription shall become.
-// Errors are INVALID_REQUEST or INVALID_CONFIG with Kafka's message.
+// ValidateClientMetrics validates the new values of a subscription. Errors are INVALID_REQUEST or INVALID_CONFIG with
+// Kafka's message.
 func ValidateClientMetrics(subscription map[string]string) error {
 	if err := clientMetricsDef.checkNames(subscription, kerr.InvalidRequest, "Unknown client metrics configuration"); err != nil {
 		return err
 	}
 	parsed, err := clientMetricsDef.parseAll(subscription)
 	if err != nil {
-		return invalid(err)
+		return invalidConfig(err)
 	}
 	if ms, set := parsed["interval.ms"].(int32); set && (ms < 100 || ms > 3600000) {
 		return kafka.Errorf(kerr.InvalidRequest, "Invalid value %d for interval.ms, interval must be between 100 and 3600000 (1 hour)", ms)
 	}
 	match, _ := parsed["match"].([]string)
 	_, err = ParseClientMatch(match)
-	return invalid(err)
+	return invalidConfig(err)
 }
 
-// ParseClientMatch reads the patterns of a subscription's match key: what of a
-// client is looked at, and the expression it must match as a whole.
+// ParseClientMatch parses the match key of a subscription. It maps each client attribute to a regular expression that
+// must match the whole attribute value.
 func ParseClientMatch(match []string) (map[string]*regexp.Regexp, error) {
 	patterns := make(map[string]*regexp.Regexp, len(match))
 	for _, entry := range match {
@@ -256,15 +253,14 @@ func ParseClientMatch(match []string) (map[string]*regexp.Regexp, error) {
 	return patterns, nil
 }
 
-// refusal is an INVALID_REQUEST, which Kafka answers for broker configurations.
-func refusal(format string, args ...any) error {
+// invalidRequest returns an INVALID_REQUEST error, the code that Kafka uses for invalid broker configurations.
+func invalidRequest(format string, args ...any) error {
 	return kafka.Errorf(kerr.InvalidRequest, format, args...)
 }
 
-// ValidateBroker judges what a dynamic configuration shall become: this
-// broker's if perBroker, the cluster's default otherwise. dynDefault and
-// dynBroker are what holds today; next holds all values of the one that is
-// altered. Errors are INVALID_REQUEST with Kafka's message.
+// ValidateBroker validates a change to this broker's dynamic configuration or, if perBroker is false, to the
+// cluster-wide defaults. dynDefault and dynBroker are the current configurations, and next is the complete new content
+// of the altered one. Errors are INVALID_REQUEST with Kafka's message.
 func ValidateBroker(static *Static, dynDefault, dynBroker map[string]string, perBroker bool, next map[string]string) error {
 	if err := ValidateBrokerDynamic(perBroker, next); err != nil {
 		return err
@@ -272,49 +268,48 @@ func ValidateBroker(static *Static, dynDefault, dynBroker map[string]string, per
 	v, raw, before := static.values.clone(), maps.Clone(static.explicit), dynDefault
 	if perBroker {
 		before = dynBroker
-		overlay(v, raw, usable(dynDefault, false))
-		overlay(v, raw, usable(next, true))
+		overlay(v, raw, applicable(dynDefault, false))
+		overlay(v, raw, applicable(next, true))
 	} else {
-		overlay(v, raw, usable(next, false))
-		overlay(v, raw, usable(dynBroker, true))
+		overlay(v, raw, applicable(next, false))
+		overlay(v, raw, applicable(dynBroker, true))
 	}
 	for _, name := range slices.Sorted(maps.Keys(next)) {
 		if was, set := before[name]; isStartOnly(name) && (!set || was != next[name]) {
-			return refusal("Invalid dynamic configuration: "+onlyAtTheStart, name)
+			return invalidRequest("Invalid dynamic configuration: "+restartRequiredMessage, name)
 		}
 	}
 	b, errs := newBroker(v, raw)
 	if len(errs) > 0 {
-		return refusal("%v", errs[0])
+		return invalidRequest("%v", errs[0])
 	}
 	if errs := groupRequirements(v); len(errs) > 0 {
-		return refusal("%v", errs[0])
+		return invalidRequest("%v", errs[0])
 	}
-	if errs := checkTogether(b, v); len(errs) > 0 {
-		return refusal("requirement failed: %v", errs[0])
+	if errs := checkConsistency(b, v); len(errs) > 0 {
+		return invalidRequest("requirement failed: %v", errs[0])
 	}
 	if err := checkChange(ResolveBroker(static, dynDefault, dynBroker), b); err != nil {
-		// Differs from Kafka: it keeps the reason to its own log.
-		return refusal("Invalid dynamic configuration: %v", err)
+		// Differs from Kafka: the response includes the reason. Kafka only logs it.
+		return invalidRequest("Invalid dynamic configuration: %v", err)
 	}
 	return nil
 }
 
-// ValidateBrokerDynamic judges the names and values of a dynamic configuration
-// one by one, which is what can be said without knowing the node. Errors are
-// INVALID_REQUEST with Kafka's message.
+// ValidateBrokerDynamic validates each key and value of a dynamic configuration individually, which does not require
+// the node's static configuration. Errors are INVALID_REQUEST with Kafka's message.
 func ValidateBrokerDynamic(perBroker bool, next map[string]string) error {
 	names := slices.Sorted(maps.Keys(next))
-	refuse := func(message string, bad func(name string) bool) error {
+	reject := func(message string, bad func(name string) bool) error {
 		if found := slices.DeleteFunc(slices.Clone(names), func(n string) bool { return !bad(n) }); len(found) > 0 {
-			return refusal("%s: %s", message, show(found))
+			return invalidRequest("%s: %s", message, show(found))
 		}
 		return nil
 	}
-	if err := refuse("Cannot update these configs dynamically", isReadOnly); err != nil {
+	if err := reject("Cannot update these configs dynamically", isReadOnly); err != nil {
 		return err
 	}
-	if err := refuse("These security configs can be dynamically updated only per-listener using the listener prefix",
+	if err := reject("These security configs can be dynamically updated only per-listener using the listener prefix",
 		func(name string) bool { return securityFiles[name] }); err != nil {
 		return err
 	}
@@ -322,17 +317,17 @@ func ValidateBrokerDynamic(perBroker bool, next map[string]string) error {
 		base, _ := listenerBase(name)
 		if k, ok := dynamicKey(base); ok {
 			if _, err := k.Parse(next[name]); err != nil {
-				return refusal("%v", err)
+				return invalidRequest("%v", err)
 			}
 		}
 	}
 	if perBroker {
 		return nil
 	}
-	return refuse("Cannot update these configs at default cluster level, broker id must be specified", perBrokerOnly)
+	return reject("Cannot update these configs at default cluster level, broker id must be specified", perBrokerOnly)
 }
 
-// checkChange holds the rules about how far a value may move at once.
+// checkChange checks that a dynamic update from one configuration to the other is allowed.
 func checkChange(from, to *Broker) error {
 	rules := []func(from, to *Broker) error{checkThreads, checkRetentionDefaults, checkListenerChange}
 	var errs []error
@@ -345,19 +340,19 @@ func checkChange(from, to *Broker) error {
 	return checkNeedsRestart(from, to)
 }
 
-const onlyAtTheStart = "%s is only read at the start: change it in server.properties and restart the node"
+const restartRequiredMessage = "%s is only read at startup: change it in server.properties and restart the node"
 
-// checkNeedsRestart refuses what would have no effect.
+// checkNeedsRestart rejects changes that require an unsupported feature or a restart.
 func checkNeedsRestart(from, to *Broker) error {
 	for name, raw := range to.raw {
-		if l := refusing(name, raw); l != nil && raw != from.raw[name] {
-			return messageError("%s asks for what this node cannot do: %s. %s", name, l.why, l.instead)
+		if l := rejectedFeature(name, raw); l != nil && raw != from.raw[name] {
+			return messageError("%s requires an unsupported feature: %s. %s", name, l.reason, l.hint)
 		}
 	}
 	for _, key := range needsRestart {
 		was, _ := from.Value(key)
 		if now, _ := to.Value(key); now != was {
-			return messageError(onlyAtTheStart, key)
+			return messageError(restartRequiredMessage, key)
 		}
 	}
 	return nil
@@ -369,7 +364,7 @@ var threadKeys = []string{
 	"remote.log.manager.follower.thread.pool.size",
 }
 
-// checkThreads lets numbers of threads at most double or halve.
+// checkThreads checks that no thread count is more than doubled or halved.
 func checkThreads(from, to *Broker) error {
 	for _, key := range threadKeys {
 		was, n := from.values.int(key), to.values.int(key)
@@ -402,8 +397,7 @@ func checkRetentionDefaults(_, to *Broker) error {
 	return nil
 }
 
-// checkListenerChange keeps advertised listeners listening, and the protocol of
-// existing ones as it is.
+// checkListenerChange checks that no advertised listener is removed and that no listener changes its security protocol.
 func checkListenerChange(from, to *Broker) error {
 	old, next, advertised := names(from.Listeners), names(to.Listeners), names(from.AdvertisedListeners)
 	for _, name := range advertised {

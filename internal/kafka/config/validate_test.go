@@ -11,23 +11,22 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Where we answer otherwise than Kafka, by what it says. Its own words there
-// show a Java exception, or that a Java class is missing.
-var otherAnswers = map[string]string{
+// messageDifferences maps Kafka's error messages to Moldau's where they differ. Most of these Kafka messages expose a
+// Java exception or a missing Java class.
+var messageDifferences = map[string]string{
 	"/ by zero": "Invalid dynamic configuration: Dynamic thread count update validation failed for log.cleaner.threads=0, value should be at least 1",
 	"Invalid dynamic configuration: Log cleaner threads cannot be increased to more than double the current value 1": "Invalid dynamic configuration: Dynamic thread count update validation failed for log.cleaner.threads=9, value should not be greater than double the current value 1",
 	"Error parsing configuration property 'max.connections.per.ip.overrides': begin 0, end -1, length 1":             `Error parsing configuration property 'max.connections.per.ip.overrides': "a" has no colon`,
 	`For input string: "x"`: `max.connections.per.ip.overrides: the limit "x" of a is not a number`,
 	"Invalid dynamic configuration: Validation of dynamic config update of Set(metric.reporters) failed with class class kafka.server.DynamicMetricsReporters": "OK",
-	"Invalid value x.y for configuration principal.builder.class: Class x.y could not be found.":                                                               "Invalid dynamic configuration: principal.builder.class asks for what this node cannot do: classes of Java cannot run here. Remove it, and name users by ssl.principal.mapping.rules or sasl.kerberos.principal.to.local.rules.",
+	"Invalid value x.y for configuration principal.builder.class: Class x.y could not be found.":                                                               "Invalid dynamic configuration: principal.builder.class requires an unsupported feature: Java classes are not supported. Remove it, and map principals with ssl.principal.mapping.rules or sasl.kerberos.principal.to.local.rules.",
 	"Configuration 'sasl.enabled.mechanisms' values must not be duplicated.":                                                                                   "OK",
 	"Cannot update these configs dynamically: [node.id, log.dirs]":                                                                                             "Cannot update these configs dynamically: [log.dirs, node.id]",
 	"Invalid dynamic configuration: Security protocol cannot be updated for existing listener ListenerName(PLAINTEXT)":                                         "Invalid dynamic configuration: Security protocol cannot be updated for existing listener PLAINTEXT",
 }
 
-// The golden file goes on where the one of TestDescribeAsKafka ends: the
-// dynamic configurations there are set.
-func TestAlterAsKafka(t *testing.T) {
+// The golden file starts from the dynamic configurations that are set at the end of TestDescribeMatchesKafka.
+func TestAlterMatchesKafka(t *testing.T) {
 	static, _, err := Load(Sources{File: "testdata/describe.properties"})
 	if err != nil {
 		t.Fatal(err)
@@ -62,10 +61,10 @@ func TestAlterAsKafka(t *testing.T) {
 		for i := 0; i < len(changes); i += 2 {
 			next[changes[i]] = changes[i+1]
 		}
-		got := answer(alter(static, state, resource, next))
+		got := formatResult(alter(static, state, resource, next))
 		want = expected(want)
 		if want == "OK" && changes[0] == "listeners" {
-			want = "INVALID_REQUEST|Invalid dynamic configuration: listeners is only read at the start: change it in server.properties and restart the node"
+			want = "INVALID_REQUEST|Invalid dynamic configuration: listeners is only read at startup: change it in server.properties and restart the node"
 		}
 		if got != want {
 			t.Errorf("%s %q:\n got %s\nwant %s", resource, changes, got, want)
@@ -80,8 +79,9 @@ func TestAlterAsKafka(t *testing.T) {
 	}
 }
 
-// Who takes a super user away, or switches the audit trail on, must not be told that it is done.
-func TestWhatIsOnlyReadAtTheStartDoesNotSeemToChange(t *testing.T) {
+// An operator who removes a super user or enables the audit log dynamically must get an error, because the change has
+// no effect.
+func TestStartupOnlyKeysRejectDynamicUpdates(t *testing.T) {
 	static, _, err := Load(Sources{Overrides: []string{"super.users=User:a"}})
 	if err != nil {
 		t.Fatal(err)
@@ -89,16 +89,16 @@ func TestWhatIsOnlyReadAtTheStartDoesNotSeemToChange(t *testing.T) {
 	for name, value := range map[string]string{SuperUsersKey: "User:b", AllowIfNoACLKey: "false", "moldau.audit.file": "audit"} {
 		set := map[string]string{name: value}
 		for _, perBroker := range []bool{true, false} {
-			if got := answer(ValidateBroker(static, nil, nil, perBroker, set)); !strings.Contains(got, name+" is only read at the start") {
+			if got := formatResult(ValidateBroker(static, nil, nil, perBroker, set)); !strings.Contains(got, name+" is only read at startup") {
 				t.Errorf("%s: %s", name, got)
 			}
 			if err := ValidateBroker(static, set, set, perBroker, set); err != nil {
-				t.Errorf("%s, which Apache Kafka has stored, is in the way of other changes: %v", name, err)
+				t.Errorf("%s: a value stored by Apache Kafka blocks other changes: %v", name, err)
 			}
 		}
 		for _, e := range DescribeBroker(static, set, set) {
 			if e.Name == name && (e.Source == sourceBroker || e.Value != nil && *e.Value == value) {
-				t.Errorf("%s is described as if it were in force", name)
+				t.Errorf("%s: the ignored dynamic value is described as effective", name)
 			}
 		}
 	}
@@ -118,7 +118,7 @@ func alter(static *Static, state map[string]map[string]string, resource string, 
 	return ValidateBroker(static, dynDefault, dynBroker, resource == "broker 1", next)
 }
 
-func answer(err error) string {
+func formatResult(err error) string {
 	var e *kafka.Error
 	switch {
 	case err == nil:
@@ -126,10 +126,10 @@ func answer(err error) string {
 	case errors.As(err, &e):
 		return e.Code.Message + "|" + e.Message
 	}
-	return "no protocol error: " + err.Error()
+	return "not a protocol error: " + err.Error()
 }
 
-// expected turns what Kafka says into what we say.
+// expected translates Kafka's result to the result that is expected from Moldau.
 func expected(want string) string {
 	code, message, ok := strings.Cut(want, "|")
 	if !ok {
@@ -138,7 +138,7 @@ func expected(want string) string {
 	if reason, ok := strings.CutPrefix(message, "Invalid value org.apache.kafka.common.config.ConfigException: "); ok {
 		message = "Invalid dynamic configuration: " + strings.TrimSuffix(reason, " for configuration Invalid dynamic configuration")
 	}
-	if other, ok := otherAnswers[message]; ok {
+	if other, ok := messageDifferences[message]; ok {
 		message = other
 	}
 	if message == "OK" {

@@ -9,17 +9,17 @@ import (
 	"time"
 )
 
-// Validator checks the parsed value of a key. Check answers with Kafka's
-// message; String says in Kafka's notation what is allowed ("[0,...]").
+// Validator checks the parsed value of a key. Check returns an error with Kafka's message. String describes the valid
+// values in Kafka's notation, such as "[0,...]".
 type Validator interface {
 	Check(name string, value any) error
 	String() string
 }
 
-// between allows numbers from min to max.
+// between accepts numbers from min to max, inclusive.
 type between struct{ min, max float64 }
 
-// atLeast allows numbers from min on.
+// atLeast accepts numbers greater than or equal to its value.
 type atLeast float64
 
 func number(value any) (float64, bool) {
@@ -75,7 +75,7 @@ func (gzipLevel) Check(name string, value any) error {
 
 func (gzipLevel) String() string { return "[1,...,9] or -1" }
 
-// oneOf allows the texts given.
+// oneOf accepts the listed strings.
 type oneOf []string
 
 func (o oneOf) Check(name string, value any) error {
@@ -87,7 +87,7 @@ func (o oneOf) Check(name string, value any) error {
 
 func (o oneOf) String() string { return "[" + strings.Join(o, ", ") + "]" }
 
-// oneOfOrNull allows the texts given, and none.
+// oneOfOrNull accepts the listed strings and null.
 type oneOfOrNull []string
 
 func (o oneOfOrNull) Check(name string, value any) error {
@@ -99,7 +99,7 @@ func (o oneOfOrNull) Check(name string, value any) error {
 
 func (o oneOfOrNull) String() string { return oneOf(o).String() }
 
-// oneOfFold allows the texts given, in any case.
+// oneOfFold accepts the listed strings, ignoring case.
 type oneOfFold []string
 
 func (o oneOfFold) Check(name string, value any) error {
@@ -112,7 +112,7 @@ func (o oneOfFold) Check(name string, value any) error {
 
 func (o oneOfFold) String() string { return "(case insensitive) [" + strings.Join(o, ", ") + "]" }
 
-// nonNull and nonEmptyText speak for themselves; the latter allows null.
+// nonNull rejects null. nonEmptyText rejects the empty string but accepts null.
 type (
 	nonNull      struct{}
 	nonEmptyText struct{}
@@ -136,10 +136,9 @@ func (nonEmptyText) Check(name string, value any) error {
 
 func (nonEmptyText) String() string { return "non-empty string" }
 
-// listOf checks lists (KIP-1161): no empty and no repeated entries, and with
-// allowed only those.
+// listOf validates lists (KIP-1161). It rejects empty entries, duplicates, and entries that are not in allowed.
 type listOf struct {
-	allowed []string // nil allows everything.
+	allowed []string // If allowed is nil, any entry is accepted.
 	empty   bool     // The list may be empty.
 	null    bool     // The list may be null, that is not set.
 }
@@ -200,7 +199,7 @@ func (throttledReplicas) String() string {
 	return "[partitionId]:[brokerId],[partitionId]:[brokerId],..."
 }
 
-// offsetReset allows the ways in which a share group without an offset starts.
+// offsetReset validates share.auto.offset.reset.
 type offsetReset struct{}
 
 func (offsetReset) Check(name string, value any) error {
@@ -213,10 +212,10 @@ func (offsetReset) Check(name string, value any) error {
 
 func (offsetReset) String() string { return "[latest, earliest, by_duration:PnDTnHnMn.nS]" }
 
-// OffsetReset is where a share group without an offset starts.
+// OffsetReset is the strategy that selects the start offset of a share group in a new partition.
 type OffsetReset int8
 
-// The strategies; ResetByDuration comes with how far to go back.
+// These are the offset reset strategies. ResetByDuration also needs a duration to look back.
 const (
 	ResetLatest OffsetReset = iota
 	ResetEarliest
@@ -245,8 +244,8 @@ func ParseOffsetReset(s string) (OffsetReset, time.Duration, error) {
 
 var isoDuration = regexp.MustCompile(`(?i)^([-+]?)P(?:([-+]?[0-9]+)D)?(T(?:([-+]?[0-9]+)H)?(?:([-+]?[0-9]+)M)?(?:([-+]?[0-9]+)(?:[.,]([0-9]{0,9}))?S)?)?$`)
 
-// parseISODuration reads what java.time.Duration.parse does: days to seconds
-// with nine decimals, each with a sign of its own.
+// parseISODuration parses like java.time.Duration.parse. It accepts days, hours, minutes and seconds with up to nine
+// decimals, each with an optional sign.
 func parseISODuration(s string) (time.Duration, error) {
 	bad := fmt.Errorf("%q is not an ISO 8601 duration like P1DT2H3M4.5S", s)
 	m := isoDuration.FindStringSubmatch(s)

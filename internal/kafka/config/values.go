@@ -48,7 +48,7 @@ func (v values) duration(name string, unit time.Duration) time.Duration {
 	return duration(n, unit)
 }
 
-// integer reads an integer key of any width; not ok is null.
+// integer returns the value of an integer key of any width. It returns false if the value is null.
 func (v values) integer(name string) (n int64, ok bool) {
 	switch n := v[name].(type) {
 	case int16:
@@ -58,7 +58,7 @@ func (v values) integer(name string) (n int64, ok bool) {
 	case int64:
 		return n, true
 	}
-	invariant.Assert(v[name] == nil, "broker config %q is no integer", name)
+	invariant.Assert(v[name] == nil, "broker config %q is not an integer", name)
 	return 0, false
 }
 
@@ -67,8 +67,8 @@ const (
 	millisPerHour   = int64(time.Hour / time.Millisecond)
 )
 
-// rollMs, rollJitterMs, retentionMs and flushMs resolve the values that have
-// several keys: the one with the finest unit counts.
+// rollMs, rollJitterMs, retentionMs and flushMs resolve values that have several keys. The key with the finest unit
+// takes precedence.
 func (v values) rollMs() int64 {
 	if ms, ok := v.integer("log.roll.ms"); ok {
 		return ms
