@@ -230,11 +230,11 @@ func TestDefaultHTTPPortInUseIsAWarning(t *testing.T) {
 func TestUnsupportedSettingsAreRejectedOrLogged(t *testing.T) {
 	t.Parallel()
 	for setting, want := range map[string]struct{ rejected, warned string }{
-		"create.topic.policy.class.name=com.example.Policy":            {rejected: "classes of Java cannot run here. Remove it only if every topic may be created"},
+		"create.topic.policy.class.name=com.example.Policy":            {rejected: "Java classes are not supported. Remove it only if topic creation does not need to be restricted"},
 		"authorizer.class.name=com.example.Authorizer":                 {rejected: "which is built in"},
-		"metric.reporters=com.example.Reporter":                        {warned: "metric.reporters (metrics are served for Prometheus"},
+		"metric.reporters=com.example.Reporter":                        {warned: "metric.reporters (metrics are served in Prometheus format"},
 		"metric.reporters=org.apache.kafka.common.metrics.JmxReporter": {},
-		"log.local.retention.ms=5":                                     {warned: "log.local.retention.ms (there is no tiered storage yet)"},
+		"log.local.retention.ms=5":                                     {warned: "log.local.retention.ms (tiered storage is not supported yet)"},
 	} {
 		var log bytes.Buffer
 		_, err := Config{Overrides: []string{setting}, Logger: slog.New(slog.NewTextHandler(&log, nil))}.resolve()

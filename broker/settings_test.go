@@ -33,7 +33,7 @@ func TestConfigsWithoutEffectAreLogged(t *testing.T) {
 	n.stop()
 	for _, want := range []string{
 		`"Dynamic configurations have no effect here" configs="num.network.threads (`,
-		`"Configurations of topics have no effect here" configs="local.retention.ms (there is no tiered storage yet)" topics=[profiles] count=1`,
+		`"Configurations of topics have no effect here" configs="local.retention.ms (tiered storage is not supported yet)" topics=[profiles] count=1`,
 	} {
 		if strings.Count(log.String(), want) != 1 {
 			t.Errorf("want exactly one log line with %s", want)

@@ -96,7 +96,7 @@ func TestMisuseFailsWithClearMessage(t *testing.T) {
 		"PowerFailure needs":                         func(r *recorder) { Start(r, WithTempDir()).PowerFailure() },
 		"FillDisk needs":                             func(r *recorder) { Start(r, WithTempDir()).FillDisk() },
 		"did you mean log.retention.ms?":             func(r *recorder) { Start(r, WithConfig("log.retention.msec=1")) },
-		"num.io.threads (this node does without":     func(r *recorder) { Start(r, WithConfig("num.io.threads=1")) },
+		"num.io.threads (Moldau does not use":        func(r *recorder) { Start(r, WithConfig("num.io.threads=1")) },
 		"local.retention.ms has no effect":           func(r *recorder) { Start(r, WithTopic("t", 1, "local.retention.ms=1000")) },
 		"Unknown topic config name":                  func(r *recorder) { Start(r, WithTopic("t", 1, "retention.msec=1")) },
 		"did you mean NOT_LEADER_OR_FOLLOWER?":       func(r *recorder) { Start(r).Inject(Fault{Error: "NOT_LEADER"}) },

@@ -1,11 +1,9 @@
-// Package kafka holds the identifiers that every other package speaks of:
-// topics, partitions, offsets, epochs, node and producer ids, and the one
-// vocabulary of protocol errors.
+// Package kafka defines the identifiers that all other packages use: topics, partitions, offsets, epochs, node IDs and
+// producer IDs. It also defines the error type for protocol errors.
 //
-// The integer types are distinct on purpose: an offset never silently becomes
-// an epoch. Convert at the wire (kmsg) and at the disk, nowhere else.
+// The integer types are distinct so that, for example, an offset cannot be used as an epoch by accident. Convert them
+// only at the wire (kmsg) and disk boundaries.
 //
-// It imports only the error codes of the protocol and holds no state. Apache
-// Kafka spreads the same names over org.apache.kafka.common (Uuid,
-// TopicPartition, internals.Topic, protocol.Errors).
+// The package depends only on the protocol's error codes and holds no state. The corresponding Apache Kafka classes are
+// in org.apache.kafka.common (Uuid, TopicPartition, internals.Topic, protocol.Errors).
 package kafka

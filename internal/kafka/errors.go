@@ -6,9 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// Error is a refusal with a message for the client: the code travels in the
-// response's error code, the message in its error message where the API has
-// one. errors.Is and errors.As see the code.
+// Error is a protocol error with a message for the client. Code becomes the response's error code, and Message becomes
+// its error message if the API has one. errors.Is and errors.As match the code.
 type Error struct {
 	Code    *kerr.Error
 	Message string

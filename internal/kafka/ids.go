@@ -7,17 +7,17 @@ import (
 	"strconv"
 )
 
-// Offset is the position of a record in its partition, dense from 0.
+// Offset is the position of a record in its partition. Offsets are assigned consecutively, starting at 0.
 type Offset int64
 
-// UnknownOffset is the wire's "no offset".
+// UnknownOffset is the protocol's value for a missing offset.
 const UnknownOffset Offset = -1
 
 // LeaderEpoch counts the leaders of one partition. It is raised by the
 // controller at each change of leader, and stamped on every batch.
 type LeaderEpoch int32
 
-// NoLeaderEpoch is the wire's "epoch not known" and switches fencing off.
+// NoLeaderEpoch is the protocol's value for an unknown leader epoch. It disables epoch fencing.
 const NoLeaderEpoch LeaderEpoch = -1
 
 // PartitionEpoch counts every change to a partition's record in the metadata.
@@ -30,7 +30,7 @@ type BrokerEpoch int64
 // NodeID identifies a broker or controller in its cluster, from 0.
 type NodeID int32
 
-// NoNode is the wire's "no such node", for instance a partition without leader.
+// NoNode is the protocol's value for a missing node, such as the leader of an offline partition.
 const NoNode NodeID = -1
 
 // ProducerID identifies an idempotent or transactional producer.
@@ -42,7 +42,7 @@ const NoProducerID ProducerID = -1
 // ProducerEpoch fences older instances of a producer.
 type ProducerEpoch int16
 
-// NoProducerEpoch goes with NoProducerID.
+// NoProducerEpoch is the producer epoch of a batch without a producer ID.
 const NoProducerEpoch ProducerEpoch = -1
 
 // NoSequence is the base sequence of a batch without producer id.
@@ -80,11 +80,11 @@ var MetadataTopicID = UUID{15: 1}
 
 // Directory ids below 100 are reserved (org.apache.kafka.common.DirectoryId).
 var (
-	// UnassignedDirectory says that a replica has no log directory yet.
+	// UnassignedDirectory indicates that a replica has no log directory yet.
 	UnassignedDirectory = UUID{}
-	// LostDirectory says that a replica's log directory is offline.
+	// LostDirectory indicates that a replica's log directory is offline.
 	LostDirectory = UUID{15: 1}
-	// MigratingDirectory says that the directory is not tracked.
+	// MigratingDirectory indicates that a replica's log directory is not tracked.
 	MigratingDirectory = UUID{15: 2}
 )
 
@@ -105,10 +105,10 @@ func NewUUID() UUID {
 // IsZero reports whether the UUID is the "none" value.
 func (u UUID) IsZero() bool { return u == UUID{} }
 
-// String gives Kafka's text form: 22 characters of unpadded URL-safe base64.
+// String returns Kafka's text form of the UUID, which is 22 characters of unpadded URL-safe base64.
 func (u UUID) String() string { return base64.RawURLEncoding.EncodeToString(u[:]) }
 
-// ParseUUID reads the text form.
+// ParseUUID parses the text form that UUID.String returns.
 func ParseUUID(s string) (UUID, error) {
 	b, err := base64.RawURLEncoding.DecodeString(s)
 	if err != nil || len(b) != 16 {

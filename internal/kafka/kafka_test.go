@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-func TestHashCodeIsJavas(t *testing.T) {
-	// Values from java.lang.String.hashCode.
+func TestHashCodeMatchesJava(t *testing.T) {
+	// The expected values come from java.lang.String.hashCode.
 	for s, want := range map[string]int32{"": 0, "a": 97, "group": 98629247, "grüße": 98768023, "😀": 1772899, "consumer-group-1": 147483020} {
 		if got := HashCode(s); got != want {
 			t.Errorf("HashCode(%q) = %d, want %d", s, got, want)
@@ -17,13 +17,13 @@ func TestHashCodeIsJavas(t *testing.T) {
 	}
 }
 
-func TestCoordinatorPartitionIsKafkas(t *testing.T) {
-	for id, want := range map[string]int32{ // Found in the directories of an Apache Kafka with 4 partitions.
+func TestCoordinatorPartitionMatchesKafka(t *testing.T) {
+	for id, want := range map[string]int32{ // The expected partitions were observed in Apache Kafka with a 4-partition offsets topic.
 		"classic": 2, "join-instance-6": 3, "join-instance-8": 1, "listed": 3, "protocols": 1,
-		"polygenelubricants": 0, // Has the only hash without an absolute value.
+		"polygenelubricants": 0, // This ID hashes to MinInt32, which has no absolute value.
 	} {
 		if got := CoordinatorPartition(id, 4); got != want {
-			t.Errorf("%s with the hash %d is in partition %d, not %d", id, HashCode(id), got, want)
+			t.Errorf("%s (hash %d): got partition %d, want %d", id, HashCode(id), got, want)
 		}
 	}
 }
@@ -47,7 +47,7 @@ func TestUUIDTextFormRoundTrips(t *testing.T) {
 func TestValidateTopicName(t *testing.T) {
 	for _, name := range []string{"a", "A.b_c-9", strings.Repeat("x", 249), "..."} {
 		if err := ValidateTopicName(name); err != nil {
-			t.Errorf("%q refused: %v", name, err)
+			t.Errorf("%q was rejected: %v", name, err)
 		}
 	}
 	for _, name := range []string{"", ".", "..", "a b", "ä", "a/b", strings.Repeat("x", 250)} {

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// Topics that the cluster keeps for itself.
+// These are the names of the cluster's internal topics.
 const (
 	ConsumerOffsetsTopic  = "__consumer_offsets"
 	TransactionStateTopic = "__transaction_state"
@@ -16,7 +16,7 @@ const (
 	ClusterMetadataTopic  = "__cluster_metadata"
 )
 
-// SchemasTopic is where schema registries keep their state. To clients it is a topic like any other.
+// SchemasTopic is the topic in which schema registries store their state. It is not marked as internal.
 const SchemasTopic = "_schemas"
 
 // maxTopicNameLength bounds topic names, so that a partition's directory with its
@@ -65,7 +65,7 @@ func HashCode(s string) int32 {
 func CoordinatorPartition(id string, n int32) int32 {
 	hash := HashCode(id)
 	if hash == math.MinInt32 {
-		return 0 // It has no absolute value.
+		return 0 // MinInt32 has no absolute value in an int32, so Kafka maps it to 0.
 	}
 	return max(hash, -hash) % n
 }

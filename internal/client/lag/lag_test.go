@@ -77,7 +77,7 @@ func TestCausesAreToldApart(t *testing.T) {
 		{"there are no members", func(g *Group, p *Partition) {
 			g.State, g.Members, p.Owner = "Empty", nil, nil
 			rebalanced(g, observed.SessionEnded, 70)
-		}, "for 1m10s, since the last member, worker at 10.0.0.1, fell silent", []Cause{NobodyReads}},
+		}, "for 1m10s, since the last member, worker at 10.0.0.1, sent no heartbeat", []Cause{NobodyReads}},
 		{"it reads without being a member", func(g *Group, p *Partition) {
 			g.State, g.Members, p.Owner, p.UnreadAge = "Empty", nil, nil, time.Second
 			committing(g, p, 60)

@@ -17,7 +17,7 @@ const (
 	all      = kmsg.ACLOperationAll
 )
 
-// hosts says which of the clients 10.0.0.1, 10.1.0.1 and 0:0:0:0:0:0:0:1 an ACL's host stands for.
+// hosts maps each ACL host to the addresses in clients that it matches.
 var (
 	clients = []string{"10.0.0.1", "10.1.0.1", "0:0:0:0:0:0:0:1"}
 	hosts   = map[string][]string{
@@ -25,7 +25,7 @@ var (
 	}
 )
 
-// naive looks at every ACL.
+// naive is a reference authorizer that scans every ACL.
 func naive(acls []Binding, allowIfNoACL bool, a Action) bool {
 	var found, allowed bool
 	for _, b := range acls {
@@ -45,19 +45,19 @@ func naive(acls []Binding, allowIfNoACL bool, a Action) bool {
 	return allowed || !found && allowIfNoACL
 }
 
-func one[T any](t *rapid.T, of ...T) T { return rapid.SampledFrom(of).Draw(t, "") }
+func drawOneOf[T any](t *rapid.T, of ...T) T { return rapid.SampledFrom(of).Draw(t, "") }
 
-func TestTheIndexDecidesAsALookAtEveryACL(t *testing.T) {
+func TestIndexMatchesLinearScan(t *testing.T) {
 	names := []string{"a", "ab", "abc", "b", "*"}
 	rapid.Check(t, func(t *rapid.T) {
 		acls := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) Binding {
 			return Binding{
-				Pattern{one(t, names...), one(t, topic, topic, kmsg.ACLResourceTypeGroup), one(t, Literal, Prefixed)},
-				one(t, "User:a", "User:b", Everybody),
-				one(t, "*", "*", "10.0.0.1", "10.0.0.9/16", "0.0.0.0/0", "::1", "::/64", "localhost"), one(t, read, write, describe, all), one(t, Allow, Allow, Deny),
+				Pattern{drawOneOf(t, names...), drawOneOf(t, topic, topic, kmsg.ACLResourceTypeGroup), drawOneOf(t, Literal, Prefixed)},
+				drawOneOf(t, "User:a", "User:b", Everybody),
+				drawOneOf(t, "*", "*", "10.0.0.1", "10.0.0.9/16", "0.0.0.0/0", "::1", "::/64", "localhost"), drawOneOf(t, read, write, describe, all), drawOneOf(t, Allow, Allow, Deny),
 			}
 		}), 0, 30).Draw(t, "acls")
-		x, policy := NewIndex(acls), Policy{AllowIfNoACL: one(t, false, true)}
+		x, policy := NewIndex(acls), Policy{AllowIfNoACL: drawOneOf(t, false, true)}
 		for _, host := range clients {
 			for _, op := range []kmsg.ACLOperation{read, write, describe} {
 				some := false
@@ -77,7 +77,7 @@ func TestTheIndexDecidesAsALookAtEveryACL(t *testing.T) {
 	})
 }
 
-func TestOnlySuperUsersDoWithoutTheACLs(t *testing.T) {
+func TestOnlySuperUsersBypassACLs(t *testing.T) {
 	policy := Policy{SuperUsers: []string{"User:root"}, AllowIfNoACL: true}
 	for _, x := range []*Index{nil, NewIndex([]Binding{{Pattern{"*", topic, Literal}, Everybody, "*", all, Deny}})} {
 		for principal, want := range map[string]bool{"User:root": true, "User:Root": false, "Group:root": false} {
@@ -88,7 +88,7 @@ func TestOnlySuperUsersDoWithoutTheACLs(t *testing.T) {
 	}
 }
 
-func TestCuresAreSafeToPaste(t *testing.T) {
+func TestHintsAreShellSafe(t *testing.T) {
 	x := NewIndex([]Binding{{Pattern{"secret", topic, Prefixed}, Everybody, "10.0.0.0/8", all, Deny}})
 	for name, want := range map[string]string{
 		"orders":       "moldau acls allow 'User:CN=A B' read --topic orders",
@@ -103,8 +103,8 @@ func TestCuresAreSafeToPaste(t *testing.T) {
 	}
 }
 
-// company has ACLs for teams with a prefix each, for single topics, and for one topic that all read.
-func company(n int) (acls []Binding) {
+// sampleACLs returns n ACLs. They are a mix of per-team prefixes, single topics and one shared topic.
+func sampleACLs(n int) (acls []Binding) {
 	for i := range n {
 		pattern := []Pattern{{fmt.Sprintf("team-%d.", i), topic, Prefixed}, {fmt.Sprintf("team-%d.orders", i-1), topic, Literal}, {"team-0.orders", topic, Literal}}[i%3]
 		acls = append(acls, Binding{pattern, fmt.Sprint("User:service-", i), []string{"*", "10.0.0.0/8"}[i%2], read, Allow})
@@ -112,11 +112,11 @@ func company(n int) (acls []Binding) {
 	return acls
 }
 
-var reading = Action{"User:service-1", "10.0.0.1", read, Resource{Type: topic, Name: "team-0.orders"}}
+var readAction = Action{"User:service-1", "10.0.0.1", read, Resource{Type: topic, Name: "team-0.orders"}}
 
-func TestADecisionAllocatesNothing(t *testing.T) {
-	x := NewIndex(company(1000))
-	if n := testing.AllocsPerRun(100, func() { Policy{}.Decide(x, reading) }); n > 0 {
+func TestDecideDoesNotAllocate(t *testing.T) {
+	x := NewIndex(sampleACLs(1000))
+	if n := testing.AllocsPerRun(100, func() { Policy{}.Decide(x, readAction) }); n > 0 {
 		t.Errorf("%v allocations", n)
 	}
 }
@@ -124,10 +124,10 @@ func TestADecisionAllocatesNothing(t *testing.T) {
 func BenchmarkDecide(b *testing.B) {
 	for _, n := range []int{10, 1000, 10_000, 100_000} {
 		b.Run(fmt.Sprint(n, " ACLs"), func(b *testing.B) {
-			x := NewIndex(company(n))
+			x := NewIndex(sampleACLs(n))
 			b.ReportAllocs()
 			for b.Loop() {
-				if !(Policy{}).Decide(x, reading).Allowed {
+				if !(Policy{}).Decide(x, readAction).Allowed {
 					b.Fatal("denied")
 				}
 			}
@@ -135,9 +135,9 @@ func BenchmarkDecide(b *testing.B) {
 	}
 }
 
-// BenchmarkNewIndex is what each node pays when ACLs change.
+// BenchmarkNewIndex measures the index rebuild that every node performs when the ACLs change.
 func BenchmarkNewIndex(b *testing.B) {
-	acls := company(10_000)
+	acls := sampleACLs(10_000)
 	for b.Loop() {
 		NewIndex(acls)
 	}

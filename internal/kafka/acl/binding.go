@@ -13,16 +13,16 @@ import (
 )
 
 const (
-	// Wildcard is the literal name that stands for all resources of a type, and the host that
-	// stands for all hosts. As a prefix it is a character like any other.
+	// Wildcard is the literal resource name that matches all resources of a type, and the host that matches all hosts.
+	// It has no special meaning in a prefixed pattern.
 	Wildcard = "*"
-	// Everybody is the principal that stands for all principals.
+	// WildcardPrincipal is the principal that matches all principals.
 	Everybody = "User:*"
 	// ClusterName is the name of the only resource of the type CLUSTER.
 	ClusterName = "kafka-cluster"
 )
 
-// The pattern types and permissions that an ACL can have.
+// These are the pattern types and permission types of an ACL.
 const (
 	Literal  = kmsg.ACLResourcePatternTypeLiteral
 	Prefixed = kmsg.ACLResourcePatternTypePrefixed
@@ -30,16 +30,15 @@ const (
 	Deny     = kmsg.ACLPermissionTypeDeny
 )
 
-// Resource is something on which clients have rights.
+// Resource is an object that ACLs protect, such as a topic or a group.
 type Resource struct {
 	Type kmsg.ACLResourceType
 	Name string
-	// Any stands for all resources of the type, whatever their names: a right on one
-	// of them is enough.
+	// Any selects any resource of the type and ignores Name. A permission on at least one such resource is sufficient.
 	Any bool
 }
 
-// String gives "topic orders", "any topic" or "the cluster".
+// String returns a description such as "topic orders", "any topic" or "the cluster".
 func (r Resource) String() string {
 	switch {
 	case r.Type == kmsg.ACLResourceTypeCluster:
@@ -51,20 +50,20 @@ func (r Resource) String() string {
 	}
 }
 
-// Name gives Kafka's name of a resource type or an operation: TRANSACTIONAL_ID.
+// Name returns Kafka's name of a resource type or operation, such as TRANSACTIONAL_ID.
 func Name(value fmt.Stringer) string {
-	if value == TwoPhaseCommit { // kmsg has none.
+	if value == TwoPhaseCommit { // The kmsg package has no name for this operation.
 		return "TWO_PHASE_COMMIT"
 	}
 	return value.String()
 }
 
-// Word returns the Name as the command line has it: transactional-id.
+// Word returns Name in the command-line spelling, such as transactional-id.
 func Word(value fmt.Stringer) string {
 	return strings.ReplaceAll(strings.ToLower(Name(value)), "_", "-")
 }
 
-// Operations has the bit 1<<operation for each operation that exists on a type of resource.
+// Operations returns a bit set with the bit 1<<operation for each operation that applies to a resource type.
 func Operations(t kmsg.ACLResourceType) int32 {
 	const (
 		describe = 1 << kmsg.ACLOperationDescribe
@@ -88,17 +87,17 @@ func Operations(t kmsg.ACLResourceType) int32 {
 	}
 }
 
-// TwoPhaseCommit is the last of the operations (KIP-939).
+// TwoPhaseCommit is the TWO_PHASE_COMMIT operation (KIP-939), which has the highest operation code.
 const TwoPhaseCommit kmsg.ACLOperation = 15
 
-// Pattern names resources of one type: one, all (Wildcard), or those that begin alike (KIP-290).
+// Pattern matches resources of one type by literal name, by Wildcard, or by name prefix (KIP-290).
 type Pattern struct {
 	Name        string
 	Type        kmsg.ACLResourceType
 	PatternType kmsg.ACLResourcePatternType
 }
 
-// Covers reports whether the resource of that name, and of the pattern's type, is among them.
+// Covers reports whether the pattern matches the resource of its type with the given name.
 func (p Pattern) Covers(name string) bool {
 	if p.PatternType == Prefixed {
 		return strings.HasPrefix(name, p.Name)
@@ -106,7 +105,7 @@ func (p Pattern) Covers(name string) bool {
 	return p.Name == name || p.Name == Wildcard
 }
 
-// String gives "topic orders", "every topic" or "every topic that begins with orders-".
+// String returns a description such as "topic orders", "every topic" or "every topic that begins with orders-".
 func (p Pattern) String() string {
 	switch {
 	case p.PatternType == Prefixed:
@@ -121,7 +120,7 @@ func (p Pattern) String() string {
 // Binding is one ACL.
 type Binding struct {
 	Pattern
-	// Principal is a type and a name, such as User:alice; or Everybody.
+	// Principal is a type and a name, such as User:alice, or WildcardPrincipal.
 	Principal string
 	// Host is an IP address, a range of them in CIDR notation, or Wildcard.
 	Host       string
@@ -129,7 +128,7 @@ type Binding struct {
 	Permission kmsg.ACLPermissionType
 }
 
-// String gives "ALLOW User:alice READ on topic orders from 10.0.0.0/8".
+// String returns a description such as "ALLOW User:alice READ on topic orders from 10.0.0.0/8".
 func (b Binding) String() string {
 	s := fmt.Sprintf("%v %s %v on %v", b.Permission, b.Principal, Name(b.Operation), b.Pattern)
 	if b.Host != Wildcard {
@@ -145,14 +144,14 @@ func (b Binding) Compare(other Binding) int {
 		cmp.Compare(b.Host, other.Host))
 }
 
-// HasRange reports whether the host is meant to be in CIDR notation.
+// HasRange reports whether the host contains a slash and is therefore treated as a CIDR range.
 func (b Binding) HasRange() bool { return strings.Contains(b.Host, "/") }
 
-// Validate gives INVALID_REQUEST for what cannot be an ACL. Like Kafka it lets pass what merely
-// never matches: a host's name, an operation that the type does not have.
+// Validate returns INVALID_REQUEST if the binding is not a valid ACL. Like Kafka, it accepts ACLs that can never match,
+// such as one with a host name or with an operation that does not apply to the resource type.
 //
-// Differs from Kafka: ANY or MATCH in one ACL of a CreateAcls request is INVALID_REQUEST for that
-// ACL; there it is UNKNOWN_SERVER_ERROR for all of them.
+// Differs from Kafka: ANY or MATCH in one ACL of a CreateAcls request causes INVALID_REQUEST for that ACL. Kafka
+// returns UNKNOWN_SERVER_ERROR for all ACLs of the request.
 func (b Binding) Validate() error {
 	invalid := func(format string, args ...any) error { return kafka.Errorf(kerr.InvalidRequest, format, args...) }
 	switch {
@@ -173,15 +172,16 @@ func (b Binding) Validate() error {
 	case b.Host == "":
 		return invalid("Host pattern cannot be null or empty")
 	case b.HasRange() && !hostsOf(b.Host).IsValid():
-		return invalid("Invalid CIDR notation '%s': write an address and the number of bits that count, as in 10.0.0.0/8 or 2001:db8::/32", b.Host)
+		return invalid("Invalid CIDR notation '%s': write an address and a prefix length, as in 10.0.0.0/8 or 2001:db8::/32", b.Host)
 	}
 	return nil
 }
 
-// hostsOf returns the addresses that an ACL's host stands for; it is invalid if there are none.
+// hostsOf returns the address range of an ACL's host. It returns an invalid prefix if the host is not an IP address or
+// a CIDR range.
 //
-// Differs from Kafka: an IPv6 address in an ACL counts however it is written; there ::1 matches
-// nobody, and only 0:0:0:0:0:0:0:1 does.
+// Differs from Kafka: an IPv6 address in an ACL matches in any notation. In Kafka, 0:0:0:0:0:0:0:1 matches but ::1
+// never does.
 func hostsOf(host string) netip.Prefix {
 	if host == Wildcard {
 		return netip.Prefix{}
@@ -195,8 +195,8 @@ func hostsOf(host string) netip.Prefix {
 	return netip.Prefix{}
 }
 
-// operations has a bit for each operation that the ACL decides. What is allowed implies the right
-// to describe; what is denied implies nothing.
+// operations returns a bit set of the operations that the ACL applies to. An ALLOW ACL may imply the corresponding
+// describe operation. A DENY ACL implies no other operation.
 func (b Binding) operations() uint32 {
 	bits := bit(b.Operation)
 	switch {
@@ -213,7 +213,7 @@ func (b Binding) operations() uint32 {
 
 func bit(op kmsg.ACLOperation) uint32 { return 1 << uint8(op) }
 
-// Creation returns the ACL as CreateAcls has it.
+// Creation converts the ACL to an entry of a CreateAcls request.
 func (b Binding) Creation() kmsg.CreateACLsRequestCreation {
 	return kmsg.CreateACLsRequestCreation{
 		ResourceType: b.Type, ResourceName: b.Name, ResourcePatternType: b.PatternType,
@@ -221,17 +221,17 @@ func (b Binding) Creation() kmsg.CreateACLsRequestCreation {
 	}
 }
 
-// Created is the reverse of Binding.Creation.
+// Created converts an entry of a CreateAcls request to a Binding.
 func Created(c kmsg.CreateACLsRequestCreation) Binding {
 	return Binding{Pattern{c.ResourceName, c.ResourceType, c.ResourcePatternType}, c.Principal, c.Host, c.Operation, c.PermissionType}
 }
 
-// Deleted returns an ACL that DeleteAcls has answered with.
+// Deleted converts an entry of a DeleteAcls response to a Binding.
 func Deleted(m kmsg.DeleteACLsResponseResultMatchingACL) Binding {
 	return Binding{Pattern{m.ResourceName, m.ResourceType, m.ResourcePatternType}, m.Principal, m.Host, m.Operation, m.PermissionType}
 }
 
-// Described returns the ACLs that DescribeAcls has answered with. Its error code is the caller's to look at.
+// Described returns the ACLs in a DescribeAcls response. The caller must check the response's error code.
 func Described(resp *kmsg.DescribeACLsResponse) (all []Binding) {
 	for _, r := range resp.Resources {
 		for _, a := range r.ACLs {

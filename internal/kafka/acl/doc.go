@@ -1,11 +1,16 @@
-// Package acl says who may do what, and why. It is pure: brokers decide by it, and the command
-// line explains by it what they decide.
+// Package acl makes and explains authorization decisions. It performs no I/O, so brokers use it to authorize requests
+// and the command line uses it to explain their decisions.
 //
-// A Binding is one ACL: it allows or denies an operation on a Pattern of resources to a principal
-// from some hosts. An Index holds all of a cluster's, a Policy what a node's configuration adds.
-// Policy.Decide gives the Decision about an Action: super users may do everything; else any ACL
-// that denies decides, then any that allows; else it is denied, unless the resource has no ACL for
-// anybody and the Policy opens such resources. A Filter selects ACLs, to list or to delete them.
+// A Binding is one ACL. It allows or denies a principal, connecting from certain hosts, an operation on the resources
+// that match a Pattern. An Index holds all ACLs of a cluster, and a Policy holds a node's authorizer configuration. A
+// Filter selects ACLs to list or delete.
 //
-// In Apache Kafka: AclBinding, AclBindingFilter, StandardAuthorizerData.
+// Policy.Decide returns the Decision for an Action by applying the first rule that matches:
+//
+//  1. Super users are always allowed.
+//  2. A matching DENY ACL denies the action.
+//  3. A matching ALLOW ACL allows the action.
+//  4. The action is denied, unless the resource has no ACLs at all and Policy.AllowIfNoACL is set.
+//
+// The corresponding Apache Kafka classes are AclBinding, AclBindingFilter and StandardAuthorizerData.
 package acl

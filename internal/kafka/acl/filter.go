@@ -7,11 +7,11 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Filter selects ACLs. A field that is nil or ANY selects all, any other those that have just its
-// value; but the pattern type MATCH selects all patterns that cover the name.
+// Filter selects ACLs. A field that is nil or ANY matches every ACL, and any other value must match exactly. As an
+// exception, the pattern type MATCH selects all patterns that cover the resource name.
 type Filter kmsg.DeleteACLsRequestFilter
 
-// Everything selects all ACLs.
+// Everything returns a filter that selects all ACLs.
 func Everything() Filter {
 	return Filter{
 		ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
@@ -19,7 +19,7 @@ func Everything() Filter {
 	}
 }
 
-// Filter selects this ACL alone.
+// Filter returns a filter that selects only this ACL.
 func (b Binding) Filter() Filter {
 	return Filter{
 		ResourceType: b.Type, ResourceName: &b.Name, ResourcePatternType: b.PatternType,
@@ -27,7 +27,7 @@ func (b Binding) Filter() Filter {
 	}
 }
 
-// Requested is the reverse of Filter.Request.
+// Requested returns the filter of a DescribeAcls request.
 func Requested(r *kmsg.DescribeACLsRequest) Filter {
 	return Filter{
 		ResourceType: r.ResourceType, ResourceName: r.ResourceName, ResourcePatternType: r.ResourcePatternType,
@@ -35,7 +35,7 @@ func Requested(r *kmsg.DescribeACLsRequest) Filter {
 	}
 }
 
-// Request asks for what the filter selects.
+// Request returns a DescribeAcls request for the filter.
 func (f Filter) Request() *kmsg.DescribeACLsRequest {
 	return &kmsg.DescribeACLsRequest{
 		ResourceType: f.ResourceType, ResourceName: f.ResourceName, ResourcePatternType: f.ResourcePatternType,
@@ -43,10 +43,10 @@ func (f Filter) Request() *kmsg.DescribeACLsRequest {
 	}
 }
 
-// Validate gives INVALID_REQUEST if a number of the filter means nothing.
+// Validate returns INVALID_REQUEST if an enum field of the filter has an unknown value.
 //
-// Differs from Kafka: a request about ACLs that has UNKNOWN for a type, an operation or a permission
-// is answered with an error; there the connection is closed.
+// Differs from Kafka: an ACL request with UNKNOWN as a type, operation or permission gets an error response. Kafka
+// closes the connection.
 func (f Filter) Validate() error {
 	switch {
 	case !known(f.ResourceType, kmsg.ACLResourceTypeUser) || !known(f.ResourcePatternType, Prefixed):
@@ -61,7 +61,7 @@ func known[T ~int8](value, last T) bool { return value > 0 && value <= last }
 
 // Matches reports whether the filter selects the ACL.
 func (f Filter) Matches(b Binding) bool {
-	return f.matchesPattern(b.Pattern) && is(f.Principal, b.Principal) && is(f.Host, b.Host) &&
+	return f.matchesPattern(b.Pattern) && matchesOptional(f.Principal, b.Principal) && matchesOptional(f.Host, b.Host) &&
 		(f.Operation == kmsg.ACLOperationAny || f.Operation == b.Operation) &&
 		(f.PermissionType == kmsg.ACLPermissionTypeAny || f.PermissionType == b.Permission)
 }
@@ -73,8 +73,8 @@ func (f Filter) matchesPattern(p Pattern) bool {
 	case f.ResourcePatternType == kmsg.ACLResourcePatternTypeMatch:
 		return f.ResourceName == nil || p.Covers(*f.ResourceName)
 	default:
-		return (f.ResourcePatternType == kmsg.ACLResourcePatternTypeAny || f.ResourcePatternType == p.PatternType) && is(f.ResourceName, p.Name)
+		return (f.ResourcePatternType == kmsg.ACLResourcePatternTypeAny || f.ResourcePatternType == p.PatternType) && matchesOptional(f.ResourceName, p.Name)
 	}
 }
 
-func is(wanted *string, value string) bool { return wanted == nil || *wanted == value }
+func matchesOptional(wanted *string, value string) bool { return wanted == nil || *wanted == value }

@@ -8,9 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Index holds ACLs so that a decision looks only at those of its resource and principal: it costs a
-// look-up for each length that prefixes have, however many ACLs there are. It never changes and
-// may be shared.
+// Index organizes ACLs by resource and principal. A decision needs one lookup per distinct prefix length, regardless of
+// the number of ACLs. An Index is immutable and may be shared.
 type Index struct {
 	size  int
 	types [kmsg.ACLResourceTypeUser + 1]patterns
@@ -19,23 +18,23 @@ type Index struct {
 // patterns are the ACLs of one type of resource.
 type patterns struct {
 	literal, prefixed map[string]principals
-	// lengths are those of the keys of prefixed, ascending.
+	// lengths holds the distinct lengths of the keys of prefixed, in ascending order.
 	lengths []int
-	// all has them whatever their pattern.
+	// all holds every ACL of the resource type, regardless of its pattern.
 	all principals
 }
 
-// principals are ACLs by their principal.
+// principals maps each principal to its ACLs.
 type principals map[string][]*rule
 
-// rule is an ACL, ready to be compared.
+// rule is an ACL with its operation set and host range precomputed for matching.
 type rule struct {
 	Binding
 	decides uint32
 	hosts   netip.Prefix
 }
 
-// NewIndex indexes a copy of the ACLs. Those of unknown types decide nothing.
+// NewIndex indexes a copy of the ACLs. ACLs with an unknown resource type never match.
 func NewIndex(bindings []Binding) *Index {
 	x := &Index{size: len(bindings)}
 	rules := make([]rule, len(bindings))
@@ -69,29 +68,29 @@ func (p *patterns) add(r *rule) {
 	p.all[r.Principal] = append(p.all[r.Principal], r)
 }
 
-// decide weighs the ACLs that cover all resources of the pattern, from the widest to the narrowest.
+// decide evaluates the ACLs that cover all resources of the given pattern, from the broadest to the most specific.
 func (p *patterns) decide(a *Action, name string, patternType kmsg.ACLResourcePatternType) Decision {
 	d := Decision{Reason: NoACL}
-	d.weigh(p.literal[Wildcard], a)
+	d.apply(p.literal[Wildcard], a)
 	for _, n := range p.lengths {
 		if n > len(name) {
 			break
 		}
-		d.weigh(p.prefixed[name[:n]], a)
+		d.apply(p.prefixed[name[:n]], a)
 	}
 	if patternType == Literal {
-		d.weigh(p.literal[name], a)
+		d.apply(p.literal[name], a)
 	}
 	return d
 }
 
-// decideAny looks for an ACL that allows the action on something that is not wholly denied.
+// decideAny allows the action if an ACL allows it on a pattern that is not entirely covered by a DENY ACL.
 func (p *patterns) decideAny(a *Action) Decision {
 	d := p.decide(a, "", Prefixed)
 	if d.Rule != nil {
 		return d
 	}
-	for r := range p.all.deciding(a) {
+	for r := range p.all.matching(a) {
 		if r.Permission == Allow && p.decide(a, r.Name, r.PatternType).Allowed {
 			return Decision{Allowed: true, Reason: ByACL, Rule: &r.Binding}
 		}
@@ -99,27 +98,27 @@ func (p *patterns) decideAny(a *Action) Decision {
 	return d
 }
 
-// weigh takes the ACLs of one more pattern into account.
-func (d *Decision) weigh(of principals, a *Action) {
-	if of == nil {
+// apply updates the decision with the ACLs of one more pattern. A DENY ACL takes precedence over an ALLOW ACL.
+func (d *Decision) apply(acls principals, a *Action) {
+	if acls == nil {
 		return
 	}
 	if d.Reason == NoACL {
 		d.Reason = NoneAllows
 	}
-	for r := range of.deciding(a) {
+	for r := range acls.matching(a) {
 		if d.Rule == nil || d.Allowed {
 			*d = Decision{Allowed: r.Permission == Allow, Reason: ByACL, Rule: &r.Binding}
 		}
 	}
 }
 
-// deciding yields the ACLs that are for the action's principal, operation and host.
-func (p principals) deciding(a *Action) iter.Seq[*rule] {
+// matching yields the ACLs that match the action's principal, operation and host.
+func (p principals) matching(a *Action) iter.Seq[*rule] {
 	return func(yield func(*rule) bool) {
 		for _, principal := range [...]string{Everybody, a.Principal} {
 			for _, r := range p[principal] {
-				if r.decides&bit(a.Operation) != 0 && r.isFrom(a.Host) && !yield(r) {
+				if r.decides&bit(a.Operation) != 0 && r.matchesHost(a.Host) && !yield(r) {
 					return
 				}
 			}
@@ -127,7 +126,7 @@ func (p principals) deciding(a *Action) iter.Seq[*rule] {
 	}
 }
 
-func (r *rule) isFrom(host string) bool {
+func (r *rule) matchesHost(host string) bool {
 	if r.Host == Wildcard || r.Host == host {
 		return true
 	}

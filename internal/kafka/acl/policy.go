@@ -7,9 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Policy is what a node's configuration says beside the ACLs.
+// Policy is the part of a node's configuration that affects authorization in addition to the ACLs.
 type Policy struct {
-	// Open says that the node has no authorizer: everything is allowed.
+	// Open indicates that the node has no authorizer, so that every action is allowed.
 	Open bool
 	// SuperUsers is super.users.
 	SuperUsers []string
@@ -17,13 +17,13 @@ type Policy struct {
 	AllowIfNoACL bool
 }
 
-// Action is what somebody wants to do.
+// Action is an operation that a principal attempts on a resource.
 type Action struct {
 	Principal string
 	// Host is the IP address, without a port. Anything else matches only ACLs for all hosts.
 	Host      string
 	Operation kmsg.ACLOperation
-	// Resource must be of one of the six types.
+	// Resource must have one of the six known resource types.
 	Resource Resource
 }
 
@@ -31,24 +31,24 @@ type Action struct {
 type Decision struct {
 	Allowed bool
 	Reason  Reason
-	// Rule is the ACL that decides, if the reason is ByACL. It belongs to the Index.
+	// Rule is the deciding ACL if Reason is ByACL. It points into the Index and must not be modified.
 	Rule *Binding
 }
 
-// Reason is what a Decision rests on.
+// Reason identifies the cause of a Decision.
 type Reason uint8
 
-// The reasons.
+// These are the reasons for a decision.
 const (
-	NotLoaded    Reason = iota // The ACLs are not known yet.
-	NoAuthorizer               // Policy.Open.
-	SuperUser                  // Policy.SuperUsers.
-	ByACL                      // Decision.Rule.
-	NoneAllows                 // The resource has ACLs, and none is for this action.
-	NoACL                      // It has none: Policy.AllowIfNoACL.
+	NotLoaded    Reason = iota // The ACLs have not been loaded yet.
+	NoAuthorizer               // The node has no authorizer (Policy.Open).
+	SuperUser                  // The principal is in Policy.SuperUsers.
+	ByACL                      // The ACL in Decision.Rule matched.
+	NoneAllows                 // The resource has ACLs, but none matches the action.
+	NoACL                      // The resource has no ACLs, so Policy.AllowIfNoACL applies.
 )
 
-// Decide decides, without allocating. A nil Index stands for ACLs that are not known yet.
+// Decide authorizes an action. It does not allocate. A nil Index means that the ACLs have not been loaded yet.
 func (p Policy) Decide(x *Index, a Action) (d Decision) {
 	switch {
 	case p.Open:
@@ -66,7 +66,7 @@ func (p Policy) Decide(x *Index, a Action) (d Decision) {
 	return d
 }
 
-// String names the rule that decides.
+// String describes the ACL or setting that caused the decision.
 func (d Decision) String() string {
 	switch {
 	case d.Reason == NotLoaded:
@@ -84,14 +84,14 @@ func (d Decision) String() string {
 	}
 }
 
-// Hint returns the command that takes away what the action was denied for. It is safe to paste into
-// a shell, whatever names a client has made up.
+// Hint returns a command that removes the cause of a denial. The command is safe to paste into a shell, even if a
+// client chose malicious names.
 func (a Action) Hint(d Decision) string {
 	if d.Rule != nil {
 		return "moldau acls remove --deny " + d.Rule.arguments()
 	}
 	b := Binding{Pattern{a.Resource.Name, a.Resource.Type, Literal}, a.Principal, Wildcard, a.Operation, Allow}
-	if a.Resource.Any || b.Name == Wildcard { // Who asks for a topic named * must not be given all.
+	if a.Resource.Any || b.Name == Wildcard { // Never suggest a wildcard ACL, even if the client requested a topic named "*".
 		b.Name = "NAME"
 	}
 	return "moldau acls allow " + b.arguments()
@@ -111,7 +111,7 @@ func (b Binding) arguments() string {
 	return strings.Join(words, " ")
 }
 
-// Quote returns a text as one word of a POSIX shell.
+// Quote quotes a string, if necessary, so that a POSIX shell treats it as one word.
 func Quote(word string) string {
 	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-:/@=,"
 	if word != "" && strings.Trim(word, plain) == "" {

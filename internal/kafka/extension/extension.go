@@ -7,7 +7,8 @@
 // Declare every new extension here. The subpackages define the payloads that both brokers and clients read.
 package extension
 
-// Tagged fields between clients and brokers. A broker sets them only if the request asks for them.
+// These tagged fields are exchanged between clients and brokers. A broker sets one in a response only if the request
+// has it.
 const (
 	// DiagnosticsTag carries data for the diagnosis of consumer lag in DescribeGroups, DescribeProducers and
 	// ListOffsets. Package observed defines the payloads.
@@ -18,7 +19,7 @@ const (
 	CleanerStatusTag = 0x4d43
 )
 
-// Tagged fields between nodes.
+// These tagged fields are exchanged between nodes.
 const (
 	// RelayTag carries a request of an HTTP service to another broker in DescribeCluster, and the response back. It
 	// requires the CLUSTER_ACTION permission.

@@ -32,14 +32,13 @@ func ErrorName(code int16) string {
 	case 0:
 		return "NONE"
 	case kerr.NotLeaderForPartition.Code:
-		return "NOT_LEADER_OR_FOLLOWER" // kerr has its former name.
+		return "NOT_LEADER_OR_FOLLOWER" // The kerr package uses the old name of this error.
 	}
 	return kerr.TypedErrorForCode(code).Message
 }
 
-// Message is the text for the client: that of kafka.Errorf if it is in the
-// chain, else nil, so that the client shows the code's own text. What other
-// errors say stays inside the broker.
+// Message returns the error message for the client, which is that of a *kafka.Error in err's chain. For other errors it
+// returns nil, so that internal details stay in the broker and the client shows the default text of the error code.
 func Message(err error) *string {
 	var e *kafka.Error
 	if errors.As(err, &e) {

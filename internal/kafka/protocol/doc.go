@@ -1,30 +1,25 @@
-// Package protocol is the thin layer between Kafka's wire and the message
-// types of kmsg: request headers, decoding that cannot be abused, response
-// framing, the one mapping from errors to error codes, and the response that refuses
-// a request of any API (ErrorResponse).
+// Package protocol is a thin layer between the Kafka wire format and the message types of kmsg. It parses request
+// headers, decodes untrusted messages safely, frames responses, maps errors to error codes, and builds the error
+// response for any API (ErrorResponse).
 //
-// A frame is a 4-byte size and then the request:
+// A request frame is a 4-byte size followed by these fields:
 //
-//	+---------+---------+---------------+-----------+-------+------+
-//	| api key | version | correlation   | client id | tags  | body |
-//	| int16   | int16   | id int32      | int16 + n | (v2)  |      |
-//	+---------+---------+---------------+-----------+-------+------+
+//	+---------+---------+-------------+-----------+------+------+
+//	| api key | version | correlation | client id | tags | body |
+//	| int16   | int16   | id int32    | int16 + n | (v2) |      |
+//	+---------+---------+-------------+-----------+------+------+
 //
-// The tags exist when the request's version is flexible (KIP-482); the client
-// id is never compact. A response is a 4-byte size, the correlation id, tags
-// when flexible (never for ApiVersions, whose client cannot know yet what the
-// broker speaks), and the body.
+// The tags are present if the request version is flexible (KIP-482). The client ID is never a compact string. A
+// response frame has a 4-byte size, the correlation ID, tags if the version is flexible, and the body. An ApiVersions
+// response never has header tags, because the client does not know the broker's versions yet.
 //
-// What always holds: nothing in a frame makes Decode, or DecodeResponse for what
-// another node answers, panic, loop longer than the frame is, or allocate more than a
-// fixed multiple of the frame. Before kmsg sees a body, it is walked along the
-// message's schema: every length and count must fit into what is left of the frame,
-// and Kafka's own limits apply.
+// The package guarantees that no input makes Decode or DecodeResponse panic, take more than linear time, or allocate
+// more than a fixed multiple of the frame size. Before kmsg decodes a body, the package checks the body against the
+// message's schema. Every length and count must fit in the rest of the frame, and Kafka's own limits apply.
 //
-// The strings and byte slices of a decoded request: see Decode.
+// See Decode for the lifetime of the strings and byte slices in a decoded request.
 //
-// It does not know which versions a broker offers (api), nor does it read
-// sockets (network).
+// Package api decides which versions a broker supports, and package network reads the sockets.
 //
-// In Apache Kafka: RequestHeader, AbstractRequest, ByteBufferAccessor, Errors.
+// The corresponding Apache Kafka classes are RequestHeader, AbstractRequest, ByteBufferAccessor and Errors.
 package protocol

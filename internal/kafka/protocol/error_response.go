@@ -9,23 +9,22 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// ErrorResponse is the response that refuses a request as a whole. It is nil for a
-// Produce with acks=0, whose client expects none.
+// ErrorResponse returns a response that rejects the whole request with err. It returns nil for a Produce request with
+// acks=0, which has no response.
 //
-// The error stands where clients of the request's version look for it: at the top, or at
-// each thing that the request names, as high as there is a place. What belongs together in
-// the two messages is found by the names of their fields, since kmsg calls the same things the
-// same.
+// The error is placed where clients of the request's version expect it: at the top level, or in each requested element
+// (such as a topic or partition) at the outermost level that has an error code. Request and response fields are matched
+// by name, because kmsg names them consistently.
 //
-// In Apache Kafka: AbstractRequest.getErrorResponse. testdata/error_responses.txt has its
-// answers.
+// The Apache Kafka equivalent is AbstractRequest.getErrorResponse. Its responses are recorded in
+// testdata/error_responses.txt.
 func ErrorResponse(req kmsg.Request, err error) kmsg.Response {
 	if produce, ok := req.(*kmsg.ProduceRequest); ok && produce.Acks == 0 {
 		return nil
 	}
 	resp := req.ResponseKind()
-	from, to := thingsOf(req), reflect.ValueOf(resp).Elem()
-	r := refusal{code: Code(err), message: Message(err)}
+	from, to := requestedElements(req), reflect.ValueOf(resp).Elem()
+	r := responseError{code: Code(err), message: Message(err)}
 	top, each := errorAt(req, to)
 	r.shapeOf(to, from.Type(), top, each).fill(to, from)
 	switch resp := resp.(type) {
@@ -40,13 +39,13 @@ func ErrorResponse(req kmsg.Request, err error) kmsg.Response {
 	return resp
 }
 
-// thingsOf is the structure whose lists a response to the request repeats.
-func thingsOf(req kmsg.Request) reflect.Value {
+// requestedElements returns the struct whose lists the response to req mirrors.
+func requestedElements(req kmsg.Request) reflect.Value {
 	alter, ok := req.(*kmsg.AlterReplicaLogDirsRequest)
 	if !ok {
 		return reflect.ValueOf(req).Elem()
 	}
-	var all struct { // The response does not have them by directory.
+	var all struct { // The response is not grouped by directory, so flatten the topics.
 		Topics []kmsg.AlterReplicaLogDirsRequestDirTopic
 	}
 	for i := range alter.Dirs {
@@ -55,8 +54,8 @@ func thingsOf(req kmsg.Request) reflect.Value {
 	return reflect.ValueOf(all)
 }
 
-// errorAt reports whether the error stands at the top of a response, and whether at each thing
-// that the request names. Some say it twice, others have moved it between versions.
+// errorAt reports whether a response carries the error at the top level, and whether it carries it in each requested
+// element. Some APIs do both, and others have moved the error between versions.
 func errorAt(req kmsg.Request, resp reflect.Value) (top, each bool) {
 	version := req.GetVersion()
 	switch kmsg.Key(req.Key()) {
@@ -77,51 +76,50 @@ func errorAt(req kmsg.Request, resp reflect.Value) (top, each bool) {
 }
 
 var (
-	// naming are the fields by which an element of a response says what it is about, with the
-	// names that they have in requests.
-	naming = map[string]string{
+	// identityFields maps the fields that identify a response element to the corresponding request fields.
+	identityFields = map[string]string{
 		"Topic": "Topic", "TopicID": "TopicID", "Partition": "Partition", "Group": "Group", "GroupID": "GroupID", "Key": "Key",
 		"ResourceType": "ResourceType", "ResourceName": "ResourceName", "Type": "Type", "Name": "Name", "User": "Name",
 		"ProducerID": "ProducerID", "TransactionalID": "TransactionalID",
 	}
-	// listing are the lists that are not called the same in requests.
-	listing = map[string][]string{
+	// requestListNames maps response lists to the request lists that they mirror, for lists whose names can differ.
+	requestListNames = map[string][]string{
 		"Topics":            {"Topics", "TopicNames"},
 		"Groups":            {"Groups", "GroupIDs"},
 		"Coordinators":      {"CoordinatorKeys"},
 		"TransactionStates": {"TransactionalIDs"},
 		"Results":           {"Creations", "Filters", "Users", "Deletions", "Upsertions"},
 	}
-	// unknown are the numbers that are -1 beside an error, and 0 by default.
-	unknown = []string{"BaseOffset", "HighWatermark", "LowWatermark", "Offset", "NodeID", "Port"}
-	// empty are the fields that are not null beside an error, although they may be.
-	empty = []string{"AbortedTransactions", "RecordBatches", "Configs", "Status", "Metadata"}
+	// minusOneFields are the numeric fields that default to 0 but must be -1 in an error response.
+	minusOneFields = []string{"BaseOffset", "HighWatermark", "LowWatermark", "Offset", "NodeID", "Port"}
+	// nonNullFields are the nullable fields that must be empty, not null, in an error response.
+	nonNullFields = []string{"AbortedTransactions", "RecordBatches", "Configs", "Status", "Metadata"}
 )
 
-// refusal is the error of a response.
-type refusal struct {
+// responseError is the error code and message to put in a response.
+type responseError struct {
 	code    int16
 	message *string
 }
 
-// shape is how a structure of the response is made from one of the request. It is worked out
-// once for all elements of a list: a request may name a million things.
+// shape is a plan for building a response struct from a request struct. It is computed once for all elements of a list,
+// because a request may have a million elements.
 type shape struct {
-	blank reflect.Value // With the error, and without what is said by the request.
+	blank reflect.Value // blank is the template, with the error set but without the fields copied from the request.
 	named []link
 	lists []link
 }
 
-// link connects a field of the response with one of the request, which may be an element of a
-// list that has no fields: then from is -1.
+// link maps a response field to a request field by index. from is -1 if the source is a list element that is not a
+// struct.
 type link struct {
 	to, from int
-	shape    *shape // Of the elements, if they are lists.
+	shape    *shape // shape describes the list elements if the linked fields are lists.
 }
 
-// shapeOf makes the shape of structures like blank, which it fills in. The error stands here,
-// below, or in both places.
-func (r *refusal) shapeOf(blank reflect.Value, from reflect.Type, here, below bool) *shape {
+// shapeOf computes the shape for structs of blank's type and fills in blank as the template. here and below select
+// whether the error is set in this struct, in its nested lists, or both.
+func (r *responseError) shapeOf(blank reflect.Value, from reflect.Type, here, below bool) *shape {
 	s := &shape{blank: blank}
 	_, top := blank.Addr().Interface().(kmsg.Response)
 	for i := range blank.NumField() {
@@ -131,16 +129,16 @@ func (r *refusal) shapeOf(blank reflect.Value, from reflect.Type, here, below bo
 			field.SetInt(int64(r.code))
 		case here && name == "ErrorMessage" && r.message != nil:
 			field.Set(reflect.ValueOf(r.message))
-		case slices.Contains(unknown, name):
+		case slices.Contains(minusOneFields, name):
 			field.SetInt(-1)
-		case slices.Contains(empty, name) && field.Kind() == reflect.Pointer:
+		case slices.Contains(nonNullFields, name) && field.Kind() == reflect.Pointer:
 			field.Set(reflect.New(field.Type().Elem()))
-		case slices.Contains(empty, name):
+		case slices.Contains(nonNullFields, name):
 			field.Set(reflect.MakeSlice(field.Type(), 0, 0))
-		case isList(field.Type()) && (below || name == "Entity"): // The entity of a quota is named by a list.
+		case isList(field.Type()) && (below || name == "Entity"): // A quota entity is identified by a list, which must be copied too.
 			s.lists = append(s.lists, r.listsOf(i, blank.Type().Field(i), from)...)
-		case !top && naming[name] != "":
-			if source, ok := sourceOf(field.Type(), from, naming[name]); ok {
+		case !top && identityFields[name] != "":
+			if source, ok := sourceOf(field.Type(), from, identityFields[name]); ok {
 				s.named = append(s.named, link{to: i, from: source})
 			}
 		}
@@ -148,7 +146,8 @@ func (r *refusal) shapeOf(blank reflect.Value, from reflect.Type, here, below bo
 	return s
 }
 
-// sourceOf finds what a field is set from: the element itself, -1, or its field of that name.
+// sourceOf returns the index of the request field from which a response field is copied, or -1 if the source is the
+// list element itself.
 func sourceOf(field, from reflect.Type, name string) (index int, ok bool) {
 	value, index := from, -1
 	if from.Kind() == reflect.Struct {
@@ -165,9 +164,9 @@ func isList(t reflect.Type) bool {
 	return t.Kind() == reflect.Slice && t.Elem().Kind() == reflect.Struct
 }
 
-// listsOf connects a list of the response with those of the request that it answers.
-func (r *refusal) listsOf(to int, list reflect.StructField, from reflect.Type) (links []link) {
-	names := listing[list.Name]
+// listsOf links a response list to the request lists that it mirrors.
+func (r *responseError) listsOf(to int, list reflect.StructField, from reflect.Type) (links []link) {
+	names := requestListNames[list.Name]
 	if names == nil {
 		names = []string{list.Name}
 	}
@@ -184,7 +183,7 @@ func (r *refusal) listsOf(to int, list reflect.StructField, from reflect.Type) (
 	return links
 }
 
-// fill makes a structure of the response.
+// fill builds the response struct to from the request struct from.
 func (s *shape) fill(to, from reflect.Value) {
 	to.Set(s.blank)
 	for _, l := range s.named {
@@ -205,7 +204,7 @@ func (s *shape) fill(to, from reflect.Value) {
 	}
 }
 
-// assign sets a field, which may be nullable where the value is not.
+// assign sets field to value. It allocates a pointer if only the field is nullable.
 func assign(field, value reflect.Value) {
 	if field.Kind() == reflect.Pointer && value.Kind() != reflect.Pointer {
 		field.Set(reflect.New(value.Type()))

@@ -21,27 +21,27 @@ import (
 
 const errorResponses = "testdata/error_responses.txt"
 
-// distinct sets every field of a request to something else, lists to two elements.
-func distinct(v reflect.Value, next *int) {
+// fillDistinct sets each field of a message to a different value and each list to two elements.
+func fillDistinct(v reflect.Value, next *int) {
 	*next++
 	switch v.Kind() {
 	case reflect.Struct:
 		v.Addr().Interface().(interface{ Default() }).Default()
 		for i := range v.NumField() {
-			// Apache Kafka does not take these in all versions in which kmsg writes them.
+			// Skip the fields that Apache Kafka rejects in some versions in which kmsg writes them.
 			if !slices.Contains([]string{
 				"Version", "UnknownTags", "ReplicaState", "ReplicaDirectoryID", "HighWatermark", "OfflineLogDirs", "CordonedLogDirs",
 			}, v.Type().Field(i).Name) {
-				distinct(v.Field(i), next)
+				fillDistinct(v.Field(i), next)
 			}
 		}
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
-		distinct(v.Elem(), next)
+		fillDistinct(v.Elem(), next)
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 2, 2))
-		distinct(v.Index(0), next)
-		distinct(v.Index(1), next)
+		fillDistinct(v.Index(0), next)
+		fillDistinct(v.Index(1), next)
 	case reflect.Array:
 		v.Index(0).SetUint(uint64(uint8(*next)))
 	case reflect.String:
@@ -57,42 +57,42 @@ func distinct(v reflect.Value, next *int) {
 	}
 }
 
-func TestErrorResponsesAreThoseOfApacheKafka(t *testing.T) {
+func TestErrorResponsesMatchKafka(t *testing.T) {
 	if libs := os.Getenv("KAFKA_LIBS"); *update && libs != "" {
-		askApacheKafka(t, libs)
+		recordKafkaResponses(t, libs)
 	}
-	answers, err := os.ReadFile(errorResponses)
+	golden, err := os.ReadFile(errorResponses)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for line := range strings.Lines(string(answers)) {
-		h, body, answer := parseAnswer(t, line)
+	for line := range strings.Lines(string(golden)) {
+		h, body, wantBytes := parseGoldenLine(t, line)
 		req, err := Decode(h, body)
 		if err != nil {
 			t.Fatal(err)
 		}
 		want := req.ResponseKind()
-		if err := want.ReadFrom(answer); err != nil {
+		if err := want.ReadFrom(wantBytes); err != nil {
 			t.Fatal(err)
 		}
 		if scram, ok := want.(*kmsg.DescribeUserSCRAMCredentialsResponse); ok {
 			for i, user := range req.(*kmsg.DescribeUserSCRAMCredentialsRequest).Users {
-				scram.Results[i].User = user.Name // Kafka does not say who has the error.
+				scram.Results[i].User = user.Name // Kafka omits the user name from these error results.
 			}
 		}
 		got := req.ResponseKind()
 		if err := got.ReadFrom(ErrorResponse(req, kafka.Errorf(kerr.PolicyViolation, "no")).AppendTo(nil)); err != nil {
 			t.Fatal(err)
 		}
-		if diff := cmp.Diff(comparable(t, want), comparable(t, got)); diff != "" {
+		if diff := cmp.Diff(normalize(t, want), normalize(t, got)); diff != "" {
 			t.Errorf("%s v%d (-Apache Kafka +Moldau):\n%s", KeyName(h.Key), h.Version, diff)
 		}
 	}
 }
 
-func parseAnswer(t *testing.T, line string) (h Header, request, response []byte) {
+func parseGoldenLine(t *testing.T, line string) (h Header, request, response []byte) {
 	t.Helper()
-	fields := strings.Fields(line) // Of which one that is empty still has its x.
+	fields := strings.Fields(line) // Each hex field starts with "x", so that empty fields are not lost.
 	_, err := fmt.Sscan(line, &h.Key, &h.Version)
 	if err == nil {
 		request, err = hex.DecodeString(fields[2][1:])
@@ -106,28 +106,29 @@ func parseAnswer(t *testing.T, line string) (h Header, request, response []byte)
 	return h, request, response
 }
 
-// askApacheKafka writes the answers of its classes to requests of all keys and versions.
-func askApacheKafka(t *testing.T, libs string) {
+// recordKafkaResponses regenerates the golden file by running Apache Kafka's classes on a request of every API key and
+// version.
+func recordKafkaResponses(t *testing.T, libs string) {
 	t.Helper()
 	var requests strings.Builder
 	eachVersion(func(req kmsg.Request, h Header) {
-		distinct(reflect.ValueOf(req).Elem(), new(int))
+		fillDistinct(reflect.ValueOf(req).Elem(), new(int))
 		fmt.Fprintf(&requests, "%d %d x%x\n", h.Key, h.Version, req.AppendTo(nil))
 	})
 	java := exec.Command("java", "-cp", filepath.Join(libs, "*"), "testdata/ErrorResponses.java")
 	java.Stdin, java.Stderr = strings.NewReader(requests.String()), os.Stderr
-	answers, err := java.Output()
+	golden, err := java.Output()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(errorResponses, answers, 0o644); err != nil {
+	if err := os.WriteFile(errorResponses, golden, 0o644); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// comparable returns a response without its messages, which Kafka has at some places and not at
-// others, and with its lists sorted, which are in the order of Kafka's hash maps.
-func comparable(t *testing.T, resp kmsg.Response) any {
+// normalize converts a response to a form that can be compared with Kafka's. It removes error messages, which Kafka
+// sets inconsistently, and sorts lists, which Kafka returns in hash map order.
+func normalize(t *testing.T, resp kmsg.Response) any {
 	t.Helper()
 	encoded, err := json.Marshal(resp)
 	if err != nil {
@@ -156,27 +157,26 @@ func sorted(v any) any {
 	return v
 }
 
-// Whatever is asked in whatever version, the client finds the error, its message where there
-// is a place, and an answer that it can read.
+// For every API and version, the error response must be decodable and must contain the error code.
 func TestEveryRequestHasAnErrorResponse(t *testing.T) {
 	eachVersion(func(req kmsg.Request, h Header) {
-		distinct(reflect.ValueOf(req).Elem(), new(int))
+		fillDistinct(reflect.ValueOf(req).Elem(), new(int))
 		resp := ErrorResponse(req, kafka.Errorf(kerr.PolicyViolation, "no"))
 		read := req.ResponseKind()
 		if err := read.ReadFrom(resp.AppendTo(nil)); err != nil {
 			t.Fatalf("%s v%d: %v", KeyName(h.Key), h.Version, err)
 		}
-		noPlace := h.Key == int16(kmsg.DescribeLogDirs) && h.Version < 3
-		if text := fmt.Sprint(comparable(t, read)); resp.GetVersion() != h.Version || !noPlace && !strings.Contains(text, "ErrorCode:44") {
+		noErrorField := h.Key == int16(kmsg.DescribeLogDirs) && h.Version < 3
+		if text := fmt.Sprint(normalize(t, read)); resp.GetVersion() != h.Version || !noErrorField && !strings.Contains(text, "ErrorCode:44") {
 			t.Errorf("%s v%d: %s", KeyName(h.Key), h.Version, text)
 		}
-		// One that names nothing.
+		// An empty request must get an error response too.
 		if resp := ErrorResponse(kmsg.RequestForKey(h.Key), kerr.PolicyViolation); resp == nil && h.Key != int16(kmsg.Produce) {
-			t.Errorf("%s has no answer", KeyName(h.Key))
+			t.Errorf("%s: got no error response", KeyName(h.Key))
 		}
 	})
 	produce := kmsg.NewPtrProduceRequest()
 	if produce.Acks = 0; ErrorResponse(produce, kerr.PolicyViolation) != nil {
-		t.Error("a client that waits for no answer gets one")
+		t.Error("a Produce request with acks=0 got an error response")
 	}
 }

@@ -11,16 +11,16 @@ import (
 // APIVersionsKey is the one API whose response header is never flexible.
 const APIVersionsKey int16 = 18
 
-// MaxKey is the highest of Apache Kafka's API keys; see RaftMessagesKey for the one beyond.
+// MaxKey is the highest API key of Apache Kafka. Moldau's RaftMessagesKey is higher.
 const MaxKey int16 = kmsg.MaxKey
 
-// controlledShutdownKey's version 0 has a header without client id.
+// controlledShutdownKey is the API key of ControlledShutdown, whose version 0 has no client ID in its header.
 const controlledShutdownKey int16 = 7
 
-// A MalformedError says what is wrong with a frame. The connection it came by
-// is not worth keeping: what follows cannot be trusted to be a frame.
+// A MalformedError describes an invalid frame. The caller should close the connection, because the following bytes
+// cannot be trusted to start a frame.
 type MalformedError struct {
-	// Key and Version are the API's, or -1 if the frame ends before them.
+	// Key and Version identify the API. They are -1 if the frame is too short or the key is unknown.
 	Key, Version int16
 	// Reason is a sentence fragment for the log.
 	Reason string
@@ -37,7 +37,7 @@ func (e *MalformedError) Error() string {
 type Header struct {
 	Key, Version  int16
 	CorrelationID int32
-	// ClientID is the client's name for itself; empty also when it is null on the wire.
+	// ClientID is the client's client.id. It is empty if the field is null on the wire.
 	ClientID string
 }
 
@@ -49,9 +49,8 @@ func ParseHeader(frame []byte) (Header, []byte, error) {
 	return h, body, err
 }
 
-// Parse is ParseHeader into h, which may hold the header of the connection's
-// previous request: its ClientID is kept when the new one is the same, so that
-// a connection's requests do not allocate a string each.
+// Parse is like ParseHeader but stores the result in h, which may hold the connection's previous header. It reuses
+// h.ClientID if the ID is unchanged, which avoids one allocation per request.
 func (h *Header) Parse(frame []byte) (body []byte, err error) {
 	if len(frame) < 8 {
 		return nil, &MalformedError{Key: -1, Version: -1, Reason: fmt.Sprintf("the frame has only %d bytes, less than the smallest header", len(frame))}

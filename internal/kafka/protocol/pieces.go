@@ -10,38 +10,39 @@ import (
 )
 
 const (
-	// manyElements is from how many elements of its longest list on a response is encoded in
-	// pieces. Below that both passes together cost more than they save.
-	manyElements = 1000
-	// pieceBytes is about the size of a piece.
+	// minListLength is the length of a response's longest list at which the response is encoded in pieces. For shorter
+	// lists, the two encoding passes cost more than they save.
+	minListLength = 1000
+	// pieceBytes is the approximate size of a piece.
 	pieceBytes = 64 << 10
 )
 
-// Pieces is the body of a large response, encoded little by little: configurations of a
-// hundred thousand topics need no more memory than the client has room to read. It goes over
-// the response twice, since the size comes first on the wire.
+// Pieces encodes the body of a large response incrementally. A response such as the configurations of 100,000 topics is
+// then encoded only as fast as the client reads it, which bounds the buffer memory. The response is encoded twice,
+// because its size comes first on the wire.
 //
-// kmsg only encodes whole messages. So each piece is the message with a part of its longest
-// list, of which what comes before and behind the list is cut off.
+// The kmsg package encodes only whole messages. Each piece is therefore produced by encoding the message with a slice
+// of its longest list and removing the bytes before and after the list.
 type Pieces struct {
 	resp kmsg.Response
-	// list is the field that is cut, all what was in it, and next the first element that is not encoded yet.
+	// list is the response field that is split, all holds its original elements, and next is the index of the first
+	// element that has not been encoded.
 	list, all reflect.Value
 	next      int
-	// step is how many elements make a piece.
+	// step is the number of elements in the next piece.
 	step int
-	// before and behind are what the message has in front of the list's length and after its elements.
-	before, behind []byte
+	// prefix and suffix are the encoded bytes before the list's length and after its elements.
+	prefix, suffix []byte
 	size           int
 }
 
-// NewPieces returns nil for a response that is not large. The response belongs to the
-// Pieces until Append has returned its end. The error is for one that fits into no frame.
-func NewPieces(resp kmsg.Response) (*Pieces, error) { return cut(resp, manyElements) }
+// NewPieces returns an incremental encoder for resp, or nil if resp is small or cannot be split. The encoder owns resp
+// until Append has returned the last piece. NewPieces returns an error if the response is too large for a frame.
+func NewPieces(resp kmsg.Response) (*Pieces, error) { return splitResponse(resp, minListLength) }
 
-func cut(resp kmsg.Response, many int) (*Pieces, error) {
+func splitResponse(resp kmsg.Response, minLength int) (*Pieces, error) {
 	list := longestList(reflect.ValueOf(resp).Elem())
-	if !list.IsValid() || list.Len() < max(many, 2) {
+	if !list.IsValid() || list.Len() < max(minLength, 2) {
 		return nil, nil
 	}
 	p := &Pieces{resp: resp, list: list, all: reflect.ValueOf(list.Interface()), step: 1}
@@ -49,12 +50,12 @@ func cut(resp kmsg.Response, many int) (*Pieces, error) {
 	if !p.findList() {
 		return nil, nil
 	}
-	p.size = len(p.before) + len(p.appendLength(nil, p.all.Len())) + len(p.behind)
+	p.size = len(p.prefix) + len(p.appendLength(nil, p.all.Len())) + len(p.suffix)
 	var piece []byte
 	for p.next < p.all.Len() {
-		piece = p.elements(piece[:0])
+		piece = p.appendElements(piece[:0])
 		if p.size += len(piece); p.size > math.MaxInt32-MaxResponseHeaderSize {
-			return nil, fmt.Errorf("the answer to %s has more than %d bytes", KeyName(resp.Key()), math.MaxInt32)
+			return nil, fmt.Errorf("the %s response is larger than %d bytes", KeyName(resp.Key()), math.MaxInt32)
 		}
 	}
 	p.next = 0
@@ -70,26 +71,27 @@ func longestList(resp reflect.Value) (longest reflect.Value) {
 	return longest
 }
 
-// findList sets before and behind. It returns false if the list is in a tagged field, whose size changes with it.
+// findList sets prefix and suffix. It returns false if the list is in a tagged field, whose size prefix depends on the
+// list.
 func (p *Pieces) findList() bool {
-	one, two := p.with(nil, 0, 1), p.with(nil, 0, 2)
+	one, two := p.appendRange(nil, 0, 1), p.appendRange(nil, 0, 2)
 	at := 0
 	for at < len(one) && one[at] == two[at] {
 		at++
 	}
 	at -= len(p.appendLength(nil, 1)) - 1
-	none := p.with(nil, 0, 0)
+	none := p.appendRange(nil, 0, 0)
 	count := p.appendLength(nil, 0)
 	if at < 0 || len(none) < at+len(count) || string(none[at:at+len(count)]) != string(count) ||
 		string(one[at:at+len(count)]) != string(p.appendLength(nil, 1)) {
 		return false
 	}
-	p.before, p.behind = none[:at], none[at+len(count):]
+	p.prefix, p.suffix = none[:at], none[at+len(count):]
 	return true
 }
 
-// with appends the message with the elements from i to j.
-func (p *Pieces) with(dst []byte, i, j int) []byte {
+// appendRange appends the encoded message with only the list elements in the range [i, j).
+func (p *Pieces) appendRange(dst []byte, i, j int) []byte {
 	p.list.Set(p.all.Slice(i, j))
 	return p.resp.AppendTo(dst)
 }
@@ -101,28 +103,28 @@ func (p *Pieces) appendLength(dst []byte, n int) []byte {
 	return binary.BigEndian.AppendUint32(dst, uint32(n))
 }
 
-// elements appends the next elements.
-func (p *Pieces) elements(dst []byte) []byte {
+// appendElements appends the next group of list elements and adjusts step to approach pieceBytes.
+func (p *Pieces) appendElements(dst []byte) []byte {
 	start, n := len(dst), min(p.step, p.all.Len()-p.next)
-	dst = p.with(dst, p.next, p.next+n)
-	from := start + len(p.before) + len(p.appendLength(nil, n))
-	size := copy(dst[start:], dst[from:len(dst)-len(p.behind)])
+	dst = p.appendRange(dst, p.next, p.next+n)
+	from := start + len(p.prefix) + len(p.appendLength(nil, n))
+	size := copy(dst[start:], dst[from:len(dst)-len(p.suffix)])
 	p.next += n
 	p.step = max(1, min(n*pieceBytes/max(size, 1), 2*n))
 	return dst[:start+size]
 }
 
-// Size is that of the whole body.
+// Size returns the size of the whole body in bytes.
 func (p *Pieces) Size() int { return p.size }
 
-// Append appends the next piece. It returns false with the last one.
+// Append appends the next piece to dst. The result more is false after the last piece.
 func (p *Pieces) Append(dst []byte) (appended []byte, more bool) {
 	if p.next == 0 {
-		dst = p.appendLength(append(dst, p.before...), p.all.Len())
+		dst = p.appendLength(append(dst, p.prefix...), p.all.Len())
 	}
-	if dst = p.elements(dst); p.next < p.all.Len() {
+	if dst = p.appendElements(dst); p.next < p.all.Len() {
 		return dst, true
 	}
 	p.list.Set(p.all)
-	return append(dst, p.behind...), false
+	return append(dst, p.suffix...), false
 }

@@ -9,13 +9,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-func TestPiecesAreTheWholeResponse(t *testing.T) {
-	cuts := 0
+func TestPiecesConcatenateToFullResponse(t *testing.T) {
+	splits := 0
 	for key := range int16(kmsg.MaxKey + 1) {
 		resp := kmsg.ResponseForKey(key)
 		for version := range resp.MaxVersion() + 1 {
 			next := 0
-			distinct(reflect.ValueOf(resp).Elem(), &next)
+			fillDistinct(reflect.ValueOf(resp).Elem(), &next)
 			resp.SetVersion(version)
 			list := longestList(reflect.ValueOf(resp).Elem())
 			if !list.IsValid() {
@@ -27,34 +27,34 @@ func TestPiecesAreTheWholeResponse(t *testing.T) {
 			}
 			list.Set(many)
 			want := resp.AppendTo(nil)
-			p, err := cut(resp, 200)
+			p, err := splitResponse(resp, 200)
 			if err != nil {
 				t.Fatal(err)
 			}
 			if p == nil {
 				continue
 			}
-			cuts++
+			splits++
 			var got []byte
 			for more := true; more; {
 				got, more = p.Append(got)
 			}
-			if what := fmt.Sprintf("%s v%d", KeyName(key), version); !bytes.Equal(got, want) || p.Size() != len(want) {
-				t.Errorf("%s: %d bytes in pieces, %d announced, want %d", what, len(got), p.Size(), len(want))
+			if name := fmt.Sprintf("%s v%d", KeyName(key), version); !bytes.Equal(got, want) || p.Size() != len(want) {
+				t.Errorf("%s: %d bytes in pieces, %d announced, want %d", name, len(got), p.Size(), len(want))
 			}
 			if !bytes.Equal(resp.AppendTo(nil), want) {
 				t.Errorf("%s: the response has changed", KeyName(key))
 			}
 		}
 	}
-	if cuts < 200 {
-		t.Errorf("only %d responses were cut", cuts)
+	if splits < 200 {
+		t.Errorf("only %d responses were split, want at least 200", splits)
 	}
 }
 
-func TestSmallResponsesAreNotCut(t *testing.T) {
+func TestSmallResponsesAreNotSplit(t *testing.T) {
 	resp := kmsg.NewPtrMetadataResponse()
-	resp.Topics = make([]kmsg.MetadataResponseTopic, manyElements-1)
+	resp.Topics = make([]kmsg.MetadataResponseTopic, minListLength-1)
 	if p, err := NewPieces(resp); p != nil || err != nil {
 		t.Errorf("got %v, %v", p, err)
 	}

@@ -5,26 +5,25 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// RaftMessagesKey is the one API that Apache Kafka does not have: with it Moldau's controllers
-// send each other the messages of raft. It is far above the keys that Kafka hands out, which
-// grow from 0.
+// RaftMessagesKey is the key of the only API that Apache Kafka does not have. Moldau's controllers use it to exchange
+// Raft messages. The key is far above Kafka's keys, which count from 0.
 const RaftMessagesKey int16 = 20_000
 
-// RaftMessagesRequest carries messages of raft from one controller to another, in order.
+// RaftMessagesRequest carries Raft messages from one controller to another, in order.
 type RaftMessagesRequest struct {
 	Version   int16
 	ClusterID string
-	// From is the controller that sends, and To the one that it means.
+	// From and To are the node IDs of the sending and the receiving controller.
 	From, To int32
-	// Host and Port are where the sender is reached: a controller that joins the quorum
-	// does not know the voters yet, and has to answer.
+	// Host and Port are the sender's address. A controller that is joining the quorum needs them to reply, because it
+	// does not know the voters yet.
 	Host     string
 	Port     uint16
 	Messages []RaftMessage
 }
 
-// RaftMessage is one message. Its fields are raft's, except for its entries: each is a record
-// batch, whose term is the batch's leader epoch, and whose offsets are their indexes.
+// RaftMessage is one Raft message. Its fields match those of the Raft library, except that log entries are record
+// batches. A batch's leader epoch is the Raft term, and its offsets are the Raft indexes.
 type RaftMessage struct {
 	Type       int8
 	From, To   uint64
@@ -35,12 +34,12 @@ type RaftMessage struct {
 	Reject     bool
 	RejectHint uint64
 	Context    []byte
-	// Snapshot is the data of a snapshot, which lies at Index and LogTerm.
+	// Snapshot holds snapshot data. Index and LogTerm are the snapshot's position in the log.
 	Snapshot []byte
 	Batches  [][]byte
 }
 
-// RaftMessagesResponse says that the messages have arrived, not what came of them.
+// RaftMessagesResponse acknowledges receipt of the messages. It does not report the result of processing them.
 type RaftMessagesResponse struct {
 	Version   int16
 	ErrorCode int16

@@ -6,14 +6,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Decode reads the body of a request in the version of its header. The version
-// must be one that kmsg knows (at most kmsg's MaxVersion for the key);
-// otherwise, and for bytes that are no such request, the error is a
-// *MalformedError.
+// Decode decodes a request body in the version given by its header. It returns a *MalformedError if the body is invalid
+// or the version is above kmsg's MaxVersion for the key.
 //
-// Strings are copies. Byte slices (records of Produce, group metadata and
-// assignments, SASL bytes) alias body: they are valid as long as the frame is,
-// and must be cloned to outlive it.
+// Strings are copied. Byte slices (Produce records, group metadata and assignments, SASL bytes) alias body. They are
+// valid only as long as the frame, and must be cloned to outlive it.
 func Decode(h Header, body []byte) (kmsg.Request, error) {
 	req := newRequest(h.Key)
 	if req == nil {
@@ -25,7 +22,7 @@ func Decode(h Header, body []byte) (kmsg.Request, error) {
 	return req, nil
 }
 
-// newRequest returns an empty request, nil if there is no such API.
+// newRequest returns an empty request for an API key, or nil if the key is unknown.
 func newRequest(key int16) kmsg.Request {
 	if key == RaftMessagesKey {
 		return new(RaftMessagesRequest)
@@ -33,11 +30,12 @@ func newRequest(key int16) kmsg.Request {
 	return kmsg.RequestForKey(key)
 }
 
-// DecodeInto is Decode into a request that the caller keeps, for the hot path.
-// The request must be of the header's key. Those of Produce and Fetch use the memory
-// again that the request has, so nothing of it may outlive the next call but strings;
-// they have no unknown tagged fields except extension.FetchMinPriorityTag. Others must be new: kmsg
-// resets no field that the body does not have.
+// DecodeInto is like Decode but decodes into req, which must match the header's API key. It is intended for the hot
+// path.
+//
+// Produce and Fetch requests reuse the memory of req, so only their strings may be retained after the next call. Their
+// unknown tagged fields are dropped, except extension.FetchMinPriorityTag. For all other APIs req must be new, because
+// kmsg does not reset fields that are absent from the body.
 func DecodeInto(req kmsg.Request, h Header, body []byte) error {
 	if h.Version < 0 || h.Version > req.MaxVersion() {
 		return h.malformed("unknown version")

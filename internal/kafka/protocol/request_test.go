@@ -17,7 +17,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// fill sets every field of a message to something, with arrays of up to n elements.
+// fill sets every field of a message to a random value, with arrays of up to n elements.
 func fill(v reflect.Value, r *rand.Rand, n int) {
 	switch v.Kind() {
 	case reflect.Struct:
@@ -65,7 +65,7 @@ func eachVersion(fn func(req kmsg.Request, h Header)) {
 	}
 }
 
-// eachRequest is eachVersion with what only Moldau has.
+// eachRequest is like eachVersion but also covers Moldau's RaftMessages API.
 func eachRequest(fn func(req kmsg.Request, h Header)) {
 	fn(new(RaftMessagesRequest), Header{Key: RaftMessagesKey, CorrelationID: 42, ClientID: "test"})
 	eachVersion(fn)
@@ -94,15 +94,15 @@ func TestEveryRequestOfEveryVersionDecodes(t *testing.T) {
 			}
 			for cut := range len(body) {
 				if _, err := Decode(h, body[:cut]); err == nil {
-					t.Fatalf("%s v%d: cut from %d to %d bytes, and accepted", KeyName(h.Key), h.Version, len(body), cut)
+					t.Fatalf("%s v%d: accepted after truncation from %d to %d bytes", KeyName(h.Key), h.Version, len(body), cut)
 				}
 			}
 		}
 	})
 }
 
-// A frame of a few bytes must not cost more than a few.
-func TestHostileCounts(t *testing.T) {
+// A small frame that declares huge lengths or counts must be rejected quickly.
+func TestDecodeRejectsInvalidLengthsAndCounts(t *testing.T) {
 	tests := []struct {
 		name   string
 		h      Header
@@ -115,12 +115,12 @@ func TestHostileCounts(t *testing.T) {
 		{"null array that is not nullable", Header{Key: 3, Version: 0}, []byte{0xff, 0xff, 0xff, 0xff}, "not nullable"},
 		{"null string that is not nullable", Header{Key: 3, Version: 1}, []byte{0, 0, 0, 1, 0xff, 0xff}, "not nullable"},
 		{"too many elements", Header{Key: 3, Version: 1}, append([]byte{0, 0x0f, 0x42, 0x41}, make([]byte, 2_000_002)...), "more than 1000000 elements"},
-		{"four billion tags of nothing", Header{Key: 18, Version: 3}, []byte{1, 1, 0xff, 0xff, 0xff, 0xff, 0x0f}, "tagged fields"},
+		{"four billion declared tags", Header{Key: 18, Version: 3}, []byte{1, 1, 0xff, 0xff, 0xff, 0xff, 0x0f}, "tagged fields"},
 		{"too many tags", Header{Key: 18, Version: 3}, append([]byte{1, 1, 0x91, 0x4e}, make([]byte, 20_002)...), "10001 tagged fields"},
 		{"tag beyond the frame", Header{Key: 18, Version: 3}, []byte{1, 1, 1, 7, 100}, "longer than"},
-		{"known tag that is cut", Header{Key: 1, Version: 15}, append(append(make([]byte, 4+4+4+1+4+4), 1, 1, 1), 1, 1, 2, 0, 0), "longer than"},
+		{"truncated known tag", Header{Key: 1, Version: 15}, append(append(make([]byte, 4+4+4+1+4+4), 1, 1, 1), 1, 1, 2, 0, 0), "longer than"},
 		{"long string", Header{Key: 18, Version: 3}, append([]byte{0x81, 0x80, 0x02}, make([]byte, 40000)...), "longer than 32767"},
-		{"varint without end", Header{Key: 18, Version: 3}, []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}, "varint"},
+		{"unterminated varint", Header{Key: 18, Version: 3}, []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}, "varint"},
 		{"version kmsg does not know", Header{Key: 18, Version: 99}, nil, "unknown version"},
 	}
 	for _, test := range tests {
@@ -138,7 +138,7 @@ func TestHostileCounts(t *testing.T) {
 	}
 }
 
-// Kafka takes any negative length for null where null may stand.
+// Like Kafka, Decode treats any negative length of a nullable field as null.
 func TestNegativeLengthsAreNull(t *testing.T) {
 	for name, body := range map[string][]byte{"-1": {0xff, 0xff, 0xff, 0xff}, "-2": {0xff, 0xff, 0xff, 0xfe}} {
 		req, err := Decode(Header{Key: 3, Version: 1}, body)
@@ -169,7 +169,7 @@ func TestHeaderErrors(t *testing.T) {
 	}
 }
 
-func TestHeaderKeepsTheClientID(t *testing.T) {
+func TestHeaderParseReusesClientID(t *testing.T) {
 	frame := []byte("\x00\x12\x00\x03\x00\x00\x00\x01\x00\x03abc\x00rest")
 	var h Header
 	body, err := h.Parse(frame)
@@ -224,7 +224,7 @@ func TestEveryResponseOfEveryVersionDecodes(t *testing.T) {
 			}
 			for cut := range len(frame) {
 				if _, err := DecodeResponse(req.ResponseKind(), frame[:cut]); err == nil {
-					t.Fatalf("%s v%d: cut from %d to %d bytes, and accepted", KeyName(h.Key), h.Version, len(frame), cut)
+					t.Fatalf("%s v%d: accepted after truncation from %d to %d bytes", KeyName(h.Key), h.Version, len(frame), cut)
 				}
 			}
 		}
@@ -236,7 +236,7 @@ func TestCodeAndMessage(t *testing.T) {
 		t.Error("nil is not NONE")
 	}
 	if err := errors.New("disk on fire"); Code(err) != kerr.UnknownServerError.Code || Message(err) != nil {
-		t.Error("an error of ours shows to the client")
+		t.Error("an internal error is exposed to the client")
 	}
 	err := kafka.Errorf(kerr.InvalidRequest, "no %s", "way")
 	if Code(err) != kerr.InvalidRequest.Code || *Message(err) != "no way" {
@@ -304,7 +304,7 @@ func FuzzDecode(f *testing.F) {
 			return
 		}
 		if reason := checkBody(h, body); reason != "" {
-			t.Fatal("checked and not checked")
+			t.Fatal("Decode accepted a body that checkBody rejects")
 		}
 		req.AppendTo(nil)
 	})

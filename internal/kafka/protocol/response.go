@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// MaxResponseHeaderSize is the size prefix and the longest header.
+// MaxResponseHeaderSize is the combined size in bytes of the size prefix and the longest response header.
 const MaxResponseHeaderSize = 4 + 4 + 1
 
 // AppendResponse appends the whole response to dst: size, header and body, in
@@ -40,9 +40,9 @@ func AppendResponseHeader(dst []byte, h Header, bodySize int) []byte {
 	return dst
 }
 
-// DecodeResponse reads the response of another node into resp, whose version is that
-// of the request: frame is header and body, without the size. It is checked as
-// requests are. Strings are copies, byte slices alias the frame.
+// DecodeResponse decodes another node's response into resp, which must have the version of the request. frame holds the
+// header and the body, without the size prefix, and is validated like a request. Strings are copied, and byte slices
+// alias frame.
 func DecodeResponse(resp kmsg.Response, frame []byte) (correlationID int32, err error) {
 	malformed := func(reason string) error {
 		return fmt.Errorf("malformed %s response version %d: %s", KeyName(resp.Key()), resp.GetVersion(), reason)

@@ -9,12 +9,11 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension"
 )
 
-// The requests of the hot path are decoded here, into memory that they have already: kmsg
-// makes new lists of partitions each time, which was nearly all the garbage of a broker.
-// Bodies have been checked before (checkBody). The loops over topics and partitions are
-// spelled out: one that calls a function for each element takes half as long again.
+// This file decodes Produce and Fetch requests into reused memory. The kmsg decoder allocates new partition lists for
+// every request, which would be nearly all of a broker's garbage. checkBody has already validated the bodies. The loops
+// over topics and partitions are written inline, because calling a function per element is 50% slower.
 
-// Versions from which on topics are named by their ids.
+// These are the first versions that identify topics by ID.
 const (
 	produceTopicIDs = 13
 	fetchTopicIDs   = 13
@@ -26,7 +25,7 @@ type reader struct {
 	flexible bool
 }
 
-// decodeProduce is kmsg's ReadFrom without unknown tagged fields.
+// decodeProduce is equivalent to kmsg's ReadFrom, except that it drops unknown tagged fields.
 func decodeProduce(req *kmsg.ProduceRequest, body []byte) error {
 	version := req.Version
 	r := reader{kbin.Reader{Src: body}, req.IsFlexible()}
@@ -52,7 +51,8 @@ func decodeProduce(req *kmsg.ProduceRequest, body []byte) error {
 	return r.Complete()
 }
 
-// decodeFetch is kmsg's ReadFrom without unknown tagged fields.
+// decodeFetch is equivalent to kmsg's ReadFrom, except that it drops unknown tagged fields other than
+// extension.FetchMinPriorityTag.
 func decodeFetch(req *kmsg.FetchRequest, body []byte) error {
 	version := req.Version
 	r := reader{kbin.Reader{Src: body}, req.IsFlexible()}
@@ -138,7 +138,7 @@ func (r *reader) fetchPartition(version int16, p *kmsg.FetchRequestTopicPartitio
 	}
 }
 
-// topic reads what a topic is named by in this version, and empties the other one.
+// topic reads the topic ID if byID is true, and the topic name otherwise. It clears the other field.
 func (r *reader) topic(byID bool, name *string, id *[16]byte) {
 	if byID {
 		*name, *id = "", r.Uuid()
@@ -148,7 +148,7 @@ func (r *reader) topic(byID bool, name *string, id *[16]byte) {
 	*id = [16]byte{}
 }
 
-// text reads a string, and keeps the one that is there if it is the same.
+// text reads a string into s. It does not allocate if s already has that value.
 func (r *reader) text(s *string) {
 	if b := r.textBytes(); *s != string(b) {
 		*s = string(b)
@@ -194,7 +194,7 @@ func (r *reader) length() int {
 	return int(r.ArrayLen())
 }
 
-// tags returns how many tagged fields a structure has, none in versions without.
+// tags reads the number of tagged fields of a struct. It returns 0 in non-flexible versions.
 func (r *reader) tags() uint32 {
 	if !r.flexible {
 		return 0
@@ -213,8 +213,8 @@ func (r *reader) skipTags() {
 	}
 }
 
-// Elements counts the elements that a Produce or Fetch request has memory for, which it
-// keeps whatever DecodeInto reads into it: who keeps requests may drop those that have been large.
+// Elements returns the total capacity of the topic and partition lists of a Produce or Fetch request. DecodeInto never
+// shrinks these lists, so callers that pool requests can use the result to discard large ones.
 func Elements(req kmsg.Request) int {
 	switch req := req.(type) {
 	case *kmsg.ProduceRequest:
@@ -235,7 +235,7 @@ func elements[T any](topics []T, partitions func(*T) int) int {
 	return n
 }
 
-// resize returns a list of n elements that keep what they have of memory.
+// resize returns list with length n. Existing elements are preserved, so that their memory can be reused.
 func resize[T any](list []T, n int) []T {
 	if n <= cap(list) {
 		return list[:max(n, 0)]

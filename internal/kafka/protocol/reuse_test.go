@@ -9,17 +9,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// hot makes the requests that are decoded into memory that they have.
-var hot = []func() kmsg.Request{
+// reusableRequests holds constructors for the request types that DecodeInto decodes into reused memory.
+var reusableRequests = []func() kmsg.Request{
 	func() kmsg.Request { return kmsg.NewPtrProduceRequest() },
 	func() kmsg.Request { return kmsg.NewPtrFetchRequest() },
 }
 
-// What a request was before must not show in what it is now: it is the same as a new one
-// that kmsg has read, in the fields of all versions.
-func TestReusedRequestsAreAsNew(t *testing.T) {
+// A reused request must not keep data from an earlier decode. In the fields of all versions, it must equal a new
+// request decoded by kmsg.
+func TestReusedRequestsMatchFreshlyDecoded(t *testing.T) {
 	r := rand.New(rand.NewPCG(5, 6))
-	for _, newRequest := range hot {
+	for _, newRequest := range reusableRequests {
 		reused := newRequest()
 		for range 2000 {
 			sent := newRequest()
@@ -47,9 +47,9 @@ func TestReusedRequestsAreAsNew(t *testing.T) {
 	}
 }
 
-// A client that goes on as it has begun costs no garbage.
+// Decoding requests with the same topics and partitions repeatedly must not allocate.
 func TestReusedRequestsAllocateNothing(t *testing.T) {
-	for _, newRequest := range hot {
+	for _, newRequest := range reusableRequests {
 		for version := range newRequest().MaxVersion() + 1 {
 			sent := newRequest()
 			sent.SetVersion(version)
@@ -76,9 +76,9 @@ func TestReusedRequestsAllocateNothing(t *testing.T) {
 	}
 }
 
-// The memory of the largest request that was ever read counts, not that of the last one.
-func TestElementsCountWhatIsKept(t *testing.T) {
-	for _, newRequest := range hot {
+// Elements must reflect the largest request decoded so far, not the most recent one.
+func TestElementsCountsRetainedCapacity(t *testing.T) {
+	for _, newRequest := range reusableRequests {
 		reused := newRequest()
 		for _, n := range []int{1000, 1} {
 			sent := newRequest()

@@ -2,9 +2,9 @@ package protocol
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
-//go:generate go test -run TestSchemasAreThoseOfKmsg -update .
+//go:generate go test -run TestSchemasMatchKmsg -update .
 
-// kind is how a field looks on the wire.
+// kind is the wire encoding of a field.
 type kind uint8
 
 const (
@@ -24,13 +24,13 @@ const (
 	tags
 )
 
-// forever is the end of versions of fields that still exist.
+// forever is the last version of a field that has not been removed.
 const forever = 1<<15 - 1
 
 // field is one field of a message, or the tagged fields that end a structure.
 type field struct {
 	kind kind
-	// first and last are the versions that have the field.
+	// first and last are the inclusive range of versions that have the field.
 	first, last int16
 	// nullableSince is the first version in which a field of a nullable kind may be null.
 	nullableSince int16
@@ -41,14 +41,14 @@ type field struct {
 	fields []field
 }
 
-// checkBody walks a request's body along its schema without allocating. It returns
-// why kmsg must not see the body, or "".
+// checkBody validates a request body against its schema without allocating. It returns the reason why the body is
+// invalid, or "" if kmsg can decode it safely.
 func checkBody(h Header, body []byte) string {
 	schema, _ := schemasOf(h.Key)
 	return check(schema, h.Version, Flexible(h.Key, h.Version), body)
 }
 
-// schemasOf returns the schemas of an API that exists.
+// schemasOf returns the request and response schemas of a known API key.
 func schemasOf(key int16) (request, response []field) {
 	if key == RaftMessagesKey {
 		return raftMessagesRequest, raftMessagesResponse
@@ -62,5 +62,5 @@ func check(schema []field, version int16, flexible bool, body []byte) string {
 	return w.reason
 }
 
-// The schemas cover all of kmsg's keys.
+// Assert at compile time that the schemas cover all API keys of kmsg.
 var _, _ [kmsg.MaxKey + 1][]field = requestSchemas, responseSchemas

@@ -20,9 +20,9 @@ import (
 
 var update = flag.Bool("update", false, "write schema_gen.go")
 
-// The schemas are read out of kmsg's own decoder: what is checked before
-// decoding is then exactly what will be decoded, and a new kmsg shows here.
-func TestSchemasAreThoseOfKmsg(t *testing.T) {
+// The schemas are generated from the source of kmsg's decoders, so that validation covers exactly the fields that kmsg
+// decodes. This test fails if a kmsg upgrade changes the decoders.
+func TestSchemasMatchKmsg(t *testing.T) {
 	out, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "github.com/twmb/franz-go/pkg/kmsg").Output()
 	if err != nil {
 		t.Fatalf("find kmsg: %v", err)
@@ -64,7 +64,7 @@ func TestSchemasAreThoseOfKmsg(t *testing.T) {
 		return
 	}
 	if got, err := os.ReadFile("schema_gen.go"); err != nil || !bytes.Equal(got, want) {
-		t.Errorf("schema_gen.go is not what kmsg's decoders say (%v): run go generate in this directory", err)
+		t.Errorf("schema_gen.go does not match kmsg's decoders (%v): run go generate in this directory", err)
 	}
 }
 
@@ -92,7 +92,7 @@ func (g *schemaWriter) fields(stmts []ast.Stmt, last int) {
 				g.t.Fatalf("%s: unknown condition %s", g.name, cond)
 			}
 		case *ast.AssignStmt, *ast.ExprStmt, *ast.ReturnStmt:
-			// v.Default(), b := kbin.Reader{...}, version := v.Version, s := v, and the end.
+			// Skip the boilerplate statements, such as v.Default(), the variable declarations and the final return.
 		default:
 			g.t.Fatalf("%s: unknown statement %T", g.name, stmt)
 		}
@@ -137,7 +137,7 @@ func (g *schemaWriter) field(stmts []ast.Stmt, first, last, tag int) {
 	fmt.Fprint(g.out, "},\n")
 }
 
-// structureOf returns the statements behind s := v if the block decodes a structure.
+// structureOf returns the statements after s := v if the block decodes a struct, and nil otherwise.
 func structureOf(stmts []ast.Stmt) []ast.Stmt {
 	for i, stmt := range stmts {
 		if source(stmt) == "s := v" {
@@ -153,8 +153,8 @@ var kinds = map[string]string{
 	"String": "text", "NullableString": "nullableText", "Bytes": "blob", "NullableBytes": "nullableBlob",
 }
 
-// kind finds what a block decodes; element is the statements of a structure
-// or of an array's element.
+// kind returns the kind of field that a block decodes. element holds the statements that decode a struct or an array
+// element.
 func (g *schemaWriter) kind(stmts []ast.Stmt) (kind string, nullableSince int, element []ast.Stmt) {
 	for _, stmt := range stmts {
 		switch stmt := stmt.(type) {
@@ -172,7 +172,7 @@ func (g *schemaWriter) kind(stmts []ast.Stmt) (kind string, nullableSince int, e
 	for _, stmt := range stmts {
 		if cond, ok := stmt.(*ast.IfStmt); ok {
 			if n, _ := fmt.Sscanf(source(cond.Cond), "version < %d", &nullableSince); n == 1 {
-				return "nullableText", nullableSince, nil // A string that became nullable.
+				return "nullableText", nullableSince, nil // This string became nullable in a later version.
 			}
 		}
 	}
@@ -194,8 +194,7 @@ func arrayKind(stmts, element []ast.Stmt) (kind string, nullableSince int, _ []a
 	return "array", 0, element
 }
 
-// firstRead is the first method of the reader that a block calls, without the
-// variants for flexible versions and unsafe strings.
+// firstRead returns the name of the first reader method that a block calls, without the prefixes Unsafe and Compact.
 func firstRead(stmts []ast.Stmt) (method string) {
 	for _, stmt := range stmts {
 		ast.Inspect(stmt, func(n ast.Node) bool {
@@ -223,19 +222,19 @@ func (g *schemaWriter) tagged(stmts []ast.Stmt) {
 	for _, stmt := range loop.Body.List[0].(*ast.SwitchStmt).Body.List {
 		clause := stmt.(*ast.CaseClause)
 		if clause.List == nil {
-			continue // Unknown tags.
+			continue // The default clause handles unknown tags.
 		}
 		tag, err := strconv.Atoi(source(clause.List[0]))
 		if err != nil {
 			g.t.Fatal(err)
 		}
-		body := clause.Body[1:] // Behind b := kbin.Reader{...}.
+		body := clause.Body[1:] // Skip the statement b := kbin.Reader{...}.
 		g.field(body[:len(body)-1], 0, forever, tag)
 	}
 	fmt.Fprint(g.out, "}},\n")
 }
 
-// source is the source of a node.
+// source returns the Go source text of a syntax node.
 func source(n ast.Node) string {
 	var b bytes.Buffer
 	if err := format.Node(&b, token.NewFileSet(), n); err != nil {

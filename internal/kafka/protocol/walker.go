@@ -6,26 +6,25 @@ import (
 )
 
 const (
-	// maxElements bounds the elements of a request's arrays together with its
-	// tagged fields, and with that the memory that decoding takes beyond the frame.
+	// maxElements bounds the total number of array elements and tagged fields in a request, and thus the memory that
+	// decoding allocates in addition to the frame.
 	//
-	// Differs from Kafka: there the bound holds for each array by itself.
+	// Differs from Kafka: the limit applies to the whole request. Kafka applies it to each array.
 	maxElements = 1_000_000
 	// maxTaggedFields bounds the tagged fields of one structure, as in Kafka.
 	maxTaggedFields = 10_000
-	// maxTextBytes bounds strings also where their length is a varint.
+	// maxTextBytes bounds the length of strings, including compact strings with a varint length.
 	maxTextBytes = 1<<15 - 1
 )
 
-// walker goes over a body without decoding it, and stops at the first thing
-// that Kafka does not allow.
+// walker traverses a message body without decoding it. It stops at the first violation of the schema or of Kafka's
+// limits.
 type walker struct {
 	rest     []byte
 	version  int16
 	flexible bool
 	elements int
-	// reason is a sentence fragment once the walk has failed. Then all methods
-	// have returned false.
+	// reason describes the first violation, as a sentence fragment. It is empty unless a method has returned false.
 	reason string
 }
 
@@ -81,7 +80,7 @@ func (w *walker) field(f *field) bool {
 	return w.fail("a field of unknown kind %d", f.kind)
 }
 
-// text skips a string: int16 length, or compact.
+// text skips a string with an int16 or compact length.
 func (w *walker) text(nullable bool) bool {
 	if w.flexible {
 		n, ok := w.length()
@@ -98,7 +97,7 @@ func (w *walker) text(nullable bool) bool {
 	return w.content(n, nullable)
 }
 
-// length reads the length of bytes or an array: int32, or compact.
+// length reads the int32 or compact length of a byte string or an array.
 func (w *walker) length() (int, bool) {
 	if w.flexible {
 		n, ok := w.uvarint()
@@ -112,7 +111,7 @@ func (w *walker) length() (int, bool) {
 	return n, true
 }
 
-// content skips n bytes. Less than none is null, as in Kafka not only -1.
+// content skips n bytes. As in Kafka, any negative length means null, not only -1.
 func (w *walker) content(n int, nullable bool) bool {
 	switch {
 	case n >= 0:
@@ -143,7 +142,7 @@ func (w *walker) array(f *field) bool {
 	return true
 }
 
-// count counts elements and tagged fields.
+// count adds n array elements or tagged fields to the total, and fails if the total exceeds maxElements.
 func (w *walker) count(n int) bool {
 	if w.elements += n; w.elements > maxElements {
 		return w.fail("more than %d elements", maxElements)
@@ -151,7 +150,7 @@ func (w *walker) count(n int) bool {
 	return true
 }
 
-// tags skips the tagged fields of one structure, looking into those that are known.
+// tags skips the tagged fields of one struct and validates the content of the known ones.
 func (w *walker) tags(known []field) bool {
 	n, ok := w.uvarint()
 	switch {
@@ -177,8 +176,8 @@ func (w *walker) tags(known []field) bool {
 
 // tagged skips the content of one tagged field.
 //
-// Differs from Kafka: the content of a known field must end within the size it
-// claims. There the size of a known field is not heeded.
+// Differs from Kafka: the content of a known tagged field must fit in its declared size. Kafka ignores the declared
+// size of known fields.
 func (w *walker) tagged(tag uint32, size int, known []field) bool {
 	content := w.rest
 	if !w.skip(size) {
@@ -208,14 +207,14 @@ func (w *walker) skip(n int) bool {
 
 // uvarint reads an unsigned varint of at most 5 bytes.
 func (w *walker) uvarint() (uint32, bool) {
-	if len(w.rest) > 0 && w.rest[0] < 0x80 { // Nearly always.
+	if len(w.rest) > 0 && w.rest[0] < 0x80 { // Fast path for single-byte varints.
 		v := w.rest[0]
 		w.rest = w.rest[1:]
 		return uint32(v), true
 	}
 	v, n := binary.Uvarint(w.rest[:min(binary.MaxVarintLen32, len(w.rest))])
 	if n <= 0 || v > 1<<32-1 {
-		return 0, w.fail("a varint is cut or too long")
+		return 0, w.fail("a varint is truncated or too long")
 	}
 	w.rest = w.rest[n:]
 	return uint32(v), true

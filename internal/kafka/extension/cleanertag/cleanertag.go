@@ -1,7 +1,7 @@
-// Package cleanertag is how a client learns what the log cleaner has to do, for which Kafka's
-// protocol has no field. It puts a tagged field into a DescribeLogDirs request, and finds one of
-// the same number, with JSON, at each compacted partition of the response. Apache Kafka ignores
-// the question, and who does not ask gets Kafka's answer.
+// Package cleanertag lets a client query the log cleaner's status, for which the Kafka protocol has no field. The
+// client sets a tagged field in a DescribeLogDirs request. The broker then adds a tagged field with the same number and
+// a JSON payload to each compacted partition of the response. Apache Kafka ignores the tag, and clients that do not set
+// it get a standard response.
 package cleanertag
 
 import (
@@ -14,34 +14,35 @@ import (
 
 // Status is the state of compaction in one replica.
 type Status struct {
-	// State is clean, waiting, due, cleaning, paused or uncleanable; Reason says more, for people.
+	// State is clean, waiting, due, cleaning, paused or uncleanable. Reason is a human-readable explanation.
 	State  string `json:"state"`
 	Reason string `json:"reason"`
 	// FirstDirtyOffset is the offset up to which the log is compacted.
 	FirstDirtyOffset int64 `json:"firstDirtyOffset"`
-	// CleanBytes are compacted, DirtyBytes can be, and WaitingBytes cannot yet.
+	// CleanBytes is the size of the compacted part of the log, DirtyBytes of the part that is eligible for compaction,
+	// and WaitingBytes of the part that is not eligible yet.
 	CleanBytes   int64 `json:"cleanBytes"`
 	DirtyBytes   int64 `json:"dirtyBytes"`
 	WaitingBytes int64 `json:"waitingBytes"`
-	// KeepsDeletes says that tombstones and markers stay for a replica that is out of sync.
+	// KeepsDeletes indicates that tombstones and transaction markers are retained for an out-of-sync replica.
 	KeepsDeletes bool `json:"keepsDeletes"`
 }
 
-// Ask makes the request one for the Status of its partitions, too.
+// RequestStatus marks a request so that the response includes the Status of its partitions.
 func Ask(req *kmsg.DescribeLogDirsRequest) {
 	req.UnknownTags.Set(extension.CleanerStatusTag, []byte{1})
 }
 
-// IsAsked reports whether Ask was called for the request.
+// IsRequested reports whether RequestStatus was called for the request.
 func IsAsked(req *kmsg.DescribeLogDirsRequest) bool { return find(&req.UnknownTags) != nil }
 
-// Answer puts the Status into a partition of the response.
+// SetStatus stores a Status in a partition of the response.
 func Answer(p *kmsg.DescribeLogDirsResponseDirTopicPartition, s Status) {
-	value, _ := json.Marshal(s) // Strings, integers and booleans cannot fail.
+	value, _ := json.Marshal(s) // Marshaling strings, integers and booleans cannot fail.
 	p.UnknownTags.Set(extension.CleanerStatusTag, value)
 }
 
-// Of gives what Answer has put there; nil if there is nothing that can be read.
+// StatusOf returns the Status stored in a partition of the response, or nil if it is missing or malformed.
 func Of(p *kmsg.DescribeLogDirsResponseDirTopicPartition) *Status {
 	var s Status
 	if json.Unmarshal(find(&p.UnknownTags), &s) != nil {

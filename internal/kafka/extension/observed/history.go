@@ -5,32 +5,32 @@ import (
 	"time"
 )
 
-// maxEvents bounds what a group remembers of its past; of the events between two rebalances
-// it keeps the last maxEventsBetween, so that a thousand members that join hide no rebalance.
+// maxEvents bounds the event history of a group. At most maxEventsBetween events are kept between two rebalances, so
+// that a burst of joins cannot push the rebalances out of the history.
 const (
 	maxEvents        = 64
 	maxEventsBetween = 8
 )
 
-// History is the latest events of a group. It is in memory only and decides nothing. The zero
-// value has none.
-type History struct{ events []dated }
+// History holds the most recent events of a group. It is kept only in memory and is used only for diagnostics. The zero
+// value is an empty history.
+type History struct{ events []timedEvent }
 
-type dated struct {
+type timedEvent struct {
 	at time.Time
 	Event
 }
 
-// Note adds an event; who is zero for Rebalance.
-func (h *History) Note(now time.Time, kind Kind, who Client, reason string) {
-	isRebalance := func(e dated) bool { return e.Kind == Rebalance }
+// Note records an event. client is the zero value for Rebalance.
+func (h *History) Note(now time.Time, kind Kind, client Client, reason string) {
+	isRebalance := func(e timedEvent) bool { return e.Kind == Rebalance }
 	if i := len(h.events) - maxEventsBetween; i >= 0 && kind != Rebalance && !slices.ContainsFunc(h.events[i:], isRebalance) {
 		h.events = slices.Delete(h.events, i, i+1)
 	}
-	h.events = append(slices.Delete(h.events, 0, len(h.events)/maxEvents), dated{now, Event{Kind: kind, Client: who, Reason: Clip(reason)}})
+	h.events = append(slices.Delete(h.events, 0, len(h.events)/maxEvents), timedEvent{now, Event{Kind: kind, Client: client, Reason: Clip(reason)}})
 }
 
-// Events gives them with their ages, the oldest first.
+// Events returns the recorded events with their ages, oldest first.
 func (h *History) Events(now time.Time) []Event {
 	var events []Event
 	for _, e := range h.events {

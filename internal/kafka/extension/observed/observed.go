@@ -1,16 +1,17 @@
-// Package observed is what a broker has seen of consumers and Kafka's protocol has no field for:
-// who fetches from a partition, what has happened to a group, and how its commits move.
+// Package observed defines diagnostic data about consumers for which the Kafka protocol has no fields: the clients that
+// fetch from a partition, the recent events of a group, and the progress of its commits.
 //
-// It travels as JSON in one tagged field (KIP-482) of three APIs, and only to a client that sets
-// that field in its request. Apache Kafka passes over a tag that it does not know.
+// The data is sent as JSON in one tagged field (KIP-482) of three APIs, and only if the client sets that field in its
+// request. Apache Kafka ignores unknown tags.
 //
-//	DescribeGroups     a request for one group: true   the group of the response: Group
-//	DescribeProducers  each topic of the request: Ask  each partition of the response: Partition
-//	                   the request, too: ShareGroup    with its Queue
-//	ListOffsets        each partition: Offsets         each partition of the response: Timestamps
+//	API                Request payload                  Response payload
+//	DescribeGroups     true (request for one group)     Group, in the group
+//	DescribeProducers  PartitionOffsets, in each topic  Partition, in each partition
+//	                   ShareGroup, at the top level     the same, with Partition.Queue
+//	ListOffsets        Offsets, in each partition       Timestamps, in each partition
 //
-// So the rights are those of these APIs: Describe on the group, Read or Describe on the topic. Times
-// but those of records are told as ages, in nanoseconds, so that the clocks of nodes and clients need not agree.
+// The permissions of these APIs apply: Describe on the group, and Read or Describe on the topic. All times except
+// record timestamps are sent as ages in nanoseconds, so that the clocks of nodes and clients need not agree.
 package observed
 
 import (
@@ -24,164 +25,173 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension"
 )
 
-// Tag is the number of the tagged field, far above those that Kafka hands out, which grow from 0.
+// Tag is the number of the tagged field. It is far above Kafka's own tags, which count from 0.
 const Tag = extension.DiagnosticsTag
 
-// Value is what the tagged field can hold.
+// Value is the set of payload types of the tagged field.
 type Value interface {
 	bool | ShareGroup | Ask | Group | Partition | Offsets | Timestamps
 }
 
 // Put stores a value in the tagged field.
 func Put[T Value](tags *kmsg.Tags, value T) {
-	text, _ := json.Marshal(value) // These types always can be.
+	text, _ := json.Marshal(value) // Marshaling the payload types cannot fail.
 	tags.Set(Tag, text)
 }
 
-// maxAsk bounds the bytes of an Ask and of Offsets: room for 30,000 partitions of one topic.
-const maxAsk = 1 << 20
+// maxRequestPayload bounds the encoded size in bytes of PartitionOffsets and Offsets. It allows about 30,000 partitions
+// per topic.
+const maxRequestPayload = 1 << 20
 
-// Get reads the tagged field; ok is false if it is not there, or holds something else.
+// Get decodes the tagged field. It returns false if the field is missing, too large, or not a valid T.
 func Get[T Value](tags *kmsg.Tags) (value T, ok bool) {
-	most := math.MaxInt
+	limit := math.MaxInt
 	switch any(value).(type) {
 	case Ask, Offsets:
-		most = maxAsk
+		limit = maxRequestPayload
 	}
 	tags.Each(func(tag uint32, text []byte) {
-		if tag == Tag && len(text) <= most {
+		if tag == Tag && len(text) <= limit {
 			ok = json.Unmarshal(text, &value) == nil
 		}
 	})
 	return value, ok
 }
 
-// Client is all that ties a fetch to a member of a group: fetches name neither.
+// Client is a client ID and host. It is the only link between a fetch and a group member, because a fetch request names
+// neither the group nor the member.
 type Client struct {
 	ID   string `json:"clientId"`
 	Host string `json:"host"`
 }
 
-// NewClient names a client as observations do: see Clip.
+// NewClient returns a Client whose ID is truncated by Clip.
 func NewClient(id, host string) Client { return Client{ID: Clip(id), Host: host} }
 
-// Clip keeps the first 160 bytes of what a client has said, and none of the memory of the rest.
+// Clip truncates a client-supplied string to 160 bytes. A truncated result does not retain the memory of s.
 func Clip(s string) string {
-	const most = 160
-	if len(s) <= most {
+	const limit = 160
+	if len(s) <= limit {
 		return s
 	}
-	return strings.Clone(strings.ToValidUTF8(s[:most], ""))
+	return strings.Clone(strings.ToValidUTF8(s[:limit], ""))
 }
 
-// Mark says where a growing offset was, some time ago.
+// Mark is the value of an advancing offset at an earlier time.
 type Mark struct {
 	Ago    time.Duration `json:"ago"`
 	Offset int64         `json:"offset"`
 }
 
-// Group is what a coordinator has seen of a group.
+// Group holds a coordinator's observations of a group.
 type Group struct {
-	// InState is for how long the group has been in its state; 0 if that is not known.
+	// InState is the time that the group has spent in its current state, or 0 if that is unknown.
 	InState time.Duration `json:"inState"`
-	// Topics are those that its members subscribe to, or last did.
+	// Topics are the topics that the members subscribe to, or last subscribed to.
 	Topics []string `json:"topics"`
-	// Events are the latest since this node became the coordinator, the oldest first.
+	// Events are the most recent events since this node became the coordinator, oldest first.
 	Events []Event `json:"events"`
-	// Commits has, by topic and partition, up to three commits that moved the offset, the oldest
-	// first. The last one moved it to where it is.
+	// Commits holds up to three commits that changed the offset for each topic and partition, oldest first. The last
+	// commit set the current offset.
 	Commits map[string]map[int32][]Mark `json:"commits"`
 }
 
-// Event is something that has happened to a group.
+// Event is a membership change or a rebalance of a group.
 type Event struct {
 	Ago  time.Duration `json:"ago"`
 	Kind Kind          `json:"kind"`
-	// Client is the member's; zero for Rebalance.
+	// Client identifies the member. It is the zero value for Rebalance.
 	Client Client `json:"client"`
-	// Reason is the coordinator's for Rebalance, else the member's own (KIP-800) if it gave one.
+	// Reason is the coordinator's reason for a Rebalance. For other events it is the reason that the member sent
+	// (KIP-800), if any.
 	Reason string `json:"reason"`
 }
 
-// Kind is what has happened, in words that follow the name of the member or group.
+// Kind is the type of an event. Its value is a phrase that follows the name of the member or group in a sentence.
 type Kind string
 
-// The kinds of events.
+// These are the event kinds.
 const (
 	Rebalance    Kind = "began to rebalance"
 	Joined       Kind = "joined"
-	Rejoined     Kind = "asked for a rebalance"
+	Rejoined     Kind = "requested a rebalance"
 	Left         Kind = "left"
 	Restarted    Kind = "was restarted"
-	SessionEnded Kind = "fell silent for session.timeout.ms"
+	SessionEnded Kind = "sent no heartbeat for session.timeout.ms"
 	TooLate      Kind = "missed a rebalance for max.poll.interval.ms"
 )
 
-// Departure reports whether a member has gone with the event.
+// Departure reports whether the event removed a member from the group.
 func (k Kind) Departure() bool {
 	return k == Left || k == Restarted || k == SessionEnded || k == TooLate
 }
 
-// Ask has, by partition, the offset from which a group has yet to read; without one, the log's start.
+// PartitionOffsets maps each partition to the next offset that a group will read. For a partition without an entry, the
+// log start offset is used.
 type Ask map[int32]int64
 
-// Offsets are those of one partition from which groups have yet to read.
+// Offsets lists, for one partition, the next offsets that groups will read.
 type Offsets []int64
 
-// Timestamps has, by offset, the timestamp (ms) of the first batch that is left from there on, if it has one.
+// Timestamps maps each offset to the timestamp in milliseconds of the first retained batch at or after that offset, if
+// the batch has a timestamp.
 type Timestamps map[int64]int64
 
-// Partition is what one replica has seen of its consumers.
+// Partition holds one replica's observations of its consumers.
 type Partition struct {
 	LogStartOffset   int64 `json:"logStartOffset"`
 	LastStableOffset int64 `json:"lastStableOffset"`
 	HighWatermark    int64 `json:"highWatermark"`
-	// Unread is the first offset from the one asked about that may be a record for a consumer:
-	// neither the marker of a transaction, nor aborted.
+	// Unread is the first offset, at or after the requested one, that may hold a record visible to consumers. It skips
+	// transaction markers and aborted records.
 	Unread int64 `json:"unread"`
-	// UnreadAge and UnstableAge are how old the batches at Unread and LastStableOffset are by their
-	// timestamps; 0 without one.
+	// UnreadAge and UnstableAge are the ages of the batches at Unread and LastStableOffset, based on their timestamps.
+	// An age is 0 if there is no timestamp.
 	UnreadAge   time.Duration `json:"unreadAge"`
 	UnstableAge time.Duration `json:"unstableAge"`
-	// Retention is zero if the topic deletes nothing, or the client may not describe its configuration.
+	// Retention is the zero value if the topic never deletes records, or if the client is not allowed to describe the
+	// topic's configuration.
 	Retention Retention `json:"retention"`
-	// Growth has high watermarks that fetches met, the oldest first.
+	// Growth holds samples of the high watermark taken during fetches, oldest first.
 	Growth  []Mark   `json:"growth"`
 	Readers []Reader `json:"readers"`
-	// Crowded says that there are more readers than are remembered.
+	// Crowded indicates that the partition has more readers than the broker tracks.
 	Crowded bool `json:"crowded"`
-	// Queue is nil unless a ShareGroup was asked about, and fetches from this leader.
+	// Queue is nil unless the request named a ShareGroup that fetches from this leader.
 	Queue *Queue `json:"queue,omitempty"`
 }
 
-// ShareGroup names the group whose Queue is wanted.
+// ShareGroup is the ID of the share group whose Queue is requested.
 type ShareGroup string
 
-// Queue is what the leader of a partition knows of one share group.
+// Queue is the state of one share group on a partition leader.
 type Queue struct {
-	// Records from StartOffset to before EndOffset are in flight; at MaxInFlight no more are let in.
+	// Records in the range [StartOffset, EndOffset) are in flight. At most MaxInFlight records can be in flight.
 	StartOffset int64 `json:"startOffset"`
 	EndOffset   int64 `json:"endOffset"`
 	MaxInFlight int64 `json:"maxInFlight"`
-	// Lag counts the offsets that are not done with, Acquired those that members have now.
+	// Lag is the number of offsets that have not been fully processed. Acquired is the number of records that members
+	// currently hold.
 	Lag      int64 `json:"lag"`
 	Acquired int64 `json:"acquired"`
-	// Holder is the id of the member that has the record at StartOffset, if any, and Deliveries
-	// how often that has been delivered.
+	// Holder is the ID of the member that has acquired the record at StartOffset, if any. Deliveries is that record's
+	// delivery count.
 	Holder     string `json:"holder"`
 	Deliveries int    `json:"deliveries"`
-	// Age is for how long this leader has counted what became of deliveries.
+	// Age is the period over which this leader has counted the delivery outcomes Accepted, Released, Rejected and
+	// Expired.
 	Age      time.Duration `json:"age"`
 	Accepted int64         `json:"accepted"`
 	Released int64         `json:"released"`
 	Rejected int64         `json:"rejected"`
 	Expired  int64         `json:"expired"`
-	// FetchedAgo and AcknowledgedAgo are Age if nobody has.
+	// FetchedAgo and AcknowledgedAgo are the times since the last fetch and the last acknowledgement. Each equals Age
+	// if there has been none.
 	FetchedAgo      time.Duration `json:"fetchedAgo"`
 	AcknowledgedAgo time.Duration `json:"acknowledgedAgo"`
 }
 
-// Retention is how much a log keeps; a limit that is not above 0 is none.
+// Retention holds a log's retention limits and its current size. A limit of 0 or less means no limit.
 type Retention struct {
 	Time      time.Duration `json:"time"`
 	Bytes     int64         `json:"bytes"`
@@ -191,14 +201,16 @@ type Retention struct {
 // Reader is one connection that has fetched from a partition.
 type Reader struct {
 	Client Client `json:"client"`
-	// Last is its latest fetch. One in a session is not seen while the partition has nothing new.
+	// Last is the reader's most recent fetch. Fetches in a fetch session are not recorded while the partition has no
+	// new records.
 	Last Mark `json:"last"`
-	// Start is where it began, or last went back to; Starts is how often it did so at that very
-	// offset while there were records.
+	// Start is the offset at which the reader started or to which it last rewound. Starts counts how often the reader
+	// started at that same offset while records were available.
 	Start         Mark `json:"start"`
 	Starts        int  `json:"starts"`
 	ReadCommitted bool `json:"readCommitted"`
-	// Throttle is the last delay that a quota gave it, ThrottledAgo when; 0 if there was none.
+	// Throttle is the reader's most recent quota delay, and ThrottledAgo is the time since that delay. Both are 0 if
+	// the reader was never throttled.
 	Throttle     time.Duration `json:"throttle"`
 	ThrottledAgo time.Duration `json:"throttledAgo"`
 }

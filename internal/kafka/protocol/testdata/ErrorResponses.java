@@ -7,7 +7,7 @@ import org.apache.kafka.common.protocol.ByteBufferAccessor;
 import org.apache.kafka.common.protocol.MessageUtil;
 import org.apache.kafka.common.requests.AbstractRequest;
 
-/** Reads lines of key, version and request, and adds Apache Kafka's error response to those that it knows. */
+/** Reads lines of API key, version and request, and appends the error response of Apache Kafka if it supports them. */
 public class ErrorResponses {
     public static void main(String[] args) {
         for (Scanner lines = new Scanner(System.in); lines.hasNextLine();) {
