@@ -14,49 +14,50 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// noController refuses everything.
+// noController is a controller that rejects every request.
 type noController struct{ channel.Controller }
 
 func (noController) Forward(context.Context, channel.Caller, kmsg.Request) (kmsg.Response, error) {
 	return nil, kafka.Errorf(kerr.PolicyViolation, "no")
 }
 
-var refuse = request.Forward(noController{})
+var rejectAll = request.Forward(noController{})
 
-// only allows one operation on the cluster, and writes down what it is asked.
-type only struct {
+// singleOpAuthorizer allows a single operation, and records the required cluster operations that it is asked to
+// authorize.
+type singleOpAuthorizer struct {
 	operation kmsg.ACLOperation
-	asked     []kmsg.ACLOperation
+	checked   []kmsg.ACLOperation
 }
 
-func (o *only) Authorize(rc *request.Context, op kmsg.ACLOperation, resource request.Resource, purpose request.Purpose) bool {
+func (o *singleOpAuthorizer) Authorize(rc *request.Context, op kmsg.ACLOperation, resource request.Resource, purpose request.Purpose) bool {
 	if resource == request.Cluster && purpose == request.Needed && rc.Principal == request.Anonymous {
-		o.asked = append(o.asked, op)
+		o.checked = append(o.checked, op)
 	}
 	return op == o.operation
 }
 
-// What concerns the whole cluster is served to those who have the right that the table
-// names, and refused to all others before it reaches its handler.
-func TestTheTableKeepsOutWhoHasNoRight(t *testing.T) {
-	table := Table(Handlers{Forward: refuse})
+// A cluster-wide API is served only to clients with the permission in its table entry. Other clients are rejected
+// before the handler runs.
+func TestClusterPermissionIsCheckedBeforeHandler(t *testing.T) {
+	table := Table(Handlers{Forward: rejectAll})
 	for i := range table {
 		api := &table[i]
-		if api.Access == Anybody || api.Access == ByHandler {
+		if api.Access == Unrestricted || api.Access == ByHandler {
 			continue
 		}
-		api.Handle = refuse
+		api.Handle = rejectAll
 		kind := Broker
 		if api.Listeners&Broker == 0 {
 			kind = Controller
 		}
-		for right, want := range map[kmsg.ACLOperation]error{api.Access: kerr.PolicyViolation, kmsg.ACLOperationRead: kerr.ClusterAuthorizationFailed} {
-			authorizer := &only{operation: right}
+		for granted, want := range map[kmsg.ACLOperation]error{api.Access: kerr.PolicyViolation, kmsg.ACLOperationRead: kerr.ClusterAuthorizationFailed} {
+			authorizer := &singleOpAuthorizer{operation: granted}
 			var req kmsg.Request = new(protocol.RaftMessagesRequest)
 			if api.Key.Int16() != protocol.RaftMessagesKey {
 				req = kmsg.RequestForKey(api.Key.Int16())
 			}
-			nameOneOfEach(reflect.ValueOf(req).Elem())
+			fillLists(reflect.ValueOf(req).Elem())
 			req.SetVersion(api.Max)
 			server := NewServer(kind, table, ServerOptions{Node: request.Node{Authorizer: authorizer}})
 			body, err := exchange(t, server, kmsg.NewRequestFormatter().AppendRequest(nil, req, 7))
@@ -68,27 +69,27 @@ func TestTheTableKeepsOutWhoHasNoRight(t *testing.T) {
 				err = resp.ReadFrom(body)
 			}
 			code := firstCode(reflect.ValueOf(resp).Elem())
-			if err != nil || code != protocol.Code(want) || len(authorizer.asked) != 1 || authorizer.asked[0] != api.Access {
-				t.Errorf("%s with the right to %v: %+v, %v, want %v; asked for %v", protocol.KeyName(api.Key.Int16()), right, resp, err, want, authorizer.asked)
+			if err != nil || code != protocol.Code(want) || len(authorizer.checked) != 1 || authorizer.checked[0] != api.Access {
+				t.Errorf("%s with permission %v: got %+v, %v, want %v; checked operations: %v", protocol.KeyName(api.Key.Int16()), granted, resp, err, want, authorizer.checked)
 			}
 		}
 	}
 }
 
-// nameOneOfEach returns every list of a request an element: some are refused thing by thing.
-func nameOneOfEach(v reflect.Value) {
+// fillLists adds one element to every list in a request, because some APIs report errors only per element.
+func fillLists(v reflect.Value) {
 	if v.Kind() != reflect.Struct || v.Type() == reflect.TypeFor[protocol.RaftMessagesRequest]() {
 		return
 	}
 	for _, field := range v.Fields() {
 		if field.Kind() == reflect.Slice {
 			field.Set(reflect.MakeSlice(field.Type(), 1, 1))
-			nameOneOfEach(field.Index(0))
+			fillLists(field.Index(0))
 		}
 	}
 }
 
-// firstCode returns the error code that stands highest in a response.
+// firstCode returns the outermost error code in a response.
 func firstCode(v reflect.Value) int16 {
 	if code := v.FieldByName("ErrorCode"); code.IsValid() {
 		return int16(code.Int())

@@ -9,70 +9,70 @@ import (
 	"moldau.dev/moldau/broker/internal/network"
 )
 
-// API is one row of the table.
+// API describes one Kafka API in the table of served APIs.
 type API struct {
 	Key kmsg.Key
-	// Min and Max are the versions served, inclusive.
+	// Min and Max are the oldest and newest supported versions, inclusive.
 	Min, Max int16
-	// AdvertisedMin is what ApiVersions says instead of Min, for the clients
-	// that need it; it is 0 or Min.
+	// AdvertisedMin is the minimum version that ApiVersions reports. It equals Min, or is 0 if some clients require
+	// version 0 to be advertised.
 	AdvertisedMin int16
 	Listeners     Listener
-	// Access is what a client must be allowed to do to the cluster for any request of
-	// the API; or Anybody, or ByHandler.
+	// Access is the ACL operation on the cluster that every request of this API requires, or one of the special values
+	// Unrestricted and ByHandler.
 	Access kmsg.ACLOperation
-	// Quota is what requests count to beside, mostly, the time they take.
+	// Quota is the client quota that requests are charged to. Most requests are also charged to the request time quota.
 	Quota Quota
-	// Remote says that Handle mostly waits: for the controller, for the members of a
-	// group, until records are committed. Metrics count its time as such.
+	// Remote indicates that Handle spends most of its time waiting for the controller, for group members or for records
+	// to be committed. Metrics report that time as remote time.
 	Remote bool
-	// Advertised says whether ApiVersions names the API now; nil is always. It is served either way,
-	// for the clients that were told before.
+	// Advertised reports whether ApiVersions currently lists the API. If it is nil, the API is always listed. An
+	// unlisted API is still served, because clients may have seen it advertised earlier.
 	Advertised func() bool
-	// One of Handle and Raw is set. Raw decodes and responds by itself, also after it
-	// has returned, and so gets the context as its own.
+	// Exactly one of Handle and Raw is set. Raw decodes the request and sends the response itself, possibly after it
+	// has returned, so it receives its own copy of the request context.
 	Handle request.Handler
 	Raw    func(ctx context.Context, rc request.Context, r *network.Request)
 }
 
-// Listener says by which kind of listener an API is offered.
+// Listener is a bit set of the listener types that offer an API.
 type Listener uint8
 
 const (
 	// Broker is a listener for clients and other brokers.
 	Broker Listener = 1 << iota
-	// Controller is a listener of controller.listener.names.
+	// Controller is a listener that is named in controller.listener.names.
 	Controller
 )
 
 const (
-	// Anybody may use the API.
-	Anybody = kmsg.ACLOperationUnknown
-	// ByHandler says that the right depends on what the request names: the handler asks
-	// for it.
+	// Unrestricted indicates that the API requires no permission.
+	Unrestricted = kmsg.ACLOperationUnknown
+	// ByHandler indicates that the required permission depends on the resources in the request, so the handler checks
+	// it.
 	ByHandler = kmsg.ACLOperationAny
 )
 
-// authorize checks the right that does not depend on the request.
+// authorize checks the cluster permission that the API requires regardless of the request's content.
 func (a *API) authorize(rc *request.Context) error {
-	if a.Access == Anybody || a.Access == ByHandler {
+	if a.Access == Unrestricted || a.Access == ByHandler {
 		return nil
 	}
 	return rc.Authorize(a.Access, request.Cluster)
 }
 
-// Quota is one of the quotas that clients have.
+// Quota identifies a type of client quota.
 type Quota uint8
 
 const (
-	// RequestTime is request_percentage.
+	// RequestTime is the request_percentage quota.
 	RequestTime Quota = iota
-	// ProduceBytes is producer_byte_rate, beside RequestTime.
+	// ProduceBytes is the producer_byte_rate quota. RequestTime applies as well.
 	ProduceBytes
-	// FetchBytes is consumer_byte_rate, beside RequestTime.
+	// FetchBytes is the consumer_byte_rate quota. RequestTime applies as well.
 	FetchBytes
-	// Mutations is controller_mutation_rate, beside RequestTime.
+	// Mutations is the controller_mutation_rate quota. RequestTime applies as well.
 	Mutations
-	// NoQuota is for what nodes and operators must be able to do at any time.
+	// NoQuota exempts an API from throttling, because nodes and operators must be able to use it at any time.
 	NoQuota
 )

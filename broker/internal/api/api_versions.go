@@ -12,17 +12,17 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// apiVersions answers ApiVersions from the table it stands in.
+// apiVersions serves ApiVersions requests from the table of APIs.
 type apiVersions struct {
 	table     []API
 	image     func() *metadata.Image
 	clusterID string
 	nodeID    kafka.NodeID
-	// kraftVersion returns the level of kraft.version; nil is 0.
+	// kraftVersion returns the level of the kraft.version feature. If the function is nil, the level is 0.
 	kraftVersion func() int16
 }
 
-// ApiVersions tells a client what it may ask for (KIP-35, KIP-511, KIP-1242).
+// ApiVersions returns the supported APIs and their version ranges (KIP-35, KIP-511, KIP-1242).
 func (v *apiVersions) ApiVersions(_ context.Context, rc *request.Context, req *kmsg.ApiVersionsRequest) (*kmsg.ApiVersionsResponse, error) {
 	if err := v.check(rc, req); err != nil {
 		return nil, err
@@ -41,16 +41,17 @@ func (v *apiVersions) ApiVersions(_ context.Context, rc *request.Context, req *k
 		}
 	}
 	slices.SortFunc(resp.ApiKeys, func(a, b kmsg.ApiVersionsResponseApiKey) int { return int(a.ApiKey) - int(b.ApiKey) })
-	v.features(resp)
+	v.addFeatures(resp)
 	return resp, nil
 }
 
-// check refuses clients that do not say properly who they are, or mean another node.
+// check rejects a request that has an invalid software name or version, or that is addressed to another cluster or
+// node.
 func (v *apiVersions) check(rc *request.Context, req *kmsg.ApiVersionsRequest) error {
 	switch {
 	case req.Version >= 3 && (!validSoftware(req.ClientSoftwareName) || !validSoftware(req.ClientSoftwareVersion)):
 		return kerr.InvalidRequest
-	case req.Version < 5 || rc.FromController: // Whom a client means matters where clients connect.
+	case req.Version < 5 || rc.FromController: // The cluster ID and node ID are checked only on broker listeners.
 		return nil
 	case (req.ClusterID == nil) != (req.NodeID == int32(kafka.NoNode)):
 		return kerr.InvalidRequest
@@ -60,9 +61,9 @@ func (v *apiVersions) check(rc *request.Context, req *kmsg.ApiVersionsRequest) e
 	return nil
 }
 
-// features adds the feature levels. Before version 4 a minimum of 0 cannot be
-// told (KAFKA-17011), and such features are left out.
-func (v *apiVersions) features(resp *kmsg.ApiVersionsResponse) {
+// addFeatures adds the supported and finalized feature levels to the response. Versions before 4 cannot express a
+// minimum level of 0 (KAFKA-17011), so they omit such features.
+func (v *apiVersions) addFeatures(resp *kmsg.ApiVersionsResponse) {
 	for _, f := range metadata.SupportedFeatures() {
 		if resp.Version < 4 && f.Min == 0 {
 			continue
@@ -92,8 +93,8 @@ func keyOf(api *API) kmsg.ApiVersionsResponseApiKey {
 	return key
 }
 
-// validSoftware is Kafka's rule for client software names and versions: letters,
-// digits, dots and dashes, the latter two not at the ends.
+// validSoftware reports whether s is a valid client software name or version. Kafka allows letters, digits, dots and
+// dashes, and the first and last characters must be letters or digits.
 func validSoftware(s string) bool {
 	for i := range len(s) {
 		c := s[i]

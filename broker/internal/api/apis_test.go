@@ -13,20 +13,20 @@ import (
 	"moldau.dev/moldau/test/harness/docgen"
 )
 
-//go:generate go test -run TestPageOfAPIs -update .
+//go:generate go test -run TestAPIsPageIsUpToDate -update .
 
-// kafkaAPI is a line of testdata/kafka_apis.txt: an API as Apache Kafka has it.
+// kafkaAPI describes an API of Apache Kafka. It is parsed from one line of testdata/kafka_apis.txt.
 type kafkaAPI struct {
-	key      int16
-	name     string
-	versions string
-	first    int16
-	last     int16
-	removed  bool
-	listener Listener
-	rights   string
-	quota    string
-	missing  string // Why it may be missing here, or what it lacks.
+	key         int16
+	name        string
+	versions    string
+	first       int16
+	last        int16
+	removed     bool
+	listener    Listener
+	permissions string
+	quota       string
+	missing     string // missing explains why Moldau omits the API, or which parts of it are unsupported.
 }
 
 func kafkaAPIs(t *testing.T) []kafkaAPI {
@@ -42,11 +42,11 @@ func kafkaAPIs(t *testing.T) []kafkaAPI {
 		}
 		fields := strings.Split(strings.TrimSuffix(line, "\n"), "|")
 		if len(fields) != 7 {
-			t.Fatalf("not a line of seven fields: %s", line)
+			t.Fatalf("line does not have seven fields: %s", line)
 		}
-		a := kafkaAPI{key: int16(len(all)), name: fields[1], versions: fields[2], rights: fields[4], quota: fields[5], missing: fields[6]}
+		a := kafkaAPI{key: int16(len(all)), name: fields[1], versions: fields[2], permissions: fields[4], quota: fields[5], missing: fields[6]}
 		if fields[0] != strconv.Itoa(len(all)) {
-			t.Fatalf("key %s stands in the place of %d", fields[0], len(all))
+			t.Fatalf("got key %s, want %d", fields[0], len(all))
 		}
 		a.removed = a.versions == "none"
 		if first, last, ok := strings.Cut(strings.TrimSuffix(a.versions, "!"), "-"); !a.removed {
@@ -75,14 +75,14 @@ func version(t *testing.T, s string) int16 {
 	return int16(v)
 }
 
-// access is what the table has to say of the rights that Kafka asks for: a right on the
-// cluster that every request needs is checked there, all others by the handlers.
+// access returns the expected API.Access for the permissions that Kafka requires. The table checks a cluster permission
+// that every request needs, and the handlers check all others.
 func (a kafkaAPI) access(t *testing.T) kmsg.ACLOperation {
 	t.Helper()
-	if a.rights == "" {
-		return Anybody
+	if a.permissions == "" {
+		return Unrestricted
 	}
-	name, cluster := strings.CutSuffix(a.rights, " Cluster")
+	name, cluster := strings.CutSuffix(a.permissions, " Cluster")
 	if !cluster || strings.Contains(name, " ") {
 		return ByHandler
 	}
@@ -93,7 +93,7 @@ func (a kafkaAPI) access(t *testing.T) kmsg.ACLOperation {
 	return op
 }
 
-// stable is the newest version that Kafka offers without unstable.api.versions.enable.
+// stable returns the newest version that Kafka offers without unstable.api.versions.enable.
 func (a kafkaAPI) stable() int16 {
 	if strings.HasSuffix(a.versions, "!") {
 		return a.last - 1
@@ -101,21 +101,21 @@ func (a kafkaAPI) stable() int16 {
 	return a.last
 }
 
-// rows returns the table by key. An API that has a row for each kind of listener has the first one
-// here, with both; the rows have to agree on the rest. The one that is not Kafka's is left out.
-func rows(t *testing.T) map[int16]API {
+// tableByKey returns the table entries by API key. It merges the entries of an API that has one per listener type, and
+// checks that their other fields agree. It omits the Raft messages API, which Kafka does not have.
+func tableByKey(t *testing.T) map[int16]API {
 	t.Helper()
 	byKey := map[int16]API{}
-	for _, a := range Table(Handlers{Forward: refuse}) {
+	for _, a := range Table(Handlers{Forward: rejectAll}) {
 		if a.Key.Int16() == protocol.RaftMessagesKey {
 			if a.Listeners != Controller || a.Access != kmsg.ACLOperationClusterAction {
-				t.Errorf("raft's messages are for controllers alone: %+v", a)
+				t.Errorf("the Raft messages API must be restricted to controllers: %+v", a)
 			}
 			continue
 		}
 		if other, ok := byKey[a.Key.Int16()]; ok {
 			if other.Listeners&a.Listeners != 0 || other.Min != a.Min || other.Max != a.Max || other.Access != a.Access || other.Quota != a.Quota {
-				t.Errorf("key %d stands twice in the table", a.Key)
+				t.Errorf("key %d has conflicting table entries", a.Key)
 			}
 			other.Listeners |= a.Listeners
 			a = other
@@ -125,9 +125,9 @@ func rows(t *testing.T) map[int16]API {
 	return byKey
 }
 
-func TestTableStaysWithinKafka(t *testing.T) {
+func TestTableMatchesKafka(t *testing.T) {
 	kafka := kafkaAPIs(t)
-	for key, a := range rows(t) {
+	for key, a := range tableByKey(t) {
 		if int(key) >= len(kafka) || kafka[key].removed {
 			t.Errorf("Apache Kafka has no API %d", key)
 			continue
@@ -146,10 +146,10 @@ func TestTableStaysWithinKafka(t *testing.T) {
 			t.Errorf("%s: needs %v, in Kafka %v", k.name, a.Access, want)
 		}
 		if quota := map[Quota]string{RequestTime: "time", ProduceBytes: "produce", FetchBytes: "fetch", Mutations: "mutations", NoQuota: "none"}[a.Quota]; quota != k.quota {
-			t.Errorf("%s: counts to the quota %s, in Kafka %s", k.name, quota, k.quota)
+			t.Errorf("%s: is charged to the quota %s, in Kafka to %s", k.name, quota, k.quota)
 		}
 		if (a.Handle == nil) == (a.Raw == nil) {
-			t.Errorf("%s: one of Handle and Raw serves an API", k.name)
+			t.Errorf("%s: exactly one of Handle and Raw must be set", k.name)
 		}
 		if kmsg.RequestForKey(key).MaxVersion() < a.Max {
 			t.Errorf("%s: version %d is not in kmsg", k.name, a.Max)
@@ -157,8 +157,8 @@ func TestTableStaysWithinKafka(t *testing.T) {
 	}
 }
 
-func TestPageOfAPIs(t *testing.T) {
-	served, kafka := rows(t), kafkaAPIs(t)
+func TestAPIsPageIsUpToDate(t *testing.T) {
+	served, kafka := tableByKey(t), kafkaAPIs(t)
 	var table strings.Builder
 	for _, k := range kafka {
 		a, ok := served[k.key]
@@ -174,16 +174,16 @@ func TestPageOfAPIs(t *testing.T) {
 	}
 	docgen.Page(t, "docs/compat/apis.md", fmt.Sprintf(`# APIs
 
-Every API key of Apache Kafka 4.4, from the table in `+"`broker/internal/api/apis.go`"+` (`+"`make generate`"+`).
-%d of %d are served. What is not served is not advertised. B is a listener for clients and brokers, C one of
-controller.listener.names. An exclamation mark: the newest version is unstable in Kafka and off there too.
+This page lists every API key of Apache Kafka 4.4. `+"`make generate`"+` generates it from `+"`broker/internal/api/apis.go`"+`.
+Moldau serves %d of the %d APIs and advertises only those. B stands for a listener for clients and brokers, and C for a
+controller listener. An exclamation mark means that Kafka considers the newest version unstable and disables it too.
 
-| key | name | here | Kafka 4.4 | status |
+| Key | Name | Moldau | Kafka 4.4 | Status |
 |---:|---|---|---|---|
-%s`, len(served), inService(kafka), table.String()))
+%s`, len(served), countCurrentAPIs(kafka), table.String()))
 }
 
-func inService(kafka []kafkaAPI) (n int) {
+func countCurrentAPIs(kafka []kafkaAPI) (n int) {
 	for _, k := range kafka {
 		if !k.removed {
 			n++
@@ -193,16 +193,16 @@ func inService(kafka []kafkaAPI) (n int) {
 }
 
 func statusOf(a API, k kafkaAPI) string {
-	var lacks []string
+	var gaps []string
 	if a.Min > k.first || a.Max < k.stable() {
-		lacks = append(lacks, "versions")
+		gaps = append(gaps, "versions")
 	}
 	if missing := k.listener &^ a.Listeners; missing != 0 {
-		lacks = append(lacks, "listener "+listeners(missing))
+		gaps = append(gaps, "listener "+listeners(missing))
 	}
 	switch {
-	case len(lacks) > 0:
-		return "in part: without " + strings.Join(lacks, ", ")
+	case len(gaps) > 0:
+		return "partial: missing " + strings.Join(gaps, ", ")
 	case a.AdvertisedMin < a.Min:
 		return "served; advertised from version 0, as in Kafka"
 	default:

@@ -1,11 +1,9 @@
-// Package api is the table of every API the node serves, and the walk from a
-// request on the wire to its handler and back.
+// Package api defines the table of all APIs that the node serves, and dispatches each request to its handler.
 //
-// apis.go is the table: key, versions, listeners, the right on the cluster that a
-// client needs, the quota that requests count to, handler. What is not in the table is
-// not advertised, and what is advertised works. The handlers live in the packages
-// below, one file per API. Each gets the same request.Context, which says who asks.
-// Whoever refuses a request as a whole answers with protocol.ErrorResponse.
+// The table is in apis.go. Each entry has the API key, the supported versions, the listener types, the required cluster
+// permission, the quota and the handler. The node advertises only the APIs in the table. The handlers are in the
+// subpackages, one file per API. Every handler receives a request.Context, which identifies the client. When a whole
+// request fails, the response is built by protocol.ErrorResponse.
 //
 // In Apache Kafka: KafkaApis.handle, ControllerApis, ApiVersionManager, ApiKeys.
 package api

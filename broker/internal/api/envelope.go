@@ -14,18 +14,18 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// envelopes serves Envelope from the table it stands in.
-type envelopes struct {
+// envelopeHandler serves Envelope requests by dispatching the wrapped request through the table of APIs.
+type envelopeHandler struct {
 	table []API
-	// active gives NOT_CONTROLLER if another controller is the active one.
-	active func() error
+	// checkActive returns NOT_CONTROLLER if this node is not the active controller.
+	checkActive func() error
 }
 
-// Envelope serves the request of a client that a broker has wrapped, as if the client had sent
-// it to this controller (KIP-590). Errors of the request are in its own answer; but if this
-// controller is not active, the broker has to know.
-func (e *envelopes) Envelope(ctx context.Context, rc *request.Context, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
-	if err := e.active(); err != nil {
+// Envelope serves a client request that a broker has forwarded, as if the client had sent it to this controller
+// (KIP-590). Errors are returned in the inner response, except for NOT_CONTROLLER, which the forwarding broker must
+// see.
+func (e *envelopeHandler) Envelope(ctx context.Context, rc *request.Context, req *kmsg.EnvelopeRequest) (*kmsg.EnvelopeResponse, error) {
+	if err := e.checkActive(); err != nil {
 		return nil, err
 	}
 	principal, byToken, err := protocol.DecodePrincipal(req.RequestPrincipal)
@@ -34,15 +34,15 @@ func (e *envelopes) Envelope(ctx context.Context, rc *request.Context, req *kmsg
 	}
 	host, ok := netip.AddrFromSlice(req.ClientHostAddress)
 	if !ok {
-		return nil, kafka.Errorf(kerr.InvalidRequest, "A client's address has 4 or 16 bytes, not %d.", len(req.ClientHostAddress))
+		return nil, kafka.Errorf(kerr.InvalidRequest, "The client address must have 4 or 16 bytes, but has %d.", len(req.ClientHostAddress))
 	}
 	header, body, err := protocol.ParseHeader(req.RequestData)
-	if err != nil { // The broker closes the client's connection at this code.
+	if err != nil { // The broker closes the client's connection when it receives UNSUPPORTED_VERSION.
 		return nil, kafka.Errorf(kerr.UnsupportedVersion, "The enveloped request cannot be read: %v.", err)
 	}
 	api := e.find(header)
 	if api == nil {
-		return nil, kafka.Errorf(kerr.InvalidRequest, "%s version %d is not to be forwarded.", protocol.KeyName(header.Key), header.Version)
+		return nil, kafka.Errorf(kerr.InvalidRequest, "%s version %d cannot be forwarded.", protocol.KeyName(header.Key), header.Version)
 	}
 	wrapped, err := protocol.Decode(header, body)
 	if err != nil {
@@ -51,18 +51,18 @@ func (e *envelopes) Envelope(ctx context.Context, rc *request.Context, req *kmsg
 	client := *rc
 	client.Key, client.Version, client.ClientID = header.Key, header.Version, header.ClientID
 	client.Principal, client.ByToken, client.ClientHost, client.Forwarded = principal, byToken, network.ClientHost(host), true
-	answer := api.answer(ctx, &client, wrapped)
+	innerResp := api.dispatch(ctx, &client, wrapped)
 	if errors.Is(client.Refused, kerr.NotController) {
 		return nil, client.Refused
 	}
 	resp := req.ResponseKind().(*kmsg.EnvelopeResponse)
-	resp.ResponseData = protocol.AppendResponse(nil, header.CorrelationID, answer)[4:]
+	resp.ResponseData = protocol.AppendResponse(nil, header.CorrelationID, innerResp)[4:]
 	return resp, nil
 }
 
-// find returns the row of an API that brokers forward: those that both kinds of listeners offer,
-// and that controllers decide on.
-func (e *envelopes) find(h protocol.Header) *API {
+// find returns the table entry for a request if brokers may forward it, and nil otherwise. An API can be forwarded if
+// both listener types offer it and it is marked as Remote.
+func (e *envelopeHandler) find(h protocol.Header) *API {
 	for i := range e.table {
 		a := &e.table[i]
 		if a.Key.Int16() == h.Key && a.Listeners == Broker|Controller && a.Remote && h.Version >= a.Min && h.Version <= a.Max {

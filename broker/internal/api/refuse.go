@@ -15,41 +15,40 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// refuse ends the connection of a client that asks for an API that its listener does not
-// offer, and says in the log what the client most likely is.
-func (s *Server) refuse(r *network.Request) {
+// rejectAPI closes the connection of a client that requests an API that its listener does not offer, and logs the most
+// likely cause.
+func (s *Server) rejectAPI(r *network.Request) {
 	key := kmsg.Key(r.Header.Key)
 	name := protocol.KeyName(r.Header.Key)
 	offered := func(a API) bool { return a.Key == key }
 	switch {
 	case s.listener == Controller && slices.ContainsFunc(s.table, offered):
-		r.Close(fmt.Errorf("%s came to a controller's listener: bootstrap.servers of the client must name a broker's, by its port in listeners", name))
+		r.Close(fmt.Errorf("received %s on a controller listener: set the client's bootstrap.servers to the port of a broker listener (see listeners)", name))
 	case slices.ContainsFunc(s.table, offered):
-		r.Close(fmt.Errorf("%s came to a broker's listener: only controllers answer it", name))
+		r.Close(fmt.Errorf("received %s on a broker listener: only controllers serve this API", name))
 	default:
-		r.Close(fmt.Errorf("%s is not supported, which ApiVersions tells every client that asks", name))
+		r.Close(fmt.Errorf("%s is not supported: clients must use only the APIs that ApiVersions lists", name))
 	}
 }
 
-// refuseLogin answers a client that wants to log in where nobody has to, or has a session without end, as Apache Kafka
-// does. Were the API not offered, clients would send their credentials without asking, and take
-// the closed connection for wrong ones.
-func refuseLogin(_ context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
-	reason := "it wants to log in with SASL, which this listener does not have: set security.protocol=PLAINTEXT in the client, or SSL, and remove sasl.mechanism"
+// rejectSASL responds to a SASL request on a listener without SASL, or on a connection whose session never expires, as
+// Apache Kafka does. If the SASL APIs were not advertised, clients would send their credentials without a handshake and
+// report the closed connection as wrong credentials.
+func rejectSASL(_ context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
+	reason := "the client attempted SASL authentication, but this listener does not use SASL: set security.protocol=PLAINTEXT or SSL in the client, and remove sasl.mechanism"
 	if rc.Principal != request.Anonymous {
-		reason = "it wants to log in, and is " + rc.Principal + " already: set security.protocol=SSL in the client if that is by its certificate"
+		reason = "the client attempted SASL authentication, but is already authenticated as " + rc.Principal + ": if it authenticates with a certificate, set security.protocol=SSL in the client"
 	}
-	rc.Conn.Blame("Refusing the login of a client", rc.ClientID, errors.New(reason))
+	rc.Conn.Blame("Rejected a SASL authentication attempt", rc.ClientID, errors.New(reason))
 	if kmsg.Key(req.Key()) == kmsg.SASLAuthenticate {
 		return protocol.ErrorResponse(req, kafka.Errorf(kerr.IllegalSaslState, "SaslAuthenticate request received after successful authentication"))
 	}
 	return protocol.ErrorResponse(req, kerr.IllegalSaslState)
 }
 
-// refuseVersion closes the connection of a client that speaks a version nobody
-// offered it. Only ApiVersions gets an answer, in the version that every client
-// can read: it is how a client finds out.
-func (s *Server) refuseVersion(r *network.Request, api *API) {
+// rejectVersion closes the connection of a client that uses an unsupported API version. ApiVersions is the exception,
+// because clients use it to discover the supported versions. It gets a version 0 response, which every client can read.
+func (s *Server) rejectVersion(r *network.Request, api *API) {
 	if api.Key == kmsg.ApiVersions {
 		resp := protocol.ErrorResponse(kmsg.NewPtrApiVersionsRequest(), kerr.UnsupportedVersion).(*kmsg.ApiVersionsResponse)
 		resp.ApiKeys = append(resp.ApiKeys, keyOf(api))
@@ -58,11 +57,10 @@ func (s *Server) refuseVersion(r *network.Request, api *API) {
 	}
 	name, version := protocol.KeyName(r.Header.Key), r.Header.Version
 	if version < api.Min {
-		r.Close(fmt.Errorf("the client is too old: it sends version %d of %s, and since Kafka 4.0 the oldest is %d. "+
-			"Upgrade it, or let it speak the protocol of Kafka 2.1 or newer if it has a setting for that (api.version, broker.version.fallback, Config.Version)",
+		r.Close(fmt.Errorf("the client is too old: it sends version %d of %s, and since Kafka 4.0 the oldest supported version is %d. Upgrade the client, or configure it to use the protocol of Kafka 2.1 or newer (api.version, broker.version.fallback, Config.Version)",
 			version, name, api.Min))
 		return
 	}
-	r.Close(fmt.Errorf("the client sends version %d of %s, and the newest here is %d: it must ask with ApiVersions, or be told to speak the protocol of Kafka 4.4",
+	r.Close(fmt.Errorf("the client sends version %d of %s, but the newest supported version is %d: enable ApiVersions negotiation in the client, or configure it to use the protocol of Kafka 4.4",
 		version, name, api.Max))
 }

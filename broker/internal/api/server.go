@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// Server hands requests to their APIs. It serves one kind of listener.
+// Server dispatches the requests of one listener type to their API handlers.
 type Server struct {
 	listener Listener
 	byKey    map[int16]*API
@@ -19,17 +19,16 @@ type Server struct {
 	options  ServerOptions
 }
 
-// ServerOptions are what a Server needs beside the table.
+// ServerOptions configures a Server.
 type ServerOptions struct {
-	// Node is what handlers are told of the node.
+	// Node is the node information that handlers receive in the request context.
 	Node request.Node
-	// CountErrors is told of every response that is not a Raw handler's, before it is
-	// sent; it may be nil.
+	// CountErrors, if not nil, is called with each response before it is sent. It is not called for the responses of
+	// Raw handlers.
 	CountErrors func(key int16, resp kmsg.Response)
 }
 
-// NewServer returns a server of those rows of the table that the kind of
-// listener offers.
+// NewServer returns a Server for the table entries that the given listener type offers.
 func NewServer(listener Listener, table []API, options ServerOptions) *Server {
 	s := &Server{listener: listener, byKey: map[int16]*API{}, table: table, options: options}
 	for i := range table {
@@ -45,12 +44,12 @@ func (s *Server) Handle(ctx context.Context, r *network.Request) {
 	key := r.Header.Key
 	api := s.byKey[key]
 	if api == nil {
-		s.refuse(r)
+		s.rejectAPI(r)
 		return
 	}
 	switch {
 	case r.Header.Version < api.Min || r.Header.Version > api.Max:
-		s.refuseVersion(r, api)
+		s.rejectVersion(r, api)
 	case api.Raw != nil:
 		api.Raw(ctx, s.context(r), r)
 	default:
@@ -58,7 +57,7 @@ func (s *Server) Handle(ctx context.Context, r *network.Request) {
 	}
 }
 
-// serve decodes a request and answers.
+// serve decodes a request, calls its handler and sends the response.
 func (s *Server) serve(ctx context.Context, api *API, rc request.Context, r *network.Request) {
 	req, err := protocol.Decode(r.Header, r.Body)
 	if err != nil {
@@ -66,7 +65,7 @@ func (s *Server) serve(ctx context.Context, api *API, rc request.Context, r *net
 		return
 	}
 	decoding := time.Since(r.ReceivedAt)
-	resp := api.answer(ctx, &rc, req)
+	resp := api.dispatch(ctx, &rc, req)
 	if api.Remote {
 		r.Waited = time.Since(r.ReceivedAt)
 	}
@@ -76,8 +75,8 @@ func (s *Server) serve(ctx context.Context, api *API, rc request.Context, r *net
 	r.Respond(network.Response{Message: resp, Throttle: api.throttle(&rc, r, decoding, resp)})
 }
 
-// answer serves a request whose client has the right that the table wants.
-func (a *API) answer(ctx context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
+// dispatch checks the cluster permission that the API requires, and then calls the handler.
+func (a *API) dispatch(ctx context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
 	if err := a.authorize(rc); err != nil {
 		return rc.Refuse(req, err)
 	}

@@ -19,7 +19,7 @@ import (
 	"moldau.dev/moldau/internal/base/bubble"
 )
 
-// oneConn is a listener of one connection in memory.
+// oneConn is an in-memory listener that accepts a single connection.
 type oneConn struct {
 	conns chan net.Conn
 	once  sync.Once
@@ -40,8 +40,7 @@ func (l *oneConn) Close() error {
 
 func (l *oneConn) Addr() net.Addr { return &net.UnixAddr{Name: "pipe"} }
 
-// exchange sends one frame to a server and reads the response's body behind the
-// correlation id.
+// exchange sends one frame to a server and returns the part of the response that follows the correlation ID.
 func exchange(t *testing.T, handler *Server, frame []byte) (body []byte, err error) {
 	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
@@ -51,17 +50,17 @@ func exchange(t *testing.T, handler *Server, frame []byte) (body []byte, err err
 		l := &oneConn{conns: make(chan net.Conn, 1)}
 		served := make(chan error, 1)
 		go func() { served <- server.Serve(l, "PLAINTEXT") }()
-		ours, theirs := net.Pipe()
-		l.conns <- theirs
-		if _, err := ours.Write(frame); err != nil {
+		clientConn, serverConn := net.Pipe()
+		l.conns <- serverConn
+		if _, err := clientConn.Write(frame); err != nil {
 			t.Fatal(err)
 		}
 		var size [4]byte
-		if _, err = io.ReadFull(ours, size[:]); err == nil {
+		if _, err = io.ReadFull(clientConn, size[:]); err == nil {
 			body = make([]byte, binary.BigEndian.Uint32(size[:]))
-			_, err = io.ReadFull(ours, body)
+			_, err = io.ReadFull(clientConn, body)
 		}
-		_ = ours.Close()
+		_ = clientConn.Close()
 		if err := server.Shutdown(t.Context()); err != nil {
 			t.Error(err)
 		}
@@ -79,11 +78,11 @@ func testServer(t *testing.T, kind Listener) *Server {
 	t.Helper()
 	versions := &apiVersions{image: metadata.EmptyImage, clusterID: "cluster", nodeID: 1}
 	table := []API{
-		row(kmsg.ApiVersions, 0, 4, Broker|Controller, Anybody, RequestTime, request.Adapt(versions.ApiVersions)),
-		row(kmsg.SASLHandshake, 0, 1, Broker, Anybody, RequestTime, refuseLogin),
-		row(kmsg.ListGroups, 3, 5, Broker, ByHandler, RequestTime, func(_ context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
+		localAPI(kmsg.ApiVersions, 0, 4, Broker|Controller, Unrestricted, RequestTime, request.Adapt(versions.ApiVersions)),
+		localAPI(kmsg.SASLHandshake, 0, 1, Broker, Unrestricted, RequestTime, rejectSASL),
+		localAPI(kmsg.ListGroups, 3, 5, Broker, ByHandler, RequestTime, func(_ context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
 			if rc.ClientID != "test" || rc.Node.ID != 1 || rc.Version != req.GetVersion() || rc.FromController || rc.Listener != "PLAINTEXT" {
-				t.Errorf("a context of %+v", rc)
+				t.Errorf("unexpected request context %+v", rc)
 			}
 			return req.ResponseKind()
 		}),
@@ -92,7 +91,7 @@ func testServer(t *testing.T, kind Listener) *Server {
 	return NewServer(kind, table, ServerOptions{Node: request.Node{ID: 1}})
 }
 
-func TestServerHandsRequestsToTheirRow(t *testing.T) {
+func TestServerDispatchesOnlySupportedRequests(t *testing.T) {
 	formatted := func(req kmsg.Request, version int16) []byte {
 		req.SetVersion(version)
 		return kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, req, 7)
@@ -117,9 +116,9 @@ func TestServerHandsRequestsToTheirRow(t *testing.T) {
 	}
 }
 
-// A client that wants to log in where nobody has to is told so: it takes a closed connection
-// for wrong credentials.
-func TestLoginIsRefusedWhereNoneIsWanted(t *testing.T) {
+// A SASL handshake on a listener without SASL must get an error response, because clients report a closed connection as
+// wrong credentials.
+func TestSASLIsRejectedOnPlaintextListener(t *testing.T) {
 	req := kmsg.NewPtrSASLHandshakeRequest()
 	req.Version, req.Mechanism = 1, "PLAIN"
 	body, err := exchange(t, testServer(t, Broker), kmsg.NewRequestFormatter().AppendRequest(nil, req, 7))
@@ -132,9 +131,9 @@ func TestLoginIsRefusedWhereNoneIsWanted(t *testing.T) {
 	}
 }
 
-// TestApiVersionsAnswersEveryVersion: a client that speaks a newer version than
-// we know is told in version 0.
-func TestApiVersionsAnswersEveryVersion(t *testing.T) {
+// ApiVersions works in every supported version. A client that uses a newer version gets UNSUPPORTED_VERSION in a
+// version 0 response.
+func TestApiVersionsRespondsToEveryVersion(t *testing.T) {
 	for version := int16(0); version <= 4; version++ {
 		req := kmsg.NewPtrApiVersionsRequest()
 		req.ClientSoftwareName, req.ClientSoftwareVersion = "test", "1.0"

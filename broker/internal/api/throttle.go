@@ -11,37 +11,38 @@ import (
 	"moldau.dev/moldau/broker/internal/network"
 )
 
-// throttle counts a request that took so long to decode to its client's request_percentage, and
-// gives how long the client has to wait for that, or for what the controller has said. The response
-// tells it.
+// throttle charges a request to the client's request_percentage quota and returns the throttle time, which it also sets
+// in the response. If the controller has already set a longer throttle time in the response, that time is used.
+// decoding is the time it took to decode the request.
 func (a *API) throttle(rc *request.Context, r *network.Request, decoding time.Duration, resp kmsg.Response) (wait time.Duration) {
 	if !a.exempt(rc) {
 		busy := time.Since(r.ReceivedAt) - rc.Waited
 		if a.Remote {
-			busy = 2 * decoding // Work and waiting cannot be told apart: as much again for the answer.
+			busy = 2 * decoding // Working time cannot be separated from waiting time, so assume that the response costs as much as decoding the request.
 		}
 		wait = rc.Node.Quotas.Request(rc.Client(), busy, r.Size)
 	}
-	if told, ok := resp.(kmsg.ThrottleResponse); ok {
-		ms, _ := told.Throttle()
+	if throttled, ok := resp.(kmsg.ThrottleResponse); ok {
+		ms, _ := throttled.Throttle()
 		wait = max(wait, time.Duration(ms)*time.Millisecond)
 	}
-	if told, ok := resp.(kmsg.SetThrottleResponse); ok && wait > 0 {
-		told.SetThrottle(int32(wait.Milliseconds()))
+	if throttled, ok := resp.(kmsg.SetThrottleResponse); ok && wait > 0 {
+		throttled.SetThrottle(int32(wait.Milliseconds()))
 	}
 	return wait
 }
 
-// exempt reports whether a request counts to no quota. At a broker each does whose client lacks the right.
+// exempt reports whether a request is exempt from quotas. On a broker listener, a request that failed cluster
+// authorization is never exempt.
 //
-// Differs from Kafka: no quota delays what only nodes may ask, such as a broker's heartbeat; nor the
-// ApiVersions of anonymous clients, which all are before they log in.
+// Differs from Kafka: quotas never delay inter-node requests, such as broker heartbeats. They also do not delay
+// ApiVersions requests of anonymous clients, because every client is anonymous before it authenticates.
 func (a *API) exempt(rc *request.Context) bool {
 	if errors.Is(rc.Refused, kerr.ClusterAuthorizationFailed) && !rc.FromController {
 		return false
 	}
-	const batchedSince = 4 // KIP-890: from then on it is brokers that add partitions.
-	ofNodes := a.Access == kmsg.ACLOperationClusterAction || a.Key == kmsg.AddPartitionsToTxn && rc.Version >= batchedSince
-	return a.Quota == NoQuota || a.Listeners == Controller || ofNodes && rc.Refused == nil ||
+	const batchedSince = 4 // From this version on, only brokers send AddPartitionsToTxn (KIP-890).
+	interNode := a.Access == kmsg.ACLOperationClusterAction || a.Key == kmsg.AddPartitionsToTxn && rc.Version >= batchedSince
+	return a.Quota == NoQuota || a.Listeners == Controller || interNode && rc.Refused == nil ||
 		a.Key == kmsg.ApiVersions && rc.Principal == request.Anonymous
 }

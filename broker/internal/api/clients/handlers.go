@@ -1,4 +1,5 @@
-// Package clients serves the APIs by which clients push their own metrics (KIP-714). They need no right.
+// Package clients serves the APIs that clients use to push their own metrics (KIP-714). These APIs require no
+// permission.
 //
 // In Apache Kafka: KafkaApis.handleGetTelemetrySubscriptionsRequest and handlePushTelemetryRequest.
 package clients
@@ -15,25 +16,25 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Handlers serve the APIs of client telemetry.
+// Handlers serves the client telemetry APIs.
 type Handlers struct{ Telemetry *clientmetrics.Manager }
 
-// Wanted reports whether the APIs are advertised; nil Handlers are not.
+// Enabled reports whether the telemetry APIs should be advertised. It returns false if h is nil.
 func (h *Handlers) Wanted() bool { return h != nil && h.Telemetry.Wanted() }
 
-// GetTelemetrySubscriptions tells a client which metrics to push, and how often.
+// GetTelemetrySubscriptions returns the metrics that a client should push, and the push interval.
 func (h *Handlers) GetTelemetrySubscriptions(_ context.Context, rc *request.Context, req *kmsg.GetTelemetrySubscriptionsRequest) (*kmsg.GetTelemetrySubscriptionsResponse, error) {
 	return h.Telemetry.Subscribe(clientOf(rc, req.ClientInstanceID))
 }
 
-// PushTelemetry takes a client's metrics.
+// PushTelemetry accepts the metrics that a client pushes.
 func (h *Handlers) PushTelemetry(ctx context.Context, rc *request.Context, req *kmsg.PushTelemetryRequest) (*kmsg.PushTelemetryResponse, error) {
 	return req.ResponseKind().(*kmsg.PushTelemetryResponse), h.Telemetry.Push(ctx, clientOf(rc, req.ClientInstanceID), req)
 }
 
 func clientOf(rc *request.Context, instanceID kafka.UUID) clientmetrics.Client {
 	software := rc.Conn.Software()
-	_, port, _ := net.SplitHostPort(rc.Conn.RemoteAddr().String()) // Not every network has ports.
+	_, port, _ := net.SplitHostPort(rc.Conn.RemoteAddr().String()) // The error is ignored because in-memory connections have no port.
 	return clientmetrics.Client{
 		InstanceID: instanceID, ID: rc.ClientID, SoftwareName: software.Name, SoftwareVersion: software.Version,
 		Address: strings.TrimPrefix(rc.ClientHost, "/"), Port: port, Principal: rc.Principal,

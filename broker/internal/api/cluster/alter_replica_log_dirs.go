@@ -12,8 +12,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// AlterReplicaLogDirs has replicas of this broker begin to move to other log directories (KIP-113);
-// DescribeLogDirs tells how far they are. Of a partition that is named twice the last mention counts.
+// AlterReplicaLogDirs starts moving replicas of this broker to other log directories (KIP-113). DescribeLogDirs reports
+// the progress. If the request lists a partition twice, the last entry takes effect.
 func (h *Handlers) AlterReplicaLogDirs(_ context.Context, _ *request.Context, req *kmsg.AlterReplicaLogDirsRequest) (*kmsg.AlterReplicaLogDirsResponse, error) {
 	dirs := map[kafka.TopicPartition]string{}
 	for _, d := range req.Dirs {

@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/acl"
 )
 
-// DescribeACLs lists the ACLs that a filter selects, as this node has them, by their patterns.
+// DescribeACLs returns the ACLs on this node that match the filter, grouped by resource pattern.
 func (h *Handlers) DescribeACLs(_ context.Context, _ *request.Context, req *kmsg.DescribeACLsRequest) (*kmsg.DescribeACLsResponse, error) {
 	if h.Enforced == nil {
 		return nil, kafka.Errorf(kerr.SecurityDisabled, "No Authorizer is configured on the broker")

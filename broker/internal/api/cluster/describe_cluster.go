@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Endpoint types of DescribeCluster (KIP-919), and their names.
+// These are the endpoint types of DescribeCluster (KIP-919).
 const (
 	endpointBroker     int8 = 1
 	endpointController int8 = 2
@@ -20,8 +20,8 @@ const (
 
 var endpointNames = map[int8]string{endpointBroker: "BROKER", endpointController: "CONTROLLER"}
 
-// DescribeCluster lists the brokers, or on a controller's listener the
-// controllers, as they can be reached through the client's listener.
+// DescribeCluster returns the brokers, or the controllers if the request arrived on a controller listener. Each node is
+// listed with its endpoint for the client's listener.
 func (h *Handlers) DescribeCluster(ctx context.Context, rc *request.Context, req *kmsg.DescribeClusterRequest) (*kmsg.DescribeClusterResponse, error) {
 	if message := relayMessage(&req.UnknownTags); message != nil && h.Relayed != nil {
 		return h.relay(ctx, rc, req, message)
@@ -57,14 +57,14 @@ func (h *Handlers) DescribeCluster(ctx context.Context, rc *request.Context, req
 		}
 	}
 	if len(live) > 0 {
-		// Clients reach the active controller through any broker.
+		// Report a random broker as the controller, because every broker forwards requests to the active controller.
 		resp.ControllerID = live[rand.IntN(len(live))]
 	}
 	return resp, nil
 }
 
-// checkEndpoint refuses clients that want to know of the other kind of nodes, and of the
-// controllers those that may not change the cluster.
+// checkEndpoint rejects a request whose endpoint type does not match the listener. On a controller listener, it also
+// requires the ALTER permission on the cluster.
 func checkEndpoint(rc *request.Context, req *kmsg.DescribeClusterRequest, expected int8) error {
 	wanted := req.EndpointType
 	if req.Version == 0 {

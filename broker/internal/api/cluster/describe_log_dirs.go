@@ -15,14 +15,14 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/cleanertag"
 )
 
-// DescribeLogDirs tells the log directories of this node, how full they are,
-// and the size of each replica in them (KIP-113, KIP-827).
+// DescribeLogDirs returns the log directories of this node, their disk usage, and the size of each replica in them
+// (KIP-113, KIP-827).
 func (h *Handlers) DescribeLogDirs(_ context.Context, rc *request.Context, req *kmsg.DescribeLogDirsRequest) (*kmsg.DescribeLogDirsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeLogDirsResponse)
 	if h.Logs == nil {
 		return resp, nil
 	}
-	wanted := wantedLogs(req)
+	wanted := requestedLogs(req)
 	byDir := map[string][]*storage.Log{}
 	logs, futures := h.Logs.AllLogs()
 	current := make(map[kafka.TopicPartition]*storage.Log, len(logs))
@@ -56,7 +56,7 @@ func (h *Handlers) DescribeLogDirs(_ context.Context, rc *request.Context, req *
 	return resp, nil
 }
 
-// describeCleaning adds what the log cleaner has to do.
+// describeCleaning adds the log cleaner's status to each partition in the response.
 func (h *Handlers) describeCleaning(topics []kmsg.DescribeLogDirsResponseDirTopic, current map[kafka.TopicPartition]*storage.Log) {
 	for _, t := range topics {
 		for i, p := range t.Partitions {
@@ -70,8 +70,8 @@ func (h *Handlers) describeCleaning(topics []kmsg.DescribeLogDirsResponseDirTopi
 	}
 }
 
-// wantedLogs returns the partitions that the request asks for; nil for all.
-func wantedLogs(req *kmsg.DescribeLogDirsRequest) map[kafka.TopicPartition]bool {
+// requestedLogs returns the requested partitions, or nil if the request is for all partitions.
+func requestedLogs(req *kmsg.DescribeLogDirsRequest) map[kafka.TopicPartition]bool {
 	if req.Topics == nil {
 		return nil
 	}
@@ -93,7 +93,8 @@ func (h *Handlers) isCordoned(dir kafka.UUID) bool {
 	return false
 }
 
-// topicsOf lists the logs by topic and partition. Those that are not current are future ones.
+// topicsOf groups logs by topic and sorts them by partition. A log that is not in current is reported as a future
+// replica.
 func topicsOf(logs []*storage.Log, current map[kafka.TopicPartition]*storage.Log) []kmsg.DescribeLogDirsResponseDirTopic {
 	slices.SortFunc(logs, func(a, b *storage.Log) int {
 		return cmp.Or(cmp.Compare(a.TopicPartition().Topic, b.TopicPartition().Topic), cmp.Compare(a.TopicPartition().Partition, b.TopicPartition().Partition))
@@ -111,7 +112,7 @@ func topicsOf(logs []*storage.Log, current map[kafka.TopicPartition]*storage.Log
 		p.IsFuture = current[tp] != log
 		switch {
 		case current[tp] == nil || current[tp].Offline() != nil:
-			p.OffsetLag = -1 // As Apache Kafka says it of a replica that is offline.
+			p.OffsetLag = -1 // Apache Kafka also reports a lag of -1 for an offline replica.
 		case p.IsFuture:
 			p.OffsetLag = int64(max(current[tp].LogEndOffset()-log.LogEndOffset(), 0))
 		}

@@ -1,7 +1,6 @@
-// Package cluster serves the APIs that tell of nodes: DescribeCluster and
-// DescribeLogDirs. ApiVersions is answered by package api, from the table of APIs
-// itself, and what is the active controller's by request.Forward.
+// Package cluster serves the APIs that describe nodes, such as DescribeCluster and DescribeLogDirs. Package api serves
+// ApiVersions, and request.Forward serves the APIs that the active controller handles.
 //
-// In Apache Kafka: AuthHelper.computeDescribeClusterResponse,
-// ReplicaManager.describeLogDirs. KIP-700, KIP-827, KIP-919, KIP-1073.
+// In Apache Kafka: AuthHelper.computeDescribeClusterResponse, ReplicaManager.describeLogDirs. KIP-700, KIP-827,
+// KIP-919, KIP-1073.
 package cluster

@@ -10,26 +10,26 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Logs is what this node has on disk.
+// Logs provides the log directories and partition logs of this node.
 type Logs interface {
 	Dirs() []storage.DirInfo
 	AllLogs() (current, future []*storage.Log)
 }
 
-// Handlers serve the cluster APIs. Their fields are set once, before serving.
+// Handlers serves the cluster APIs. Its fields must not change after serving begins.
 type Handlers struct {
 	// Image returns the committed metadata of this node.
 	Image     func() *metadata.Image
 	ClusterID string
-	// ActiveController returns the active controller, kafka.NoNode if there is none.
+	// ActiveController returns the ID of the active controller, or kafka.NoNode if there is none.
 	ActiveController func() kafka.NodeID
-	// Logs and Cleaner are nil on a node that is no broker.
+	// Logs and Cleaner are nil on a node without the broker role.
 	Logs    Logs
 	Cleaner *cleaner.Cleaner
-	// AlterLogDir has a replica of this broker move to the log directory with that path.
+	// AlterLogDir starts moving a replica of this broker to the log directory with the path dir.
 	AlterLogDir func(tp kafka.TopicPartition, dir string) error
-	// Enforced gives metadata whose ACLs are in force; it is nil on a node without an authorizer.
+	// Enforced returns the metadata image whose ACLs are currently enforced. It is nil on a node without an authorizer.
 	Enforced func() *metadata.Image
-	// Relayed answers the message of a RelayRequest; it is nil on a controller's listener.
+	// Relayed handles the message in a RelayRequest and returns the reply. It is nil on a controller listener.
 	Relayed func(ctx context.Context, rc *request.Context, message []byte) ([]byte, error)
 }

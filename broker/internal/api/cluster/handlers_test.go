@@ -44,9 +44,8 @@ func handlers(im *metadata.Image) *Handlers {
 	}
 }
 
-// testdata/apache_kafka.jsonl holds requests and the answers of an Apache Kafka
-// 4.4.0 of one node.
-func TestAnswersAreThoseOfApacheKafka(t *testing.T) {
+// testdata/apache_kafka.jsonl contains requests and responses recorded from a single-node Apache Kafka 4.4.0 cluster.
+func TestResponsesMatchApacheKafka(t *testing.T) {
 	h := handlers(image(t, broker(1, false)))
 	file, err := os.Open("testdata/apache_kafka.jsonl")
 	if err != nil {
@@ -74,26 +73,26 @@ func TestAnswersAreThoseOfApacheKafka(t *testing.T) {
 		if err := json.Unmarshal(encoded, &got); err != nil {
 			t.Fatal(err)
 		}
-		if diff := cmp.Diff(line.Resp, normal(got)); diff != "" {
+		if diff := cmp.Diff(line.Resp, normalize(got)); diff != "" {
 			t.Errorf("line %d: %s (-Apache Kafka +Moldau):\n%s", number, line.Req, diff)
 		}
 	}
 }
 
-func normal(v any) any {
+func normalize(v any) any {
 	switch v := v.(type) {
 	case map[string]any:
 		normalized := map[string]any{}
 		for key, value := range v {
 			if !slices.Contains([]string{"UnknownTags", "ThrottleMillis", "Version", "ClusterID", "Host", "Port"}, key) {
-				normalized[key] = normal(value)
+				normalized[key] = normalize(value)
 			}
 		}
 		return normalized
 	case []any:
 		list := make([]any, len(v))
 		for i := range v {
-			list[i] = normal(v[i])
+			list[i] = normalize(v[i])
 		}
 		return list
 	default:
@@ -101,14 +100,14 @@ func normal(v any) any {
 	}
 }
 
-func TestDescribeClusterListsWhoIsAsked(t *testing.T) {
+func TestDescribeClusterListsRequestedNodeType(t *testing.T) {
 	h := handlers(image(
 		t, broker(1, false), broker(2, true),
 		&metadata.RegisterControllerRecord{ControllerID: 5, Endpoints: []metadata.Endpoint{{Name: "CONTROLLER", Host: "h5", Port: 9093}}},
 	))
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.Version, req.EndpointType = 2, endpointBroker
-	ask := func(rc *request.Context) string {
+	describe := func(rc *request.Context) string {
 		resp := request.Answer(t.Context(), rc, h.DescribeCluster, req)
 		ids := []int32{}
 		for _, b := range resp.Brokers {
@@ -116,19 +115,19 @@ func TestDescribeClusterListsWhoIsAsked(t *testing.T) {
 		}
 		return fmt.Sprintf("error %d nodes %v controller %d", resp.ErrorCode, ids, resp.ControllerID)
 	}
-	if got := ask(&request.Context{Listener: "PLAINTEXT"}); got != "error 0 nodes [1] controller 1" {
+	if got := describe(&request.Context{Listener: "PLAINTEXT"}); got != "error 0 nodes [1] controller 1" {
 		t.Error(got)
 	}
 	req.IncludeFencedBrokers = true
-	if got := ask(&request.Context{Listener: "PLAINTEXT"}); got != "error 0 nodes [1 2] controller 1" {
+	if got := describe(&request.Context{Listener: "PLAINTEXT"}); got != "error 0 nodes [1 2] controller 1" {
 		t.Error(got)
 	}
 	req.EndpointType = endpointController
-	if got := ask(&request.Context{Listener: "CONTROLLER", FromController: true}); got != "error 0 nodes [5] controller 5" {
+	if got := describe(&request.Context{Listener: "CONTROLLER", FromController: true}); got != "error 0 nodes [5] controller 5" {
 		t.Error(got)
 	}
 	req.EndpointType = endpointBroker
-	if got := ask(&request.Context{Listener: "CONTROLLER", FromController: true}); got != "error 114 nodes [] controller -1" {
+	if got := describe(&request.Context{Listener: "CONTROLLER", FromController: true}); got != "error 114 nodes [] controller -1" {
 		t.Error(got)
 	}
 }

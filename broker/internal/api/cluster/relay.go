@@ -12,21 +12,21 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension"
 )
 
-// relayTag is the tagged field with a message between the HTTP services of two brokers.
+// relayTag is the tagged field that carries a message between the HTTP services of two brokers.
 //
-// Differs from Kafka: brokers pass requests of registry, REST proxy and console to each other in the
-// tagged field 20000 of DescribeCluster, which needs CLUSTER_ACTION. Apache Kafka skips the field, and
-// clients see no API that they do not know.
+// Differs from Kafka: brokers relay schema registry, REST proxy and console requests to each other in tagged field
+// 20000 of DescribeCluster, which requires CLUSTER_ACTION. Apache Kafka ignores the field, and clients do not see an
+// unknown API.
 const relayTag = extension.RelayTag
 
-// RelayRequest wraps a message for Handlers.Relayed of another broker.
+// RelayRequest returns a request that delivers message to Handlers.Relayed on another broker.
 func RelayRequest(message []byte) kmsg.Request {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.UnknownTags.Set(relayTag, message)
 	return req
 }
 
-// RelayAnswer unwraps the answer to a RelayRequest.
+// RelayReply extracts the reply from the response to a RelayRequest.
 func RelayAnswer(resp *kmsg.DescribeClusterResponse) ([]byte, error) {
 	if code := kerr.TypedErrorForCode(resp.ErrorCode); code != nil {
 		if resp.ErrorMessage != nil {
@@ -34,10 +34,10 @@ func RelayAnswer(resp *kmsg.DescribeClusterResponse) ([]byte, error) {
 		}
 		return nil, code
 	}
-	if answer := relayMessage(&resp.UnknownTags); answer != nil {
-		return answer, nil
+	if reply := relayMessage(&resp.UnknownTags); reply != nil {
+		return reply, nil
 	}
-	return nil, errors.New("it has no HTTP services: is it Apache Kafka?")
+	return nil, errors.New("the broker has no HTTP services; it may be running Apache Kafka")
 }
 
 func relayMessage(tags *kmsg.Tags) (message []byte) {
@@ -53,11 +53,11 @@ func (h *Handlers) relay(ctx context.Context, rc *request.Context, req *kmsg.Des
 	if err := rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster); err != nil {
 		return nil, err
 	}
-	answer, err := h.Relayed(ctx, rc, message)
+	reply, err := h.Relayed(ctx, rc, message)
 	if err != nil {
 		return nil, kafka.Errorf(kerr.BrokerNotAvailable, "%v", err)
 	}
 	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
-	resp.UnknownTags.Set(relayTag, answer)
+	resp.UnknownTags.Set(relayTag, reply)
 	return resp, nil
 }

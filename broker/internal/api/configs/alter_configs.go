@@ -18,33 +18,33 @@ import (
 
 func nodeName(id kafka.NodeID) string { return strconv.Itoa(int(id)) }
 
-// alteration is one resource's part of a request: for a legacy request all
-// operations set, and what is not set is deleted.
+// alteration holds the requested config changes for one resource. In a legacy AlterConfigs request, every operation is
+// a SET, and configs that are not listed are deleted.
 type alteration struct {
 	resource metadata.ConfigResource
 	ops      []kmsg.IncrementalAlterConfigsRequestResourceConfig
 	legacy   bool
-	// done says that the answer is known here; otherwise the controller decides.
+	// done indicates that this node has determined the result. Otherwise the alteration is forwarded to the controller.
 	done   bool
-	answer answer
+	result resourceResult
 }
 
-// answer is what a response says of one resource. That of AlterConfigs has the same fields.
-type answer = kmsg.IncrementalAlterConfigsResponseResource
+// resourceResult is the response entry for one resource. The entry of AlterConfigs has the same fields.
+type resourceResult = kmsg.IncrementalAlterConfigsResponseResource
 
 func newAlteration(t kmsg.ConfigResourceType, name string) alteration {
-	a := alteration{resource: resourceOf(t, name), answer: kmsg.NewIncrementalAlterConfigsResponseResource()}
-	a.answer.ResourceType, a.answer.ResourceName = t, name
-	a.answer.ErrorCode = kerr.UnknownServerError.Code // Unless somebody decides.
+	a := alteration{resource: resourceOf(t, name), result: kmsg.NewIncrementalAlterConfigsResponseResource()}
+	a.result.ResourceType, a.result.ResourceName = t, name
+	a.result.ErrorCode = kerr.UnknownServerError.Code // This default remains only if neither this node nor the controller sets a result.
 	return a
 }
 
 func (a *alteration) finish(err error) {
 	a.done = true
-	a.answer.ErrorCode, a.answer.ErrorMessage = protocol.Code(err), protocol.Message(err)
+	a.result.ErrorCode, a.result.ErrorMessage = protocol.Code(err), protocol.Message(err)
 }
 
-// IncrementalAlterConfigs changes configs one by one (KIP-339).
+// IncrementalAlterConfigs changes individual configs of resources (KIP-339).
 func (h *Handlers) IncrementalAlterConfigs(
 	ctx context.Context, rc *request.Context, req *kmsg.IncrementalAlterConfigsRequest,
 ) (*kmsg.IncrementalAlterConfigsResponse, error) {
@@ -54,18 +54,18 @@ func (h *Handlers) IncrementalAlterConfigs(
 		alterations[i].ops = r.Configs
 	}
 	h.preprocess(rc, alterations, req.ValidateOnly)
-	rest := *req
-	if rest.Resources = undecided(alterations, req.Resources); len(rest.Resources) > 0 {
-		settle(alterations, h.Forward(ctx, rc, &rest).(*kmsg.IncrementalAlterConfigsResponse).Resources)
+	remaining := *req
+	if remaining.Resources = undecided(alterations, req.Resources); len(remaining.Resources) > 0 {
+		applyResults(alterations, h.Forward(ctx, rc, &remaining).(*kmsg.IncrementalAlterConfigsResponse).Resources)
 	}
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
 	for i := range alterations {
-		resp.Resources = append(resp.Resources, alterations[i].answer)
+		resp.Resources = append(resp.Resources, alterations[i].result)
 	}
 	return resp, nil
 }
 
-// AlterConfigs replaces all configs of resources, the older way.
+// AlterConfigs replaces all configs of the given resources. It is the predecessor of IncrementalAlterConfigs.
 func (h *Handlers) AlterConfigs(ctx context.Context, rc *request.Context, req *kmsg.AlterConfigsRequest) (*kmsg.AlterConfigsResponse, error) {
 	alterations := make([]alteration, len(req.Resources))
 	for i, r := range req.Resources {
@@ -78,46 +78,46 @@ func (h *Handlers) AlterConfigs(ctx context.Context, rc *request.Context, req *k
 		}
 	}
 	h.preprocess(rc, alterations, req.ValidateOnly)
-	rest := *req
-	if rest.Resources = undecided(alterations, req.Resources); len(rest.Resources) > 0 {
-		var answers []answer
-		for _, r := range h.Forward(ctx, rc, &rest).(*kmsg.AlterConfigsResponse).Resources {
-			answers = append(answers, answer(r))
+	remaining := *req
+	if remaining.Resources = undecided(alterations, req.Resources); len(remaining.Resources) > 0 {
+		var results []resourceResult
+		for _, r := range h.Forward(ctx, rc, &remaining).(*kmsg.AlterConfigsResponse).Resources {
+			results = append(results, resourceResult(r))
 		}
-		settle(alterations, answers)
+		applyResults(alterations, results)
 	}
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
 	for i := range alterations {
-		resp.Resources = append(resp.Resources, kmsg.AlterConfigsResponseResource(alterations[i].answer))
+		resp.Resources = append(resp.Resources, kmsg.AlterConfigsResponseResource(alterations[i].result))
 	}
 	return resp, nil
 }
 
-// undecided returns the resources of the alterations that are not done.
-func undecided[Resource any](alterations []alteration, resources []Resource) (rest []Resource) {
+// undecided returns the resources whose alterations must still be forwarded to the controller.
+func undecided[Resource any](alterations []alteration, resources []Resource) (remaining []Resource) {
 	for i := range alterations {
 		if !alterations[i].done {
-			rest = append(rest, resources[i])
+			remaining = append(remaining, resources[i])
 		}
 	}
-	return rest
+	return remaining
 }
 
-// settle returns the alterations that were forwarded the controller's answers.
-func settle(alterations []alteration, answers []answer) {
-	byResource := make(map[metadata.ConfigResource]answer, len(answers))
-	for _, r := range answers {
+// applyResults copies the controller's results into the alterations that were forwarded.
+func applyResults(alterations []alteration, results []resourceResult) {
+	byResource := make(map[metadata.ConfigResource]resourceResult, len(results))
+	for _, r := range results {
 		byResource[resourceOf(r.ResourceType, r.ResourceName)] = r
 	}
 	for i := range alterations {
 		if r, ok := byResource[alterations[i].resource]; ok && !alterations[i].done {
-			alterations[i].answer = r
+			alterations[i].result = r
 		}
 	}
 }
 
-// preprocess decides on what can be decided here: what is wrong in itself,
-// this broker's own configs, and log levels.
+// preprocess completes the alterations that do not need the controller. It rejects invalid or unauthorized alterations,
+// validates this broker's configs, and applies log level changes.
 func (h *Handlers) preprocess(rc *request.Context, alterations []alteration, validateOnly bool) {
 	count := map[metadata.ConfigResource]int{}
 	for i := range alterations {
@@ -146,7 +146,7 @@ func (h *Handlers) preprocess(rc *request.Context, alterations []alteration, val
 		switch a.resource.Type {
 		case metadata.ResourceBroker:
 			if rc.Forwarded {
-				continue // The broker has judged them, by its own settings.
+				continue // The forwarding broker has already validated these configs against its own configuration.
 			}
 			if err := h.checkBroker(image, a); err != nil {
 				a.finish(err)
@@ -161,17 +161,16 @@ func (h *Handlers) preprocess(rc *request.Context, alterations []alteration, val
 	}
 }
 
-// authorizeAlteration asks for the right to alter a resource's configs. Log levels are
-// changed through the controller's listener by other nodes only.
+// authorizeAlteration checks the permission to alter a resource's configs. Changing log levels through a controller
+// listener requires CLUSTER_ACTION.
 func authorizeAlteration(rc *request.Context, resource metadata.ConfigResource) error {
 	if resource.Type == metadata.ResourceBrokerLogger && rc.FromController {
 		return rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster)
 	}
-	return rc.Authorize(kmsg.ACLOperationAlterConfigs, ownerOf(resource))
+	return rc.Authorize(kmsg.ACLOperationAlterConfigs, aclResourceOf(resource))
 }
 
-// unknownType is the error for a type that no configs are of: the controller has
-// another one than the broker.
+// unknownType returns the error for an unknown config resource type. Controllers and brokers use different error codes.
 func unknownType(rc *request.Context, resource metadata.ConfigResource) error {
 	code := kerr.InvalidRequest
 	if rc.FromController {
@@ -180,7 +179,7 @@ func unknownType(rc *request.Context, resource metadata.ConfigResource) error {
 	return kafka.Errorf(code, "Unknown resource type %d", resource.Type)
 }
 
-// checkOps refuses keys that are there twice, and values that are not there.
+// checkOps rejects duplicate config keys, and null values in any operation except DELETE.
 func (a *alteration) checkOps() error {
 	seen := map[string]bool{}
 	var nulls []string
@@ -199,7 +198,7 @@ func (a *alteration) checkOps() error {
 	return nil
 }
 
-// checkBroker judges what the configs of this broker, or of all, shall become.
+// checkBroker validates the configs that would result from altering this broker or the cluster-wide broker defaults.
 func (h *Handlers) checkBroker(image *metadata.Image, a *alteration) error {
 	perBroker := a.resource.Name != ""
 	if perBroker && a.resource.Name != nodeName(h.nodeID()) {
@@ -226,7 +225,7 @@ func (h *Handlers) checkBroker(image *metadata.Image, a *alteration) error {
 	return nil
 }
 
-// next returns a broker's configs as they will be.
+// next returns the broker configs that result from applying the alteration to existing.
 func (a *alteration) next(existing map[string]string) (map[string]string, error) {
 	next := map[string]string{}
 	if !a.legacy {
@@ -251,8 +250,8 @@ func (a *alteration) next(existing map[string]string) (map[string]string, error)
 	return next, nil
 }
 
-// alterList appends to a list, or subtracts from it, starting from its default
-// if it is not set.
+// alterList applies an APPEND or SUBTRACT operation to a list config. If the config is not set, the operation applies
+// to its default value.
 func alterList(op kmsg.IncrementalAlterConfigsRequestResourceConfig, existing map[string]string) (string, error) {
 	key, ok := config.BrokerKeys().Lookup(op.Name)
 	if !ok || !config.BrokerKeys().Splittable(key.Name) {

@@ -13,8 +13,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// DescribeClientQuotas lists the quotas of the entities that have all parts of a filter, and if
-// it is strict no others (KIP-546).
+// DescribeClientQuotas returns the quotas of the entities that match every component of the filter (KIP-546). A strict
+// filter excludes entities with additional components.
 func (h *Handlers) DescribeClientQuotas(_ context.Context, _ *request.Context, req *kmsg.DescribeClientQuotasRequest) (*kmsg.DescribeClientQuotasResponse, error) {
 	if err := checkQuotaFilter(req.Components); err != nil {
 		return nil, err
@@ -46,11 +46,11 @@ func checkQuotaFilter(components []kmsg.DescribeClientQuotasRequestComponent) er
 		case seen[t]:
 			return kafka.Errorf(kerr.InvalidRequest, "The filter has the entity type %s more than once.", t)
 		case t != metadata.QuotaUser && t != metadata.QuotaClientID && t != metadata.QuotaIP:
-			return kafka.Errorf(kerr.UnsupportedVersion, "Unsupported entity type %.100s: there are user, client-id and ip.", t)
+			return kafka.Errorf(kerr.UnsupportedVersion, "Unsupported entity type %.100s. The supported types are user, client-id and ip.", t)
 		case c.MatchType < kmsg.QuotasMatchTypeExact || c.MatchType > kmsg.QuotasMatchTypeAny:
 			return kafka.Errorf(kerr.InvalidRequest, "Unknown match type %d", c.MatchType)
 		case (c.MatchType == kmsg.QuotasMatchTypeExact) != (c.Match != nil):
-			return kafka.Errorf(kerr.InvalidRequest, "An exact match needs a name, and no other may have one.")
+			return kafka.Errorf(kerr.InvalidRequest, "An exact match requires a name, and other match types must not have one.")
 		}
 		seen[c.EntityType] = true
 	}

@@ -15,32 +15,31 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// DescribeConfigs tells the configs of resources, and where each value comes from.
+// DescribeConfigs returns the configs of resources and the source of each value.
 func (h *Handlers) DescribeConfigs(_ context.Context, rc *request.Context, req *kmsg.DescribeConfigsRequest) (*kmsg.DescribeConfigsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
 	d := describer{Handlers: h, image: h.Image(), req: req, shared: make(map[metadata.ConfigResource]description)}
-	resources := askedOnce(req.Resources)
+	resources := dedupResources(req.Resources)
 	for i := range resources {
 		wanted := &resources[i]
 		r := kmsg.NewDescribeConfigsResponseResource()
 		r.ResourceType, r.ResourceName = wanted.ResourceType, wanted.ResourceName
 		resource := resourceOf(wanted.ResourceType, wanted.ResourceName)
-		err := rc.Authorize(kmsg.ACLOperationDescribeConfigs, ownerOf(resource))
+		err := rc.Authorize(kmsg.ACLOperationDescribeConfigs, aclResourceOf(resource))
 		if err == nil {
 			r.Configs, err = d.configs(resource, wanted.ConfigNames)
 		}
 		r.ErrorCode, r.ErrorMessage = protocol.Code(err), protocol.Message(err)
 		if r.ErrorMessage == nil {
-			r.ErrorMessage = new(string) // Unlike other APIs, none is empty here.
+			r.ErrorMessage = new(string) // Unlike other APIs, DescribeConfigs returns an empty string instead of a null error message.
 		}
 		resp.Resources = append(resp.Resources, r)
 	}
 	return resp, nil
 }
 
-// describer serves one request. What is the same for many resources is described once: most
-// topics have no configs of their own, and of groups a client can name as many as it likes,
-// whether or not they exist.
+// describer serves one DescribeConfigs request. It caches descriptions that are identical for many resources, because
+// most topics have no config overrides and a client can list any number of groups, even nonexistent ones.
 type describer struct {
 	*Handlers
 	image  *metadata.Image
@@ -48,19 +47,19 @@ type describer struct {
 	shared map[metadata.ConfigResource]description
 }
 
-// description is all there is to say of a resource.
+// description holds all configs of a resource, and their names in the same order.
 type description struct {
 	names   []string
 	configs []kmsg.DescribeConfigsResponseResourceConfig
 }
 
-// configs describes the configs of these names, or all.
+// configs returns the named configs of a resource, or all its configs if names is empty.
 func (d *describer) configs(resource metadata.ConfigResource, names []string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
 	if err := d.check(d.image, resource); err != nil {
 		return nil, err
 	}
-	alike, share := d.alike(resource)
-	found, ok := d.shared[alike]
+	key, share := d.cacheKey(resource)
+	found, ok := d.shared[key]
 	if !share || !ok {
 		found = description{}
 		for _, entry := range d.describe(d.image, resource) {
@@ -69,7 +68,7 @@ func (d *describer) configs(resource metadata.ConfigResource, names []string) ([
 		}
 	}
 	if share {
-		d.shared[alike] = found
+		d.shared[key] = found
 	}
 	if len(names) == 0 {
 		return found.configs, nil
@@ -83,12 +82,13 @@ func (d *describer) configs(resource metadata.ConfigResource, names []string) ([
 	return configs, nil
 }
 
-// alike names all resources that have the same description as this one, if there may be others.
-func (d *describer) alike(resource metadata.ConfigResource) (name metadata.ConfigResource, ok bool) {
+// cacheKey returns a key that is equal for all resources with the same description. It returns false if the description
+// is specific to this resource and should not be cached.
+func (d *describer) cacheKey(resource metadata.ConfigResource) (name metadata.ConfigResource, ok bool) {
 	switch resource.Type {
 	case metadata.ResourceBroker, metadata.ResourceBrokerLogger:
 		if resource.Name != "" {
-			resource.Name = nodeName(d.nodeID()) // It can be written in many ways.
+			resource.Name = nodeName(d.nodeID()) // Normalize the broker ID, which has many spellings, such as "1" and "+001".
 		}
 		return resource, true
 	default:
@@ -96,16 +96,16 @@ func (d *describer) alike(resource metadata.ConfigResource) (name metadata.Confi
 	}
 }
 
-// askedOnce leaves out the resources that are asked for all their configs a second time.
+// dedupResources removes repeated requests for all configs of the same resource.
 //
-// Differs from Kafka: it answers each. Ten kilobytes can name a broker two thousand times,
-// for an answer that takes 300 MB.
-func askedOnce(resources []kmsg.DescribeConfigsRequestResource) []kmsg.DescribeConfigsRequestResource {
+// Differs from Kafka: Kafka responds to every duplicate. A 10 KB request can list a broker 2,000 times, which results
+// in a 300 MB response.
+func dedupResources(resources []kmsg.DescribeConfigsRequestResource) []kmsg.DescribeConfigsRequestResource {
 	seen := make(map[metadata.ConfigResource]bool, len(resources))
 	return slices.DeleteFunc(slices.Clone(resources), func(r kmsg.DescribeConfigsRequestResource) bool {
 		resource := resourceOf(r.ResourceType, r.ResourceName)
 		if id, err := parseBrokerID(r.ResourceName); err == nil && (resource.Type == metadata.ResourceBroker || resource.Type == metadata.ResourceBrokerLogger) {
-			resource.Name = strconv.Itoa(int(id)) // It can be written in many ways.
+			resource.Name = strconv.Itoa(int(id)) // Normalize the broker ID, which has many spellings, such as "1" and "+001".
 		}
 		again := seen[resource]
 		seen[resource] = again || len(r.ConfigNames) == 0
@@ -113,7 +113,7 @@ func askedOnce(resources []kmsg.DescribeConfigsRequestResource) []kmsg.DescribeC
 	})
 }
 
-// check returns the error for a resource that has no configs.
+// check returns an error if the resource is invalid or cannot be described by this node.
 func (h *Handlers) check(image *metadata.Image, resource metadata.ConfigResource) error {
 	switch resource.Type {
 	case metadata.ResourceTopic:
@@ -125,7 +125,7 @@ func (h *Handlers) check(image *metadata.Image, resource metadata.ConfigResource
 		}
 	case metadata.ResourceBroker:
 		if resource.Name == "" {
-			return nil // The defaults of all.
+			return nil // The empty name stands for the cluster-wide broker defaults.
 		}
 		id, err := parseBrokerID(resource.Name)
 		if err != nil {
@@ -150,7 +150,7 @@ func (h *Handlers) check(image *metadata.Image, resource metadata.ConfigResource
 	return nil
 }
 
-// describe returns the configs of a resource that has some.
+// describe returns the configs of a resource that has passed check.
 func (h *Handlers) describe(image *metadata.Image, resource metadata.ConfigResource) []config.Entry {
 	cluster, node := h.dynamic(image)
 	own := image.Config(resource)
@@ -188,8 +188,8 @@ func describeEntry(entry config.Entry, req *kmsg.DescribeConfigsRequest) kmsg.De
 	return c
 }
 
-// listable are the resource types that ListConfigResources knows: only
-// client-metrics subscriptions before version 1.
+// listable holds the resource types that ListConfigResources supports. Version 0 supports only client metrics
+// subscriptions.
 var listable = []metadata.ResourceType{
 	metadata.ResourceGroup, metadata.ResourceClientMetrics, metadata.ResourceBrokerLogger, metadata.ResourceBroker, metadata.ResourceTopic,
 }

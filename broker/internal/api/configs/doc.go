@@ -1,11 +1,9 @@
-// Package configs serves the APIs about configurations: DescribeConfigs,
-// AlterConfigs, IncrementalAlterConfigs and ListConfigResources, for topics,
-// brokers, groups, client-metrics subscriptions and the broker's loggers.
+// Package configs serves DescribeConfigs, AlterConfigs, IncrementalAlterConfigs and ListConfigResources for topics,
+// brokers, groups, client metrics subscriptions and broker loggers.
 //
-// Alterations of a broker's own configuration are judged here, by the node they
-// are for, before the controller stores them. Log levels are the node's own:
-// they are changed at once and stored nowhere.
+// A broker validates changes to its own configuration before it forwards them to the controller, which stores them. Log
+// level changes apply immediately to the local node and are not persisted.
 //
-// In Apache Kafka: ConfigHelper, ConfigAdminManager, RuntimeLoggerManager.
-// KIP-133, KIP-226, KIP-339, KIP-412, KIP-569, KIP-1142.
+// In Apache Kafka: ConfigHelper, ConfigAdminManager, RuntimeLoggerManager. KIP-133, KIP-226, KIP-339, KIP-412, KIP-569,
+// KIP-1142.
 package configs

@@ -13,18 +13,18 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// Handlers serve the config APIs. Their fields are set once, before serving.
+// Handlers serves the config APIs. Its fields must not change after serving begins.
 type Handlers struct {
-	// Forward hands a request to the active controller.
+	// Forward sends a request to the active controller.
 	Forward request.Handler
 	// Image returns the committed metadata of this node.
 	Image func() *metadata.Image
-	// Config is what the node was started with.
+	// Config is the static configuration that the node was started with.
 	Config *config.Static
-	// CheckStores, if not nil, says why the node could not use the certificates of the configuration
-	// that it gets when these keys are altered.
+	// CheckStores, if not nil, returns an error if the node cannot use the key stores and trust stores of next, the
+	// configuration that results from changing the altered keys.
 	CheckStores func(next *config.Broker, altered []string) error
-	// LogLevel is the level of the node's one logger, root; nil if it cannot be
+	// LogLevel is the level of the root logger, which is the node's only logger. It is nil if the level cannot be
 	// changed.
 	LogLevel *slog.LevelVar
 	Logger   *slog.Logger
@@ -32,17 +32,17 @@ type Handlers struct {
 
 func (h *Handlers) nodeID() kafka.NodeID { return h.Config.Broker.NodeID }
 
-// nodeResource names this node's configs.
+// nodeResource returns the config resource of this node.
 func (h *Handlers) nodeResource() metadata.ConfigResource {
 	return metadata.ConfigResource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(h.nodeID()))}
 }
 
-// dynamic returns the dynamic configs of all brokers and of this one.
+// dynamic returns the cluster-wide and the per-broker dynamic configs of this node.
 func (h *Handlers) dynamic(image *metadata.Image) (cluster, node map[string]string) {
 	return image.Config(metadata.ConfigResource{Type: metadata.ResourceBroker}), image.Config(h.nodeResource())
 }
 
-// parseBrokerID reads the name of a broker or broker logger resource.
+// parseBrokerID parses the name of a broker or broker logger resource as a node ID.
 func parseBrokerID(name string) (kafka.NodeID, error) {
 	id, err := strconv.ParseInt(name, 10, 32)
 	if err != nil {
@@ -51,13 +51,13 @@ func parseBrokerID(name string) (kafka.NodeID, error) {
 	return kafka.NodeID(id), nil
 }
 
-// resourceOf names a resource as the metadata does.
+// resourceOf converts a resource type and name from a request to a metadata.ConfigResource.
 func resourceOf(t kmsg.ConfigResourceType, name string) metadata.ConfigResource {
 	return metadata.ConfigResource{Type: metadata.ResourceType(t), Name: name}
 }
 
-// ownerOf gives what a client has rights on to whom the configs of a resource belong.
-func ownerOf(resource metadata.ConfigResource) request.Resource {
+// aclResourceOf returns the ACL resource that controls access to the configs of a config resource.
+func aclResourceOf(resource metadata.ConfigResource) request.Resource {
 	switch resource.Type {
 	case metadata.ResourceTopic:
 		return request.Topic(resource.Name)

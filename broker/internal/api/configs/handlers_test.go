@@ -24,7 +24,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// node is a controller's core without a log: what it decides is committed.
+// node is a fake controller without a metadata log. It applies the records of each operation immediately.
 type node struct {
 	channel.Controller
 	t    *testing.T
@@ -93,16 +93,16 @@ func startNode(t *testing.T) (*node, *Handlers) {
 	if _, err := n.do(core.RegisterBroker(now, req)); err != nil {
 		t.Fatal(err)
 	}
-	beat := kmsg.NewPtrBrokerHeartbeatRequest()
+	heartbeat := kmsg.NewPtrBrokerHeartbeatRequest()
 	b := core.Image().Broker(static.Broker.NodeID)
-	beat.BrokerID, beat.BrokerEpoch, beat.CurrentMetadataOffset = int32(b.ID), int64(b.Epoch), int64(n.next)
-	if _, err := n.do(core.BrokerHeartbeat(now, beat)); err != nil {
+	heartbeat.BrokerID, heartbeat.BrokerEpoch, heartbeat.CurrentMetadataOffset = int32(b.ID), int64(b.Epoch), int64(n.next)
+	if _, err := n.do(core.BrokerHeartbeat(now, heartbeat)); err != nil {
 		t.Fatal(err)
 	}
 	return n, h
 }
 
-// serve decodes a request as JSON, and serves it in its newest version.
+// serve decodes a request from JSON, serves it in its newest version, and returns the response as generic JSON.
 func serve[Req kmsg.Request, Resp kmsg.Response](
 	t *testing.T, req Req, input json.RawMessage, handle func(context.Context, *request.Context, Req) (Resp, error),
 ) any {
@@ -122,9 +122,9 @@ func serve[Req kmsg.Request, Resp kmsg.Response](
 	return resp
 }
 
-// testdata/apache_kafka.jsonl is a session with an Apache Kafka 4.4.0 of one
-// node: each line has an operation, the request and the answer.
-func TestAnswersAreThoseOfApacheKafka(t *testing.T) {
+// testdata/apache_kafka.jsonl is a session recorded from a single-node Apache Kafka 4.4.0 cluster. Each line has an
+// operation, the request and the response.
+func TestResponsesMatchApacheKafka(t *testing.T) {
 	n, h := startNode(t)
 	file, err := os.Open("testdata/apache_kafka.jsonl")
 	if err != nil {
@@ -157,7 +157,7 @@ func TestAnswersAreThoseOfApacheKafka(t *testing.T) {
 		case "list-config-resources":
 			got = serve(t, kmsg.NewPtrListConfigResourcesRequest(), line.Req, h.ListConfigResources)
 		}
-		if diff := cmp.Diff(normal(line.Resp), normal(got)); diff != "" {
+		if diff := cmp.Diff(normalize(line.Resp), normalize(got)); diff != "" {
 			t.Errorf("line %d: %s %s (-Apache Kafka +Moldau):\n%s", number, line.Op, line.Req, diff)
 		}
 	}
@@ -166,15 +166,14 @@ func TestAnswersAreThoseOfApacheKafka(t *testing.T) {
 	}
 }
 
-// normal leaves out what is no part of the answer, and sorts lists whose order
-// means nothing.
-func normal(v any) any {
+// normalize removes the response fields that are not compared, and sorts lists because their order is irrelevant.
+func normalize(v any) any {
 	switch v := v.(type) {
 	case map[string]any:
 		normalized := map[string]any{}
 		for key, value := range v {
 			if !slices.Contains([]string{"UnknownTags", "ThrottleMillis", "Version", "Documentation"}, key) {
-				normalized[key] = normal(value)
+				normalized[key] = normalize(value)
 			}
 		}
 		return normalized
@@ -184,7 +183,7 @@ func normal(v any) any {
 		}
 		list := make([]any, len(v))
 		for i := range v {
-			list[i] = normal(v[i])
+			list[i] = normalize(v[i])
 		}
 		slices.SortFunc(list, func(a, b any) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
 		return list
@@ -193,7 +192,7 @@ func normal(v any) any {
 	}
 }
 
-func TestLogLevelIsSetAndTold(t *testing.T) {
+func TestLogLevelCanBeSetAndDescribed(t *testing.T) {
 	_, h := startNode(t)
 	id := fmt.Sprint(h.nodeID())
 	set := json.RawMessage(`{"Resources":[{"ResourceType":"BROKER_LOGGER","ResourceName":"` + id + `","Configs":[{"Name":"root","Op":"SET","Value":"DEBUG"}]}]}`)
@@ -201,7 +200,7 @@ func TestLogLevelIsSetAndTold(t *testing.T) {
 		t.Fatal(got)
 	}
 	if h.LogLevel.Level() != slog.LevelDebug {
-		t.Errorf("level %v", h.LogLevel.Level())
+		t.Errorf("got level %v, want DEBUG", h.LogLevel.Level())
 	}
 	describe := json.RawMessage(`{"Resources":[{"ResourceType":"BROKER_LOGGER","ResourceName":"` + id + `"}]}`)
 	if got := fmt.Sprint(serve(t, kmsg.NewPtrDescribeConfigsRequest(), describe, h.DescribeConfigs)); !strings.Contains(got, "Value:DEBUG") {
@@ -209,7 +208,7 @@ func TestLogLevelIsSetAndTold(t *testing.T) {
 	}
 }
 
-func TestAllConfigsOfAResourceAreToldOnce(t *testing.T) {
+func TestDescribeConfigsDeduplicatesResources(t *testing.T) {
 	_, h := startNode(t)
 	id := fmt.Sprint(h.nodeID())
 	req := kmsg.NewPtrDescribeConfigsRequest()
@@ -221,16 +220,16 @@ func TestAllConfigsOfAResourceAreToldOnce(t *testing.T) {
 		{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: id, ConfigNames: []string{"log.dirs"}},
 		{ResourceType: kmsg.ConfigResourceTypeBroker},
 	}
-	var told []int
+	var counts []int
 	for _, r := range request.Answer(t.Context(), &request.Context{}, h.DescribeConfigs, req).Resources {
-		told = append(told, min(len(r.Configs), 2))
+		counts = append(counts, min(len(r.Configs), 2))
 	}
-	if !slices.Equal(told, []int{2, 1, 1}) {
-		t.Errorf("told %v", told)
+	if !slices.Equal(counts, []int{2, 1, 1}) {
+		t.Errorf("got config counts %v, want [2 1 1]", counts)
 	}
 }
 
-func TestUnknownResourceTypesAndOperationsAreRefused(t *testing.T) {
+func TestUnknownResourceTypesAndOperationsAreRejected(t *testing.T) {
 	_, h := startNode(t)
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Version = req.MaxVersion()

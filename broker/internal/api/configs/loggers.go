@@ -12,10 +12,10 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// rootLogger is the only logger there is.
+// rootLogger is the name of the node's only logger.
 const rootLogger = "root"
 
-// checkLogger returns the error for a broker whose loggers are not here.
+// checkLogger returns an error unless the name of a broker logger resource is this node's ID.
 func (h *Handlers) checkLogger(broker string) error {
 	if broker == "" {
 		return kafka.Errorf(kerr.InvalidRequest, "Broker id must not be empty")
@@ -27,7 +27,7 @@ func (h *Handlers) checkLogger(broker string) error {
 	return err
 }
 
-// describeLoggers tells the log level of this node.
+// describeLoggers returns the log level of this node as a config entry.
 func (h *Handlers) describeLoggers() []config.Entry {
 	if h.LogLevel == nil {
 		return nil
@@ -38,7 +38,7 @@ func (h *Handlers) describeLoggers() []config.Entry {
 
 // alterLoggers sets the log level of this node (KIP-412).
 //
-// Differs from Kafka: there is one logger, root, and no class names.
+// Differs from Kafka: the only logger is root. There are no per-class loggers.
 func (h *Handlers) alterLoggers(a *alteration, validateOnly bool) error {
 	id, err := strconv.ParseInt(a.resource.Name, 10, 32)
 	switch {

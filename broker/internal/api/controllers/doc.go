@@ -1,11 +1,10 @@
-// Package controllers serves what only controllers are asked for: the metadata log, which
-// brokers follow (Fetch, FetchSnapshot), the life of a broker, the voters of the quorum, and
-// raft's messages. What clients may ask of brokers too is in the other packages; on a
-// controller's listener it is not forwarded, but decided here or refused with NOT_CONTROLLER.
+// Package controllers serves the APIs that only controllers offer: metadata log replication (Fetch, FetchSnapshot),
+// broker registration and heartbeats, voter updates, and Raft messages. APIs that brokers also offer are in the sibling
+// packages. A controller listener never forwards such a request. It either handles the request or rejects it with
+// NOT_CONTROLLER.
 //
-// Envelope, which wraps the requests of brokers' clients, is served by package api, which
-// knows all others.
+// Package api serves Envelope, because dispatching the wrapped request needs the table of all APIs.
 //
-// In Apache Kafka: ControllerApis, and the request handlers of KafkaRaftClient. KIP-500,
-// KIP-590, KIP-595, KIP-630, KIP-631, KIP-853, KIP-919.
+// In Apache Kafka: ControllerApis, and the request handlers of KafkaRaftClient. KIP-500, KIP-590, KIP-595, KIP-630,
+// KIP-631, KIP-853, KIP-919.
 package controllers

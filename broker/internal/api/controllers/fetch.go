@@ -14,8 +14,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// Fetch returns the metadata log to a node that follows it (KIP-595). It waits on the
-// connection's goroutine: as many as there are brokers.
+// Fetch returns records of the metadata log to a node that replicates it (KIP-595). The long poll blocks the
+// connection's goroutine, which is acceptable because there is only one such connection per broker.
 func (h *Handlers) Fetch(ctx context.Context, rc *request.Context, req *kmsg.FetchRequest) (*kmsg.FetchResponse, error) {
 	if err := rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster); err != nil {
 		return nil, err
@@ -26,7 +26,7 @@ func (h *Handlers) Fetch(ctx context.Context, rc *request.Context, req *kmsg.Fet
 		wanted, err = metadataPartition(req)
 	}
 	if err != nil {
-		return refuseFetch(rc, req, err), nil
+		return rejectFetch(rc, req, err), nil
 	}
 	h.Inbound.Record(rc.Conn, peer.Process{Node: replicaOf(req), BrokerEpoch: peer.NoBrokerEpoch})
 	o := quorum.FetchOptions{
@@ -39,27 +39,27 @@ func (h *Handlers) Fetch(ctx context.Context, rc *request.Context, req *kmsg.Fet
 	f := quorum.Fetched{HighWatermark: kafka.UnknownOffset, Err: kerr.InvalidRequest}
 	if o.Offset >= 0 && o.LastFetchedEpoch >= 0 && o.LastFetchedEpoch <= o.Epoch && o.MaxWait >= 0 {
 		if err := h.Quorum.CheckFollower(o); err != nil {
-			return refuseFetch(rc, req, err), nil
+			return rejectFetch(rc, req, err), nil
 		}
 		f = h.Quorum.Fetch(ctx, o)
 	} else {
 		f.Leader, f.Epoch = h.Quorum.Leader()
 	}
-	return h.fetched(rc, req, &f), nil
+	return h.fetchResponse(rc, req, &f), nil
 }
 
-// refuseFetch returns a response that names no partition, because Apache Kafka's brokers stop when a partition
-// has the error INVALID_REQUEST.
-func refuseFetch(rc *request.Context, req *kmsg.FetchRequest, err error) *kmsg.FetchResponse {
+// rejectFetch returns an error response without partitions, because Apache Kafka brokers shut down when a partition has
+// the error INVALID_REQUEST.
+func rejectFetch(rc *request.Context, req *kmsg.FetchRequest, err error) *kmsg.FetchResponse {
 	resp := rc.Refuse(req, err).(*kmsg.FetchResponse)
 	resp.ErrorCode, resp.SessionID, resp.Topics = protocol.Code(err), 0, nil
 	return resp
 }
 
 const (
-	// fetchReplicaState is the version of Fetch that tells who asks elsewhere (KIP-903).
+	// fetchReplicaState is the first version of Fetch that carries the replica ID in the ReplicaState field (KIP-903).
 	fetchReplicaState = 15
-	// fetchEndpoints is the one whose answer tells where the leader of the quorum is (KIP-853).
+	// fetchEndpoints is the first version of Fetch whose response includes the endpoint of the quorum leader (KIP-853).
 	fetchEndpoints = 17
 )
 
@@ -70,18 +70,18 @@ func replicaOf(req *kmsg.FetchRequest) kafka.NodeID {
 	return kafka.NodeID(req.ReplicaID)
 }
 
-// metadataPartition gives what is asked of the metadata log; nothing else may be asked for. Only
-// its id names it, which requests have from version 13 on (KIP-516).
+// metadataPartition returns the request's entry for the metadata partition, which must be its only entry. The topic
+// must be identified by ID, which requires version 13 or later (KIP-516).
 func metadataPartition(req *kmsg.FetchRequest) (*kmsg.FetchRequestTopicPartition, error) {
 	if len(req.Topics) == 1 && len(req.Topics[0].Partitions) == 1 {
 		if topic := &req.Topics[0]; topic.TopicID == kafka.MetadataTopicID && topic.Partitions[0].Partition == 0 {
 			return &topic.Partitions[0], nil
 		}
 	}
-	return nil, kafka.Errorf(kerr.InvalidRequest, "A controller has nothing but partition 0 of %s, with the topic id %v.", kafka.ClusterMetadataTopic, kafka.UUID(kafka.MetadataTopicID))
+	return nil, kafka.Errorf(kerr.InvalidRequest, "A controller serves only partition 0 of %s, with the topic ID %v.", kafka.ClusterMetadataTopic, kafka.UUID(kafka.MetadataTopicID))
 }
 
-func (h *Handlers) fetched(rc *request.Context, req *kmsg.FetchRequest, f *quorum.Fetched) *kmsg.FetchResponse {
+func (h *Handlers) fetchResponse(rc *request.Context, req *kmsg.FetchRequest, f *quorum.Fetched) *kmsg.FetchResponse {
 	resp := req.ResponseKind().(*kmsg.FetchResponse)
 	p := kmsg.NewFetchResponseTopicPartition()
 	p.ErrorCode = protocol.Code(f.Err)
@@ -97,7 +97,8 @@ func (h *Handlers) fetched(rc *request.Context, req *kmsg.FetchRequest, f *quoru
 		p.SnapshotID.Epoch, p.SnapshotID.EndOffset = int32(s.Epoch), int64(s.Offset)
 	}
 	p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = int32(kafka.NoNode), int32(f.Epoch)
-	// Apache Kafka's brokers end if they are told a leader, and not where it is.
+	// Report the leader only if its endpoint is known. Apache Kafka brokers shut down if they receive a leader without
+	// an endpoint.
 	if endpoint, ok := h.Endpoint(f.Leader, rc.Listener); ok {
 		p.CurrentLeader.LeaderID = int32(f.Leader)
 		if req.Version >= fetchEndpoints {

@@ -15,16 +15,16 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// snapshotEndpoints is the version of FetchSnapshot that tells where the leader is (KIP-853).
+// snapshotEndpoints is the first version of FetchSnapshot whose response includes the leader's endpoint (KIP-853).
 const snapshotEndpoints = 1
 
-// FetchSnapshot returns a piece of a snapshot's file (KIP-630).
+// FetchSnapshot returns a chunk of a metadata snapshot file (KIP-630).
 func (h *Handlers) FetchSnapshot(_ context.Context, rc *request.Context, req *kmsg.FetchSnapshotRequest) (*kmsg.FetchSnapshotResponse, error) {
 	if err := h.Quorum.CheckCluster(req.ClusterID); err != nil {
 		return nil, err
 	}
 	if len(req.Topics) != 1 || len(req.Topics[0].Partitions) != 1 {
-		return nil, kafka.Errorf(kerr.InvalidRequest, "A request names one snapshot.")
+		return nil, kafka.Errorf(kerr.InvalidRequest, "The request must specify exactly one snapshot.")
 	}
 	topic, wanted := &req.Topics[0], &req.Topics[0].Partitions[0]
 	p := kmsg.NewFetchSnapshotResponseTopicPartition()
@@ -34,7 +34,7 @@ func (h *Handlers) FetchSnapshot(_ context.Context, rc *request.Context, req *km
 	switch {
 	case topic.Topic != kafka.ClusterMetadataTopic || wanted.Partition != 0:
 		err = kerr.UnknownTopicOrPartition
-	case err == nil || wanted.CurrentLeaderEpoch < 0 && leader == rc.Node.ID: // A controller that joins the quorum knows no epoch.
+	case err == nil || wanted.CurrentLeaderEpoch < 0 && leader == rc.Node.ID: // A controller that is joining the quorum does not know the leader epoch yet.
 		err = h.readSnapshot(&p, min(int(req.MaxBytes), h.SnapshotMaxBytes))
 	}
 	p.ErrorCode = protocol.Code(err)
@@ -55,10 +55,10 @@ func (h *Handlers) FetchSnapshot(_ context.Context, rc *request.Context, req *km
 	return resp, nil
 }
 
-// readSnapshot reads up to maxBytes from p.Position on.
+// readSnapshot reads up to maxBytes of the snapshot into p, starting at p.Position.
 func (h *Handlers) readSnapshot(p *kmsg.FetchSnapshotResponseTopicPartition, maxBytes int) error {
 	id := snapshot.ID{Offset: kafka.Offset(p.SnapshotID.EndOffset), Epoch: kafka.LeaderEpoch(p.SnapshotID.Epoch)}
-	if id.Offset <= 0 || id.Epoch < 0 { // The bootstrap snapshot is nobody else's.
+	if id.Offset <= 0 || id.Epoch < 0 { // The bootstrap snapshot is never served to other nodes.
 		return kerr.SnapshotNotFound
 	}
 	file, err := h.Quorum.Snapshots.Open(id)

@@ -14,25 +14,26 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// Handlers serve the APIs of controllers. Their fields are set once, before serving.
+// Handlers serves the controller APIs. Its fields must not change after serving begins.
 type Handlers struct {
 	Quorum *quorum.Quorum
-	// Local asks the quorum.
+	// Local submits requests to the controller on this node.
 	Local *channel.Local
 	Raft  *channel.RaftChannel
-	// Inbound is told on which connections other nodes send heartbeats, fetches and Raft messages.
+	// Inbound tracks the connections on which other nodes send heartbeats, fetches and Raft messages.
 	Inbound *channel.Inbound
-	// Endpoint gives where a controller is reached by the listener of that name.
+	// Endpoint returns the endpoint of a controller for the named listener.
 	Endpoint func(node kafka.NodeID, listener string) (endpoint quorum.Endpoint, ok bool)
-	// FetchMaxBytes is controller.quorum.fetch.max.bytes, SnapshotMaxBytes
+	// FetchMaxBytes is controller.quorum.fetch.max.bytes, and SnapshotMaxBytes is
 	// controller.quorum.fetch.snapshot.max.bytes.
 	FetchMaxBytes, SnapshotMaxBytes int
 }
 
-// CheckActive gives NOT_CONTROLLER if another controller is the active one, or none.
+// CheckActive returns NOT_CONTROLLER unless this node is the active controller.
 func (h *Handlers) CheckActive() error { return h.Quorum.CheckActive() }
 
-// Decide returns the handler of an API that the active controller decides on.
+// Decide returns a handler that calls decide if this node is the active controller, and fails with NOT_CONTROLLER
+// otherwise.
 func Decide[Req kmsg.Request, Resp kmsg.Response](h *Handlers, decide func(*channel.Local, context.Context, Req) (Resp, error)) request.Handler {
 	return request.Adapt(func(ctx context.Context, _ *request.Context, req Req) (none Resp, err error) {
 		if err := h.CheckActive(); err != nil {
@@ -42,13 +43,14 @@ func Decide[Req kmsg.Request, Resp kmsg.Response](h *Handlers, decide func(*chan
 	})
 }
 
-// checkLeader refuses what only the leader of that epoch answers.
-func (h *Handlers) checkLeader(rc *request.Context, asked kafka.LeaderEpoch) (leader kafka.NodeID, epoch kafka.LeaderEpoch, err error) {
+// checkLeader returns the current quorum leader and epoch. It also returns an error unless this node is the leader in
+// the requested epoch.
+func (h *Handlers) checkLeader(rc *request.Context, requested kafka.LeaderEpoch) (leader kafka.NodeID, epoch kafka.LeaderEpoch, err error) {
 	leader, epoch = h.Quorum.Leader()
 	switch {
-	case asked < epoch:
+	case requested < epoch:
 		err = kerr.FencedLeaderEpoch
-	case asked > epoch:
+	case requested > epoch:
 		err = kerr.UnknownLeaderEpoch
 	case leader != rc.Node.ID:
 		err = kerr.NotLeaderForPartition
@@ -56,12 +58,12 @@ func (h *Handlers) checkLeader(rc *request.Context, asked kafka.LeaderEpoch) (le
 	return leader, epoch, err
 }
 
-// UpdateRaftVoter notes where a voter listens now (KIP-853). Whatever comes of it, the voter is
-// told who leads.
+// UpdateRaftVoter updates the endpoints of a voter (KIP-853). The response includes the current leader even if the
+// update fails.
 func (h *Handlers) UpdateRaftVoter(ctx context.Context, rc *request.Context, req *kmsg.UpdateRaftVoterRequest) (*kmsg.UpdateRaftVoterResponse, error) {
 	leader, epoch, err := h.checkLeader(rc, kafka.LeaderEpoch(req.CurrentLeaderEpoch))
-	if foreign := h.Quorum.CheckCluster(req.ClusterID); foreign != nil {
-		err = foreign
+	if clusterErr := h.Quorum.CheckCluster(req.ClusterID); clusterErr != nil {
+		err = clusterErr
 	}
 	if err == nil {
 		err = h.Local.UpdateRaftVoter(ctx, req)
@@ -77,11 +79,11 @@ func (h *Handlers) UpdateRaftVoter(ctx context.Context, rc *request.Context, req
 	return resp, nil
 }
 
-// Forward answers the admin requests that a broker forwards, or that a tool has sent to a
-// controller. Where request.Forward looks for the active controller, it leaves that to them.
+// Forward serves an admin request that a broker has forwarded or that a tool has sent directly to this controller.
+// Unlike request.Forward, it does not look for the active controller. The sender must do that after NOT_CONTROLLER.
 func (h *Handlers) Forward(ctx context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
 	var err error
-	if kmsg.Key(req.Key()) != kmsg.DescribeQuorum { // It has its own word for this.
+	if kmsg.Key(req.Key()) != kmsg.DescribeQuorum { // DescribeQuorum reports a non-leader with its own error code instead of NOT_CONTROLLER.
 		err = h.CheckActive()
 	}
 	if err == nil {
@@ -105,7 +107,7 @@ func (h *Handlers) BrokerHeartbeat(
 	return h.Local.BrokerHeartbeat(ctx, req)
 }
 
-// RaftMessages takes in what another controller has sent.
+// RaftMessages passes the Raft messages from another controller to the local Raft node.
 func (h *Handlers) RaftMessages(
 	_ context.Context, rc *request.Context, req *protocol.RaftMessagesRequest,
 ) (*protocol.RaftMessagesResponse, error) {

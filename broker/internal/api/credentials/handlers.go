@@ -1,8 +1,8 @@
-// Package credentials serves the APIs of SCRAM's users (KIP-554) and of delegation tokens (KIP-48,
-// KIP-373). It describes them from the node's metadata, and hands changes to the active controller.
+// Package credentials serves the APIs for SCRAM credentials (KIP-554) and delegation tokens (KIP-48, KIP-373). It
+// serves reads from the node's metadata and forwards changes to the active controller.
 //
-// Differs from Kafka: controllers answer DescribeUserScramCredentials and DescribeDelegationToken,
-// which there they offer and fail at.
+// Differs from Kafka: controllers serve DescribeUserScramCredentials and DescribeDelegationToken. Kafka's controllers
+// advertise these APIs but fail the requests.
 //
 // In Apache Kafka: KafkaApis, ControllerApis, ScramImage, DelegationTokenManager.
 package credentials
@@ -12,11 +12,11 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 )
 
-// Handlers serve both kinds of listeners.
+// Handlers serves the credential APIs on both broker and controller listeners.
 type Handlers struct {
-	// Forward hands a request to the active controller.
+	// Forward sends a request to the active controller.
 	Forward request.Handler
 	Image   func() *metadata.Image
-	// TokenKey is delegation.token.secret.key.
+	// TokenKey is the value of delegation.token.secret.key.
 	TokenKey string
 }

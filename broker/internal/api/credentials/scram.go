@@ -12,7 +12,8 @@ import (
 	"moldau.dev/moldau/internal/security/scram"
 )
 
-// DescribeUserScramCredentials tells mechanisms and iterations of the users named, or of all.
+// DescribeUserScramCredentials returns the SCRAM mechanisms and iteration counts of the requested users, or of all
+// users if none is requested.
 func (h *Handlers) DescribeUserScramCredentials(
 	_ context.Context, _ *request.Context, req *kmsg.DescribeUserSCRAMCredentialsRequest,
 ) (*kmsg.DescribeUserSCRAMCredentialsResponse, error) {

@@ -15,8 +15,8 @@ import (
 	"moldau.dev/moldau/internal/security/scram"
 )
 
-// checkLogin lets only those deal with tokens who have shown more than a token: else one could
-// prolong itself for ever.
+// checkLogin rejects token requests from anonymous clients and from clients that authenticated with a delegation token.
+// Otherwise a token could be used to extend its own lifetime indefinitely.
 func checkLogin(rc *request.Context) error {
 	if rc.ByToken || rc.Principal == request.Anonymous {
 		return kerr.DelegationTokenRequestNotAllowed
@@ -28,9 +28,10 @@ func user(principal string) request.Resource {
 	return request.Resource{Type: kmsg.ACLResourceTypeUser, Name: principal}
 }
 
-// CreateDelegationToken needs a right only for a token of somebody else.
-func (h *Handlers) CreateDelegationToken(ctx context.Context, rc *request.Context, asked kmsg.Request) kmsg.Response {
-	req := asked.(*kmsg.CreateDelegationTokenRequest)
+// CreateDelegationToken creates a token. The client needs the CREATE_TOKENS permission only if the owner is another
+// user.
+func (h *Handlers) CreateDelegationToken(ctx context.Context, rc *request.Context, generic kmsg.Request) kmsg.Response {
+	req := generic.(*kmsg.CreateDelegationTokenRequest)
 	owner, resp := controller.TokenOwner(req, rc.Principal)
 	err := checkLogin(rc)
 	if err == nil && owner != rc.Principal {
@@ -46,7 +47,7 @@ func (h *Handlers) CreateDelegationToken(ctx context.Context, rc *request.Contex
 	return resp
 }
 
-// RenewDelegationToken leaves it to the controller whose token it is.
+// RenewDelegationToken forwards the request to the controller, which checks that the client may renew the token.
 func (h *Handlers) RenewDelegationToken(ctx context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
 	if err := checkLogin(rc); err != nil {
 		return &kmsg.RenewDelegationTokenResponse{Version: req.GetVersion(), ErrorCode: protocol.Code(err), ExpiryTimestamp: -1}
@@ -54,7 +55,7 @@ func (h *Handlers) RenewDelegationToken(ctx context.Context, rc *request.Context
 	return h.Forward(ctx, rc, req)
 }
 
-// ExpireDelegationToken leaves it to the controller whose token it is.
+// ExpireDelegationToken forwards the request to the controller, which checks that the client may expire the token.
 func (h *Handlers) ExpireDelegationToken(ctx context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
 	if err := checkLogin(rc); err != nil {
 		return &kmsg.ExpireDelegationTokenResponse{Version: req.GetVersion(), ErrorCode: protocol.Code(err), ExpiryTimestamp: -1}
@@ -62,8 +63,9 @@ func (h *Handlers) ExpireDelegationToken(ctx context.Context, rc *request.Contex
 	return h.Forward(ctx, rc, req)
 }
 
-// DescribeDelegationToken gives, with their secrets, the tokens that the client has a part in or a
-// right to: those that the principals named have a part in, or with null all of them.
+// DescribeDelegationToken returns tokens, including their HMACs. A client sees a token if it is the owner, requester or
+// a renewer, or if an ACL allows it. If req.Owners is not null, the result is limited to tokens whose owner, requester
+// or renewers include one of those principals.
 func (h *Handlers) DescribeDelegationToken(
 	_ context.Context, rc *request.Context, req *kmsg.DescribeDelegationTokenRequest,
 ) (*kmsg.DescribeDelegationTokenResponse, error) {

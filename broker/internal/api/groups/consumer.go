@@ -11,42 +11,44 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// ConsumerGroupHeartbeat serves the API.
+// ConsumerGroupHeartbeat authorizes a heartbeat of a consumer group member and passes it to the group coordinator
+// (KIP-848).
 func (h *Handlers) ConsumerGroupHeartbeat(
 	ctx context.Context, rc *request.Context, req *kmsg.ConsumerGroupHeartbeatRequest,
 ) (*kmsg.ConsumerGroupHeartbeatResponse, error) {
-	if err := h.offers("consumer", metadata.FeatureGroupVersion); err != nil {
+	if err := h.checkProtocolEnabled("consumer", metadata.FeatureGroupVersion); err != nil {
 		return nil, err
 	}
 	if err := rc.Authorize(kmsg.ACLOperationRead, request.Group(req.Group)); err != nil {
 		return nil, err
 	}
-	if err := mayKnow(rc, req.SubscribedTopicNames); err != nil {
+	if err := authorizeDescribeTopics(rc, req.SubscribedTopicNames); err != nil {
 		return nil, err
 	}
 	return h.Groups.ConsumerGroupHeartbeat(ctx, clientOf(rc), req, func() func(string) bool {
-		kept := *rc
-		return func(topic string) bool { return kept.Allows(kmsg.ACLOperationDescribe, request.Topic(topic)) }
+		rcCopy := *rc
+		return func(topic string) bool { return rcCopy.Allows(kmsg.ACLOperationDescribe, request.Topic(topic)) }
 	}), nil
 }
 
-// ConsumerGroupDescribe serves the API. A group named twice is described once: see askedOnce.
+// ConsumerGroupDescribe describes consumer groups. A group that is listed twice is described only once, to bound the
+// response size.
 func (h *Handlers) ConsumerGroupDescribe(
 	ctx context.Context, rc *request.Context, req *kmsg.ConsumerGroupDescribeRequest,
 ) (*kmsg.ConsumerGroupDescribeResponse, error) {
-	if err := h.offers("consumer", metadata.FeatureGroupVersion); err != nil {
+	if err := h.checkProtocolEnabled("consumer", metadata.FeatureGroupVersion); err != nil {
 		return nil, err
 	}
-	refused := func(id string, err error) kmsg.ConsumerGroupDescribeResponseGroup {
+	failed := func(id string, err error) kmsg.ConsumerGroupDescribeResponseGroup {
 		g := kmsg.NewConsumerGroupDescribeResponseGroup()
 		g.Group, g.ErrorCode, g.ErrorMessage = id, protocol.Code(err), protocol.Message(err)
 		return g
 	}
-	ids, described := describable(rc, req.Groups, refused)
+	ids, described := describable(rc, req.Groups, failed)
 	for _, g := range h.Groups.ConsumerGroupDescribe(ctx, ids) {
 		switch {
-		case mayKnow(rc, assignedTopics(&g)) != nil:
-			g = refused(g.Group, errHiddenTopics)
+		case authorizeDescribeTopics(rc, assignedTopics(&g)) != nil:
+			g = failed(g.Group, errUnauthorizedTopics)
 		case g.ErrorCode == 0 && req.IncludeAuthorizedOperations:
 			g.AuthorizedOperations = rc.AuthorizedOperations(request.Group(g.Group))
 		}
@@ -61,5 +63,5 @@ func assignedTopics(g *kmsg.ConsumerGroupDescribeResponseGroup) (topics []string
 			topics = append(topics, t.Topic)
 		}
 	}
-	return once(topics)
+	return dedup(topics)
 }

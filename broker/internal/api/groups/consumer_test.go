@@ -23,13 +23,13 @@ func enableConsumerGroups(h *Handlers) {
 	h.Image = func() *metadata.Image { return im }
 }
 
-func TestConsumerGroupsNeedTheirFeature(t *testing.T) {
+func TestConsumerGroupsRequireGroupVersionFeature(t *testing.T) {
 	serve(t, func(ctx context.Context, h *Handlers) {
 		for _, want := range []int16{kerr.UnsupportedVersion.Code, 0} {
 			req := regexJoin()
-			req.Version, req.MemberID = 0, "" // In this version the coordinator names it.
-			joined := ask(ctx, h.ConsumerGroupHeartbeat, req)
-			g := ask(ctx, h.ConsumerGroupDescribe, &kmsg.ConsumerGroupDescribeRequest{Groups: []string{"g"}}).Groups[0]
+			req.Version, req.MemberID = 0, "" // In version 0, the coordinator assigns the member ID.
+			joined := call(ctx, h.ConsumerGroupHeartbeat, req)
+			g := call(ctx, h.ConsumerGroupDescribe, &kmsg.ConsumerGroupDescribeRequest{Groups: []string{"g"}}).Groups[0]
 			if joined.ErrorCode != want || g.ErrorCode != want || want == 0 && (*joined.MemberID == "" || g.Members[0].MemberID != *joined.MemberID) {
 				t.Errorf("%+v and %+v, want error %d", joined, g, want)
 			}
@@ -38,22 +38,23 @@ func TestConsumerGroupsNeedTheirFeature(t *testing.T) {
 	})
 }
 
-// topicSwitch allows all, but topics only while it is on.
+// topicSwitch is an authorizer that allows access to topics only while it is set to true, and always allows everything
+// else.
 type topicSwitch struct{ atomic.Bool }
 
 func (s *topicSwitch) Authorize(_ *request.Context, _ kmsg.ACLOperation, r request.Resource, _ request.Purpose) bool {
 	return r.Type != kmsg.ACLResourceTypeTopic || s.Load()
 }
 
-func TestRegularExpressionFollowsTheRightsOfItsMember(t *testing.T) {
+func TestRegexSubscriptionFollowsMemberACLs(t *testing.T) {
 	serve(t, func(ctx context.Context, h *Handlers) {
 		enableConsumerGroups(h)
-		var rights topicSwitch
+		var authorizer topicSwitch
 		for _, allowed := range []bool{false, true, false} {
-			rights.Store(allowed)
+			authorizer.Store(allowed)
 			var resp *kmsg.ConsumerGroupHeartbeatResponse
-			for range 22 { // Longer than group.consumer.regex.refresh.interval.ms.
-				resp = request.Answer(ctx, &request.Context{Node: request.Node{Authorizer: &rights}}, h.ConsumerGroupHeartbeat, regexJoin())
+			for range 22 { // Send heartbeats for longer than group.consumer.regex.refresh.interval.ms.
+				resp = request.Answer(ctx, &request.Context{Node: request.Node{Authorizer: &authorizer}}, h.ConsumerGroupHeartbeat, regexJoin())
 				time.Sleep(30 * time.Second)
 			}
 			if resp.ErrorCode != 0 || (len(resp.Assignment.Topics) == 1) != allowed {

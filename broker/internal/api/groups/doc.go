@@ -1,10 +1,8 @@
-// Package groups has the handlers of the group APIs: FindCoordinator,
-// JoinGroup, SyncGroup, Heartbeat, LeaveGroup, OffsetCommit, OffsetFetch,
-// OffsetDelete, DescribeGroups, ListGroups, DeleteGroups.
+// Package groups serves the group APIs, including FindCoordinator, JoinGroup, SyncGroup, Heartbeat, LeaveGroup,
+// OffsetCommit, OffsetFetch, OffsetDelete, DescribeGroups, ListGroups and DeleteGroups.
 //
-// They know the versions of the messages and the metadata (which topics exist,
-// what their ids are, who leads a coordinator's partition); everything else is
-// package group's.
+// The handlers authorize requests, deal with message versions, and look up topics, topic IDs and coordinator partition
+// leaders in the metadata. Package group implements the rest.
 //
 // In Apache Kafka: the methods of KafkaApis.
 package groups

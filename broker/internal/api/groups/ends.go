@@ -13,38 +13,38 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// end is where a partition ends for consumers, or why that is not known.
-type end struct {
+// endOffset is the high watermark of a partition, or the error from looking it up.
+type endOffset struct {
 	highWatermark kafka.Offset
 	err           error
 }
 
-// endsTimeout keeps one silent leader from using up the time that a client gives its whole request.
-const endsTimeout = 10 * time.Second
+// endOffsetsTimeout prevents one unresponsive leader from using up the client's whole request timeout.
+const endOffsetsTimeout = 10 * time.Second
 
-// ends asks the leaders of partitions, all at once. It sorts the slice.
-func (h *Handlers) ends(ctx context.Context, partitions []kafka.TopicPartition) map[kafka.TopicPartition]end {
+// endOffsets fetches the high watermarks of partitions from their leaders in parallel. It sorts partitions in place.
+func (h *Handlers) endOffsets(ctx context.Context, partitions []kafka.TopicPartition) map[kafka.TopicPartition]endOffset {
 	slices.SortFunc(partitions, kafka.TopicPartition.Compare)
-	ends, elsewhere := map[kafka.TopicPartition]end{}, map[kafka.NodeID][]kafka.TopicPartition{}
+	ends, byLeader := map[kafka.TopicPartition]endOffset{}, map[kafka.NodeID][]kafka.TopicPartition{}
 	for _, tp := range partitions {
 		switch p := h.Image().Partition(tp); {
 		case p != nil && p.Leader == h.NodeID:
-			answer, err := h.Replicas.ListOffset(tp, replica.OffsetQuery{Timestamp: replica.LatestTimestamp, CurrentLeaderEpoch: kafka.NoLeaderEpoch, Replica: kafka.NoNode})
-			ends[tp] = end{answer.Offset, err}
+			result, err := h.Replicas.ListOffset(tp, replica.OffsetQuery{Timestamp: replica.LatestTimestamp, CurrentLeaderEpoch: kafka.NoLeaderEpoch, Replica: kafka.NoNode})
+			ends[tp] = endOffset{result.Offset, err}
 			continue
 		case p != nil && p.Leader != kafka.NoNode:
-			elsewhere[p.Leader] = append(elsewhere[p.Leader], tp)
+			byLeader[p.Leader] = append(byLeader[p.Leader], tp)
 		}
-		ends[tp] = end{err: kerr.LeaderNotAvailable}
+		ends[tp] = endOffset{err: kerr.LeaderNotAvailable}
 	}
-	ctx, cancel := context.WithTimeout(ctx, endsTimeout)
+	ctx, cancel := context.WithTimeout(ctx, endOffsetsTimeout)
 	defer cancel()
 	var (
-		asking sync.WaitGroup
-		mu     sync.Mutex // Guards ends.
+		wg sync.WaitGroup
+		mu sync.Mutex // mu guards ends.
 	)
-	for leader, led := range elsewhere {
-		asking.Go(func() {
+	for leader, led := range byLeader {
+		wg.Go(func() {
 			resp, err := h.Brokers.Do(ctx, leader, latestOffsets(led))
 			if err != nil {
 				return
@@ -53,12 +53,12 @@ func (h *Handlers) ends(ctx context.Context, partitions []kafka.TopicPartition) 
 			defer mu.Unlock()
 			for _, t := range resp.(*kmsg.ListOffsetsResponse).Topics {
 				for _, p := range t.Partitions {
-					ends[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = end{kafka.Offset(p.Offset), kerr.ErrorForCode(p.ErrorCode)}
+					ends[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = endOffset{kafka.Offset(p.Offset), kerr.ErrorForCode(p.ErrorCode)}
 				}
 			}
 		})
 	}
-	asking.Wait()
+	wg.Wait()
 	return ends
 }
 

@@ -15,15 +15,15 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// The key types of FindCoordinator.
+// These are the coordinator key types of FindCoordinator.
 const (
 	GroupKey       int8 = 0
 	TransactionKey int8 = 1
-	// ShareKey keys are "group:topic-id:partition".
+	// ShareKey is the key type for share coordinators. Its keys have the form "group:topic-id:partition".
 	ShareKey int8 = 2
 )
 
-// node is where a coordinator is reached.
+// node is the ID and endpoint of a coordinator.
 type node struct {
 	id   int32
 	host string
@@ -32,8 +32,8 @@ type node struct {
 
 var noNode = node{id: -1, port: -1}
 
-// FindCoordinator serves the API. Version 0 only asks for groups, from version
-// 4 on for many keys at once.
+// FindCoordinator returns the coordinator for each key. Version 0 supports only group keys, and versions 4 and later
+// accept multiple keys.
 func (h *Handlers) FindCoordinator(ctx context.Context, rc *request.Context, req *kmsg.FindCoordinatorRequest) (*kmsg.FindCoordinatorResponse, error) {
 	resp := req.ResponseKind().(*kmsg.FindCoordinatorResponse)
 	f := finder{Handlers: h, rc: rc, keyType: req.CoordinatorType}
@@ -44,7 +44,7 @@ func (h *Handlers) FindCoordinator(ctx context.Context, rc *request.Context, req
 		var code *kerr.Error
 		switch {
 		case err == nil:
-			resp.ErrorMessage = kmsg.StringPtr("NONE") // as Kafka says.
+			resp.ErrorMessage = kmsg.StringPtr("NONE") // Kafka also sends "NONE" as the error message on success.
 		case resp.ErrorMessage == nil && errors.As(err, &code):
 			resp.ErrorMessage = &code.Description
 		}
@@ -63,7 +63,7 @@ func (h *Handlers) FindCoordinator(ctx context.Context, rc *request.Context, req
 	return resp, nil
 }
 
-// unsupported says that the node has no coordinators of that type; "" if it has.
+// unsupported returns an error message if the node does not support the coordinator type, and "" otherwise.
 func (h *Handlers) unsupported(keyType int8) string {
 	if _, ok := h.CoordinatorTopics[keyType]; ok {
 		return ""
@@ -71,19 +71,19 @@ func (h *Handlers) unsupported(keyType int8) string {
 	return "There is no coordinator of type " + strconv.Itoa(int(keyType)) + "."
 }
 
-// finder finds the coordinators that one request asks for.
+// finder looks up the coordinators for one FindCoordinator request.
 type finder struct {
 	*Handlers
 	rc      *request.Context
 	keyType int8
 	image   *metadata.Image
-	// topic is the internal topic of the coordinators, and missing why there is none. Both are
-	// nil before somebody has looked.
+	// topic is the coordinators' internal topic, and missing is the error if that topic does not exist. Both are nil
+	// until findTopic has run.
 	topic   *metadata.Topic
 	missing error
 }
 
-// coordinator finds the leader of the key's partition.
+// coordinator returns the leader of the internal topic partition that the key maps to.
 func (f *finder) coordinator(ctx context.Context, key string) (node, error) {
 	if err := authorizeKey(f.rc, f.keyType, key); err != nil {
 		return noNode, err
@@ -115,9 +115,10 @@ func (f *finder) coordinator(ctx context.Context, key string) (node, error) {
 	return node{id: int32(b.ID), host: endpoint.Host, port: int32(endpoint.Port)}, nil
 }
 
-// findTopic finds the internal topic, or creates it.
+// findTopic looks up the internal topic, and creates it if it does not exist.
 //
-// Differs from Kafka: the client need not try again meanwhile, and hears why it has to.
+// Differs from Kafka: the request waits for the topic to be created, so the client need not retry. If creation fails,
+// the response includes the reason.
 func (f *finder) findTopic(ctx context.Context, name string) {
 	f.image = f.Image()
 	if f.topic = f.image.Topic(name); f.topic != nil {
@@ -131,16 +132,16 @@ func (f *finder) findTopic(ctx context.Context, name string) {
 	}
 	f.missing = kerr.CoordinatorNotAvailable
 	if err != nil && ctx.Err() == nil {
-		f.Logger.Warn("An internal topic could not be created, and its coordinators do not work without it", "topic", name, "error", err,
-			"hint", "mend what the error says; it is tried again whenever a client asks")
+		f.Logger.Warn("Cannot create an internal topic; its coordinators are unavailable", "topic", name, "error", err,
+			"hint", "fix the reported error; creation is retried on the next FindCoordinator request")
 		if reason := protocol.Message(err); reason != nil {
 			f.missing = kafka.Errorf(kerr.CoordinatorNotAvailable, "The internal topic %s could not be created: %s", name, *reason)
 		}
 	}
 }
 
-// authorizeKey refuses those who may not know of what a key names, before an internal topic
-// is created for them.
+// authorizeKey checks that the client may look up the coordinator for a key. It runs first, so that unauthorized
+// clients cannot trigger the creation of an internal topic.
 func authorizeKey(rc *request.Context, keyType int8, key string) error {
 	switch {
 	case keyType == GroupKey && rc.Authorize(kmsg.ACLOperationDescribe, request.Group(key)) != nil:
@@ -153,7 +154,7 @@ func authorizeKey(rc *request.Context, keyType int8, key string) error {
 	return nil
 }
 
-// validShareKey checks "group:topic-id:partition"; the group's id may have colons.
+// validShareKey reports whether key has the form "group:topic-id:partition". The group ID may contain colons.
 func validShareKey(key string) bool {
 	rest, partition, ok := cutLast(key)
 	if !ok {

@@ -22,23 +22,23 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// Handlers serve the group APIs. Their fields are set once, before serving.
+// Handlers serves the group APIs. Its fields must not change after serving begins.
 type Handlers struct {
 	Groups       *group.Service
 	Transactions *txn.Service
 	// Image returns the newest metadata.
 	Image func() *metadata.Image
-	// CoordinatorTopics names the internal topic of each coordinator that
-	// FindCoordinator knows, by key type.
+	// CoordinatorTopics maps each supported FindCoordinator key type to the coordinator's internal topic.
 	CoordinatorTopics map[int8]string
-	// CreateInternalTopic creates an internal topic and returns when Image has
-	// it, also if it was there already.
+	// CreateInternalTopic creates an internal topic and waits until it appears in Image. It succeeds if the topic
+	// already exists.
 	CreateInternalTopic func(ctx context.Context, topic string) error
 	Logger              *slog.Logger
 
-	// RequestTopics has topics created in the background, and tells why that has failed lately.
+	// RequestTopics creates topics in the background. It returns the error of the most recent failed attempt, if any.
 	RequestTopics func(channel.Caller, []kmsg.CreateTopicsRequestTopic) error
-	// Replicas tells where the partitions end that NodeID leads, Brokers where the others do.
+	// NodeID is the ID of this broker. End offsets come from Replicas for the partitions that this broker leads, and
+	// through Brokers for all others.
 	NodeID   kafka.NodeID
 	Replicas *replica.Manager
 	Brokers  *peer.Client
@@ -48,7 +48,7 @@ func clientOf(rc *request.Context) group.Client {
 	return group.Client{ID: rc.ClientID, Host: rc.ClientHost}
 }
 
-// JoinGroup serves the API.
+// JoinGroup checks the READ permission on the group and passes the request to the group coordinator.
 func (h *Handlers) JoinGroup(ctx context.Context, rc *request.Context, req *kmsg.JoinGroupRequest) (*kmsg.JoinGroupResponse, error) {
 	if err := rc.Authorize(kmsg.ACLOperationRead, request.Group(req.Group)); err != nil {
 		return nil, err
@@ -56,7 +56,7 @@ func (h *Handlers) JoinGroup(ctx context.Context, rc *request.Context, req *kmsg
 	return h.Groups.JoinGroup(ctx, clientOf(rc), req), nil
 }
 
-// SyncGroup serves the API.
+// SyncGroup checks the READ permission on the group and passes the request to the group coordinator.
 func (h *Handlers) SyncGroup(ctx context.Context, rc *request.Context, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
 	if err := rc.Authorize(kmsg.ACLOperationRead, request.Group(req.Group)); err != nil {
 		return nil, err
@@ -64,7 +64,7 @@ func (h *Handlers) SyncGroup(ctx context.Context, rc *request.Context, req *kmsg
 	return h.Groups.SyncGroup(ctx, req), nil
 }
 
-// Heartbeat serves the API.
+// Heartbeat checks the READ permission on the group and passes the request to the group coordinator.
 func (h *Handlers) Heartbeat(ctx context.Context, rc *request.Context, req *kmsg.HeartbeatRequest) (*kmsg.HeartbeatResponse, error) {
 	if err := rc.Authorize(kmsg.ACLOperationRead, request.Group(req.Group)); err != nil {
 		return nil, err
@@ -72,7 +72,7 @@ func (h *Handlers) Heartbeat(ctx context.Context, rc *request.Context, req *kmsg
 	return h.Groups.Heartbeat(ctx, req), nil
 }
 
-// LeaveGroup serves the API.
+// LeaveGroup checks the READ permission on the group and passes the request to the group coordinator.
 func (h *Handlers) LeaveGroup(ctx context.Context, rc *request.Context, req *kmsg.LeaveGroupRequest) (*kmsg.LeaveGroupResponse, error) {
 	if err := rc.Authorize(kmsg.ACLOperationRead, request.Group(req.Group)); err != nil {
 		return nil, err
@@ -80,11 +80,12 @@ func (h *Handlers) LeaveGroup(ctx context.Context, rc *request.Context, req *kms
 	return h.Groups.LeaveGroup(ctx, req), nil
 }
 
-// DescribeGroups serves the API. A group named twice is described once: see askedOnce.
+// DescribeGroups describes classic groups. A group that is listed twice is described only once, to bound the response
+// size.
 func (h *Handlers) DescribeGroups(ctx context.Context, rc *request.Context, req *kmsg.DescribeGroupsRequest) (*kmsg.DescribeGroupsResponse, error) {
 	denied := *req
 	var ids []string
-	ids, denied.Groups = splitGroups(rc, kmsg.ACLOperationDescribe, once(req.Groups))
+	ids, denied.Groups = splitGroups(rc, kmsg.ACLOperationDescribe, dedup(req.Groups))
 	resp := protocol.ErrorResponse(&denied, kerr.GroupAuthorizationFailed).(*kmsg.DescribeGroupsResponse)
 	resp.Groups = append(h.Groups.DescribeGroups(ctx, ids, req.Version), resp.Groups...)
 	if req.Version >= 3 && req.IncludeAuthorizedOperations {
@@ -94,17 +95,19 @@ func (h *Handlers) DescribeGroups(ctx context.Context, rc *request.Context, req 
 			}
 		}
 	}
-	// A group of another type is not found by this API, and observed all the same.
-	if asked, _ := observed.Get[bool](&req.UnknownTags); asked && len(resp.Groups) == 1 && len(ids) == 1 {
+	// Diagnostics are returned for groups of every type, even though DescribeGroups reports non-classic groups as not
+	// found.
+	if requested, _ := observed.Get[bool](&req.UnknownTags); requested && len(resp.Groups) == 1 && len(ids) == 1 {
 		return resp, h.observe(ctx, rc, &resp.Groups[0])
 	}
 	return resp, nil
 }
 
-// observe adds what the coordinator has seen of a group, but for topics that the client may not know of.
+// observe adds the coordinator's diagnostics for a group to the response. It omits topics that the client may not
+// describe.
 //
-// Differs from Kafka: a client that asks for it in a tagged field is told a group's latest events
-// and commits, for `moldau groups explain`.
+// Differs from Kafka: a client can request a group's recent events and commits in a tagged field. `moldau groups
+// explain` uses this.
 func (h *Handlers) observe(ctx context.Context, rc *request.Context, g *kmsg.DescribeGroupsResponseGroup) error {
 	seen, err := h.Groups.Observe(ctx, g.Group)
 	if err != nil {
@@ -117,7 +120,8 @@ func (h *Handlers) observe(ctx context.Context, rc *request.Context, g *kmsg.Des
 	return nil
 }
 
-// ListGroups serves the API. Filters came with versions 4 (states) and 5 (types).
+// ListGroups returns the groups that the client may describe. The state filter was added in version 4, and the type
+// filter in version 5.
 func (h *Handlers) ListGroups(ctx context.Context, rc *request.Context, req *kmsg.ListGroupsRequest) (*kmsg.ListGroupsResponse, error) {
 	list, err := h.Groups.ListGroups(ctx, req.StatesFilter, req.TypesFilter)
 	if err != nil {
@@ -131,24 +135,24 @@ func (h *Handlers) ListGroups(ctx context.Context, rc *request.Context, req *kms
 	return resp, nil
 }
 
-// DeleteGroups serves the API. A group named twice is deleted, and answered, once. The answers
-// are in the order of the names, not of the request.
+// DeleteGroups deletes groups. A group that is listed twice is deleted and reported only once. The results are sorted
+// by group ID instead of following the request order.
 func (h *Handlers) DeleteGroups(ctx context.Context, rc *request.Context, req *kmsg.DeleteGroupsRequest) (*kmsg.DeleteGroupsResponse, error) {
 	denied := *req
 	var ids []string
-	ids, denied.Groups = splitGroups(rc, kmsg.ACLOperationDelete, slices.Sorted(slices.Values(once(req.Groups))))
+	ids, denied.Groups = splitGroups(rc, kmsg.ACLOperationDelete, slices.Sorted(slices.Values(dedup(req.Groups))))
 	resp := protocol.ErrorResponse(&denied, kerr.GroupAuthorizationFailed).(*kmsg.DeleteGroupsResponse)
 	resp.Groups = append(h.Groups.DeleteGroups(ctx, ids), resp.Groups...)
 	return resp, nil
 }
 
-// splitGroups sorts groups into those to which the client may do something, and the others.
+// splitGroups separates the groups on which the client may perform op from the other groups.
 func splitGroups(rc *request.Context, op kmsg.ACLOperation, ids []string) (allowed, denied []string) {
 	return request.Split(ids, func(id *string) bool { return rc.Authorize(op, request.Group(*id)) == nil })
 }
 
-// once leaves out the ids that are there again.
-func once(ids []string) []string {
+// dedup returns a copy of ids without duplicates, preserving the order.
+func dedup(ids []string) []string {
 	seen := make(map[string]struct{}, len(ids))
 	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool {
 		_, again := seen[id]
@@ -157,7 +161,7 @@ func once(ids []string) []string {
 	})
 }
 
-// OffsetDelete serves the API.
+// OffsetDelete deletes committed offsets of a group (KIP-496).
 func (h *Handlers) OffsetDelete(ctx context.Context, rc *request.Context, req *kmsg.OffsetDeleteRequest) (*kmsg.OffsetDeleteResponse, error) {
 	if err := rc.Authorize(kmsg.ACLOperationDelete, request.Group(req.Group)); err != nil {
 		return nil, err
@@ -168,18 +172,18 @@ func (h *Handlers) OffsetDelete(ctx context.Context, rc *request.Context, req *k
 	var unknown []kmsg.OffsetDeleteResponseTopic
 	for _, t := range req.Topics {
 		topic := image.Topic(t.Topic)
-		refused := rc.Authorize(kmsg.ACLOperationRead, request.Topic(t.Topic))
+		authErr := rc.Authorize(kmsg.ACLOperationRead, request.Topic(t.Topic))
 		rt := kmsg.NewOffsetDeleteResponseTopic()
 		rt.Topic = t.Topic
 		kt := t
 		kt.Partitions = nil
 		for _, p := range t.Partitions {
-			if refused == nil && topic != nil && topic.Partition(p.Partition) != nil {
+			if authErr == nil && topic != nil && topic.Partition(p.Partition) != nil {
 				kt.Partitions = append(kt.Partitions, p)
 				continue
 			}
 			rp := kmsg.NewOffsetDeleteResponseTopicPartition()
-			rp.Partition, rp.ErrorCode = p.Partition, protocol.Code(cmp.Or(refused, error(kerr.UnknownTopicOrPartition)))
+			rp.Partition, rp.ErrorCode = p.Partition, protocol.Code(cmp.Or(authErr, error(kerr.UnknownTopicOrPartition)))
 			rt.Partitions = append(rt.Partitions, rp)
 		}
 		if len(rt.Partitions) > 0 {
@@ -189,12 +193,12 @@ func (h *Handlers) OffsetDelete(ctx context.Context, rc *request.Context, req *k
 			known.Topics = append(known.Topics, kt)
 		}
 	}
-	// The group is checked even if no partition is left.
+	// Call the coordinator even if no partition remains, because it validates the group.
 	resp := h.Groups.OffsetDelete(ctx, &known)
 	if resp.ErrorCode != 0 {
 		return resp, nil
 	}
-	// In Kafka's order: first what the group need not be asked for.
+	// As in Kafka, the partitions that were rejected here precede the coordinator's results.
 	at := make(map[string]int, len(unknown))
 	for i := range slices.Backward(unknown) {
 		at[unknown[i].Topic] = i

@@ -28,7 +28,7 @@ var (
 	unknownID = kafka.UUID{99}
 )
 
-// image has broker 1, the topic t with two partitions, and one of groups.
+// image returns metadata with broker 1, the topic "t" with two partitions, and optionally the offsets topic.
 func image(t *testing.T, withOffsetsTopic bool) *metadata.Image {
 	t.Helper()
 	records := []metadata.Record{
@@ -59,7 +59,7 @@ func partitionRecord(topicID kafka.UUID, partition int32) *metadata.PartitionRec
 	}
 }
 
-// serve calls f with handlers of a coordinator that runs.
+// serve calls f with handlers that are backed by a running group coordinator.
 func serve(t *testing.T, f func(ctx context.Context, h *Handlers)) {
 	bubble.Test(t, func(t *testing.T) {
 		im := image(t, true)
@@ -73,7 +73,7 @@ func serve(t *testing.T, f func(ctx context.Context, h *Handlers)) {
 		h := &Handlers{
 			Image:               func() *metadata.Image { return im },
 			CoordinatorTopics:   map[int8]string{GroupKey: kafka.ConsumerOffsetsTopic},
-			CreateInternalTopic: func(context.Context, string) error { return errors.New("there is one") },
+			CreateInternalTopic: func(context.Context, string) error { return errors.New("unexpected creation of an internal topic") },
 			Groups: group.NewService(group.Options{
 				NodeID: 1, Log: coordinatortest.NewLog(), Logger: slog.New(slog.DiscardHandler),
 				Config: func() group.Config {
@@ -95,8 +95,8 @@ func serve(t *testing.T, f func(ctx context.Context, h *Handlers)) {
 	})
 }
 
-// ask has a handler serve a request.
-func ask[Req kmsg.Request, Resp kmsg.Response](ctx context.Context, serve func(context.Context, *request.Context, Req) (Resp, error), req Req) Resp {
+// call serves a request with the given handler and returns the response.
+func call[Req kmsg.Request, Resp kmsg.Response](ctx context.Context, serve func(context.Context, *request.Context, Req) (Resp, error), req Req) Resp {
 	return request.Answer(ctx, &request.Context{}, serve, req)
 }
 
@@ -114,7 +114,7 @@ func commitRequest(version int16, topic string, id kafka.UUID, partitions ...int
 	return req
 }
 
-// codes returns the error of each partition of a response's only topic.
+// codes returns the error code of each partition in a response that has exactly one topic.
 func codes(t *testing.T, resp *kmsg.OffsetCommitResponse) map[int32]int16 {
 	t.Helper()
 	if len(resp.Topics) != 1 {
@@ -127,59 +127,59 @@ func codes(t *testing.T, resp *kmsg.OffsetCommitResponse) map[int32]int16 {
 	return m
 }
 
-func TestOffsetCommitRefusesWhatDoesNotExistAndCommitsTheRest(t *testing.T) {
+func TestOffsetCommitRejectsOnlyUnknownPartitions(t *testing.T) {
 	serve(t, func(ctx context.Context, h *Handlers) {
-		resp := ask(ctx, h.OffsetCommit, commitRequest(9, "t", kafka.UUID{}, 1, 7))
+		resp := call(ctx, h.OffsetCommit, commitRequest(9, "t", kafka.UUID{}, 1, 7))
 		if got := codes(t, resp); got[1] != 0 || got[7] != kerr.UnknownTopicOrPartition.Code || resp.Version != 9 {
 			t.Errorf("by name: %v", got)
 		}
-		resp = ask(ctx, h.OffsetCommit, commitRequest(9, "missing", kafka.UUID{}, 0))
+		resp = call(ctx, h.OffsetCommit, commitRequest(9, "missing", kafka.UUID{}, 0))
 		if got := codes(t, resp); got[0] != kerr.UnknownTopicOrPartition.Code || resp.Topics[0].Topic != "missing" {
 			t.Errorf("unknown name: %v", got)
 		}
-		resp = ask(ctx, h.OffsetCommit, commitRequest(10, "", topicID, 0))
+		resp = call(ctx, h.OffsetCommit, commitRequest(10, "", topicID, 0))
 		if got := codes(t, resp); got[0] != 0 || resp.Topics[0].TopicID != topicID {
 			t.Errorf("by id: %v", got)
 		}
-		resp = ask(ctx, h.OffsetCommit, commitRequest(10, "", unknownID, 0))
+		resp = call(ctx, h.OffsetCommit, commitRequest(10, "", unknownID, 0))
 		if got := codes(t, resp); got[0] != kerr.UnknownTopicID.Code || resp.Topics[0].TopicID != unknownID {
 			t.Errorf("unknown id: %v", got)
 		}
 		twice := commitRequest(9, "t", kafka.UUID{}, 0)
 		twice.Topics = append(twice.Topics, commitRequest(9, "t", kafka.UUID{}, 1).Topics...)
-		resp = ask(ctx, h.OffsetCommit, twice)
+		resp = call(ctx, h.OffsetCommit, twice)
 		for i, want := range []int32{0, 1} {
 			if got := resp.Topics[i].Partitions; len(got) != 1 || got[0].Partition != want || got[0].ErrorCode != 0 {
 				t.Errorf("a topic twice, entry %d: %+v", i, got)
 			}
 		}
-		resp = ask(ctx, h.OffsetCommit, commitRequest(9, "missing", kafka.UUID{}))
+		resp = call(ctx, h.OffsetCommit, commitRequest(9, "missing", kafka.UUID{}))
 		if len(resp.Topics) != 1 || resp.Topics[0].Topic != "missing" || len(resp.Topics[0].Partitions) != 0 {
 			t.Errorf("no partitions: %+v", resp.Topics)
 		}
 	})
 }
 
-func TestOffsetFetchInAllShapes(t *testing.T) {
+func TestOffsetFetchAcrossVersions(t *testing.T) {
 	serve(t, func(ctx context.Context, h *Handlers) {
-		ask(ctx, h.OffsetCommit, commitRequest(9, "t", kafka.UUID{}, 0, 1))
+		call(ctx, h.OffsetCommit, commitRequest(9, "t", kafka.UUID{}, 0, 1))
 
 		old := kmsg.NewPtrOffsetFetchRequest()
 		old.Version, old.Group = 5, "g"
 		topic := kmsg.NewOffsetFetchRequestTopic()
 		topic.Topic, topic.Partitions = "t", []int32{1, 9}
 		old.Topics = append(old.Topics, topic)
-		resp := ask(ctx, h.OffsetFetch, old)
+		resp := call(ctx, h.OffsetFetch, old)
 		if ps := resp.Topics[0].Partitions; ps[0].Offset != 101 || ps[0].LeaderEpoch != 3 || ps[1].Offset != -1 || ps[1].ErrorCode != 0 {
 			t.Errorf("v5: %+v", resp)
 		}
 		old.Topics = nil
-		if resp = ask(ctx, h.OffsetFetch, old); len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 2 {
+		if resp = call(ctx, h.OffsetFetch, old); len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 2 {
 			t.Errorf("v5, all topics: %+v", resp)
 		}
 		old.Version = 1
-		if resp = ask(ctx, h.OffsetFetch, old); len(resp.Topics) != 0 {
-			t.Errorf("v1 cannot ask for all topics: %+v", resp)
+		if resp = call(ctx, h.OffsetFetch, old); len(resp.Topics) != 0 {
+			t.Errorf("v1 must not return all topics: %+v", resp)
 		}
 
 		batched := kmsg.NewPtrOffsetFetchRequest()
@@ -191,10 +191,10 @@ func TestOffsetFetchInAllShapes(t *testing.T) {
 			gt.TopicID, gt.Partitions = id, []int32{0}
 			named.Topics = append(named.Topics, gt)
 		}
-		all, nobody := kmsg.NewOffsetFetchRequestGroup(), kmsg.NewOffsetFetchRequestGroup()
-		all.Group, nobody.Group = "g", "nobody"
-		batched.Groups = append(batched.Groups, named, all, nobody)
-		resp = ask(ctx, h.OffsetFetch, batched)
+		all, unknownGroup := kmsg.NewOffsetFetchRequestGroup(), kmsg.NewOffsetFetchRequestGroup()
+		all.Group, unknownGroup.Group = "g", "nobody"
+		batched.Groups = append(batched.Groups, named, all, unknownGroup)
+		resp = call(ctx, h.OffsetFetch, batched)
 		if ts := resp.Groups[0].Topics; len(ts) != 2 || ts[0].Partitions[0].Offset != 100 || ts[1].Partitions[0].ErrorCode != kerr.UnknownTopicID.Code {
 			t.Errorf("v10, by id: %+v", resp.Groups[0])
 		}
@@ -207,23 +207,23 @@ func TestOffsetFetchInAllShapes(t *testing.T) {
 
 		h.Groups.Follow(coordinatortest.Led(kafka.ConsumerOffsetsTopic, 1, 2, 9))
 		synctest.Wait()
-		if resp = ask(ctx, h.OffsetFetch, batched); resp.Groups[0].ErrorCode != kerr.NotCoordinator.Code {
-			t.Errorf("v10, elsewhere: %+v", resp.Groups[0])
+		if resp = call(ctx, h.OffsetFetch, batched); resp.Groups[0].ErrorCode != kerr.NotCoordinator.Code {
+			t.Errorf("v10, not the coordinator: %+v", resp.Groups[0])
 		}
 		old.Version = 2
-		if resp = ask(ctx, h.OffsetFetch, old); resp.ErrorCode != kerr.NotCoordinator.Code {
-			t.Errorf("v2, elsewhere: %+v", resp)
+		if resp = call(ctx, h.OffsetFetch, old); resp.ErrorCode != kerr.NotCoordinator.Code {
+			t.Errorf("v2, not the coordinator: %+v", resp)
 		}
 		old.Version, old.Topics = 1, append(old.Topics, topic)
-		if resp = ask(ctx, h.OffsetFetch, old); resp.Topics[0].Partitions[1].ErrorCode != kerr.NotCoordinator.Code {
-			t.Errorf("v1, elsewhere: %+v", resp)
+		if resp = call(ctx, h.OffsetFetch, old); resp.Topics[0].Partitions[1].ErrorCode != kerr.NotCoordinator.Code {
+			t.Errorf("v1, not the coordinator: %+v", resp)
 		}
 	})
 }
 
-func TestOffsetDeleteAnswersEveryPartition(t *testing.T) {
+func TestOffsetDeleteReturnsResultForEveryPartition(t *testing.T) {
 	serve(t, func(ctx context.Context, h *Handlers) {
-		ask(ctx, h.OffsetCommit, commitRequest(9, "t", kafka.UUID{}, 0))
+		call(ctx, h.OffsetCommit, commitRequest(9, "t", kafka.UUID{}, 0))
 		req := kmsg.NewPtrOffsetDeleteRequest()
 		req.Group = "g"
 		for _, name := range []string{"t", "missing"} {
@@ -236,7 +236,7 @@ func TestOffsetDeleteAnswersEveryPartition(t *testing.T) {
 			}
 			req.Topics = append(req.Topics, topic)
 		}
-		resp := ask(ctx, h.OffsetDelete, req)
+		resp := call(ctx, h.OffsetDelete, req)
 		var got []string
 		for _, topic := range resp.Topics {
 			for _, p := range topic.Partitions {
@@ -252,24 +252,24 @@ func TestOffsetDeleteAnswersEveryPartition(t *testing.T) {
 
 func TestGroupsAreDescribedListedAndDeleted(t *testing.T) {
 	serve(t, func(ctx context.Context, h *Handlers) {
-		ask(ctx, h.OffsetCommit, commitRequest(9, "t", kafka.UUID{}, 0))
+		call(ctx, h.OffsetCommit, commitRequest(9, "t", kafka.UUID{}, 0))
 		describe := kmsg.NewPtrDescribeGroupsRequest()
 		describe.Version, describe.Groups, describe.IncludeAuthorizedOperations = 5, []string{"g"}, true
-		if g := ask(ctx, h.DescribeGroups, describe).Groups[0]; g.State != "Empty" || g.AuthorizedOperations != 3400 {
+		if g := call(ctx, h.DescribeGroups, describe).Groups[0]; g.State != "Empty" || g.AuthorizedOperations != 3400 {
 			t.Errorf("described: %+v", g)
 		}
 		list := kmsg.NewPtrListGroupsRequest()
 		list.Version = 5
-		if gs := ask(ctx, h.ListGroups, list).Groups; len(gs) != 1 || gs[0].Group != "g" {
+		if gs := call(ctx, h.ListGroups, list).Groups; len(gs) != 1 || gs[0].Group != "g" {
 			t.Errorf("listed: %+v", gs)
 		}
 		del := kmsg.NewPtrDeleteGroupsRequest()
 		del.Version, del.Groups = 2, []string{"g", "nobody", "g"}
-		resp := ask(ctx, h.DeleteGroups, del)
+		resp := call(ctx, h.DeleteGroups, del)
 		if len(resp.Groups) != 2 || resp.Groups[0].ErrorCode != 0 || resp.Groups[1].ErrorCode != kerr.GroupIDNotFound.Code {
 			t.Errorf("deleted: %+v", resp)
 		}
-		if gs := ask(ctx, h.ListGroups, list).Groups; len(gs) != 0 {
+		if gs := call(ctx, h.ListGroups, list).Groups; len(gs) != 0 {
 			t.Errorf("listed after the deletion: %+v", gs)
 		}
 	})
@@ -316,21 +316,21 @@ func TestFindCoordinator(t *testing.T) {
 		key     string
 		want    *kerr.Error
 	}{
-		"a listener the leader does not have":    {4, GroupKey, "g", kerr.CoordinatorNotAvailable},
-		"a coordinator that is not served":       {4, TransactionKey, "txn", kerr.InvalidRequest},
-		"share before version 6":                 {5, ShareKey, "g:" + topicID.String() + ":0", kerr.InvalidRequest},
-		"a share key without partition":          {6, ShareKey, "g:" + topicID.String(), kerr.InvalidRequest},
-		"a share key with a negative partition":  {6, ShareKey, "g:" + topicID.String() + ":-1", kerr.InvalidRequest},
-		"a share key with a broken topic id":     {6, ShareKey, "g:t:0", kerr.InvalidRequest},
-		"a share key without group":              {6, ShareKey, ":" + topicID.String() + ":0", kerr.InvalidRequest},
-		"an internal topic that cannot be there": {6, ShareKey, "a:b:" + topicID.String() + ":0", kerr.CoordinatorNotAvailable},
+		"a listener the leader does not have":      {4, GroupKey, "g", kerr.CoordinatorNotAvailable},
+		"a coordinator that is not served":         {4, TransactionKey, "txn", kerr.InvalidRequest},
+		"share before version 6":                   {5, ShareKey, "g:" + topicID.String() + ":0", kerr.InvalidRequest},
+		"a share key without partition":            {6, ShareKey, "g:" + topicID.String(), kerr.InvalidRequest},
+		"a share key with a negative partition":    {6, ShareKey, "g:" + topicID.String() + ":-1", kerr.InvalidRequest},
+		"a share key with a broken topic id":       {6, ShareKey, "g:t:0", kerr.InvalidRequest},
+		"a share key without group":                {6, ShareKey, ":" + topicID.String() + ":0", kerr.InvalidRequest},
+		"an internal topic that cannot be created": {6, ShareKey, "a:b:" + topicID.String() + ":0", kerr.CoordinatorNotAvailable},
 	} {
 		resp := find(c.version, c.keyType, "SSL", c.key)
 		if got := resp.Coordinators[0]; got.ErrorCode != c.want.Code || got.NodeID != -1 || got.Port != -1 {
 			t.Errorf("%s: %+v, want %v", name, got, c.want)
 		}
 	}
-	// Why there is none is told, and found out once for all keys.
+	// The response explains why the internal topic is missing, and creation is attempted only once for all keys.
 	created = 0
 	if resp := find(6, ShareKey, "PLAINTEXT", "a:"+topicID.String()+":0", "b:"+topicID.String()+":0"); created != 1 ||
 		*resp.Coordinators[1].ErrorMessage != "The internal topic __share_group_state could not be created: the disk is full" {
@@ -338,11 +338,11 @@ func TestFindCoordinator(t *testing.T) {
 	}
 }
 
-// A consumer of a topic that was deleted and created again must not begin where
-// one of the old topic has ended, also if the coordinator has missed the deletion.
-func TestOffsetsOfAnOlderTopicOfThatNameAreNotFetched(t *testing.T) {
+// A consumer of a re-created topic must not resume from an offset of the deleted topic, even if the coordinator has
+// missed the deletion.
+func TestOffsetFetchIgnoresOffsetsOfRecreatedTopic(t *testing.T) {
 	serve(t, func(ctx context.Context, h *Handlers) {
-		ask(ctx, h.OffsetCommit, commitRequest(9, "t", kafka.UUID{}, 0))
+		call(ctx, h.OffsetCommit, commitRequest(9, "t", kafka.UUID{}, 0))
 		d := metadata.NewDelta(h.Image())
 		for _, r := range []metadata.Record{
 			&metadata.RemoveTopicRecord{TopicID: topicID}, &metadata.TopicRecord{Name: "t", TopicID: unknownID}, partitionRecord(unknownID, 0),
@@ -359,7 +359,7 @@ func TestOffsetsOfAnOlderTopicOfThatNameAreNotFetched(t *testing.T) {
 		topic := kmsg.NewOffsetFetchRequestTopic()
 		topic.Topic, topic.Partitions = "t", []int32{0}
 		old.Topics = append(old.Topics, topic)
-		if resp := ask(ctx, h.OffsetFetch, old); resp.Topics[0].Partitions[0].Offset != -1 {
+		if resp := call(ctx, h.OffsetFetch, old); resp.Topics[0].Partitions[0].Offset != -1 {
 			t.Errorf("v7: %+v", resp)
 		}
 		batched.Version = 9
@@ -369,20 +369,19 @@ func TestOffsetsOfAnOlderTopicOfThatNameAreNotFetched(t *testing.T) {
 		gt.Topic, gt.Partitions = "t", []int32{0}
 		g.Topics = append(g.Topics, gt)
 		batched.Groups = append(batched.Groups, g)
-		if resp := ask(ctx, h.OffsetFetch, batched); resp.Groups[0].Topics[0].Partitions[0].Offset != -1 {
+		if resp := call(ctx, h.OffsetFetch, batched); resp.Groups[0].Topics[0].Partitions[0].Offset != -1 {
 			t.Errorf("v9: %+v", resp)
 		}
 	})
 }
 
-// A short request that names one group a million times must not be answered with
-// a million copies of all it has.
-func TestAGroupThatIsNamedAgainIsAnsweredOnce(t *testing.T) {
+// A small request that lists one group many times must not produce a response with that many copies of the group.
+func TestDuplicateGroupsInRequestAreReturnedOnce(t *testing.T) {
 	serve(t, func(ctx context.Context, h *Handlers) {
-		ask(ctx, h.OffsetCommit, commitRequest(9, "t", kafka.UUID{}, 0, 1))
+		call(ctx, h.OffsetCommit, commitRequest(9, "t", kafka.UUID{}, 0, 1))
 		describe := kmsg.NewPtrDescribeGroupsRequest()
 		describe.Version, describe.Groups = 5, []string{"g", "nobody", "g"}
-		if got := ask(ctx, h.DescribeGroups, describe).Groups; len(got) != 2 || got[0].Group != "g" || got[1].Group != "nobody" {
+		if got := call(ctx, h.DescribeGroups, describe).Groups; len(got) != 2 || got[0].Group != "g" || got[1].Group != "nobody" {
 			t.Errorf("described: %+v", got)
 		}
 		fetch := kmsg.NewPtrOffsetFetchRequest()
@@ -393,7 +392,7 @@ func TestAGroupThatIsNamedAgainIsAnsweredOnce(t *testing.T) {
 		gt.Topic, gt.Partitions = "t", []int32{0}
 		some.Topics = append(some.Topics, gt)
 		fetch.Groups = append(fetch.Groups, all, some, all, all)
-		got := ask(ctx, h.OffsetFetch, fetch).Groups
+		got := call(ctx, h.OffsetFetch, fetch).Groups
 		if len(got) != 2 || len(got[0].Topics[0].Partitions) != 2 || len(got[1].Topics[0].Partitions) != 1 {
 			t.Errorf("fetched: %+v", got)
 		}

@@ -11,41 +11,43 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// needs gives UNSUPPORTED_VERSION while the cluster has a feature at level 0.
-func (h *Handlers) needs(feature string) error {
+// checkFeature returns UNSUPPORTED_VERSION if the cluster has the feature at level 0.
+func (h *Handlers) checkFeature(feature string) error {
 	if h.Image().Feature(feature) < 1 {
-		return kafka.Errorf(kerr.UnsupportedVersion, "This type of group is switched off; raise the feature %s to 1.", feature)
+		return kafka.Errorf(kerr.UnsupportedVersion, "This group type is disabled. Upgrade the feature %s to level 1.", feature)
 	}
 	return nil
 }
 
-// offers is needs for a type of groups that a broker's configuration can switch off, too.
-func (h *Handlers) offers(groupType group.Type, feature string) error {
+// checkProtocolEnabled is like checkFeature, but also checks that the broker's configuration enables the group type.
+func (h *Handlers) checkProtocolEnabled(groupType group.Type, feature string) error {
 	if !h.Groups.Offers(groupType) {
-		return kafka.Errorf(kerr.UnsupportedVersion, "This type of group is switched off; add %s to group.coordinator.rebalance.protocols.", groupType)
+		return kafka.Errorf(kerr.UnsupportedVersion, "This group type is disabled. Add %s to group.coordinator.rebalance.protocols.", groupType)
 	}
-	return h.needs(feature)
+	return h.checkFeature(feature)
 }
 
-// mayKnow gives TOPIC_AUTHORIZATION_FAILED unless the client may describe all the topics.
-func mayKnow(rc *request.Context, topics []string) error {
+// authorizeDescribeTopics returns TOPIC_AUTHORIZATION_FAILED unless the client may describe all the topics.
+func authorizeDescribeTopics(rc *request.Context, topics []string) error {
 	if slices.ContainsFunc(topics, func(topic string) bool { return rc.Authorize(kmsg.ACLOperationDescribe, request.Topic(topic)) != nil }) {
 		return kerr.TopicAuthorizationFailed
 	}
 	return nil
 }
 
-// errHiddenTopics refuses the description of a group.
-var errHiddenTopics = kafka.Errorf(kerr.TopicAuthorizationFailed, "The group uses topics that the client may not describe.")
+// errUnauthorizedTopics is returned instead of a group's description if the client may not describe all of the group's
+// topics.
+var errUnauthorizedTopics = kafka.Errorf(kerr.TopicAuthorizationFailed, "The group uses topics that the client may not describe.")
 
-// describable gives, each once, the groups that the coordinator is to be asked for, and what refused says of the others.
-func describable[D any](rc *request.Context, ids []string, refused func(id string, err error) D) (allowed []string, others []D) {
-	for _, id := range once(ids) {
+// describable deduplicates group IDs and returns the valid ones that the client may describe. For each other ID, it
+// returns an error entry built by failed.
+func describable[D any](rc *request.Context, ids []string, failed func(id string, err error) D) (allowed []string, others []D) {
+	for _, id := range dedup(ids) {
 		switch {
 		case rc.Authorize(kmsg.ACLOperationDescribe, request.Group(id)) != nil:
-			others = append(others, refused(id, kerr.GroupAuthorizationFailed))
+			others = append(others, failed(id, kerr.GroupAuthorizationFailed))
 		case id == "":
-			others = append(others, refused(id, kerr.InvalidGroupID))
+			others = append(others, failed(id, kerr.InvalidGroupID))
 		default:
 			allowed = append(allowed, id)
 		}

@@ -11,9 +11,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// OffsetCommit serves the API. Topics are named, from version 10 on by id
-// (KIP-848); what does not exist is refused partition by partition, the rest
-// is committed.
+// OffsetCommit commits a group's offsets. Topics are identified by name, or by ID from version 10 on (KIP-848). Unknown
+// partitions fail individually, and the remaining offsets are committed.
 func (h *Handlers) OffsetCommit(ctx context.Context, rc *request.Context, req *kmsg.OffsetCommitRequest) (*kmsg.OffsetCommitResponse, error) {
 	if err := rc.Authorize(kmsg.ACLOperationRead, request.Group(req.Group)); err != nil {
 		return nil, err
@@ -22,11 +21,11 @@ func (h *Handlers) OffsetCommit(ctx context.Context, rc *request.Context, req *k
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 	known := *req
 	known.Topics = nil
-	var at []int // Where in the response each of the known topics is.
+	var at []int // at holds the index in resp.Topics of each topic in known.
 	for _, t := range req.Topics {
 		topic, err := topicOf(image, req.Version >= 10, t.Topic, t.TopicID)
 		if topic != nil && len(t.Partitions) == 0 {
-			continue // Kafka leaves it out, but not one that it does not know.
+			continue // Kafka omits a known topic without partitions from the response, but includes an unknown one.
 		}
 		rt := kmsg.NewOffsetCommitResponseTopic()
 		rt.Topic, rt.TopicID = t.Topic, t.TopicID

@@ -11,12 +11,12 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// OffsetFetch serves the API. Versions to 7 ask for one group, version 1 cannot
-// ask for all its topics; from version 10 on topics are named by id.
+// OffsetFetch returns committed offsets. Versions up to 7 accept a single group, and version 1 cannot request all
+// topics. From version 10 on, topics are identified by ID.
 func (h *Handlers) OffsetFetch(ctx context.Context, rc *request.Context, req *kmsg.OffsetFetchRequest) (*kmsg.OffsetFetchResponse, error) {
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
 	if req.Version >= 8 {
-		resp.Groups = h.fetchOffsets(ctx, rc, req, askedOnce(req.Groups))
+		resp.Groups = h.fetchOffsets(ctx, rc, req, dedupGroups(req.Groups))
 		return resp, nil
 	}
 	group := h.fetchOffsets(ctx, rc, req, []kmsg.OffsetFetchRequestGroup{singleGroup(req)})[0]
@@ -27,7 +27,7 @@ func (h *Handlers) OffsetFetch(ctx context.Context, rc *request.Context, req *km
 	return resp, nil
 }
 
-// fetchOffsets answers for groups as version 8 has them.
+// fetchOffsets returns the committed offsets of groups in the batched format of version 8.
 func (h *Handlers) fetchOffsets(
 	ctx context.Context, rc *request.Context, req *kmsg.OffsetFetchRequest, groups []kmsg.OffsetFetchRequestGroup,
 ) []kmsg.OffsetFetchResponseGroup {
@@ -35,35 +35,34 @@ func (h *Handlers) fetchOffsets(
 		return rc.Authorize(kmsg.ACLOperationDescribe, request.Group(g.Group)) == nil
 	})
 	image, byID := h.Image(), req.Version >= 10
-	refused := make([][]kmsg.OffsetFetchResponseGroupTopic, len(groups))
+	rejected := make([][]kmsg.OffsetFetchResponseGroupTopic, len(groups))
 	for i := range groups {
-		groups[i].Topics, refused[i] = resolve(rc, image, byID, groups[i].Topics)
+		groups[i].Topics, rejected[i] = resolve(rc, image, byID, groups[i].Topics)
 	}
-	answers := h.Groups.OffsetFetch(ctx, groups, req.RequireStable)
-	for i := range answers {
-		switch g := &answers[i]; {
+	results := h.Groups.OffsetFetch(ctx, groups, req.RequireStable)
+	for i := range results {
+		switch g := &results[i]; {
 		case g.ErrorCode != 0:
 		case groups[i].Topics == nil:
 			g.Topics = visible(rc, image, byID, g.Topics)
 		default:
-			g.Topics = append(g.Topics, refused[i]...)
+			g.Topics = append(g.Topics, rejected[i]...)
 		}
 	}
 	for i := range denied {
 		g := kmsg.NewOffsetFetchResponseGroup()
 		g.Group, g.ErrorCode = denied[i].Group, kerr.GroupAuthorizationFailed.Code
-		answers = append(answers, g)
+		results = append(results, g)
 	}
-	return answers
+	return results
 }
 
-// askedOnce leaves out the groups that are asked for all they have a second time.
+// dedupGroups removes repeated requests for all offsets of the same group.
 //
-// Differs from Kafka: it answers each. A request of one megabyte can name a large
-// group a hundred thousand times.
-func askedOnce(groups []kmsg.OffsetFetchRequestGroup) []kmsg.OffsetFetchRequestGroup {
+// Differs from Kafka: Kafka responds to every duplicate. A 1 MB request can list a large group 100,000 times.
+func dedupGroups(groups []kmsg.OffsetFetchRequestGroup) []kmsg.OffsetFetchRequestGroup {
 	seen := make(map[string]struct{})
-	once := make([]kmsg.OffsetFetchRequestGroup, 0, len(groups))
+	unique := make([]kmsg.OffsetFetchRequestGroup, 0, len(groups))
 	for _, g := range groups {
 		if _, again := seen[g.Group]; again && g.Topics == nil {
 			continue
@@ -71,12 +70,12 @@ func askedOnce(groups []kmsg.OffsetFetchRequestGroup) []kmsg.OffsetFetchRequestG
 		if g.Topics == nil {
 			seen[g.Group] = struct{}{}
 		}
-		once = append(once, g)
+		unique = append(unique, g)
 	}
-	return once
+	return unique
 }
 
-// singleGroup turns a request up to version 7 into one group of version 8.
+// singleGroup converts a request of version 7 or earlier to a group entry of version 8.
 func singleGroup(req *kmsg.OffsetFetchRequest) kmsg.OffsetFetchRequestGroup {
 	g := kmsg.NewOffsetFetchRequestGroup()
 	g.Group = req.Group
@@ -91,7 +90,7 @@ func singleGroup(req *kmsg.OffsetFetchRequest) kmsg.OffsetFetchRequestGroup {
 	return g
 }
 
-// flatten writes the topics of a group as versions up to 7 have them.
+// flatten converts a group's topics to the response format of version 7 and earlier.
 func flatten(topics []kmsg.OffsetFetchResponseGroupTopic) (flat []kmsg.OffsetFetchResponseTopic) {
 	for _, t := range topics {
 		rt := kmsg.NewOffsetFetchResponseTopic()
@@ -107,15 +106,14 @@ func flatten(topics []kmsg.OffsetFetchResponseGroupTopic) (flat []kmsg.OffsetFet
 	return flat
 }
 
-// resolve returns the topics their names and the ids they have now; those that are not known, or
-// that the client may not know, become answers. Nil, for all topics, stays nil.
+// resolve fills in the name and current ID of each topic. For unknown topic IDs and unauthorized topics, it returns
+// error entries instead. A nil list, which requests all topics, stays nil.
 //
-// Differs from Kafka: for topics that are named it goes by the name alone, and hands out
-// what was committed for an older topic of that name if its coordinator has missed the
-// deletion.
+// Differs from Kafka: Kafka matches topics that are requested by name only by that name. If its coordinator has missed
+// a deletion, it returns the offsets of an earlier topic with the same name.
 func resolve(
 	rc *request.Context, image *metadata.Image, byID bool, topics []kmsg.OffsetFetchRequestGroupTopic,
-) (known []kmsg.OffsetFetchRequestGroupTopic, refused []kmsg.OffsetFetchResponseGroupTopic) {
+) (known []kmsg.OffsetFetchRequestGroupTopic, rejected []kmsg.OffsetFetchResponseGroupTopic) {
 	if topics == nil {
 		return nil, nil
 	}
@@ -127,7 +125,7 @@ func resolve(
 		}
 		if err != kerr.UnknownTopicID {
 			if rc.Authorize(kmsg.ACLOperationDescribe, request.Topic(t.Topic)) == nil {
-				known = append(known, t) // Also if it does not exist any more: there may be offsets.
+				known = append(known, t) // Keep a deleted topic too, because the group may still have offsets for it.
 				continue
 			}
 			err = kerr.TopicAuthorizationFailed
@@ -140,13 +138,13 @@ func resolve(
 			rp.ErrorCode, rp.Metadata = err.Code, new(string)
 			rt.Partitions = append(rt.Partitions, rp)
 		}
-		refused = append(refused, rt)
+		rejected = append(rejected, rt)
 	}
-	return known, refused
+	return known, rejected
 }
 
-// visible leaves of all topics of a group those that the client may know, with the ids they
-// have now. A topic that is no more has none and cannot be named to who goes by ids.
+// visible returns the topics that the client may describe, and fills in missing topic IDs. If the response identifies
+// topics by ID, it omits topics whose ID is unknown because they were deleted.
 func visible(rc *request.Context, image *metadata.Image, byID bool, topics []kmsg.OffsetFetchResponseGroupTopic) []kmsg.OffsetFetchResponseGroupTopic {
 	known := topics[:0]
 	for _, t := range topics {

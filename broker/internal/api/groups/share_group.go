@@ -10,36 +10,36 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// mayShare reports whether there are share groups, and the client may do that to this one.
-func (h *Handlers) mayShare(rc *request.Context, op kmsg.ACLOperation, id string) error {
-	if err := h.needs(metadata.FeatureShareVersion); err != nil {
+// authorizeShareGroup returns an error unless share groups are enabled and the client may perform op on the group.
+func (h *Handlers) authorizeShareGroup(rc *request.Context, op kmsg.ACLOperation, id string) error {
+	if err := h.checkFeature(metadata.FeatureShareVersion); err != nil {
 		return err
 	}
 	return rc.Authorize(op, request.Group(id))
 }
 
-// ShareGroupHeartbeat serves the API.
+// ShareGroupHeartbeat authorizes a heartbeat of a share group member and passes it to the group coordinator (KIP-932).
 func (h *Handlers) ShareGroupHeartbeat(ctx context.Context, rc *request.Context, req *kmsg.ShareGroupHeartbeatRequest) (*kmsg.ShareGroupHeartbeatResponse, error) {
-	if err := h.mayShare(rc, kmsg.ACLOperationRead, req.GroupID); err != nil {
+	if err := h.authorizeShareGroup(rc, kmsg.ACLOperationRead, req.GroupID); err != nil {
 		return nil, err
 	}
-	if err := mayKnow(rc, req.SubscribedTopicNames); err != nil {
+	if err := authorizeDescribeTopics(rc, req.SubscribedTopicNames); err != nil {
 		return nil, err
 	}
 	return h.Groups.ShareGroupHeartbeat(ctx, clientOf(rc), req), nil
 }
 
-// ShareGroupDescribe serves the API.
+// ShareGroupDescribe describes share groups. The client must be allowed to describe each group and its assigned topics.
 func (h *Handlers) ShareGroupDescribe(ctx context.Context, rc *request.Context, req *kmsg.ShareGroupDescribeRequest) (*kmsg.ShareGroupDescribeResponse, error) {
-	if err := h.needs(metadata.FeatureShareVersion); err != nil {
+	if err := h.checkFeature(metadata.FeatureShareVersion); err != nil {
 		return nil, err
 	}
-	refused := func(id string, err error) kmsg.ShareGroupDescribeResponseGroup {
+	failed := func(id string, err error) kmsg.ShareGroupDescribeResponseGroup {
 		d := kmsg.NewShareGroupDescribeResponseGroup()
 		d.GroupID, d.ErrorCode, d.ErrorMessage = id, protocol.Code(err), protocol.Message(err)
 		return d
 	}
-	ids, described := describable(rc, req.GroupIDs, refused)
+	ids, described := describable(rc, req.GroupIDs, failed)
 	for _, d := range h.Groups.ShareGroupDescribe(ctx, ids) {
 		var topics []string
 		for _, m := range d.Members {
@@ -47,8 +47,8 @@ func (h *Handlers) ShareGroupDescribe(ctx context.Context, rc *request.Context, 
 				topics = append(topics, t.Topic)
 			}
 		}
-		if mayKnow(rc, once(topics)) != nil {
-			d = refused(d.GroupID, errHiddenTopics)
+		if authorizeDescribeTopics(rc, dedup(topics)) != nil {
+			d = failed(d.GroupID, errUnauthorizedTopics)
 		}
 		if d.ErrorCode == 0 && req.IncludeAuthorizedOperations {
 			d.AuthorizedOperations = rc.AuthorizedOperations(request.Group(d.GroupID))

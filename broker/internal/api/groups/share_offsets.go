@@ -16,8 +16,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// told gives code and message: in these APIs every error has both.
-func told(err error) (int16, *string) {
+// codeAndMessage returns the error code and message for err. In the share group offset APIs, every error has a message.
+func codeAndMessage(err error) (int16, *string) {
 	if err == nil {
 		return 0, nil
 	}
@@ -25,28 +25,29 @@ func told(err error) (int16, *string) {
 	return code, cmp.Or(protocol.Message(err), &kerr.TypedErrorForCode(code).Description)
 }
 
-// DescribeShareGroupOffsets serves the API. A group named twice is described once.
+// DescribeShareGroupOffsets returns the start offsets and lag of share groups. A group that is listed twice is
+// described only once.
 func (h *Handlers) DescribeShareGroupOffsets(ctx context.Context, rc *request.Context, req *kmsg.DescribeShareGroupOffsetsRequest) (*kmsg.DescribeShareGroupOffsetsResponse, error) {
 	resp, seen := req.ResponseKind().(*kmsg.DescribeShareGroupOffsetsResponse), map[string]bool{}
-	for _, asked := range req.Groups {
-		if seen[asked.GroupID] {
+	for _, requested := range req.Groups {
+		if seen[requested.GroupID] {
 			continue
 		}
-		seen[asked.GroupID] = true
-		g := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: asked.GroupID}
-		err := h.mayShare(rc, kmsg.ACLOperationDescribe, g.GroupID)
-		if err == nil && asked.Topics == nil {
-			asked.Topics, err = h.sharedTopics(ctx, rc, g.GroupID)
+		seen[requested.GroupID] = true
+		g := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: requested.GroupID}
+		err := h.authorizeShareGroup(rc, kmsg.ACLOperationDescribe, g.GroupID)
+		if err == nil && requested.Topics == nil {
+			requested.Topics, err = h.sharedTopics(ctx, rc, g.GroupID)
 		}
-		if g.ErrorCode, g.ErrorMessage = told(err); err == nil {
-			g.Topics = h.shareOffsets(ctx, rc, &asked)
+		if g.ErrorCode, g.ErrorMessage = codeAndMessage(err); err == nil {
+			g.Topics = h.shareOffsets(ctx, rc, &requested)
 		}
 		resp.Groups = append(resp.Groups, g)
 	}
 	return resp, nil
 }
 
-// sharedTopics returns those of a group that the client may know of.
+// sharedTopics returns the topics of a share group that the client may describe.
 func (h *Handlers) sharedTopics(ctx context.Context, rc *request.Context, id string) (topics []kmsg.DescribeShareGroupOffsetsRequestGroupTopic, err error) {
 	partitions, err := h.Groups.SharePartitions(ctx, id)
 	for topicID, indexes := range partitions.Topics() {
@@ -59,13 +60,13 @@ func (h *Handlers) sharedTopics(ctx context.Context, rc *request.Context, id str
 
 type shareOffset = kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition
 
-func (h *Handlers) shareOffsets(ctx context.Context, rc *request.Context, asked *kmsg.DescribeShareGroupOffsetsRequestGroup) []kmsg.DescribeShareGroupOffsetsResponseGroupTopic {
+func (h *Handlers) shareOffsets(ctx context.Context, rc *request.Context, requested *kmsg.DescribeShareGroupOffsetsRequestGroup) []kmsg.DescribeShareGroupOffsetsResponseGroupTopic {
 	image, existing := h.Image(), map[common.Partition]kafka.TopicPartition{}
-	topics := make([]kmsg.DescribeShareGroupOffsetsResponseGroupTopic, len(asked.Topics))
-	for i, t := range asked.Topics {
+	topics := make([]kmsg.DescribeShareGroupOffsetsResponseGroupTopic, len(requested.Topics))
+	for i, t := range requested.Topics {
 		topics[i].Topic = t.Topic
 		topic, none := image.Topic(t.Topic), shareOffset{StartOffset: -1, Lag: -1}
-		none.ErrorCode, none.ErrorMessage = told(rc.Authorize(kmsg.ACLOperationDescribe, request.Topic(t.Topic)))
+		none.ErrorCode, none.ErrorMessage = codeAndMessage(rc.Authorize(kmsg.ACLOperationDescribe, request.Topic(t.Topic)))
 		known := none.ErrorCode == 0 && topic != nil
 		if known {
 			topics[i].TopicID = topic.ID
@@ -77,7 +78,7 @@ func (h *Handlers) shareOffsets(ctx context.Context, rc *request.Context, asked 
 			}
 		}
 	}
-	progress := h.shareProgress(ctx, asked.GroupID, existing)
+	progress := h.shareProgress(ctx, requested.GroupID, existing)
 	for _, t := range topics {
 		for i, p := range t.Partitions {
 			if offset, ok := progress[common.Partition{TopicID: t.TopicID, Index: p.Partition}]; ok {
@@ -88,27 +89,28 @@ func (h *Handlers) shareOffsets(ctx context.Context, rc *request.Context, asked 
 	return topics
 }
 
-// shareProgress gives start offsets and lag (KIP-1226): the records from there on that are not done with.
+// shareProgress returns the start offset and lag of each share partition (KIP-1226). The lag is the number of records
+// from the start offset on whose delivery is not complete.
 //
-// Differs from Kafka: where the share coordinator cannot be asked DescribeShareGroupOffsets has the error.
-// Kafka answers as if the group had no offset.
+// Differs from Kafka: if the share coordinator is unavailable, DescribeShareGroupOffsets returns the error. Kafka
+// responds as if the group had no offset.
 func (h *Handlers) shareProgress(ctx context.Context, id string, partitions map[common.Partition]kafka.TopicPartition) map[common.Partition]shareOffset {
 	summaries := h.Groups.ShareSummaries(ctx, id, common.NewAssignment(slices.Collect(maps.Keys(partitions))))
-	var begun []kafka.TopicPartition
+	var started []kafka.TopicPartition
 	for p, s := range summaries {
 		if s.ErrorCode == 0 && s.StartOffset >= 0 && s.DeliveryCompleteCount >= 0 {
-			begun = append(begun, partitions[p])
+			started = append(started, partitions[p])
 		}
 	}
-	ends, progress := h.ends(ctx, begun), map[common.Partition]shareOffset{}
+	ends, progress := h.endOffsets(ctx, started), map[common.Partition]shareOffset{}
 	for p, s := range summaries {
 		o := shareOffset{Partition: p.Index, StartOffset: s.StartOffset, LeaderEpoch: s.LeaderEpoch, Lag: -1}
-		switch end, asked := ends[partitions[p]]; {
+		switch end, requested := ends[partitions[p]]; {
 		case s.ErrorCode != 0:
 			o.StartOffset, o.ErrorCode, o.ErrorMessage = -1, s.ErrorCode, s.ErrorMessage
 		case end.err != nil:
-			o.ErrorCode, o.ErrorMessage = told(end.err)
-		case asked:
+			o.ErrorCode, o.ErrorMessage = codeAndMessage(end.err)
+		case requested:
 			o.Lag = max(int64(end.highWatermark)-s.StartOffset-int64(s.DeliveryCompleteCount), 0)
 		}
 		progress[p] = o
@@ -116,7 +118,7 @@ func (h *Handlers) shareProgress(ctx context.Context, id string, partitions map[
 	return progress
 }
 
-// readable returns a topic that exists and that the client may read.
+// readable returns the named topic, or an error if the client may not read it or it does not exist.
 func (h *Handlers) readable(rc *request.Context, name string) (*metadata.Topic, error) {
 	if err := rc.Authorize(kmsg.ACLOperationRead, request.Topic(name)); err != nil {
 		return nil, err
@@ -127,27 +129,28 @@ func (h *Handlers) readable(rc *request.Context, name string) (*metadata.Topic, 
 	return nil, kerr.UnknownTopicOrPartition
 }
 
-// AlterShareGroupOffsets serves the API.
+// AlterShareGroupOffsets sets the start offsets of a share group.
 //
-// Differs from Kafka: its AlterShareGroupOffsets tells the id of a topic, and so that it exists, to who has no right on it.
+// Differs from Kafka: Kafka's AlterShareGroupOffsets reveals the ID of a topic, and thus its existence, to clients
+// without permission on the topic.
 func (h *Handlers) AlterShareGroupOffsets(ctx context.Context, rc *request.Context, req *kmsg.AlterShareGroupOffsetsRequest) (*kmsg.AlterShareGroupOffsetsResponse, error) {
-	if err := h.mayShare(rc, kmsg.ACLOperationRead, req.GroupID); err != nil {
+	if err := h.authorizeShareGroup(rc, kmsg.ACLOperationRead, req.GroupID); err != nil {
 		return nil, err
 	}
 	resp, offsets := req.ResponseKind().(*kmsg.AlterShareGroupOffsetsResponse), map[common.Partition]int64{}
 	for _, t := range req.Topics {
 		rt := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: t.Topic}
-		topic, refused := h.readable(rc, t.Topic)
-		if refused == nil {
+		topic, topicErr := h.readable(rc, t.Topic)
+		if topicErr == nil {
 			rt.TopicID = topic.ID
 		}
 		for _, p := range t.Partitions {
 			rp := kmsg.AlterShareGroupOffsetsResponseTopicPartition{Partition: p.Partition}
 			switch {
-			case refused != nil:
-				rp.ErrorCode, rp.ErrorMessage = told(refused)
+			case topicErr != nil:
+				rp.ErrorCode, rp.ErrorMessage = codeAndMessage(topicErr)
 			case topic.Partition(p.Partition) == nil:
-				rp.ErrorCode, rp.ErrorMessage = told(kerr.UnknownTopicOrPartition)
+				rp.ErrorCode, rp.ErrorMessage = codeAndMessage(kerr.UnknownTopicOrPartition)
 			default:
 				offsets[common.Partition{TopicID: topic.ID, Index: p.Partition}] = max(p.StartOffset, -1)
 			}
@@ -162,23 +165,23 @@ func (h *Handlers) AlterShareGroupOffsets(ctx context.Context, rc *request.Conte
 	for _, t := range resp.Topics {
 		for i := range t.Partitions {
 			if p := &t.Partitions[i]; p.ErrorCode == 0 {
-				p.ErrorCode, p.ErrorMessage = told(outcome[common.Partition{TopicID: t.TopicID, Index: p.Partition}])
+				p.ErrorCode, p.ErrorMessage = codeAndMessage(outcome[common.Partition{TopicID: t.TopicID, Index: p.Partition}])
 			}
 		}
 	}
 	return resp, nil
 }
 
-// DeleteShareGroupOffsets serves the API.
+// DeleteShareGroupOffsets deletes a share group's offsets for the requested topics.
 func (h *Handlers) DeleteShareGroupOffsets(ctx context.Context, rc *request.Context, req *kmsg.DeleteShareGroupOffsetsRequest) (*kmsg.DeleteShareGroupOffsetsResponse, error) {
-	if err := h.mayShare(rc, kmsg.ACLOperationDelete, req.GroupID); err != nil {
+	if err := h.authorizeShareGroup(rc, kmsg.ACLOperationDelete, req.GroupID); err != nil {
 		return nil, err
 	}
 	resp, chosen := req.ResponseKind().(*kmsg.DeleteShareGroupOffsetsResponse), map[kafka.UUID]bool{}
 	for _, t := range req.Topics {
 		rt := kmsg.DeleteShareGroupOffsetsResponseTopic{Topic: t.Topic}
 		topic, err := h.readable(rc, t.Topic)
-		if rt.ErrorCode, rt.ErrorMessage = told(err); err == nil {
+		if rt.ErrorCode, rt.ErrorMessage = codeAndMessage(err); err == nil {
 			rt.TopicID, chosen[topic.ID] = topic.ID, true
 		}
 		resp.Topics = append(resp.Topics, rt)
@@ -195,9 +198,9 @@ func (h *Handlers) DeleteShareGroupOffsets(ctx context.Context, rc *request.Cont
 		if t := &resp.Topics[i]; t.ErrorCode == 0 {
 			err, had := byTopic[t.TopicID]
 			if !had {
-				t.TopicID, err = kafka.UUID{}, kafka.Errorf(kerr.UnknownTopicOrPartition, "The group has no offsets of this topic.")
+				t.TopicID, err = kafka.UUID{}, kafka.Errorf(kerr.UnknownTopicOrPartition, "The group has no offsets for this topic.")
 			}
-			t.ErrorCode, t.ErrorMessage = told(err)
+			t.ErrorCode, t.ErrorMessage = codeAndMessage(err)
 		}
 	}
 	return resp, nil

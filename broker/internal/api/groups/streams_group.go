@@ -13,9 +13,10 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// StreamsGroupHeartbeat serves the API, and has the group's internal topics created in the client's name.
+// StreamsGroupHeartbeat passes a heartbeat of a streams group member to the group coordinator, and creates missing
+// internal topics on behalf of the client.
 func (h *Handlers) StreamsGroupHeartbeat(ctx context.Context, rc *request.Context, req *kmsg.StreamsGroupHeartbeatRequest) (*kmsg.StreamsGroupHeartbeatResponse, error) {
-	if err := h.offers("streams", metadata.FeatureStreamsVersion); err != nil {
+	if err := h.checkProtocolEnabled("streams", metadata.FeatureStreamsVersion); err != nil {
 		return nil, err
 	}
 	if err := rc.Authorize(kmsg.ACLOperationRead, request.Group(req.Group)); err != nil {
@@ -25,20 +26,21 @@ func (h *Handlers) StreamsGroupHeartbeat(ctx context.Context, rc *request.Contex
 	if err != nil {
 		return nil, err
 	}
-	if err := mayKnow(rc, topics); err != nil {
+	if err := authorizeDescribeTopics(rc, topics); err != nil {
 		return nil, err
 	}
 	resp, missing := h.Groups.StreamsGroupHeartbeat(ctx, clientOf(rc), req)
 	for i := range resp.Status {
 		if s := &resp.Status[i]; s.StatusCode == streams.MissingInternalTopics {
-			s.StatusDetail += h.createFor(rc, missing)
+			s.StatusDetail += h.createInternalTopics(rc, missing)
 		}
 	}
 	return resp, nil
 }
 
-// createFor has topics created in the background, and tells what keeps them from coming, if anything.
-func (h *Handlers) createFor(rc *request.Context, topics []kmsg.CreateTopicsRequestTopic) (trouble string) {
+// createInternalTopics starts creating topics in the background. It returns a suffix for the status detail that
+// explains why they cannot be created, or "" if no problem is known.
+func (h *Handlers) createInternalTopics(rc *request.Context, topics []kmsg.CreateTopicsRequestTopic) (problem string) {
 	if !rc.Allows(kmsg.ACLOperationCreate, request.Cluster) {
 		for _, t := range topics {
 			if rc.Authorize(kmsg.ACLOperationCreate, request.Topic(t.Topic)) != nil {
@@ -52,23 +54,25 @@ func (h *Handlers) createFor(rc *request.Context, topics []kmsg.CreateTopicsRequ
 	return ""
 }
 
-// descriptionNotStored is all that is known of the description of a topology (KIP-1331): keeping it takes a Java plugin.
+// descriptionNotStored is the status of every topology description (KIP-1331), because storing descriptions requires a
+// Java plugin.
 const descriptionNotStored = 1
 
-// StreamsGroupDescribe serves the API.
+// StreamsGroupDescribe describes streams groups. The client must be allowed to describe each group and the topics of
+// its topology.
 func (h *Handlers) StreamsGroupDescribe(ctx context.Context, rc *request.Context, req *kmsg.StreamsGroupDescribeRequest) (*kmsg.StreamsGroupDescribeResponse, error) {
-	if err := h.offers("streams", metadata.FeatureStreamsVersion); err != nil {
+	if err := h.checkProtocolEnabled("streams", metadata.FeatureStreamsVersion); err != nil {
 		return nil, err
 	}
-	refused := func(id string, err error) kmsg.StreamsGroupDescribeResponseGroup {
+	failed := func(id string, err error) kmsg.StreamsGroupDescribeResponseGroup {
 		d := kmsg.NewStreamsGroupDescribeResponseGroup()
 		d.Group, d.ErrorCode, d.ErrorMessage = id, protocol.Code(err), protocol.Message(err)
 		return d
 	}
-	ids, described := describable(rc, req.Groups, refused)
+	ids, described := describable(rc, req.Groups, failed)
 	for _, d := range h.Groups.StreamsGroupDescribe(ctx, ids) {
-		if d.ErrorCode == 0 && mayKnow(rc, topicsOf(d.Topology)) != nil {
-			d = refused(d.Group, errHiddenTopics)
+		if d.ErrorCode == 0 && authorizeDescribeTopics(rc, topicsOf(d.Topology)) != nil {
+			d = failed(d.Group, errUnauthorizedTopics)
 		}
 		if d.ErrorCode == 0 && req.IncludeAuthorizedOperations {
 			d.AuthorizedOperations = rc.AuthorizedOperations(request.Group(d.Group))

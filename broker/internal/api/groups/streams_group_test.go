@@ -11,21 +11,21 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/channel"
 )
 
-// mayCreate allows that, on these resources.
-type mayCreate []request.Resource
+// createAuthorizer allows only the CREATE operation, and only on the listed resources.
+type createAuthorizer []request.Resource
 
-func (m mayCreate) Authorize(_ *request.Context, op kmsg.ACLOperation, resource request.Resource, _ request.Purpose) bool {
+func (m createAuthorizer) Authorize(_ *request.Context, op kmsg.ACLOperation, resource request.Resource, _ request.Purpose) bool {
 	return op == kmsg.ACLOperationCreate && slices.Contains(m, resource)
 }
 
-func TestInternalTopicsAreCreatedOnlyForWhoMayCreateThemAll(t *testing.T) {
+func TestStreamsInternalTopicsRequireCreatePermissionOnAll(t *testing.T) {
 	for _, test := range []struct {
-		rights mayCreate
-		want   bool
+		allowed createAuthorizer
+		want    bool
 	}{
-		{mayCreate{request.Cluster}, true},
-		{mayCreate{request.Topic("a"), request.Topic("b")}, true},
-		{mayCreate{request.Topic("a")}, false},
+		{createAuthorizer{request.Cluster}, true},
+		{createAuthorizer{request.Topic("a"), request.Topic("b")}, true},
+		{createAuthorizer{request.Topic("a")}, false},
 	} {
 		created := false
 		h := &Handlers{RequestTopics: func(channel.Caller, []kmsg.CreateTopicsRequestTopic) error {
@@ -33,9 +33,9 @@ func TestInternalTopicsAreCreatedOnlyForWhoMayCreateThemAll(t *testing.T) {
 			return nil
 		}}
 		rc := &request.Context{}
-		rc.Node.Authorizer = test.rights
-		if trouble := h.createFor(rc, []kmsg.CreateTopicsRequestTopic{{Topic: "a"}, {Topic: "b"}}); created != test.want || strings.Contains(trouble, "may not create b") == test.want {
-			t.Errorf("with %v: created %v, and told %q", test.rights, created, trouble)
+		rc.Node.Authorizer = test.allowed
+		if problem := h.createInternalTopics(rc, []kmsg.CreateTopicsRequestTopic{{Topic: "a"}, {Topic: "b"}}); created != test.want || strings.Contains(problem, "may not create b") == test.want {
+			t.Errorf("with CREATE on %v: got created=%v, status %q", test.allowed, created, problem)
 		}
 	}
 }

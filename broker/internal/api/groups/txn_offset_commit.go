@@ -15,8 +15,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// TxnOffsetCommit commits offsets as a part of a transaction. Topics are named, from version 6 on by
-// id; what does not exist is refused partition by partition.
+// TxnOffsetCommit commits offsets as part of a transaction. Topics are identified by name, or by ID from version 6 on.
+// Unknown partitions fail individually.
 func (h *Handlers) TxnOffsetCommit(ctx context.Context, rc *request.Context, req *kmsg.TxnOffsetCommitRequest) (*kmsg.TxnOffsetCommitResponse, error) {
 	if err := rc.Authorize(kmsg.ACLOperationWrite, request.TransactionalID(req.TransactionalID)); err != nil {
 		return nil, err
@@ -28,7 +28,7 @@ func (h *Handlers) TxnOffsetCommit(ctx context.Context, rc *request.Context, req
 	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
 	known := *req
 	known.Topics = nil
-	var at []int // Where in the response each of the known topics is.
+	var at []int // at holds the index in resp.Topics of each topic in known.
 	for _, t := range req.Topics {
 		topic, err := topicOf(image, req.Version >= 6, t.Topic, t.TopicID)
 		if topic != nil {
@@ -40,15 +40,15 @@ func (h *Handlers) TxnOffsetCommit(ctx context.Context, rc *request.Context, req
 		if err == nil && len(t.Partitions) == 0 {
 			continue
 		}
-		var refused []kmsg.TxnOffsetCommitRequestTopicPartition
-		t.Partitions, refused = request.Split(t.Partitions, func(p *kmsg.TxnOffsetCommitRequestTopicPartition) bool {
+		var rejected []kmsg.TxnOffsetCommitRequestTopicPartition
+		t.Partitions, rejected = request.Split(t.Partitions, func(p *kmsg.TxnOffsetCommitRequestTopicPartition) bool {
 			return err == nil && topic.Partition(p.Partition) != nil
 		})
 		if len(t.Partitions) > 0 {
 			known.Topics, at = append(known.Topics, t), append(at, len(resp.Topics))
 		}
 		rt := kmsg.TxnOffsetCommitResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
-		for _, p := range refused {
+		for _, p := range rejected {
 			rt.Partitions = append(rt.Partitions, kmsg.TxnOffsetCommitResponseTopicPartition{
 				Partition: p.Partition, ErrorCode: cmp.Or(err, kerr.UnknownTopicOrPartition).Code,
 			})
@@ -61,7 +61,7 @@ func (h *Handlers) TxnOffsetCommit(ctx context.Context, rc *request.Context, req
 	for i, t := range h.commitVerified(ctx, rc, &known).Topics {
 		for _, p := range t.Partitions {
 			if req.Version < 2 && p.ErrorCode == kerr.CoordinatorLoadInProgress.Code {
-				p.ErrorCode = kerr.CoordinatorNotAvailable.Code // KAFKA-7296
+				p.ErrorCode = kerr.CoordinatorNotAvailable.Code // Old clients do not handle COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
 			}
 			resp.Topics[at[i]].Partitions = append(resp.Topics[at[i]].Partitions, p)
 		}
@@ -69,18 +69,19 @@ func (h *Handlers) TxnOffsetCommit(ctx context.Context, rc *request.Context, req
 	return resp, nil
 }
 
-// commitVerified commits offsets if the transaction's coordinator will send their partition a marker.
+// commitVerified commits offsets after verifying that the group's offsets partition is part of the transaction, and
+// will therefore receive a transaction marker.
 func (h *Handlers) commitVerified(ctx context.Context, rc *request.Context, req *kmsg.TxnOffsetCommitRequest) *kmsg.TxnOffsetCommitResponse {
-	refuse := func(err error) *kmsg.TxnOffsetCommitResponse {
+	reject := func(err error) *kmsg.TxnOffsetCommitResponse {
 		return protocol.ErrorResponse(req, err).(*kmsg.TxnOffsetCommitResponse)
 	}
 	switch {
 	case req.Group == "":
-		return refuse(kerr.InvalidGroupID)
+		return reject(kerr.InvalidGroupID)
 	case req.ProducerID < 0:
-		return refuse(kerr.InvalidProducerIDMapping)
+		return reject(kerr.InvalidProducerIDMapping)
 	case req.ProducerEpoch < 0:
-		return refuse(kerr.InvalidProducerEpoch)
+		return reject(kerr.InvalidProducerEpoch)
 	}
 	tp := h.Groups.PartitionOf(req.Group)
 	w := txn.Write{
@@ -92,9 +93,9 @@ func (h *Handlers) commitVerified(ctx context.Context, rc *request.Context, req 
 	<-verified
 	switch b := w.Batches[tp]; {
 	case errors.Is(b.Err, kerr.NotEnoughReplicas):
-		return refuse(kerr.CoordinatorLoadInProgress) // The client need not look for the group's coordinator.
+		return reject(kerr.CoordinatorLoadInProgress) // This error makes the client retry without looking up the group coordinator again.
 	case b.Err != nil:
-		return refuse(coordinator.ResponseError(b.Err))
+		return reject(coordinator.ResponseError(b.Err))
 	default:
 		return h.Groups.TxnOffsetCommit(ctx, req, b.Proof)
 	}

@@ -30,7 +30,7 @@ func frameOf(req kmsg.Request) []byte {
 	return kmsg.NewRequestFormatter(kmsg.FormatterClientID("bench")).AppendRequest(nil, req, 1)
 }
 
-// manyReplicas is that many partitions with this node as only replica.
+// manyReplicas returns the replica assignments for n partitions whose only replica is this node.
 func manyReplicas(n int) [][]kafka.NodeID {
 	partitions := make([][]kafka.NodeID, n)
 	for i := range partitions {
@@ -47,8 +47,8 @@ func ids(n int) []int32 {
 	return all
 }
 
-// hotPaths are the requests that decide how fast the broker is.
-func hotPaths(w *world) map[string]*kmsg.ProduceRequest {
+// hotPaths creates topics and returns the performance-critical Produce requests for them.
+func hotPaths(w *fixture) map[string]*kmsg.ProduceRequest {
 	w.create("one", manyReplicas(1)...)
 	w.create("many", manyReplicas(20)...)
 	return map[string]*kmsg.ProduceRequest{
@@ -59,7 +59,7 @@ func hotPaths(w *world) map[string]*kmsg.ProduceRequest {
 }
 
 func BenchmarkProduce(b *testing.B) {
-	w := newWorldOn(b, vfs.Default, b.TempDir())
+	w := newFixtureOn(b, vfs.Default, b.TempDir())
 	for name, req := range hotPaths(w) {
 		b.Run(name, func(b *testing.B) {
 			c := w.dial()
@@ -76,7 +76,7 @@ func BenchmarkProduce(b *testing.B) {
 func BenchmarkFetch(b *testing.B) {
 	for _, partitions := range []int{1, 20} {
 		b.Run(fmt.Sprintf("%d partitions", partitions), func(b *testing.B) {
-			w := newWorldOn(b, vfs.Default, b.TempDir())
+			w := newFixtureOn(b, vfs.Default, b.TempDir())
 			w.create("events", manyReplicas(partitions)...)
 			c := w.dial()
 			buf := make([]byte, 16<<20)
@@ -90,12 +90,11 @@ func BenchmarkFetch(b *testing.B) {
 	}
 }
 
-// BenchmarkIdleFollower is the fetch of a follower whose session has many partitions, in none
-// of which anything has happened.
+// BenchmarkIdleFollower measures an incremental fetch of a follower whose session has many unchanged partitions.
 func BenchmarkIdleFollower(b *testing.B) {
 	for _, partitions := range []int{10, 10_000} {
 		b.Run(fmt.Sprintf("%d partitions", partitions), func(b *testing.B) {
-			w := newWorld(b)
+			w := newFixture(b)
 			both := manyReplicas(partitions)
 			for i := range both {
 				both[i] = []kafka.NodeID{self, 2}
@@ -104,7 +103,7 @@ func BenchmarkIdleFollower(b *testing.B) {
 			c, buf := w.dial(), make([]byte, 16<<20)
 			req := w.fetch(newestFetch, "events", ids(partitions)...)
 			req.ReplicaState.ID, req.ReplicaState.Epoch, req.SessionEpoch = 2, 102, 0
-			req.SessionID = ask[*kmsg.FetchResponse](c, req).SessionID
+			req.SessionID = call[*kmsg.FetchResponse](c, req).SessionID
 			req.Topics = nil
 			b.ReportAllocs()
 			for b.Loop() {
@@ -115,32 +114,33 @@ func BenchmarkIdleFollower(b *testing.B) {
 	}
 }
 
-// TestHotPathsDoNotAllocatePerRecord bounds the allocations of a request from
-// its frame to its response. The client's part has none.
+// TestHotPathsDoNotAllocatePerRecord limits the allocations per request, from reading the frame to sending the
+// response. The test client itself does not allocate.
 func TestHotPathsDoNotAllocatePerRecord(t *testing.T) {
 	if race.Enabled {
 		t.Skip("the race detector allocates")
 	}
-	w := newWorldOn(t, vfs.Default, t.TempDir())
+	w := newFixtureOn(t, vfs.Default, t.TempDir())
 	produces := hotPaths(w)
 	buf := make([]byte, 1<<20)
 	c := w.dial()
-	// The request's list of partitions is one; kmsg makes two for each partition of a response.
-	for name, most := range map[string]float64{"100B": 3, "64KiB": 3, "20 partitions 1KB": 41} {
+	// The limits allow one allocation for the request's partition list, and two by kmsg for each partition in a
+	// response.
+	for name, limit := range map[string]float64{"100B": 3, "64KiB": 3, "20 partitions 1KB": 41} {
 		frame := frameOf(produces[name])
-		if got := testing.AllocsPerRun(200, func() { c.roundTrip(frame, buf) }); got > most {
-			t.Errorf("produce of %s: %v allocations, at most %v are allowed", name, got, most)
+		if got := testing.AllocsPerRun(200, func() { c.roundTrip(frame, buf) }); got > limit {
+			t.Errorf("produce of %s: %v allocations, at most %v are allowed", name, got, limit)
 		}
 	}
-	for partitions, most := range map[int]float64{1: 5, 20: 5} {
+	for partitions, limit := range map[int]float64{1: 5, 20: 5} {
 		topic := map[int]string{1: "one", 20: "many"}[partitions]
 		req := w.fetch(newestFetch, topic, ids(partitions)...)
 		for i := range req.Topics[0].Partitions {
 			req.Topics[0].Partitions[i].PartitionMaxBytes = 1000
 		}
 		frame := frameOf(req)
-		if got := testing.AllocsPerRun(200, func() { c.roundTrip(frame, buf) }); got > most {
-			t.Errorf("fetch of %d partitions: %v allocations, at most %v are allowed", partitions, got, most)
+		if got := testing.AllocsPerRun(200, func() { c.roundTrip(frame, buf) }); got > limit {
+			t.Errorf("fetch of %d partitions: %v allocations, at most %v are allowed", partitions, got, limit)
 		}
 	}
 }

@@ -11,20 +11,20 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// DeleteRecords moves the log start offset of partitions.
+// DeleteRecords advances the log start offset of partitions.
 //
-// Differs from Kafka: a partition that is named twice has two answers, so that
-// there is one for each entry of the request.
+// Differs from Kafka: a partition that is listed twice gets two results, so that each request entry has a response
+// entry.
 func (h *Handlers) DeleteRecords(ctx context.Context, rc *request.Context, req *kmsg.DeleteRecordsRequest) (*kmsg.DeleteRecordsResponse, error) {
 	var deletions []replica.Deletion
 	for _, t := range req.Topics {
-		refused := rc.Authorize(kmsg.ACLOperationDelete, request.Topic(t.Topic))
+		authErr := rc.Authorize(kmsg.ACLOperationDelete, request.Topic(t.Topic))
 		for _, p := range t.Partitions {
 			d := replica.Deletion{
 				TopicPartition: kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}, Offset: kafka.Offset(p.Offset),
-				LowWatermark: kafka.UnknownOffset, Err: refused,
+				LowWatermark: kafka.UnknownOffset, Err: authErr,
 			}
-			if refused == nil && kafka.IsInternalTopic(t.Topic) && h.image().Partition(d.TopicPartition) != nil {
+			if authErr == nil && kafka.IsInternalTopic(t.Topic) && h.image().Partition(d.TopicPartition) != nil {
 				d.Err = kafka.Errorf(kerr.InvalidTopicException, "Cannot delete records of internal topic %s", t.Topic)
 			}
 			deletions = append(deletions, d)
@@ -41,9 +41,9 @@ func (h *Handlers) DeleteRecords(ctx context.Context, rc *request.Context, req *
 		for range t.Partitions {
 			d := &deletions[0]
 			deletions = deletions[1:]
-			answer := kmsg.NewDeleteRecordsResponseTopicPartition()
-			answer.Partition, answer.LowWatermark, answer.ErrorCode = d.TopicPartition.Partition, int64(d.LowWatermark), h.codeOf(kmsg.DeleteRecords, d.TopicPartition, d.Err)
-			topic.Partitions = append(topic.Partitions, answer)
+			result := kmsg.NewDeleteRecordsResponseTopicPartition()
+			result.Partition, result.LowWatermark, result.ErrorCode = d.TopicPartition.Partition, int64(d.LowWatermark), h.codeOf(kmsg.DeleteRecords, d.TopicPartition, d.Err)
+			topic.Partitions = append(topic.Partitions, result)
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}

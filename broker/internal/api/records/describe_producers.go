@@ -11,10 +11,10 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// DescribeProducers lists the producers that partitions remember (KIP-664).
+// DescribeProducers returns the active producers of partitions (KIP-664).
 //
-// Differs from Kafka: a partition that is named twice is answered once. It may remember
-// thousands, and a request name it a million times.
+// Differs from Kafka: a partition that is listed twice is described only once, because it can have thousands of
+// producers and a request can list it a million times.
 func (h *Handlers) DescribeProducers(_ context.Context, rc *request.Context, req *kmsg.DescribeProducersRequest) (*kmsg.DescribeProducersResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeProducersResponse)
 	seen := make(map[kafka.TopicPartition]bool)
@@ -25,20 +25,20 @@ func (h *Handlers) DescribeProducers(_ context.Context, rc *request.Context, req
 	for _, t := range req.Topics {
 		topic := kmsg.NewDescribeProducersResponseTopic()
 		topic.Topic = t.Topic
-		refused := rc.Authorize(kmsg.ACLOperationRead, request.Topic(t.Topic))
-		if refused == nil {
-			refused = kafka.ValidateTopicName(t.Topic)
+		topicErr := rc.Authorize(kmsg.ACLOperationRead, request.Topic(t.Topic))
+		if topicErr == nil {
+			topicErr = kafka.ValidateTopicName(t.Topic)
 		}
-		ask, asked := observed.Get[observed.Ask](&t.UnknownTags)
+		fromOffsets, requested := observed.Get[observed.Ask](&t.UnknownTags)
 		for _, p := range t.Partitions {
 			tp := kafka.TopicPartition{Topic: t.Topic, Partition: p}
 			if !seen[tp] {
 				seen[tp] = true
-				answer := h.describeProducers(tp, refused)
-				if asked && refused == nil {
-					h.observe(rc, tp, kafka.Offset(ask[p]), queues[tp], &answer.UnknownTags)
+				result := h.describeProducers(tp, topicErr)
+				if requested && topicErr == nil {
+					h.observe(rc, tp, kafka.Offset(fromOffsets[p]), queues[tp], &result.UnknownTags)
 				}
-				topic.Partitions = append(topic.Partitions, answer)
+				topic.Partitions = append(topic.Partitions, result)
 			}
 		}
 		resp.Topics = append(resp.Topics, topic)
@@ -47,8 +47,8 @@ func (h *Handlers) DescribeProducers(_ context.Context, rc *request.Context, req
 }
 
 func (h *Handlers) describeProducers(tp kafka.TopicPartition, err error) kmsg.DescribeProducersResponseTopicPartition {
-	answer := kmsg.NewDescribeProducersResponseTopicPartition()
-	answer.Partition = tp.Partition
+	result := kmsg.NewDescribeProducersResponseTopicPartition()
+	result.Partition = tp.Partition
 	if err == nil {
 		producers, lookupErr := h.Replicas.ActiveProducers(tp)
 		err = lookupErr
@@ -57,17 +57,18 @@ func (h *Handlers) describeProducers(tp kafka.TopicPartition, err error) kmsg.De
 			active.ProducerID, active.ProducerEpoch = int64(p.ProducerID), int32(p.ProducerEpoch)
 			active.LastSequence, active.LastTimestamp = p.LastSequence, p.LastTimestamp
 			active.CoordinatorEpoch, active.CurrentTxnStartOffset = p.CoordinatorEpoch, int64(p.CurrentTxnFirstOffset)
-			answer.ActiveProducers = append(answer.ActiveProducers, active)
+			result.ActiveProducers = append(result.ActiveProducers, active)
 		}
 	}
-	answer.ErrorCode, answer.ErrorMessage = h.codeOf(kmsg.DescribeProducers, tp, err), protocol.Message(err)
-	return answer
+	result.ErrorCode, result.ErrorMessage = h.codeOf(kmsg.DescribeProducers, tp, err), protocol.Message(err)
+	return result
 }
 
-// observe adds what this node's replica has seen of consumers; a follower's too, since they may read there.
+// observe adds the local replica's consumer diagnostics to the response. Followers report them too, because consumers
+// can fetch from followers.
 //
-// Differs from Kafka: a client that asks for it in a tagged field is told who fetches from a
-// partition, for `moldau groups explain`.
+// Differs from Kafka: a client can request the consumers that fetch from a partition in a tagged field. `moldau groups
+// explain` uses this.
 func (h *Handlers) observe(rc *request.Context, tp kafka.TopicPartition, from kafka.Offset, queue *observed.Queue, tags *kmsg.Tags) {
 	r, err := h.Replicas.Replica(tp)
 	if err != nil || r.Log().Offline() != nil {

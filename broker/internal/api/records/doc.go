@@ -1,11 +1,9 @@
-// Package records serves the APIs that move records: Produce, Fetch, ListOffsets,
-// OffsetForLeaderEpoch, DeleteRecords, InitProducerId and DescribeProducers.
+// Package records serves the APIs that read and write records: Produce, Fetch, ListOffsets, OffsetForLeaderEpoch,
+// DeleteRecords, InitProducerId and DescribeProducers.
 //
-// The handlers translate between the wire and package replica: they resolve
-// topic ids, apply each API's version rules, and turn errors into codes. What
-// a partition decides is decided there. Produce and Fetch are given the raw
-// network request, since they decide how fast a broker is; the others are plain
-// typed handlers.
+// The handlers translate between the wire protocol and package replica. They resolve topic IDs, apply each API's
+// version rules, and convert errors to error codes. Package replica implements the partition logic. Produce and Fetch
+// receive the raw network request because they are performance-critical. The other APIs use typed handlers.
 //
-// One file per API. In Apache Kafka: the handlers of kafka.server.KafkaApis.
+// There is one file per API. In Apache Kafka: the handlers of kafka.server.KafkaApis.
 package records

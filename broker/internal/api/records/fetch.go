@@ -23,20 +23,19 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// Versions of Fetch at which something changes.
+// These are the Fetch versions that introduced a change in behavior.
 const (
-	fetchStorageError  = 6  // KAFKA_STORAGE_ERROR is known to the client.
-	fetchFromFollower  = 11 // KIP-392
-	fetchTopicIDs      = 13 // KIP-516
-	fetchReplicaState  = 15 // KIP-903
-	fetchLeaderHints   = 16 // KIP-951
+	fetchStorageError  = 6  // Clients understand KAFKA_STORAGE_ERROR from this version on.
+	fetchFromFollower  = 11 // Consumers can fetch from followers (KIP-392).
+	fetchTopicIDs      = 13 // Topics are identified by ID (KIP-516).
+	fetchReplicaState  = 15 // Followers send their broker epoch (KIP-903).
+	fetchLeaderHints   = 16 // Errors include the current leader (KIP-951).
 	noPreferredReplica = kafka.NoNode
 )
 
-// fetching is one Fetch request on its way. It is pooled with all its memory; it
-// goes back when the response has been sent, which also lets go of the records, and
-// nobody looks any more whether it may be answered.
-type fetching struct {
+// fetchRequest holds the state of one in-flight Fetch request. It is pooled together with its buffers. It releases its
+// records and returns to the pool once the response has been sent and the replica manager no longer references it.
+type fetchRequest struct {
 	handlers *Handlers
 	rc       request.Context
 	request  *network.Request
@@ -45,70 +44,69 @@ type fetching struct {
 	fetch    replica.Fetch
 	hints    []node
 	response fetchResponse
-	// failed counts the partitions that got an error.
+	// failed counts the partitions that have an error.
 	failed int
-	// busy is how long the handler took until the request began to wait, if a quota asks for that;
-	// wait is what its client is told to.
+	// busy is the time that the handler ran before the request began to wait. It is measured only if a request quota is
+	// set. wait is the throttle time for the client.
 	busy, wait time.Duration
-	// forbidden says that the client claims to be a follower, and may not.
+	// forbidden indicates that the client claims to be a follower but does not have the CLUSTER_ACTION permission.
 	forbidden bool
-	// holds counts what keeps the memory: the response, and waiting.
-	holds atomic.Int32
-	// sent is release, and hurried hurry, bound once.
-	sent, hurried func()
+	// refs is a reference count. The response holds one reference, and a delayed fetch holds another.
+	refs atomic.Int32
+	// releaseFunc and forceCompleteFunc are method values that are created once, to avoid an allocation per request.
+	releaseFunc, forceCompleteFunc func()
 
-	// The rest is memory for lists.
-	named   []fetchsession.Partition
-	results []fetchsession.Result
-	told    []int
-	parts   []network.Part
+	// The remaining fields are slices that are reused between requests.
+	requested []fetchsession.Partition
+	results   []fetchsession.Result
+	included  []int
+	parts     []network.Part
 }
 
-// keepPartitions is how many partitions the requests name at most whose memory is kept
-// for reuse.
-const keepPartitions = 10_000
+// maxPooledPartitions is the maximum number of partitions in a request whose buffers are returned to the pool.
+const maxPooledPartitions = 10_000
 
-var fetchings sync.Pool
+var fetchRequestPool sync.Pool
 
-func newFetching(h *Handlers, rc request.Context, r *network.Request) *fetching {
-	f, ok := fetchings.Get().(*fetching)
+func newFetchRequest(h *Handlers, rc request.Context, r *network.Request) *fetchRequest {
+	f, ok := fetchRequestPool.Get().(*fetchRequest)
 	if !ok {
-		f = new(fetching)
-		f.sent, f.hurried = f.release, f.hurry
-		f.fetch.Done, f.fetch.Freed, f.fetch.Again = f.respond, f.release, f.again
+		f = new(fetchRequest)
+		f.releaseFunc, f.forceCompleteFunc = f.release, f.forceComplete
+		f.fetch.Done, f.fetch.Freed, f.fetch.Again = f.respond, f.release, f.refresh
 	}
 	f.handlers, f.rc, f.request = h, rc, r
 	f.busy, f.wait, f.forbidden = 0, 0, false
-	f.holds.Store(1)
+	f.refs.Store(1)
 	return f
 }
 
-// release lets go of what was fetched and keeps the memory, if this is the last hold.
-func (f *fetching) release() {
-	if f.holds.Add(-1) > 0 {
+// release drops one reference. Dropping the last one releases the fetched records and returns f to the pool.
+func (f *fetchRequest) release() {
+	if f.refs.Add(-1) > 0 {
 		return
 	}
 	f.fetch.Release()
-	if max(cap(f.fetch.Wanted), protocol.Elements(&f.req)) > keepPartitions {
+	if max(cap(f.fetch.Wanted), protocol.Elements(&f.req)) > maxPooledPartitions {
 		return
 	}
 	clear(f.parts)
-	clear(f.named)
+	clear(f.requested)
 	clear(f.fetch.Wanted)
 	clear(f.fetch.Results)
 	f.session.Reset()
 	f.rc, f.handlers, f.request, f.failed = request.Context{}, nil, nil, 0
 	f.response = fetchResponse{buf: f.response.buf[:0], gaps: f.response.gaps[:0]}
 	f.fetch.Wanted, f.fetch.Results = f.fetch.Wanted[:0], f.fetch.Results[:0]
-	f.hints, f.named = f.hints[:0], f.named[:0]
-	f.results, f.told, f.parts = f.results[:0], f.told[:0], f.parts[:0]
-	fetchings.Put(f)
+	f.hints, f.requested = f.hints[:0], f.requested[:0]
+	f.results, f.included, f.parts = f.results[:0], f.included[:0], f.parts[:0]
+	fetchRequestPool.Put(f)
 }
 
-// Fetch reads records. While there are fewer bytes than the client wants (long poll)
-// it is left to whoever brings them.
+// Fetch reads records. If fewer than MinBytes are available, the request is suspended (long poll), and the goroutine
+// that makes enough data available completes it.
 func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Request) {
-	f := newFetching(h, rc, r)
+	f := newFetchRequest(h, rc, r)
 	began := busySince(&f.rc)
 	if err := protocol.DecodeInto(&f.req, r.Header, r.Body); err != nil {
 		r.Close(err)
@@ -116,7 +114,7 @@ func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Reque
 		return
 	}
 	f.response.version = f.req.Version
-	r.Release() // Waiting must not cost memory.
+	r.Release() // Release the request buffer, so that a waiting fetch does not hold it.
 	now := time.Now()
 	f.forbidden = f.fromReplica() && f.rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster) != nil
 	if err := h.Sessions.Begin(&f.session, f.sessionRequest(), now); err != nil {
@@ -125,7 +123,7 @@ func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Reque
 		return
 	}
 	r.FromFollower = f.fromReplica()
-	f.want(h.image())
+	f.buildReads(h.image())
 	f.fetch.FetchParams = f.params()
 	f.fetch.Consumer = fetchstats.Fetcher{
 		Connection: r.Conn.ID, ClientID: rc.ClientID, Host: rc.ClientHost, ReadCommitted: f.req.IsolationLevel == readCommitted, AtMs: now.UnixMilli(),
@@ -138,35 +136,35 @@ func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Reque
 		f.respond()
 		return
 	}
-	f.holds.Add(1)
-	r.Suspend(f.hurried)
+	f.refs.Add(1)
+	r.Suspend(f.forceCompleteFunc)
 	h.Replicas.AwaitFetch(&f.fetch)
 }
 
-// again has the fetch look at what has changed in its session while it was waiting.
-func (f *fetching) again() bool {
+// refresh adds the session's partitions that changed while the fetch was waiting, and reports whether there were any.
+func (f *fetchRequest) refresh() bool {
 	if !f.session.Again() {
 		return false
 	}
-	f.want(f.handlers.image())
+	f.buildReads(f.handlers.image())
 	return true
 }
 
-func (f *fetching) hurry() { f.handlers.Replicas.Hurry(&f.fetch) }
+func (f *fetchRequest) forceComplete() { f.handlers.Replicas.Hurry(&f.fetch) }
 
-func (f *fetching) fromReplica() bool { return f.replicaID() >= 0 }
+func (f *fetchRequest) fromReplica() bool { return f.replicaID() >= 0 }
 
-func (f *fetching) replicaID() kafka.NodeID {
+func (f *fetchRequest) replicaID() kafka.NodeID {
 	if f.req.Version >= fetchReplicaState {
 		return kafka.NodeID(f.req.ReplicaState.ID)
 	}
 	return kafka.NodeID(f.req.ReplicaID)
 }
 
-func (f *fetching) sessionRequest() fetchsession.Request {
+func (f *fetchRequest) sessionRequest() fetchsession.Request {
 	r := fetchsession.Request{
 		SessionID: f.req.SessionID, Epoch: f.req.SessionEpoch, Principal: f.rc.Principal,
-		UsesTopicIDs: f.req.Version >= fetchTopicIDs, FromReplica: f.fromReplica() && !f.forbidden, Partitions: f.named,
+		UsesTopicIDs: f.req.Version >= fetchTopicIDs, FromReplica: f.fromReplica() && !f.forbidden, Partitions: f.requested,
 	}
 	for i := range f.req.Topics {
 		t := &f.req.Topics[i]
@@ -185,17 +183,17 @@ func (f *fetching) sessionRequest() fetchsession.Request {
 			r.Forgotten = append(r.Forgotten, fetchsession.Key{TopicID: t.TopicID, Topic: t.Topic, Partition: p})
 		}
 	}
-	f.named = r.Partitions
+	f.requested = r.Partitions
 	return r
 }
 
-// epochOf takes every negative number for no epoch.
+// epochOf converts a leader epoch from the wire. Every negative value becomes kafka.NoLeaderEpoch.
 func epochOf(epoch int32) kafka.LeaderEpoch {
 	return max(kafka.LeaderEpoch(epoch), kafka.NoLeaderEpoch)
 }
 
-func (f *fetching) params() replica.FetchParams {
-	maxBytes := min(int(f.req.MaxBytes), f.handlers.FetchMaxBytes, f.allowance())
+func (f *fetchRequest) params() replica.FetchParams {
+	maxBytes := min(int(f.req.MaxBytes), f.handlers.FetchMaxBytes, f.quotaMaxBytes())
 	p := replica.FetchParams{
 		Replica: max(f.replicaID(), kafka.NoNode), ReplicaEpoch: -1, LeaderOnly: f.fromReplica() || f.req.Version < fetchFromFollower,
 		MaxWait: millis(f.req.MaxWaitMillis), MinBytes: min(int(f.req.MinBytes), maxBytes), MaxBytes: maxBytes,
@@ -206,8 +204,8 @@ func (f *fetching) params() replica.FetchParams {
 	switch {
 	case f.fromReplica():
 		p.Isolation = replica.ReadLogEnd
-		// Differs from Kafka: there a follower learns of a new high watermark, or of deleted
-		// records, with the next record only, or when its wait is over.
+		// Differs from Kafka: a follower's fetch returns as soon as the high watermark or the log start offset changes.
+		// In Kafka, the follower learns of the change only with the next record or when its maximum wait time expires.
 		p.TellNews = f.session.Incremental()
 		if f.req.Version >= fetchReplicaState {
 			p.ReplicaEpoch = kafka.BrokerEpoch(f.req.ReplicaState.Epoch)
@@ -218,13 +216,13 @@ func (f *fetching) params() replica.FetchParams {
 	return p
 }
 
-// want turns the session's partitions into what the replicas are asked for.
-func (f *fetching) want(image *metadata.Image) {
+// buildReads converts the session's partitions to read requests for the replica manager.
+func (f *fetchRequest) buildReads(image *metadata.Image) {
 	partitions := f.session.Partitions()
 	f.fetch.Wanted = slices.Grow(f.fetch.Wanted[:0], len(partitions))[:len(partitions)]
 	var forbidden error
 	if f.forbidden {
-		forbidden = kerr.TopicAuthorizationFailed // Not that of the cluster, as in Kafka.
+		forbidden = kerr.TopicAuthorizationFailed // As in Kafka, this is a topic authorization error although a cluster permission is missing.
 	}
 	var name string
 	var err error
@@ -250,8 +248,9 @@ func (f *fetching) want(image *metadata.Image) {
 	}
 }
 
-// readable returns the name of a partition's topic, if the client may read it.
-func (f *fetching) readable(image *metadata.Image, p *fetchsession.Partition) (string, error) {
+// readable returns the name of a partition's topic, and an error if the topic ID is unknown or the client may not read
+// the topic.
+func (f *fetchRequest) readable(image *metadata.Image, p *fetchsession.Partition) (string, error) {
 	name, err := topicOf(image, f.req.Version >= fetchTopicIDs, p.Topic, p.TopicID)
 	if err == nil && !f.fromReplica() {
 		err = f.rc.Authorize(kmsg.ACLOperationRead, request.Topic(name))
@@ -259,8 +258,8 @@ func (f *fetching) readable(image *metadata.Image, p *fetchsession.Partition) (s
 	return name, err
 }
 
-// respond sends what the session says the client has to be told.
-func (f *fetching) respond() {
+// respond sends a response with the partitions that the fetch session selects.
+func (f *fetchRequest) respond() {
 	withheld := f.throttle()
 	if f.wait > 0 {
 		f.fetch.Throttled(f.wait)
@@ -285,30 +284,29 @@ func (f *fetching) respond() {
 	}
 	for i, in := range include {
 		if in {
-			f.told = append(f.told, i)
+			f.included = append(f.included, i)
 		}
 	}
 	f.write(sessionID)
-	f.handlers.countError(kmsg.Fetch, follower, 0, len(f.told)-f.failed)
-	if err := f.lay(); err != nil {
+	f.handlers.countError(kmsg.Fetch, follower, 0, len(f.included)-f.failed)
+	if err := f.buildParts(); err != nil {
 		f.request.Close(err)
 		f.release()
 		return
 	}
-	f.request.Respond(network.Response{Parts: f.parts, Throttle: f.wait, Done: f.sent})
+	f.request.Respond(network.Response{Parts: f.parts, Throttle: f.wait, Done: f.releaseFunc})
 }
 
-// write writes the response around the records. Partitions of one topic that
-// follow each other share its entry.
-func (f *fetching) write(sessionID int32) {
+// write encodes the response except for the records. Consecutive partitions of the same topic share one topic entry.
+func (f *fetchRequest) write(sessionID int32) {
 	w, runs := &f.response, 0
-	for rest := f.told; len(rest) > 0; runs++ {
-		rest = rest[f.run(rest):]
+	for rest := f.included; len(rest) > 0; runs++ {
+		rest = rest[f.topicRunLen(rest):]
 	}
 	w.begin(int32(f.wait.Milliseconds()), 0, sessionID, runs)
 	partitions := f.session.Partitions()
-	for rest := f.told; len(rest) > 0; {
-		first, n := &partitions[rest[0]], f.run(rest)
+	for rest := f.included; len(rest) > 0; {
+		first, n := &partitions[rest[0]], f.topicRunLen(rest)
 		w.topic(first.Topic, first.TopicID, n)
 		for _, i := range rest[:n] {
 			p := f.partition(i)
@@ -320,11 +318,11 @@ func (f *fetching) write(sessionID int32) {
 	w.end(f.hints)
 }
 
-// run counts the leading partitions that are of one topic.
-func (f *fetching) run(told []int) int {
+// topicRunLen returns the number of leading partitions in included that belong to the same topic.
+func (f *fetchRequest) topicRunLen(included []int) int {
 	partitions := f.session.Partitions()
 	n := 1
-	for n < len(told) && sameTopic(&partitions[told[0]], &partitions[told[n]]) {
+	for n < len(included) && sameTopic(&partitions[included[0]], &partitions[included[n]]) {
 		n++
 	}
 	return n
@@ -334,7 +332,7 @@ func sameTopic(a, b *fetchsession.Partition) bool {
 	return a.TopicID == b.TopicID && a.Topic == b.Topic
 }
 
-func (f *fetching) partition(i int) fetchPartition {
+func (f *fetchRequest) partition(i int) fetchPartition {
 	got := &f.fetch.Results[i]
 	p := fetchPartition{
 		index: f.fetch.Wanted[i].TopicPartition.Partition, highWatermark: got.HighWatermark, lastStableOffset: got.LastStableOffset,
@@ -351,7 +349,7 @@ func (f *fetching) partition(i int) fetchPartition {
 		}
 	}
 	if f.fetch.Wanted[i].Err != nil {
-		p.aborted = []abortedTxn{} // Empty rather than null, as Kafka has it.
+		p.aborted = []abortedTxn{} // Kafka returns an empty list instead of null for this error.
 	}
 	if got.Err != nil {
 		f.fail(&p, i, got.Err)
@@ -359,7 +357,7 @@ func (f *fetching) partition(i int) fetchPartition {
 	return p
 }
 
-func (f *fetching) fail(p *fetchPartition, i int, err error) {
+func (f *fetchRequest) fail(p *fetchPartition, i int, err error) {
 	tp := f.fetch.Wanted[i].TopicPartition
 	p.errorCode = f.handlers.codeOf(kmsg.Fetch, tp, err)
 	f.countFailure(tp.Topic, p.errorCode)
@@ -373,14 +371,14 @@ func (f *fetching) fail(p *fetchPartition, i int, err error) {
 	if !ok {
 		return
 	}
-	p.hinting, p.leader, p.leaderEpoch = true, leader.id, epoch
-	// Nodes know each other from the metadata.
+	p.hasLeaderHint, p.leader, p.leaderEpoch = true, leader.id, epoch
+	// Followers need no leader endpoints, because they have them in their metadata.
 	if !f.fromReplica() && !slices.ContainsFunc(f.hints, func(n node) bool { return n.id == leader.id }) {
 		f.hints = append(f.hints, leader)
 	}
 }
 
-func (f *fetching) countFailure(topic string, code int16) {
+func (f *fetchRequest) countFailure(topic string, code int16) {
 	f.failed++
 	stats := f.handlers.Replicas.StatsFor(topic)
 	stats.Fetches.Add(1)
@@ -388,11 +386,11 @@ func (f *fetching) countFailure(topic string, code int16) {
 	f.handlers.countError(kmsg.Fetch, f.fromReplica(), code, 1)
 }
 
-// lay lays the buffer's pieces and the records side by side.
-func (f *fetching) lay() error {
+// buildParts interleaves the encoded response with the records to form the parts that are sent to the network.
+func (f *fetchRequest) buildParts() error {
 	w := &f.response
 	from, g := 0, 0
-	for _, i := range f.told {
+	for _, i := range f.included {
 		records := &f.fetch.Results[i].Records
 		if records.Size == 0 {
 			continue
@@ -409,22 +407,22 @@ func (f *fetching) lay() error {
 	return nil
 }
 
-// respondError answers with an error for the whole request.
-func (f *fetching) respondError(err error) {
+// respondError sends a response with a top-level error.
+func (f *fetchRequest) respondError(err error) {
 	f.handlers.countError(kmsg.Fetch, f.fromReplica(), protocol.Code(err), 1)
 	f.respondEmpty(protocol.Code(err), fetchsession.NoSession)
 }
 
-// respondEmpty answers without any partition.
-func (f *fetching) respondEmpty(errorCode int16, sessionID int32) {
+// respondEmpty sends a response without partitions.
+func (f *fetchRequest) respondEmpty(errorCode int16, sessionID int32) {
 	f.response.begin(int32(f.wait.Milliseconds()), errorCode, sessionID, 0)
 	f.response.end(nil)
 	f.parts = append(f.parts, network.Part{Bytes: f.response.buf})
-	f.request.Respond(network.Response{Parts: f.parts, Throttle: f.wait, Done: f.sent})
+	f.request.Respond(network.Response{Parts: f.parts, Throttle: f.wait, Done: f.releaseFunc})
 }
 
-// recordsPart hands records to the network: as a range of their file, which is
-// held until release, or as bytes where the file is not the operating system's.
+// recordsPart returns records as a network part. If they are in an operating system file, the part is a range of that
+// file, which stays open until the records are released. Otherwise the records are copied into memory.
 func recordsPart(records *storage.Slice) (network.Part, error) {
 	if file, position, size := records.File(); file != nil {
 		return network.Part{File: file, Position: position, Size: int64(size)}, nil

@@ -8,11 +8,10 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// fetchResponse writes a Fetch response without copying records: the bytes
-// around them go into one buffer, and each partition's records are named by the
-// place in that buffer where they belong. Its oracle in the tests is kmsg.
+// fetchResponse encodes a Fetch response without copying records. All other bytes go into one buffer, and a gap marks
+// the position in that buffer where each partition's records belong. The tests compare the encoding with that of kmsg.
 //
-// The layout, by version (fields of v4 to v18):
+// The layout of versions 4 to 18 is:
 //
 //	throttle_ms int32 | error int16, session_id int32 (v7+)
 //	topics: name (to v12) or topic id (v13+)
@@ -23,17 +22,17 @@ import (
 type fetchResponse struct {
 	version int16
 	buf     []byte
-	// gaps are the places of records, in order.
+	// gaps holds the positions in buf where records are inserted, in ascending order.
 	gaps []gap
 }
 
-// gap says that size bytes of records belong at position at of the buffer.
+// gap marks a position in the response buffer where size bytes of records are inserted.
 type gap struct {
 	at   int
 	size int
 }
 
-// node is a broker's endpoint as KIP-951's hints name it.
+// node is a broker's endpoint in a leader hint (KIP-951).
 type node struct {
 	id   kafka.NodeID
 	host string
@@ -41,35 +40,35 @@ type node struct {
 	rack *string
 }
 
-// abortedTxn names an aborted transaction that overlaps the records returned.
+// abortedTxn identifies an aborted transaction that overlaps the returned records.
 type abortedTxn struct {
 	producerID  kafka.ProducerID
 	firstOffset kafka.Offset
 }
 
-// fetchPartition is what a response says of one partition, apart from its records.
+// fetchPartition holds the response fields of one partition, except for its records.
 type fetchPartition struct {
 	index                int32
 	errorCode            int16
 	highWatermark        kafka.Offset
 	lastStableOffset     kafka.Offset
 	logStartOffset       kafka.Offset
-	aborted              []abortedTxn // nil is null: the client reads uncommitted.
+	aborted              []abortedTxn // A nil list is encoded as null, which is used for read_uncommitted fetches.
 	preferredReadReplica kafka.NodeID
 	recordsSize          int
-	// divergingEpoch and divergingEnd are set when diverging.
+	// divergingEpoch and divergingEnd are valid only if diverging is true.
 	diverging      bool
 	divergingEpoch kafka.LeaderEpoch
 	divergingEnd   kafka.Offset
-	// leader and leaderEpoch are set when hinting.
-	hinting     bool
-	leader      kafka.NodeID
-	leaderEpoch kafka.LeaderEpoch
+	// leader and leaderEpoch are valid only if hasLeaderHint is true.
+	hasLeaderHint bool
+	leader        kafka.NodeID
+	leaderEpoch   kafka.LeaderEpoch
 }
 
 func (w *fetchResponse) flexible() bool { return w.version >= 12 }
 
-// begin writes what stands above the topics.
+// begin encodes the top-level response fields and the number of topics.
 func (w *fetchResponse) begin(throttleMs int32, errorCode int16, sessionID int32, topics int) {
 	w.int32(throttleMs)
 	if w.version >= 7 {
@@ -88,7 +87,7 @@ func (w *fetchResponse) topic(name string, id kafka.UUID, partitions int) {
 	w.arrayLen(partitions)
 }
 
-// endTopic closes a topic after its partitions.
+// endTopic encodes the end of a topic entry. It must follow the topic's last partition.
 func (w *fetchResponse) endTopic() {
 	if w.flexible() {
 		w.buf = append(w.buf, 0)
@@ -140,25 +139,25 @@ func (w *fetchResponse) partitionTags(p *fetchPartition) {
 	if p.diverging {
 		tags++
 	}
-	if p.hinting {
+	if p.hasLeaderHint {
 		tags++
 	}
 	w.buf = append(w.buf, tags)
 	if p.diverging {
-		w.buf = append(w.buf, 0, 13) // Tag 0: int32, int64 and an empty tag section.
+		w.buf = append(w.buf, 0, 13) // Tag 0 (diverging epoch) has 13 bytes: an int32, an int64 and an empty tag section.
 		w.int32(int32(p.divergingEpoch))
 		w.int64(int64(p.divergingEnd))
 		w.buf = append(w.buf, 0)
 	}
-	if p.hinting {
-		w.buf = append(w.buf, 1, 9) // Tag 1: two int32 and an empty tag section.
+	if p.hasLeaderHint {
+		w.buf = append(w.buf, 1, 9) // Tag 1 (current leader) has 9 bytes: two int32 values and an empty tag section.
 		w.int32(int32(p.leader))
 		w.int32(int32(p.leaderEpoch))
 		w.buf = append(w.buf, 0)
 	}
 }
 
-// end closes the response; the endpoints go with the leaders hinted at.
+// end encodes the end of the response, including the endpoints of the leaders in leader hints.
 func (w *fetchResponse) end(endpoints []node) {
 	if !w.flexible() {
 		return

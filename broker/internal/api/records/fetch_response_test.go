@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// join puts the records into the gaps, as the network does.
+// join inserts the records into the gaps of the response, as the network layer does.
 func (w *fetchResponse) join(records [][]byte) []byte {
 	var out []byte
 	from := 0
@@ -23,9 +23,8 @@ func (w *fetchResponse) join(records [][]byte) []byte {
 	return append(out, w.buf[from:]...)
 }
 
-// TestFetchResponseIsWhatKmsgWrites builds the same response with the generated
-// codec and with ours, for every version served.
-func TestFetchResponseIsWhatKmsgWrites(t *testing.T) {
+// The hand-written Fetch response encoder must produce the same bytes as kmsg in every supported version.
+func TestFetchResponseEncodingMatchesKmsg(t *testing.T) {
 	rack := "r1"
 	records := bytes.Repeat([]byte("r"), 300)
 	id := kafka.UUID{1, 2, 3}
@@ -50,7 +49,7 @@ func TestFetchResponseIsWhatKmsgWrites(t *testing.T) {
 			want.Topics = append(want.Topics, topic)
 			broker := kmsg.NewFetchResponseBroker()
 			broker.NodeID, broker.Host, broker.Port, broker.Rack = 2, "h", 9092, &rack
-			if version >= 16 { // kmsg writes them before Kafka reads them.
+			if version >= 16 { // kmsg would encode node endpoints in earlier versions too, but Kafka reads them only from version 16 on.
 				want.Brokers = append(want.Brokers, broker)
 			}
 
@@ -63,7 +62,7 @@ func TestFetchResponseIsWhatKmsgWrites(t *testing.T) {
 			})
 			got.partition(&fetchPartition{
 				index: 4, errorCode: 6, highWatermark: -1, lastStableOffset: -1, logStartOffset: -1, preferredReadReplica: -1,
-				hinting: true, leader: 2, leaderEpoch: 11, diverging: true, divergingEpoch: 3, divergingEnd: 44,
+				hasLeaderHint: true, leader: 2, leaderEpoch: 11, diverging: true, divergingEpoch: 3, divergingEnd: 44,
 			})
 			got.endTopic()
 			got.end([]node{{id: 2, host: "h", port: 9092, rack: &rack}})

@@ -13,12 +13,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// told are the partitions that a response speaks of, in order.
-func told(resp *kmsg.FetchResponse) (partitions []int32) {
+// partitionsOf returns the partitions in a Fetch response, in order.
+func partitionsOf(resp *kmsg.FetchResponse) (partitions []int32) {
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			partitions = append(partitions, p.Partition)
@@ -28,13 +29,13 @@ func told(resp *kmsg.FetchResponse) (partitions []int32) {
 }
 
 func TestFetchSession(t *testing.T) {
-	inWorld(t, "", func(t *testing.T, w *world) {
+	withFixture(t, "", func(t *testing.T, w *fixture) {
 		w.create("events", []kafka.NodeID{1}, []kafka.NodeID{1}, []kafka.NodeID{2})
 		c := w.dial()
 		open := w.fetch(newestFetch, "events", 0, 1, 2)
 		open.SessionEpoch = 0
-		resp := ask[*kmsg.FetchResponse](c, open)
-		if resp.SessionID == 0 || len(told(resp)) != 3 || resp.Topics[0].Partitions[2].ErrorCode != kerr.NotLeaderForPartition.Code {
+		resp := call[*kmsg.FetchResponse](c, open)
+		if resp.SessionID == 0 || len(partitionsOf(resp)) != 3 || resp.Topics[0].Partitions[2].ErrorCode != kerr.NotLeaderForPartition.Code {
 			t.Fatalf("%+v", resp)
 		}
 		id, epoch := resp.SessionID, int32(0)
@@ -44,23 +45,23 @@ func TestFetchSession(t *testing.T) {
 			epoch++
 			req.SessionID, req.SessionEpoch = id, epoch
 			change(req)
-			return ask[*kmsg.FetchResponse](c, req)
+			return call[*kmsg.FetchResponse](c, req)
 		}
 		forget := func(req *kmsg.FetchRequest) {
 			f := kmsg.NewFetchRequestForgottenTopic()
 			f.TopicID, f.Partitions = w.ids["events"], []int32{2}
 			req.ForgottenTopics = append(req.ForgottenTopics, f)
 		}
-		if got := told(next(func(*kmsg.FetchRequest) {})); len(got) != 1 || got[0] != 2 {
-			t.Fatalf("told of %v, want only the partition that fails", got)
+		if got := partitionsOf(next(func(*kmsg.FetchRequest) {})); len(got) != 1 || got[0] != 2 {
+			t.Fatalf("got partitions %v, want only the failing partition", got)
 		}
-		if got := told(next(forget)); len(got) != 0 {
-			t.Fatalf("told of %v", got)
+		if got := partitionsOf(next(forget)); len(got) != 0 {
+			t.Fatalf("got partitions %v, want none", got)
 		}
-		ask[*kmsg.ProduceResponse](w.dial(), w.produce(newestProduce, -1, "events", batchOf(1, 10), 1))
+		call[*kmsg.ProduceResponse](w.dial(), w.produce(newestProduce, -1, "events", batchOf(1, 10), 1))
 		resp = next(func(*kmsg.FetchRequest) {})
-		if got := told(resp); len(got) != 1 || got[0] != 1 || len(resp.Topics[0].Partitions[0].RecordBatches) == 0 {
-			t.Fatalf("told of %v", got)
+		if got := partitionsOf(resp); len(got) != 1 || got[0] != 1 || len(resp.Topics[0].Partitions[0].RecordBatches) == 0 {
+			t.Fatalf("got partitions %v, want partition 1 with records", got)
 		}
 		if resp := next(func(req *kmsg.FetchRequest) { req.SessionEpoch += 5 }); resp.ErrorCode != kerr.InvalidFetchSessionEpoch.Code || resp.SessionID != 0 {
 			t.Fatalf("%+v", resp)
@@ -71,78 +72,78 @@ func TestFetchSession(t *testing.T) {
 	})
 }
 
-// TestRepeatedFetchIsRefused: the same request by two connections at once; the
-// one that comes too late finds its session used, and its records are let go.
-func TestOvertakenFetchIsRefused(t *testing.T) {
-	inWorld(t, "", func(t *testing.T, w *world) {
+// Two connections use the same fetch session concurrently. The fetch that completes after the session epoch has
+// advanced gets INVALID_FETCH_SESSION_EPOCH and no records.
+func TestFetchWithStaleSessionEpochIsRejected(t *testing.T) {
+	withFixture(t, "", func(t *testing.T, w *fixture) {
 		w.create("events", []kafka.NodeID{1})
 		slow, fast := w.dial(), w.dial()
 		open := w.fetch(newestFetch, "events", 0)
 		open.SessionEpoch = 0
-		id := ask[*kmsg.FetchResponse](slow, open).SessionID
+		id := call[*kmsg.FetchResponse](slow, open).SessionID
 		wait := w.fetch(newestFetch, "events")
 		wait.Topics, wait.SessionID, wait.SessionEpoch, wait.MaxWaitMillis = nil, id, 1, 60_000
 		slow.send(wait)
 		synctest.Wait()
 		again := w.fetch(newestFetch, "events")
 		again.Topics, again.SessionID, again.SessionEpoch = nil, id, 2
-		if resp := ask[*kmsg.FetchResponse](fast, again); resp.ErrorCode != 0 {
+		if resp := call[*kmsg.FetchResponse](fast, again); resp.ErrorCode != 0 {
 			t.Fatalf("%+v", resp)
 		}
-		ask[*kmsg.ProduceResponse](fast, w.produce(newestProduce, -1, "events", batchOf(1, 10), 0))
-		if resp := answer[*kmsg.FetchResponse](slow, wait); resp.ErrorCode != kerr.InvalidFetchSessionEpoch.Code || len(resp.Topics) != 0 {
+		call[*kmsg.ProduceResponse](fast, w.produce(newestProduce, -1, "events", batchOf(1, 10), 0))
+		if resp := readResponse[*kmsg.FetchResponse](slow, wait); resp.ErrorCode != kerr.InvalidFetchSessionEpoch.Code || len(resp.Topics) != 0 {
 			t.Fatalf("%+v", resp)
 		}
 	})
 }
 
-func TestLongPollOverTheWire(t *testing.T) {
-	poll := func(w *world) *kmsg.FetchRequest {
+func TestLongPollFetchCompletion(t *testing.T) {
+	poll := func(w *fixture) *kmsg.FetchRequest {
 		w.create("events", []kafka.NodeID{1}, []kafka.NodeID{1})
 		req := w.fetch(newestFetch, "events", 0, 1)
 		req.MaxWaitMillis = 60_000
 		return req
 	}
-	inWorld(t, "a record", func(t *testing.T, w *world) {
+	withFixture(t, "a record arrives", func(t *testing.T, w *fixture) {
 		c, req, began := w.dial(), poll(w), time.Now()
 		c.send(req)
 		synctest.Wait()
-		ask[*kmsg.ProduceResponse](w.dial(), w.produce(newestProduce, -1, "events", batchOf(1, 10), 1))
-		resp := answer[*kmsg.FetchResponse](c, req)
+		call[*kmsg.ProduceResponse](w.dial(), w.produce(newestProduce, -1, "events", batchOf(1, 10), 1))
+		resp := readResponse[*kmsg.FetchResponse](c, req)
 		if p := resp.Topics[0].Partitions[1]; p.HighWatermark != 1 || len(p.RecordBatches) == 0 || time.Since(began) != 0 {
 			t.Fatalf("%+v after %v", p, time.Since(began))
 		}
 	})
-	inWorld(t, "records for all its partitions in one request", func(t *testing.T, w *world) {
+	withFixture(t, "records for all its partitions in one request", func(t *testing.T, w *fixture) {
 		c, req := w.dial(), poll(w)
 		c.send(req)
 		synctest.Wait()
-		ask[*kmsg.ProduceResponse](w.dial(), w.produce(newestProduce, -1, "events", batchOf(1, 10), 0, 1))
-		for _, p := range answer[*kmsg.FetchResponse](c, req).Topics[0].Partitions {
+		call[*kmsg.ProduceResponse](w.dial(), w.produce(newestProduce, -1, "events", batchOf(1, 10), 0, 1))
+		for _, p := range readResponse[*kmsg.FetchResponse](c, req).Topics[0].Partitions {
 			if p.HighWatermark != 1 || len(p.RecordBatches) == 0 {
 				t.Fatalf("%+v", p)
 			}
 		}
 	})
-	inWorld(t, "the topic is deleted", func(t *testing.T, w *world) {
+	withFixture(t, "the topic is deleted", func(t *testing.T, w *fixture) {
 		c, req := w.dial(), poll(w)
 		c.send(req)
 		synctest.Wait()
 		w.apply(&metadata.RemoveTopicRecord{TopicID: w.ids["events"]})
-		resp := answer[*kmsg.FetchResponse](c, req)
+		resp := readResponse[*kmsg.FetchResponse](c, req)
 		for _, p := range resp.Topics[0].Partitions {
 			if p.ErrorCode != kerr.UnknownTopicOrPartition.Code && p.ErrorCode != kerr.NotLeaderForPartition.Code && p.ErrorCode != 0 {
 				t.Fatalf("%+v", p)
 			}
 		}
 	})
-	inWorld(t, "the node stops", func(t *testing.T, w *world) {
+	withFixture(t, "the node stops", func(t *testing.T, w *fixture) {
 		c, req, began := w.dial(), poll(w), time.Now()
 		c.send(req)
 		synctest.Wait()
 		stopped := make(chan error, 1)
 		go func() { stopped <- w.server.Shutdown(t.Context()) }()
-		if resp := answer[*kmsg.FetchResponse](c, req); resp.ErrorCode != 0 || time.Since(began) > time.Second {
+		if resp := readResponse[*kmsg.FetchResponse](c, req); resp.ErrorCode != 0 || time.Since(began) > time.Second {
 			t.Fatalf("%+v after %v", resp, time.Since(began))
 		}
 		if err := c.receive(req.ResponseKind()); !errors.Is(err, io.EOF) {
@@ -152,7 +153,7 @@ func TestLongPollOverTheWire(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
-	inWorld(t, "the client goes", func(t *testing.T, w *world) {
+	withFixture(t, "the client disconnects", func(t *testing.T, w *fixture) {
 		c, req := w.dial(), poll(w)
 		c.send(req)
 		synctest.Wait()
@@ -165,71 +166,71 @@ func TestLongPollOverTheWire(t *testing.T) {
 	})
 }
 
-func TestFetchOfATopicCreatedAnew(t *testing.T) {
-	inWorld(t, "", func(t *testing.T, w *world) {
+func TestFetchWithOldIDOfRecreatedTopicFails(t *testing.T) {
+	withFixture(t, "", func(t *testing.T, w *fixture) {
 		w.create("events", []kafka.NodeID{1})
 		old := w.fetch(newestFetch, "events", 0)
 		w.apply(&metadata.RemoveTopicRecord{TopicID: w.ids["events"]})
 		w.create("events", []kafka.NodeID{1})
-		resp := ask[*kmsg.FetchResponse](w.dial(), old)
+		resp := call[*kmsg.FetchResponse](w.dial(), old)
 		if p := resp.Topics[0].Partitions[0]; p.ErrorCode != kerr.UnknownTopicID.Code || p.HighWatermark != -1 {
 			t.Fatalf("%+v", p)
 		}
 	})
 }
 
-func TestReadCommittedNamesNoTransactions(t *testing.T) {
-	inWorld(t, "", func(t *testing.T, w *world) {
+func TestAbortedTransactionsAreNullUnlessReadCommitted(t *testing.T) {
+	withFixture(t, "", func(t *testing.T, w *fixture) {
 		w.create("events", []kafka.NodeID{1})
 		c := w.dial()
-		ask[*kmsg.ProduceResponse](c, w.produce(newestProduce, -1, "events", batchOf(1, 10), 0))
+		call[*kmsg.ProduceResponse](c, w.produce(newestProduce, -1, "events", batchOf(1, 10), 0))
 		for version := int16(4); version <= newestFetch; version++ {
 			req := w.fetch(version, "events", 0)
-			if p := ask[*kmsg.FetchResponse](c, req).Topics[0].Partitions[0]; p.AbortedTransactions != nil {
-				t.Fatalf("version %d: aborted transactions for a reader of everything", version)
+			if p := call[*kmsg.FetchResponse](c, req).Topics[0].Partitions[0]; p.AbortedTransactions != nil {
+				t.Fatalf("version %d: got aborted transactions for a read_uncommitted fetch", version)
 			}
 			req.IsolationLevel = 1
-			if p := ask[*kmsg.FetchResponse](c, req).Topics[0].Partitions[0]; p.AbortedTransactions == nil || len(p.RecordBatches) == 0 || p.LastStableOffset != 1 {
+			if p := call[*kmsg.FetchResponse](c, req).Topics[0].Partitions[0]; p.AbortedTransactions == nil || len(p.RecordBatches) == 0 || p.LastStableOffset != 1 {
 				t.Fatalf("version %d: %+v", version, p)
 			}
 		}
 	})
 }
 
-// TestSessionMissesNothing has records come to many partitions while a consumer fetches in a
-// session, which looks only at what has changed: it waits only while there is too little.
-func TestSessionMissesNothing(t *testing.T) {
-	for seed := range uint64(20) {
-		inWorld(t, fmt.Sprint(seed), func(t *testing.T, w *world) {
+// Records arrive in random partitions while a consumer sends incremental fetches, which examine only changed
+// partitions. A fetch must wait only while fewer than MinBytes are available.
+func TestIncrementalFetchSeesAllNewRecords(t *testing.T) {
+	for seed := range uint64(testtier.Pick(4, 20)) {
+		withFixture(t, fmt.Sprint(seed), func(t *testing.T, w *fixture) {
 			const partitions = 30
-			random := rand.New(rand.NewPCG(seed, 0))
+			rng := rand.New(rand.NewPCG(seed, 0))
 			w.create("events", manyReplicas(partitions)...)
 			consumer, producer := w.dial(), w.dial()
 			open := w.fetch(newestFetch, "events", ids(partitions)...)
 			open.SessionEpoch = 0
-			id := ask[*kmsg.FetchResponse](consumer, open).SessionID
+			id := call[*kmsg.FetchResponse](consumer, open).SessionID
 			var offsets [partitions]int64
 			bytes := 0
 			named := w.fetch(newestFetch, "events").Topics
 			for epoch := int32(1); epoch < 100; epoch++ {
 				req := w.fetch(newestFetch, "events")
 				req.Topics, req.SessionID, req.SessionEpoch, req.MaxWaitMillis = named, id, epoch, 600_000
-				req.MinBytes = int32(1 + random.IntN(2)*random.IntN(1000))
+				req.MinBytes = int32(1 + rng.IntN(2)*rng.IntN(1000))
 				consumer.send(req)
 				for bytes < int(req.MinBytes) {
 					synctest.Wait()
-					p, batch := random.Int32N(partitions), batchOf(1, random.IntN(300))
-					ask[*kmsg.ProduceResponse](producer, w.produce(newestProduce, -1, "events", batch, p))
+					p, batch := rng.Int32N(partitions), batchOf(1, rng.IntN(300))
+					call[*kmsg.ProduceResponse](producer, w.produce(newestProduce, -1, "events", batch, p))
 					bytes += len(batch)
 				}
 				before := time.Now()
-				resp := answer[*kmsg.FetchResponse](consumer, req)
+				resp := readResponse[*kmsg.FetchResponse](consumer, req)
 				if waited := time.Since(before); waited > 0 || resp.ErrorCode != 0 {
 					t.Fatalf("fetch %d waits for %v although there are %d bytes of %d: %+v", epoch, waited, bytes, req.MinBytes, resp)
 				}
 				named = nil
 				for _, topic := range resp.Topics {
-					next := w.fetch(newestFetch, "events", told(resp)...).Topics[0]
+					next := w.fetch(newestFetch, "events", partitionsOf(resp)...).Topics[0]
 					for i, p := range topic.Partitions {
 						for rest := record.Batch(p.RecordBatches); len(rest) > 0; rest = rest[rest.Size():] {
 							bytes -= rest.Size()

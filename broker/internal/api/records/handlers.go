@@ -21,23 +21,23 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// Handlers serve the data APIs. Their fields are set once, before serving.
+// Handlers serves the record APIs. Its fields must not change after serving begins.
 type Handlers struct {
 	Replicas    *replica.Manager
 	Sessions    *fetchsession.Cache
 	Shares      *share.Service
 	ProducerIDs *ProducerIDs
-	// Inspector gives who judges schema ids. It is called only for topics that check them.
+	// Inspector returns the schema ID validator. It is called only for topics that have schema validation enabled.
 	Inspector func() (validation.Inspector, error)
-	// FetchMaxBytes is fetch.max.bytes.
+	// FetchMaxBytes is the value of fetch.max.bytes.
 	FetchMaxBytes int
-	// RackAware has consumers read from a replica in their rack, as replica.selector.class says.
+	// RackAware directs consumers to a replica in their own rack. It is enabled by replica.selector.class.
 	RackAware bool
 	Logger    *slog.Logger
-	// CountError is told how often an error code stands in a response to Produce or
-	// Fetch, 0 included; it may be nil.
+	// CountError, if not nil, is called with the number of times an error code occurs in a Produce or Fetch response.
+	// It is also called for code 0.
 	CountError func(key int16, fromFollower bool, code int16, n int)
-	// VerifyTransaction is txn.Service.Verify, and InitTransactions its InitProducerID.
+	// VerifyTransaction is txn.Service.Verify, and InitTransactions is txn.Service.InitProducerID.
 	VerifyTransaction func(ctx context.Context, w *txn.Write, done func())
 	InitTransactions  func(ctx context.Context, req txnstate.Request, timeoutMs int32) (txnstate.Producer, error)
 }
@@ -50,8 +50,8 @@ func (h *Handlers) countError(key kmsg.Key, fromFollower bool, code int16, n int
 	}
 }
 
-// codeOf returns the code for an error of a partition. One that tells the client nothing is for
-// the log.
+// codeOf returns the error code for a partition's error. It logs errors that map to UNKNOWN_SERVER_ERROR, because that
+// code hides the cause from the client.
 func (h *Handlers) codeOf(key kmsg.Key, tp kafka.TopicPartition, err error) int16 {
 	code := protocol.Code(err)
 	if code == kerr.UnknownServerError.Code {
@@ -60,9 +60,8 @@ func (h *Handlers) codeOf(key kmsg.Key, tp kafka.TopicPartition, err error) int1
 	return code
 }
 
-// leaderHint names the partition's leader and where the client reaches it
-// (KIP-951). ok is false when there is no leader; the node -1 and the epoch say so
-// to the client then.
+// leaderHint returns the partition's leader, with its endpoint for the client's listener, and the leader epoch
+// (KIP-951). ok is false if there is no leader or no such endpoint. If there is no leader, the node ID is -1.
 func (h *Handlers) leaderHint(tp kafka.TopicPartition, rc *request.Context) (leader node, epoch kafka.LeaderEpoch, ok bool) {
 	image := h.image()
 	p := image.Partition(tp)
@@ -79,8 +78,8 @@ func (h *Handlers) leaderHint(tp kafka.TopicPartition, rc *request.Context) (lea
 	return leader, epoch, ok
 }
 
-// topicOf returns the name of a topic, which some versions name by id. The error is
-// UNKNOWN_TOPIC_ID for an id that is not known.
+// topicOf returns the name of a topic that a request identifies by name or by ID. It returns UNKNOWN_TOPIC_ID if the ID
+// is unknown.
 func topicOf(image *metadata.Image, byID bool, name string, id kafka.UUID) (string, error) {
 	if !byID {
 		return name, nil

@@ -15,11 +15,11 @@ import (
 )
 
 func TestProducerIDsComeFromBlocks(t *testing.T) {
-	inWorld(t, "", func(t *testing.T, w *world) {
-		next, asked := kafka.ProducerID(7000), 0
+	withFixture(t, "", func(t *testing.T, w *fixture) {
+		next, allocations := kafka.ProducerID(7000), 0
 		var failure error
 		w.handlers.ProducerIDs.Allocate = func(context.Context) (IDBlock, error) {
-			asked++
+			allocations++
 			if failure != nil {
 				return IDBlock{}, failure
 			}
@@ -27,7 +27,7 @@ func TestProducerIDsComeFromBlocks(t *testing.T) {
 			next += 1000
 			return block, nil
 		}
-		ask := func(change func(*kmsg.InitProducerIDRequest)) *kmsg.InitProducerIDResponse {
+		initProducer := func(change func(*kmsg.InitProducerIDRequest)) *kmsg.InitProducerIDResponse {
 			req := kmsg.NewPtrInitProducerIDRequest()
 			req.Version = 5
 			change(req)
@@ -35,38 +35,38 @@ func TestProducerIDsComeFromBlocks(t *testing.T) {
 		}
 		plain := func(*kmsg.InitProducerIDRequest) {}
 		for i, want := range []int64{7000, 7001, 8000} {
-			if resp := ask(plain); resp.ErrorCode != 0 || resp.ProducerID != want || resp.ProducerEpoch != 0 {
+			if resp := initProducer(plain); resp.ErrorCode != 0 || resp.ProducerID != want || resp.ProducerEpoch != 0 {
 				t.Fatalf("%d: %+v, want id %d", i, resp, want)
 			}
 		}
-		if asked != 2 {
-			t.Fatalf("the controller was asked %d times", asked)
+		if allocations != 2 {
+			t.Fatalf("got %d block allocations, want 2", allocations)
 		}
-		ask(plain) // The last of the block.
+		initProducer(plain) // Use up the last producer ID of the block.
 		failure = errors.New("no controller")
-		if resp := ask(plain); resp.ErrorCode != kerr.CoordinatorLoadInProgress.Code || resp.ProducerID != -1 {
-			t.Fatalf("%+v: the producer would not try again", resp)
+		if resp := initProducer(plain); resp.ErrorCode != kerr.CoordinatorLoadInProgress.Code || resp.ProducerID != -1 {
+			t.Fatalf("got %+v, want the retriable error COORDINATOR_LOAD_IN_PROGRESS", resp)
 		}
 		failure = nil
-		if resp := ask(plain); resp.ProducerID != 9000 {
+		if resp := initProducer(plain); resp.ProducerID != 9000 {
 			t.Fatalf("%+v", resp)
 		}
 		for name, change := range map[string]func(*kmsg.InitProducerIDRequest){
 			"id without epoch": func(r *kmsg.InitProducerIDRequest) { r.ProducerID = 7000 },
 			"epoch without id": func(r *kmsg.InitProducerIDRequest) { r.ProducerEpoch = 1 },
 		} {
-			if resp := ask(change); resp.ErrorCode != kerr.InvalidRequest.Code {
+			if resp := initProducer(change); resp.ErrorCode != kerr.InvalidRequest.Code {
 				t.Errorf("%s: %+v", name, resp)
 			}
 		}
 	})
 }
 
-func TestListOffsetsVersionsAndRepeats(t *testing.T) {
-	inWorld(t, "", func(t *testing.T, w *world) {
+func TestListOffsetsVersionsAndDuplicatePartitions(t *testing.T) {
+	withFixture(t, "", func(t *testing.T, w *fixture) {
 		w.create("events", []kafka.NodeID{1}, []kafka.NodeID{2})
 		c := w.dial()
-		ask[*kmsg.ProduceResponse](c, w.produce(newestProduce, -1, "events", batchOf(3, 30), 0))
+		call[*kmsg.ProduceResponse](c, w.produce(newestProduce, -1, "events", batchOf(3, 30), 0))
 		list := func(version int16, timestamp int64, partitions ...int32) (all []kmsg.ListOffsetsResponseTopicPartition) {
 			req := kmsg.NewPtrListOffsetsRequest()
 			req.Version, req.ReplicaID = version, -1
@@ -107,18 +107,18 @@ func TestListOffsetsVersionsAndRepeats(t *testing.T) {
 		}
 		for _, p := range list(11, -1, 0, 0) {
 			if p.ErrorCode != kerr.InvalidRequest.Code {
-				t.Errorf("named twice: %+v", p)
+				t.Errorf("duplicate partition: %+v", p)
 			}
 		}
 	})
 }
 
-func TestDeleteRecordsAndWhatIsLeft(t *testing.T) {
-	inWorld(t, "", func(t *testing.T, w *world) {
+func TestDeleteRecordsAdvancesLogStartOffset(t *testing.T) {
+	withFixture(t, "", func(t *testing.T, w *fixture) {
 		w.create("events", []kafka.NodeID{1}, []kafka.NodeID{2})
 		w.create(kafka.ConsumerOffsetsTopic, []kafka.NodeID{1})
 		c := w.dial()
-		ask[*kmsg.ProduceResponse](c, w.produce(newestProduce, -1, "events", batchOf(3, 30), 0))
+		call[*kmsg.ProduceResponse](c, w.produce(newestProduce, -1, "events", batchOf(3, 30), 0))
 		req := kmsg.NewPtrDeleteRecordsRequest()
 		req.Version, req.TimeoutMillis = 2, 60_000
 		add := func(topic string, partition int32, offset int64) {
@@ -146,14 +146,14 @@ func TestDeleteRecordsAndWhatIsLeft(t *testing.T) {
 				t.Errorf("%d: %+v, want %+v", i, p, want)
 			}
 		}
-		if p := ask[*kmsg.FetchResponse](c, w.fetch(newestFetch, "events", 0)).Topics[0].Partitions[0]; p.ErrorCode != kerr.OffsetOutOfRange.Code {
+		if p := call[*kmsg.FetchResponse](c, w.fetch(newestFetch, "events", 0)).Topics[0].Partitions[0]; p.ErrorCode != kerr.OffsetOutOfRange.Code {
 			t.Errorf("%+v", p)
 		}
 	})
 }
 
-func TestProducersOfAPartitionAreToldOnce(t *testing.T) {
-	inWorld(t, "", func(t *testing.T, w *world) {
+func TestDescribeProducersDeduplicatesPartitions(t *testing.T) {
+	withFixture(t, "", func(t *testing.T, w *fixture) {
 		w.create("events", []kafka.NodeID{self})
 		c := w.dial()
 		const producers = 100
@@ -162,7 +162,7 @@ func TestProducersOfAPartitionAreToldOnce(t *testing.T) {
 			o.ProducerID, o.ProducerEpoch, o.BaseSequence = kafka.ProducerID(id), 0, 0
 			b := record.NewBuilder(o)
 			b.Append(time.Now().UnixMilli(), nil, nil)
-			ask[*kmsg.ProduceResponse](c, w.produce(newestProduce, -1, "events", b.Build(), 0))
+			call[*kmsg.ProduceResponse](c, w.produce(newestProduce, -1, "events", b.Build(), 0))
 		}
 		req := kmsg.NewPtrDescribeProducersRequest()
 		for range 2 {
@@ -170,14 +170,14 @@ func TestProducersOfAPartitionAreToldOnce(t *testing.T) {
 			topic.Topic, topic.Partitions = "events", make([]int32, 1000)
 			req.Topics = append(req.Topics, topic)
 		}
-		told := 0
+		returned := 0
 		for _, topic := range request.Answer(t.Context(), &request.Context{}, w.handlers.DescribeProducers, req).Topics {
 			for _, p := range topic.Partitions {
-				told += len(p.ActiveProducers)
+				returned += len(p.ActiveProducers)
 			}
 		}
-		if told != producers {
-			t.Errorf("a request of %d bytes is told of %d producers", len(req.AppendTo(nil)), told)
+		if returned != producers {
+			t.Errorf("a request of %d bytes returned %d producers", len(req.AppendTo(nil)), returned)
 		}
 	})
 }

@@ -12,42 +12,39 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// IDBlock is a range [First, First+Size) of producer ids that the controller
-// has set aside for this broker.
+// IDBlock is a range [First, First+Size) of producer IDs that the controller has allocated to this broker.
 type IDBlock struct {
 	First kafka.ProducerID
 	Size  int32
 }
 
-// ProducerIDs hands out producer ids, each once in the life of the cluster, from
-// blocks that the controller allocates (KIP-730).
+// ProducerIDs assigns producer IDs from blocks that the controller allocates (KIP-730). No ID is assigned twice in the
+// lifetime of the cluster.
 type ProducerIDs struct {
-	// Allocate asks the controller for a block.
+	// Allocate requests a new block of producer IDs from the controller.
 	Allocate func(ctx context.Context) (IDBlock, error)
 
-	// mu is a lock that can be waited for with a context: holding it means
-	// having taken the one token. It is held while the controller is asked, so
-	// that many producers that come at once share one block.
+	// once initializes mu, a channel with capacity 1 that serves as a mutex with cancellable locking. The lock is held
+	// during Allocate, so that concurrent producers share one new block.
 	once  sync.Once
 	mu    chan struct{}
 	block IDBlock
 }
 
-// Next returns a producer id that nobody else has. An id that is not used, for
-// instance after a restart, is lost, not reused. While the controller has none,
-// the error is COORDINATOR_LOAD_IN_PROGRESS, on which producers try again.
+// Next returns a unique producer ID. IDs that remain unused, for example at a restart, are never reused. If no block
+// can be allocated, Next returns COORDINATOR_LOAD_IN_PROGRESS, which producers retry.
 func (p *ProducerIDs) Next(ctx context.Context) (kafka.ProducerID, error) {
 	p.once.Do(func() { p.mu = make(chan struct{}, 1) })
 	select {
 	case p.mu <- struct{}{}:
 	case <-ctx.Done():
-		return kafka.NoProducerID, kafka.Errorf(kerr.CoordinatorLoadInProgress, "no producer ids are at hand: %v", ctx.Err())
+		return kafka.NoProducerID, kafka.Errorf(kerr.CoordinatorLoadInProgress, "no producer IDs are available: %v", ctx.Err())
 	}
 	defer func() { <-p.mu }()
 	if p.block.Size == 0 {
 		block, err := p.Allocate(ctx)
 		if err != nil {
-			return kafka.NoProducerID, kafka.Errorf(kerr.CoordinatorLoadInProgress, "no producer ids are at hand: %v", err)
+			return kafka.NoProducerID, kafka.Errorf(kerr.CoordinatorLoadInProgress, "no producer IDs are available: %v", err)
 		}
 		p.block = block
 	}
@@ -57,7 +54,7 @@ func (p *ProducerIDs) Next(ctx context.Context) (kafka.ProducerID, error) {
 	return id, nil
 }
 
-// InitProducerID returns an idempotent or transactional producer its id and epoch.
+// InitProducerID assigns a producer ID and epoch to an idempotent or transactional producer.
 func (h *Handlers) InitProducerID(ctx context.Context, rc *request.Context, req *kmsg.InitProducerIDRequest) (*kmsg.InitProducerIDResponse, error) {
 	err := authorizeProducer(rc, req)
 	var p txnstate.Producer
@@ -70,7 +67,7 @@ func (h *Handlers) InitProducerID(ctx context.Context, rc *request.Context, req 
 		p, err = h.InitTransactions(ctx, rc.Transaction(*req.TransactionalID, req.ProducerID, req.ProducerEpoch), req.TransactionTimeoutMillis)
 	default:
 		if p.ID, err = h.ProducerIDs.Next(ctx); err != nil {
-			h.Logger.Warn("A producer waits for its id", "error", err)
+			h.Logger.Warn("Cannot assign a producer ID; the producer will retry", "error", err)
 		}
 	}
 	if err != nil {
@@ -81,7 +78,8 @@ func (h *Handlers) InitProducerID(ctx context.Context, rc *request.Context, req 
 	return resp, nil
 }
 
-// authorizeProducer refuses who may write nothing.
+// authorizeProducer checks that the client may use its transactional ID. A client without one needs IDEMPOTENT_WRITE on
+// the cluster or WRITE on at least one topic.
 func authorizeProducer(rc *request.Context, req *kmsg.InitProducerIDRequest) error {
 	if req.TransactionalID != nil {
 		return rc.Authorize(kmsg.ACLOperationWrite, request.TransactionalID(*req.TransactionalID))

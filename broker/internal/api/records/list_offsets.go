@@ -14,15 +14,15 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// The wire's isolation levels.
+// These are the isolation levels in the wire protocol.
 const (
 	readUncommitted = 0
 	readCommitted   = 1
 )
 
-// checkIsolation refuses levels that do not exist.
+// checkIsolation returns INVALID_REQUEST for an unknown isolation level.
 //
-// Differs from Kafka: it answers UNKNOWN_SERVER_ERROR.
+// Differs from Kafka: Kafka returns UNKNOWN_SERVER_ERROR.
 func checkIsolation(level int8) error {
 	if level != readUncommitted && level != readCommitted {
 		return kerr.InvalidRequest
@@ -30,7 +30,7 @@ func checkIsolation(level int8) error {
 	return nil
 }
 
-// firstListOffsetsVersion tells since which version a special timestamp may be asked for.
+// firstListOffsetsVersion maps each special timestamp to the first ListOffsets version that supports it.
 var firstListOffsetsVersion = map[int64]int16{
 	replica.LatestTimestamp:        1,
 	replica.EarliestTimestamp:      1,
@@ -40,18 +40,17 @@ var firstListOffsetsVersion = map[int64]int16{
 	replica.EarliestPendingUpload:  11,
 }
 
-// newLeaderWait is how long a request waits in all for new leaders to learn their high watermarks.
+// newLeaderWait is the total time that a ListOffsets request waits for new leaders to establish their high watermarks.
 const newLeaderWait = time.Second
 
-// maxTimestamps bounds the reads that one request causes by observed.Offsets.
+// maxTimestamps limits the timestamp lookups that one request can trigger with the observed.Offsets tagged field.
 const maxTimestamps = 20_000
 
-// ListOffsets finds offsets by timestamp.
+// ListOffsets looks up offsets by timestamp.
 //
-// Differs from Kafka: a partition that is named twice has two answers, so that
-// there is one for each entry of the request. And a new leader, which mostly needs only a fetch of
-// each follower or one sync, is given a second before OFFSET_NOT_AVAILABLE is the answer: many tools
-// do not ask again.
+// Differs from Kafka: a partition that is listed twice gets two results, so that each request entry has a response
+// entry. Also, a new leader waits up to one second before it returns OFFSET_NOT_AVAILABLE, because many tools do not
+// retry. It usually needs only one fetch from each follower, or one fsync, to establish its high watermark.
 func (h *Handlers) ListOffsets(ctx context.Context, rc *request.Context, req *kmsg.ListOffsetsRequest) (*kmsg.ListOffsetsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
 	repeated, deadline, reads := repeatedPartitions(req), time.Now().Add(newLeaderWait), maxTimestamps
@@ -61,23 +60,23 @@ func (h *Handlers) ListOffsets(ctx context.Context, rc *request.Context, req *km
 		}
 		topic := kmsg.NewListOffsetsResponseTopic()
 		topic.Topic = t.Topic
-		refused := rc.Authorize(kmsg.ACLOperationDescribe, request.Topic(t.Topic))
+		authErr := rc.Authorize(kmsg.ACLOperationDescribe, request.Topic(t.Topic))
 		for _, p := range t.Partitions {
 			tp := kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}
-			answer, err := noOffsetAnswer, refused
+			result, err := noOffsetResult, authErr
 			switch {
-			case refused != nil:
+			case authErr != nil:
 			case repeated[tp]:
 				err = kerr.InvalidRequest
 			default:
-				answer, err = h.listOffset(req, tp, &p)
+				result, err = h.listOffset(req, tp, &p)
 			}
 			if errors.Is(err, kerr.OffsetNotAvailable) && time.Now().Before(deadline) {
 				rc.Wait(func() { h.Replicas.AwaitHighWatermark(ctx, tp, deadline) })
-				answer, err = h.listOffset(req, tp, &p)
+				result, err = h.listOffset(req, tp, &p)
 			}
-			partition := h.offsetResponse(req.Version, tp, answer, err)
-			if offsets, asked := observed.Get[observed.Offsets](&p.UnknownTags); asked && err == nil {
+			partition := h.offsetResponse(req.Version, tp, result, err)
+			if offsets, requested := observed.Get[observed.Offsets](&p.UnknownTags); requested && err == nil {
 				offsets = offsets[:min(len(offsets), reads)]
 				reads -= len(offsets)
 				observed.Put(&partition.UnknownTags, h.Replicas.Timestamps(tp, offsets))
@@ -89,8 +88,8 @@ func (h *Handlers) ListOffsets(ctx context.Context, rc *request.Context, req *km
 	return resp, nil
 }
 
-// noOffsetAnswer stands beside errors.
-var noOffsetAnswer = replica.OffsetAnswer{Offset: kafka.UnknownOffset, Timestamp: -1, LeaderEpoch: kafka.NoLeaderEpoch}
+// noOffsetResult is the result that accompanies an error.
+var noOffsetResult = replica.OffsetAnswer{Offset: kafka.UnknownOffset, Timestamp: -1, LeaderEpoch: kafka.NoLeaderEpoch}
 
 func repeatedPartitions(req *kmsg.ListOffsetsRequest) map[kafka.TopicPartition]bool {
 	seen, repeated := map[kafka.TopicPartition]bool{}, map[kafka.TopicPartition]bool{}
@@ -108,10 +107,10 @@ func repeatedPartitions(req *kmsg.ListOffsetsRequest) map[kafka.TopicPartition]b
 
 func (h *Handlers) listOffset(req *kmsg.ListOffsetsRequest, tp kafka.TopicPartition, p *kmsg.ListOffsetsRequestTopicPartition) (replica.OffsetAnswer, error) {
 	if first, special := firstListOffsetsVersion[p.Timestamp]; p.Timestamp < 0 && (!special || req.Version < first) {
-		return noOffsetAnswer, kerr.UnsupportedVersion
+		return noOffsetResult, kerr.UnsupportedVersion
 	}
 	if err := checkIsolation(req.IsolationLevel); err != nil {
-		return noOffsetAnswer, err
+		return noOffsetResult, err
 	}
 	query := replica.OffsetQuery{
 		Timestamp: p.Timestamp, CurrentLeaderEpoch: kafka.LeaderEpoch(p.CurrentLeaderEpoch), Replica: kafka.NodeID(req.ReplicaID),
@@ -122,15 +121,15 @@ func (h *Handlers) listOffset(req *kmsg.ListOffsetsRequest, tp kafka.TopicPartit
 	return h.Replicas.ListOffset(tp, query)
 }
 
-func (h *Handlers) offsetResponse(version int16, tp kafka.TopicPartition, answer replica.OffsetAnswer, err error) kmsg.ListOffsetsResponseTopicPartition {
+func (h *Handlers) offsetResponse(version int16, tp kafka.TopicPartition, result replica.OffsetAnswer, err error) kmsg.ListOffsetsResponseTopicPartition {
 	resp := kmsg.NewListOffsetsResponseTopicPartition()
 	resp.Partition = tp.Partition
-	resp.Offset, resp.Timestamp = int64(answer.Offset), answer.Timestamp
+	resp.Offset, resp.Timestamp = int64(result.Offset), result.Timestamp
 	if version >= 4 {
-		resp.LeaderEpoch = int32(answer.LeaderEpoch)
+		resp.LeaderEpoch = int32(result.LeaderEpoch)
 	}
 	if errors.Is(err, kerr.OffsetNotAvailable) && version < 5 {
-		err = kerr.LeaderNotAvailable // Older clients do not know the other.
+		err = kerr.LeaderNotAvailable // Clients before version 5 do not know OFFSET_NOT_AVAILABLE.
 	}
 	resp.ErrorCode = h.codeOf(kmsg.ListOffsets, tp, err)
 	return resp

@@ -20,61 +20,62 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Versions of Produce at which something changes.
+// These are the Produce versions that introduced a change in behavior.
 const (
-	produceLeaderHints       = 10 // KIP-951
-	produceAbortable         = 11 // KIP-890
-	produceTopicIDs          = 13 // KIP-516
+	produceLeaderHints       = 10 // Errors include the current leader (KIP-951).
+	produceAbortable         = 11 // Clients understand TRANSACTION_ABORTABLE (KIP-890).
+	produceTopicIDs          = 13 // Topics are identified by ID (KIP-516).
 	adminClientID            = "__admin_client"
 	noOffset                 = int64(kafka.UnknownOffset)
 	noAppendTime       int64 = -1
 )
 
-// production is one Produce request on its way. It is pooled: a steady producer
-// causes no allocation but that of its response.
-type production struct {
+// produceRequest holds the state of one in-flight Produce request. It is pooled, so that a steady producer causes no
+// allocations except for its response.
+type produceRequest struct {
 	handlers *Handlers
 	rc       request.Context
 	request  *network.Request
 	req      kmsg.ProduceRequest
 	resp     kmsg.ProduceResponse
-	// topics is parallel to those of the request.
+	// topics has one entry for each topic in the request, in the same order.
 	topics []producedTopic
-	// write has the transactional batches.
+	// write holds the transactional batches, which must be verified before they are appended.
 	write txn.Write
-	// appended is parallel to the partitions of the request, in order; those
-	// refused at once are zero.
+	// appended has one entry for each partition in the request, in the same order. The entry is empty if the batch was
+	// rejected immediately.
 	appended []replica.Appended
 	appends  replica.Appends
-	// inspections is parallel to them too, up to the last whose topic checks schema ids.
-	inspections []inspection
-	// refused counts the partitions that got an error.
-	refused int
-	// encoded is the body of a response without errors, and parts names it to the network.
+	// schemaChecks has one entry for each partition in the request, up to the last one whose topic validates schema
+	// IDs.
+	schemaChecks []schemaCheck
+	// failed counts the partitions that have an error.
+	failed int
+	// encoded is the body of a response without errors, and parts wraps it for the network layer.
 	encoded []byte
 	parts   [1]network.Part
-	// verified, settled and sent are its methods, bound once.
-	verified func()
-	settled  func(bool)
-	sent     func()
+	// onVerified, onAcknowledged and onSent are method values that are created once, to avoid allocations per request.
+	onVerified     func()
+	onAcknowledged func(bool)
+	onSent         func()
 }
 
-var productions sync.Pool
+var produceRequestPool sync.Pool
 
-func newProduction(h *Handlers, rc request.Context, r *network.Request) *production {
-	p, ok := productions.Get().(*production)
+func newProduceRequest(h *Handlers, rc request.Context, r *network.Request) *produceRequest {
+	p, ok := produceRequestPool.Get().(*produceRequest)
 	if !ok {
-		p = new(production)
-		p.verified, p.settled, p.sent = p.appendVerified, p.finish, p.release
+		p = new(produceRequest)
+		p.onVerified, p.onAcknowledged, p.onSent = p.appendVerified, p.finish, p.release
 	}
-	p.handlers, p.rc, p.request, p.refused = h, rc, r, 0
+	p.handlers, p.rc, p.request, p.failed = h, rc, r, 0
 	return p
 }
 
-// Produce appends batches. The response follows when they are acknowledged, so that the
-// client's next request can be appended meanwhile.
+// Produce appends record batches. The response is sent asynchronously once the batches are acknowledged, so that the
+// client's next request can be appended in the meantime.
 func (h *Handlers) Produce(ctx context.Context, rc request.Context, r *network.Request) {
-	p := newProduction(h, rc, r)
+	p := newProduceRequest(h, rc, r)
 	if err := protocol.DecodeInto(&p.req, r.Header, r.Body); err != nil {
 		r.Close(err)
 		p.release()
@@ -83,45 +84,45 @@ func (h *Handlers) Produce(ctx context.Context, rc request.Context, r *network.R
 	p.verify(ctx)
 }
 
-// verify settles what has to be known before anything of the request is appended, and goes on
-// with appendVerified. It is the one place where a produce may wait before it appends. The
-// connection's next request cannot overtake it: it is held until this one is parked.
-func (p *production) verify(ctx context.Context) {
+// verify runs the authorization, schema and transaction checks that must precede the first append, and then continues
+// with appendVerified. It is the only step in which a Produce request can wait before appending. The connection's next
+// request cannot overtake this one, because it is held back until this one is parked.
+func (p *produceRequest) verify(ctx context.Context) {
 	if !p.isTransactional() {
 		p.resolveTopics()
-		p.inspect(ctx, func(p *production, _ context.Context) { p.appendVerified() })
+		p.checkSchemas(ctx, func(p *produceRequest, _ context.Context) { p.appendVerified() })
 		return
 	}
 	if err := p.authorizeTransaction(); err != nil {
-		p.refuseAll(err)
+		p.rejectAll(err)
 		return
 	}
 	p.resolveTopics()
-	p.inspect(ctx, (*production).verifyTransaction)
+	p.checkSchemas(ctx, (*produceRequest).verifyTransaction)
 }
 
-func (p *production) verifyTransaction(ctx context.Context) {
+func (p *produceRequest) verifyTransaction(ctx context.Context) {
 	if err := p.collectWrite(); err != nil {
-		p.refuseAll(err)
+		p.rejectAll(err)
 		return
 	}
-	p.handlers.VerifyTransaction(ctx, &p.write, p.verified)
+	p.handlers.VerifyTransaction(ctx, &p.write, p.onVerified)
 }
 
-func (p *production) authorizeTransaction() error {
+func (p *produceRequest) authorizeTransaction() error {
 	if p.req.TransactionID == nil {
-		return kerr.TransactionalIDAuthorizationFailed // No transaction can have these batches.
+		return kerr.TransactionalIDAuthorizationFailed // Transactional batches require a transactional ID.
 	}
 	return p.rc.Authorize(kmsg.ACLOperationWrite, request.TransactionalID(*p.req.TransactionID))
 }
 
-// producedTopic is a topic of the request, with the reason if the client cannot write to it.
+// producedTopic is a resolved topic of a Produce request. err is set if the client cannot write to the topic.
 type producedTopic struct {
 	name string
 	err  error
 }
 
-func (p *production) resolveTopics() {
+func (p *produceRequest) resolveTopics() {
 	p.topics = p.topics[:0]
 	image := p.handlers.image()
 	for i := range p.req.Topics {
@@ -134,18 +135,18 @@ func (p *production) resolveTopics() {
 	}
 }
 
-// collectWrite finds the transactional batches. A partition that the client may not write to must not
-// get into its transaction: it would get the marker.
-func (p *production) collectWrite() error {
+// collectWrite collects the transactional batches for verification. It skips partitions that the client may not write
+// to, because adding them to the transaction would write a transaction marker to them.
+func (p *produceRequest) collectWrite() error {
 	w := &p.write
 	if w.Batches == nil {
 		w.Batches = map[kafka.TopicPartition]txn.Batch{}
 	}
 	for i, topic := range p.topics {
-		if topic.err != nil || p.closedTo(topic.name) {
+		if topic.err != nil || p.isProtectedTopic(topic.name) {
 			continue
 		}
-		for _, part := range slices.Backward(p.req.Topics[i].Partitions) { // The first batch of a partition counts.
+		for _, part := range slices.Backward(p.req.Topics[i].Partitions) { // Iterate backward, so that the first batch of a duplicated partition takes precedence.
 			b, err := record.ReadProduce(part.Records, p.req.Version)
 			if err != nil || !b.IsTransactional() || !b.HasProducerID() {
 				continue
@@ -161,13 +162,13 @@ func (p *production) collectWrite() error {
 	return nil
 }
 
-// closedTo reports whether a topic is for coordinators only.
-func (p *production) closedTo(topic string) bool {
+// isProtectedTopic reports whether topic is an internal topic that this client must not write to.
+func (p *produceRequest) isProtectedTopic(topic string) bool {
 	return kafka.IsInternalTopic(topic) && p.rc.ClientID != adminClientID
 }
 
-// appendVerified appends, and answers when what was appended is acknowledged.
-func (p *production) appendVerified() {
+// appendVerified appends the batches, and arranges for the response to be sent when they are acknowledged.
+func (p *produceRequest) appendVerified() {
 	began := busySince(&p.rc)
 	p.appendAll()
 	p.resp.ThrottleMillis = p.throttle(busyFor(began))
@@ -176,31 +177,31 @@ func (p *production) appendVerified() {
 		return
 	}
 	r := p.request
-	r.Release() // The records are in the log; waiting must not cost memory.
+	r.Release() // The records are now in the log, so release the request buffer before waiting.
 	r.Park()
-	p.handlers.Replicas.Await(p.appended, millis(p.req.TimeoutMillis), p.settled)
+	p.handlers.Replicas.Await(p.appended, millis(p.req.TimeoutMillis), p.onAcknowledged)
 }
 
-// refuseAll answers that nothing of the request was appended.
-func (p *production) refuseAll(err error) {
+// rejectAll fails every partition of the request with err, without appending anything.
+func (p *produceRequest) rejectAll(err error) {
 	for i := range p.req.Topics {
-		p.refused += len(p.req.Topics[i].Partitions)
+		p.failed += len(p.req.Topics[i].Partitions)
 	}
 	resp := protocol.ErrorResponse(&p.req, err)
 	if resp == nil {
 		p.finishUnacknowledged()
 		return
 	}
-	p.handlers.countError(kmsg.Produce, false, protocol.Code(err), p.refused)
+	p.handlers.countError(kmsg.Produce, false, protocol.Code(err), p.failed)
 	resp.(*kmsg.ProduceResponse).ThrottleMillis = p.throttle(0)
-	p.request.Respond(network.Response{Message: resp, Done: p.sent})
+	p.request.Respond(network.Response{Message: resp, Done: p.onSent})
 }
 
 // appendAll appends every partition's batch and prepares the response.
 //
-// Differs from Kafka: a partition that the request names twice gets both batches
-// and both answers, where Kafka drops the first batch without a word.
-func (p *production) appendAll() {
+// Differs from Kafka: if a request lists a partition twice, both batches are appended and each gets a result. Kafka
+// silently drops the first batch.
+func (p *produceRequest) appendAll() {
 	p.resp = kmsg.ProduceResponse{Version: p.req.Version, Topics: p.resp.Topics[:0], Brokers: p.resp.Brokers[:0]}
 	p.appended = p.appended[:0]
 	for i := range p.req.Topics {
@@ -209,12 +210,12 @@ func (p *production) appendAll() {
 			continue
 		}
 		name, topicErr := p.topics[i].name, p.topics[i].err
-		answer := p.nextTopic(len(t.Partitions))
-		answer.Topic, answer.TopicID = t.Topic, t.TopicID
+		topicResp := p.nextTopic(len(t.Partitions))
+		topicResp.Topic, topicResp.TopicID = t.Topic, t.TopicID
 		for j := range t.Partitions {
 			part := &t.Partitions[j]
 			tp := kafka.TopicPartition{Topic: name, Partition: part.Partition}
-			a, err := nothing(), topicErr
+			a, err := notAppended(), topicErr
 			if err == nil {
 				a, err = p.append(tp, t.TopicID, part.Records)
 			} else {
@@ -224,14 +225,14 @@ func (p *production) appendAll() {
 				a.Discard()
 			}
 			p.appended = append(p.appended, a)
-			answer.Partitions = append(answer.Partitions, p.answer(tp, &a, err))
+			topicResp.Partitions = append(topicResp.Partitions, p.partitionResponse(tp, &a, err))
 		}
 	}
 	p.appends.Done()
 }
 
-// nextTopic adds a topic to the response, in memory of earlier responses.
-func (p *production) nextTopic(partitions int) *kmsg.ProduceResponseTopic {
+// nextTopic adds a topic to the response, reusing the memory of earlier responses.
+func (p *produceRequest) nextTopic(partitions int) *kmsg.ProduceResponseTopic {
 	n := len(p.resp.Topics)
 	p.resp.Topics = slices.Grow(p.resp.Topics, 1)[:n+1]
 	topic := &p.resp.Topics[n]
@@ -242,7 +243,7 @@ func (p *production) nextTopic(partitions int) *kmsg.ProduceResponseTopic {
 }
 
 // isTransactional reports whether the request has a transactional batch.
-func (p *production) isTransactional() bool {
+func (p *produceRequest) isTransactional() bool {
 	for i := range p.req.Topics {
 		for j := range p.req.Topics[i].Partitions {
 			records := p.req.Topics[i].Partitions[j].Records
@@ -255,14 +256,14 @@ func (p *production) isTransactional() bool {
 	return false
 }
 
-// nothing is what has been appended of a batch that was refused at once.
-func nothing() replica.Appended {
+// notAppended returns the append result for a batch that was rejected immediately.
+func notAppended() replica.Appended {
 	return replica.Appended{AppendInfo: storage.AppendInfo{LogStartOffset: kafka.UnknownOffset}}
 }
 
-// append appends one partition's records as they came. The checks are in Kafka's
-// order, so that a request with several faults has the same answer.
-func (p *production) append(tp kafka.TopicPartition, topicID kafka.UUID, records []byte) (replica.Appended, error) {
+// append validates and appends one partition's records. The checks run in the same order as in Kafka, so that a request
+// with several problems gets the same error.
+func (p *produceRequest) append(tp kafka.TopicPartition, topicID kafka.UUID, records []byte) (replica.Appended, error) {
 	r, missing := p.handlers.Replicas.Replica(tp)
 	if missing == nil {
 		r.Stats().Produces.Add(1)
@@ -270,30 +271,30 @@ func (p *production) append(tp kafka.TopicPartition, topicID kafka.UUID, records
 		p.handlers.Replicas.StatsFor(tp.Topic).Produces.Add(1)
 	}
 	if errors.Is(missing, kerr.UnknownTopicOrPartition) {
-		return nothing(), missing
+		return notAppended(), missing
 	}
 	if missing == nil && !topicID.IsZero() && topicID != r.TopicID() {
-		missing = kerr.UnknownTopicID // The topic was deleted and created again, and its log is about to be.
+		missing = kerr.UnknownTopicID // The topic was deleted and re-created, and the local replica still belongs to the old topic.
 	}
 	batch, proof, err := p.batchOf(tp, records)
 	acks := replica.Acks(p.req.Acks)
 	switch {
 	case err != nil:
-		return nothing(), err
+		return notAppended(), err
 	case acks < replica.AcksAll || acks > replica.AcksLeader:
-		return nothing(), kerr.InvalidRequiredAcks
-	case p.closedTo(tp.Topic):
-		return nothing(), kafka.Errorf(kerr.InvalidTopicException, "Cannot append to internal topic %s", tp.Topic)
+		return notAppended(), kerr.InvalidRequiredAcks
+	case p.isProtectedTopic(tp.Topic):
+		return notAppended(), kafka.Errorf(kerr.InvalidTopicException, "Cannot append to internal topic %s", tp.Topic)
 	case missing != nil:
-		return nothing(), missing
+		return notAppended(), missing
 	}
-	if bad, err := p.schemaVerdict(r); err != nil {
+	if bad, err := p.schemaError(r); err != nil {
 		return replica.Appended{AppendInfo: storage.AppendInfo{LogStartOffset: r.Log().LogStartOffset(), RecordErrors: bad}}, err
 	}
 	a, err := p.appends.Append(r, batch, acks, proof.Append(record.Client))
 	if err != nil {
 		a.LogStartOffset = kafka.UnknownOffset
-		if tellsLogStart(err) {
+		if includesLogStart(err) {
 			a.LogStartOffset = r.Log().LogStartOffset()
 		}
 		if errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.RecordListTooLarge) {
@@ -303,23 +304,24 @@ func (p *production) append(tp kafka.TopicPartition, topicID kafka.UUID, records
 	return a, err
 }
 
-// tellsLogStart is whether the answer to a batch that was refused has the log
-// start offset: not where the log itself is not what the client takes it for, or
-// no record of the batch was looked at.
-func tellsLogStart(err error) bool {
-	for _, silent := range []error{
+// includesLogStart reports whether the response for a batch that was rejected with err includes the log start offset.
+// The offset is omitted if the partition is unavailable on this broker, or if the batch was rejected before its records
+// were validated.
+func includesLogStart(err error) bool {
+	for _, omitted := range []error{
 		kerr.UnknownTopicOrPartition, kerr.NotLeaderForPartition, kerr.MessageTooLarge, kerr.RecordListTooLarge, kerr.CorruptMessage,
 		kerr.KafkaStorageError, kerr.UnknownTopicID,
 	} {
-		if errors.Is(err, silent) {
+		if errors.Is(err, omitted) {
 			return false
 		}
 	}
 	return true
 }
 
-// batchOf returns the one batch that a Produce request may carry for a partition.
-func (p *production) batchOf(tp kafka.TopicPartition, records []byte) (record.Batch, producerstate.Proof, error) {
+// batchOf parses the single batch that a Produce request may carry for a partition. For a transactional batch, it also
+// returns the verification result.
+func (p *produceRequest) batchOf(tp kafka.TopicPartition, records []byte) (record.Batch, producerstate.Proof, error) {
 	batch, err := record.ReadProduce(records, p.req.Version)
 	if err != nil || !batch.IsTransactional() {
 		return batch, producerstate.Proof{}, err
@@ -328,13 +330,13 @@ func (p *production) batchOf(tp kafka.TopicPartition, records []byte) (record.Ba
 	return batch, verified.Proof, verified.Err
 }
 
-// answer fills in one partition's response.
-func (p *production) answer(tp kafka.TopicPartition, a *replica.Appended, err error) kmsg.ProduceResponseTopicPartition {
+// partitionResponse returns the response entry for one partition.
+func (p *produceRequest) partitionResponse(tp kafka.TopicPartition, a *replica.Appended, err error) kmsg.ProduceResponseTopicPartition {
 	resp := kmsg.NewProduceResponseTopicPartition()
 	resp.Partition = tp.Partition
 	resp.BaseOffset, resp.LogAppendTime, resp.LogStartOffset = noOffset, noAppendTime, int64(a.LogStartOffset)
 	if err != nil {
-		p.refuse(tp, &resp, err)
+		p.failPartition(tp, &resp, err)
 		for _, bad := range a.RecordErrors {
 			entry := kmsg.NewProduceResponseTopicPartitionErrorRecord()
 			entry.RelativeOffset, entry.ErrorMessage = bad.Index, kmsg.StringPtr(bad.Message)
@@ -346,9 +348,9 @@ func (p *production) answer(tp kafka.TopicPartition, a *replica.Appended, err er
 	return resp
 }
 
-// refuse writes an error into a partition's response, with a hint to the leader.
-func (p *production) refuse(tp kafka.TopicPartition, resp *kmsg.ProduceResponseTopicPartition, err error) {
-	p.refused++
+// failPartition sets an error in a partition's response entry, and adds a leader hint if this broker is not the leader.
+func (p *produceRequest) failPartition(tp kafka.TopicPartition, resp *kmsg.ProduceResponseTopicPartition, err error) {
+	p.failed++
 	resp.ErrorCode, resp.ErrorMessage = p.handlers.codeOf(kmsg.Produce, tp, err), protocol.Message(err)
 	p.handlers.countError(kmsg.Produce, false, resp.ErrorCode, 1)
 	p.handlers.Replicas.StatsFor(tp.Topic).FailedProduces.Add(1)
@@ -365,27 +367,27 @@ func (p *production) refuse(tp kafka.TopicPartition, resp *kmsg.ProduceResponseT
 	}
 }
 
-// finish answers when every batch is acknowledged, refused or out of time.
-func (p *production) finish(bool) {
+// finish sends the response. It is called when every batch has been acknowledged, has failed or has timed out.
+func (p *produceRequest) finish(bool) {
 	i := 0
 	for t := range p.resp.Topics {
 		topic := &p.resp.Topics[t]
 		for j := range topic.Partitions {
-			p.settle(topic, &topic.Partitions[j], &p.appended[i])
+			p.completePartition(topic, &topic.Partitions[j], &p.appended[i])
 			i++
 		}
 	}
-	p.handlers.countError(kmsg.Produce, false, 0, i-p.refused)
-	if p.refused > 0 {
-		p.request.Respond(network.Response{Message: &p.resp, Done: p.sent})
+	p.handlers.countError(kmsg.Produce, false, 0, i-p.failed)
+	if p.failed > 0 {
+		p.request.Respond(network.Response{Message: &p.resp, Done: p.onSent})
 		return
 	}
-	p.encoded = appendProduced(p.encoded[:0], &p.resp)
+	p.encoded = appendProduceResponse(p.encoded[:0], &p.resp)
 	p.parts[0].Bytes = p.encoded
-	p.request.Respond(network.Response{Parts: p.parts[:], Done: p.sent})
+	p.request.Respond(network.Response{Parts: p.parts[:], Done: p.onSent})
 }
 
-func (p *production) settle(topic *kmsg.ProduceResponseTopic, resp *kmsg.ProduceResponseTopicPartition, a *replica.Appended) {
+func (p *produceRequest) completePartition(topic *kmsg.ProduceResponseTopic, resp *kmsg.ProduceResponseTopicPartition, a *replica.Appended) {
 	if resp.ErrorCode != 0 {
 		return
 	}
@@ -395,15 +397,14 @@ func (p *production) settle(topic *kmsg.ProduceResponseTopic, resp *kmsg.Produce
 	}
 	if err != nil {
 		name, _ := topicOf(p.handlers.image(), p.req.Version >= produceTopicIDs, topic.Topic, topic.TopicID)
-		p.refuse(kafka.TopicPartition{Topic: name, Partition: resp.Partition}, resp, err)
+		p.failPartition(kafka.TopicPartition{Topic: name, Partition: resp.Partition}, resp, err)
 	}
 }
 
-// finishUnacknowledged ends a request with acks=0. It has no response to carry
-// an error, so that the connection is closed: the producer then looks at the
-// metadata again.
-func (p *production) finishUnacknowledged() {
-	if p.refused > 0 {
+// finishUnacknowledged completes a request with acks=0. Such a request has no response, so an error closes the
+// connection, which makes the producer refresh its metadata.
+func (p *produceRequest) finishUnacknowledged() {
+	if p.failed > 0 {
 		p.request.Close(errUnacknowledged)
 	} else {
 		p.request.RespondNothing()
@@ -411,21 +412,21 @@ func (p *production) finishUnacknowledged() {
 	p.release()
 }
 
-var errUnacknowledged = errors.New("a produce request with acks=0 failed, which only closing the connection can tell its client")
+var errUnacknowledged = errors.New("a produce request with acks=0 failed; closing the connection to notify the client")
 
-func (p *production) release() {
+func (p *produceRequest) release() {
 	p.rc, p.request, p.handlers = request.Context{}, nil, nil
-	if protocol.Elements(&p.req) > keepPartitions {
+	if protocol.Elements(&p.req) > maxPooledPartitions {
 		return
 	}
 	clear(p.appended)
-	clear(p.inspections)
-	p.inspections = p.inspections[:0]
+	clear(p.schemaChecks)
+	p.schemaChecks = p.schemaChecks[:0]
 	clear(p.write.Batches)
 	for i := range p.req.Topics {
 		for j := range p.req.Topics[i].Partitions {
-			p.req.Topics[i].Partitions[j].Records = nil // The frame is somebody else's by now.
+			p.req.Topics[i].Partitions[j].Records = nil // The request buffer may already have been reused for another request.
 		}
 	}
-	productions.Put(p)
+	produceRequestPool.Put(p)
 }

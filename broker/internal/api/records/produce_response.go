@@ -6,18 +6,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// appendProduced appends the body of a Produce response (versions 3 to 13) in
-// which every partition has been appended: without error messages, errors of
-// records, and hints at leaders. kmsg, its oracle in the tests and the encoder of
-// all others, compares each partition by reflection, which allocates.
+// appendProduceResponse appends the body of a successful Produce response (versions 3 to 13) to dst. It does not encode
+// error messages, record errors or leader hints, so responses with errors are encoded by kmsg. This function exists
+// because kmsg uses reflection on each partition, which allocates. The tests compare both encodings.
 //
-// The layout, by version:
+// The layout is:
 //
 //	topics: name (to v12) or topic id (v13+)
 //	  partitions: index int32 | error int16 | base offset int64 | log append time int64
 //	    log start offset int64 (v5+) | record errors, error message (v8+)
 //	throttle_ms int32
-func appendProduced(dst []byte, resp *kmsg.ProduceResponse) []byte {
+func appendProduceResponse(dst []byte, resp *kmsg.ProduceResponse) []byte {
 	const compactSince, messagesSince, logStartSince = 9, 8, 5
 	compact := resp.Version >= compactSince
 	dst = appendArrayLen(dst, len(resp.Topics), compact)
@@ -42,7 +41,7 @@ func appendProduced(dst []byte, resp *kmsg.ProduceResponse) []byte {
 				dst = binary.BigEndian.AppendUint64(dst, uint64(p.LogStartOffset))
 			}
 			switch {
-			case compact: // No record errors, no message, no tags.
+			case compact: // Encode an empty list of record errors, a null error message and no tagged fields.
 				dst = append(dst, 1, 0, 0)
 			case resp.Version >= messagesSince:
 				dst = append(dst, 0, 0, 0, 0, 0xff, 0xff)

@@ -9,9 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// TestProduceResponseIsWhatKmsgWrites builds the same response with the generated
-// codec and with ours, for every version served.
-func TestProduceResponseIsWhatKmsgWrites(t *testing.T) {
+// The hand-written Produce response encoder must produce the same bytes as kmsg in every supported version.
+func TestProduceResponseEncodingMatchesKmsg(t *testing.T) {
 	for version := int16(3); version <= 13; version++ {
 		t.Run(fmt.Sprint(version), func(t *testing.T) {
 			resp := kmsg.NewProduceResponse()
@@ -26,11 +25,11 @@ func TestProduceResponseIsWhatKmsgWrites(t *testing.T) {
 				}
 				resp.Topics = append(resp.Topics, topic)
 			}
-			if diff := cmp.Diff(resp.AppendTo(nil), appendProduced(nil, &resp)); diff != "" {
+			if diff := cmp.Diff(resp.AppendTo(nil), appendProduceResponse(nil, &resp)); diff != "" {
 				t.Error(diff)
 			}
 			resp.Topics = nil
-			if diff := cmp.Diff(resp.AppendTo(nil), appendProduced(nil, &resp)); diff != "" {
+			if diff := cmp.Diff(resp.AppendTo(nil), appendProduceResponse(nil, &resp)); diff != "" {
 				t.Error(diff)
 			}
 		})

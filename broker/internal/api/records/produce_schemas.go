@@ -16,44 +16,47 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// inspection is what has been found of the schema ids in one batch of a request.
-type inspection struct {
+// schemaCheck is the result of validating the schema IDs in one batch of a Produce request.
+type schemaCheck struct {
 	topic string
-	// rules is nil if the batch has not been looked at.
+	// rules is nil if the batch was not selected for validation.
 	rules *config.SchemaValidation
 	batch record.Batch
 	validation.Findings
-	// err is why the findings cannot be trusted.
+	// err is set if validation could not be completed, in which case Findings is not reliable.
 	err error
 }
 
-// registryTimeout bounds how long a request waits for the registry to parse schemas and to catch up.
+// registryTimeout limits how long a request waits for the schema registry to parse schemas and to catch up with its
+// topic.
 const registryTimeout = 5 * time.Second
 
-// inspect has the batches judged whose topics check schema ids, and goes on with next. It returns
-// earlier only if one has an id that this node may not have heard of yet.
-func (p *production) inspect(ctx context.Context, next func(*production, context.Context)) {
-	if p.collectInspections(); len(p.inspections) == 0 {
+// checkSchemas validates the batches of topics that have schema validation enabled, and then calls next. If a batch has
+// a schema ID that this node may not have replicated yet, checkSchemas returns immediately and finishes on another
+// goroutine.
+func (p *produceRequest) checkSchemas(ctx context.Context, next func(*produceRequest, context.Context)) {
+	if p.collectSchemaChecks(); len(p.schemaChecks) == 0 {
 		next(p, ctx)
 		return
 	}
 	producer := fair.Client{Principal: p.rc.Principal}
 	bounded, cancel := context.WithTimeout(fair.NewContext(ctx, producer), registryTimeout)
 	inspector, err := p.handlers.Inspector()
-	if !p.settleDoubts(bounded, inspector, err) {
+	if !p.validateSchemaIDs(bounded, inspector, err) {
 		cancel()
 		next(p, ctx)
 		return
 	}
-	go func() { // At most one for a connection, and ctx ends with that.
+	go func() { // Each connection has at most one such goroutine, and ctx is canceled when the connection closes.
 		defer cancel()
-		p.settleDoubts(bounded, inspector, inspector.CatchUp(bounded))
+		p.validateSchemaIDs(bounded, inspector, inspector.CatchUp(bounded))
 		next(p, ctx)
 	}()
 }
 
-// collectInspections costs a topic that checks nothing one look at a replica.
-func (p *production) collectInspections() {
+// collectSchemaChecks selects the batches that need schema validation. A topic without validation costs only one
+// replica lookup.
+func (p *produceRequest) collectSchemaChecks() {
 	first := 0
 	for i, topic := range p.topics {
 		partitions := p.req.Topics[i].Partitions
@@ -67,43 +70,44 @@ func (p *production) collectInspections() {
 				break
 			}
 			if batch, err := record.ReadProduce(partitions[j].Records, p.req.Version); err == nil {
-				p.inspections = append(p.inspections, make([]inspection, first+j+1-len(p.inspections))...)
-				p.inspections[first+j] = inspection{topic: topic.name, rules: rules, batch: batch, Findings: validation.Findings{Doubtful: true}}
+				p.schemaChecks = append(p.schemaChecks, make([]schemaCheck, first+j+1-len(p.schemaChecks))...)
+				p.schemaChecks[first+j] = schemaCheck{topic: topic.name, rules: rules, batch: batch, Findings: validation.Findings{Doubtful: true}}
 			}
 		}
 		first += len(partitions)
 	}
 }
 
-// settleDoubts judges the batches that are in doubt, unless the registry has failed, and reports whether any still is.
-func (p *production) settleDoubts(ctx context.Context, inspector validation.Inspector, failure error) (doubtful bool) {
-	if failure != nil {
-		failure = fmt.Errorf("the topic %s cannot be read: %w", kafka.SchemasTopic, failure)
+// validateSchemaIDs validates the batches that have no conclusive result yet, and reports whether any of them is still
+// inconclusive. If registryErr is not nil, it records that error for those batches instead.
+func (p *produceRequest) validateSchemaIDs(ctx context.Context, inspector validation.Inspector, registryErr error) (inconclusive bool) {
+	if registryErr != nil {
+		registryErr = fmt.Errorf("the topic %s cannot be read: %w", kafka.SchemasTopic, registryErr)
 	}
-	for i := range p.inspections {
-		if in := &p.inspections[i]; in.Doubtful {
-			if in.err = failure; failure == nil {
+	for i := range p.schemaChecks {
+		if in := &p.schemaChecks[i]; in.Doubtful {
+			if in.err = registryErr; registryErr == nil {
 				in.Findings, in.err = inspector.Inspect(ctx, in.topic, in.rules, in.batch)
-				doubtful = doubtful || in.Doubtful
+				inconclusive = inconclusive || in.Doubtful
 			}
 		}
 	}
-	return doubtful
+	return inconclusive
 }
 
-// schemaVerdict tells why the batch that is next must not be appended. What could not be checked
-// gets an error after which every producer tries again.
+// schemaError returns an error if schema validation forbids appending the next batch of the request. A batch that could
+// not be validated gets an error that every producer retries.
 //
-// Differs from Kafka: it does not check schema ids, and has none of the keys that ask for it
-// (confluent.value.schema.validation and the like). They are described only where they are set.
-func (p *production) schemaVerdict(r *replica.Replica) ([]record.RecordError, error) {
+// Differs from Kafka: Kafka does not validate schema IDs and does not have the related configs, such as
+// confluent.value.schema.validation. DescribeConfigs lists these configs only where they are set.
+func (p *produceRequest) schemaError(r *replica.Replica) ([]record.RecordError, error) {
 	rules := &r.Log().Config().Schemas
 	if !rules.Enabled() {
 		return nil, nil
 	}
-	var in inspection
-	if next := len(p.appended); next < len(p.inspections) {
-		in = p.inspections[next]
+	var in schemaCheck
+	if next := len(p.appended); next < len(p.schemaChecks) {
+		in = p.schemaChecks[next]
 	}
 	if in.err == nil {
 		r.Stats().InvalidSchemaRecords.Add(int64(in.Count))
@@ -111,7 +115,7 @@ func (p *production) schemaVerdict(r *replica.Replica) ([]record.RecordError, er
 	switch {
 	case rules.OnlyCounts:
 	case in.rules == nil:
-		return nil, kafka.Errorf(kerr.NotEnoughReplicas, "The partition has just begun to check schema ids: try again")
+		return nil, kafka.Errorf(kerr.NotEnoughReplicas, "Schema validation was just enabled for the partition. Retry the request.")
 	case in.err != nil:
 		return nil, kafka.Errorf(kerr.NotEnoughReplicas, "Schema ids cannot be checked while %v", in.err)
 	case in.Count > 0:

@@ -20,20 +20,20 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// newest are the newest versions served.
+// These are the newest supported versions of Produce and Fetch.
 const (
 	newestProduce = 13
 	newestFetch   = 18
 )
 
-func TestProducedIsFetchedInEveryVersion(t *testing.T) {
-	w := newWorld(t)
+func TestProduceAndFetchInEveryVersion(t *testing.T) {
+	w := newFixture(t)
 	w.create("events", []kafka.NodeID{1}, []kafka.NodeID{1})
 	c := w.dial()
 	offset := int64(0)
 	for version := int16(3); version <= newestProduce; version++ {
 		for _, acks := range []int16{-1, 1} {
-			resp := ask[*kmsg.ProduceResponse](c, w.produce(version, acks, "events", batchOf(2, 100), 0, 1))
+			resp := call[*kmsg.ProduceResponse](c, w.produce(version, acks, "events", batchOf(2, 100), 0, 1))
 			for i, p := range resp.Topics[0].Partitions {
 				if p.Partition != int32(i) || p.ErrorCode != 0 || p.BaseOffset != offset || p.LogAppendTime != -1 || version >= 5 && p.LogStartOffset != 0 {
 					t.Fatalf("version %d, acks %d: %+v", version, acks, p)
@@ -43,7 +43,7 @@ func TestProducedIsFetchedInEveryVersion(t *testing.T) {
 		}
 	}
 	for version := int16(4); version <= newestFetch; version++ {
-		resp := ask[*kmsg.FetchResponse](c, w.fetch(version, "events", 0, 1))
+		resp := call[*kmsg.FetchResponse](c, w.fetch(version, "events", 0, 1))
 		for i, p := range resp.Topics[0].Partitions {
 			n := 0
 			for rest := p.RecordBatches; len(rest) > 0; n++ {
@@ -60,31 +60,31 @@ func TestProducedIsFetchedInEveryVersion(t *testing.T) {
 	}
 }
 
-// TestPipelinedProducesAreAnsweredInOrder sends many requests before it reads any
-// answer: those with acks=all wait, and are appended nevertheless.
-func TestPipelinedProducesAreAnsweredInOrder(t *testing.T) {
-	w := newWorld(t)
+// The client sends many Produce requests before it reads a response. Requests with acks=all wait for the follower, but
+// later requests must still be appended, and the responses must keep the request order.
+func TestPipelinedProduceResponsesAreOrdered(t *testing.T) {
+	w := newFixture(t)
 	w.create("alone", []kafka.NodeID{1})
 	w.create("shared", []kafka.NodeID{1, 2})
 	c := w.dial()
-	const rounds = 10 // Fewer than a connection may have in flight.
+	const rounds = 10 // The total number of requests must stay below the connection's in-flight limit.
 	var sending sync.WaitGroup
 	sending.Go(func() {
 		for range rounds {
 			c.send(w.produce(9, -1, "shared", batchOf(1, 10), 0))
 			c.send(w.produce(9, -1, "alone", batchOf(1, 10), 0))
-			c.send(w.produce(9, 0, "alone", batchOf(1, 10), 0)) // Has no answer.
+			c.send(w.produce(9, 0, "alone", batchOf(1, 10), 0)) // A request with acks=0 has no response.
 			c.send(w.produce(9, 1, "shared", batchOf(1, 10), 0))
 		}
 	})
 	sending.Wait()
 	follower := w.dial()
 	for offset := int64(0); offset < 2*rounds; {
-		resp := ask[*kmsg.FetchResponse](follower, w.follow("shared", offset))
+		resp := call[*kmsg.FetchResponse](follower, w.follow("shared", offset))
 		if offset = resp.Topics[0].Partitions[0].HighWatermark; offset < 0 {
 			t.Fatalf("%+v", resp)
 		}
-		// The follower has what it was sent.
+		// Advance the follower's fetch offset past the batches that it received.
 		for rest := resp.Topics[0].Partitions[0].RecordBatches; len(rest) > 0; {
 			batch, after, err := record.Read(rest)
 			if err != nil {
@@ -93,19 +93,19 @@ func TestPipelinedProducesAreAnsweredInOrder(t *testing.T) {
 			rest, offset = after, int64(batch.NextOffset())
 		}
 	}
-	ask[*kmsg.FetchResponse](follower, w.follow("shared", 2*rounds))
+	call[*kmsg.FetchResponse](follower, w.follow("shared", 2*rounds))
 	for i := range rounds {
 		for j, want := range []int64{int64(2 * i), int64(2 * i), int64(2*i + 1)} {
-			resp := answer[*kmsg.ProduceResponse](c, w.produce(9, -1, "", nil))
+			resp := readResponse[*kmsg.ProduceResponse](c, w.produce(9, -1, "", nil))
 			if p := resp.Topics[0].Partitions[0]; p.ErrorCode != 0 || p.BaseOffset != want {
-				t.Fatalf("round %d, answer %d: %s %+v, want offset %d", i, j, resp.Topics[0].Topic, p, want)
+				t.Fatalf("round %d, response %d: got %s %+v, want offset %d", i, j, resp.Topics[0].Topic, p, want)
 			}
 		}
 	}
 }
 
-// follow is a fetch by broker 2.
-func (w *world) follow(topic string, offset int64) *kmsg.FetchRequest {
+// follow returns a follower Fetch request from broker 2.
+func (w *fixture) follow(topic string, offset int64) *kmsg.FetchRequest {
 	req := w.fetch(newestFetch, topic, 0)
 	req.ReplicaState.ID, req.ReplicaState.Epoch = 2, 102
 	req.Topics[0].Partitions[0].FetchOffset, req.Topics[0].Partitions[0].LogStartOffset = offset, 0
@@ -121,7 +121,7 @@ func transactionalBatch(id kafka.ProducerID) record.Batch {
 }
 
 func TestProduceErrors(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	w.create("events", []kafka.NodeID{1}, []kafka.NodeID{2})
 	w.create(kafka.ConsumerOffsetsTopic, []kafka.NodeID{1})
 	corrupt := batchOf(1, 100)
@@ -184,30 +184,30 @@ func TestProduceErrors(t *testing.T) {
 			}
 			if want == kerr.NotLeaderForPartition.Code {
 				if p.CurrentLeader.LeaderID != 2 || p.CurrentLeader.LeaderEpoch != 5 || len(resp.Brokers) != 1 || resp.Brokers[0].Port != 9093 {
-					t.Fatalf("no hint to the leader: %+v %+v", p.CurrentLeader, resp.Brokers)
+					t.Fatalf("missing leader hint: %+v %+v", p.CurrentLeader, resp.Brokers)
 				}
 			}
 		})
 	}
 }
 
-// A request that waits for its transaction to be verified holds the next ones of its
-// connection: batches of one producer would be out of sequence otherwise. Others go on.
-func TestNothingOvertakesAProduceThatIsVerified(t *testing.T) {
+// A Produce request that waits for transaction verification blocks later requests on its connection, because the
+// producer's batches would otherwise be out of sequence. Other connections are not blocked.
+func TestTransactionVerificationPreservesProduceOrder(t *testing.T) {
 	for name, test := range map[string]struct {
 		acks       int16
 		unverified error
 	}{
 		"acks=all": {-1, nil},
 		"acks=0":   {0, nil},
-		"refused":  {-1, kerr.InvalidTxnState},
+		"rejected": {-1, kerr.InvalidTxnState},
 	} {
-		inWorld(t, name, func(t *testing.T, w *world) {
+		withFixture(t, name, func(t *testing.T, w *fixture) {
 			w.create("events", []kafka.NodeID{1}, []kafka.NodeID{1})
 			var verified func(error)
 			w.handlers.VerifyTransaction = func(_ context.Context, write *txn.Write, done func()) {
 				if write.TransactionalID != "txn" || len(write.Batches) != 1 {
-					t.Errorf("asked for %+v", write)
+					t.Errorf("unexpected verification request %+v", write)
 				}
 				verified = func(err error) {
 					write.Batches[kafka.TopicPartition{Topic: "events", Partition: 1}] = txn.Batch{Err: err}
@@ -221,16 +221,16 @@ func TestNothingOvertakesAProduceThatIsVerified(t *testing.T) {
 			var sending sync.WaitGroup
 			sending.Go(func() { c.send(w.produce(newestProduce, -1, "events", batchOf(1, 10), 0)) })
 			synctest.Wait()
-			if p := ask[*kmsg.ProduceResponse](other, w.produce(newestProduce, -1, "events", batchOf(1, 10), 0)).Topics[0].Partitions[0]; p.BaseOffset != 0 {
+			if p := call[*kmsg.ProduceResponse](other, w.produce(newestProduce, -1, "events", batchOf(1, 10), 0)).Topics[0].Partitions[0]; p.BaseOffset != 0 {
 				t.Fatalf("another client's batch is at %d: something was appended before it was verified", p.BaseOffset)
 			}
 			verified(test.unverified)
 			if test.acks != 0 {
-				if p := answer[*kmsg.ProduceResponse](c, req).Topics[0].Partitions; p[0].BaseOffset != 1 || p[1].ErrorCode != protocol.Code(test.unverified) {
+				if p := readResponse[*kmsg.ProduceResponse](c, req).Topics[0].Partitions; p[0].BaseOffset != 1 || p[1].ErrorCode != protocol.Code(test.unverified) {
 					t.Errorf("the batches that were verified: %+v", p)
 				}
 			}
-			if p := answer[*kmsg.ProduceResponse](c, w.produce(newestProduce, -1, "", nil)).Topics[0].Partitions[0]; p.BaseOffset != 2 {
+			if p := readResponse[*kmsg.ProduceResponse](c, w.produce(newestProduce, -1, "", nil)).Topics[0].Partitions[0]; p.BaseOffset != 2 {
 				t.Errorf("the next batch is at %d", p.BaseOffset)
 			}
 			sending.Wait()
@@ -238,46 +238,46 @@ func TestNothingOvertakesAProduceThatIsVerified(t *testing.T) {
 	}
 }
 
-// TestProduceTellsALeaderOnce: many partitions of one leader need its address once.
-func TestProduceTellsALeaderOnce(t *testing.T) {
-	w := newWorld(t)
+// A response includes a leader's endpoint only once, even if several partitions have that leader.
+func TestLeaderEndpointsAreDeduplicated(t *testing.T) {
+	w := newFixture(t)
 	w.create("events", []kafka.NodeID{2}, []kafka.NodeID{2}, []kafka.NodeID{1})
 	c := w.dial()
-	produced := ask[*kmsg.ProduceResponse](c, w.produce(newestProduce, -1, "events", batchOf(1, 10), 0, 1, 2))
+	produced := call[*kmsg.ProduceResponse](c, w.produce(newestProduce, -1, "events", batchOf(1, 10), 0, 1, 2))
 	if len(produced.Brokers) != 1 || produced.Topics[0].Partitions[1].CurrentLeader.LeaderID != 2 {
 		t.Fatalf("%+v", produced)
 	}
-	fetched := ask[*kmsg.FetchResponse](c, w.fetch(newestFetch, "events", 0, 1, 2))
+	fetched := call[*kmsg.FetchResponse](c, w.fetch(newestFetch, "events", 0, 1, 2))
 	if len(fetched.Brokers) != 1 || fetched.Topics[0].Partitions[1].CurrentLeader.LeaderID != 2 {
 		t.Fatalf("%+v", fetched)
 	}
 }
 
-func TestWaitingProduceIsAnsweredWhateverHappens(t *testing.T) {
+func TestDelayedProduceAlwaysCompletes(t *testing.T) {
 	for name, test := range map[string]struct {
 		timeout int32
-		happens func(w *world)
+		event   func(w *fixture)
 		err     *kerr.Error
 	}{
-		"time": {timeout: 10, happens: func(*world) {}, err: kerr.RequestTimedOut},
-		"the leader moves": {timeout: 60_000, happens: func(w *world) {
+		"timeout": {timeout: 10, event: func(*fixture) {}, err: kerr.RequestTimedOut},
+		"the leader moves": {timeout: 60_000, event: func(w *fixture) {
 			w.apply(&metadata.PartitionChangeRecord{TopicID: w.ids["events"], Leader: 2, LeaderRecoveryState: metadata.RecoveryUnchanged})
 		}, err: kerr.NotLeaderForPartition},
 	} {
-		inWorld(t, name, func(t *testing.T, w *world) {
+		withFixture(t, name, func(t *testing.T, w *fixture) {
 			w.create("events", []kafka.NodeID{1, 2})
 			c := w.dial()
 			req := w.produce(newestProduce, -1, "events", batchOf(1, 10), 0)
 			req.TimeoutMillis = test.timeout
 			c.send(req)
 			synctest.Wait()
-			test.happens(w)
-			if p := answer[*kmsg.ProduceResponse](c, req).Topics[0].Partitions[0]; p.ErrorCode != test.err.Code || p.BaseOffset != -1 {
+			test.event(w)
+			if p := readResponse[*kmsg.ProduceResponse](c, req).Topics[0].Partitions[0]; p.ErrorCode != test.err.Code || p.BaseOffset != -1 {
 				t.Fatalf("%+v, want %v", p, test.err)
 			}
 		})
 	}
-	inWorld(t, "the client goes", func(t *testing.T, w *world) {
+	withFixture(t, "the client disconnects", func(t *testing.T, w *fixture) {
 		w.create("events", []kafka.NodeID{1, 2})
 		c := w.dial()
 		c.send(w.produce(newestProduce, -1, "events", batchOf(1, 10), 0))

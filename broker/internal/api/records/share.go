@@ -17,20 +17,20 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// ShareState serves the five APIs by which brokers ask a share coordinator.
+// ShareState serves the five share group state APIs, which brokers send to a share coordinator.
 func (h *Handlers) ShareState(ctx context.Context, _ *request.Context, req kmsg.Request) kmsg.Response {
 	return h.Shares.Coordinator().Serve(ctx, req)
 }
 
-// ShareAcknowledge serves the API.
+// ShareAcknowledge acknowledges records that a share group member has acquired (KIP-932).
 func (h *Handlers) ShareAcknowledge(ctx context.Context, rc *request.Context, req *kmsg.ShareAcknowledgeRequest) (*kmsg.ShareAcknowledgeResponse, error) {
-	asked := &share.Request{Epoch: req.ShareSessionEpoch, Renews: req.IsRenewAck}
+	shareReq := &share.Request{Epoch: req.ShareSessionEpoch, Renews: req.IsRenewAck}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			asked.Named = append(asked.Named, shareNamed(t.TopicID, p.Partition, p.AcknowledgementBatches))
+			shareReq.Named = append(shareReq.Named, shareNamed(t.TopicID, p.Partition, p.AcknowledgementBatches))
 		}
 	}
-	got, err := h.share(ctx, rc, req.GroupID, req.MemberID, asked)
+	got, err := h.share(ctx, rc, req.GroupID, req.MemberID, shareReq)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,8 @@ func shareNamed[B acknowledgementBatch](topicID kafka.UUID, partition int32, bat
 	return n
 }
 
-// share has a member's request served as far as its rights go.
+// share checks the client's permission on the group and passes the request to the share service, which authorizes each
+// topic through a callback.
 func (h *Handlers) share(ctx context.Context, rc *request.Context, group, member *string, req *share.Request) (*share.Response, error) {
 	if group != nil {
 		if err := rc.Authorize(kmsg.ACLOperationRead, request.Group(*group)); err != nil {
@@ -80,17 +81,17 @@ func (h *Handlers) share(ctx context.Context, rc *request.Context, group, member
 		req.Member = share.Member{Group: *group, ID: *member}
 	}
 	var last string
-	var verdict error
+	var lastErr error
 	req.Authorize = func(topic string) error {
 		if topic != last {
-			last, verdict = topic, rc.Authorize(kmsg.ACLOperationRead, request.Topic(topic))
+			last, lastErr = topic, rc.Authorize(kmsg.ACLOperationRead, request.Topic(topic))
 		}
-		return verdict
+		return lastErr
 	}
 	return h.Shares.Serve(ctx, req)
 }
 
-// byTopic sorts outcomes, and cuts them into those of each topic.
+// byTopic sorts outcomes by topic ID and splits them into one slice per topic.
 func byTopic(all []share.Outcome) (topics [][]share.Outcome) {
 	slices.SortStableFunc(all, func(a, b share.Outcome) int { return bytes.Compare(a.TopicID[:], b.TopicID[:]) })
 	for first, i := 0, 1; i <= len(all); i++ {
@@ -101,11 +102,11 @@ func byTopic(all []share.Outcome) (topics [][]share.Outcome) {
 	return topics
 }
 
-// shareLeader names the leader to who has asked another broker, and adds it to hints. Without an error
-// it gives zeros, as Kafka does.
+// shareLeader returns the current leader and leader epoch for a client that contacted the wrong broker, and adds the
+// leader's endpoint to hints. If the outcome has no error, it returns zeros, as Kafka does.
 //
-// Differs from Kafka: beside other errors of a share partition the current leader is -1, not 0. franz-go
-// would go to broker 0, and read the partition no more after one acknowledgement that came too late.
+// Differs from Kafka: for other errors of a share partition, the current leader is -1 instead of 0. Otherwise franz-go
+// would switch to broker 0 and stop reading the partition after a single late acknowledgement.
 func (h *Handlers) shareLeader(rc *request.Context, o *share.Outcome, hints *[]node) (id, leaderEpoch int32) {
 	err := errors.Join(o.FetchErr, o.AcknowledgeErr)
 	if err == nil {

@@ -13,7 +13,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// ShareFetch acknowledges and acquires records. They go from their files to the socket, as those of Fetch do.
+// ShareFetch acknowledges and acquires records. As in Fetch, the records are sent directly from their files to the
+// socket.
 func (h *Handlers) ShareFetch(ctx context.Context, rc request.Context, r *network.Request) {
 	decoded, err := protocol.Decode(r.Header, r.Body)
 	if err != nil {
@@ -58,22 +59,23 @@ func shareFetchOf(req *kmsg.ShareFetchRequest, maxBytes int) *share.Request {
 			f.Forgotten = append(f.Forgotten, share.Partition{TopicID: t.TopicID, Partition: p})
 		}
 	}
-	asked := &share.Request{Epoch: req.ShareSessionEpoch, Renews: req.IsRenewAck, Fetch: f}
+	shareReq := &share.Request{Epoch: req.ShareSessionEpoch, Renews: req.IsRenewAck, Fetch: f}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			asked.Named = append(asked.Named, shareNamed(t.TopicID, p.Partition, p.AcknowledgementBatches))
+			shareReq.Named = append(shareReq.Named, shareNamed(t.TopicID, p.Partition, p.AcknowledgementBatches))
 		}
 	}
-	return asked
+	return shareReq
 }
 
-// shareFetchResponse lays a response of version 1 or 2 around the records. An error is code and message.
+// shareFetchResponse encodes a response of version 1 or 2 and interleaves it with the records. In the following layout,
+// each error consists of a code and a message:
 //
 //	throttle_ms int32 | error | lock timeout int32
-//	topics: topic id | partitions: index int32 | error | error of the acknowledgements | leader: id, epoch int32 |
+//	topics: topic id | partitions: index int32 | error | acknowledge error | leader: id, epoch int32 |
 //	  records bytes | acquired: first, last int64, delivery count int16
 //	node endpoints
-func (h *Handlers) shareFetchResponse(rc *request.Context, wait time.Duration, got *share.Response, refusal error) (parts []network.Part, _ error) {
+func (h *Handlers) shareFetchResponse(rc *request.Context, wait time.Duration, got *share.Response, requestErr error) (parts []network.Part, _ error) {
 	const usualSize, noTags = 256, 0
 	appendError := func(b []byte, err error) []byte {
 		h.countError(kmsg.ShareFetch, false, protocol.Code(err), 1)
@@ -81,7 +83,7 @@ func (h *Handlers) shareFetchResponse(rc *request.Context, wait time.Duration, g
 	}
 	var hints []node
 	topics := byTopic(got.Outcomes)
-	b := appendError(kbin.AppendInt32(make([]byte, 0, usualSize), int32(wait.Milliseconds())), refusal)
+	b := appendError(kbin.AppendInt32(make([]byte, 0, usualSize), int32(wait.Milliseconds())), requestErr)
 	b = kbin.AppendCompactArrayLen(kbin.AppendInt32(b, int32(got.LockDuration.Milliseconds())), len(topics))
 	for _, outcomes := range topics {
 		b = kbin.AppendCompactArrayLen(kbin.AppendUuid(b, outcomes[0].TopicID), len(outcomes))

@@ -9,7 +9,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 )
 
-// busySince and busyFor measure a handler's time, and read the clock only if a quota asks for it.
+// busySince and busyFor measure a handler's running time. They read the clock only if a request quota is configured.
 func busySince(rc *request.Context) (began time.Time) {
 	if rc.Node.Quotas.Has(quota.Request) {
 		began = time.Now()
@@ -24,9 +24,9 @@ func busyFor(began time.Time) time.Duration {
 	return time.Since(began)
 }
 
-// throttle counts the request to its client's quotas, and gives the milliseconds that the client
-// has to wait. They begin before the answer: else its next requests would be appended meanwhile.
-func (p *production) throttle(busy time.Duration) int32 {
+// throttle charges the request to the client's quotas and returns the throttle time in milliseconds. It mutes the
+// connection immediately, because further requests would otherwise be appended while the response is pending.
+func (p *produceRequest) throttle(busy time.Duration) int32 {
 	quotas, client := p.rc.Node.Quotas, p.rc.Client()
 	wait := quotas.Produce(client, p.request.Size)
 	if p.req.Acks != int16(replica.AcksNone) {
@@ -38,39 +38,40 @@ func (p *production) throttle(busy time.Duration) int32 {
 	return int32(wait.Milliseconds())
 }
 
-// allowance is the most that the client's quota lets it fetch at once.
-func (f *fetching) allowance() int {
+// quotaMaxBytes returns the maximum number of bytes that the client's quota allows in one fetch.
+func (f *fetchRequest) quotaMaxBytes() int {
 	if f.fromReplica() {
 		return math.MaxInt32
 	}
 	return f.rc.Node.Quotas.FetchMaxBytes(f.rc.Client())
 }
 
-// About what a response has around its records. It is counted before it is written, since to write
-// it changes the session.
+// These constants estimate the size of a Fetch response without its records. The quota must be charged before the
+// response is built, because building it modifies the fetch session.
 const (
 	bytesPerResponse  = 32
 	bytesPerPartition = 40
 )
 
-// throttle counts what was read to a consumer's quotas. It returns true if that is to be withheld.
-func (f *fetching) throttle() (withheld bool) {
+// throttle charges the fetched bytes to the consumer's quotas, and reports whether the records must be withheld from
+// the response.
+func (f *fetchRequest) throttle() (withheld bool) {
 	quotas := f.rc.Node.Quotas
 	if !quotas.Has(quota.Fetch) && !quotas.Has(quota.Request) || f.fromReplica() && !f.forbidden {
 		return false
 	}
-	records, around := 0, bytesPerResponse
+	records, overhead := 0, bytesPerResponse
 	for i := range f.fetch.Results {
 		if got := &f.fetch.Results[i]; got.Records.Size > 0 || got.Err != nil || !f.session.Incremental() {
-			records, around = records+got.Records.Size, around+bytesPerPartition
+			records, overhead = records+got.Records.Size, overhead+bytesPerPartition
 		}
 	}
 	client := f.rc.Client()
-	if f.wait, withheld = quotas.Fetch(client, records, around); withheld {
+	if f.wait, withheld = quotas.Fetch(client, records, overhead); withheld {
 		records = 0
 	}
-	// Differs from Kafka: records are not withheld for request_percentage, since the time for them is
-	// spent; the client waits all the same.
+	// Differs from Kafka: exceeding request_percentage throttles the client but does not withhold the records, because
+	// the time to read them has already been spent.
 	f.wait = max(f.wait, quotas.Request(client, f.busy, records))
 	return withheld
 }

@@ -34,7 +34,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const self = kafka.NodeID(1)
 
-// pipeListener is a listener in memory.
+// pipeListener is an in-memory net.Listener.
 type pipeListener struct {
 	conns  chan net.Conn
 	closed chan struct{}
@@ -61,8 +61,8 @@ func (l *pipeListener) Close() error {
 
 func (l *pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: "pipe"} }
 
-// world is node 1 of two with its data APIs behind a connection in memory.
-type world struct {
+// fixture is broker 1 of a two-broker cluster. It serves Produce and Fetch over in-memory connections.
+type fixture struct {
 	t        testing.TB
 	logs     *storage.Manager
 	replicas *replica.Manager
@@ -74,7 +74,7 @@ type world struct {
 	config   config.Topic
 }
 
-// noController refuses what no test here needs.
+// noController is a controller that fails every request. These tests do not need a controller.
 type noController struct{}
 
 func (noController) AlterPartition(context.Context, *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error) {
@@ -85,22 +85,22 @@ func (noController) AssignReplicasToDirs(context.Context, *kmsg.AssignReplicasTo
 	return nil, errors.New("no controller")
 }
 
-// inWorld runs a subtest in a bubble with a clock of its own.
-func inWorld(t *testing.T, name string, test func(t *testing.T, w *world)) {
+// withFixture runs a subtest with a new fixture in virtual time.
+func withFixture(t *testing.T, name string, test func(t *testing.T, w *fixture)) {
 	t.Helper()
 	t.Run(name, func(t *testing.T) {
-		bubble.Test(t, func(t *testing.T) { test(t, newWorld(t)) })
+		bubble.Test(t, func(t *testing.T) { test(t, newFixture(t)) })
 	})
 }
 
-func newWorld(t testing.TB) *world {
+func newFixture(t testing.TB) *fixture {
 	t.Helper()
-	return newWorldOn(t, memfs.New(), "/data")
+	return newFixtureOn(t, memfs.New(), "/data")
 }
 
-func newWorldOn(t testing.TB, fsys vfs.FS, dir string) *world {
+func newFixtureOn(t testing.TB, fsys vfs.FS, dir string) *fixture {
 	t.Helper()
-	w := &world{
+	w := &fixture{
 		t: t, image: metadata.EmptyImage(), ids: map[string]kafka.UUID{}, listener: newPipeListener(),
 		config: config.Topic{
 			SegmentBytes: 1 << 30, SegmentMs: math.MaxInt64 / 2, SegmentIndexBytes: 10 << 20, IndexIntervalBytes: 4096,
@@ -131,7 +131,7 @@ func newWorldOn(t testing.TB, fsys vfs.FS, dir string) *world {
 	t.Cleanup(func() {
 		shutdown, stop := context.WithTimeout(context.Background(), 5*time.Second)
 		defer stop()
-		_ = w.server.Shutdown(shutdown) // Fails when a test left a request waiting on purpose.
+		_ = w.server.Shutdown(shutdown) // Shutdown fails if the test intentionally left a request waiting.
 		cancel()
 		running.Wait()
 		if err := logs.Close(context.Background(), 101); err != nil {
@@ -149,8 +149,8 @@ func newWorldOn(t testing.TB, fsys vfs.FS, dir string) *world {
 	return w
 }
 
-// Handle serves Produce and Fetch, which answer by themselves.
-func (w *world) Handle(ctx context.Context, r *network.Request) {
+// Handle dispatches Produce and Fetch requests to their raw handlers, which send the responses themselves.
+func (w *fixture) Handle(ctx context.Context, r *network.Request) {
 	rc := request.Context{Key: r.Header.Key, Version: r.Header.Version, ClientID: r.Header.ClientID, Listener: r.Conn.Listener, Conn: r.Conn}
 	switch r.Header.Key {
 	case int16(kmsg.Produce):
@@ -158,11 +158,11 @@ func (w *world) Handle(ctx context.Context, r *network.Request) {
 	case int16(kmsg.Fetch):
 		w.handlers.Fetch(ctx, rc, r)
 	default:
-		r.Close(errors.New("another API"))
+		r.Close(errors.New("unsupported API"))
 	}
 }
 
-func (w *world) apply(records ...metadata.Record) {
+func (w *fixture) apply(records ...metadata.Record) {
 	w.t.Helper()
 	delta := metadata.NewDelta(w.image)
 	for _, r := range records {
@@ -174,8 +174,8 @@ func (w *world) apply(records ...metadata.Record) {
 	w.replicas.Apply(delta, w.image)
 }
 
-// create makes a topic whose partitions have these replicas, led by the first of each.
-func (w *world) create(topic string, partitions ...[]kafka.NodeID) {
+// create creates a topic with the given replica assignments. The first replica of each partition is its leader.
+func (w *fixture) create(topic string, partitions ...[]kafka.NodeID) {
 	w.t.Helper()
 	w.ids[topic] = kafka.NewUUID()
 	records := []metadata.Record{&metadata.TopicRecord{Name: topic, TopicID: w.ids[topic]}}
@@ -188,23 +188,23 @@ func (w *world) create(topic string, partitions ...[]kafka.NodeID) {
 	w.apply(records...)
 }
 
-// client is a connection in memory that speaks single requests.
+// client sends requests and reads responses over an in-memory connection.
 type client struct {
 	t    testing.TB
 	conn net.Conn
 	next int32
 }
 
-func (w *world) dial() *client {
+func (w *fixture) dial() *client {
 	w.t.Helper()
-	ours, theirs := net.Pipe()
-	w.listener.conns <- theirs
-	c := &client{t: w.t, conn: ours}
-	w.t.Cleanup(func() { _ = ours.Close() })
+	clientConn, serverConn := net.Pipe()
+	w.listener.conns <- serverConn
+	c := &client{t: w.t, conn: clientConn}
+	w.t.Cleanup(func() { _ = clientConn.Close() })
 	return c
 }
 
-// send writes a request.
+// send writes a request to the connection without waiting for the response.
 func (c *client) send(req kmsg.Request) {
 	c.t.Helper()
 	c.next++
@@ -225,21 +225,21 @@ func (c *client) receive(resp kmsg.Response) error {
 	if _, err := io.ReadFull(c.conn, body); err != nil {
 		return err
 	}
-	body = body[4:] // The correlation id.
+	body = body[4:] // Skip the correlation ID.
 	if resp.IsFlexible() {
 		body = body[1:]
 	}
 	return resp.ReadFrom(body)
 }
 
-// ask sends a request and gives its response.
-func ask[Resp kmsg.Response](c *client, req kmsg.Request) Resp {
+// call sends a request and returns its response.
+func call[Resp kmsg.Response](c *client, req kmsg.Request) Resp {
 	c.t.Helper()
 	c.send(req)
-	return answer[Resp](c, req)
+	return readResponse[Resp](c, req)
 }
 
-func answer[Resp kmsg.Response](c *client, req kmsg.Request) Resp {
+func readResponse[Resp kmsg.Response](c *client, req kmsg.Request) Resp {
 	c.t.Helper()
 	resp := req.ResponseKind().(Resp)
 	if err := c.receive(resp); err != nil {
@@ -248,7 +248,7 @@ func answer[Resp kmsg.Response](c *client, req kmsg.Request) Resp {
 	return resp
 }
 
-// batchOf is a batch of records of that many bytes in all, about.
+// batchOf returns a batch with the given number of records, whose values total about size bytes.
 func batchOf(records, size int) record.Batch {
 	b := record.NewBuilder(record.NewOptions(0))
 	for range records {
@@ -257,8 +257,8 @@ func batchOf(records, size int) record.Batch {
 	return b.Build()
 }
 
-// produce asks to append a batch to each of the partitions of a topic.
-func (w *world) produce(version, acks int16, topic string, batch []byte, partitions ...int32) *kmsg.ProduceRequest {
+// produce returns a Produce request that appends batch to each of the given partitions.
+func (w *fixture) produce(version, acks int16, topic string, batch []byte, partitions ...int32) *kmsg.ProduceRequest {
 	req := kmsg.NewPtrProduceRequest()
 	req.Version, req.Acks, req.TimeoutMillis = version, acks, 10_000
 	t := kmsg.NewProduceRequestTopic()
@@ -272,8 +272,8 @@ func (w *world) produce(version, acks int16, topic string, batch []byte, partiti
 	return req
 }
 
-// fetch asks for all records of the partitions of a topic.
-func (w *world) fetch(version int16, topic string, partitions ...int32) *kmsg.FetchRequest {
+// fetch returns a Fetch request for all records of the given partitions.
+func (w *fixture) fetch(version int16, topic string, partitions ...int32) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.Version, req.ReplicaID, req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch = version, -1, 0, 1, 50<<20, -1
 	t := kmsg.NewFetchRequestTopic()

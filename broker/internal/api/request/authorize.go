@@ -9,64 +9,64 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// Resource is something on which clients have rights.
+// Resource is an ACL resource, such as a topic or a group.
 type Resource = acl.Resource
 
 var (
-	// Cluster is the resource of what concerns no topic, group or the like.
+	// Cluster is the ACL resource for cluster-wide operations.
 	Cluster = Resource{Type: kmsg.ACLResourceTypeCluster, Name: acl.ClusterName}
-	// AnyTopic is for rights that one needs on some topic.
+	// AnyTopic is the resource for checking whether an operation is allowed on at least one topic.
 	AnyTopic = Resource{Type: kmsg.ACLResourceTypeTopic, Any: true}
 )
 
-// Topic names a topic.
+// Topic returns the ACL resource for a topic.
 func Topic(name string) Resource { return Resource{Type: kmsg.ACLResourceTypeTopic, Name: name} }
 
-// Group names a group.
+// Group returns the ACL resource for a group.
 func Group(id string) Resource { return Resource{Type: kmsg.ACLResourceTypeGroup, Name: id} }
 
-// TransactionalID names the transactions of a producer.
+// TransactionalID returns the ACL resource for a transactional ID.
 func TransactionalID(id string) Resource {
 	return Resource{Type: kmsg.ACLResourceTypeTransactionalId, Name: id}
 }
 
-// Purpose is why somebody asks for a right, which decides what is logged.
+// Purpose is the reason for an authorization check. It determines how the result is logged.
 type Purpose uint8
 
 const (
-	// Needed rights are what the request, or what it asks of the resource, fails without.
+	// Required indicates that a denial fails the request, or the part of it that concerns the resource.
 	Needed Purpose = iota
-	// Sufficient rights are one way among others, or else the resource is left out of a list:
-	// a denial is nobody's mistake.
+	// Optional indicates that a denial is not an error, because another permission may suffice or because the check
+	// only filters a list.
 	Sufficient
-	// Told rights are only listed to the client.
-	Told
+	// Informational indicates that the result is only reported to the client as an authorized operation.
+	Informational
 )
 
-// Authorizer decides what clients may do. It is used by all connections at once, for each
-// resource of each request.
+// Authorizer decides whether a client may perform an operation on a resource. It is called for each resource of each
+// request, and must be safe for concurrent use.
 type Authorizer interface {
 	Authorize(rc *Context, op kmsg.ACLOperation, resource Resource, purpose Purpose) bool
 }
 
-// Authorize checks that the client may do this to all of the resources. The error is the
-// one that its answer has to have.
+// Authorize checks that the client may perform op on all of the resources. Otherwise it returns the authorization error
+// for the response.
 func (rc *Context) Authorize(op kmsg.ACLOperation, resources ...Resource) error {
 	for _, resource := range resources {
-		if !rc.may(op, resource, Needed) {
+		if !rc.isAuthorized(op, resource, Needed) {
 			return rc.denied(op, resource.Type)
 		}
 	}
 	return nil
 }
 
-// Allows reports whether the client may do this to a resource, where the request does not fail
-// if it may not.
+// Allows reports whether the client may perform op on a resource. Use it instead of Authorize when a denial does not
+// fail the request.
 func (rc *Context) Allows(op kmsg.ACLOperation, resource Resource) bool {
-	return rc.may(op, resource, Sufficient)
+	return rc.isAuthorized(op, resource, Sufficient)
 }
 
-// Split sorts what a request names into what the client may have and what not.
+// Split partitions list into the elements for which allow returns true and the remaining elements.
 func Split[T any](list []T, allow func(*T) bool) (allowed, denied []T) {
 	for i := range list {
 		if allow(&list[i]) {
@@ -78,8 +78,8 @@ func Split[T any](list []T, allow func(*T) bool) (allowed, denied []T) {
 	return allowed, denied
 }
 
-// AuthorizedOperations gives what the client may do to a resource, as answers tell it: a bit
-// for each operation. Of the cluster they tell it only to those who may describe it.
+// AuthorizedOperations returns the operations that the client may perform on a resource, as the bit set used in
+// responses. For the cluster resource, it returns 0 unless the client may describe the cluster.
 func (rc *Context) AuthorizedOperations(resource Resource) int32 {
 	all := acl.Operations(resource.Type)
 	if rc.Node.Authorizer == nil {
@@ -90,14 +90,14 @@ func (rc *Context) AuthorizedOperations(resource Resource) int32 {
 	}
 	var bits int32
 	for op := kmsg.ACLOperation(0); op < 32; op++ {
-		if all&(1<<op) != 0 && rc.may(op, resource, Told) {
+		if all&(1<<op) != 0 && rc.isAuthorized(op, resource, Informational) {
 			bits |= 1 << op
 		}
 	}
 	return bits
 }
 
-func (rc *Context) may(op kmsg.ACLOperation, resource Resource, purpose Purpose) bool {
+func (rc *Context) isAuthorized(op kmsg.ACLOperation, resource Resource, purpose Purpose) bool {
 	return rc.Node.Authorizer == nil || rc.Node.Authorizer.Authorize(rc, op, resource, purpose)
 }
 

@@ -1,23 +1,21 @@
-// Package request is what every API handler knows about the request it serves
-// beside its body: who asks, over which listener, with which version, and what
-// it may do.
+// Package request provides the context that an API handler receives with a request: the client's identity, the
+// listener, the API version and the means to check permissions.
 //
-// A handler is a method of its group's Handlers struct with the signature
+// A handler is a method of its package's Handlers struct, with a signature like this:
 //
-//	func (h *Handlers) Metadata(ctx context.Context, rc *request.Context, req *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error)
+//	func (h *Handlers) Metadata(
+//		ctx context.Context, rc *request.Context, req *kmsg.MetadataRequest,
+//	) (*kmsg.MetadataResponse, error)
 //
-// It runs on the goroutine of the client's connection and may block there: the
-// connection's next request is only read afterwards, as in Apache Kafka, where
-// the channel is muted meanwhile. ctx ends when the node shuts down. The
-// response's Version must be that of the request: start from req.ResponseKind(). An
-// error refuses the request as a whole; where it stands in the response is no
-// handler's business.
+// A handler runs on the goroutine of the client's connection and may block. The connection's next request is read only
+// after the handler returns, like a muted channel in Apache Kafka. ctx is canceled when the node shuts down. The
+// response must have the same version as the request, so create it with req.ResponseKind(). Returning an error fails
+// the whole request, and the caller builds the error response.
 //
-// What the client may do to the cluster as a whole is settled before, by the table
-// of APIs; for a topic, a group or the like the handler asks Context.Authorize.
+// The table of APIs checks cluster-wide permissions before the handler runs. The handler calls Context.Authorize for
+// topics, groups and other resources.
 //
-// In Apache Kafka: org.apache.kafka.common.requests.RequestContext, AuthHelper and
-// Authorizer.
+// In Apache Kafka: org.apache.kafka.common.requests.RequestContext, AuthHelper and Authorizer.
 package request
 
 import (
@@ -44,52 +42,51 @@ import (
 // Anonymous is the principal of clients of a listener without authentication.
 const Anonymous = "User:ANONYMOUS"
 
-// Context describes one request. Handlers must not keep the pointer they get after they
-// have returned, but may copy what it points to: all of it stays true while the request
-// waits, also if the connection's client is authenticated anew.
+// Context describes one request. A handler must not retain the pointer after it returns, but it may copy the struct.
+// The copy stays valid while the request waits, even if the connection re-authenticates.
 type Context struct {
-	// Key and Version are the API key and the version the client speaks.
+	// Key and Version are the API key and API version of the request.
 	Key, Version int16
-	// ClientID is the client's own name for itself; empty when it sent none.
+	// ClientID is the client.id from the request header. It is empty if the client sent none.
 	ClientID string
 	// ClientHost is the client's IP address without port, as Kafka prints it ("/127.0.0.1").
 	ClientHost string
 	// Principal is the authenticated user, such as User:alice.
 	Principal string
-	// ByToken tells that the client has logged in with a delegation token of Principal.
+	// ByToken indicates that the client authenticated with a delegation token owned by Principal.
 	ByToken bool
-	// Listener is the name of the listener the client came in by, such as PLAINTEXT.
+	// Listener is the name of the listener that received the request, such as PLAINTEXT.
 	Listener string
-	// FromController tells that the listener is the controller's, not the broker's.
+	// FromController indicates that the request arrived on a controller listener.
 	FromController bool
-	// Forwarded tells that the client has sent the request to a broker, which has handed it on (KIP-590).
+	// Forwarded indicates that a broker forwarded the request on behalf of the client (KIP-590).
 	Forwarded bool
-	// Conn is the connection the request came by.
+	// Conn is the connection that the request arrived on.
 	Conn *network.Conn
-	// Node is the one that serves the request.
+	// Node describes the node that serves the request.
 	Node Node
-	// Waited is for how long the handler has waited for others; see Wait.
+	// Waited is the total time that the handler has spent in Wait.
 	Waited time.Duration
-	// Refused is the error with which the request has failed as a whole; see Refuse.
+	// Rejected is the error that failed the whole request. Reject sets it.
 	Refused error
 }
 
-// Node is what a request has to know of the node that serves it.
+// Node holds the node-wide state that handlers need.
 type Node struct {
 	ID kafka.NodeID
-	// SelfHost returns the host that a client of that listener and local address
-	// reaches this node by, if it is not the advertised one; it may be nil.
+	// SelfHost, if not nil, returns the host name to advertise for this node to a client that connected through the
+	// given listener and local address. It returns "" to use the configured advertised host.
 	SelfHost func(listener string, local net.Addr) string
-	// Authorizer decides what clients may do; nil allows everything.
+	// Authorizer checks the permissions of clients. If it is nil, everything is allowed.
 	Authorizer Authorizer
-	// Quotas hold clients to their quotas; nil is none.
+	// Quotas enforces client quotas. If it is nil, there are no quotas.
 	Quotas *quota.Manager
-	// Logger is told of requests that failed; it may be nil.
+	// Logger, if not nil, logs failed requests.
 	Logger *slog.Logger
 }
 
-// Endpoint gives where the client reaches a broker: what the broker advertises
-// for the listener that the client came in by. ok is false if it has none.
+// Endpoint returns the endpoint that a broker advertises for the client's listener. ok is false if the broker does not
+// have that listener.
 func (rc *Context) Endpoint(b *metadata.Broker) (endpoint metadata.Endpoint, ok bool) {
 	endpoint, ok = b.Endpoint(rc.Listener)
 	if ok && b.ID == rc.Node.ID && rc.Node.SelfHost != nil {
@@ -100,18 +97,18 @@ func (rc *Context) Endpoint(b *metadata.Broker) (endpoint metadata.Endpoint, ok 
 	return endpoint, ok
 }
 
-// Client gives whom quotas go by.
+// Client returns the user and client ID that determine the client's quotas.
 func (rc *Context) Client() rate.Client { return quota.ClientOf(rc.Principal, rc.ClientID) }
 
-// Wait calls a function that waits for others, so that its time counts to no quota.
+// Wait calls a blocking function and excludes its duration from the client's request time quota.
 func (rc *Context) Wait(wait func()) {
 	began := time.Now()
 	wait()
 	rc.Waited += time.Since(began)
 }
 
-// Refuse returns the response to a request that has failed as a whole. An error that tells the
-// client nothing is for the log, unless it only says that the client has gone.
+// Reject returns the error response for a request that failed as a whole. Errors that map to UNKNOWN_SERVER_ERROR are
+// logged at error level because the client cannot see their cause, unless the request was merely canceled.
 func (rc *Context) Refuse(req kmsg.Request, err error) kmsg.Response {
 	rc.Refused = err
 	if rc.Node.Logger != nil {
@@ -127,15 +124,16 @@ func (rc *Context) Refuse(req kmsg.Request, err error) kmsg.Response {
 // Handler serves one API.
 type Handler func(ctx context.Context, rc *Context, req kmsg.Request) kmsg.Response
 
-// Adapt turns a typed handler into a Handler. The request decoder guarantees
-// the type, so that a mismatch is a bug of the table.
+// Adapt converts a typed handler to a Handler. The request decoder guarantees the request type, so a type mismatch is a
+// bug in the table of APIs.
 func Adapt[Req kmsg.Request, Resp kmsg.Response](serve func(context.Context, *Context, Req) (Resp, error)) Handler {
 	return func(ctx context.Context, rc *Context, req kmsg.Request) kmsg.Response {
 		return Answer(ctx, rc, serve, req.(Req))
 	}
 }
 
-// Answer has a typed handler serve a request, and gives what the client gets.
+// Serve calls a typed handler and returns its response. If the handler returns an error, Serve returns the
+// corresponding error response.
 func Answer[Req kmsg.Request, Resp kmsg.Response](
 	ctx context.Context, rc *Context, serve func(context.Context, *Context, Req) (Resp, error), req Req,
 ) Resp {
@@ -146,8 +144,8 @@ func Answer[Req kmsg.Request, Resp kmsg.Response](
 	return resp
 }
 
-// Forward returns the handler of what the active controller answers, whichever node the
-// client has asked. When it gives an answer, this node has seen the change.
+// Forward returns a handler that forwards requests to the active controller. By the time the handler returns, this
+// node's metadata includes the change.
 func Forward(controller channel.Controller) Handler {
 	return func(ctx context.Context, rc *Context, req kmsg.Request) kmsg.Response {
 		resp, err := controller.Forward(ctx, rc.Caller(), req)
@@ -158,8 +156,8 @@ func Forward(controller channel.Controller) Handler {
 	}
 }
 
-// Caller returns the client as a controller is to see it.
+// Caller returns the client's identity for a request that is forwarded to the controller.
 func (rc *Context) Caller() channel.Caller {
-	addr, _ := netip.ParseAddr(strings.TrimPrefix(rc.ClientHost, "/")) // Not every network has addresses.
+	addr, _ := netip.ParseAddr(strings.TrimPrefix(rc.ClientHost, "/")) // The error is ignored because in-memory connections have no IP address.
 	return channel.Caller{Principal: rc.Principal, ByToken: rc.ByToken, ClientID: rc.ClientID, Addr: addr}
 }

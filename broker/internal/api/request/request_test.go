@@ -15,34 +15,34 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// readers may read topics whose names begin with "a", and are asked for.
-type readers struct{ asked []Purpose }
+// prefixAuthorizer allows only reading topics whose names begin with "a". It records the purpose of each check.
+type prefixAuthorizer struct{ purposes []Purpose }
 
-func (r *readers) Authorize(_ *Context, op kmsg.ACLOperation, resource Resource, purpose Purpose) bool {
-	r.asked = append(r.asked, purpose)
+func (r *prefixAuthorizer) Authorize(_ *Context, op kmsg.ACLOperation, resource Resource, purpose Purpose) bool {
+	r.purposes = append(r.purposes, purpose)
 	return op == kmsg.ACLOperationRead && resource.Type == kmsg.ACLResourceTypeTopic && (resource.Any || strings.HasPrefix(resource.Name, "a"))
 }
 
 func TestAuthorize(t *testing.T) {
-	rc := &Context{Key: int16(kmsg.ElectLeaders), Node: Node{Authorizer: &readers{}}}
+	rc := &Context{Key: int16(kmsg.ElectLeaders), Node: Node{Authorizer: &prefixAuthorizer{}}}
 	for name, test := range map[string]struct {
 		op        kmsg.ACLOperation
 		resources []Resource
 		want      error
 	}{
-		"one":                  {kmsg.ACLOperationRead, []Resource{Topic("a")}, nil},
-		"all of many":          {kmsg.ACLOperationRead, []Resource{Topic("a"), Topic("ab")}, nil},
-		"not all of many":      {kmsg.ACLOperationRead, []Resource{Topic("a"), Topic("b")}, kerr.TopicAuthorizationFailed},
-		"any":                  {kmsg.ACLOperationRead, []Resource{AnyTopic}, nil},
-		"any is not no name":   {kmsg.ACLOperationRead, []Resource{Topic("")}, kerr.TopicAuthorizationFailed},
-		"another operation":    {kmsg.ACLOperationWrite, []Resource{Topic("a")}, kerr.TopicAuthorizationFailed},
-		"a group":              {kmsg.ACLOperationRead, []Resource{Group("a")}, kerr.GroupAuthorizationFailed},
-		"a transactional id":   {kmsg.ACLOperationRead, []Resource{TransactionalID("a")}, kerr.TransactionalIDAuthorizationFailed},
-		"the cluster":          {kmsg.ACLOperationAlter, []Resource{Cluster}, kerr.ClusterAuthorizationFailed},
-		"nothing is asked for": {kmsg.ACLOperationAlter, nil, nil},
+		"one":                              {kmsg.ACLOperationRead, []Resource{Topic("a")}, nil},
+		"all resources allowed":            {kmsg.ACLOperationRead, []Resource{Topic("a"), Topic("ab")}, nil},
+		"one resource denied":              {kmsg.ACLOperationRead, []Resource{Topic("a"), Topic("b")}, kerr.TopicAuthorizationFailed},
+		"any":                              {kmsg.ACLOperationRead, []Resource{AnyTopic}, nil},
+		"empty topic name is not AnyTopic": {kmsg.ACLOperationRead, []Resource{Topic("")}, kerr.TopicAuthorizationFailed},
+		"another operation":                {kmsg.ACLOperationWrite, []Resource{Topic("a")}, kerr.TopicAuthorizationFailed},
+		"a group":                          {kmsg.ACLOperationRead, []Resource{Group("a")}, kerr.GroupAuthorizationFailed},
+		"a transactional id":               {kmsg.ACLOperationRead, []Resource{TransactionalID("a")}, kerr.TransactionalIDAuthorizationFailed},
+		"the cluster":                      {kmsg.ACLOperationAlter, []Resource{Cluster}, kerr.ClusterAuthorizationFailed},
+		"no resources":                     {kmsg.ACLOperationAlter, nil, nil},
 	} {
 		if err := rc.Authorize(test.op, test.resources...); !errors.Is(err, test.want) || (err == nil) != (test.want == nil) {
-			t.Errorf("%s: %v, want %v", name, err, test.want)
+			t.Errorf("%s: got %v, want %v", name, err, test.want)
 		}
 		if err := (&Context{}).Authorize(test.op, test.resources...); err != nil {
 			t.Errorf("%s: %v without an authorizer", name, err)
@@ -56,28 +56,29 @@ func TestAuthorize(t *testing.T) {
 	}
 }
 
-// Who asks for a right where the request does not need it leaves no denial in the log.
-func TestPurposes(t *testing.T) {
-	authorizer := &readers{}
+// Each authorization method passes its purpose to the authorizer, so that denials of optional permissions are not
+// logged.
+func TestAuthorizerReceivesPurposeOfCheck(t *testing.T) {
+	authorizer := &prefixAuthorizer{}
 	rc := &Context{Node: Node{Authorizer: authorizer}}
 	_ = rc.Authorize(kmsg.ACLOperationRead, Topic("b"))
 	_ = rc.Allows(kmsg.ACLOperationRead, Topic("b"))
 	_ = rc.AuthorizedOperations(Group("b"))
-	if got := authorizer.asked[:3]; got[0] != Needed || got[1] != Sufficient || got[2] != Told {
-		t.Errorf("asked for %v", got)
+	if got := authorizer.purposes[:3]; got[0] != Needed || got[1] != Sufficient || got[2] != Informational {
+		t.Errorf("got purposes %v", got)
 	}
 }
 
-// What fails inside the node is for its log, and no more than a code for the client.
+// An internal error is logged, and the client receives only an error code.
 func TestFailuresAreLogged(t *testing.T) {
 	for name, test := range map[string]struct {
 		err  error
 		code int16
 		log  string
 	}{
-		"ours":         {errors.New("disk on fire"), kerr.UnknownServerError.Code, "ERROR"},
-		"nobody waits": {context.Canceled, kerr.UnknownServerError.Code, "DEBUG"},
-		"the client's": {kafka.Errorf(kerr.InvalidRequest, "no"), kerr.InvalidRequest.Code, "DEBUG"},
+		"internal error":   {errors.New("disk on fire"), kerr.UnknownServerError.Code, "ERROR"},
+		"canceled request": {context.Canceled, kerr.UnknownServerError.Code, "DEBUG"},
+		"client error":     {kafka.Errorf(kerr.InvalidRequest, "no"), kerr.InvalidRequest.Code, "DEBUG"},
 	} {
 		var log bytes.Buffer
 		rc := &Context{Node: Node{Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))}}

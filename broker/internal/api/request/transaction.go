@@ -11,8 +11,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Transaction returns the request as a transaction coordinator sees it. Its version tells which
-// protocol the client speaks (KIP-890).
+// Transaction returns the request in the form that the transaction coordinator expects. The API version determines the
+// client's transaction protocol version (KIP-890).
 func (rc *Context) Transaction(id string, producerID int64, epoch int16) txnstate.Request {
 	req := txnstate.Request{TransactionalID: id, Producer: txnstate.Producer{ID: kafka.ProducerID(producerID), Epoch: kafka.ProducerEpoch(epoch)}}
 	switch key := kmsg.Key(rc.Key); {
@@ -24,7 +24,7 @@ func (rc *Context) Transaction(id string, producerID int64, epoch int16) txnstat
 	return req
 }
 
-// Connection names the connection that the request came by.
+// Connection returns the identity of the connection that the request arrived on.
 func (rc *Context) Connection() producerstate.Connection {
 	if rc.Conn == nil {
 		return producerstate.Connection{}
@@ -32,8 +32,8 @@ func (rc *Context) Connection() producerstate.Connection {
 	return producerstate.Connection{Number: rc.Conn.Number, OpenedMs: rc.Conn.OpenedAt.UnixMilli()}
 }
 
-// TransactionError returns an error of a transaction coordinator as the client knows it: PRODUCER_FENCED
-// came with KIP-588.
+// TransactionError converts a transaction coordinator error to one that the client understands. Clients that predate
+// KIP-588 get INVALID_PRODUCER_EPOCH instead of PRODUCER_FENCED.
 func (rc *Context) TransactionError(err error) error {
 	old := rc.Version < 2 || kmsg.Key(rc.Key) == kmsg.InitProducerID && rc.Version < 4
 	if old && errors.Is(err, kerr.ProducerFenced) {

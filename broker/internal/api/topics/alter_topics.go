@@ -15,8 +15,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// CreateTopics has the controller create the topics that the client may create (KIP-4). Who
-// may not know the configs of a topic does not learn them by creating it.
+// CreateTopics forwards the topics that the client may create to the controller (KIP-4). The response includes a
+// topic's configs only if the client has the DESCRIBE_CONFIGS permission on it.
 func (h *Handlers) CreateTopics(ctx context.Context, rc *request.Context, req *kmsg.CreateTopicsRequest) (*kmsg.CreateTopicsResponse, error) {
 	everything := rc.Allows(kmsg.ACLOperationCreate, request.Cluster)
 	allowed := *req
@@ -32,7 +32,7 @@ func (h *Handlers) CreateTopics(ctx context.Context, rc *request.Context, req *k
 			t.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
 		}
 	}
-	for name, err := range refusals(denied, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic }) {
+	for name, err := range deniedErrors(denied, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic }) {
 		if name == kafka.ClusterMetadataTopic {
 			err = kerr.InvalidRequest
 		}
@@ -44,32 +44,32 @@ func (h *Handlers) CreateTopics(ctx context.Context, rc *request.Context, req *k
 	return resp, nil
 }
 
-// DeleteTopics has the controller delete the topics that the client may delete, by name or id
+// DeleteTopics forwards the topics that the client may delete to the controller. Topics are identified by name or by ID
 // (KIP-516).
 func (h *Handlers) DeleteTopics(ctx context.Context, rc *request.Context, req *kmsg.DeleteTopicsRequest) (*kmsg.DeleteTopicsResponse, error) {
 	if rc.Allows(kmsg.ACLOperationDelete, request.Cluster) {
 		return h.Forward(ctx, rc, req).(*kmsg.DeleteTopicsResponse), nil
 	}
-	d, allowed := deletions{rc: rc, image: h.Image(), places: map[topicKey]int{}}, *req
+	d, allowed := deleteFilter{rc: rc, image: h.Image(), indexes: map[topicKey]int{}}, *req
 	allowed.TopicNames, _ = request.Split(req.TopicNames, func(name *string) bool { return d.allows(&kmsg.DeleteTopicsRequestTopic{Topic: name}) })
 	allowed.Topics, _ = request.Split(req.Topics, d.allows)
 	resp := h.Forward(ctx, rc, &allowed).(*kmsg.DeleteTopicsResponse)
-	resp.Topics = append(resp.Topics, d.refused...)
+	resp.Topics = append(resp.Topics, d.rejected...)
 	return resp, nil
 }
 
-// deletions answers for the topics that the client may not delete. The controller must not hear of
-// them even if they seem not to exist: it may know better.
-type deletions struct {
-	rc      *request.Context
-	image   *metadata.Image
-	refused []kmsg.DeleteTopicsResponseTopic
-	places  map[topicKey]int // In refused.
+// deleteFilter collects the results for the topics that the client may not delete. These topics must not be forwarded
+// even if they appear not to exist, because the controller may have newer metadata.
+type deleteFilter struct {
+	rc       *request.Context
+	image    *metadata.Image
+	rejected []kmsg.DeleteTopicsResponseTopic
+	indexes  map[topicKey]int // indexes maps each rejected topic to its index in rejected.
 }
 
-func (d *deletions) allows(t *kmsg.DeleteTopicsRequestTopic) bool {
-	answer := kmsg.DeleteTopicsResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
-	err := d.check(&answer)
+func (d *deleteFilter) allows(t *kmsg.DeleteTopicsRequestTopic) bool {
+	result := kmsg.DeleteTopicsResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
+	err := d.check(&result)
 	if err == nil {
 		return true
 	}
@@ -77,21 +77,22 @@ func (d *deletions) allows(t *kmsg.DeleteTopicsRequestTopic) bool {
 	if t.Topic != nil {
 		key.name = *t.Topic
 	}
-	place, twice := d.places[key]
+	index, twice := d.indexes[key]
 	if twice {
-		err = errNamedTwice
+		err = errDuplicateTopic
 	} else {
-		place = len(d.refused)
-		d.places[key], d.refused = place, append(d.refused, answer)
+		index = len(d.rejected)
+		d.indexes[key], d.rejected = index, append(d.rejected, result)
 	}
-	d.refused[place].ErrorCode, d.refused[place].ErrorMessage = protocol.Code(err), protocol.Message(err)
+	d.rejected[index].ErrorCode, d.rejected[index].ErrorMessage = protocol.Code(err), protocol.Message(err)
 	return false
 }
 
-// check tells a topic's name, and whether it exists, only to who may describe it.
-func (d *deletions) check(t *kmsg.DeleteTopicsResponseTopic) error {
+// check returns an error if the client may not delete the topic. It reveals the topic's name and existence only to a
+// client that may describe the topic.
+func (d *deleteFilter) check(t *kmsg.DeleteTopicsResponseTopic) error {
 	if (t.Topic == nil) == kafka.UUID(t.TopicID).IsZero() {
-		return kafka.Errorf(kerr.InvalidRequest, "A topic is deleted either by its name or by its id.")
+		return kafka.Errorf(kerr.InvalidRequest, "Exactly one of the topic name and the topic ID must be specified.")
 	}
 	name := t.Topic
 	if name == nil {
@@ -112,8 +113,7 @@ func (d *deletions) check(t *kmsg.DeleteTopicsResponseTopic) error {
 	return err
 }
 
-// CreatePartitions has the controller add partitions to the topics that the client may alter
-// (KIP-195).
+// CreatePartitions asks the controller to add partitions to the topics that the client may alter (KIP-195).
 func (h *Handlers) CreatePartitions(ctx context.Context, rc *request.Context, req *kmsg.CreatePartitionsRequest) (*kmsg.CreatePartitionsResponse, error) {
 	allowed := *req
 	var denied []kmsg.CreatePartitionsRequestTopic
@@ -121,24 +121,24 @@ func (h *Handlers) CreatePartitions(ctx context.Context, rc *request.Context, re
 		return rc.Authorize(kmsg.ACLOperationAlter, request.Topic(t.Topic)) == nil
 	})
 	resp := h.Forward(ctx, rc, &allowed).(*kmsg.CreatePartitionsResponse)
-	for name, err := range refusals(denied, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic }) {
+	for name, err := range deniedErrors(denied, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic }) {
 		resp.Topics = append(resp.Topics, kmsg.CreatePartitionsResponseTopic{Topic: name, ErrorCode: protocol.Code(err), ErrorMessage: protocol.Message(err)})
 	}
 	return resp, nil
 }
 
-var errNamedTwice = kafka.Errorf(kerr.InvalidRequest, "Duplicate topic name.")
+var errDuplicateTopic = kafka.Errorf(kerr.InvalidRequest, "Duplicate topic name.")
 
-// refusals yields each name of the topics that are denied once, with its error: that it stands
-// twice in the request is said first.
-func refusals[T any](denied []T, nameOf func(T) string) iter.Seq2[string, error] {
+// deniedErrors yields each distinct name among the denied topics, with its error. The error for a duplicate name takes
+// precedence over the authorization error.
+func deniedErrors[T any](denied []T, nameOf func(T) string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		errs := map[string]error{}
 		for _, t := range denied {
 			if name := nameOf(t); errs[name] == nil {
 				errs[name] = kerr.TopicAuthorizationFailed
 			} else {
-				errs[name] = errNamedTwice
+				errs[name] = errDuplicateTopic
 			}
 		}
 		for _, name := range slices.Sorted(maps.Keys(errs)) {

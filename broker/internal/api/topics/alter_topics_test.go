@@ -16,10 +16,10 @@ func (onlyDescribe) Authorize(_ *request.Context, op kmsg.ACLOperation, _ reques
 	return op == kmsg.ACLOperationDescribe
 }
 
-func TestATopicThatThisNodeDoesNotKnowYetIsNotDeletedWithoutTheRight(t *testing.T) {
+func TestUnauthorizedDeleteOfUnknownTopicIsNotForwarded(t *testing.T) {
 	h := &Handlers{Image: metadata.EmptyImage, Forward: func(_ context.Context, _ *request.Context, req kmsg.Request) kmsg.Response {
 		if req := req.(*kmsg.DeleteTopicsRequest); len(req.Topics)+len(req.TopicNames) > 0 {
-			t.Errorf("the controller is asked for %+v", req)
+			t.Errorf("unauthorized topics were forwarded to the controller: %+v", req)
 		}
 		return req.ResponseKind()
 	}}

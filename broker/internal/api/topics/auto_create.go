@@ -20,21 +20,20 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// maxCreating bounds how many topics wait to be created in the background.
+// maxCreating is the maximum number of topics that can be queued for background creation.
 const maxCreating = 1000
 
-// Creator creates topics that are needed and missing: those that clients ask
-// for (auto.create.topics.enable) and the cluster's own, with the configs that
-// they must have. It may be used from any goroutine.
+// Creator creates missing topics automatically. It creates topics that clients request (auto.create.topics.enable), and
+// internal topics with their required configs. It is safe for concurrent use.
 type Creator struct {
 	controller channel.Controller
 	config     *config.Static
 	logger     *slog.Logger
-	queue      chan wish
+	queue      chan creation
 
-	mu      sync.Mutex // Guards what follows.
+	mu      sync.Mutex // mu guards the following fields.
 	waiting map[string]struct{}
-	// failed has, for up to maxCreating topics, why they did not come in the background.
+	// failed holds the last background creation error of up to maxCreating topics.
 	failed map[string]failure
 }
 
@@ -43,42 +42,41 @@ type failure struct {
 	err error
 }
 
-// failureBackoff is how long RequestAs does not try again.
+// failureBackoff is how long RequestAs waits after a failure before it tries to create the topic again.
 const failureBackoff = 10 * time.Second
 
-// wish are the topics that one request lacked.
-type wish struct {
+// creation is a set of topics to create on behalf of one caller.
+type creation struct {
 	caller channel.Caller
 	topics []kmsg.CreateTopicsRequestTopic
 }
 
-func (w wish) names() (names []string) {
+func (w creation) names() (names []string) {
 	for _, t := range w.topics {
 		names = append(names, t.Topic)
 	}
 	return names
 }
 
-// NewCreator returns a Creator. Request needs Run to have an effect.
+// NewCreator returns a Creator. Topics that are queued by Request are created only while Run is running.
 func NewCreator(controller channel.Controller, static *config.Static, logger *slog.Logger) *Creator {
 	return &Creator{
 		controller: controller, config: static, logger: logger,
-		queue: make(chan wish, maxCreating), waiting: map[string]struct{}{}, failed: map[string]failure{},
+		queue: make(chan creation, maxCreating), waiting: map[string]struct{}{}, failed: map[string]failure{},
 	}
 }
 
-// Create creates the topics and returns when this node knows of them. Topics
-// that exist are fine. The error is that of the first topic that could not be
-// created; all are tried.
+// Create creates the topics and waits until they appear in this node's metadata. An existing topic is not an error.
+// Create attempts all topics and returns the first error.
 func (c *Creator) Create(ctx context.Context, caller channel.Caller, names ...string) error {
-	w := wish{caller: caller}
+	w := creation{caller: caller}
 	for _, name := range names {
 		w.topics = append(w.topics, Describe(c.config, name))
 	}
 	return c.create(ctx, w)
 }
 
-func (c *Creator) create(ctx context.Context, w wish) error {
+func (c *Creator) create(ctx context.Context, w creation) error {
 	names := w.names()
 	if len(names) == 0 {
 		return nil
@@ -93,7 +91,7 @@ func (c *Creator) create(ctx context.Context, w wish) error {
 	}
 	created, ok := resp.(*kmsg.CreateTopicsResponse)
 	if !ok {
-		return fmt.Errorf("create topics %v: the controller answered with a %T", names, resp)
+		return fmt.Errorf("create topics %v: unexpected response type %T from the controller", names, resp)
 	}
 	var first error
 	for _, t := range created.Topics {
@@ -110,13 +108,12 @@ func (c *Creator) create(ctx context.Context, w wish) error {
 	return first
 }
 
-// Request has the topics created in the background for that caller, each once however
-// often it is asked for meanwhile. It never blocks; what goes beyond maxCreating topics is
-// left out, since whoever needs them asks again.
+// Request queues topics for background creation on behalf of caller, and skips those that are already queued. It never
+// blocks. Topics beyond the maxCreating limit are dropped, because clients that need them will retry.
 func (c *Creator) Request(caller channel.Caller, names ...string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	w := wish{caller: caller}
+	w := creation{caller: caller}
 	for _, name := range names {
 		if c.reserveLocked(name) {
 			w.topics = append(w.topics, Describe(c.config, name))
@@ -125,12 +122,12 @@ func (c *Creator) Request(caller channel.Caller, names ...string) {
 	c.queueLocked(w)
 }
 
-// RequestAs is Request for topics that the caller describes. The error is why the last attempt at
-// one of them has failed; after that there is a pause.
+// RequestAs is like Request, but the caller specifies the settings of the topics. If the last attempt to create one of
+// them failed, RequestAs returns that error, and does not retry that topic until failureBackoff has passed.
 func (c *Creator) RequestAs(caller channel.Caller, topics []kmsg.CreateTopicsRequestTopic) (err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	w := wish{caller: caller}
+	w := creation{caller: caller}
 	for _, t := range topics {
 		last := c.failed[t.Topic]
 		if err = cmp.Or(err, last.err); time.Since(last.at) >= failureBackoff && c.reserveLocked(t.Topic) {
@@ -149,13 +146,13 @@ func (c *Creator) reserveLocked(name string) bool {
 	return true
 }
 
-func (c *Creator) queueLocked(w wish) {
+func (c *Creator) queueLocked(w creation) {
 	if len(w.topics) > 0 {
-		c.queue <- w // There is room: no more wishes wait than topics.
+		c.queue <- w // The send cannot block, because each queued entry has at least one of the maxCreating reserved topics.
 	}
 }
 
-// Run creates the topics that are requested, until ctx ends; it returns nil then.
+// Run creates queued topics until ctx is canceled, and then returns nil.
 func (c *Creator) Run(ctx context.Context) error {
 	for {
 		select {
@@ -175,7 +172,7 @@ func (c *Creator) Run(ctx context.Context) error {
 	}
 }
 
-func (c *Creator) finish(w wish, err error) {
+func (c *Creator) finish(w creation, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.failed)+len(w.topics) > maxCreating {
@@ -189,8 +186,8 @@ func (c *Creator) finish(w wish, err error) {
 	}
 }
 
-// Describe describes a topic as it has to be, if nobody says otherwise. What the node's
-// configuration does not set is left to the controller's.
+// Describe returns the default creation settings for a topic. Settings that this node's configuration does not specify
+// are left to the controller's defaults.
 func Describe(static *config.Static, name string) kmsg.CreateTopicsRequestTopic {
 	b := static.Broker
 	t := kmsg.NewCreateTopicsRequestTopic()
@@ -225,7 +222,7 @@ func Describe(static *config.Static, name string) kmsg.CreateTopicsRequestTopic 
 	return t
 }
 
-// addConfigs adds name and value pairs.
+// addConfigs adds configs to a topic. pairs holds alternating names and values.
 func addConfigs(t *kmsg.CreateTopicsRequestTopic, pairs ...string) {
 	for i := 0; i+1 < len(pairs); i += 2 {
 		entry := kmsg.NewCreateTopicsRequestTopicConfig()
@@ -234,9 +231,10 @@ func addConfigs(t *kmsg.CreateTopicsRequestTopic, pairs ...string) {
 	}
 }
 
-// CreateOwn is Create for a topic that the broker itself writes to. configs are names and values in turn.
+// CreateOwn is like Create, but for a topic that the broker itself writes to. configs holds alternating names and
+// values.
 func (c *Creator) CreateOwn(ctx context.Context, name string, configs ...string) error {
 	t := Describe(c.config, name)
 	addConfigs(&t, configs...)
-	return c.create(ctx, wish{topics: []kmsg.CreateTopicsRequestTopic{t}})
+	return c.create(ctx, creation{topics: []kmsg.CreateTopicsRequestTopic{t}})
 }

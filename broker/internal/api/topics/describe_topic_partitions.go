@@ -13,14 +13,14 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// DescribeTopicPartitions describes topics in the order of their names, a
-// bounded number of partitions at a time, with a cursor to go on from (KIP-966).
+// DescribeTopicPartitions describes topics in name order. It returns a limited number of partitions per response, and a
+// cursor for the next page (KIP-966).
 func (h *Handlers) DescribeTopicPartitions(
 	_ context.Context, rc *request.Context, req *kmsg.DescribeTopicPartitionsRequest,
 ) (*kmsg.DescribeTopicPartitionsResponse, error) {
 	image := h.Image()
 	all := len(req.Topics) == 0
-	names := wantedNames(image, req)
+	names := requestedNames(image, req)
 	if c := req.Cursor; c != nil && (c.Partition < 0 || !all && !slices.Contains(names, c.Topic)) {
 		return nil, kerr.InvalidRequest
 	}
@@ -31,8 +31,7 @@ func (h *Handlers) DescribeTopicPartitions(
 			continue
 		}
 		if remaining == 0 {
-			// The cursor points at the topic's beginning, which is not to say that
-			// it exists.
+			// The cursor points to the start of the next topic, which does not imply that the topic exists.
 			resp.NextCursor = cursorAt(names[i], 0)
 			break
 		}
@@ -60,8 +59,8 @@ func cursorAt(topic string, partition int32) *kmsg.DescribeTopicPartitionsRespon
 	return &c
 }
 
-// wantedNames returns the names from the cursor on, sorted, each once.
-func wantedNames(image *metadata.Image, req *kmsg.DescribeTopicPartitionsRequest) []string {
+// requestedNames returns the sorted, distinct names of the requested topics, starting at the cursor.
+func requestedNames(image *metadata.Image, req *kmsg.DescribeTopicPartitionsRequest) []string {
 	from := ""
 	if req.Cursor != nil {
 		from = req.Cursor.Topic
@@ -82,8 +81,8 @@ func wantedNames(image *metadata.Image, req *kmsg.DescribeTopicPartitionsRequest
 	return slices.Compact(names)
 }
 
-// describeTopic describes up to limit partitions of a topic. Next is the first
-// one left out, or -1.
+// describeTopic describes up to limit partitions of a topic, beginning at start. next is the first omitted partition,
+// or -1 if there is none.
 func describeTopic(image *metadata.Image, rc *request.Context, name string, start int32, limit int) (t kmsg.DescribeTopicPartitionsResponseTopic, next int32) {
 	t = kmsg.NewDescribeTopicPartitionsResponseTopic()
 	t.Topic = &name

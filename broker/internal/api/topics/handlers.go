@@ -9,21 +9,20 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Handlers serve the topic APIs. Their fields are set once, before serving.
+// Handlers serves the topic APIs. Its fields must not change after serving begins.
 type Handlers struct {
-	// Forward hands a request to the active controller.
+	// Forward sends a request to the active controller.
 	Forward request.Handler
 	// Image returns the committed metadata of this node.
 	Image     func() *metadata.Image
 	ClusterID string
-	// Creator creates topics that a client asks for without creating them; nil
-	// if auto.create.topics.enable is false.
+	// Creator creates the missing topics in Metadata requests. It is nil if auto.create.topics.enable is false.
 	Creator *Creator
-	// MaxPartitions bounds what DescribeTopicPartitions returns at once
+	// MaxPartitions is the maximum number of partitions in a DescribeTopicPartitions response
 	// (max.request.partition.size.limit).
 	MaxPartitions int
-	// AwaitLeaders, if set, waits a moment while a relevant broker may just have died, until the metadata
-	// names the leaders that come after it.
+	// AwaitLeaders, if not nil, waits briefly if a relevant broker appears to have just failed, until the metadata
+	// contains the new leaders of its partitions.
 	AwaitLeaders func(ctx context.Context, relevant func(broker kafka.NodeID) bool)
 	Logger       *slog.Logger
 }

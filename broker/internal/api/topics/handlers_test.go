@@ -25,8 +25,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// image builds the metadata of a cluster of live brokers with these topics, on
-// broker 1 alone.
+// image returns metadata with the live broker 1, which hosts all partitions of the given topics. The extra records are
+// applied last.
 func image(t *testing.T, partitions map[string]int32, extra ...metadata.Record) *metadata.Image {
 	t.Helper()
 	records := []metadata.Record{
@@ -53,7 +53,7 @@ func handlers(im *metadata.Image) *Handlers {
 	return &Handlers{Image: func() *metadata.Image { return im }, ClusterID: "c", MaxPartitions: 2000, Logger: slog.New(slog.DiscardHandler)}
 }
 
-// serve decodes a request as JSON, and serves it in its newest version.
+// serve decodes a request from JSON, serves it in its newest version, and returns the response as generic JSON.
 func serve[Req kmsg.Request, Resp kmsg.Response](
 	t *testing.T, req Req, input json.RawMessage, handle func(context.Context, *request.Context, Req) (Resp, error),
 ) any {
@@ -73,9 +73,9 @@ func serve[Req kmsg.Request, Resp kmsg.Response](
 	return resp
 }
 
-// testdata/apache_kafka.jsonl holds requests and the answers of an Apache Kafka
-// 4.4.0 of one node with the topics a, b.c and d.
-func TestAnswersAreThoseOfApacheKafka(t *testing.T) {
+// testdata/apache_kafka.jsonl contains requests and responses recorded from a single-node Apache Kafka 4.4.0 cluster
+// with the topics a, b.c and d.
+func TestResponsesMatchApacheKafka(t *testing.T) {
 	h := handlers(image(t, map[string]int32{"a": 3, "b.c": 2, "d": 1}))
 	file, err := os.Open("testdata/apache_kafka.jsonl")
 	if err != nil {
@@ -100,7 +100,7 @@ func TestAnswersAreThoseOfApacheKafka(t *testing.T) {
 		case "describe-topic-partitions":
 			got = serve(t, kmsg.NewPtrDescribeTopicPartitionsRequest(), line.Req, h.DescribeTopicPartitions)
 		}
-		if diff := cmp.Diff(normal(line.Resp), normal(got)); diff != "" {
+		if diff := cmp.Diff(normalize(line.Resp), normalize(got)); diff != "" {
 			t.Errorf("line %d: %s %s (-Apache Kafka +Moldau):\n%s", number, line.Op, line.Req, diff)
 		}
 	}
@@ -109,15 +109,14 @@ func TestAnswersAreThoseOfApacheKafka(t *testing.T) {
 	}
 }
 
-// normal leaves out what differs from run to run, and sorts lists whose order
-// means nothing.
-func normal(v any) any {
+// normalize removes the response fields that differ between runs, and sorts lists because their order is irrelevant.
+func normalize(v any) any {
 	switch v := v.(type) {
 	case map[string]any:
 		normalized := map[string]any{}
 		for key, value := range v {
 			if !slices.Contains([]string{"UnknownTags", "ThrottleMillis", "Version", "TopicID", "ClusterID", "Host", "Port"}, key) {
-				normalized[key] = normal(value)
+				normalized[key] = normalize(value)
 			}
 		}
 		return normalized
@@ -127,7 +126,7 @@ func normal(v any) any {
 		}
 		list := make([]any, len(v))
 		for i := range v {
-			list[i] = normal(v[i])
+			list[i] = normalize(v[i])
 		}
 		slices.SortFunc(list, func(a, b any) int { return strings.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
 		return list
@@ -136,7 +135,7 @@ func normal(v any) any {
 	}
 }
 
-func TestMetadataOfPartitionsThatAreNotWell(t *testing.T) {
+func TestMetadataOfUnhealthyPartitions(t *testing.T) {
 	id := kafka.UUID{9}
 	partition := func(p int32, leader kafka.NodeID, isr ...kafka.NodeID) metadata.Record {
 		return &metadata.PartitionRecord{PartitionID: p, TopicID: id, Replicas: []kafka.NodeID{1, 2, 3, 4}, ISR: isr, Leader: leader, LeaderEpoch: 7}
@@ -177,9 +176,9 @@ func TestMetadataOfPartitionsThatAreNotWell(t *testing.T) {
 	}
 }
 
-// TestMetadataListsABroker: while none is live, the node that answers is listed;
-// librdkafka hangs after an empty list.
-func TestMetadataListsABroker(t *testing.T) {
+// If no broker is live, the responding broker lists itself, because librdkafka hangs after receiving an empty broker
+// list.
+func TestMetadataListsOwnBrokerIfNoneIsLive(t *testing.T) {
 	broker := func(id kafka.NodeID, fenced bool) metadata.Record {
 		return &metadata.RegisterBrokerRecord{BrokerID: id, Fenced: fenced, Endpoints: []metadata.Endpoint{{Name: "PLAINTEXT", Host: "h", Port: 9092}}}
 	}
@@ -208,7 +207,7 @@ func TestMetadataListsABroker(t *testing.T) {
 	}
 }
 
-func TestMetadataNamesTopicsAsItsVersionDoes(t *testing.T) {
+func TestMetadataTopicSelectionDependsOnVersion(t *testing.T) {
 	h := handlers(image(t, map[string]int32{"a": 1}))
 	rc := &request.Context{Listener: "PLAINTEXT"}
 	req := kmsg.NewPtrMetadataRequest()
@@ -225,7 +224,7 @@ func TestMetadataNamesTopicsAsItsVersionDoes(t *testing.T) {
 	req.Topics = append(req.Topics, byID)
 	req.Version = 11
 	if resp := request.Answer(t.Context(), rc, h.Metadata, req); resp.Topics[0].ErrorCode != kerr.InvalidRequest.Code {
-		t.Errorf("version 11 takes an id: %+v", resp.Topics[0])
+		t.Errorf("version 11 accepted a topic ID: %+v", resp.Topics[0])
 	}
 	req.Version = 12
 	if resp := request.Answer(t.Context(), rc, h.Metadata, req); *resp.Topics[0].Topic != "a" {
@@ -237,11 +236,11 @@ func TestMetadataNamesTopicsAsItsVersionDoes(t *testing.T) {
 	}
 }
 
-// fakeController answers every CreateTopics by remembering it.
+// fakeController records the topics of every CreateTopics request.
 type fakeController struct {
 	channel.Controller
 	created []string
-	answer  func(req *kmsg.CreateTopicsRequest) (*kmsg.CreateTopicsResponse, error)
+	respond func(req *kmsg.CreateTopicsRequest) (*kmsg.CreateTopicsResponse, error)
 }
 
 func (f *fakeController) Forward(_ context.Context, _ channel.Caller, req kmsg.Request) (kmsg.Response, error) {
@@ -249,8 +248,8 @@ func (f *fakeController) Forward(_ context.Context, _ channel.Caller, req kmsg.R
 	for i := range create.Topics {
 		f.created = append(f.created, fmt.Sprintf("%s/%d/%d/%d", create.Topics[i].Topic, create.Topics[i].NumPartitions, create.Topics[i].ReplicationFactor, len(create.Topics[i].Configs)))
 	}
-	if f.answer != nil {
-		return f.answer(create)
+	if f.respond != nil {
+		return f.respond(create)
 	}
 	return kmsg.NewPtrCreateTopicsResponse(), nil
 }
@@ -284,10 +283,10 @@ func TestMissingTopicsAreCreated(t *testing.T) {
 		want    []string
 	}{
 		{"missing ones once, valid names only", 13, true, names("a", "m", "n", "m", "bad name"), []string{"m/4/-1/0", "n/4/-1/0"}},
-		{"not against the client's will", 13, false, names("m"), nil},
-		{"old versions do not ask", 3, false, names("m"), []string{"m/4/-1/0"}},
-		{"not when all are wanted", 13, true, nil, nil},
-		{"internal topics as they must be", 13, true, names(kafka.ConsumerOffsetsTopic), []string{"__consumer_offsets/50/3/3"}},
+		{"client disallows auto-creation", 13, false, names("m"), nil},
+		{"old versions always allow auto-creation", 3, false, names("m"), []string{"m/4/-1/0"}},
+		{"request for all topics", 13, true, nil, nil},
+		{"internal topics get their required settings", 13, true, names(kafka.ConsumerOffsetsTopic), []string{"__consumer_offsets/50/3/3"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			f.created = nil
@@ -296,7 +295,7 @@ func TestMissingTopicsAreCreated(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				h.Creator = creator(t, f, "num.partitions=4")
 				resp := request.Answer(t.Context(), &request.Context{Listener: "PLAINTEXT"}, h.Metadata, req)
-				// The client is answered before anything is created, and asks again.
+				// The response is sent before the topics are created, so the client must retry.
 				for _, topic := range resp.Topics {
 					if want := kerr.UnknownTopicOrPartition.Code; *topic.Topic != "a" && *topic.Topic != "bad name" && topic.ErrorCode != want {
 						t.Errorf("%s: error %d, want %d", *topic.Topic, topic.ErrorCode, want)
@@ -314,8 +313,8 @@ func TestMissingTopicsAreCreated(t *testing.T) {
 	}
 }
 
-func TestCreateTellsTheFirstFailure(t *testing.T) {
-	f := &fakeController{answer: func(req *kmsg.CreateTopicsRequest) (*kmsg.CreateTopicsResponse, error) {
+func TestCreateReturnsFirstError(t *testing.T) {
+	f := &fakeController{respond: func(req *kmsg.CreateTopicsRequest) (*kmsg.CreateTopicsResponse, error) {
 		resp := kmsg.NewPtrCreateTopicsResponse()
 		for i, code := range []int16{0, kerr.TopicAlreadyExists.Code, kerr.InvalidReplicationFactor.Code} {
 			topic := kmsg.NewCreateTopicsResponseTopic()

@@ -14,11 +14,12 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Metadata tells a client which topics and brokers there are. Topics that it asks for by name
-// and that there are not are created meanwhile, where that is allowed; the client asks again.
+// Metadata returns the brokers and the requested topics. If auto-creation is allowed, missing topics that are requested
+// by name are created in the background, and the client sees them when it retries.
 //
-// Differs from Kafka: when the leader of a requested partition has just died, the response waits for the new leader, a
-// few hundred milliseconds. Clients ask at that very moment, and some ask again only after seconds.
+// Differs from Kafka: if the leader of a requested partition has just failed, the response waits a few hundred
+// milliseconds for the new leader. Clients refresh their metadata at exactly that moment, and some retry only after
+// several seconds.
 func (h *Handlers) Metadata(ctx context.Context, rc *request.Context, req *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
 	if !validTopics(req) {
 		return nil, kerr.InvalidRequest
@@ -66,8 +67,8 @@ func leadsRequested(image *metadata.Image, broker kafka.NodeID, req *kmsg.Metada
 	return false
 }
 
-// validTopics reports whether topics are named as the version allows: by id from
-// version 12 on, by name always, and not by neither.
+// validTopics reports whether every requested topic is identified by name, or the request uses topic IDs and has
+// version 12 or later.
 func validTopics(req *kmsg.MetadataRequest) bool {
 	ids := byID(req)
 	if ids {
@@ -80,14 +81,13 @@ func wantsAll(req *kmsg.MetadataRequest) bool {
 	return req.Topics == nil || req.Version == 0 && len(req.Topics) == 0
 }
 
-// byID reports whether the request names topics by id; then names in it do not
-// count.
+// byID reports whether the request identifies topics by ID, in which case topic names are ignored.
 func byID(req *kmsg.MetadataRequest) bool {
 	return slices.ContainsFunc(req.Topics, func(t kmsg.MetadataRequestTopic) bool { return !kafka.UUID(t.TopicID).IsZero() })
 }
 
-// createMissing has the topics of the request created that there are not, but for those that
-// the client may not create: these it gives.
+// createMissing queues the missing topics of the request for creation. It returns the missing topics that the client
+// may not create.
 func (h *Handlers) createMissing(rc *request.Context, req *kmsg.MetadataRequest, image *metadata.Image) (forbidden []string) {
 	if h.Creator == nil || wantsAll(req) || byID(req) || req.Version >= 4 && !req.AllowAutoTopicCreation {
 		return nil
@@ -115,7 +115,7 @@ type describer struct {
 	rc         *request.Context
 	version    int16
 	operations bool
-	// forbidden are the topics that would exist if the client might create them, sorted.
+	// forbidden holds the sorted names of the missing topics that the client may not create.
 	forbidden []string
 }
 
@@ -140,18 +140,18 @@ func (d *describer) topics(req *kmsg.MetadataRequest) []kmsg.MetadataResponseTop
 			continue
 		}
 		seen[key] = true
-		described = append(described, d.wanted(key, ids))
+		described = append(described, d.requestedTopic(key, ids))
 	}
 	return described
 }
 
-// topicKey is a topic as a request names it: by name or by id.
+// topicKey identifies a topic in a request, either by name or by ID.
 type topicKey struct {
 	name string
 	id   kafka.UUID
 }
 
-func (d *describer) wanted(key topicKey, byID bool) kmsg.MetadataResponseTopic {
+func (d *describer) requestedTopic(key topicKey, byID bool) kmsg.MetadataResponseTopic {
 	t := kmsg.NewMetadataResponseTopic()
 	topic := d.image.Topic(key.name)
 	if byID {
@@ -165,7 +165,7 @@ func (d *describer) wanted(key topicKey, byID bool) kmsg.MetadataResponseTopic {
 	if err := d.rc.Authorize(kmsg.ACLOperationDescribe, request.Topic(key.name)); err != nil || forbidden {
 		t.TopicID, t.ErrorCode = key.id, kerr.TopicAuthorizationFailed.Code
 		if !byID {
-			t.Topic = &key.name // Otherwise the client has the id only, and learns no more.
+			t.Topic = &key.name // A request by ID must not reveal the name of an unauthorized topic.
 		}
 		return t
 	}
@@ -203,7 +203,7 @@ func (d *describer) partition(id int32, partition *metadata.Partition) kmsg.Meta
 	p.Replicas, p.ISR = int32s(partition.Replicas), int32s(partition.ISR)
 	p.OfflineReplicas = offlineReplicas(d.image, d.rc.Listener, partition)
 	if d.version == 0 {
-		// The oldest clients stumble over replicas that are not in the list of brokers.
+		// Version 0 clients cannot handle replicas that are missing from the broker list.
 		p.Replicas, p.ISR = d.reachable(partition.Replicas), d.reachable(partition.ISR)
 	}
 	leader := d.image.Broker(partition.Leader)
@@ -244,8 +244,7 @@ func int32s(nodes []kafka.NodeID) []int32 {
 	return ids
 }
 
-// offlineReplicas lists the replicas that nobody can reach through the
-// listener, or whose log directory is offline.
+// offlineReplicas returns the replicas that are unreachable through the listener or whose log directory is offline.
 func offlineReplicas(image *metadata.Image, listener string, p *metadata.Partition) []int32 {
 	offline := []int32{}
 	for _, id := range p.Replicas {
@@ -258,13 +257,12 @@ func offlineReplicas(image *metadata.Image, listener string, p *metadata.Partiti
 	return offline
 }
 
-// brokers lists the live brokers as the client's listener reaches them, and
-// names any of them as the controller: admin requests are forwarded.
+// brokers returns the live brokers with their endpoints for the client's listener. It reports a random one as the
+// controller, because every broker forwards admin requests.
 //
-// Differs from Kafka: if none is live, this one is listed, which does answer: it
-// is starting or stopping. A client that is told of no brokers forgets those it
-// knew, and librdkafka (2.16) then hangs for ever now and then, also after the
-// node is back.
+// Differs from Kafka: if no broker is live, this broker lists itself. This happens while it is starting or stopping. A
+// client that receives an empty list forgets all known brokers, and librdkafka 2.16 then sometimes hangs forever, even
+// after the node is back.
 func (d *describer) brokers() (brokers []kmsg.MetadataResponseBroker, controller int32) {
 	brokers = []kmsg.MetadataResponseBroker{}
 	list := func(b *metadata.Broker) {

@@ -14,8 +14,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// AddPartitionsToTxn serves clients up to version 3, and from version 4 on brokers, which ask for
-// many transactions at once. Of a transaction's partitions all are added, or none.
+// AddPartitionsToTxn adds partitions to transactions. Clients use versions up to 3. Brokers use version 4 and later,
+// which batch multiple transactions. For each transaction, either all partitions are added or none.
 func (h *Handlers) AddPartitionsToTxn(ctx context.Context, rc *request.Context, req *kmsg.AddPartitionsToTxnRequest) (*kmsg.AddPartitionsToTxnResponse, error) {
 	if req.Version >= 4 {
 		return h.addForBroker(ctx, rc, req)
@@ -41,7 +41,7 @@ func (h *Handlers) AddPartitionsToTxn(ctx context.Context, rc *request.Context, 
 	resp := req.ResponseKind().(*kmsg.AddPartitionsToTxnResponse)
 	for topic, ids := range txnstate.ByTopic(partitions) {
 		resp.Topics = append(resp.Topics, kmsg.AddPartitionsToTxnResponseTopic{
-			Topic: topic, Partitions: answers[kmsg.AddPartitionsToTxnResponseTopicPartition](topic, ids, failures),
+			Topic: topic, Partitions: partitionResults[kmsg.AddPartitionsToTxnResponseTopicPartition](topic, ids, failures),
 		})
 	}
 	return resp, nil
@@ -52,11 +52,11 @@ func (h *Handlers) addForBroker(ctx context.Context, rc *request.Context, req *k
 		return nil, err
 	}
 	resp := req.ResponseKind().(*kmsg.AddPartitionsToTxnResponse)
-	answer := func(a txn.Addition, failures txn.Failures) {
+	addResult := func(a txn.Addition, failures txn.Failures) {
 		t := kmsg.AddPartitionsToTxnResponseTransaction{TransactionalID: a.TransactionalID}
 		for topic, ids := range txnstate.ByTopic(a.Partitions) {
 			t.Topics = append(t.Topics, kmsg.AddPartitionsToTxnResponseTransactionTopic{
-				Topic: topic, Partitions: answers[kmsg.AddPartitionsToTxnResponseTransactionTopicPartition](topic, ids, failures),
+				Topic: topic, Partitions: partitionResults[kmsg.AddPartitionsToTxnResponseTransactionTopicPartition](topic, ids, failures),
 			})
 		}
 		resp.Transactions = append(resp.Transactions, t)
@@ -72,44 +72,45 @@ func (h *Handlers) addForBroker(ctx context.Context, rc *request.Context, req *k
 		}
 		a.Partitions = txnstate.Sorted(a.Partitions)
 		if failures := h.check(a.Partitions, nil); failures != nil {
-			answer(a, failures)
+			addResult(a, failures)
 		} else {
 			additions = append(additions, a)
 		}
 	}
 	for i, failures := range h.Transactions.AddOrVerify(ctx, additions) {
-		answer(additions[i], failures)
+		addResult(additions[i], failures)
 	}
 	return resp, nil
 }
 
-// check returns nil if all partitions may be added, otherwise an error for each.
+// check returns nil if all partitions may be added to the transaction. Otherwise it returns an error for every
+// partition.
 func (h *Handlers) check(partitions []kafka.TopicPartition, denied map[string]bool) txn.Failures {
-	image, refused := h.Image(), txn.Failures{}
+	image, rejected := h.Image(), txn.Failures{}
 	for _, tp := range partitions {
 		switch {
 		case denied[tp.Topic]:
-			refused[tp] = kerr.TopicAuthorizationFailed
+			rejected[tp] = kerr.TopicAuthorizationFailed
 		case image.Partition(tp) == nil:
-			refused[tp] = kerr.UnknownTopicOrPartition
+			rejected[tp] = kerr.UnknownTopicOrPartition
 		}
 	}
-	if len(refused) == 0 {
+	if len(rejected) == 0 {
 		return nil
 	}
 	all := txn.FailAll(partitions, kerr.OperationNotAttempted)
-	maps.Copy(all, refused)
+	maps.Copy(all, rejected)
 	return all
 }
 
-// partitionAnswer is how responses answer for a partition, under several names.
-type partitionAnswer = struct {
+// partitionResult is the underlying type of the per-partition result in several kmsg responses.
+type partitionResult = struct {
 	Partition   int32
 	ErrorCode   int16
 	UnknownTags kmsg.Tags
 }
 
-func answers[A ~partitionAnswer](topic string, partitions []int32, failures txn.Failures) []A {
+func partitionResults[A ~partitionResult](topic string, partitions []int32, failures txn.Failures) []A {
 	all := make([]A, len(partitions))
 	for i, p := range partitions {
 		all[i] = A{Partition: p, ErrorCode: protocol.Code(failures[kafka.TopicPartition{Topic: topic, Partition: p}])}

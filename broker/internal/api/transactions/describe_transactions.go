@@ -10,10 +10,10 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// DescribeTransactions tells the state of transactional ids (KIP-664).
+// DescribeTransactions returns the state of transactional IDs (KIP-664).
 //
-// Differs from Kafka: an id that is named twice is answered once, and a transaction that is ending
-// shows all its partitions, also those that have their marker.
+// Differs from Kafka: an ID that is listed twice is described only once. A transaction that is completing lists all its
+// partitions, including those whose marker has already been written.
 func (h *Handlers) DescribeTransactions(
 	ctx context.Context, rc *request.Context, req *kmsg.DescribeTransactionsRequest,
 ) (*kmsg.DescribeTransactionsResponse, error) {

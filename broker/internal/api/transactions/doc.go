@@ -1,6 +1,6 @@
-// Package transactions serves the APIs of transactions: it checks rights and topics, knows what each version
-// of a request means, and leaves the rest to package transactions. InitProducerId and Produce are in
-// package data, TxnOffsetCommit is in package groups.
+// Package transactions serves the transaction APIs. It checks permissions and topics, handles the differences between
+// request versions, and delegates the rest to package txn. InitProducerId and Produce are in package records, and
+// TxnOffsetCommit is in package groups.
 //
 // In Apache Kafka: KafkaApis.
 package transactions

@@ -14,19 +14,19 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Handlers serve the APIs of transactions. Their fields are set once, before serving.
+// Handlers serves the transaction APIs. Its exported fields must not change after serving begins.
 type Handlers struct {
 	Transactions *txn.Service
 	// Image returns the newest metadata.
 	Image func() *metadata.Image
-	// PartitionOfGroup gives where a group's offsets are stored.
+	// PartitionOfGroup returns the partition of the offsets topic that stores a group's offsets.
 	PartitionOfGroup func(id string) kafka.TopicPartition
 
-	mu            sync.Mutex // Guards markerSenders: on which connection each broker sends markers.
+	mu            sync.Mutex // mu guards markerSenders, which tracks the connection on which each broker sends transaction markers.
 	markerSenders map[kafka.NodeID]*producerstate.Sender
 }
 
-// AddOffsetsToTxn adds the partition of a group's offsets to a transaction.
+// AddOffsetsToTxn adds the partition that stores a group's offsets to a transaction.
 func (h *Handlers) AddOffsetsToTxn(ctx context.Context, rc *request.Context, req *kmsg.AddOffsetsToTxnRequest) (*kmsg.AddOffsetsToTxnResponse, error) {
 	if err := rc.Authorize(kmsg.ACLOperationWrite, request.TransactionalID(req.TransactionalID)); err != nil {
 		return nil, err

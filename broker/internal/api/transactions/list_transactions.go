@@ -14,11 +14,11 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// ListTransactions lists the transactional ids that this broker coordinates, by state and producer
-// id (KIP-664), by the time since their last transaction began (KIP-994), and by a pattern (KIP-1152).
+// ListTransactions lists the transactional IDs that this broker coordinates. They can be filtered by state and producer
+// ID (KIP-664), by the time since their last transaction began (KIP-994), and by a pattern (KIP-1152).
 func (h *Handlers) ListTransactions(ctx context.Context, rc *request.Context, req *kmsg.ListTransactionsRequest) (*kmsg.ListTransactionsResponse, error) {
 	resp := req.ResponseKind().(*kmsg.ListTransactionsResponse)
-	named, err := matcher(req.TransactionalIDPattern)
+	matchesPattern, err := matcher(req.TransactionalIDPattern)
 	if err != nil {
 		return nil, err
 	}
@@ -41,8 +41,8 @@ func (h *Handlers) ListTransactions(ctx context.Context, rc *request.Context, re
 	}
 	resp.UnknownStateFilters = unknownStates(req.StateFilters)
 	for _, r := range listing.Records {
-		// In this order: the time that a pattern takes tells of the id.
-		if rc.Allows(kmsg.ACLOperationDescribe, request.TransactionalID(r.TransactionalID)) && named(r.TransactionalID) {
+		// Authorize before matching, because the time that the pattern takes could leak information about the ID.
+		if rc.Allows(kmsg.ACLOperationDescribe, request.TransactionalID(r.TransactionalID)) && matchesPattern(r.TransactionalID) {
 			resp.TransactionStates = append(resp.TransactionStates, kmsg.ListTransactionsResponseTransactionState{
 				TransactionalID: r.TransactionalID, ProducerID: int64(r.ID), TransactionState: r.State.String(),
 			})
@@ -51,14 +51,15 @@ func (h *Handlers) ListTransactions(ctx context.Context, rc *request.Context, re
 	return resp, nil
 }
 
-// matcher gives what reports whether a pattern (RE2) matches a whole id. Without one all match.
+// matcher returns a function that reports whether an RE2 pattern matches a whole transactional ID. A nil or empty
+// pattern matches every ID.
 func matcher(expression *string) (func(id string) bool, error) {
 	if expression == nil || *expression == "" {
 		return func(string) bool { return true }, nil
 	}
 	matches, err := saferegexp.Whole(*expression)
 	if err != nil {
-		return nil, kafka.Errorf(kerr.InvalidRegularExpression, "the pattern of transactional ids: %v", err)
+		return nil, kafka.Errorf(kerr.InvalidRegularExpression, "invalid transactional ID pattern: %v", err)
 	}
 	return matches, nil
 }

@@ -16,15 +16,15 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// WriteTxnMarkers ends transactions in partitions that this broker leads: for their coordinator, or
-// for an operator who aborts one (KIP-664).
+// WriteTxnMarkers writes commit or abort markers to partitions that this broker leads. The request comes from a
+// transaction coordinator, or from an operator who aborts a transaction (KIP-664).
 func (h *Handlers) WriteTxnMarkers(ctx context.Context, rc *request.Context, req *kmsg.WriteTxnMarkersRequest) (*kmsg.WriteTxnMarkersResponse, error) {
 	if !rc.Allows(kmsg.ACLOperationAlter, request.Cluster) {
 		if err := rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster); err != nil {
 			return nil, err
 		}
 	}
-	if h.mayBeLate(rc) {
+	if h.mayBeStale(rc) {
 		return nil, kerr.RequestTimedOut
 	}
 	all := make([]txn.Markers, len(req.Markers))
@@ -39,7 +39,7 @@ func (h *Handlers) WriteTxnMarkers(ctx context.Context, rc *request.Context, req
 		all[i].Partitions = txnstate.Sorted(all[i].Partitions)
 	}
 	resp := req.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
-	at := map[kafka.ProducerID]int{} // Apache Kafka may send several markers of a producer, and reads one answer.
+	at := map[kafka.ProducerID]int{} // Apache Kafka may send several markers for one producer, but expects a single result per producer.
 	for i, failures := range h.Transactions.WriteMarkers(ctx, all) {
 		id := all[i].ID
 		for topic, ids := range txnstate.ByTopic(all[i].Partitions) {
@@ -49,19 +49,19 @@ func (h *Handlers) WriteTxnMarkers(ctx context.Context, rc *request.Context, req
 			}
 			m := &resp.Markers[at[id]]
 			m.Topics = append(m.Topics, kmsg.WriteTxnMarkersResponseMarkerTopic{
-				Topic: topic, Partitions: answers[kmsg.WriteTxnMarkersResponseMarkerTopicPartition](topic, ids, failures),
+				Topic: topic, Partitions: partitionResults[kmsg.WriteTxnMarkersResponseMarkerTopicPartition](topic, ids, failures),
 			})
 		}
 	}
 	return resp, nil
 }
 
-// mayBeLate reports whether a coordinator's markers come on another connection than those before, which
-// may be one that it has given up.
+// mayBeStale reports whether a coordinator's markers arrived on a different connection than its previous markers. The
+// coordinator may already have abandoned that connection.
 //
-// Differs from Kafka: they are written only when they are sent again. With transaction version 1 a late
-// marker would end the producer's next transaction, in this partition alone.
-func (h *Handlers) mayBeLate(rc *request.Context) bool {
+// Differs from Kafka: such markers are written only when the coordinator resends them. With transaction version 1, a
+// delayed marker would end the producer's next transaction in this partition only.
+func (h *Handlers) mayBeStale(rc *request.Context) bool {
 	var from kafka.NodeID
 	if _, err := fmt.Sscanf(rc.ClientID, txn.MarkerSender, &from); err != nil || rc.Conn == nil || h.Image().Broker(from) == nil {
 		return false
