@@ -1,10 +1,10 @@
-# An image to put in the place of Apache Kafka's: the same ports, volumes,
-# variables (KAFKA_*, CLUSTER_ID), paths and start command. From the root:
+# This image is a drop-in replacement for the Apache Kafka image. It uses the same ports, volumes, environment variables
+# (KAFKA_*, CLUSTER_ID), paths and start command. Run these commands in the repository root:
 #
 #   docker build -f deploy/docker/Dockerfile -t moldau .
 #   docker run -p 9092:9092 moldau
 #
-# Port 9080 has health and metrics. These give access to the records, and so have to be asked for:
+# Port 9080 serves health checks and metrics. The following services expose records, so they are disabled by default:
 #
 #   -e KAFKA_MOLDAU_CONSOLE_ENABLE=true       the console, /registry/ and /rest/, on 9080
 #   -e KAFKA_MOLDAU_REGISTRY_LISTENER=:8081   the schema registry on its usual port
@@ -17,8 +17,8 @@ RUN go mod download
 COPY . .
 RUN CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o /moldau ./cmd/moldau
 
-# The binary is static and needs nothing. Busybox is there for people who look
-# around, and for Testcontainers, which starts its containers through sh.
+# The binary is static and has no dependencies. BusyBox provides a shell for debugging and for Testcontainers, which
+# starts its containers through sh.
 FROM busybox:1.37
 COPY --from=build /moldau /opt/kafka/bin/moldau
 COPY deploy/docker/run deploy/docker/server.properties /etc/kafka/docker/

@@ -17,12 +17,12 @@ import (
 
 const (
 	maxDepth = 16
-	// elementBytes is what an element of a list counts as at least. An empty one is two bytes in a
-	// push, next to none compressed, and up to 200 decoded.
+	// elementBytes is the minimum size that each list element counts toward the size limit. An empty element takes two
+	// bytes in a push and almost nothing when compressed, but up to 200 bytes when decoded.
 	elementBytes = 16
 )
 
-// decode gives of a push what the subscription wants.
+// decode decompresses and decodes a push, and returns only the metrics that the subscription requests.
 func decode(req *kmsg.PushTelemetryRequest, s *subscription, maxBytes int) (*otlp.MetricsData, error) {
 	var plain []byte
 	var err error
@@ -32,14 +32,14 @@ func decode(req *kmsg.PushTelemetryRequest, s *subscription, maxBytes int) (*otl
 		plain, err = compress.Decompress(nil, compress.Codec(req.CompressionType), req.Metrics, maxBytes)
 	}
 	data := new(otlp.MetricsData)
-	if errors.Is(err, compress.ErrTooLarge) || elements(plain, data.ProtoReflect().Descriptor(), maxDepth) > maxBytes/elementBytes {
-		return nil, fmt.Errorf("they take more than %d bytes; subscribe to fewer, or raise telemetry.max.bytes: %w", maxBytes, kerr.TelemetryTooLarge)
+	if errors.Is(err, compress.ErrTooLarge) || countElements(plain, data.ProtoReflect().Descriptor(), maxDepth) > maxBytes/elementBytes {
+		return nil, fmt.Errorf("the metrics exceed %d bytes; subscribe to fewer metrics, or raise telemetry.max.bytes: %w", maxBytes, kerr.TelemetryTooLarge)
 	}
 	if err == nil {
 		err = proto.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: maxDepth}.Unmarshal(plain, data)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("they are no OTLP (%w); upgrade the client, or set enable.metrics.push=false in it: %w", err, kerr.InvalidRecord)
+		return nil, fmt.Errorf("the metrics are not valid OTLP (%w); upgrade the client, or set enable.metrics.push=false in it: %w", err, kerr.InvalidRecord)
 	}
 	data.ResourceMetrics = slices.DeleteFunc(data.ResourceMetrics, func(r *otlp.ResourceMetrics) bool {
 		r.ScopeMetrics = slices.DeleteFunc(r.ScopeMetrics, func(scope *otlp.ScopeMetrics) bool {
@@ -51,8 +51,8 @@ func decode(req *kmsg.PushTelemetryRequest, s *subscription, maxBytes int) (*otl
 	return data, nil
 }
 
-// elements counts those of all lists in an encoded message, as far as it can be decoded.
-func elements(encoded []byte, message protoreflect.MessageDescriptor, depth int) (n int) {
+// countElements returns the total number of list elements in an encoded message. It stops at the first malformed field.
+func countElements(encoded []byte, message protoreflect.MessageDescriptor, depth int) (n int) {
 	for message != nil && depth > 0 && len(encoded) > 0 {
 		number, kind, size := protowire.ConsumeField(encoded)
 		if size < 0 {
@@ -61,7 +61,7 @@ func elements(encoded []byte, message protoreflect.MessageDescriptor, depth int)
 		if field := message.Fields().ByNumber(number); field != nil && kind == protowire.BytesType {
 			_, _, tagSize := protowire.ConsumeTag(encoded)
 			inner, _ := protowire.ConsumeBytes(encoded[tagSize:])
-			if n += elements(inner, field.Message(), depth-1); field.IsList() {
+			if n += countElements(inner, field.Message(), depth-1); field.IsList() {
 				n++
 			}
 		}

@@ -1,13 +1,13 @@
-// Package clientmetrics takes in the metrics that clients push (KIP-714).
+// Package clientmetrics receives the metrics that clients push (KIP-714).
 //
-// A Manager tells each client instance what the subscriptions in the metadata want of it, and holds
-// it to their interval. Of a push it keeps the gauges and sums as Series, for /metrics, until the next
-// one, and hands the whole to a Forwarder, which posts it to a receiver of OTLP over HTTP.
+// A Manager sends each client instance its subscription, which is derived from the metadata, and enforces the push
+// interval. It keeps the gauges and sums of the latest push as Series for /metrics. It also passes each push to a
+// Forwarder, which posts it to an OTLP/HTTP receiver.
 //
-// Anybody who can connect may push, so nothing that a client says is trusted: only what a subscription
-// asks for goes on, who has sent it is the broker's word, and instances, series, their sizes, the
-// memory for decoding and the queue to the receiver have bounds. No client waits for the receiver.
-// Without subscriptions nothing runs, and clients are not told of the APIs.
+// Any client that can connect may push, so pushed data is not trusted. Only subscribed metrics are kept, and the broker
+// sets the attributes that identify the client. The numbers of instances and series, their sizes, the memory for
+// decoding and the forwarding queue are all bounded. Clients never wait for the receiver. Without subscriptions or a
+// receiver, the telemetry APIs are not advertised.
 //
 // In Apache Kafka: ClientMetricsManager, and a plug-in that implements ClientTelemetryExporter.
 package clientmetrics

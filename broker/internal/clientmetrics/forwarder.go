@@ -19,18 +19,20 @@ import (
 	resource "go.opentelemetry.io/proto/otlp/resource/v1"
 	"google.golang.org/protobuf/proto"
 
+	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/compress"
 )
 
 const (
-	// What waits for the receiver; a push beyond is lost.
+	// These constants limit the queue for the receiver. Pushes that do not fit are dropped.
 	maxQueuedBytes  = 16 << 20
 	maxQueuedPushes = 4096
-	// maxResources bounds those of a push, each of which grows by the broker's attributes. A client is one.
+	// maxResources limits the OTLP resources in a push, because the broker adds attributes to each one. A client
+	// normally sends a single resource.
 	maxResources = 64
-	// batchBytes is the size from which a request takes no further push.
+	// batchBytes is the request size at which the forwarder stops adding pushes to a batch.
 	batchBytes = 1 << 20
 
 	postTimeout  = 10 * time.Second
@@ -39,9 +41,9 @@ const (
 	maxBackoff   = 30 * time.Second
 )
 
-// Receiver is where metrics go, and from where.
+// Receiver describes the OTLP endpoint that metrics are forwarded to, and the broker that sends them.
 type Receiver struct {
-	// URL is the whole of it, mostly with the path /v1/metrics. Headers go with each request.
+	// URL is the complete endpoint URL, usually with the path /v1/metrics. Headers are sent with each request.
 	URL       string
 	Headers   map[string]string
 	Transport http.RoundTripper
@@ -49,7 +51,7 @@ type Receiver struct {
 	ClusterID string
 }
 
-// Forwarder posts pushes to a receiver of OTLP/HTTP, in Protobuf and gzip, in the order in which they came.
+// Forwarder posts pushed metrics to an OTLP/HTTP receiver as gzip-compressed Protobuf, in the order of their arrival.
 type Forwarder struct {
 	receiver Receiver
 	client   http.Client
@@ -59,23 +61,23 @@ type Forwarder struct {
 	queuedBytes, forwarded, lost atomic.Int64
 }
 
-// NewForwarder returns one that queues until it is Run.
+// NewForwarder returns a Forwarder. It only queues pushes until Run is called.
 func NewForwarder(r Receiver, logger *slog.Logger) *Forwarder {
-	// A redirect would take the headers, which are secrets, elsewhere.
-	stay := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	// Do not follow redirects, because they would send the secret headers to another server.
+	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	return &Forwarder{
 		receiver: r, logger: logger, queue: make(chan []byte, maxQueuedPushes),
-		client: http.Client{Transport: r.Transport, Timeout: postTimeout, CheckRedirect: stay},
+		client: http.Client{Transport: r.Transport, Timeout: postTimeout, CheckRedirect: noRedirect},
 	}
 }
 
-// add changes data, and never waits. One goroutine at a time calls it.
+// add queues a push without blocking. It modifies data, and must not be called concurrently.
 func (f *Forwarder) add(data *otlp.MetricsData, c *Client) {
 	if data.ResourceMetrics = merge(data.ResourceMetrics); len(data.ResourceMetrics) > maxResources {
 		f.lost.Add(1)
 		return
 	}
-	f.attribute(data, c)
+	f.setAttributes(data, c)
 	encoded, err := proto.Marshal(data)
 	if err != nil || len(f.queue) == cap(f.queue) || f.queuedBytes.Load()+int64(len(encoded)) > maxQueuedBytes {
 		f.lost.Add(1)
@@ -85,7 +87,7 @@ func (f *Forwarder) add(data *otlp.MetricsData, c *Client) {
 	f.queue <- encoded
 }
 
-// merge makes one of equal resources in a row: Java's client repeats its own for each metric.
+// merge combines consecutive equal resources, because the Java client repeats its resource for each metric.
 func merge(resources []*otlp.ResourceMetrics) (merged []*otlp.ResourceMetrics) {
 	for _, r := range resources {
 		if n := len(merged) - 1; n >= 0 && merged[n].SchemaUrl == r.SchemaUrl && proto.Equal(merged[n].Resource, r.Resource) {
@@ -97,11 +99,11 @@ func merge(resources []*otlp.ResourceMetrics) (merged []*otlp.ResourceMetrics) {
 	return merged
 }
 
-// attribute says at each resource who has pushed it, in place of what the client says of that.
-func (f *Forwarder) attribute(data *otlp.MetricsData, c *Client) {
+// setAttributes adds the client's identity to each resource, replacing any such attributes that the client supplied.
+func (f *Forwarder) setAttributes(data *otlp.MetricsData, c *Client) {
 	own := c.attributes()
 	own["node_id"], own["cluster_id"] = fmt.Sprint(f.receiver.NodeID), f.receiver.ClusterID
-	// Prometheus tells resources apart by these two alone.
+	// Prometheus identifies resources by these two attributes only.
 	own["service.name"], own["service.instance.id"] = c.ID, c.InstanceID.String()
 	var added []*common.KeyValue
 	for _, key := range slices.Sorted(maps.Keys(own)) {
@@ -109,15 +111,15 @@ func (f *Forwarder) attribute(data *otlp.MetricsData, c *Client) {
 		added = append(added, &common.KeyValue{Key: key, Value: &common.AnyValue{Value: value}})
 	}
 	for _, r := range data.ResourceMetrics {
-		said := slices.DeleteFunc(r.Resource.GetAttributes(), func(a *common.KeyValue) bool {
+		supplied := slices.DeleteFunc(r.Resource.GetAttributes(), func(a *common.KeyValue) bool {
 			_, taken := own[a.Key]
 			return taken
 		})
-		r.Resource = &resource.Resource{Attributes: append(said, added...)}
+		r.Resource = &resource.Resource{Attributes: append(supplied, added...)}
 	}
 }
 
-// Run posts until ctx ends; what is queued then is lost. It returns nil.
+// Run posts queued pushes until ctx is canceled, and then returns nil. Pushes that are still queued are lost.
 func (f *Forwarder) Run(ctx context.Context) error {
 	defer f.client.CloseIdleConnections()
 	for failing := false; ; {
@@ -127,8 +129,8 @@ func (f *Forwarder) Run(ctx context.Context) error {
 			return nil
 		case batch = <-f.queue:
 		}
-		// Messages in a row are one with the resources of all, and MetricsData has the
-		// fields of ExportMetricsServiceRequest.
+		// Concatenated Protobuf messages decode as one message with all their resources, and MetricsData has the same
+		// fields as ExportMetricsServiceRequest.
 		pushes := int64(1)
 		for ; len(batch) < batchBytes && len(f.queue) > 0; pushes++ {
 			batch = append(batch, <-f.queue...)
@@ -138,28 +140,28 @@ func (f *Forwarder) Run(ctx context.Context) error {
 		if err == nil {
 			f.forwarded.Add(pushes)
 		} else if f.lost.Add(pushes); !failing && ctx.Err() == nil {
-			f.logger.Warn("Metrics of clients do not reach the OTLP receiver, and are dropped until they do", "error", err,
-				"hint", "check that the receiver runs, and moldau.telemetry.otlp.url (HTTP, mostly port 4318 and /v1/metrics) and moldau.telemetry.otlp.headers")
+			f.logger.Warn("Cannot forward client metrics to the OTLP receiver; dropping them until it recovers", "error", err,
+				"hint", "check that the receiver is running, and check moldau.telemetry.otlp.url (HTTP, usually port 4318 and /v1/metrics) and moldau.telemetry.otlp.headers")
 		}
 		failing = err != nil
 	}
 }
 
-// deliver tries again where OTLP's specification says so.
+// deliver posts a batch, and retries the failures that the OTLP specification defines as retryable.
 func (f *Forwarder) deliver(ctx context.Context, batch []byte) error {
 	body, err := compress.Compress(nil, compress.Gzip, compress.GzipMinLevel, batch)
 	if err != nil {
 		return err
 	}
 	for attempt := 0; ; attempt++ {
-		after, again, err := f.post(ctx, body)
-		if !again || attempt == postAttempts-1 || pause.For(ctx, min(max(after, firstBackoff<<attempt), maxBackoff)) != nil {
+		after, retry, err := f.post(ctx, body)
+		if !retry || attempt == postAttempts-1 || pause.For(ctx, min(max(after, backoff.Policy{Min: firstBackoff, Max: maxBackoff}.Delay(attempt)), maxBackoff)) != nil {
 			return err
 		}
 	}
 }
 
-func (f *Forwarder) post(ctx context.Context, body []byte) (after time.Duration, again bool, err error) {
+func (f *Forwarder) post(ctx context.Context, body []byte) (after time.Duration, retry bool, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, f.receiver.URL, bytes.NewReader(body))
 	if err != nil {
 		return 0, false, err
@@ -174,11 +176,11 @@ func (f *Forwarder) post(ctx context.Context, body []byte) (after time.Duration,
 		return 0, true, err
 	}
 	defer func() { _ = resp.Body.Close() }()
-	said, _ := io.ReadAll(io.LimitReader(resp.Body, 4096)) // The status decides.
+	respBody, _ := io.ReadAll(io.LimitReader(resp.Body, 4096)) // The body is used only in the error message, so read errors are ignored.
 	if resp.StatusCode/100 == 2 {
 		return 0, false, nil
 	}
 	seconds, _ := strconv.Atoi(resp.Header.Get("Retry-After"))
-	again = slices.Contains([]int{http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout}, resp.StatusCode)
-	return time.Duration(seconds) * time.Second, again, fmt.Errorf("%s answers %s: %.200q", req.URL.Host, resp.Status, said)
+	retry = slices.Contains([]int{http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout}, resp.StatusCode)
+	return time.Duration(seconds) * time.Second, retry, fmt.Errorf("%s responded with %s: %.200q", req.URL.Host, resp.Status, respBody)
 }

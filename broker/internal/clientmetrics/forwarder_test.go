@@ -28,7 +28,7 @@ func forwarding(receive receiverFunc) (*Manager, *Forwarder) {
 	return newManager(0, f), f
 }
 
-func TestReceiverIsToldWhoHasPushed(t *testing.T) {
+func TestForwardedMetricsIdentifyTheClient(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var got otlp.MetricsData
 		m, f := forwarding(func(r *http.Request) int {
@@ -41,16 +41,16 @@ func TestReceiverIsToldWhoHasPushed(t *testing.T) {
 		newPusher(t, m).push(gauges(1), "NONE")
 		go f.Run(t.Context())
 		synctest.Wait()
-		said := map[string]string{}
+		attrs := map[string]string{}
 		for _, a := range got.ResourceMetrics[0].Resource.Attributes {
-			said[a.Key] += text(a.Value)
+			attrs[a.Key] += text(a.Value)
 		}
-		want(t, []string{said["client_id"], said["principal"], said["node_id"], said["group.id"]}, []string{"app", "User:alice", "3", "g"})
+		want(t, []string{attrs["client_id"], attrs["principal"], attrs["node_id"], attrs["group.id"]}, []string{"app", "User:alice", "3", "g"})
 		want(t, []int{len(got.ResourceMetrics), len(got.ResourceMetrics[0].ScopeMetrics), int(m.Snapshot().Forwarded)}, []int{2, 3, 2})
 	})
 }
 
-func TestOnlyWhatMayHealIsTriedAgain(t *testing.T) {
+func TestForwarderRetriesOnlyTransientErrors(t *testing.T) {
 	for wanted, statuses := range map[string][]int{
 		"[0s 3s] 1 0": {429, 200}, "[0s 3s 6s 10s] 0 1": {503, 502, 504, 503}, "[0s] 0 1": {400}, "[0s 3s] 0 1": {503, 307},
 	} {
@@ -70,7 +70,7 @@ func TestOnlyWhatMayHealIsTriedAgain(t *testing.T) {
 	}
 }
 
-func TestNoClientWaitsForTheReceiver(t *testing.T) {
+func TestFullForwardQueueDropsPushes(t *testing.T) {
 	for room, payload := range map[int]string{16: gauge("org." + strings.Repeat("x", 1_000_000)), maxQueuedPushes: gauges(1)} {
 		m, _ := forwarding(nil)
 		for range room + 2 {

@@ -9,61 +9,62 @@ import (
 	"moldau.dev/moldau/internal/kafka/compress"
 )
 
-// Report is what a client has last pushed.
+// Report holds the metrics that a client pushed most recently.
 type Report struct {
 	Client Client
-	// Series are never changed.
+	// Series must not be modified.
 	Series []Series
-	// Omitted counts the series for which there was no room.
+	// Omitted counts the series that were dropped because of limits.
 	Omitted int
 }
 
-// instance is a client, as long as it is heard of.
+// instance is the state of a client instance. It expires when the client stops sending requests.
 type instance struct {
 	Report
-	pace
+	pacer
 	expires time.Time
 }
 
-// shortestLife lets a scrape see the last push of a client that has ended.
-const shortestLife = time.Minute
+// minInstanceTTL is the minimum time that an instance is kept, so that a scrape can see the last push of a terminated
+// client.
+const minInstanceTTL = time.Minute
 
-// pace decides which requests of a client are in their turn, under one subscription.
-type pace struct {
+// pacer enforces the push interval of one client's subscription.
+type pacer struct {
 	subscriptionID int32
 	interval       time.Duration
-	// last is when the latest request in its turn came, and asked whether that was for the
-	// subscription: the first push after it comes at a time of the client's choice.
-	last  time.Time
-	asked bool
-	// mustAsk says that the client was told to ask for its subscription again.
-	mustAsk    bool
-	terminated bool
+	// last is the time of the latest accepted request. subscribed indicates that this request fetched the subscription,
+	// in which case the client may send its first push at any time.
+	last       time.Time
+	subscribed bool
+	// mustResubscribe indicates that the client received an error that requires it to fetch its subscription again.
+	mustResubscribe bool
+	terminated      bool
 }
 
-func (p *pace) ask(now time.Time) error {
-	if now.Sub(p.last) < p.interval && !p.mustAsk {
+func (p *pacer) subscribe(now time.Time) error {
+	if now.Sub(p.last) < p.interval && !p.mustResubscribe {
 		return kerr.ThrottlingQuotaExceeded
 	}
-	p.last, p.asked, p.mustAsk = now, true, false
+	p.last, p.subscribed, p.mustResubscribe = now, true, false
 	return nil
 }
 
-func (p *pace) push(now time.Time, req *kmsg.PushTelemetryRequest) error {
-	p.mustAsk = false
+func (p *pacer) push(now time.Time, req *kmsg.PushTelemetryRequest) error {
+	p.mustResubscribe = false
 	if p.terminated {
 		return kerr.InvalidRequest
 	}
-	if now.Sub(p.last) < p.interval && !p.asked && !req.Terminating {
+	if now.Sub(p.last) < p.interval && !p.subscribed && !req.Terminating {
 		return kerr.ThrottlingQuotaExceeded
 	}
-	p.last, p.asked, p.terminated = now, false, req.Terminating
+	p.last, p.subscribed, p.terminated = now, false, req.Terminating
 	switch {
 	case req.SubscriptionID != p.subscriptionID:
-		p.mustAsk = true
+		p.mustResubscribe = true
 		return kerr.UnknownSubscriptionID
 	case !compress.Codec(req.CompressionType).Valid():
-		p.mustAsk = true
+		p.mustResubscribe = true
 		return kerr.UnsupportedCompressionType
 	}
 	return nil

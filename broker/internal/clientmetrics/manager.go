@@ -18,35 +18,37 @@ import (
 )
 
 const (
-	// maxInstances is Kafka's bound.
+	// maxInstances is the maximum number of tracked client instances. Kafka has the same limit.
 	maxInstances = 16384
-	// maxSeriesEach keeps one instance from taking the room of all.
+	// maxSeriesEach limits the series per instance, so that one client cannot use up the overall limit.
 	maxSeriesEach = 2000
-	// maxWait is how long a push waits for those of others: behind it on its connection are the
-	// client's records.
+	// maxWait limits how long a push waits for other pushes to be decoded, because it delays later requests on the
+	// client's connection.
 	maxWait = 50 * time.Millisecond
 )
 
-// Options are what a Manager is made of.
+// Options configures a Manager.
 type Options struct {
-	// MaxBytes bounds a push, both as it comes and decompressed: telemetry.max.bytes.
+	// MaxBytes limits both the compressed and the decompressed size of a push (telemetry.max.bytes).
 	MaxBytes int
-	// MaxSeries bounds the series of all clients together. Who has some keeps as many.
+	// MaxSeries limits the total number of series of all clients. At the limit, clients keep the number of series that
+	// they already have.
 	MaxSeries int
-	// Forwarder is nil without a receiver.
+	// Forwarder is nil if no OTLP receiver is configured.
 	Forwarder *Forwarder
 	Logger    *slog.Logger
 }
 
-// Manager is a broker's side of KIP-714. It is safe for concurrent use, and has no goroutine:
-// what has expired goes with the next request or Snapshot.
+// Manager implements the broker side of client telemetry (KIP-714). It is safe for concurrent use. It has no goroutine,
+// and removes expired instances during the next request or Snapshot.
 type Manager struct {
 	options       Options
 	subscriptions atomic.Pointer[[]*config.ClientMetrics]
-	// decoding lets one push in at a time: decoded, it may take twenty times its size.
+	// decoding is a semaphore that admits one push at a time, because a decoded push can take twenty times its encoded
+	// size.
 	decoding chan struct{}
 
-	mu        sync.Mutex // Guards the fields below and the instances; leaf lock.
+	mu        sync.Mutex // mu guards the following fields and the instances. No other lock is acquired while it is held.
 	instances map[kafka.UUID]*instance
 	series    int
 	swept     time.Time
@@ -59,27 +61,28 @@ func New(options Options) *Manager {
 	return m
 }
 
-// SetSubscriptions replaces all subscriptions. A client learns of it by its next request.
+// SetSubscriptions replaces all subscriptions. Each client learns of the change with its next request.
 func (m *Manager) SetSubscriptions(all []*config.ClientMetrics) { m.subscriptions.Store(&all) }
 
-// Wanted reports whether clients are to be told of the APIs.
+// Enabled reports whether the telemetry APIs should be advertised to clients.
 //
-// Differs from Kafka: the APIs of client telemetry are advertised if there is a subscription or
-// moldau.telemetry.otlp.url is set; Kafka does so if a plug-in is loaded.
+// Differs from Kafka: the client telemetry APIs are advertised if a subscription exists or moldau.telemetry.otlp.url is
+// set. Kafka advertises them if a plug-in is loaded.
 func (m *Manager) Wanted() bool {
 	return m.options.Forwarder != nil || len(*m.subscriptions.Load()) > 0
 }
 
-// Subscribe tells a client what to push, and gives it an instance id if it has none. The error is
-// THROTTLING_QUOTA_EXCEEDED before its interval has passed, INVALID_REQUEST for another user's id.
+// Subscribe returns a client's subscription, and assigns an instance ID if the client has none. It returns
+// THROTTLING_QUOTA_EXCEEDED if the push interval has not passed, and INVALID_REQUEST if the instance ID belongs to
+// another user.
 //
-// Differs from Kafka: clients are asked for cumulative sums, not for deltas. Prometheus takes only
-// those, and they stay true when a push is lost or the client goes to another broker.
+// Differs from Kafka: the broker requests cumulative sums instead of deltas. Prometheus accepts only cumulative sums,
+// and they stay correct when a push is lost or the client switches brokers.
 func (m *Manager) Subscribe(c Client) (*kmsg.GetTelemetrySubscriptionsResponse, error) {
 	if c.InstanceID.IsZero() {
 		c.InstanceID = kafka.NewUUID()
 	}
-	s, err := m.admit(&c, (*pace).ask)
+	s, err := m.admit(&c, (*pacer).subscribe)
 	if err != nil {
 		return nil, err
 	}
@@ -90,13 +93,13 @@ func (m *Manager) Subscribe(c Client) (*kmsg.GetTelemetrySubscriptionsResponse, 
 	}, nil
 }
 
-// Push takes a client's metrics in, and keeps nothing of the request's memory. It waits only
-// briefly, for other pushes to be decoded. The errors are those of KIP-714, and that of ctx.
+// Push accepts a client's metrics and does not retain the request's memory. It waits only briefly for other pushes to
+// be decoded. It returns the errors defined in KIP-714, or the error of ctx.
 func (m *Manager) Push(ctx context.Context, c Client, req *kmsg.PushTelemetryRequest) error {
-	if c.InstanceID.IsZero() || c.InstanceID == (kafka.UUID{15: 1}) { // Kafka reserves both.
+	if c.InstanceID.IsZero() || c.InstanceID == (kafka.UUID{15: 1}) { // Kafka reserves these two UUIDs.
 		return kerr.InvalidRequest
 	}
-	s, err := m.admit(&c, func(p *pace, now time.Time) error { return p.push(now, req) })
+	s, err := m.admit(&c, func(p *pacer, now time.Time) error { return p.push(now, req) })
 	if err != nil {
 		return err
 	}
@@ -104,29 +107,29 @@ func (m *Manager) Push(ctx context.Context, c Client, req *kmsg.PushTelemetryReq
 	case m.decoding <- struct{}{}:
 		defer func() { <-m.decoding }()
 	case <-time.After(maxWait):
-		return kerr.ThrottlingQuotaExceeded // The client is back after its interval.
+		return kerr.ThrottlingQuotaExceeded // The client pushes again after its interval.
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	data, err := decode(req, &s, m.options.MaxBytes)
 	if err != nil {
-		m.options.Logger.Warn("Refusing the metrics of a client", "client", c.ID, "address", c.Address, "software", c.SoftwareName, "error", err)
+		m.options.Logger.Warn("Rejected the metrics of a client", "client", c.ID, "address", c.Address, "software", c.SoftwareName, "error", err)
 		return err
 	}
 	series, omitted := seriesOf(data, &c, min(maxSeriesEach, m.options.MaxSeries))
-	m.keep(c.InstanceID, series, omitted)
+	m.storeSeries(c.InstanceID, series, omitted)
 	if f := m.options.Forwarder; f != nil && len(data.ResourceMetrics) > 0 {
 		f.add(data, &c)
 	}
 	return nil
 }
 
-// admit finds a client's subscription, and has its instance decide on the request. It cuts what
-// the client says of itself to what is kept.
+// admit computes a client's subscription and calls decide to accept or reject the request. It truncates the
+// client-supplied strings in c.
 //
-// Differs from Kafka: a client instance id belongs to the user who came with it first, so that
-// nobody ends or falsifies the metrics of another.
-func (m *Manager) admit(c *Client, decide func(*pace, time.Time) error) (subscription, error) {
+// Differs from Kafka: a client instance ID belongs to the first user that uses it, so other users cannot terminate or
+// forge its metrics.
+func (m *Manager) admit(c *Client, decide func(*pacer, time.Time) error) (subscription, error) {
 	s, now := subscribe(c, *m.subscriptions.Load()), time.Now()
 	c.ID, c.SoftwareName, c.SoftwareVersion = observed.Clip(c.ID), observed.Clip(c.SoftwareName), observed.Clip(c.SoftwareVersion)
 	m.mu.Lock()
@@ -143,19 +146,19 @@ func (m *Manager) admit(c *Client, decide func(*pace, time.Time) error) (subscri
 	if in.subscriptionID != s.id {
 		m.setSeriesLocked(in, nil, 0)
 	}
-	if in.subscriptionID != s.id || in.Client != *c { // A new connection begins anew, as in Kafka.
-		in.Client, in.pace = *c, pace{subscriptionID: s.id, interval: s.interval}
+	if in.subscriptionID != s.id || in.Client != *c { // As in Kafka, a new connection resets the push interval.
+		in.Client, in.pacer = *c, pacer{subscriptionID: s.id, interval: s.interval}
 	}
-	err := decide(&in.pace, now)
-	if in.expires = now.Add(max(shortestLife, 3*s.interval)); in.terminated {
-		in.expires = now.Add(shortestLife)
+	err := decide(&in.pacer, now)
+	if in.expires = now.Add(max(minInstanceTTL, 3*s.interval)); in.terminated {
+		in.expires = now.Add(minInstanceTTL)
 	}
 	return s, err
 }
 
-// keep replaces an instance's series, but for counters of which the push says nothing: franz-go
-// leaves out those that have not grown.
-func (m *Manager) keep(id kafka.UUID, series []Series, omitted int) {
+// storeSeries replaces an instance's series. It retains counters that are missing from the push, because franz-go omits
+// counters that have not increased.
+func (m *Manager) storeSeries(id kafka.UUID, series []Series, omitted int) {
 	pushed := map[string]bool{}
 	for _, s := range series {
 		pushed[s.Name] = true
@@ -175,7 +178,7 @@ func (m *Manager) keep(id kafka.UUID, series []Series, omitted int) {
 func (m *Manager) setSeriesLocked(in *instance, series []Series, omitted int) {
 	m.series -= len(in.Series)
 	n := min(len(series), maxSeriesEach, m.options.MaxSeries-m.series)
-	in.Series, in.Omitted = slices.Concat(series[:n]), omitted+len(series)-n // A copy lets go of the rest.
+	in.Series, in.Omitted = slices.Concat(series[:n]), omitted+len(series)-n // Copy the series, so that the dropped ones can be garbage collected.
 	m.series += n
 }
 
@@ -186,13 +189,14 @@ func (m *Manager) sweepLocked(now time.Time) {
 	m.swept = now
 	for _, in := range m.instances {
 		if now.After(in.expires) {
-			m.forgetLocked(in)
+			m.removeLocked(in)
 		}
 	}
 }
 
-// makeRoomLocked forgets, of a few instances taken at random, the one with the least to show: a
-// flood of new ids mostly displaces itself. Who is forgotten is back with its next push.
+// makeRoomLocked evicts an instance if the limit is reached. It samples a few instances and evicts the one with the
+// fewest series, so a flood of new IDs mostly evicts its own entries. An evicted client is tracked again with its next
+// push.
 func (m *Manager) makeRoomLocked() {
 	if len(m.instances) < maxInstances {
 		return
@@ -203,21 +207,21 @@ func (m *Manager) makeRoomLocked() {
 			break
 		}
 	}
-	m.forgetLocked(slices.MinFunc(few, func(a, b *instance) int { return len(a.Series) - len(b.Series) }))
+	m.removeLocked(slices.MinFunc(few, func(a, b *instance) int { return len(a.Series) - len(b.Series) }))
 }
 
-func (m *Manager) forgetLocked(in *instance) {
+func (m *Manager) removeLocked(in *instance) {
 	m.series -= len(in.Series)
 	delete(m.instances, in.Client.InstanceID)
 }
 
-// Snapshot is what a broker has of its clients.
+// Snapshot is the current state of client telemetry on a broker.
 type Snapshot struct {
-	// Instances counts the clients that are remembered, Omitted their series that are not.
+	// Instances counts the tracked client instances, and Omitted counts their dropped series.
 	Instances, Omitted int
-	// Reports are of those that have series, in no order.
+	// Reports has one entry for each client with series, in unspecified order.
 	Reports []Report
-	// Forwarded and Lost count the pushes that the receiver has got, and never will.
+	// Forwarded counts the pushes that were delivered to the receiver, and Lost counts those that were dropped.
 	Forwarded, Lost int64
 }
 

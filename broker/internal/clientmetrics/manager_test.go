@@ -34,7 +34,7 @@ func wantCode(t *testing.T, err error, name string) {
 	want(t, protocol.ErrorName(protocol.Code(err)), name)
 }
 
-// subscriptions takes each as "metrics interval match".
+// subscriptions parses subscriptions from lines of the form "metrics interval match".
 func subscriptions(lines ...string) (all []*config.ClientMetrics) {
 	for _, line := range lines {
 		words := append(strings.Fields(line), "")
@@ -58,7 +58,7 @@ func attributes(pairs ...string) (all []*common.KeyValue) {
 	return all
 }
 
-// gauge returns a payload; payloads in a row are one.
+// gauge returns an encoded push with one gauge. Concatenated payloads form a valid push.
 func gauge(name string, labels ...string) string {
 	point := &otlp.NumberDataPoint{Attributes: attributes(labels...), Value: &otlp.NumberDataPoint_AsInt{AsInt: 7}}
 	encoded, _ := proto.Marshal(&otlp.MetricsData{ResourceMetrics: []*otlp.ResourceMetrics{{
@@ -76,7 +76,7 @@ func gauges(n int) string {
 	return all.String()
 }
 
-// pusher is a client that has its subscription.
+// pusher is a test client that has fetched its subscription.
 type pusher struct {
 	Client
 	kmsg.PushTelemetryRequest
@@ -86,11 +86,11 @@ type pusher struct {
 
 func newPusher(t *testing.T, m *Manager) *pusher {
 	p := &pusher{Client: Client{ID: "app", Principal: "User:alice"}, t: t, m: m}
-	p.ask("NONE")
+	p.subscribe("NONE")
 	return p
 }
 
-func (p *pusher) ask(code string) {
+func (p *pusher) subscribe(code string) {
 	p.t.Helper()
 	resp, err := p.m.Subscribe(p.Client)
 	if wantCode(p.t, err, code); err == nil {
@@ -104,7 +104,7 @@ func (p *pusher) push(payload, code string) {
 	wantCode(p.t, p.m.Push(p.t.Context(), p.Client, &p.PushTelemetryRequest), code)
 }
 
-func TestSubscriptionsThatMatchAddUp(t *testing.T) {
+func TestMatchingSubscriptionsAreMerged(t *testing.T) {
 	all := subscriptions("b,a 2000 client_id=app.*", "a,c 1000 client_id=app-1,client_source_port=1", "* 900000 client_id=.*all")
 	for id, wanted := range map[string]string{"other": "[] 5m0s", "my-app": "[] 5m0s", "app-12": "[a b] 2s", "app-1": "[a b c] 1s", "all": "[*] 5m0s", "app-all": "[*] 2s"} {
 		s := subscribe(&Client{ID: id, Port: "1"}, all)
@@ -112,12 +112,12 @@ func TestSubscriptionsThatMatchAddUp(t *testing.T) {
 	}
 }
 
-func TestLifeOfAClient(t *testing.T) {
+func TestClientInstanceLifecycle(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const early = "THROTTLING_QUOTA_EXCEEDED"
 		m := newManager(10, nil)
 		p := newPusher(t, m)
-		p.ask(early)
+		p.subscribe(early)
 		p.push(gauges(1), "NONE")
 		time.Sleep(999 * time.Millisecond)
 		p.push(gauges(1), early)
@@ -125,26 +125,26 @@ func TestLifeOfAClient(t *testing.T) {
 		p.push(gauges(2), "NONE")
 		want(t, m.series, 2)
 
-		thief, elsewhere := *p, *p
-		thief.Principal, thief.Terminating, elsewhere.m = "User:eve", true, newManager(10, nil)
-		thief.push("", "INVALID_REQUEST")
+		impostor, elsewhere := *p, *p
+		impostor.Principal, impostor.Terminating, elsewhere.m = "User:eve", true, newManager(10, nil)
+		impostor.push("", "INVALID_REQUEST")
 		elsewhere.push(gauges(1), "NONE")
 
 		m.SetSubscriptions(subscriptions("* 60000"))
 		p.push(gauges(1), "UNKNOWN_SUBSCRIPTION_ID")
 		want(t, m.series, 0)
-		p.ask("NONE")
+		p.subscribe("NONE")
 		p.CompressionType = 5
 		p.push("", "UNSUPPORTED_COMPRESSION_TYPE")
-		p.ask("NONE")
+		p.subscribe("NONE")
 		p.Port = "2"
-		p.ask("NONE")
+		p.subscribe("NONE")
 		p.CompressionType = 0
 		p.push("nonsense", "INVALID_RECORD")
 		p.Terminating = true
 		p.push(gauges(1), "NONE")
 		p.push(gauges(1), "INVALID_REQUEST")
-		time.Sleep(shortestLife)
+		time.Sleep(minInstanceTTL)
 		want(t, len(m.Snapshot().Reports), 1)
 		time.Sleep(time.Second)
 		want(t, m.Snapshot(), Snapshot{})
@@ -152,7 +152,7 @@ func TestLifeOfAClient(t *testing.T) {
 	})
 }
 
-func TestEveryCodecIsReadUpToTheBound(t *testing.T) {
+func TestPushSizeLimitAppliesToEveryCodec(t *testing.T) {
 	for codec := range int8(compress.Zstd + 1) {
 		m := newManager(10, nil)
 		p := newPusher(t, m)
@@ -164,7 +164,7 @@ func TestEveryCodecIsReadUpToTheBound(t *testing.T) {
 	}
 }
 
-func TestWhatAClientSaysIsTamed(t *testing.T) {
+func TestPushedNamesAndLabelsAreSanitized(t *testing.T) {
 	m := newManager(10, nil)
 	p := newPusher(t, m)
 	p.push(gauge("org.apache.kafka.a-b", "__name__=x", "1=y", "a.b=1", "a-b=2", "none=")+gauge("org.apache.kafka.a.b", "a_b=1", "name__=x")+
@@ -191,8 +191,9 @@ func TestSeriesAndInstancesAreBounded(t *testing.T) {
 	})
 }
 
-// Compressed, each of these is a request of some hundred bytes.
-func TestEmptyMessagesCostNoMemory(t *testing.T) {
+// A push with many empty messages compresses to a few hundred bytes, but must not allocate much memory when it is
+// decoded.
+func TestPushOfEmptyMessagesHasBoundedMemory(t *testing.T) {
 	for name, path := range map[string][]protowire.Number{"resources": nil, "points of a histogram": {10, 2, 2, 1}} {
 		payload := []byte(strings.Repeat("\x0a\x00", 500_000))
 		for _, field := range path {
@@ -207,7 +208,7 @@ func TestEmptyMessagesCostNoMemory(t *testing.T) {
 	}
 }
 
-func TestPushesOfOthersDoNotHoldUpAConnection(t *testing.T) {
+func TestPushIsThrottledWhileDecoderIsBusy(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m, began := newManager(10, nil), time.Now()
 		m.decoding <- struct{}{}
@@ -216,12 +217,12 @@ func TestPushesOfOthersDoNotHoldUpAConnection(t *testing.T) {
 		p.push(gauges(1), "THROTTLING_QUOTA_EXCEEDED")
 		want(t, time.Since(began), 50*time.Millisecond)
 		time.Sleep(time.Second)
-		p.ask("NONE")
+		p.subscribe("NONE")
 		p.push(gauges(1), "NONE")
 	})
 }
 
-func TestCountersOutliveAPushWithoutThemAndGaugesDoNot(t *testing.T) {
+func TestMissingCountersAreKeptAndMissingGaugesDropped(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var data otlp.MetricsData
 		proto.Unmarshal([]byte(gauge("org.total")), &data)

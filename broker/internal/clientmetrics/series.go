@@ -10,27 +10,28 @@ import (
 	otlp "go.opentelemetry.io/proto/otlp/metrics/v1"
 )
 
-// Prefix begins the name of every Series, and of none of the broker's own metrics.
+// Prefix is the prefix of every Series name. None of the broker's own metrics uses it.
 const Prefix = "kafka_client_"
 
-// Bounds of one series, of what the client has said.
+// These constants limit the client-supplied labels and bytes of one series.
 const (
 	maxLabels      = 16
 	maxSeriesBytes = 1024
 )
 
-// Series is one value of a client, in the terms of Prometheus.
+// Series is one Prometheus time series that a client has pushed.
 type Series struct {
 	Name string
-	// Labels are valid and distinct names, and Values theirs. No two series have the same name and labels.
+	// Labels holds valid, distinct label names, and Values holds the corresponding values. No two series have the same
+	// name and labels.
 	Labels, Values []string
 	Value          float64
-	// Counter says that the value only grows.
+	// Counter indicates that the value is monotonically increasing.
 	Counter bool
 }
 
-// seriesOf makes series of the first points, at most limit, of gauges and sums, which are all that
-// KIP-714 defines. omitted counts the others, and those that are too large or there twice.
+// seriesOf converts up to limit data points of gauges and sums to series. KIP-714 defines no other metric types.
+// omitted counts the points that are beyond the limit, too large or duplicates.
 func seriesOf(data *otlp.MetricsData, c *Client, limit int) (all []Series, omitted int) {
 	seen, instanceID := map[string]bool{}, c.InstanceID.String()
 	add := func(r *otlp.ResourceMetrics, m *otlp.Metric, point *otlp.NumberDataPoint) bool {
@@ -70,14 +71,14 @@ func newSeries(m *otlp.Metric, point *otlp.NumberDataPoint, resource []*common.K
 		if size += len(a.Key) + len(value); size > maxSeriesBytes {
 			return Series{}, false
 		}
-		// Prometheus keeps names that begin with underscores to itself, and takes an empty value for none.
+		// Prometheus reserves label names that begin with underscores, and treats an empty value as a missing label.
 		label := strings.TrimLeft(identifier(a.Key), "_0123456789")
 		if i, twice := slices.BinarySearch(s.Labels, label); !twice && label != "" && value != "" && label != "client_id" && label != "client_instance_id" {
 			s.Labels, s.Values = slices.Insert(s.Labels, i, label), slices.Insert(s.Values, i, value)
 		}
 	}
 	s.Name = Prefix + identifier(strings.TrimPrefix(m.Name, "org.apache.kafka."))
-	s.Value = point.GetAsDouble() + float64(point.GetAsInt()) // One of them is there.
+	s.Value = point.GetAsDouble() + float64(point.GetAsInt()) // Only one of the two values is set, and the other is zero.
 	s.Counter = m.GetSum().GetIsMonotonic() && m.GetSum().GetAggregationTemporality() == otlp.AggregationTemporality_AGGREGATION_TEMPORALITY_CUMULATIVE
 	return s, true
 }
@@ -91,7 +92,7 @@ func identifier(name string) string {
 	}, name)
 }
 
-// text is empty for a value that is no scalar.
+// text formats a scalar attribute value. It returns "" for other values.
 func text(v *common.AnyValue) string {
 	switch scalar := v.GetValue().(type) {
 	case *common.AnyValue_IntValue:

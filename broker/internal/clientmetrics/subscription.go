@@ -12,14 +12,15 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// Client is what the broker knows of a client by its connection.
+// Client identifies a client instance and its connection.
 type Client struct {
 	InstanceID                        kafka.UUID
 	ID, SoftwareName, SoftwareVersion string
 	Address, Port, Principal          string
 }
 
-// attributes have the names that KIP-714 gives them, for subscriptions to match and for receivers.
+// attributes returns the client's attributes under their KIP-714 names. They are matched against subscriptions and sent
+// to the receiver.
 func (c *Client) attributes() map[string]string {
 	return map[string]string{
 		"client_instance_id": c.InstanceID.String(), "client_id": c.ID,
@@ -30,13 +31,14 @@ func (c *Client) attributes() map[string]string {
 
 const (
 	allMetrics = "*"
-	// longestInterval is also how often a client without a subscription asks for one.
+	// longestInterval is the maximum push interval. A client without a subscription also checks for one at this
+	// interval.
 	longestInterval = 5 * time.Minute
 )
 
-// subscription is what all subscriptions together want of one client.
+// subscription is the union of all subscriptions that match one client.
 type subscription struct {
-	// id is the same on every broker, so that a client may go on at another.
+	// id is computed the same way on every broker, so that a client can switch brokers.
 	id       int32
 	prefixes []string
 	interval time.Duration
@@ -52,7 +54,8 @@ func subscribe(c *Client, all []*config.ClientMetrics) subscription {
 	slices.Sort(s.prefixes)
 	if s.prefixes = slices.Compact(s.prefixes); slices.Contains(s.prefixes, allMetrics) {
 		s.prefixes = []string{allMetrics}
-		// Differs from Kafka: franz-go is asked for all metrics by the empty prefix; for a star it pushes none.
+		// Differs from Kafka: for franz-go, all metrics are requested with the empty prefix, because it pushes nothing
+		// for "*".
 		if c.SoftwareName == "kgo" {
 			s.prefixes = []string{""}
 		}

@@ -7,7 +7,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/acl"
 )
 
-// ACLRecord returns the record that adds an ACL under that id.
+// ACLRecord returns the record that adds an ACL with the given ID.
 func ACLRecord(id kafka.UUID, b acl.Binding) *AccessControlEntryRecord {
 	return &AccessControlEntryRecord{
 		ID: id, ResourceType: int8(b.Type), ResourceName: b.Name, PatternType: int8(b.PatternType),
@@ -23,7 +23,7 @@ func (r *AccessControlEntryRecord) Binding() acl.Binding {
 	}
 }
 
-// Bindings returns the ACLs that a filter selects, in the order of their ids. The slice is the caller's.
+// Bindings returns the ACLs that match a filter, ordered by ID. The caller may modify the slice.
 func (im *Image) Bindings(filter acl.Filter) (selected []acl.Binding) {
 	for r := range im.ACLs() {
 		if b := r.Binding(); filter.Matches(b) {

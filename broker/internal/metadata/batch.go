@@ -7,12 +7,11 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// maxBatchBytes bounds a batch that is read: records that barely fit, plus headers,
-// by any software.
+// maxBatchBytes limits the size of a batch that is decoded. It leaves room for the largest batches that any controller
+// implementation writes, including their headers.
 const maxBatchBytes = 64 << 20
 
-// Records yields the metadata records of a batch that is no control batch. The first
-// error ends it.
+// Records yields the metadata records of a batch, which must not be a control batch. It stops after the first error.
 func Records(b record.Batch) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		for r, err := range b.Records(maxBatchBytes) {

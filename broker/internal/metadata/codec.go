@@ -5,7 +5,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// codec walks the fields of a record of one version.
+// codec encodes or decodes the fields of a metadata record in one version.
 type codec struct {
 	flex.Codec
 	version int16

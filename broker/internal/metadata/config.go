@@ -5,11 +5,11 @@ import (
 	"fmt"
 )
 
-// ResourceType says what a config belongs to. The numbers are those of the
-// protocol's config resource types.
+// ResourceType is the type of a resource that has configs. The values are the config resource types of the Kafka
+// protocol.
 type ResourceType int8
 
-// The types of resources that have configs.
+// These are the types of resources that have configs.
 const (
 	ResourceTopic         ResourceType = 2
 	ResourceBroker        ResourceType = 4
@@ -18,7 +18,7 @@ const (
 	ResourceGroup         ResourceType = 32
 )
 
-// String gives Kafka's name of the type.
+// String returns Kafka's name for the resource type.
 func (t ResourceType) String() string {
 	switch t {
 	case ResourceTopic:
@@ -36,14 +36,14 @@ func (t ResourceType) String() string {
 	}
 }
 
-// ConfigResource names something that has configs. A broker resource with an
-// empty name is the default of all brokers.
+// ConfigResource identifies a resource that has configs. A broker resource with an empty name holds the defaults for
+// all brokers.
 type ConfigResource struct {
 	Type ResourceType
 	Name string
 }
 
-// String returns the form of Kafka's messages.
+// String formats the resource as in Kafka's error messages.
 func (r ConfigResource) String() string {
 	return fmt.Sprintf("ConfigResource(type=%v, name='%s')", r.Type, r.Name)
 }

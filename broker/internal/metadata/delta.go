@@ -9,22 +9,20 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Delta replays records on top of an Image and remembers what they touched. It
-// belongs to one goroutine; the Images at both ends are free.
+// Delta replays records on top of an Image and tracks what they changed. It is not safe for concurrent use, but its
+// base Image and the Images from Apply are.
 //
-// Records of a metadata transaction (KIP-868) take effect when it ends. One
-// that is still open when Apply is called stays pending in the new Image, and
-// goes on in the Delta that is built on it.
+// The records of a metadata transaction (KIP-868) take effect when the transaction ends. If a transaction is still open
+// when Apply is called, it stays pending in the new Image and continues in the next Delta.
 type Delta struct {
 	base    *Image
 	next    state
 	changes changes
-	// before holds the state and changes from before the transaction that is
-	// open; nil outside of one.
+	// before holds the state and changes from before the open transaction. It is nil if no transaction is open.
 	before *openTransaction
 }
 
-// changes names what has been touched.
+// changes identifies the parts of the metadata that records have modified.
 type changes struct {
 	topics      map[kafka.UUID]map[int32]struct{}
 	brokers     map[kafka.NodeID]struct{}
@@ -38,12 +36,13 @@ type changes struct {
 	tokens      bool
 	// removedScram has the SCRAM credentials that were removed, even if they have been set again since.
 	removedScram []scramKey
-	// former are partitions as they were before they lost replicas.
-	former []former
+	// former holds the previous states of partitions that have lost replicas.
+	former []formerPartition
 }
 
-// former is a partition of a topic as it was, or all of them if it is allPartitions.
-type former struct {
+// formerPartition refers to a partition in an earlier state of its topic, or to all of them if partition is
+// allPartitions.
+type formerPartition struct {
 	topic     *Topic
 	partition int32
 }
@@ -68,8 +67,8 @@ func (c *changes) topic(id kafka.UUID) map[int32]struct{} {
 	return partitions
 }
 
-// take adds what other names.
-func (c *changes) take(other *changes) {
+// merge adds the changes in other to c.
+func (c *changes) merge(other *changes) {
 	for id, partitions := range other.topics {
 		maps.Copy(c.topic(id), partitions)
 	}
@@ -86,10 +85,10 @@ func (c *changes) take(other *changes) {
 	c.former = append(slices.Clip(c.former), other.former...)
 }
 
-// clone returns the changes in memory of their own.
+// clone returns a deep copy of the changes.
 func (c *changes) clone() changes {
 	copied := newChanges()
-	copied.take(c)
+	copied.merge(c)
 	return copied
 }
 
@@ -110,8 +109,8 @@ func (d *Delta) Base() *Image { return d.base }
 // InTransaction reports whether a metadata transaction is open.
 func (d *Delta) InTransaction() bool { return d.before != nil }
 
-// Apply returns the Image after the records replayed so far, as of the offset
-// and leader epoch of the last of them. The Delta may be used on afterwards.
+// Apply returns the Image that results from the records replayed so far. offset and epoch are those of the last record.
+// The Delta remains usable afterward.
 func (d *Delta) Apply(offset kafka.Offset, epoch kafka.LeaderEpoch) *Image {
 	im := &Image{state: d.next, offset: offset, epoch: epoch}
 	if d.before != nil {
@@ -121,18 +120,18 @@ func (d *Delta) Apply(offset kafka.Offset, epoch kafka.LeaderEpoch) *Image {
 	return im
 }
 
-// Then gives what d and next change as one Delta, where next begins with the Image
-// that d leads to. It uses d up.
+// Then combines d and next into one Delta. next must start from the Image that d results in. d must not be used
+// afterward.
 func (d *Delta) Then(next *Delta) *Delta {
 	_, changed := d.visible()
 	state, more := next.visible()
-	changed.take(more)
+	changed.merge(more)
 	return &Delta{base: d.base, next: *state, changes: *changed}
 }
 
 var (
-	errNestedTransaction = errors.New("a metadata transaction begins inside another")
-	errNoTransaction     = errors.New("a metadata transaction ends that has not begun")
+	errNestedTransaction = errors.New("a metadata transaction began inside another transaction")
+	errNoTransaction     = errors.New("cannot end a metadata transaction that has not begun")
 )
 
 func (d *Delta) begin() error {
@@ -149,7 +148,7 @@ func (d *Delta) end() error {
 		return errNoTransaction
 	}
 	changed := d.before.changes
-	changed.take(&d.changes)
+	changed.merge(&d.changes)
 	d.changes, d.before = changed, nil
 	return nil
 }
@@ -163,7 +162,7 @@ func (d *Delta) abort() error {
 	return nil
 }
 
-// visible returns the state and changes that readers of Apply's Image see.
+// visible returns the state and changes without those of an open transaction.
 func (d *Delta) visible() (*state, *changes) {
 	if d.before != nil {
 		return &d.before.state, &d.before.changes
@@ -171,17 +170,17 @@ func (d *Delta) visible() (*state, *changes) {
 	return &d.next, &d.changes
 }
 
-// TopicChange says what happened to one topic between two Images.
+// TopicChange describes how one topic changed between two Images.
 type TopicChange struct {
-	// Old is nil for a new topic, New for a deleted one. A topic deleted and
-	// created again under its old name is two changes, since its id differs.
+	// Old is nil for a new topic, and New is nil for a deleted topic. A topic that is deleted and re-created with the
+	// same name results in two changes, because its ID differs.
 	Old, New *Topic
 	// Partitions lists the partitions that are new, changed or deleted, in order.
 	Partitions []int32
 }
 
-// Topics lists the topics that changed: deleted ones first, so that a name is
-// free before it is taken again, otherwise by id.
+// Topics returns the topics that changed, ordered by ID. Deleted topics come first, so that a name is released before
+// it is reused.
 func (d *Delta) Topics() []TopicChange {
 	next, changed := d.visible()
 	var deleted, others []TopicChange
@@ -190,7 +189,7 @@ func (d *Delta) Topics() []TopicChange {
 		c.New, _ = next.topicsByID.get(id)
 		switch {
 		case c.New == nil && c.Old == nil:
-			// Created and deleted within the Delta.
+			// The topic was created and deleted within this Delta.
 		case c.New == nil:
 			for p := range c.Old.Partitions() {
 				c.Partitions = append(c.Partitions, p)
@@ -204,14 +203,14 @@ func (d *Delta) Topics() []TopicChange {
 	return append(deleted, others...)
 }
 
-// Replica names the replica that a broker has of a partition.
+// Replica identifies a broker's replica of a partition.
 type Replica struct {
 	TopicID   kafka.UUID
 	Partition int32
 }
 
-// Left yields the replicas that a broker had and has no more, also those that it got and lost
-// within the Delta: their topic was deleted, or the partition moved away.
+// RemovedReplicas yields the replicas that a broker has lost because their topic was deleted or the partition was
+// reassigned. It includes replicas that were both added and removed within the Delta.
 func (d *Delta) Left(broker kafka.NodeID) iter.Seq[Replica] {
 	next, changed := d.visible()
 	left := func(id kafka.UUID, partition int32, was *Partition) bool {
@@ -247,7 +246,7 @@ func (d *Delta) Controllers() []kafka.NodeID {
 	return slices.Sorted(maps.Keys(changed.controllers))
 }
 
-// Configs lists the resources of which a config changed, also those of deleted topics.
+// Configs returns the resources whose configs changed, including deleted topics.
 func (d *Delta) Configs() []ConfigResource {
 	_, changed := d.visible()
 	return slices.SortedFunc(maps.Keys(changed.configs), ConfigResource.compare)
@@ -256,7 +255,7 @@ func (d *Delta) Configs() []ConfigResource {
 // FeaturesChanged reports whether a feature level changed.
 func (d *Delta) FeaturesChanged() bool { _, c := d.visible(); return c.features }
 
-// ProducerIDsChanged reports whether a block of producer ids was handed out.
+// ProducerIDsChanged reports whether a block of producer IDs was allocated.
 func (d *Delta) ProducerIDsChanged() bool { _, c := d.visible(); return c.producerIDs }
 
 // ClientQuotasChanged reports whether a client quota changed.
@@ -278,21 +277,20 @@ func (d *Delta) ScramRemoved(mechanism int8, user string) bool {
 // DelegationTokensChanged reports whether a delegation token changed.
 func (d *Delta) DelegationTokensChanged() bool { _, c := d.visible(); return c.tokens }
 
-// Diff returns the Delta from base to next, where next was loaded from a
-// snapshot instead of being reached by replaying records. Its cost is the size
-// of both Images.
+// Diff returns the Delta from base to next, for an Image next that was loaded from a snapshot. Its cost is proportional
+// to the size of both Images.
 func Diff(base, next *Image) *Delta {
 	d := &Delta{base: base, next: next.state, changes: newChanges()}
-	for id := range touched(base.topicsByID, next.topicsByID, (*Topic).Equal) {
+	for id := range changedKeys(base.topicsByID, next.topicsByID, (*Topic).Equal) {
 		d.diffTopic(id)
 	}
-	for id := range touched(base.brokers, next.brokers, equalDeep[*Broker]) {
+	for id := range changedKeys(base.brokers, next.brokers, equalDeep[*Broker]) {
 		d.changes.brokers[id] = struct{}{}
 	}
-	for id := range touched(base.controllers, next.controllers, equalDeep[*Controller]) {
+	for id := range changedKeys(base.controllers, next.controllers, equalDeep[*Controller]) {
 		d.changes.controllers[id] = struct{}{}
 	}
-	for r := range touched(base.configs, next.configs, maps.Equal[map[string]string, map[string]string]) {
+	for r := range changedKeys(base.configs, next.configs, maps.Equal[map[string]string, map[string]string]) {
 		d.changes.configs[r] = struct{}{}
 	}
 	d.changes.features = base.metadataVersion != next.metadataVersion ||
@@ -310,7 +308,7 @@ func (d *Delta) diffTopic(id kafka.UUID) {
 	old := d.base.TopicByID(id)
 	topic, ok := d.next.topicsByID.get(id)
 	if !ok {
-		d.changes.former = append(d.changes.former, former{old, allPartitions})
+		d.changes.former = append(d.changes.former, formerPartition{old, allPartitions})
 		return
 	}
 	for i, p := range topic.Partitions() {
@@ -321,14 +319,14 @@ func (d *Delta) diffTopic(id kafka.UUID) {
 		if was == nil || !p.Equal(was) {
 			partitions[i] = struct{}{}
 		}
-		if was != nil && was.loses(p) {
-			d.changes.former = append(d.changes.former, former{old, i})
+		if was != nil && was.losesReplica(p) {
+			d.changes.former = append(d.changes.former, formerPartition{old, i})
 		}
 	}
 }
 
-// touched yields the keys of which the value is not the same in both.
-func touched[K, V any](a, b tree[K, V], equal func(V, V) bool) iter.Seq[K] {
+// changedKeys yields the keys whose values differ between a and b, including keys that only one of them has.
+func changedKeys[K, V any](a, b tree[K, V], equal func(V, V) bool) iter.Seq[K] {
 	return func(yield func(K) bool) {
 		for key, value := range a.all() {
 			if other, ok := b.get(key); (!ok || !equal(value, other)) && !yield(key) {

@@ -1,24 +1,19 @@
-// Package metadata is what every node knows about the cluster: the KRaft
-// metadata records, the Image they add up to, and the Delta between two Images.
+// Package metadata defines the cluster metadata: the KRaft metadata records, the Image that results from replaying
+// them, and the Delta between two Images.
 //
-// A Record is one entry of the __cluster_metadata log. Encode and Decode give
-// and take exactly the bytes that Apache Kafka writes (frame, API key, version,
-// flexible body). An Image is immutable and shared freely between goroutines;
-// its maps are persistent trees, so that a change to one topic among many
-// costs the path to that topic and not a copy of the whole. A Delta replays
-// records on top of an Image and remembers what they touched, for those who
-// react to changes.
+// A Record is one entry of the __cluster_metadata log. Encode and Decode use exactly the same bytes as Apache Kafka
+// (frame version, API key, record version, flexible body). An Image is immutable and can be shared between goroutines.
+// Its maps are persistent trees, so changing one topic copies only the path to that topic. A Delta replays records on
+// top of an Image and tracks the changes for the components that react to them.
 //
-// What always holds:
-//   - An Image never changes. Whatever it hands out (topics, partitions, maps,
-//     slices) is read-only for the caller.
-//   - Replaying the same records in the same order gives equal Images.
-//   - Replaying Image.Records on the empty Image gives an equal Image.
+// Invariants:
 //
-// The package decides nothing: which records to write is package controller's
-// business, how they are agreed on is package quorum's.
+//   - An Image never changes. Callers must not modify the topics, partitions, maps and slices that it returns.
+//   - Replaying the same records in the same order produces equal Images.
+//   - Replaying Image.Records on the empty Image produces an equal Image.
 //
-// In Apache Kafka: org.apache.kafka.image (MetadataImage, MetadataDelta),
-// org.apache.kafka.common.metadata and MetadataRecordSerde. KIP-500, KIP-630,
-// KIP-631, KIP-868, KIP-966.
+// Package controller decides which records to write, and package quorum replicates them.
+//
+// In Apache Kafka: org.apache.kafka.image (MetadataImage, MetadataDelta), org.apache.kafka.common.metadata and
+// MetadataRecordSerde. KIP-500, KIP-630, KIP-631, KIP-868, KIP-966.
 package metadata

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Names of the features whose levels the cluster finalizes.
+// These are the names of the cluster's finalized features.
 const (
 	FeatureMetadataVersion        = "metadata.version"
 	FeatureKRaftVersion           = "kraft.version"
@@ -16,12 +16,11 @@ const (
 	FeatureStreamsVersion         = "streams.version"
 )
 
-// MetadataVersion is the level of the feature metadata.version: it says which
-// records, record versions and requests every node of the cluster understands.
+// MetadataVersion is a level of the metadata.version feature. It determines which records, record versions and requests
+// every node of the cluster supports.
 type MetadataVersion int16 //nolint:revive // The feature's name in Kafka.
 
-// Levels of metadata.version at which something changed that this software
-// looks at.
+// These are the metadata.version levels that affect Moldau's behavior.
 const (
 	MetadataVersion33IV3 MetadataVersion = 7
 	MetadataVersion34IV0 MetadataVersion = 8
@@ -43,14 +42,13 @@ const (
 	MetadataVersion44IV1 MetadataVersion = 32
 	MetadataVersion44IV2 MetadataVersion = 33
 
-	// OldestMetadataVersion and NewestMetadataVersion bound what this software works with.
+	// OldestMetadataVersion and NewestMetadataVersion are the bounds of the supported range.
 	OldestMetadataVersion = MetadataVersion33IV3
 	NewestMetadataVersion = MetadataVersion44IV2
 )
 
-// metadataVersionNames lists the levels from OldestMetadataVersion. A star
-// marks a level that changed the metadata, below which a cluster can not
-// safely go back.
+// metadataVersionNames lists the names of the levels, starting at OldestMetadataVersion. An asterisk marks a level that
+// changed the metadata format, so a cluster cannot safely be downgraded below it.
 const metadataVersionNames = "3.3-IV3* 3.4-IV0* 3.5-IV0 3.5-IV1 3.5-IV2* 3.6-IV0 3.6-IV1* 3.6-IV2* 3.7-IV0* 3.7-IV1 3.7-IV2* 3.7-IV3 3.7-IV4 " +
 	"3.8-IV0 3.9-IV0 4.0-IV0 4.0-IV1* 4.0-IV2 4.0-IV3 4.1-IV0 4.1-IV1 4.2-IV0 4.2-IV1 4.3-IV0* 4.4-IV0 4.4-IV1* 4.4-IV2*"
 
@@ -76,7 +74,7 @@ func ParseMetadataVersion(name string) (MetadataVersion, bool) {
 	return 0, false
 }
 
-// Known reports whether this software works with the level.
+// Known reports whether the level is supported.
 func (v MetadataVersion) Known() bool {
 	return v >= OldestMetadataVersion && v <= NewestMetadataVersion
 }
@@ -85,8 +83,8 @@ func (v MetadataVersion) name() string {
 	return strings.Fields(metadataVersionNames)[v-OldestMetadataVersion]
 }
 
-// MetadataChangedSince reports whether a level above from, up to and with v,
-// changed the metadata, so that going back from v to from would lose something.
+// MetadataChangedSince reports whether any level in the range (from, v] changed the metadata format. If so, a downgrade
+// from v to from would lose metadata.
 func (v MetadataVersion) MetadataChangedSince(from MetadataVersion) bool {
 	for level := v; level > from; level-- {
 		if level.Known() && strings.HasSuffix(level.name(), "*") {
@@ -125,7 +123,7 @@ func (v MetadataVersion) PartitionVersion() int16 {
 // TransactionsSupported reports whether metadata transactions may be written.
 func (v MetadataVersion) TransactionsSupported() bool { return v >= MetadataVersion36IV1 }
 
-// DirectoriesSupported reports whether replicas know their log directories (KIP-858).
+// DirectoriesSupported reports whether the metadata records the log directory of each replica (KIP-858).
 func (v MetadataVersion) DirectoriesSupported() bool { return v >= MetadataVersion37IV2 }
 
 // ELRSupported reports whether records can carry eligible leader replicas (KIP-966).
@@ -140,23 +138,22 @@ func (v MetadataVersion) ControllerRegistrationSupported() bool { return v >= Me
 // ControllerUnregistrationSupported reports whether controllers can be unregistered (KIP-1312).
 func (v MetadataVersion) ControllerUnregistrationSupported() bool { return v >= MetadataVersion44IV2 }
 
-// BumpsLeaderEpochOnISRShrink reports whether a smaller ISR raises the leader epoch.
+// BumpsLeaderEpochOnISRShrink reports whether shrinking the ISR increments the leader epoch.
 func (v MetadataVersion) BumpsLeaderEpochOnISRShrink() bool { return v < MetadataVersion36IV0 }
 
-// Feature is a feature this software supports.
+// Feature describes a supported feature and its range of levels.
 type Feature struct {
 	Name string
-	// Min and Max bound the supported levels; a Min of 0 means that it may be off.
+	// Min and Max are the lowest and highest supported levels. A Min of 0 means that the feature can be disabled.
 	Min, Max int16
-	// defaults gives, from level 1 on, the metadata.version from which on a new
-	// cluster has that level.
+	// defaults[i] is the first metadata.version at which a new cluster gets level i+1.
 	defaults []MetadataVersion
-	// needs gives, from level 1 on, the metadata.version that level requires.
+	// needs[i] is the metadata.version that level i+1 requires.
 	needs []MetadataVersion
 }
 
-// SupportedFeatures lists what this software supports, in the order of the
-// names. It is the answer of ApiVersions and what brokers register with.
+// SupportedFeatures returns the supported features, sorted by name. ApiVersions responses and broker registrations
+// include this list.
 func SupportedFeatures() []Feature {
 	const none = OldestMetadataVersion
 	return []Feature{
@@ -170,7 +167,7 @@ func SupportedFeatures() []Feature {
 	}
 }
 
-// DefaultLevel returns the feature's level in a new cluster of that metadata.version.
+// DefaultLevel returns the feature's level in a new cluster with the metadata.version v.
 func (f Feature) DefaultLevel(v MetadataVersion) int16 {
 	level := int16(0)
 	for i, from := range f.defaults {
@@ -199,9 +196,8 @@ func LookupFeature(name string) (Feature, bool) {
 	return Feature{}, false
 }
 
-// BootstrapRecords returns the first records of a new cluster of that
-// metadata.version, as kafka-storage format writes them. Kafka's kraft.version
-// is not among them: it lives in the log's control records.
+// BootstrapRecords returns the initial records of a new cluster with the metadata.version v, as kafka-storage format
+// writes them. They do not include kraft.version, which is stored in control records.
 func BootstrapRecords(v MetadataVersion) []Record {
 	records := []Record{&FeatureLevelRecord{Name: FeatureMetadataVersion, Level: int16(v)}}
 	for _, f := range SupportedFeatures() {

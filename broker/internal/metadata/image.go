@@ -15,24 +15,24 @@ type Image struct {
 	state
 	offset kafka.Offset
 	epoch  kafka.LeaderEpoch
-	// txn holds what a metadata transaction has changed that has begun and not
-	// ended at this offset; nil outside of one.
+	// txn holds the pending changes of a metadata transaction that is open at this offset. It is nil if no transaction
+	// is open.
 	txn *openTransaction
 }
 
-// state is all that records can change. Its maps are persistent, so that a copy
-// of the struct is a copy of the state.
+// state holds all metadata that records can change. Its maps are persistent, so copying the struct creates an
+// independent snapshot.
 type state struct {
-	metadataVersion MetadataVersion // 0 before the first FeatureLevelRecord.
+	metadataVersion MetadataVersion // metadataVersion is 0 before the first FeatureLevelRecord.
 	features        tree[string, int16]
 	brokers         tree[kafka.NodeID, *Broker]
 	controllers     tree[kafka.NodeID, *Controller]
 	topicsByName    tree[string, *Topic]
 	topicsByID      tree[kafka.UUID, *Topic]
-	partitions      int // The number of partitions of all topics.
+	partitions      int // partitions is the total number of partitions of all topics.
 	configs         tree[ConfigResource, map[string]string]
 	quotas          tree[string, *ClientQuota]
-	nextProducerID  kafka.ProducerID // -1 before the first block.
+	nextProducerID  kafka.ProducerID // nextProducerID is -1 until the first block is allocated.
 	acls            tree[kafka.UUID, *AccessControlEntryRecord]
 	scram           tree[scramKey, *UserScramCredentialRecord]
 	tokens          tree[string, *DelegationTokenRecord]
@@ -67,25 +67,25 @@ func EmptyImage() *Image {
 // Offset returns the offset of the last record the Image contains; -1 for the empty Image.
 func (im *Image) Offset() kafka.Offset { return im.offset }
 
-// Epoch returns the leader epoch of that record.
+// Epoch returns the leader epoch of the last record that the Image contains.
 func (im *Image) Epoch() kafka.LeaderEpoch { return im.epoch }
 
-// InTransaction reports whether a metadata transaction is open at this offset.
-// What it has changed so far does not show.
+// InTransaction reports whether a metadata transaction is open at this offset. The changes of an open transaction are
+// not visible in the Image.
 func (im *Image) InTransaction() bool { return im.txn != nil }
 
-// At returns the same metadata as of another offset, for a snapshot that was
-// loaded or a batch without metadata records.
+// At returns the same metadata with a different offset and epoch. It is used after loading a snapshot, and for batches
+// without metadata records.
 func (im *Image) At(offset kafka.Offset, epoch kafka.LeaderEpoch) *Image {
 	next := *im
 	next.offset, next.epoch = offset, epoch
 	return &next
 }
 
-// MetadataVersion returns the finalized metadata.version; 0 before there is one.
+// MetadataVersion returns the finalized metadata.version, or 0 if it has not been set yet.
 func (im *Image) MetadataVersion() MetadataVersion { return im.metadataVersion }
 
-// Feature returns the finalized level of a feature; 0 when it is off.
+// Feature returns the finalized level of a feature, or 0 if the feature is disabled.
 func (im *Image) Feature(name string) int16 {
 	if name == FeatureMetadataVersion {
 		return int16(im.metadataVersion)
@@ -94,8 +94,7 @@ func (im *Image) Feature(name string) int16 {
 	return level
 }
 
-// Features yields the finalized features in the order of their names, without
-// those that are off.
+// Features yields the enabled features and their finalized levels, sorted by name.
 func (im *Image) Features() iter.Seq2[string, int16] {
 	return func(yield func(string, int16) bool) {
 		pending := im.metadataVersion != 0
@@ -116,7 +115,7 @@ func (im *Image) Features() iter.Seq2[string, int16] {
 	}
 }
 
-// ELREnabled reports whether eligible leader replicas are switched on.
+// ELREnabled reports whether eligible leader replicas are enabled.
 func (im *Image) ELREnabled() bool { return im.Feature(FeatureEligibleLeaderReplicas) >= 1 }
 
 // Broker returns a broker's registration, or nil.
@@ -125,7 +124,7 @@ func (im *Image) Broker(id kafka.NodeID) *Broker {
 	return b
 }
 
-// NumBrokers returns how many brokers are registered, fenced ones too.
+// NumBrokers returns the number of registered brokers, including fenced ones.
 func (im *Image) NumBrokers() int { return im.brokers.len() }
 
 // Brokers yields the brokers in the order of their ids.
@@ -185,7 +184,7 @@ func (im *Image) TopicConfig(topic string) map[string]string {
 	return im.Config(ConfigResource{ResourceTopic, topic})
 }
 
-// GroupConfig gives what is set for a group, like Config.
+// GroupConfig returns the explicit configs of a group. The caller must not modify the map.
 func (im *Image) GroupConfig(id string) map[string]string {
 	return im.Config(ConfigResource{Type: ResourceGroup, Name: id})
 }
@@ -202,7 +201,7 @@ func (im *Image) ClientQuota(entity []QuotaEntity) *ClientQuota {
 	return q
 }
 
-// NextProducerID returns the first producer id that no broker was given yet.
+// NextProducerID returns the first producer ID that has not been allocated to a broker.
 func (im *Image) NextProducerID() kafka.ProducerID { return max(im.nextProducerID, 0) }
 
 // ACL returns an ACL by id, or nil.
@@ -220,7 +219,7 @@ func (im *Image) ScramCredential(mechanism int8, user string) *UserScramCredenti
 	return s
 }
 
-// FirstScramCredential gives that of a mechanism's user with the least name, or nil.
+// FirstScramCredential returns the credential for a mechanism whose user name sorts first, or nil if there is none.
 func (im *Image) FirstScramCredential(mechanism int8) (first *UserScramCredentialRecord) {
 	for _, s := range im.scram.from(scramKey{mechanism: mechanism}) {
 		if s.Mechanism == mechanism {
@@ -245,8 +244,7 @@ func (im *Image) DelegationToken(id string) *DelegationTokenRecord {
 // DelegationTokens yields the tokens in the order of their ids.
 func (im *Image) DelegationTokens() iter.Seq[*DelegationTokenRecord] { return values(im.tokens.all()) }
 
-// Equal reports whether both Images say the same about the cluster, whatever
-// their offsets.
+// Equal reports whether both Images contain the same metadata, ignoring their offsets.
 func (im *Image) Equal(other *Image) bool {
 	return im.metadataVersion == other.metadataVersion && im.NextProducerID() == other.NextProducerID() &&
 		equalTrees(im.features, other.features, func(a, b int16) bool { return a == b }) &&

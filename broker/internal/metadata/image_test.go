@@ -13,7 +13,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// replay returns the Image after the records, in one Delta.
+// replay applies the records to base in a single Delta and returns the resulting Image.
 func replay(t testing.TB, base *Image, records ...Record) *Image {
 	t.Helper()
 	return apply(t, NewDelta(base), records...)
@@ -29,7 +29,7 @@ func apply(t testing.TB, d *Delta, records ...Record) *Image {
 	return d.Apply(d.Base().Offset()+kafka.Offset(len(records)), 1)
 }
 
-// dump encodes all the Image says.
+// dump returns the encoded snapshot records of an Image.
 func dump(im *Image) []byte {
 	var b []byte
 	for r := range im.Records() {
@@ -38,7 +38,7 @@ func dump(im *Image) []byte {
 	return b
 }
 
-// generator draws records that fit the Image they are replayed on.
+// generator generates random records that are valid for its current Image.
 type generator struct {
 	t     *rapid.T
 	next  byte
@@ -64,7 +64,7 @@ func (g *generator) topic() *Topic {
 	return rapid.SampledFrom(topics).Draw(g.t, "topic")
 }
 
-// record draws one record; it may be nil where none of the kind is possible.
+// record generates one random record. It returns nil if the chosen record type is not possible in the current Image.
 func (g *generator) record() Record {
 	name := func() string { return rapid.SampledFrom([]string{"a", "b", "c", "d.e", "f_g"}).Draw(g.t, "name") }
 	switch rapid.IntRange(0, 16).Draw(g.t, "kind") {
@@ -164,9 +164,8 @@ func (g *generator) brokerChange() Record {
 	}
 }
 
-// The same records give the same Image, whether replayed one by one, at once,
-// or from the snapshot; older Images stay what they were; and the Delta of a
-// snapshot load names what the Delta of the records names.
+// The same records produce the same Image, whether they are replayed one by one, all at once, or from a snapshot.
+// Earlier Images stay unchanged, and the Delta of the records includes every change that Diff finds.
 func TestImagesAreDeterminedByTheirRecords(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		start := replay(t, EmptyImage(), &FeatureLevelRecord{Name: FeatureMetadataVersion, Level: int16(NewestMetadataVersion)})
@@ -208,8 +207,8 @@ func TestImagesAreDeterminedByTheirRecords(t *testing.T) {
 	})
 }
 
-// checkDiff checks that what Diff finds changed, the Delta has named. The Delta
-// may name more, such as what was changed back.
+// checkDiff checks that the replayed Delta includes every change that Diff finds. The Delta may include more, such as
+// changes that were reverted.
 func checkDiff(t *rapid.T, replayed, diff *Delta) {
 	named := map[string]bool{}
 	for _, c := range replayed.Topics() {
@@ -312,21 +311,21 @@ func checkBalance(t *rapid.T, n *treeNode[int, int]) int8 {
 	}
 	left, right := checkBalance(t, n.left), checkBalance(t, n.right)
 	if left-right > 1 || right-left > 1 || n.height != max(left, right)+1 {
-		t.Fatalf("node %d: heights %d and %d, says %d", n.key, left, right, n.height)
+		t.Fatalf("node %d: subtree heights %d and %d, stored height %d", n.key, left, right, n.height)
 	}
 	return n.height
 }
 
-func TestTransactionsCountWhenTheyEnd(t *testing.T) {
+func TestMetadataTransactionIsVisibleOnlyAfterCommit(t *testing.T) {
 	base := replay(t, EmptyImage(), &TopicRecord{Name: "before", TopicID: dirA})
 	open := replay(t, base, &TopicRecord{Name: "same-batch", TopicID: dirB}, &BeginTransactionRecord{}, &TopicRecord{Name: "inside", TopicID: topicID})
 	if open.Topic("inside") != nil || open.Topic("same-batch") == nil || !open.InTransaction() {
-		t.Fatal("an open transaction shows, or hides what came before it")
+		t.Fatal("the Image exposes an open transaction, or hides the records before it")
 	}
 	end := NewDelta(open)
 	ended := apply(t, end, &RemoveTopicRecord{TopicID: dirA}, &EndTransactionRecord{})
 	if ended.Topic("inside") == nil || ended.Topic("before") != nil || ended.InTransaction() {
-		t.Fatal("an ended transaction does not show")
+		t.Fatal("a committed transaction is not visible")
 	}
 	if n := len(end.Topics()); n != 2 {
 		t.Errorf("the Delta names %d topics, want the two of the transaction", n)
@@ -334,17 +333,17 @@ func TestTransactionsCountWhenTheyEnd(t *testing.T) {
 	abort := NewDelta(open)
 	aborted := apply(t, abort, &AbortTransactionRecord{})
 	if aborted.Topic("inside") != nil || !aborted.Equal(open) || aborted.InTransaction() || len(abort.Topics()) != 0 {
-		t.Fatal("an aborted transaction shows")
+		t.Fatal("an aborted transaction is visible")
 	}
 	if err := NewDelta(open).Replay(&BeginTransactionRecord{}); err == nil {
-		t.Error("a transaction may begin inside another")
+		t.Error("a nested transaction was accepted")
 	}
 	if err := NewDelta(base).Replay(&EndTransactionRecord{}); err == nil {
-		t.Error("a transaction may end that has not begun")
+		t.Error("the end of a transaction that has not begun was accepted")
 	}
 }
 
-func TestReplayRefusesRecordsThatDoNotFit(t *testing.T) {
+func TestReplayRejectsInconsistentRecords(t *testing.T) {
 	base := replay(t, EmptyImage(), &TopicRecord{Name: "a", TopicID: topicID}, &RegisterBrokerRecord{BrokerID: 1, BrokerEpoch: 5})
 	short := &PartitionRecord{TopicID: topicID, Replicas: nodes{1, 2}, Directories: []kafka.UUID{dirA}}
 	for want, r := range map[string]Record{
@@ -366,12 +365,12 @@ func TestReplayRefusesRecordsThatDoNotFit(t *testing.T) {
 			t.Errorf("%+v: %v, want %q", r, err, want)
 		}
 		if !d.Apply(0, 0).Equal(base) {
-			t.Errorf("%+v: refused, and changed something", r)
+			t.Errorf("%+v: the rejected record changed the Image", r)
 		}
 	}
 }
 
-func TestBootstrapRecordsAreThoseOfKafkaStorageFormat(t *testing.T) {
+func TestBootstrapRecordsMatchKafkaStorageFormat(t *testing.T) {
 	want := []Record{
 		&FeatureLevelRecord{"metadata.version", 33},
 		&FeatureLevelRecord{"eligible.leader.replicas.version", 1},
@@ -442,8 +441,9 @@ func BenchmarkPublishOneTopicAmong10000Partitions(b *testing.B) {
 	}
 }
 
-// TestLeftReplicas: who comes late hears which replicas it has lost, however the news comes.
-func TestLeftReplicas(t *testing.T) {
+// A broker must learn which replicas it has lost, whether the changes arrive in one Delta, in two Deltas or as a
+// snapshot.
+func TestDeltaReportsRemovedReplicas(t *testing.T) {
 	ids := []kafka.UUID{{1}, {2}, {3}}
 	partition := func(topic, id int32, replicas ...kafka.NodeID) *PartitionRecord {
 		return &PartitionRecord{TopicID: ids[topic], PartitionID: id, Replicas: replicas, ISR: replicas, Leader: replicas[0], Directories: make([]kafka.UUID, len(replicas))}

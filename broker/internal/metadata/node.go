@@ -19,7 +19,7 @@ type Broker struct {
 	IsMigratingZkBroker  bool
 	// Directories holds the online log directories, sorted.
 	Directories []kafka.UUID
-	// CordonedDirectories is nil until the broker has told which ones it cordons.
+	// CordonedDirectories is nil until the broker has reported its cordoned directories.
 	CordonedDirectories []kafka.UUID
 }
 
@@ -45,7 +45,7 @@ func sortedUUIDs(ids []kafka.UUID) []kafka.UUID {
 	return ids
 }
 
-// Endpoint returns the broker's endpoint of a listener.
+// Endpoint returns the broker's endpoint for a listener, and reports whether the broker has that listener.
 func (b *Broker) Endpoint(listener string) (Endpoint, bool) {
 	i := slices.IndexFunc(b.Endpoints, func(e Endpoint) bool { return e.Name == listener })
 	if i < 0 {
@@ -57,8 +57,8 @@ func (b *Broker) Endpoint(listener string) (Endpoint, bool) {
 // Active reports whether the broker may lead partitions and join ISRs.
 func (b *Broker) Active() bool { return !b.Fenced && !b.InControlledShutdown }
 
-// HasOnlineDirectory reports whether replicas in the directory are served. The
-// broker is taken at its word for directories that are not known yet.
+// HasOnlineDirectory reports whether the broker serves the replicas in a log directory. Unassigned and migrating
+// directories count as online, as does any directory of a broker that has registered none, unless it is marked as lost.
 func (b *Broker) HasOnlineDirectory(dir kafka.UUID) bool {
 	switch {
 	case dir == kafka.LostDirectory:

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// The types of a QuotaEntity.
+// These are the types of a QuotaEntity.
 const (
 	QuotaUser     = "user"
 	QuotaClientID = "client-id"
@@ -16,13 +16,13 @@ const (
 
 // ClientQuota holds the quotas of one entity in an Image. It never changes.
 type ClientQuota struct {
-	// Entity names whom the quotas are for, sorted by type.
+	// Entity identifies the clients that the quotas apply to. Its parts are sorted by type.
 	Entity []QuotaEntity
-	// Values maps the quota's config key to its bound.
+	// Values maps each quota's config key to its limit.
 	Values map[string]float64
 }
 
-// quotaKey returns a text that is the same for the same entity only.
+// quotaKey returns a string that uniquely identifies a quota entity.
 func quotaKey(entity []QuotaEntity) string {
 	var b strings.Builder
 	for _, e := range sortedEntity(entity) {

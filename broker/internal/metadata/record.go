@@ -7,8 +7,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// API keys of the metadata records. The numbers are Kafka's and part of the
-// format of the metadata log.
+// These are the API keys of the metadata records. The values are defined by Kafka and are part of the metadata log
+// format.
 const (
 	KeyRegisterBroker            int16 = 0
 	KeyUnregisterBroker          int16 = 1
@@ -39,19 +39,19 @@ const (
 	KeyUnregisterController      int16 = 29
 )
 
-// Record is one metadata record: a pointer to one of the Record types of this
-// package. A record must not be changed once it has been handed on.
+// Record is a metadata record. It is implemented by pointers to the record types of this package. A record must not be
+// modified after it has been replayed or written.
 type Record interface {
 	// Key returns the record's API key.
 	Key() int16
-	// WireVersion returns the version it is encoded in: the one it was made for,
-	// or a newer one if its fields need that.
+	// WireVersion returns the version that the record is encoded in. This is the version it was created with, or a
+	// newer one if its fields require that.
 	WireVersion() int16
-	// code walks the fields in the order of the wire.
+	// code encodes or decodes the record's fields in wire order.
 	code(c *codec)
 }
 
-// frameVersion is the only version there is of the frame around a record.
+// frameVersion is the version of the frame around each record. No other version exists.
 const frameVersion = 1
 
 // Encode returns the value of the record in the metadata log:
@@ -70,9 +70,8 @@ func AppendRecord(dst []byte, r Record) []byte {
 	return c.Buffer()
 }
 
-// Decode reads one record. It keeps no reference to b. The error tells what is
-// wrong with the bytes; a record of a newer software is an error too, since
-// what it says can not be known.
+// Decode decodes one record and keeps no reference to b. It returns an error for malformed input, and for record types
+// or versions that are newer than it supports.
 func Decode(b []byte) (Record, error) {
 	c := &codec{Codec: flex.Decoder(b)}
 	var frame, key, version uint32
@@ -103,8 +102,8 @@ func Decode(b []byte) (Record, error) {
 	return r, nil
 }
 
-// newRecord returns an empty record for the key, with the defaults of fields that
-// the version may leave out, and the newest version this software knows.
+// newRecord returns an empty record for an API key, with defaults for the fields that the version may omit. It also
+// returns the newest supported version. For an unknown key, it returns nil.
 func newRecord(key, version uint32) (r Record, newest uint32) {
 	v := int16(min(version, 1<<15-1))
 	switch int16(min(key, 1<<15-1)) {

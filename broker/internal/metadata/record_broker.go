@@ -11,7 +11,7 @@ type Endpoint struct {
 	Name string
 	Host string
 	Port uint16
-	// SecurityProtocol is Kafka's id: 0 PLAINTEXT, 1 SSL, 2 SASL_PLAINTEXT, 3 SASL_SSL.
+	// SecurityProtocol is Kafka's protocol ID: 0 is PLAINTEXT, 1 is SSL, 2 is SASL_PLAINTEXT and 3 is SASL_SSL.
 	SecurityProtocol int16
 }
 
@@ -36,27 +36,27 @@ func (f *FeatureRange) code(c *codec) {
 	c.Tags()
 }
 
-// RegisterBrokerRecord makes a broker, or a new incarnation of one, known to the cluster.
+// RegisterBrokerRecord registers a broker, or a new incarnation of a broker.
 type RegisterBrokerRecord struct {
-	// Version is the oldest version to encode in, 0 to 4.
+	// Version is the minimum version to encode the record in, from 0 to 4.
 	Version              int16
 	BrokerID             kafka.NodeID
-	IsMigratingZkBroker  bool // From version 2.
+	IsMigratingZkBroker  bool // This field was added in version 2.
 	IncarnationID        kafka.UUID
 	BrokerEpoch          kafka.BrokerEpoch
 	Endpoints            []Endpoint
 	Features             []FeatureRange
 	Rack                 *string
 	Fenced               bool
-	InControlledShutdown bool         // From version 1.
-	LogDirs              []kafka.UUID // From version 3.
-	CordonedLogDirs      []kafka.UUID // From version 4; nil before the broker has told.
+	InControlledShutdown bool         // This field was added in version 1.
+	LogDirs              []kafka.UUID // This field was added in version 3.
+	CordonedLogDirs      []kafka.UUID // This field was added in version 4. It is nil until the broker has reported its cordoned directories.
 }
 
-// Key gives KeyRegisterBroker.
+// Key returns KeyRegisterBroker.
 func (*RegisterBrokerRecord) Key() int16 { return KeyRegisterBroker }
 
-// WireVersion returns the version it is encoded in.
+// WireVersion returns Version, or a newer version if the fields of the record require it.
 func (r *RegisterBrokerRecord) WireVersion() int16 {
 	switch {
 	case r.CordonedLogDirs != nil:
@@ -102,10 +102,10 @@ type UnregisterBrokerRecord struct {
 	BrokerEpoch kafka.BrokerEpoch
 }
 
-// Key gives KeyUnregisterBroker.
+// Key returns KeyUnregisterBroker.
 func (*UnregisterBrokerRecord) Key() int16 { return KeyUnregisterBroker }
 
-// WireVersion gives 0, the only version.
+// WireVersion returns 0, the only version of this record.
 func (*UnregisterBrokerRecord) WireVersion() int16 { return 0 }
 
 func (r *UnregisterBrokerRecord) code(c *codec) {
@@ -114,17 +114,16 @@ func (r *UnregisterBrokerRecord) code(c *codec) {
 	c.Tags()
 }
 
-// FenceBrokerRecord is the older form of a registration change to fenced; it is
-// read, and no longer written.
+// FenceBrokerRecord fences a broker. It is superseded by BrokerRegistrationChangeRecord, and is read but never written.
 type FenceBrokerRecord struct {
 	BrokerID    kafka.NodeID
 	BrokerEpoch kafka.BrokerEpoch
 }
 
-// Key gives KeyFenceBroker.
+// Key returns KeyFenceBroker.
 func (*FenceBrokerRecord) Key() int16 { return KeyFenceBroker }
 
-// WireVersion gives 0, the only version.
+// WireVersion returns 0, the only version of this record.
 func (*FenceBrokerRecord) WireVersion() int16 { return 0 }
 
 func (r *FenceBrokerRecord) code(c *codec) {
@@ -133,17 +132,17 @@ func (r *FenceBrokerRecord) code(c *codec) {
 	c.Tags()
 }
 
-// UnfenceBrokerRecord is the older form of a registration change to not fenced;
-// it is read, and no longer written.
+// UnfenceBrokerRecord unfences a broker. It is superseded by BrokerRegistrationChangeRecord, and is read but never
+// written.
 type UnfenceBrokerRecord struct {
 	BrokerID    kafka.NodeID
 	BrokerEpoch kafka.BrokerEpoch
 }
 
-// Key gives KeyUnfenceBroker.
+// Key returns KeyUnfenceBroker.
 func (*UnfenceBrokerRecord) Key() int16 { return KeyUnfenceBroker }
 
-// WireVersion gives 0, the only version.
+// WireVersion returns 0, the only version of this record.
 func (*UnfenceBrokerRecord) WireVersion() int16 { return 0 }
 
 func (r *UnfenceBrokerRecord) code(c *codec) {
@@ -152,10 +151,10 @@ func (r *UnfenceBrokerRecord) code(c *codec) {
 	c.Tags()
 }
 
-// FencingChange says what a registration change does to a broker's fencing.
+// FencingChange specifies whether a registration change fences or unfences a broker.
 type FencingChange int8
 
-// What a registration change can do to the fencing.
+// These are the possible changes to a broker's fenced state.
 const (
 	Unfence          FencingChange = -1
 	FencingUnchanged FencingChange = 0
@@ -164,24 +163,24 @@ const (
 
 // BrokerRegistrationChangeRecord changes parts of a broker's registration.
 type BrokerRegistrationChangeRecord struct {
-	// Version is the oldest version to encode in, 0 to 3.
+	// Version is the minimum version to encode the record in, from 0 to 3.
 	Version     int16
 	BrokerID    kafka.NodeID
 	BrokerEpoch kafka.BrokerEpoch
 	Fenced      FencingChange
-	// InControlledShutdown says that the broker has begun a controlled
-	// shutdown; false is no change. From version 1.
+	// InControlledShutdown indicates that the broker has begun a controlled shutdown. False means no change. It was
+	// added in version 1.
 	InControlledShutdown bool
-	// LogDirs replaces the broker's online log directories unless it is empty. From version 2.
+	// LogDirs replaces the broker's online log directories unless it is empty. It was added in version 2.
 	LogDirs []kafka.UUID
-	// CordonedLogDirs replaces the cordoned ones unless it is nil. From version 3.
+	// CordonedLogDirs replaces the broker's cordoned log directories unless it is nil. It was added in version 3.
 	CordonedLogDirs []kafka.UUID
 }
 
-// Key gives KeyBrokerRegistrationChange.
+// Key returns KeyBrokerRegistrationChange.
 func (*BrokerRegistrationChangeRecord) Key() int16 { return KeyBrokerRegistrationChange }
 
-// WireVersion returns the version it is encoded in.
+// WireVersion returns Version, or a newer version if the fields of the record require it.
 func (r *BrokerRegistrationChangeRecord) WireVersion() int16 {
 	switch {
 	case r.CordonedLogDirs != nil:
@@ -215,7 +214,7 @@ func (r *BrokerRegistrationChangeRecord) code(c *codec) {
 	c.Tags(known...)
 }
 
-// RegisterControllerRecord makes a controller known to the cluster (KIP-919).
+// RegisterControllerRecord registers a controller (KIP-919).
 type RegisterControllerRecord struct {
 	ControllerID     kafka.NodeID
 	IncarnationID    kafka.UUID
@@ -224,10 +223,10 @@ type RegisterControllerRecord struct {
 	Features         []FeatureRange
 }
 
-// Key gives KeyRegisterController.
+// Key returns KeyRegisterController.
 func (*RegisterControllerRecord) Key() int16 { return KeyRegisterController }
 
-// WireVersion gives 0, the only version.
+// WireVersion returns 0, the only version of this record.
 func (*RegisterControllerRecord) WireVersion() int16 { return 0 }
 
 func (r *RegisterControllerRecord) code(c *codec) {
@@ -244,10 +243,10 @@ type UnregisterControllerRecord struct {
 	ControllerID kafka.NodeID
 }
 
-// Key gives KeyUnregisterController.
+// Key returns KeyUnregisterController.
 func (*UnregisterControllerRecord) Key() int16 { return KeyUnregisterController }
 
-// WireVersion gives 0, the only version.
+// WireVersion returns 0, the only version of this record.
 func (*UnregisterControllerRecord) WireVersion() int16 { return 0 }
 
 func (r *UnregisterControllerRecord) code(c *codec) {

@@ -8,17 +8,17 @@ import (
 // ConfigRecord sets one config of a resource, or deletes it when Value is nil.
 type ConfigRecord struct {
 	ResourceType ResourceType
-	// ResourceName is the topic, broker id, group or subscription; empty for
-	// the default of all brokers.
+	// ResourceName is the topic name, broker ID, group ID or subscription name. It is empty for the defaults of all
+	// brokers.
 	ResourceName string
 	Name         string
 	Value        *string
 }
 
-// Key gives KeyConfig.
+// Key returns KeyConfig.
 func (*ConfigRecord) Key() int16 { return KeyConfig }
 
-// WireVersion gives 0, the only version.
+// WireVersion returns 0, the only version of this record.
 func (*ConfigRecord) WireVersion() int16 { return 0 }
 
 func (r *ConfigRecord) code(c *codec) {
@@ -29,16 +29,16 @@ func (r *ConfigRecord) code(c *codec) {
 	c.Tags()
 }
 
-// FeatureLevelRecord finalizes the level of a feature; 0 switches it off.
+// FeatureLevelRecord finalizes the level of a feature. Level 0 disables the feature.
 type FeatureLevelRecord struct {
 	Name  string
 	Level int16
 }
 
-// Key gives KeyFeatureLevel.
+// Key returns KeyFeatureLevel.
 func (*FeatureLevelRecord) Key() int16 { return KeyFeatureLevel }
 
-// WireVersion gives 0, the only version.
+// WireVersion returns 0, the only version of this record.
 func (*FeatureLevelRecord) WireVersion() int16 { return 0 }
 
 func (r *FeatureLevelRecord) code(c *codec) {
@@ -47,17 +47,17 @@ func (r *FeatureLevelRecord) code(c *codec) {
 	c.Tags()
 }
 
-// ProducerIDsRecord says that a broker was given the producer ids below NextProducerID.
+// ProducerIDsRecord records that a block of producer IDs, ending before NextProducerID, was allocated to a broker.
 type ProducerIDsRecord struct {
 	BrokerID       kafka.NodeID
 	BrokerEpoch    kafka.BrokerEpoch
 	NextProducerID kafka.ProducerID
 }
 
-// Key gives KeyProducerIDs.
+// Key returns KeyProducerIDs.
 func (*ProducerIDsRecord) Key() int16 { return KeyProducerIDs }
 
-// WireVersion gives 0, the only version.
+// WireVersion returns 0, the only version of this record.
 func (*ProducerIDsRecord) WireVersion() int16 { return 0 }
 
 func (r *ProducerIDsRecord) code(c *codec) {
@@ -67,25 +67,25 @@ func (r *ProducerIDsRecord) code(c *codec) {
 	c.Tags()
 }
 
-// QuotaEntity is one part of the name of a quota: user, client-id or ip.
+// QuotaEntity is one component of the entity that a quota applies to. Its type is user, client-id or ip.
 type QuotaEntity struct {
 	Type string
-	// Name is nil for the default of that type.
+	// Name is nil for the default entity of the type.
 	Name *string
 }
 
 // ClientQuotaRecord sets or removes one quota of a client.
 type ClientQuotaRecord struct {
 	Entity []QuotaEntity
-	Name   string // The quota's config key, such as producer_byte_rate.
+	Name   string // Name is the quota's config key, such as producer_byte_rate.
 	Value  float64
 	Remove bool
 }
 
-// Key gives KeyClientQuota.
+// Key returns KeyClientQuota.
 func (*ClientQuotaRecord) Key() int16 { return KeyClientQuota }
 
-// WireVersion gives 0, the only version.
+// WireVersion returns 0, the only version of this record.
 func (*ClientQuotaRecord) WireVersion() int16 { return 0 }
 
 func (r *ClientQuotaRecord) code(c *codec) {
@@ -100,13 +100,13 @@ func (r *ClientQuotaRecord) code(c *codec) {
 	c.Tags()
 }
 
-// NoOpRecord does nothing: it moves the log forward.
+// NoOpRecord changes no metadata. It only advances the log.
 type NoOpRecord struct{}
 
-// Key gives KeyNoOp.
+// Key returns KeyNoOp.
 func (*NoOpRecord) Key() int16 { return KeyNoOp }
 
-// WireVersion gives 0, the only version.
+// WireVersion returns 0, the only version of this record.
 func (*NoOpRecord) WireVersion() int16 { return 0 }
 
 func (*NoOpRecord) code(c *codec) { c.Tags() }
@@ -116,10 +116,10 @@ type ZkMigrationStateRecord struct {
 	State int8
 }
 
-// Key gives KeyZkMigrationState.
+// Key returns KeyZkMigrationState.
 func (*ZkMigrationStateRecord) Key() int16 { return KeyZkMigrationState }
 
-// WireVersion gives 0, the only version.
+// WireVersion returns 0, the only version of this record.
 func (*ZkMigrationStateRecord) WireVersion() int16 { return 0 }
 
 func (r *ZkMigrationStateRecord) code(c *codec) {
@@ -127,42 +127,42 @@ func (r *ZkMigrationStateRecord) code(c *codec) {
 	c.Tags()
 }
 
-// BeginTransactionRecord starts a metadata transaction: nothing up to its end
-// counts unless it ends well (KIP-868).
+// BeginTransactionRecord starts a metadata transaction. The following records take effect only if the transaction
+// commits (KIP-868).
 type BeginTransactionRecord struct {
 	Name *string
 }
 
-// Key gives KeyBeginTransaction.
+// Key returns KeyBeginTransaction.
 func (*BeginTransactionRecord) Key() int16 { return KeyBeginTransaction }
 
-// WireVersion gives 0, the only version.
+// WireVersion returns 0, the only version of this record.
 func (*BeginTransactionRecord) WireVersion() int16 { return 0 }
 
 func (r *BeginTransactionRecord) code(c *codec) {
 	c.Tags(flex.Tagged(0, r.Name != nil, func() { c.NullableString(&r.Name) }))
 }
 
-// EndTransactionRecord ends a metadata transaction: its records count.
+// EndTransactionRecord commits a metadata transaction, so that its records take effect.
 type EndTransactionRecord struct{}
 
-// Key gives KeyEndTransaction.
+// Key returns KeyEndTransaction.
 func (*EndTransactionRecord) Key() int16 { return KeyEndTransaction }
 
-// WireVersion gives 0, the only version.
+// WireVersion returns 0, the only version of this record.
 func (*EndTransactionRecord) WireVersion() int16 { return 0 }
 
 func (*EndTransactionRecord) code(c *codec) { c.Tags() }
 
-// AbortTransactionRecord ends a metadata transaction: its records do not count.
+// AbortTransactionRecord aborts a metadata transaction and discards its records.
 type AbortTransactionRecord struct {
 	Reason *string
 }
 
-// Key gives KeyAbortTransaction.
+// Key returns KeyAbortTransaction.
 func (*AbortTransactionRecord) Key() int16 { return KeyAbortTransaction }
 
-// WireVersion gives 0, the only version.
+// WireVersion returns 0, the only version of this record.
 func (*AbortTransactionRecord) WireVersion() int16 { return 0 }
 
 func (r *AbortTransactionRecord) code(c *codec) {

@@ -5,7 +5,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// AccessControlEntryRecord adds one ACL. The numbers are those of the protocol.
+// AccessControlEntryRecord adds one ACL. Its numeric fields use the values of the Kafka protocol.
 type AccessControlEntryRecord struct {
 	ID             kafka.UUID
 	ResourceType   int8
@@ -17,10 +17,10 @@ type AccessControlEntryRecord struct {
 	PermissionType int8
 }
 
-// Key gives KeyAccessControlEntry.
+// Key returns KeyAccessControlEntry.
 func (*AccessControlEntryRecord) Key() int16 { return KeyAccessControlEntry }
 
-// WireVersion gives 0, the only version.
+// WireVersion returns 0, the only version of this record.
 func (*AccessControlEntryRecord) WireVersion() int16 { return 0 }
 
 func (r *AccessControlEntryRecord) code(c *codec) {
@@ -40,10 +40,10 @@ type RemoveAccessControlEntryRecord struct {
 	ID kafka.UUID
 }
 
-// Key gives KeyRemoveAccessControlEntry.
+// Key returns KeyRemoveAccessControlEntry.
 func (*RemoveAccessControlEntryRecord) Key() int16 { return KeyRemoveAccessControlEntry }
 
-// WireVersion gives 0, the only version.
+// WireVersion returns 0, the only version of this record.
 func (*RemoveAccessControlEntryRecord) WireVersion() int16 { return 0 }
 
 func (r *RemoveAccessControlEntryRecord) code(c *codec) {
@@ -54,17 +54,17 @@ func (r *RemoveAccessControlEntryRecord) code(c *codec) {
 // UserScramCredentialRecord sets a user's SCRAM credential for one mechanism.
 type UserScramCredentialRecord struct {
 	Name       string
-	Mechanism  int8 // 1 SCRAM-SHA-256, 2 SCRAM-SHA-512.
+	Mechanism  int8 // Mechanism is 1 for SCRAM-SHA-256 and 2 for SCRAM-SHA-512.
 	Salt       []byte
 	StoredKey  []byte
 	ServerKey  []byte
 	Iterations int32
 }
 
-// Key gives KeyUserScramCredential.
+// Key returns KeyUserScramCredential.
 func (*UserScramCredentialRecord) Key() int16 { return KeyUserScramCredential }
 
-// WireVersion gives 0, the only version.
+// WireVersion returns 0, the only version of this record.
 func (*UserScramCredentialRecord) WireVersion() int16 { return 0 }
 
 func (r *UserScramCredentialRecord) code(c *codec) {
@@ -83,10 +83,10 @@ type RemoveUserScramCredentialRecord struct {
 	Mechanism int8
 }
 
-// Key gives KeyRemoveUserScramCredential.
+// Key returns KeyRemoveUserScramCredential.
 func (*RemoveUserScramCredentialRecord) Key() int16 { return KeyRemoveUserScramCredential }
 
-// WireVersion gives 0, the only version.
+// WireVersion returns 0, the only version of this record.
 func (*RemoveUserScramCredentialRecord) WireVersion() int16 { return 0 }
 
 func (r *RemoveUserScramCredentialRecord) code(c *codec) {
@@ -107,10 +107,10 @@ type DelegationTokenRecord struct {
 	TokenID             string
 }
 
-// Key gives KeyDelegationToken.
+// Key returns KeyDelegationToken.
 func (*DelegationTokenRecord) Key() int16 { return KeyDelegationToken }
 
-// WireVersion gives 0, the only version.
+// WireVersion returns 0, the only version of this record.
 func (*DelegationTokenRecord) WireVersion() int16 { return 0 }
 
 func (r *DelegationTokenRecord) code(c *codec) {
@@ -129,10 +129,10 @@ type RemoveDelegationTokenRecord struct {
 	TokenID string
 }
 
-// Key gives KeyRemoveDelegationToken.
+// Key returns KeyRemoveDelegationToken.
 func (*RemoveDelegationTokenRecord) Key() int16 { return KeyRemoveDelegationToken }
 
-// WireVersion gives 0, the only version.
+// WireVersion returns 0, the only version of this record.
 func (*RemoveDelegationTokenRecord) WireVersion() int16 { return 0 }
 
 func (r *RemoveDelegationTokenRecord) code(c *codec) {

@@ -22,8 +22,8 @@ func ptr(s string) *string { return &s }
 
 type nodes = []kafka.NodeID
 
-// goldenRecords are the records whose bytes are in testdata/records.txt, as
-// Apache Kafka 4.4.0 wrote them.
+// goldenRecords returns the records whose encodings are in testdata/records.txt. The encodings were produced by Apache
+// Kafka 4.4.0.
 func goldenRecords() map[string]Record {
 	records := map[string]Record{
 		"RegisterBrokerMinimal v4": &RegisterBrokerRecord{
@@ -143,7 +143,7 @@ func goldenBytes(t testing.TB) map[string][]byte {
 	return golden
 }
 
-func TestRecordsAreByteForByteThoseOfApacheKafka(t *testing.T) {
+func TestRecordEncodingMatchesApacheKafka(t *testing.T) {
 	golden, records := goldenBytes(t), goldenRecords()
 	for name, b := range golden {
 		t.Run(name, func(t *testing.T) {
@@ -152,18 +152,18 @@ func TestRecordsAreByteForByteThoseOfApacheKafka(t *testing.T) {
 				t.Fatal("no such record in the table")
 			}
 			if got := Encode(want); !bytes.Equal(got, b) {
-				t.Errorf("Encode gives\n%x, want\n%x", got, b)
+				t.Errorf("Encode returned\n%x, want\n%x", got, b)
 			}
 			got, err := Decode(b)
 			if err != nil {
 				t.Fatal(err)
 			}
-			// Version 0 and nil slices stand for what old versions do not say.
+			// Fields that an old version omits decode to their defaults, and must be omitted again when encoding.
 			if got := Encode(got); !bytes.Equal(got, b) {
 				t.Errorf("decoded and encoded again:\n%x, want\n%x", got, b)
 			}
 			if !reflect.DeepEqual(got, want) {
-				t.Errorf("Decode gives\n%+v, want\n%+v", got, want)
+				t.Errorf("Decode returned\n%+v, want\n%+v", got, want)
 			}
 		})
 	}
@@ -179,14 +179,14 @@ func TestEveryRecordTypeHasGoldenBytes(t *testing.T) {
 	}
 	for key := range int16(64) {
 		if r, newest := newRecord(uint32(key), 0); r != nil && !seen[key] {
-			t.Errorf("%T has none", r)
+			t.Errorf("%T has no golden record", r)
 		} else if r != nil && newest > 4 {
 			t.Errorf("%T: newest version %d", r, newest)
 		}
 	}
 }
 
-func TestDecodeRefuses(t *testing.T) {
+func TestDecodeRejectsMalformedRecords(t *testing.T) {
 	for name, test := range map[string]struct{ digits, want string }{
 		"nothing":                  {"", "ends in the middle"},
 		"an unknown frame":         {"021400", "frame version 2 is unknown"},

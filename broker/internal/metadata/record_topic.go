@@ -6,16 +6,16 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension"
 )
 
-// TopicRecord creates a topic; its partitions follow as records of their own.
+// TopicRecord creates a topic. Its partitions follow in separate PartitionRecords.
 type TopicRecord struct {
 	Name    string
 	TopicID kafka.UUID
 }
 
-// Key gives KeyTopic.
+// Key returns KeyTopic.
 func (*TopicRecord) Key() int16 { return KeyTopic }
 
-// WireVersion gives 0, the only version.
+// WireVersion returns 0, the only version of this record.
 func (*TopicRecord) WireVersion() int16 { return 0 }
 
 func (r *TopicRecord) code(c *codec) {
@@ -29,10 +29,10 @@ type RemoveTopicRecord struct {
 	TopicID kafka.UUID
 }
 
-// Key gives KeyRemoveTopic.
+// Key returns KeyRemoveTopic.
 func (*RemoveTopicRecord) Key() int16 { return KeyRemoveTopic }
 
-// WireVersion gives 0, the only version.
+// WireVersion returns 0, the only version of this record.
 func (*RemoveTopicRecord) WireVersion() int16 { return 0 }
 
 func (r *RemoveTopicRecord) code(c *codec) {
@@ -40,49 +40,46 @@ func (r *RemoveTopicRecord) code(c *codec) {
 	c.Tags()
 }
 
-// LeaderRecoveryState says whether a partition's leader was elected cleanly.
+// LeaderRecoveryState indicates whether a partition's leader is recovering from an unclean election.
 type LeaderRecoveryState int8
 
-// The recovery states of a partition's leader.
+// These are the recovery states of a partition leader.
 const (
-	// RecoveryUnchanged only stands in a PartitionChangeRecord.
+	// RecoveryUnchanged keeps the current state. It is valid only in a PartitionChangeRecord.
 	RecoveryUnchanged LeaderRecoveryState = -1
-	// LeaderRecovered says that the leader came from the in-sync replicas, or
-	// has recovered from an unclean election.
+	// LeaderRecovered indicates that the leader was elected from the ISR, or has recovered from an unclean election.
 	LeaderRecovered LeaderRecoveryState = 0
-	// LeaderRecovering says that the leader was elected uncleanly and has not
-	// recovered yet.
+	// LeaderRecovering indicates that the leader was elected uncleanly and has not recovered yet.
 	LeaderRecovering LeaderRecoveryState = 1
 )
 
-// PartitionRecord says the whole state of a partition.
+// PartitionRecord sets the complete state of a partition.
 type PartitionRecord struct {
-	// Version is the oldest version to encode in, 0 to 2.
+	// Version is the minimum version to encode the record in, from 0 to 2.
 	Version             int16
 	PartitionID         int32
 	TopicID             kafka.UUID
-	Replicas            []kafka.NodeID // In the order of preference.
+	Replicas            []kafka.NodeID // Replicas is ordered by leader preference.
 	ISR                 []kafka.NodeID
 	RemovingReplicas    []kafka.NodeID
 	AddingReplicas      []kafka.NodeID
-	Leader              kafka.NodeID // kafka.NoNode when there is none.
+	Leader              kafka.NodeID // Leader is kafka.NoNode if the partition has no leader.
 	LeaderRecoveryState LeaderRecoveryState
 	LeaderEpoch         kafka.LeaderEpoch
 	PartitionEpoch      kafka.PartitionEpoch
-	// Directories holds the log directory of each replica, in the order of
-	// Replicas. From version 1.
+	// Directories holds the log directory of each replica, in the order of Replicas. It was added in version 1.
 	Directories []kafka.UUID
-	// ELR holds the eligible leader replicas, LastKnownELR those before the
-	// last unclean shutdowns; nil when there are none. From version 2.
+	// ELR and LastKnownELR are the fields of Partition with the same names, or nil if they are empty. They were added
+	// in version 2.
 	ELR, LastKnownELR []kafka.NodeID
-	// FormerISR is Partition.FormerISR; nil when it is empty.
+	// FormerISR is Partition.FormerISR, or nil if that is empty.
 	FormerISR []kafka.NodeID
 }
 
-// Key gives KeyPartition.
+// Key returns KeyPartition.
 func (*PartitionRecord) Key() int16 { return KeyPartition }
 
-// WireVersion returns the version it is encoded in.
+// WireVersion returns Version, or a newer version if the fields of the record require it.
 func (r *PartitionRecord) WireVersion() int16 {
 	switch {
 	case r.ELR != nil || r.LastKnownELR != nil:
@@ -119,27 +116,27 @@ func (r *PartitionRecord) code(c *codec) {
 	c.Tags(known...)
 }
 
-// LeaderUnchanged in a PartitionChangeRecord keeps leader and leader epoch.
+// LeaderUnchanged is the Leader value of a PartitionChangeRecord that keeps the current leader and leader epoch.
 const LeaderUnchanged kafka.NodeID = -2
 
-// PartitionChangeRecord changes parts of a partition. Every one raises the
-// partition epoch; one with a leader, even the same as before, raises the
-// leader epoch. Build it with NewPartitionChange, which sets "no change" everywhere.
+// PartitionChangeRecord changes parts of a partition's state. Every such record increments the partition epoch. A
+// record that sets a leader also increments the leader epoch, even if the leader stays the same. Create it with
+// NewPartitionChange, which initializes every field to "no change".
 type PartitionChangeRecord struct {
-	// Version is the oldest version to encode in, 0 to 2.
+	// Version is the minimum version to encode the record in, from 0 to 2.
 	Version     int16
 	PartitionID int32
 	TopicID     kafka.UUID
-	// Nil slices mean no change, empty ones mean none.
+	// In the following fields, a nil slice means no change, and an empty slice clears the list.
 	ISR                 []kafka.NodeID
-	Leader              kafka.NodeID // LeaderUnchanged, kafka.NoNode or a broker.
+	Leader              kafka.NodeID // Leader is LeaderUnchanged, kafka.NoNode or a broker ID.
 	Replicas            []kafka.NodeID
 	RemovingReplicas    []kafka.NodeID
 	AddingReplicas      []kafka.NodeID
 	LeaderRecoveryState LeaderRecoveryState
-	ELR, LastKnownELR   []kafka.NodeID // From version 2.
-	Directories         []kafka.UUID   // From version 1.
-	FormerISR           []kafka.NodeID // See Partition.FormerISR.
+	ELR, LastKnownELR   []kafka.NodeID // These fields were added in version 2.
+	Directories         []kafka.UUID   // This field was added in version 1.
+	FormerISR           []kafka.NodeID // FormerISR replaces Partition.FormerISR.
 }
 
 // NewPartitionChange returns a record that changes nothing yet.
@@ -153,10 +150,10 @@ func NewPartitionChange(version int16, partition int32, topicID kafka.UUID) *Par
 	}
 }
 
-// Key gives KeyPartitionChange.
+// Key returns KeyPartitionChange.
 func (*PartitionChangeRecord) Key() int16 { return KeyPartitionChange }
 
-// WireVersion returns the version it is encoded in.
+// WireVersion returns Version, or a newer version if the fields of the record require it.
 func (r *PartitionChangeRecord) WireVersion() int16 {
 	switch {
 	case r.ELR != nil || r.LastKnownELR != nil:
@@ -199,10 +196,10 @@ type ClearElrRecord struct {
 	TopicName string
 }
 
-// Key gives KeyClearElr.
+// Key returns KeyClearElr.
 func (*ClearElrRecord) Key() int16 { return KeyClearElr }
 
-// WireVersion gives 0, the only version.
+// WireVersion returns 0, the only version of this record.
 func (*ClearElrRecord) WireVersion() int16 { return 0 }
 
 func (r *ClearElrRecord) code(c *codec) {

@@ -7,8 +7,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Replay applies one record. The error says that the record does not fit what
-// was before; the log and this node then disagree, and the node must not go on.
+// Replay applies one record. It returns an error if the record is inconsistent with the current metadata. The node's
+// state then differs from the log, and the node must stop.
 func (d *Delta) Replay(record Record) error {
 	switch r := record.(type) {
 	case *TopicRecord:
@@ -129,8 +129,8 @@ func (d *Delta) replayPartitionChange(r *PartitionChangeRecord) error {
 	if err != nil {
 		return fmt.Errorf("replay PartitionChangeRecord of %s-%d: %w", t.Name, r.PartitionID, err)
 	}
-	if old.loses(p) {
-		d.changes.former = append(d.changes.former, former{t, r.PartitionID})
+	if old.losesReplica(p) {
+		d.changes.former = append(d.changes.former, formerPartition{t, r.PartitionID})
 	}
 	d.putTopic(t.with(r.PartitionID, p))
 	d.changes.topic(t.ID)[r.PartitionID] = struct{}{}
@@ -146,7 +146,7 @@ func (d *Delta) replayRemoveTopic(r *RemoveTopicRecord) error {
 	d.next.topicsByName = d.next.topicsByName.remove(t.Name)
 	d.next.partitions -= t.NumPartitions()
 	d.changes.topic(t.ID)
-	d.changes.former = append(d.changes.former, former{t, allPartitions})
+	d.changes.former = append(d.changes.former, formerPartition{t, allPartitions})
 	resource := ConfigResource{ResourceTopic, t.Name}
 	d.next.configs = d.next.configs.remove(resource)
 	d.changes.configs[resource] = struct{}{}
@@ -212,8 +212,8 @@ func (d *Delta) replayFeatureLevel(r *FeatureLevelRecord) error {
 		}
 		d.next.metadataVersion = MetadataVersion(r.Level)
 	case r.Name == FeatureKRaftVersion:
-		// The quorum's control records say the kraft.version; a record of it in
-		// the metadata was written by mistake (KAFKA-18979).
+		// kraft.version is stored in the quorum's control records. Some Kafka versions wrote this record by mistake
+		// (KAFKA-18979).
 		return nil
 	case r.Level == 0:
 		d.next.features = d.next.features.remove(r.Name)

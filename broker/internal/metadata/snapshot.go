@@ -6,10 +6,9 @@ import (
 	"slices"
 )
 
-// Records yields records that replayed on the empty Image give this one: the
-// content of a snapshot. metadata.version comes first, since it says how to
-// read the rest; then the other features, brokers, controllers, topics,
-// configs, quotas, producer ids, ACLs, SCRAM credentials and tokens.
+// Records yields the content of a snapshot. Replaying these records on the empty Image reproduces this Image.
+// metadata.version comes first, because it determines how to read the rest. It is followed by the other features,
+// brokers, controllers, topics, configs, quotas, producer IDs, ACLs, SCRAM credentials and delegation tokens.
 func (im *Image) Records() iter.Seq[Record] {
 	return func(yield func(Record) bool) {
 		for _, part := range []func(func(Record) bool) bool{

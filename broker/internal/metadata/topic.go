@@ -35,21 +35,22 @@ func (t *Topic) with(id int32, p *Partition) *Topic {
 
 // Partition is the state of a partition in an Image. It never changes.
 type Partition struct {
-	Replicas         []kafka.NodeID // In the order of preference.
-	Directories      []kafka.UUID   // The log directory of each replica, in the order of Replicas.
+	Replicas         []kafka.NodeID // Replicas is ordered by leader preference.
+	Directories      []kafka.UUID   // Directories holds the log directory of each replica, in the order of Replicas.
 	ISR              []kafka.NodeID
 	RemovingReplicas []kafka.NodeID
 	AddingReplicas   []kafka.NodeID
-	// ELR holds the eligible leader replicas: no longer in the ISR, but known
-	// to have all committed data (KIP-966).
+	// ELR holds the eligible leader replicas, which have left the ISR but are known to have all committed data
+	// (KIP-966).
 	ELR []kafka.NodeID
 	// LastKnownELR holds the replicas that had all committed data until they crashed, and the last leader of a
-	// partition that has none. They may have lost records that were not synced (KIP-966).
+	// leaderless partition. They may have lost records that were not synced (KIP-966).
 	LastKnownELR []kafka.NodeID
-	// FormerISR holds the replicas that have left the three lists above since a leader last synced its log. After a
-	// power failure, they may have the only copy of records that they acknowledged. Apache Kafka has no such list.
+	// FormerISR holds the replicas that have left the ISR, the ELR and the last known ELR since a leader last synced
+	// its log. After a power failure, they may have the only copy of records that they acknowledged. Apache Kafka has
+	// no such list.
 	FormerISR           []kafka.NodeID
-	Leader              kafka.NodeID // kafka.NoNode when there is none.
+	Leader              kafka.NodeID // Leader is kafka.NoNode if the partition has no leader.
 	LeaderRecoveryState LeaderRecoveryState
 	LeaderEpoch         kafka.LeaderEpoch
 	PartitionEpoch      kafka.PartitionEpoch
@@ -58,18 +59,18 @@ type Partition struct {
 // HasReplica reports whether the node is one of the replicas.
 func (p *Partition) HasReplica(node kafka.NodeID) bool { return slices.Contains(p.Replicas, node) }
 
-// RecoveryCandidates returns the replicas outside the ISR that may have acknowledged records which all others lack:
-// the ELR, the last known ELR and the former ISR, sorted by ID.
+// RecoveryCandidates returns the replicas outside the ISR that may hold the only copy of acknowledged records. These
+// are the ELR, the last known ELR and the former ISR, sorted by ID.
 func (p *Partition) RecoveryCandidates() []kafka.NodeID {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(p.ELR, p.LastKnownELR, p.FormerISR))))
 }
 
-// loses reports whether a replica of p is none in next.
-func (p *Partition) loses(next *Partition) bool {
+// losesReplica reports whether p has a replica that next does not have.
+func (p *Partition) losesReplica(next *Partition) bool {
 	return slices.ContainsFunc(p.Replicas, func(id kafka.NodeID) bool { return !next.HasReplica(id) })
 }
 
-// HasPreferredLeader reports whether the first replica leads.
+// HasPreferredLeader reports whether the first replica is the leader.
 func (p *Partition) HasPreferredLeader() bool {
 	return len(p.Replicas) > 0 && p.Leader == p.Replicas[0]
 }
@@ -111,8 +112,8 @@ func PartitionOf(r *PartitionRecord) (*Partition, error) {
 	}, nil
 }
 
-// directories checks the directories of that many replicas. Records of before
-// 3.7-IV2 have none, which is the same as all being "migrating".
+// directories validates that there is one log directory per replica. Records from before metadata.version 3.7-IV2 have
+// no directories, so every replica gets kafka.MigratingDirectory.
 func directories(dirs []kafka.UUID, replicas int) ([]kafka.UUID, error) {
 	if !slices.ContainsFunc(dirs, func(d kafka.UUID) bool { return d != kafka.MigratingDirectory }) {
 		return slices.Repeat([]kafka.UUID{kafka.MigratingDirectory}, replicas), nil
@@ -191,7 +192,7 @@ func (p *Partition) Record(topicID kafka.UUID, id int32, v MetadataVersion) *Par
 	return r
 }
 
-// Equal reports whether both say the same.
+// Equal reports whether both partitions have the same state.
 func (p *Partition) Equal(q *Partition) bool {
 	return p == q || p != nil && q != nil &&
 		p.Leader == q.Leader && p.LeaderEpoch == q.LeaderEpoch && p.PartitionEpoch == q.PartitionEpoch &&
@@ -202,7 +203,7 @@ func (p *Partition) Equal(q *Partition) bool {
 		slices.Equal(p.AddingReplicas, q.AddingReplicas) && slices.Equal(p.RemovingReplicas, q.RemovingReplicas)
 }
 
-// Equal reports whether both say the same.
+// Equal reports whether both topics have the same name, ID and partitions.
 func (t *Topic) Equal(u *Topic) bool {
 	if t == u {
 		return true

@@ -2,10 +2,9 @@ package metadata
 
 import "iter"
 
-// tree is a persistent ordered map: put and remove return a new tree and leave
-// the old one as it was, sharing all but the path to the key. It is an AVL
-// tree, so that the path of one among 10,000 keys has at most 19 nodes. The
-// zero value with a compare function is an empty map.
+// tree is a persistent ordered map. put and remove return a new tree that shares all nodes with the old one except for
+// the path to the key. It is an AVL tree, so with 10,000 keys a path has at most 19 nodes. A tree with only compare set
+// is an empty map.
 type tree[K, V any] struct {
 	root    *treeNode[K, V]
 	size    int
@@ -106,8 +105,8 @@ func (n *treeNode[K, V]) update() {
 	n.height = max(n.left.heightOf(), n.right.heightOf()) + 1
 }
 
-// balanced restores the invariant at n, a node of our own whose sides differ
-// by at most two.
+// balanced restores the AVL invariant at n, whose subtree heights differ by at most two. It modifies n, so n must not
+// be shared with another tree.
 func balanced[K, V any](n *treeNode[K, V]) *treeNode[K, V] {
 	switch n.left.heightOf() - n.right.heightOf() {
 	case 2:

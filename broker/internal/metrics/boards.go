@@ -2,16 +2,15 @@ package metrics
 
 import "strings"
 
-// alias is another name of a metric: the one that boards know which were made for another
-// exporter than the one whose rule Name follows.
+// alias is an additional name for a metric. Aliases support dashboards that were built for exporters with different
+// naming rules.
 type alias struct {
 	name   string
 	labels []string
 }
 
-// aliases returns the other names of a metric: that of Confluent's boards for meters, that of
-// Strimzi's for metrics with an attribute and for percentages, and those of the exporters
-// for groups that people run beside Kafka.
+// aliases returns the additional names of a metric. They cover Confluent's dashboards (meters), Strimzi's dashboards
+// (attributes and percentages), and kafka_exporter.
 func (m *metric) aliases() []alias {
 	all := exporterNames[m.Name()]
 	switch name := m.Name(); {
@@ -35,8 +34,8 @@ func (m *metric) aliases() []alias {
 	return all
 }
 
-// exporterNames are the names that follow no rule, by ours: those of kafka_exporter, and that
-// of Confluent's boards for the state of a controller.
+// exporterNames maps metric names to aliases that follow no general rule. They come from kafka_exporter, except for the
+// controller state, which Confluent's dashboards use.
 var exporterNames = map[string][]alias{
 	"kafka_server_raft_metrics_current_state":     {{"kafka_server_raft_metrics_current_state_info", []string{"state"}}},
 	"moldau_group_offset":                         {{"kafka_consumergroup_current_offset", []string{"consumergroup", "topic", "partition"}}},

@@ -8,7 +8,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/cleaner"
 )
 
-// writeCleaner writes how compaction gets on.
+// writeCleaner writes the log cleaner metrics.
 func writeCleaner(e *exposition, s cleaner.Stats, dirs []storage.DirInfo) {
 	e.single(cleanerMaxDirty, math.Floor(100*s.MaxDirtyRatio))
 	e.single(cleanerSinceLastRun, float64(time.Since(s.LastRun).Milliseconds()))

@@ -7,7 +7,7 @@ import (
 	"moldau.dev/moldau/broker/internal/clientmetrics"
 )
 
-// writeClients writes what clients have pushed, and gives the number of series that are left out.
+// writeClients writes the metrics that clients have pushed, and returns the number of omitted series.
 func writeClients(e *exposition, s clientmetrics.Snapshot) (omitted int) {
 	e.single(clientInstances, float64(s.Instances))
 	e.begin(clientPushesForwarded)

@@ -18,7 +18,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-func TestNoClientCanTakeTheNameOfABrokersMetric(t *testing.T) {
+func TestBrokerMetricsDoNotUseClientMetricPrefix(t *testing.T) {
 	for _, m := range metrics {
 		for _, a := range append(m.aliases(), alias{name: m.Name()}) {
 			if strings.HasPrefix(a.name, clientmetrics.Prefix) {
@@ -28,7 +28,7 @@ func TestNoClientCanTakeTheNameOfABrokersMetric(t *testing.T) {
 	}
 }
 
-// One line that Prometheus cannot read would cost all metrics of the broker.
+// A single line that Prometheus cannot parse would fail the whole scrape.
 func FuzzPushedMetricsCanBeScraped(f *testing.F) {
 	var seed otlp.MetricsData
 	if err := prototext.Unmarshal([]byte(`resource_metrics {
@@ -66,7 +66,7 @@ func FuzzPushedMetricsCanBeScraped(f *testing.F) {
 		for line := range strings.Lines(text.String()) {
 			series := line[:strings.LastIndex(line, " ")]
 			if seen[series] {
-				t.Fatalf("twice: %s", series)
+				t.Fatalf("duplicate series: %s", series)
 			}
 			seen[series] = true
 		}

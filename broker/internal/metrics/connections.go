@@ -12,23 +12,24 @@ import (
 	"moldau.dev/moldau/broker/internal/security/authn"
 )
 
-// maxSoftware bounds the kinds of clients that are told apart: they name themselves.
+// maxSoftware limits the distinct client software names and versions that get their own series, because clients choose
+// these values.
 const maxSoftware = 50
 
 // ConnectionStats counts connections by listener. It is safe for concurrent use.
 // The zero value is ready to use.
 type ConnectionStats struct {
-	mu        sync.Mutex // Guards listeners; leaf lock, taken per connection.
+	mu        sync.Mutex // mu guards listeners. It is taken once per connection event, and no other lock is acquired while it is held.
 	listeners map[string]*listenerStats
 }
 
 type listenerStats struct {
-	created, refused      int64
-	authenticated, failed int64
-	again, failedAgain    int64
-	legacy, expired       int64
-	closed                [network.CloseReasons]int64
-	blocked               time.Duration
+	created, rejected             int64
+	authenticated, failed         int64
+	reauthenticated, failedReauth int64
+	legacy, expired               int64
+	closed                        [network.CloseReasons]int64
+	blocked                       time.Duration
 }
 
 func (s *ConnectionStats) change(listener string, f func(l *listenerStats)) {
@@ -45,22 +46,22 @@ func (s *ConnectionStats) change(listener string, f func(l *listenerStats)) {
 	f(l)
 }
 
-// Listener makes a listener known before its first connection.
+// Listener registers a listener, so that its series exist before its first connection.
 func (s *ConnectionStats) Listener(name string) { s.change(name, func(*listenerStats) {}) }
 
-// ConnectionOpened counts a connection that is served.
+// ConnectionOpened counts an accepted connection.
 func (s *ConnectionStats) ConnectionOpened(c *network.Conn) {
 	s.change(c.Listener, func(l *listenerStats) { l.created++ })
 }
 
-// ConnectionClosed counts its end.
+// ConnectionClosed counts a closed connection by the reason for closing it.
 func (s *ConnectionStats) ConnectionClosed(c *network.Conn, reason network.CloseReason) {
 	s.change(c.Listener, func(l *listenerStats) { l.closed[reason]++ })
 }
 
-// ConnectionRefused counts a connection closed at the door.
+// ConnectionRefused counts a connection that was rejected immediately after it was accepted.
 func (s *ConnectionStats) ConnectionRefused(listener string) {
-	s.change(listener, func(l *listenerStats) { l.refused++ })
+	s.change(listener, func(l *listenerStats) { l.rejected++ })
 }
 
 // Authenticated counts the outcome of a connection's TLS handshake or first SASL login.
@@ -74,7 +75,7 @@ func (s *ConnectionStats) Authenticated(listener string, err error) {
 	})
 }
 
-// Login counts what has become of a SASL login, or of its session.
+// Login counts the result of a SASL authentication or re-authentication, or the expiry of a session.
 func (s *ConnectionStats) Login(e authn.Event) {
 	if !e.Again {
 		s.Authenticated(e.Conn.Listener, e.Err)
@@ -84,16 +85,16 @@ func (s *ConnectionStats) Login(e authn.Event) {
 		case errors.Is(e.Err, authn.ErrExpired):
 			l.expired++
 		case e.Again && e.Err != nil:
-			l.failedAgain++
+			l.failedReauth++
 		case e.Again:
-			l.again++
+			l.reauthenticated++
 		case e.Legacy && e.Err == nil:
 			l.legacy++
 		}
 	})
 }
 
-// AcceptorBlocked counts time in which a listener accepted nothing.
+// AcceptorBlocked adds to the time during which a listener did not accept connections.
 func (s *ConnectionStats) AcceptorBlocked(listener string, d time.Duration) {
 	s.change(listener, func(l *listenerStats) { l.blocked += d })
 }
@@ -105,7 +106,7 @@ func (l *listenerStats) closedTotal() (n int64) {
 	return n
 }
 
-// write writes the listeners' counters, and what is connected to the servers.
+// write writes the counters of each listener and the current connection counts of the servers.
 func (s *ConnectionStats) write(e *exposition, servers []*network.Server) {
 	s.mu.Lock()
 	listeners := make(map[string]listenerStats, len(s.listeners))
@@ -123,14 +124,14 @@ func (s *ConnectionStats) write(e *exposition, servers []*network.Server) {
 	}
 	total := totalOf(servers)
 	e.begin(connectionCount)
-	for _, name := range names { // Counted where they are, so that it cannot drift.
+	for _, name := range names { // The count comes from the servers instead of from opened minus closed, so that it cannot drift.
 		e.sample(float64(total.connections(name)), name)
 	}
 	each(connectionCreation, func(l *listenerStats) float64 { return float64(l.created) })
 	each(connectionClose, func(l *listenerStats) float64 { return float64(l.closedTotal()) })
-	each(connectionsRefused, func(l *listenerStats) float64 { return float64(l.refused) })
-	each(successfulReauthentication, func(l *listenerStats) float64 { return float64(l.again) })
-	each(failedReauthentication, func(l *listenerStats) float64 { return float64(l.failedAgain) })
+	each(connectionsRejected, func(l *listenerStats) float64 { return float64(l.rejected) })
+	each(successfulReauthentication, func(l *listenerStats) float64 { return float64(l.reauthenticated) })
+	each(failedReauthentication, func(l *listenerStats) float64 { return float64(l.failedReauth) })
 	each(authenticationNoReauth, func(l *listenerStats) float64 { return float64(l.legacy) })
 	each(expiredConnectionsKilled, func(l *listenerStats) float64 { return float64(l.expired) })
 	each(acceptorBlocked, func(l *listenerStats) float64 { return seconds(l.blocked) })
@@ -146,7 +147,7 @@ func (s *ConnectionStats) write(e *exposition, servers []*network.Server) {
 	total.write(e)
 }
 
-// serversTotal is what all servers hold together.
+// serversTotal is the sum of the statistics of all network servers.
 type serversTotal struct {
 	software        map[network.ListenerSoftware]int
 	inFlight        int
@@ -190,23 +191,24 @@ func (t *serversTotal) write(e *exposition) {
 	e.single(memoryPoolUsed, float64(t.used))
 	e.single(memoryPoolAvailable, float64(t.available))
 	e.begin(connectionsBySoftware)
-	for _, kind := range commonest(t.software) {
+	for _, kind := range mostCommon(t.software) {
 		e.sample(float64(t.software[kind]), kind.Name, kind.Version, kind.Listener)
 	}
 }
 
-// unbounded is what Kafka says is available of memory without a bound.
+// unbounded is the available memory that Kafka reports for a memory pool without a limit.
 const unbounded int64 = 1<<63 - 1
 
-// Clients that said nothing, as Kafka shows them, and those that are too many kinds
-// to be told apart; no client can call itself the latter.
+// unknownSoftware labels clients that sent no software name, as in Kafka. otherSoftware labels the clients beyond
+// maxSoftware. Its name is not a valid client software name, so it cannot collide with one.
 var (
 	unknownSoftware = network.ClientSoftware{Name: "unknown", Version: "unknown"}
 	otherSoftware   = network.ClientSoftware{Name: "(others)", Version: "(others)"}
 )
 
-// commonest returns the kinds of clients that are shown, and adds the rest up.
-func commonest(software map[network.ListenerSoftware]int) []network.ListenerSoftware {
+// mostCommon returns the most common client software versions. It adds the remaining ones to one otherSoftware entry
+// per listener.
+func mostCommon(software map[network.ListenerSoftware]int) []network.ListenerSoftware {
 	kinds := slices.SortedFunc(maps.Keys(software), func(a, b network.ListenerSoftware) int {
 		return cmp.Or(software[b]-software[a], cmp.Compare(a.Name, b.Name), cmp.Compare(a.Version, b.Version), cmp.Compare(a.Listener, b.Listener))
 	})

@@ -8,13 +8,13 @@ import (
 	"moldau.dev/moldau/broker/internal/network"
 )
 
-// requestTimes are those of a produce request with acks=all of two replicas.
+// requestTimes holds the timings of a typical produce request with acks=all and two replicas.
 var requestTimes = network.RequestTimes{
 	Key: 0, Version: 13, RequestBytes: 1000, ResponseBytes: 60,
 	Received: time.Unix(1, 0), Handled: time.Unix(1, 40e3), Responded: time.Unix(1, 2e6), SendStarted: time.Unix(1, 2e6+1e3), Sent: time.Unix(1, 2e6+9e3),
 }
 
-func TestKindsOfClientsAreBounded(t *testing.T) {
+func TestClientSoftwareSeriesAreBounded(t *testing.T) {
 	software := map[network.ListenerSoftware]int{}
 	total := 0
 	for i := range 10 * maxSoftware {
@@ -22,8 +22,8 @@ func TestKindsOfClientsAreBounded(t *testing.T) {
 		software[kind] = i
 		total += i
 	}
-	shown := commonest(software)
-	if len(shown) != maxSoftware+2 { // The others of two listeners.
+	shown := mostCommon(software)
+	if len(shown) != maxSoftware+2 { // Each of the two listeners has an additional "(others)" entry.
 		t.Errorf("%d kinds", len(shown))
 	}
 	for _, kind := range shown {
@@ -37,7 +37,7 @@ func TestKindsOfClientsAreBounded(t *testing.T) {
 	}
 }
 
-func TestEveryReasonToCloseIsCounted(t *testing.T) {
+func TestEveryConnectionCloseReasonIsCounted(t *testing.T) {
 	var s ConnectionStats
 	c := &network.Conn{Listener: "PLAINTEXT"}
 	names := map[string]bool{"unknown": true}
@@ -55,7 +55,7 @@ func TestEveryReasonToCloseIsCounted(t *testing.T) {
 	}
 }
 
-func TestPhasesOfARequestAddUp(t *testing.T) {
+func TestRequestPhaseTimesAddUpToTotal(t *testing.T) {
 	var s RequestStats
 	times := requestTimes
 	times.Waited = 30 * time.Microsecond
@@ -71,7 +71,7 @@ func TestPhasesOfARequestAddUp(t *testing.T) {
 	if local := a.local.Snapshot().Sum; local < 0.00999 || local > 0.01001 {
 		t.Errorf("local time %v ms", local)
 	}
-	// A connection that is closed without a response counts, and harms nothing.
+	// Requests with unknown API keys must not cause a panic.
 	s.RequestDone(nil, network.RequestTimes{Key: 999})
 	s.RequestDone(nil, network.RequestTimes{Key: -1})
 }

@@ -1,23 +1,19 @@
-// Package metrics shows the state of a node to Prometheus, as /metrics.
+// Package metrics exports the state of a node to Prometheus at /metrics.
 //
-// What Kafka has an MBean for has the name that the common rules of the JMX
-// exporter give that MBean (see metric.Name); what it has none for begins with
-// moldau_. The table of all metrics is metrics in table.go, and docs/ops/metrics.md
-// is written from it.
+// A metric that corresponds to a Kafka MBean has the name that the usual JMX exporter rules give that MBean (see
+// metric.Name). Other metrics begin with moldau_. The table of all metrics is in table.go, and docs/ops/metrics.md is
+// generated from it.
 //
-// Metrics owns what is counted while requests are served: Requests hears of every
-// request as network.Observer and of error codes in responses. These counters are
-// arrays of atomics that are found by index: they neither lock nor allocate.
-// Everything else is asked of the parts of the node when somebody looks: replicas
-// and their topics, logs, groups and what they have not read yet, the quorum, the
+// This package owns the request counters. RequestStats observes every request and the error codes in responses. Its
+// counters are arrays of atomics, so updating them neither locks nor allocates. All other values are read from the
+// node's components during a scrape, including replicas, topics, logs, groups and their lag, the quorum and the
 // metadata.
 //
-// The text is written piece by piece and not built up in memory, since a node may
-// have tens of thousands of series, and their number is bounded: see Limits.
+// The output is streamed instead of being built in memory, because a node can have tens of thousands of series. Limits
+// bounds their number.
 //
-// It does not keep history, and it does not decide what is healthy.
+// The package keeps no history and does not evaluate health.
 //
-// In Apache Kafka: KafkaMetricsGroup, RequestChannel.Metrics (RequestMetrics),
-// BrokerTopicStats, and the gauges of each subsystem; the JMX exporter and the lag
-// exporters that people run beside it.
+// In Apache Kafka: KafkaMetricsGroup, RequestChannel.Metrics (RequestMetrics), BrokerTopicStats, and the gauges of each
+// subsystem. It also replaces the JMX exporter and separate lag exporters.
 package metrics

@@ -6,16 +6,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// errorPlan says where the error codes stand in a type of response, so that
-// they are found without looking at the type again, and without allocating.
+// errorPlan records the positions of the error codes in a response type, so that they can be counted without inspecting
+// the type again and without allocating.
 type errorPlan struct {
-	// code is the index of the field ErrorCode; -1 if there is none.
-	code  int
-	below []errorsBelow
+	// code is the index of the ErrorCode field, or -1 if the struct has none.
+	code   int
+	nested []nestedErrors
 }
 
-// errorsBelow is a field that holds a struct, or a list of them, with error codes.
-type errorsBelow struct {
+// nestedErrors describes a field that holds a struct, or a slice of structs, with error codes.
+type nestedErrors struct {
 	field int
 	list  bool
 	plan  *errorPlan
@@ -28,8 +28,8 @@ func planOf(resp kmsg.Response) *errorPlan {
 	return &errorPlan{code: -1}
 }
 
-// planOfType returns nil for a type without any error code. The types of messages
-// do not contain themselves.
+// planOfType returns the plan for a struct type, or nil if the type has no error codes. The recursion ends because
+// message types are not recursive.
 func planOfType(t reflect.Type) *errorPlan {
 	plan := &errorPlan{code: -1}
 	for i := range t.NumField() {
@@ -38,24 +38,24 @@ func planOfType(t reflect.Type) *errorPlan {
 		case field.Name == "ErrorCode" && of.Kind() == reflect.Int16:
 			plan.code = i
 		case of.Kind() == reflect.Slice && of.Elem().Kind() == reflect.Struct:
-			if below := planOfType(of.Elem()); below != nil {
-				plan.below = append(plan.below, errorsBelow{field: i, list: true, plan: below})
+			if nested := planOfType(of.Elem()); nested != nil {
+				plan.nested = append(plan.nested, nestedErrors{field: i, list: true, plan: nested})
 			}
 		case of.Kind() == reflect.Struct:
-			if below := planOfType(of); below != nil {
-				plan.below = append(plan.below, errorsBelow{field: i, plan: below})
+			if nested := planOfType(of); nested != nil {
+				plan.nested = append(plan.nested, nestedErrors{field: i, plan: nested})
 			}
 		}
 	}
-	if plan.code < 0 && plan.below == nil {
+	if plan.code < 0 && plan.nested == nil {
 		return nil
 	}
 	return plan
 }
 
-// count counts the error codes of a response; one without any counts as NONE.
+// count counts the error codes in a response. A response type without error codes counts as NONE.
 func (p *errorPlan) count(resp kmsg.Response, a *apiStats) {
-	if p.code < 0 && p.below == nil {
+	if p.code < 0 && p.nested == nil {
 		a.countError(0, 1)
 		return
 	}
@@ -66,7 +66,7 @@ func (p *errorPlan) countValue(v reflect.Value, a *apiStats) {
 	if p.code >= 0 {
 		a.countError(int16(v.Field(p.code).Int()), 1)
 	}
-	for _, b := range p.below {
+	for _, b := range p.nested {
 		field := v.Field(b.field)
 		if !b.list {
 			b.plan.countValue(field, a)

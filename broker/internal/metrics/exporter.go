@@ -32,29 +32,29 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Limits bound how many things have series of their own. What is beyond is in the
-// totals only, and counted in moldau_metrics_dropped. The first by name are shown,
-// so that series do not come and go.
+// Limits bounds how many topics, partitions and groups get their own series. The rest appear only in the totals, and
+// are counted in moldau_metrics_dropped. The first ones in name order are exported, so that the set of series is
+// stable.
 type Limits struct {
-	// Topics is moldau.metrics.max.topics, Groups moldau.metrics.max.groups.
+	// Topics is moldau.metrics.max.topics, and Groups is moldau.metrics.max.groups.
 	Topics, Groups int
-	// Partitions is moldau.metrics.max.partitions: of partitions that have a replica
-	// here, and, apart from that, of those that groups have committed offsets for.
+	// Partitions is moldau.metrics.max.partitions. It applies separately to the partitions with a local replica and to
+	// the partitions for which groups have committed offsets.
 	Partitions int
 }
 
-// Options are what is known of a node before it starts.
+// Options configures an Exporter with the information that is available before the node starts.
 type Options struct {
 	NodeID kafka.NodeID
-	// Roles is process.roles.
+	// Roles is the value of process.roles.
 	Roles  string
 	Limits Limits
-	// Now is the clock; time.Now if nil.
+	// Now returns the current time. If it is nil, time.Now is used.
 	Now func() time.Time
 }
 
-// Sources are the parts of a node that are asked. They appear one after the other
-// while the node starts; nil ones are left out.
+// Sources holds the components that metrics are read from. They are attached one by one while the node starts, and nil
+// components are skipped.
 type Sources struct {
 	Authorizer *authorizer.Authorizer
 	Audit      *audit.Trail
@@ -62,14 +62,14 @@ type Sources struct {
 	ClusterID string
 	Metadata  *loader.Loader
 	Raft      Raft
-	Quorum    *quorum.Quorum // nil on a node that is a broker only.
+	Quorum    *quorum.Quorum // Quorum is nil on a node without the controller role.
 	Lifecycle *lifecycle.Lifecycle
 	Loading   *storage.Loading
 	Logs      *storage.Manager
 	Cleaner   *cleaner.Cleaner
 	Replicas  *replica.Manager
 	Groups    *group.Service
-	Brokers   *peer.Client // Comes with Groups.
+	Brokers   *peer.Client // Brokers must be set together with Groups.
 	Sessions  *fetchsession.Cache
 	Keyring   *certs.Keyring
 	Quotas    *quota.Manager
@@ -90,13 +90,13 @@ type Exporter struct {
 	options Options
 	state   atomic.Int32
 
-	sourcesMu sync.Mutex // Guards sources; leaf lock.
+	sourcesMu sync.Mutex // sourcesMu guards sources. No other lock is acquired while it is held.
 	sources   Sources
 
-	writing *fair.Pool // Has one unit, which Write holds. That limits the cost of scrapes and guards the fields below.
+	writing *fair.Pool // writing has a single permit, which Write holds. This limits the cost of scrapes and guards the following fields.
 	cluster clusterCounts
-	raft    raftMemory
-	process prometheus.Gatherer // Made at the first Write.
+	raft    raftSnapshot
+	process prometheus.Gatherer // process is created by the first call to Write.
 	load    load
 }
 
@@ -110,10 +110,10 @@ func New(options Options) *Exporter {
 	return e
 }
 
-// BrokerState is the state of a broker, with Kafka's numbers.
+// BrokerState is the state of a broker. The values are the same as in Kafka.
 type BrokerState int32
 
-// The states of a broker.
+// These are the broker states.
 const (
 	NotRunning                BrokerState = 0
 	Starting                  BrokerState = 1
@@ -123,13 +123,13 @@ const (
 	ShuttingDown              BrokerState = 7
 )
 
-// SetState notes the broker's state.
+// SetState sets the broker state that is exported.
 func (x *Exporter) SetState(s BrokerState) { x.state.Store(int32(s)) }
 
 // State returns the broker's state.
 func (x *Exporter) State() BrokerState { return BrokerState(x.state.Load()) }
 
-// Attach has change make parts of the node known.
+// Attach calls change with the exporter's sources, so that it can add components.
 func (x *Exporter) Attach(change func(s *Sources)) {
 	x.sourcesMu.Lock()
 	defer x.sourcesMu.Unlock()
@@ -142,18 +142,18 @@ func (x *Exporter) attached() Sources {
 	return x.sources
 }
 
-// patience bounds the wait for the group coordinator and for leaders: without them, everything else
-// is shown.
-const patience = 3 * time.Second
+// groupTimeout limits how long a scrape waits for the group coordinator and for partition leaders. After a timeout, the
+// remaining metrics are still written.
+const groupTimeout = 3 * time.Second
 
-// Write writes all metrics in Prometheus's text format. Calls run one at a time, so w must not wait for a client.
-// The error is that of w, or that of fair.Pool.Acquire if ctx ends before the call's turn.
+// Write writes all metrics in the Prometheus text format. Calls are serialized, so w must not block on a client. Write
+// returns the error from w, or the error from fair.Pool.Acquire if ctx is canceled while the call is waiting.
 func (x *Exporter) Write(ctx context.Context, w io.Writer) error {
-	turn, err := x.writing.Acquire(ctx, 1)
+	permit, err := x.writing.Acquire(ctx, 1)
 	if err != nil {
 		return err
 	}
-	defer turn.Release()
+	defer permit.Release()
 	e := newExposition(w)
 	s := x.attached()
 	x.writeNode(e, &s)

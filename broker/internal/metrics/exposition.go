@@ -9,22 +9,21 @@ import (
 	counts "moldau.dev/moldau/broker/internal/base/histogram"
 )
 
-// ContentType is the format that Exporter.Write writes.
+// ContentType is the media type of the output of Exporter.Write.
 const ContentType = "text/plain; version=0.0.4; charset=utf-8"
 
-// exposition writes samples in Prometheus's text format. All samples of a metric
-// follow each other. It keeps no more than the samples of one metric, for its other
-// names, however much it writes.
+// exposition writes samples in the Prometheus text format, in which all samples of a metric are consecutive. It buffers
+// only the alias samples of the current metric, so its memory use does not grow with the output.
 type exposition struct {
-	w      *bufio.Writer
-	line   []byte
-	name   string
-	labels []string
-	again  []repetition // Of the metric under its other names.
+	w       *bufio.Writer
+	line    []byte
+	name    string
+	labels  []string
+	aliases []aliasBuffer // aliases buffers the samples of the current metric under each of its aliases.
 }
 
-// repetition is the samples of a metric under another name.
-type repetition struct {
+// aliasBuffer holds the samples of a metric under one alias.
+type aliasBuffer struct {
 	alias
 	text []byte
 }
@@ -33,30 +32,30 @@ func newExposition(w io.Writer) *exposition {
 	return &exposition{w: bufio.NewWriterSize(w, 32<<10), line: make([]byte, 0, 512)}
 }
 
-// flush returns the first error of all writes.
+// flush completes the output and returns the first error from any write.
 func (e *exposition) flush() error {
 	e.end()
 	return e.w.Flush()
 }
 
-// end ends a metric: what it is under its other names follows.
+// end completes the current metric by writing its alias samples.
 func (e *exposition) end() {
-	for i := range e.again {
-		_, _ = e.w.Write(e.again[i].text) // See flush.
+	for i := range e.aliases {
+		_, _ = e.w.Write(e.aliases[i].text) // flush reports write errors.
 	}
-	e.again = e.again[:0]
+	e.aliases = e.aliases[:0]
 }
 
-// begin begins a metric: sample, samples and histogram are of it from now on.
+// begin starts a metric. Subsequent calls to sample and histogram belong to it.
 func (e *exposition) begin(which id) { e.beginMetric(&metrics[which]) }
 
 func (e *exposition) beginMetric(m *metric) {
 	e.end()
 	e.name, e.labels = m.Name(), m.Labels()
 	e.line = appendHead(e.line[:0], e.name, m)
-	_, _ = e.w.Write(e.line) // See flush.
+	_, _ = e.w.Write(e.line) // flush reports write errors.
 	for _, a := range m.aliases() {
-		e.again = append(e.again, repetition{a, appendHead(nil, a.name, m)})
+		e.aliases = append(e.aliases, aliasBuffer{a, appendHead(nil, a.name, m)})
 	}
 }
 
@@ -72,14 +71,14 @@ var (
 	labelEscaper = strings.NewReplacer(`\`, `\\`, "\n", `\n`, `"`, `\"`)
 )
 
-// single writes a metric that has but one sample.
+// single writes a metric that has exactly one sample and no labels.
 func (e *exposition) single(which id, value float64) {
 	e.begin(which)
 	e.sample(value)
 }
 
-// sample writes one sample. The values are those of the metric's labels in order;
-// a sample without values has no labels.
+// sample writes one sample of the current metric. values holds the label values in the order of the metric's labels.
+// Without values, the sample has no labels.
 func (e *exposition) sample(value float64, values ...string) {
 	e.write("", values, "", value)
 }
@@ -96,9 +95,9 @@ func (e *exposition) histogram(s *counts.Snapshot, values ...string) {
 
 func (e *exposition) write(suffix string, values []string, le string, value float64) {
 	e.line = appendSample(e.line[:0], e.name, suffix, e.labels, values, le, value)
-	_, _ = e.w.Write(e.line) // See flush.
-	for i := range e.again {
-		a := &e.again[i]
+	_, _ = e.w.Write(e.line) // flush reports write errors.
+	for i := range e.aliases {
+		a := &e.aliases[i]
 		a.text = appendSample(a.text, a.name, suffix, a.labels, values, le, value)
 	}
 }

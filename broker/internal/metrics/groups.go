@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/broker/internal/share/sharestate"
 )
 
-// classicStates are the gauges of the states of classic groups.
+// classicStates maps each state of classic groups to its gauge.
 var classicStates = []struct {
 	id    id
 	state string
@@ -22,7 +22,7 @@ var classicStates = []struct {
 	{numGroupsDead, "Dead"},
 }
 
-// modernTypes are the metrics of the other types of groups.
+// modernTypes lists the metrics and states of consumer, share and streams groups.
 var modernTypes = []struct {
 	name              group.Type
 	count, rebalances id
@@ -33,14 +33,14 @@ var modernTypes = []struct {
 	{"streams", streamsGroupCount, streamsGroupRebalances, []string{"Empty", "NotReady", "Assigning", "Reconciling", "Stable", "Dead"}},
 }
 
-// writeGroups writes the state of the groups and how far they are behind, and gives
-// the numbers of groups and of their partitions that are left out.
+// writeGroups writes the state and lag of groups. It returns the numbers of omitted groups and omitted group
+// partitions.
 func (x *Exporter) writeGroups(ctx context.Context, e *exposition, s *Sources) (omitted, omittedPartitions int) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, groupTimeout)
 	defer cancel()
 	snapshot, err := s.Groups.Snapshot(ctx)
 	if err != nil {
-		return 0, 0 // The coordinator is very busy, or nobody waits any more.
+		return 0, 0 // The coordinator timed out, or the scrape was canceled.
 	}
 	writeGroupCounts(e, &snapshot, s.Groups)
 	shown := snapshot.Groups
@@ -72,7 +72,7 @@ func (x *Exporter) writeGroups(ctx context.Context, e *exposition, s *Sources) (
 	}
 	var shared []sharestate.Position
 	if s.Shares != nil {
-		// A share state that has outlived its group must not repeat the series of the name's next owner.
+		// Skip share state whose group ID now belongs to another group, because it would produce duplicate series.
 		shared = slices.DeleteFunc(s.Shares.Positions(ctx), func(p sharestate.Position) bool {
 			_, taken := slices.BinarySearchFunc(commits, p.Group, func(c group.Commit, id string) int { return cmp.Compare(c.Group, id) })
 			return taken

@@ -9,11 +9,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// listed reads a list that was taken from the JMX of a running Apache Kafka 4.4.0,
-// with * for the values of keys and the names of attributes behind #. Those of
-// partitions, of fetchers, of throttles, of transactions, of share groups, of client telemetry, of a recovery, of the log cleaner, of the authorizer, of the request handlers, and the averages and rates of the
-// quorum, which that node did not show, are from its source.
-func listed(t *testing.T, name string) []string {
+// readList reads a list of names from testdata. The names come from the JMX interface of a running Apache Kafka 4.4.0,
+// with * for key values and attribute names after a #. Names that this node did not expose were taken from Kafka's
+// source code. They cover partitions, fetchers, throttles, transactions, share groups, client telemetry, log recovery,
+// the log cleaner, the authorizer, request handlers, and quorum averages and rates.
+func readList(t *testing.T, name string) []string {
 	t.Helper()
 	text, err := os.ReadFile("testdata/" + name)
 	if err != nil {
@@ -22,18 +22,18 @@ func listed(t *testing.T, name string) []string {
 	return strings.Fields(string(text))
 }
 
-func TestEveryMBeanIsKafkas(t *testing.T) {
-	kafkas := listed(t, "mbeans.txt")
+func TestEveryMBeanExistsInKafka(t *testing.T) {
+	kafkaNames := readList(t, "mbeans.txt")
 	for i := range metrics {
 		m := &metrics[i]
 		if m.isOwn() {
 			continue
 		}
 		domain, keys, attribute := m.parts()
-		found := slices.ContainsFunc(kafkas, func(mbean string) bool {
+		found := slices.ContainsFunc(kafkaNames, func(mbean string) bool {
 			k := metric{mbean: mbean}
 			d, ks, a := k.parts()
-			return d == domain && a == attribute && slices.Equal(fixed(ks), fixed(keys))
+			return d == domain && a == attribute && slices.Equal(typeAndName(ks), typeAndName(keys))
 		})
 		if !found {
 			t.Errorf("Kafka has no MBean %s", m.mbean)
@@ -41,22 +41,22 @@ func TestEveryMBeanIsKafkas(t *testing.T) {
 	}
 }
 
-// fixed returns an MBean's type and name.
-func fixed(keys [][2]string) [][2]string {
+// typeAndName returns the type and name keys of an MBean.
+func typeAndName(keys [][2]string) [][2]string {
 	return slices.DeleteFunc(slices.Clone(keys), func(kv [2]string) bool { return kv[0] != "type" && kv[0] != "name" })
 }
 
-func TestRequestsHaveKafkasNames(t *testing.T) {
-	kafkas := listed(t, "requests.txt")
-	gone := []string{"ControlledShutdown", "LeaderAndIsr", "StopReplica", "UpdateMetadata"} // Of the time of ZooKeeper.
+func TestRequestNamesMatchKafka(t *testing.T) {
+	kafkaNames := readList(t, "requests.txt")
+	removed := []string{"ControlledShutdown", "LeaderAndIsr", "StopReplica", "UpdateMetadata"} // Kafka removed these ZooKeeper-era APIs.
 	for key := range fetchFollower + 1 {
-		if name := requestName(key); !slices.Contains(kafkas, name) && !slices.Contains(gone, name) {
-			t.Errorf("request %d is called %s, which is none of Kafka's", key, name)
+		if name := requestName(key); !slices.Contains(kafkaNames, name) && !slices.Contains(removed, name) {
+			t.Errorf("request %d has the name %s, which Kafka does not use", key, name)
 		}
 	}
 }
 
-func TestErrorsAreCountedWhereverTheyStand(t *testing.T) {
+func TestNestedErrorCodesAreCounted(t *testing.T) {
 	var s RequestStats
 	resp := kmsg.NewPtrMetadataResponse()
 	for _, code := range []int16{3, 3, 0} {
@@ -80,7 +80,7 @@ func TestErrorsAreCountedWhereverTheyStand(t *testing.T) {
 	}
 	for _, want := range []string{
 		`{request="Metadata",error="UNKNOWN_TOPIC_OR_PARTITION"} 2`, `{request="Metadata",error="LEADER_NOT_AVAILABLE"} 3`,
-		`{request="Metadata",error="NONE"} 2`, // The response's own, and one topic's.
+		`{request="Metadata",error="NONE"} 2`, // NONE occurs at the top level of the response and in one topic.
 		`{request="SaslHandshake",error="NONE"} 1`, `{request="FetchFollower",error="UNKNOWN_SERVER_ERROR"} 2`,
 		`{request="Produce",error="UNKNOWN_SERVER_ERROR"} 1`,
 	} {

@@ -14,19 +14,19 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// lag is how far a group is behind in one partition.
+// lag is a group's lag in one partition.
 type lag struct {
 	*group.Commit
-	partition string // The number as text.
-	// known says that the leader has answered, so that records can be counted.
+	partition string // partition is the partition number as a label value.
+	// known indicates that the leader has responded, so records is valid.
 	known   bool
 	records int64
-	// aged says that age is known, too.
-	aged bool
-	age  time.Duration
+	// hasAge indicates that age is valid.
+	hasAge bool
+	age    time.Duration
 }
 
-// tail is what the leader of a partition tells of its records from some offsets on.
+// tail holds a partition's high watermark and the timestamps of the records at the offsets in from.
 type tail struct {
 	from          observed.Offsets
 	known         bool
@@ -36,7 +36,7 @@ type tail struct {
 
 type tails map[kafka.TopicPartition]*tail
 
-// lags compares committed offsets with the logs, wherever they are led.
+// lags computes the lag of committed offsets by querying the partition leaders, which may be other brokers.
 func (x *Exporter) lags(ctx context.Context, s *Sources, commits []group.Commit) []lag {
 	wanted := tails{}
 	for i := range commits {
@@ -53,16 +53,16 @@ func (x *Exporter) lags(ctx context.Context, s *Sources, commits []group.Commit)
 		t := wanted[c.TopicPartition]
 		l := lag{Commit: c, partition: itoa(int(c.TopicPartition.Partition)), known: t.known, records: max(0, int64(t.highWatermark-c.Offset))}
 		if l.records == 0 {
-			l.aged = t.known
+			l.hasAge = t.known
 		} else if timestamp, ok := t.timestamps[int64(c.Offset)]; ok {
-			l.aged, l.age = true, time.Duration(max(0, nowMs-timestamp))*time.Millisecond
+			l.hasAge, l.age = true, time.Duration(max(0, nowMs-timestamp))*time.Millisecond
 		}
 		all[i] = l
 	}
 	return all
 }
 
-// findTails asks all leaders at once, until ctx ends.
+// findTails queries all partition leaders in parallel, until they respond or ctx is canceled.
 func (x *Exporter) findTails(ctx context.Context, s *Sources, wanted tails) {
 	image, byLeader := s.Metadata.Image(), map[kafka.NodeID]tails{}
 	for tp, t := range wanted {
@@ -73,15 +73,15 @@ func (x *Exporter) findTails(ctx context.Context, s *Sources, wanted tails) {
 			byLeader[p.Leader][tp] = t
 		}
 	}
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	for leader, led := range byLeader {
 		if leader == x.options.NodeID {
-			asking.Go(func() { led.read(s.Replicas) })
+			wg.Go(func() { led.read(s.Replicas) })
 		} else {
-			asking.Go(func() { led.ask(ctx, s.Brokers, leader) })
+			wg.Go(func() { led.fetch(ctx, s.Brokers, leader) })
 		}
 	}
-	asking.Wait()
+	wg.Wait()
 }
 
 func (all tails) read(replicas *replica.Manager) {
@@ -93,8 +93,8 @@ func (all tails) read(replicas *replica.Manager) {
 	}
 }
 
-// ask takes one ListOffsets. A leader that is Apache Kafka tells no timestamps.
-func (all tails) ask(ctx context.Context, brokers *peer.Client, leader kafka.NodeID) {
+// fetch queries a remote leader with one ListOffsets request. An Apache Kafka leader returns no timestamps.
+func (all tails) fetch(ctx context.Context, brokers *peer.Client, leader kafka.NodeID) {
 	byTopic := map[string][]kmsg.ListOffsetsRequestTopicPartition{}
 	for tp, t := range all {
 		p := kmsg.NewListOffsetsRequestTopicPartition()
@@ -103,13 +103,13 @@ func (all tails) ask(ctx context.Context, brokers *peer.Client, leader kafka.Nod
 		byTopic[tp.Topic] = append(byTopic[tp.Topic], p)
 	}
 	req := kmsg.NewPtrListOffsetsRequest()
-	req.Version = 7 // Of Kafka 3.0, with tagged fields.
+	req.Version = 7 // Version 7 supports tagged fields and is available since Kafka 3.0.
 	for topic, partitions := range byTopic {
 		req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: topic, Partitions: partitions})
 	}
 	resp, err := brokers.Do(ctx, leader, req)
 	if err != nil {
-		return // Its series are missing, as those of the node itself are.
+		return // Omit the lag for the partitions of an unreachable leader.
 	}
 	for _, topic := range resp.(*kmsg.ListOffsetsResponse).Topics {
 		for _, p := range topic.Partitions {
@@ -132,5 +132,5 @@ func writeLags(e *exposition, all []lag) {
 	}
 	each(groupOffset, func(l *lag) (float64, bool) { return float64(l.Offset), true })
 	each(groupLag, func(l *lag) (float64, bool) { return float64(l.records), l.known })
-	each(groupLagSeconds, func(l *lag) (float64, bool) { return l.age.Seconds(), l.aged })
+	each(groupLagSeconds, func(l *lag) (float64, bool) { return l.age.Seconds(), l.hasAge })
 }

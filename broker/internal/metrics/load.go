@@ -11,14 +11,14 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
-// load remembers how much CPU time was used when somebody looked last.
+// load holds the process's CPU time at the previous scrape.
 type load struct {
 	at   time.Time
 	used time.Duration
 }
 
-// idle returns the share of the machine's CPU time that the process has left to others
-// since the last call, from 0 to 1.
+// idle returns the fraction of the machine's CPU time that the process has not used since the previous call, from 0 to
+// 1.
 func (l *load) idle(now time.Time, used time.Duration) float64 {
 	share := 1.0
 	if span := now.Sub(l.at); !l.at.IsZero() && span > 0 {
@@ -28,18 +28,18 @@ func (l *load) idle(now time.Time, used time.Duration) float64 {
 	return min(max(share, 0), 1)
 }
 
-// writeLoad writes how busy processors and disks are.
+// writeLoad writes the CPU and disk I/O metrics.
 func (x *Exporter) writeLoad(e *exposition) {
-	idle := x.load.idle(x.options.Now(), processorTime())
+	idle := x.load.idle(x.options.Now(), cpuTime())
 	e.single(requestHandlerIdle, idle)
 	e.single(networkProcessorIdle, idle)
 	file, err := vfs.Default.OpenFile("/proc/self/io", os.O_RDONLY, 0)
 	if err != nil {
-		return // Only Linux tells, and not everybody.
+		return // /proc/self/io exists only on Linux, and may not be readable.
 	}
 	defer file.Close()
 	counts := make([]byte, 1024)
-	n, _ := file.ReadAt(counts, 0) // It ends before.
+	n, _ := file.ReadAt(counts, 0) // The file is shorter than the buffer, so io.EOF is expected.
 	for line := range bytes.Lines(counts[:n]) {
 		name, number, _ := bytes.Cut(bytes.TrimSpace(line), []byte(": "))
 		n, err := strconv.ParseInt(string(number), 10, 64)
@@ -53,8 +53,8 @@ func (x *Exporter) writeLoad(e *exposition) {
 	}
 }
 
-// processorTime is what the process has used so far.
-func processorTime() time.Duration {
+// cpuTime returns the total user and system CPU time of the process.
+func cpuTime() time.Duration {
 	var u syscall.Rusage
 	if syscall.Getrusage(syscall.RUSAGE_SELF, &u) != nil {
 		return 0

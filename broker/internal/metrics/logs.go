@@ -28,18 +28,18 @@ func writeLogs(e *exposition, logs *storage.Manager) {
 		}
 	}
 	e.single(offlineLogDirectoryCount, float64(offline))
-	each(logDirectoryOffline, func(d *storage.DirInfo) (float64, bool) { return truth(d.Err != nil), true })
+	each(logDirectoryOffline, func(d *storage.DirInfo) (float64, bool) { return boolToFloat(d.Err != nil), true })
 	each(logDirTotal, func(d *storage.DirInfo) (float64, bool) { return float64(d.TotalBytes), d.TotalBytes >= 0 })
 	each(logDirUsable, func(d *storage.DirInfo) (float64, bool) { return float64(d.UsableBytes), d.UsableBytes >= 0 })
 	short := logs.Shortages()
 	each(logDirShort, func(d *storage.DirInfo) (float64, bool) {
-		return truth(slices.ContainsFunc(short, func(s storage.Shortage) bool { return s.Dir == d.Path })), true
+		return boolToFloat(slices.ContainsFunc(short, func(s storage.Shortage) bool { return s.Dir == d.Path })), true
 	})
-	each(logDirUnclean, func(d *storage.DirInfo) (float64, bool) { return truth(d.Recovered), true })
+	each(logDirUnclean, func(d *storage.DirInfo) (float64, bool) { return boolToFloat(d.Recovered), true })
 }
 
-// writeDirSizes writes how much each log directory holds.
-func writeDirSizes(e *exposition, logs *storage.Manager, all []hosted) {
+// writeDirSizes writes the total size of the logs in each log directory.
+func writeDirSizes(e *exposition, logs *storage.Manager, all []replicaInfo) {
 	sizes := map[string]int64{}
 	for i := range all {
 		sizes[all[i].log.LogDir()] += all[i].log.Size()

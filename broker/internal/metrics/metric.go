@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// kind is a type of metric as Prometheus knows it.
+// kind is a Prometheus metric type.
 type kind string
 
 const (
@@ -14,13 +14,12 @@ const (
 	histogram kind = "histogram"
 )
 
-// metric is one row of the table.
+// metric describes one entry in the table of metrics.
 type metric struct {
-	// mbean is Kafka's name for it, with * for the values that become labels, and
-	// the attribute behind a # where a MBean has several; or the metric's own name where
-	// Kafka has no MBean.
+	// mbean is the name of the Kafka MBean. A * marks a value that becomes a label, and the attribute follows a # if
+	// the MBean has several. If Kafka has no such MBean, mbean is the Prometheus name.
 	mbean string
-	// own are the labels of a metric that has no MBean.
+	// own holds the label names of a metric that has no MBean.
 	own  []string
 	kind kind
 	help string
@@ -29,10 +28,9 @@ type metric struct {
 // isOwn reports whether Kafka has no MBean for the metric.
 func (m *metric) isOwn() bool { return !strings.Contains(m.mbean, ":") }
 
-// Name returns the metric's name: the MBean's domain, type, name and attribute,
-// joined by underscores and in lower case, with dots and dashes as underscores.
-// The PerSec of a meter becomes _total, since the counter behind it is shown and
-// rates are Prometheus's to take. Metrics without an MBean have their own name.
+// Name returns the Prometheus name of the metric. It joins the MBean's domain, type, name and attribute with
+// underscores, in lower case, and replaces dots and dashes with underscores. A meter is exported as a counter, so its
+// PerSec suffix becomes _total. A metric without an MBean has an explicit name.
 func (m *metric) Name() string {
 	if m.isOwn() {
 		return m.mbean
@@ -60,7 +58,7 @@ func (m *metric) isMeter() bool {
 	})
 }
 
-// Labels returns the names of the labels: the MBean's other keys, in lower case.
+// Labels returns the metric's label names, which are the MBean's keys other than type and name, in lower case.
 func (m *metric) Labels() []string {
 	if m.isOwn() {
 		return m.own
@@ -75,7 +73,7 @@ func (m *metric) Labels() []string {
 	return labels
 }
 
-// parts takes an MBean's name apart.
+// parts splits the MBean name into its domain, key-value pairs and attribute.
 func (m *metric) parts() (domain string, keys [][2]string, attribute string) {
 	name, attribute, _ := strings.Cut(m.mbean, "#")
 	domain, list, _ := strings.Cut(name, ":")

@@ -10,11 +10,10 @@ import (
 	"moldau.dev/moldau/test/harness/docgen"
 )
 
-//go:generate go test -run TestPageOfMetrics -update .
+//go:generate go test -run TestMetricsPageIsUpToDate -update .
 
-// The names are those that the rules of the JMX exporter's example for Kafka give,
-// with labels in lower case.
-func TestNamesAreThoseOfTheJMXExporter(t *testing.T) {
+// Metric names must match those from the JMX exporter's example rules for Kafka, with label names in lower case.
+func TestMetricNamesMatchJMXExporter(t *testing.T) {
 	for _, test := range []struct {
 		metric metric
 		name   string
@@ -42,7 +41,7 @@ func TestNamesAreThoseOfTheJMXExporter(t *testing.T) {
 	}
 }
 
-func TestEveryMetricIsDescribedOnce(t *testing.T) {
+func TestEveryMetricHasUniqueNameAndHelp(t *testing.T) {
 	valid := regexp.MustCompile(`^[a-z][a-z0-9_]*$`)
 	seen := map[string]bool{}
 	for i := range metrics {
@@ -65,8 +64,8 @@ func TestEveryMetricIsDescribedOnce(t *testing.T) {
 	}
 }
 
-func TestPageOfMetrics(t *testing.T) {
-	var own, kafkas strings.Builder
+func TestMetricsPageIsUpToDate(t *testing.T) {
+	var own, mbeans strings.Builder
 	for i := range metrics {
 		m := &metrics[i]
 		labels := strings.Join(m.Labels(), ", ")
@@ -74,7 +73,7 @@ func TestPageOfMetrics(t *testing.T) {
 			fmt.Fprintf(&own, "| `%s` | %s | %s | %s |\n", m.Name(), m.kind, labels, m.help)
 			continue
 		}
-		fmt.Fprintf(&kafkas, "| `%s` | %s | %s | %s | `%s` |\n", m.Name(), m.kind, labels, m.help, strings.ReplaceAll(m.mbean, "#", " "))
+		fmt.Fprintf(&mbeans, "| `%s` | %s | %s | %s | `%s` |\n", m.Name(), m.kind, labels, m.help, strings.ReplaceAll(m.mbean, "#", " "))
 	}
 	var others strings.Builder
 	for i := range metrics {
@@ -86,79 +85,85 @@ func TestPageOfMetrics(t *testing.T) {
 			fmt.Fprintf(&others, "| %s | `%s` |\n", strings.Join(names, ", "), metrics[i].Name())
 		}
 	}
-	docgen.Page(t, "docs/ops/metrics.md", fmt.Sprintf(page, kafkas.String(), own.String(), others.String()))
+	docgen.Page(t, "docs/ops/metrics.md", fmt.Sprintf(page, mbeans.String(), own.String(), others.String()))
 }
 
-const page = `# Metrics
+// page is the template of docs/ops/metrics.md. A raw string cannot contain backquotes, so ´ stands for one.
+var page = strings.ReplaceAll(`# Metrics
 
-Written by ` + "`make generate`" + ` from the code: do not edit.
+This page is generated from the code by ´make generate´. Do not edit it.
 
-A node serves its metrics for Prometheus at ` + "`/metrics`" + ` of ` + "`moldau.http.listener`" + ` (localhost:9080 unless it is
-configured; empty serves nothing). Nothing else has to run: no JMX, no exporter beside it, none for the lag of groups.
-` + "`deploy/prometheus/alerts.yml`" + ` has alert rules, ` + "`deploy/grafana/moldau.json`" + ` a dashboard.
+Each node serves Prometheus metrics at ´/metrics´ on ´moldau.http.listener´. The default address is localhost:9080, and
+an empty value disables the endpoint. You do not need JMX, a JMX exporter or a consumer lag exporter.
+´deploy/prometheus/alerts.yml´ contains alert rules, and ´deploy/grafana/moldau.json´ contains a dashboard.
 
 ## Names
 
-One rule gives the name of a metric that Kafka has an MBean for, and it is the one of the JMX exporter's usual
-configuration for Kafka: domain, type, name and attribute of the MBean, joined by underscores, in lower case, with dots and
-dashes as underscores. A meter, whose name ends in PerSec, is shown as the counter behind it, with _total instead. The other keys
-are labels, in lower case. So queries and dashboards that were made for Kafka find what they look for.
+A metric that corresponds to a Kafka MBean has the name that the JMX exporter's usual Kafka configuration produces, so
+existing queries and dashboards for Kafka keep working. The name consists of the MBean's domain, type, name and
+attribute, joined by underscores and in lower case. Dots and dashes become underscores. A meter is exported as a
+counter, and its ´PerSec´ suffix becomes ´_total´. The MBean's other keys become labels, in lower case.
 
-Metrics that Kafka has no MBean for begin with ` + "`moldau_`" + `, and are in Prometheus's units.
+Metrics without a Kafka MBean begin with ´moldau_´ and use the Prometheus base units.
 
-Boards that were made for other exporters find their names too: Strimzi's and Confluent's for Kafka, and those for
-kafka_exporter; [the last table](#other-names) has them. What only a Java machine has (` + "`jvm_*`" + `), what Kubernetes tells
-(` + "`container_*`, `kubelet_*`" + `), and quantiles that an exporter has worked out (a label ` + "`quantile`" + `) are not here.
+Some metrics also have aliases for the dashboards of Strimzi, Confluent and kafka_exporter.
+[The last table](#other-names) lists them. Moldau does not export JVM metrics (´jvm_*´), Kubernetes metrics
+(´container_*´, ´kubelet_*´) or precomputed quantiles (the ´quantile´ label).
 
-Histograms are Prometheus's own, with ` + "`_bucket`, `_sum` and `_count`" + `, so that quantiles of several nodes can be taken together:
-` + "`histogram_quantile(0.99, sum by (le) (rate(kafka_network_requestmetrics_totaltimems_bucket{request=\"Produce\"}[5m])))`" + `. Their unit
-is that of the name: names that end in ms are in milliseconds.
+Histograms have the usual ´_bucket´, ´_sum´ and ´_count´ series, so you can compute quantiles across nodes. Histograms
+whose names end in ´ms´ are in milliseconds. This query returns the 99th percentile of the produce latency:
+
+    histogram_quantile(0.99,
+      sum by (le) (rate(kafka_network_requestmetrics_totaltimems_bucket{request="Produce"}[5m])))
 
 ## Bounds
 
-| what has series of its own | at most | beyond it |
+| Series for | Limit | Beyond the limit |
 |---|---|---|
-| topics | ` + "`moldau.metrics.max.topics`" + ` (1,000) | are in the totals, which have no label |
-| partitions | ` + "`moldau.metrics.max.partitions`" + ` (10,000) | are in the gauges of the ReplicaManager |
-| groups | ` + "`moldau.metrics.max.groups`" + ` (1,000) | are in the gauges of the GroupMetadataManager |
-| partitions of groups | ` + "`moldau.metrics.max.partitions`" + ` (10,000) | none; a group has all of its partitions or none |
-| kinds of clients | 50 | are counted as (others) |
+| Topics | ´moldau.metrics.max.topics´ (1,000) | Included in the totals, which have no topic label |
+| Partitions | ´moldau.metrics.max.partitions´ (10,000) | Included in the ReplicaManager gauges |
+| Groups | ´moldau.metrics.max.groups´ (1,000) | Included in the GroupMetadataManager gauges |
+| Group partitions | ´moldau.metrics.max.partitions´ (10,000) | Omitted; a group has all of its partitions or none |
+| Client software versions | 50 | Counted as ´(others)´ |
 
-The first by name are shown, so that series do not come and go. ` + "`moldau_metrics_dropped`" + ` counts the rest.
+The first entries in name order are exported, so that the set of series is stable. ´moldau_metrics_dropped´ counts the
+rest.
 
 ## What the numbers mean
 
-- **The phases of a request.** There is no request queue, so there is no RequestQueueTimeMs: a connection's requests are handled one
-  after the other as they are read. LocalTimeMs is the work of this broker. RemoteTimeMs is the time for which the request waited for
-  others: in a purgatory, for the controller, for a coordinator and the log it writes to, for the members of a group.
-- **Fetches** are counted as FetchConsumer and FetchFollower, and not a third time as Fetch.
-- **ErrorsPerSec** counts every error code in a response, as Kafka does: one per partition in a produce or fetch, NONE included.
-- **Lag** is the number of records from the committed offset to the high watermark, and in seconds the age of the oldest
-  of them by its timestamp, which is the producer's unless message.timestamp.type is LogAppendTime; of a batch, its first
-  record counts. A lag of 0 is 0 seconds old. A group's coordinator shows it, and asks the leaders at each scrape;
-  one that does not answer within 3 s leaves a gap, and one that is Apache Kafka tells no age.
-- **Records out** are not counted, as in Kafka: records leave the broker without being looked at. What groups have read is
-  ` + "`rate(moldau_group_offset[5m])`" + `.
+- **Request phases.** Moldau has no request queue, so there is no RequestQueueTimeMs. The requests of a connection are
+  handled in order as they are read. LocalTimeMs is the processing time on this broker. RemoteTimeMs is the time that
+  the request waited in a purgatory, for the controller, for a coordinator and its log, or for group members.
+- **Fetches** are counted as FetchConsumer or FetchFollower. There is no combined Fetch series.
+- **ErrorsPerSec** counts every error code in a response, including NONE, as Kafka does. A produce or fetch response has
+  one code per partition.
+- **Lag** is the number of records between the committed offset and the high watermark. Lag in seconds is the age of the
+  oldest of these records, based on the timestamp of the first record in its batch. The producer sets that timestamp
+  unless ´message.timestamp.type´ is LogAppendTime. Without lag, the age is 0. The group's coordinator exports the lag
+  and queries the partition leaders at each scrape. If a leader does not respond within 3 seconds, the series has a
+  gap. If the leader runs Apache Kafka, the lag in seconds is not available.
+- **Outgoing records** are not counted, as in Kafka, because the broker sends batches without parsing them. Use
+  ´rate(moldau_group_offset[5m])´ for the rate at which groups consume records.
 
 ## Kafka's metrics
 
-| metric | kind | labels | meaning | MBean |
+| Metric | Type | Labels | Description | MBean |
 |---|---|---|---|---|
 %s
 ## Moldau's own metrics
 
-| metric | kind | labels | meaning |
+| Metric | Type | Labels | Description |
 |---|---|---|---|
 %s
-Those of the Go runtime (go_*) and of the process (process_*) are as every Go program has them.
+The standard Go runtime metrics (´go_*´) and process metrics (´process_*´) are exported as well.
 
 ## Other names
 
-| other names | the metric |
+| Aliases | Metric |
 |---|---|
-%s`
+%s`, "´", "`")
 
-func TestTextIsEscaped(t *testing.T) {
+func TestLabelValuesAreEscaped(t *testing.T) {
 	var text strings.Builder
 	e := newExposition(&text)
 	e.begin(groupMembers)

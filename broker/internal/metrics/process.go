@@ -11,7 +11,7 @@ import (
 
 func itoa(n int) string { return strconv.Itoa(n) }
 
-// build tells what the binary was built from.
+// build returns the module version, VCS revision and Go version of the binary.
 func build() (version, revision, goVersion string) {
 	version, goVersion = "(devel)", runtime.Version()
 	info, ok := debug.ReadBuildInfo()
@@ -33,13 +33,12 @@ func build() (version, revision, goVersion string) {
 func (x *Exporter) writeProcess(e *exposition) error {
 	if x.process == nil {
 		registry := prometheus.NewRegistry()
-		// The package collectors, which these are to be had from, imports database/sql.
+		// Use the deprecated constructors, because their replacements in package collectors import database/sql.
 		registry.MustRegister(prometheus.NewGoCollector(), prometheus.NewProcessCollector(prometheus.ProcessCollectorOpts{})) //nolint:staticcheck // See above.
 		x.process = registry
 	}
 	e.end()
-	// What could be gathered is there even with an error, of a system that does not
-	// tell everything.
+	// Gather returns partial results with an error, for example if the operating system does not provide some values.
 	families, _ := x.process.Gather()
 	for _, f := range families {
 		if _, err := expfmt.MetricFamilyToText(e.w, f); err != nil {

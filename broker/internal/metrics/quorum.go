@@ -19,8 +19,8 @@ type MetadataStats struct {
 	unclean, shrinks, expands atomic.Int64
 }
 
-// Follow counts what a change of the metadata does to leaders and in-sync replicas;
-// self is this node.
+// Follow counts the unclean elections in a metadata change, and the ISR changes of the partitions that the node self
+// leads.
 func (s *MetadataStats) Follow(delta *metadata.Delta, self kafka.NodeID) {
 	for _, change := range delta.Topics() {
 		if change.Old == nil || change.New == nil || change.Old.ID != change.New.ID {
@@ -35,7 +35,7 @@ func (s *MetadataStats) Follow(delta *metadata.Delta, self kafka.NodeID) {
 }
 
 func (s *MetadataStats) partition(before, after *metadata.Partition, self kafka.NodeID) {
-	// A leader that was not in sync has the records recovered.
+	// An unclean election is the only event that moves a partition to the recovering state.
 	if before.LeaderRecoveryState != metadata.LeaderRecovering && after.LeaderRecoveryState == metadata.LeaderRecovering {
 		s.unclean.Add(1)
 	}
@@ -48,7 +48,7 @@ func (s *MetadataStats) partition(before, after *metadata.Partition, self kafka.
 	}
 }
 
-// clusterCounts is what an Image says of the whole cluster, counted once for it.
+// clusterCounts caches the cluster-wide partition and broker counts of one metadata image.
 type clusterCounts struct {
 	image               *metadata.Image
 	offline, imbalanced int
@@ -79,16 +79,16 @@ func (c *clusterCounts) of(image *metadata.Image) {
 	}
 }
 
-// Raft is a node's part in the quorum of the controllers, as a voter or as an observer.
+// Raft provides a node's view of the controller quorum, as a voter or as an observer.
 type Raft interface {
-	// Leader gives kafka.NoNode if none is known.
+	// Leader returns the quorum leader and its epoch. The leader is kafka.NoNode if it is unknown.
 	Leader() (kafka.NodeID, kafka.LeaderEpoch)
 	HighWatermark() kafka.Offset
 	LogEndOffset() kafka.Offset
 	Voters() []record.Voter
 }
 
-// writeRaft writes how this node follows the metadata.
+// writeRaft writes the metrics about this node's replication of the metadata log.
 func (x *Exporter) writeRaft(e *exposition, raft Raft, metadata *loader.Loader) {
 	e.single(raftVoters, float64(len(raft.Voters())))
 	leader, epoch := raft.Leader()
@@ -103,11 +103,11 @@ func (x *Exporter) writeRaft(e *exposition, raft Raft, metadata *loader.Loader) 
 	e.single(isrExpands, float64(x.expands.Load()))
 }
 
-// writeController writes what a controller tells, active or not.
+// writeController writes the metrics of an active or standby controller.
 func (x *Exporter) writeController(e *exposition, q *quorum.Quorum) {
 	image := q.Metadata.Image()
 	x.cluster.of(image)
-	e.single(activeControllerCount, truth(q.IsActive()))
+	e.single(activeControllerCount, boolToFloat(q.IsActive()))
 	e.single(activeBrokerCount, float64(x.cluster.active))
 	e.single(fencedBrokerCount, float64(x.cluster.fenced))
 	e.single(globalTopicCount, float64(image.NumTopics()))
@@ -121,7 +121,7 @@ func (x *Exporter) writeController(e *exposition, q *quorum.Quorum) {
 	}
 }
 
-// writeCluster writes what kafka_exporter tells of a cluster as a whole.
+// writeCluster writes the cluster-wide metrics that kafka_exporter provides.
 func (x *Exporter) writeCluster(e *exposition, image *metadata.Image) {
 	e.single(brokers, float64(x.cluster.active+x.cluster.fenced))
 	e.begin(brokerInfo)
@@ -140,14 +140,14 @@ func (x *Exporter) writeCluster(e *exposition, image *metadata.Image) {
 	}
 }
 
-// raftMemory remembers what the quorum had done when somebody looked last.
-type raftMemory struct {
+// raftSnapshot holds the quorum statistics from the previous scrape.
+type raftSnapshot struct {
 	at   time.Time
 	last quorum.Stats
 }
 
-// write writes what the quorum has done since the last call.
-func (m *raftMemory) write(e *exposition, now quorum.Stats, at time.Time, active bool) {
+// write writes the quorum metrics. Rates and latencies cover the time since the previous call.
+func (m *raftSnapshot) write(e *exposition, now quorum.Stats, at time.Time, active bool) {
 	e.begin(raftCurrentState)
 	e.sample(1, now.State)
 	e.single(raftCurrentVote, float64(now.Vote))

@@ -7,10 +7,10 @@ import (
 	"moldau.dev/moldau/broker/internal/quota"
 )
 
-// maxQuotaClients bounds the clients that are shown for each kind of quota: they name themselves.
+// maxQuotaClients limits the clients that are exported for each quota kind, because clients choose their own IDs.
 const maxQuotaClients = 200
 
-// writeQuotas shows those who are closest to their quotas.
+// writeQuotas writes the quota usage of the clients that are closest to their quotas.
 func writeQuotas(e *exposition, m *quota.Manager) {
 	var waited [quota.Connection + 1]float64
 	for kind, ids := range [len(waited)][]id{

@@ -8,24 +8,24 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// hosted is a replica of this node as it was looked at.
-type hosted struct {
+// replicaInfo is a snapshot of one local replica.
+type replicaInfo struct {
 	tp        kafka.TopicPartition
-	partition string // The number as text.
+	partition string // partition is the partition number as a label value.
 	log       *storage.Log
 
 	leads, underReplicated, underMinISR, atMinISR, reassigning, preferred bool
 
 	replicas, inSync int
-	// leader is whom a follower fetches from, and lag what it lacks.
+	// leader is the broker that a follower fetches from, and lag is the number of committed records that the follower
+	// is missing.
 	leader kafka.NodeID
 	lag    int64
 }
 
-// writeReplicas writes the state of the replicas and their logs, and gives the
-// number of partitions that are left out.
+// writeReplicas writes the metrics of the local replicas and their logs, and returns the number of omitted partitions.
 func (x *Exporter) writeReplicas(e *exposition, replicas *replica.Manager, logs *storage.Manager) (omitted int) {
-	all := x.look(replicas)
+	all := x.snapshotReplicas(replicas)
 	counted := map[id]int{offlineReplicaCount: replicas.NumOffline()}
 	for i := range all {
 		h := &all[i]
@@ -69,12 +69,12 @@ func (x *Exporter) writeReplicas(e *exposition, replicas *replica.Manager, logs 
 	return omitted
 }
 
-// look returns the replicas sorted by partition.
-func (x *Exporter) look(replicas *replica.Manager) []hosted {
+// snapshotReplicas returns a snapshot of the local replicas, sorted by partition.
+func (x *Exporter) snapshotReplicas(replicas *replica.Manager) []replicaInfo {
 	image := replicas.Image()
-	all := make([]hosted, 0, 64)
+	all := make([]replicaInfo, 0, 64)
 	for _, r := range replicas.All() {
-		h := hosted{tp: r.TopicPartition(), partition: itoa(int(r.TopicPartition().Partition)), log: r.Log(), leader: kafka.NoNode, lag: r.Lag()}
+		h := replicaInfo{tp: r.TopicPartition(), partition: itoa(int(r.TopicPartition().Partition)), log: r.Log(), leader: kafka.NoNode, lag: r.Lag()}
 		p := image.Partition(h.tp)
 		if p != nil {
 			h.leader = p.Leader
@@ -91,12 +91,12 @@ func (x *Exporter) look(replicas *replica.Manager) []hosted {
 		}
 		all = append(all, h)
 	}
-	slices.SortFunc(all, func(a, b hosted) int { return a.tp.Compare(b.tp) })
+	slices.SortFunc(all, func(a, b replicaInfo) int { return a.tp.Compare(b.tp) })
 	return all
 }
 
-func writePartitions(e *exposition, all []hosted, self kafka.NodeID) {
-	each := func(which id, value func(h *hosted) (v float64, ok bool)) {
+func writePartitions(e *exposition, all []replicaInfo, self kafka.NodeID) {
+	each := func(which id, value func(h *replicaInfo) (v float64, ok bool)) {
 		e.begin(which)
 		for i := range all {
 			if v, ok := value(&all[i]); ok {
@@ -104,31 +104,31 @@ func writePartitions(e *exposition, all []hosted, self kafka.NodeID) {
 			}
 		}
 	}
-	each(logSize, func(h *hosted) (float64, bool) { return float64(h.log.Size()), true })
-	each(logStartOffset, func(h *hosted) (float64, bool) { return float64(h.log.LogStartOffset()), true })
-	each(logEndOffset, func(h *hosted) (float64, bool) { return float64(h.log.LogEndOffset()), true })
-	each(numLogSegments, func(h *hosted) (float64, bool) { return float64(h.log.NumSegments()), true })
-	each(lastStableOffsetLag, func(h *hosted) (float64, bool) {
+	each(logSize, func(h *replicaInfo) (float64, bool) { return float64(h.log.Size()), true })
+	each(logStartOffset, func(h *replicaInfo) (float64, bool) { return float64(h.log.LogStartOffset()), true })
+	each(logEndOffset, func(h *replicaInfo) (float64, bool) { return float64(h.log.LogEndOffset()), true })
+	each(numLogSegments, func(h *replicaInfo) (float64, bool) { return float64(h.log.NumSegments()), true })
+	each(lastStableOffsetLag, func(h *replicaInfo) (float64, bool) {
 		return float64(max(h.log.HighWatermark()-h.log.LastStableOffset(), 0)), h.leads
 	})
-	each(underReplicated, func(h *hosted) (float64, bool) { return truth(h.underReplicated), h.leads })
-	each(underMinISR, func(h *hosted) (float64, bool) { return truth(h.underMinISR), h.leads })
-	each(atMinISR, func(h *hosted) (float64, bool) { return truth(h.atMinISR), h.leads })
-	each(replicasCount, func(h *hosted) (float64, bool) { return float64(h.replicas), h.leads })
-	each(inSyncReplicasCount, func(h *hosted) (float64, bool) { return float64(h.inSync), h.leads })
-	each(partitionCurrentOffset, func(h *hosted) (float64, bool) { return float64(h.log.HighWatermark()), h.leads })
-	each(partitionOldestOffset, func(h *hosted) (float64, bool) { return float64(h.log.LogStartOffset()), h.leads })
-	each(partitionLeader, func(h *hosted) (float64, bool) { return float64(self), h.leads })
-	each(partitionLeaderIsPreferred, func(h *hosted) (float64, bool) { return truth(h.preferred), h.leads })
+	each(underReplicated, func(h *replicaInfo) (float64, bool) { return boolToFloat(h.underReplicated), h.leads })
+	each(underMinISR, func(h *replicaInfo) (float64, bool) { return boolToFloat(h.underMinISR), h.leads })
+	each(atMinISR, func(h *replicaInfo) (float64, bool) { return boolToFloat(h.atMinISR), h.leads })
+	each(replicasCount, func(h *replicaInfo) (float64, bool) { return float64(h.replicas), h.leads })
+	each(inSyncReplicasCount, func(h *replicaInfo) (float64, bool) { return float64(h.inSync), h.leads })
+	each(partitionCurrentOffset, func(h *replicaInfo) (float64, bool) { return float64(h.log.HighWatermark()), h.leads })
+	each(partitionOldestOffset, func(h *replicaInfo) (float64, bool) { return float64(h.log.LogStartOffset()), h.leads })
+	each(partitionLeader, func(h *replicaInfo) (float64, bool) { return float64(self), h.leads })
+	each(partitionLeaderIsPreferred, func(h *replicaInfo) (float64, bool) { return boolToFloat(h.preferred), h.leads })
 	e.begin(consumerLag)
 	for i := range all {
 		if h := &all[i]; !h.leads && h.leader != kafka.NoNode {
-			e.sample(float64(h.lag), "ReplicaFetcherThread-0-"+itoa(int(h.leader)), h.tp.Topic, h.partition) // As Kafka names it.
+			e.sample(float64(h.lag), "ReplicaFetcherThread-0-"+itoa(int(h.leader)), h.tp.Topic, h.partition) // The client ID label imitates the name of Kafka's replica fetcher thread.
 		}
 	}
 }
 
-func truth(is bool) float64 {
+func boolToFloat(is bool) float64 {
 	if is {
 		return 1
 	}

@@ -13,12 +13,12 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// Bounds of the arrays of counters. What lies beyond counts as the last one.
+// These constants bound the counter arrays. Larger versions count as maxVersion, and larger error codes as
+// UNKNOWN_SERVER_ERROR.
 const (
 	maxVersion = 31
 	maxCode    = 191
-	// fetchFollower is the place of fetches by followers, which Kafka tells from
-	// those of consumers.
+	// fetchFollower is the index for follower fetches, which Kafka counts separately from consumer fetches.
 	fetchFollower = kmsg.MaxKey + 1
 )
 
@@ -26,18 +26,18 @@ const (
 // no lock. The zero value is ready to use.
 type RequestStats struct {
 	apis [fetchFollower + 1]atomic.Pointer[apiStats]
-	// plans find the error codes of responses; see errorPlan.
+	// plans caches the errorPlan for the response type of each API.
 	plans [kmsg.MaxKey + 1]atomic.Pointer[errorPlan]
 }
 
-// apiStats are the counters of one API; they come with its first request.
+// apiStats holds the counters of one API. It is allocated at the first request.
 type apiStats struct {
 	versions                    [maxVersion + 1]atomic.Uint64
 	total, local, remote        counts.Durations
 	responseQueue, responseSend counts.Durations
 	throttle                    counts.Durations
 	requestBytes, responseBytes counts.Sizes
-	// errors are by code, from -1 on.
+	// errors is indexed by error code plus 1, because the lowest code is -1.
 	errors [maxCode + 2]atomic.Uint64
 }
 
@@ -49,8 +49,8 @@ func (s *RequestStats) api(i int) *apiStats {
 	return s.apis[i].Load()
 }
 
-// place gives where an API is counted; ok is false for keys that do not exist.
-func place(key int16, fromFollower bool) (i int, ok bool) {
+// apiIndex returns the index of an API in RequestStats.apis. ok is false for an unknown API key.
+func apiIndex(key int16, fromFollower bool) (i int, ok bool) {
 	if key < 0 || key > kmsg.MaxKey {
 		return 0, false
 	}
@@ -62,13 +62,13 @@ func place(key int16, fromFollower bool) (i int, ok bool) {
 
 // RequestDone counts a request when its response has been sent.
 func (s *RequestStats) RequestDone(_ *network.Conn, t network.RequestTimes) {
-	i, ok := place(t.Key, t.FromFollower)
+	i, ok := apiIndex(t.Key, t.FromFollower)
 	if !ok {
-		return // The connection was closed without an answer.
+		return // The API key is unknown, so the connection was closed without a response.
 	}
 	a := s.api(i)
-	// Several responses may leave in one write, and a response may be given before
-	// its handler has returned: no stage is shorter than nothing.
+	// Several responses can share one write, and a response can be ready before its handler returns. Clamp the phases
+	// so that none is negative.
 	waited := min(t.Waited, t.Handled.Sub(t.Received))
 	a.total.Observe(t.Sent.Sub(t.Received))
 	a.local.Observe(t.Handled.Sub(t.Received) - waited)
@@ -80,12 +80,12 @@ func (s *RequestStats) RequestDone(_ *network.Conn, t network.RequestTimes) {
 	if t.ResponseBytes > 0 {
 		a.responseBytes.Observe(t.ResponseBytes)
 	}
-	a.versions[min(max(t.Version, 0), maxVersion)].Add(1) // Whoever sees it sees the rest.
+	a.versions[min(max(t.Version, 0), maxVersion)].Add(1) // Count the request last, so that a scrape that sees it also sees its histogram samples.
 }
 
-// CountError counts an error code in a response that often; 0 is NONE.
+// CountError counts n occurrences of an error code in a response. Code 0 is NONE.
 func (s *RequestStats) CountError(key int16, fromFollower bool, code int16, n int) {
-	if i, ok := place(key, fromFollower); ok && n > 0 {
+	if i, ok := apiIndex(key, fromFollower); ok && n > 0 {
 		s.api(i).countError(code, n)
 	}
 }
@@ -99,7 +99,7 @@ func (a *apiStats) countError(code int16, n int) {
 
 // CountErrors counts every error code in a response.
 func (s *RequestStats) CountErrors(key int16, resp kmsg.Response) {
-	i, ok := place(key, false)
+	i, ok := apiIndex(key, false)
 	if !ok {
 		return
 	}
@@ -121,7 +121,7 @@ func requestName(i int) string {
 	return protocol.KeyName(int16(i))
 }
 
-// write writes what was counted of each API that was ever asked for.
+// write writes the counters of each API that has received at least one request.
 func (s *RequestStats) write(e *exposition) {
 	var names []string
 	var apis []*apiStats
@@ -178,5 +178,5 @@ func (s *RequestStats) write(e *exposition) {
 	}
 }
 
-// seconds returns a duration as Prometheus counts it.
+// seconds converts a duration to seconds, the base time unit of Prometheus.
 func seconds(d time.Duration) float64 { return d.Seconds() }

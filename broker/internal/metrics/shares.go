@@ -6,7 +6,7 @@ import (
 	"moldau.dev/moldau/broker/internal/share"
 )
 
-// writeShares writes what share groups do on this broker, and at most limit share partitions.
+// writeShares writes the share group metrics of this broker, with series for at most limit share partitions.
 func writeShares(e *exposition, s *share.Service, limit int) {
 	sessions, partitions := s.Sessions()
 	e.single(shareSessions, float64(sessions))

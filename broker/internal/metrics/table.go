@@ -1,9 +1,9 @@
 package metrics
 
-// id names a row of the table.
+// id is the index of a metric in the table of metrics.
 type id int
 
-// The metrics, in the order in which they are shown.
+// These constants identify all metrics, in the order in which they are documented.
 const (
 	buildInfo id = iota
 	nodeInfo
@@ -44,7 +44,7 @@ const (
 	connectionClose
 	connectionsBySoftware
 	connectionsClosed
-	connectionsRefused
+	connectionsRejected
 	acceptorBlocked
 	successfulAuthentication
 	failedAuthentication
@@ -210,14 +210,13 @@ const (
 	numMetrics
 )
 
-// metrics is the table of all metrics but those of the Go runtime and the process,
-// which are client_golang's.
+// metrics is the table of all metrics, except for the Go runtime and process metrics that client_golang provides.
 var metrics = [numMetrics]metric{
-	buildInfo: {"moldau_build_info", []string{"version", "revision", "goversion"}, gauge, "What this binary was built from; always 1."},
-	nodeInfo:  {"moldau_node_info", []string{"cluster", "node", "roles"}, gauge, "Which node of which cluster this is; always 1."},
+	buildInfo: {"moldau_build_info", []string{"version", "revision", "goversion"}, gauge, "Version and revision of this binary; always 1."},
+	nodeInfo:  {"moldau_node_info", []string{"cluster", "node", "roles"}, gauge, "Cluster ID, node ID and roles of this node; always 1."},
 	brokerState: {
 		"kafka.server:type=KafkaServer,name=BrokerState", nil, gauge,
-		"0 not running, 1 starting, 2 recovering logs, 3 running, 6 controlled shutdown, 7 shutting down.",
+		"State of the broker: 0 not running, 1 starting, 2 recovering logs, 3 running, 6 controlled shutdown, 7 shutting down.",
 	},
 
 	requestHandlerIdle:   {"kafka.server:type=KafkaRequestHandlerPool,name=RequestHandlerAvgIdlePercent", nil, gauge, idleHelp},
@@ -233,7 +232,7 @@ var metrics = [numMetrics]metric{
 		"moldau_schema_invalid_records_total",
 		[]string{"topic"},
 		counter,
-		"Records that have failed the schema validation of their topic, refused or only counted. Without the label: of all topics.",
+		"Records that failed the schema validation of their topic, whether rejected or only counted. The series without a topic label is the total.",
 	},
 	replicationBytesOut: {
 		"kafka.server:type=BrokerTopicMetrics,name=ReplicationBytesOutPerSec", nil, counter,
@@ -241,31 +240,31 @@ var metrics = [numMetrics]metric{
 	},
 	replicationBytesIn: {
 		"kafka.server:type=BrokerTopicMetrics,name=ReplicationBytesInPerSec", nil, counter,
-		"Bytes of records that came from the leaders of partitions followed here.",
+		"Bytes of records fetched from partition leaders.",
 	},
 	totalProduceRequests:  topicMeter("TotalProduceRequests", "Partitions in produce requests."),
-	failedProduceRequests: topicMeter("FailedProduceRequests", "Partitions in produce requests that got an error."),
+	failedProduceRequests: topicMeter("FailedProduceRequests", "Partitions in produce requests that failed."),
 	totalFetchRequests:    topicMeter("TotalFetchRequests", "Partitions in fetch requests."),
-	failedFetchRequests:   topicMeter("FailedFetchRequests", "Partitions in fetch requests that got an error."),
+	failedFetchRequests:   topicMeter("FailedFetchRequests", "Partitions in fetch requests that failed."),
 
-	requests: {"kafka.network:type=RequestMetrics,name=RequestsPerSec,request=*,version=*", nil, counter, "Requests that were answered, or needed no answer."},
+	requests: {"kafka.network:type=RequestMetrics,name=RequestsPerSec,request=*,version=*", nil, counter, "Completed requests, including those that need no response."},
 	errorsOfRequests: {
 		"kafka.network:type=RequestMetrics,name=ErrorsPerSec,request=*,error=*", nil, counter,
-		"Error codes in responses, NONE among them. A response may have many, such as one per partition.",
+		"Error codes in responses, including NONE. A response can have many, such as one per partition.",
 	},
-	totalTime:         requestTime("TotalTimeMs", "from when the request was read whole until the response was sent"),
-	localTime:         requestTime("LocalTimeMs", "in which the request was handled by this broker"),
-	remoteTime:        requestTime("RemoteTimeMs", "in which it waited: for replicas, for records, for the controller, for a rebalance"),
-	responseQueueTime: requestTime("ResponseQueueTimeMs", "in which the response waited for the responses of earlier requests of the connection"),
-	responseSendTime:  requestTime("ResponseSendTimeMs", "in which the response was written"),
+	totalTime:         requestTime("TotalTimeMs", "from receiving the complete request until the response was sent"),
+	localTime:         requestTime("LocalTimeMs", "that this broker spent processing the request"),
+	remoteTime:        requestTime("RemoteTimeMs", "that the request waited for replicas, records, the controller or a rebalance"),
+	responseQueueTime: requestTime("ResponseQueueTimeMs", "that the response waited for earlier responses on the same connection"),
+	responseSendTime:  requestTime("ResponseSendTimeMs", "spent writing the response to the connection"),
 	throttleTime:      requestTime("ThrottleTimeMs", "for which quotas muted the connection"),
 	requestBytes:      {"kafka.network:type=RequestMetrics,name=RequestBytes,request=*", nil, histogram, "Sizes of requests."},
 	responseBytes:     {"moldau_response_bytes", []string{"request"}, histogram, "Sizes of responses."},
-	requestsInFlight:  {"moldau_requests_in_flight", nil, gauge, "Requests that were read and are not answered yet."},
+	requestsInFlight:  {"moldau_requests_in_flight", nil, gauge, "Requests that have been read but have no response yet."},
 	memoryPoolUsed:    {"kafka.network:type=SocketServer,name=MemoryPoolUsed", nil, gauge, "Bytes of requests in flight."},
 	memoryPoolAvailable: {
 		"kafka.network:type=SocketServer,name=MemoryPoolAvailable", nil, gauge,
-		"Bytes that are left of queued.max.request.bytes; 2^63-1 without that bound.",
+		"Unused bytes of queued.max.request.bytes; 2^63-1 if there is no limit.",
 	},
 
 	connectionCount:    {"kafka.server:type=socket-server-metrics,listener=*#connection-count", nil, gauge, "Open connections."},
@@ -273,175 +272,174 @@ var metrics = [numMetrics]metric{
 	connectionClose:    {"kafka.server:type=socket-server-metrics,listener=*#connection-close-total", nil, counter, "Connections that were closed."},
 	connectionsBySoftware: {
 		"kafka.server:type=socket-server-metrics,clientSoftwareName=*,clientSoftwareVersion=*,listener=*#connections", nil, gauge,
-		"Open connections by what the clients say they are; the commonest kinds, and others.",
+		"Open connections by client software name and version. Rare versions are aggregated as (others).",
 	},
 	connectionsClosed: {
 		"moldau_connections_closed_total",
 		[]string{"listener", "reason"},
 		counter,
-		"Connections that were closed, by why: client, idle, malformed, handler, io_error, shutdown, inter_broker, stalled.",
+		"Closed connections by reason: client, idle, malformed, handler, io_error, shutdown, inter_broker, stalled.",
 	},
-	connectionsRefused: {"moldau_connections_refused_total", []string{"listener"}, counter, "Connections closed at the door by max.connections.per.ip, or since the process may not have more open files."},
+	connectionsRejected: {"moldau_connections_refused_total", []string{"listener"}, counter, "Connections rejected because of max.connections.per.ip or the open file limit of the process."},
 	successfulAuthentication: {
-		"kafka.server:type=socket-server-metrics,listener=*#successful-authentication-total", nil, counter, "Connections that were let in by TLS or SASL.",
+		"kafka.server:type=socket-server-metrics,listener=*#successful-authentication-total", nil, counter, "Connections that authenticated with TLS or SASL.",
 	},
 	failedAuthentication: {
 		"kafka.server:type=socket-server-metrics,listener=*#failed-authentication-total", nil, counter, "TLS handshakes and SASL logins that failed.",
 	},
 	successfulReauthentication: {
-		"kafka.server:type=socket-server-metrics,listener=*#successful-reauthentication-total", nil, counter, "SASL logins that renewed a session.",
+		"kafka.server:type=socket-server-metrics,listener=*#successful-reauthentication-total", nil, counter, "Successful SASL re-authentications.",
 	},
 	failedReauthentication: {
-		"kafka.server:type=socket-server-metrics,listener=*#failed-reauthentication-total", nil, counter, "SASL logins that were to renew a session, and failed.",
+		"kafka.server:type=socket-server-metrics,listener=*#failed-reauthentication-total", nil, counter, "Failed SASL re-authentications.",
 	},
 	authenticationNoReauth: {
-		"kafka.server:type=socket-server-metrics,listener=*#successful-authentication-no-reauth-total", nil, counter, "SASL logins of clients that are too old to renew a session.",
+		"kafka.server:type=socket-server-metrics,listener=*#successful-authentication-no-reauth-total", nil, counter, "SASL logins of clients that are too old to re-authenticate.",
 	},
 	expiredConnectionsKilled: {
-		"kafka.server:type=socket-server-metrics,listener=*#expired-connections-killed-count", nil, gauge, "Connections that were closed for a request after the end of their session.",
+		"kafka.server:type=socket-server-metrics,listener=*#expired-connections-killed-count", nil, gauge, "Connections closed because they sent a request after their session had expired.",
 	},
 	httpRejections: {
 		"moldau_http_rejections_total",
 		[]string{"resource", "action"},
 		counter,
-		"HTTP requests, connections and consumer instances that met a limit: rejected, or revoked in favor of " +
-			"another client.",
+		"HTTP requests, connections and consumer instances that hit a limit and were rejected, or revoked in favor of another client.",
 	},
 	certificateExpiry: {
 		"moldau_certificate_expiry_timestamp_seconds",
 		[]string{"listener", "store", "subject"},
 		gauge,
-		"When a certificate of the keystore or truststore in use expires, in seconds since 1970.",
+		"Expiry time of a certificate in a key store or trust store, in seconds since 1970.",
 	},
 	produceByteRate: {
 		"kafka.server:type=Produce,user=*,client-id=*#byte-rate", nil, gauge,
-		"Bytes a second that count against a producer_byte_rate. Of each kind of quota, the 200 clients that are closest to theirs are shown.",
+		"Bytes per second that count against a producer_byte_rate. For each quota type, the 200 clients closest to their quota are exported.",
 	},
 	produceThrottleTime: {
 		"kafka.server:type=Produce,user=*,client-id=*#throttle-time", nil, gauge,
-		"Mean of the milliseconds for which the client was lately throttled by its Produce quota.",
+		"Recent mean throttle time of the client for its Produce quota, in milliseconds.",
 	},
 	fetchByteRate: {
 		"kafka.server:type=Fetch,user=*,client-id=*#byte-rate", nil, gauge,
-		"Bytes a second that count against a consumer_byte_rate.",
+		"Bytes per second that count against a consumer_byte_rate.",
 	},
 	fetchThrottleTime: {
 		"kafka.server:type=Fetch,user=*,client-id=*#throttle-time", nil, gauge,
-		"Mean of the milliseconds for which the client was lately throttled by its Fetch quota.",
+		"Recent mean throttle time of the client for its Fetch quota, in milliseconds.",
 	},
 	requestTimeShare: {
 		"kafka.server:type=Request,user=*,client-id=*#request-time", nil, gauge,
-		"Percent of a processor that count against a request_percentage.",
+		"Percentage of one CPU that counts against a request_percentage.",
 	},
 	requestThrottleTime: {
 		"kafka.server:type=Request,user=*,client-id=*#throttle-time", nil, gauge,
-		"Mean of the milliseconds for which the client was lately throttled by its Request quota.",
+		"Recent mean throttle time of the client for its Request quota, in milliseconds.",
 	},
 	mutationTokens: {
 		"kafka.server:type=ControllerMutation,user=*,client-id=*#tokens", nil, gauge,
-		"Partitions that a controller_mutation_rate allows at once; below 0 is a debt.",
+		"Tokens (partitions) remaining in a controller_mutation_rate quota; negative if the quota is exceeded.",
 	},
 	mutationThrottleTime: {
 		"kafka.server:type=ControllerMutation,user=*,client-id=*#throttle-time", nil, gauge,
-		"Mean of the milliseconds for which the client was lately throttled by its ControllerMutation quota.",
+		"Recent mean throttle time of the client for its ControllerMutation quota, in milliseconds.",
 	},
-	throttled: {"moldau_quota_throttle_seconds_total", []string{"quota"}, counter, "Time for which all clients together were told to wait."},
+	throttled: {"moldau_quota_throttle_seconds_total", []string{"quota"}, counter, "Total throttle time of all clients."},
 	acceptorBlocked: {
 		"moldau_acceptor_blocked_seconds_total",
 		[]string{"listener"},
 		counter,
-		"Time for which a listener did not accept because of max.connections or max.connection.creation.rate.",
+		"Time for which a listener did not accept connections because of max.connections or max.connection.creation.rate.",
 	},
 
 	leaderCount:               replicaManager("LeaderCount", gauge, "Partitions that this broker leads."),
-	partitionCount:            replicaManager("PartitionCount", gauge, "Partitions that this broker has a replica of."),
+	partitionCount:            replicaManager("PartitionCount", gauge, "Partitions with a replica on this broker."),
 	offlineReplicaCount:       replicaManager("OfflineReplicaCount", gauge, "Replicas of this broker whose log directory is offline."),
-	underReplicatedPartitions: replicaManager("UnderReplicatedPartitions", gauge, "Partitions led here with replicas that are not in sync."),
-	underMinISRPartitionCount: replicaManager("UnderMinIsrPartitionCount", gauge, "Partitions led here with fewer replicas in sync than min.insync.replicas."),
-	atMinISRPartitionCount:    replicaManager("AtMinIsrPartitionCount", gauge, "Partitions led here with exactly min.insync.replicas in sync."),
-	reassigningPartitions:     replicaManager("ReassigningPartitions", gauge, "Partitions led here that are being reassigned."),
-	isrShrinks:                replicaManager("IsrShrinksPerSec", counter, "Times that an in-sync replica set of a partition led here became smaller."),
-	isrExpands:                replicaManager("IsrExpandsPerSec", counter, "Times that an in-sync replica set of a partition led here became larger."),
+	underReplicatedPartitions: replicaManager("UnderReplicatedPartitions", gauge, "Partitions led by this broker that have out-of-sync replicas."),
+	underMinISRPartitionCount: replicaManager("UnderMinIsrPartitionCount", gauge, "Partitions led by this broker that have fewer in-sync replicas than min.insync.replicas."),
+	atMinISRPartitionCount:    replicaManager("AtMinIsrPartitionCount", gauge, "Partitions led by this broker that have exactly min.insync.replicas in-sync replicas."),
+	reassigningPartitions:     replicaManager("ReassigningPartitions", gauge, "Partitions led by this broker that are being reassigned."),
+	isrShrinks:                replicaManager("IsrShrinksPerSec", counter, "ISR shrinks of partitions led by this broker."),
+	isrExpands:                replicaManager("IsrExpandsPerSec", counter, "ISR expansions of partitions led by this broker."),
 	maxLag: {
 		"kafka.server:type=ReplicaFetcherManager,name=MaxLag,clientId=*", nil, gauge,
-		"Committed records that the replica which lacks most has not got from its leader yet.",
+		"Largest lag of any follower replica on this broker, in committed records.",
 	},
 	leaderReplicationRate: {
 		"kafka.server:type=LeaderReplication#byte-rate", nil, gauge,
-		"Bytes a second that count against leader.replication.throttled.rate.",
+		"Bytes per second that count against leader.replication.throttled.rate.",
 	},
 	followerReplicationRate: {
 		"kafka.server:type=FollowerReplication#byte-rate", nil, gauge,
-		"Bytes a second that count against follower.replication.throttled.rate.",
+		"Bytes per second that count against follower.replication.throttled.rate.",
 	},
 	alterLogDirsRate: {
 		"kafka.server:type=AlterLogDirsReplication#byte-rate", nil, gauge,
-		"Bytes a second that are copied between log directories.",
+		"Bytes per second copied between log directories.",
 	},
 	consumerLag: {
 		"kafka.server:type=FetcherLagMetrics,name=ConsumerLag,clientId=*,topic=*,partition=*", nil, gauge,
-		"Committed records that a replica of this broker has not got from its leader yet.",
+		"Lag of a follower replica on this broker, in committed records.",
 	},
 	producerIDCount: replicaManager("ProducerIdCount", gauge, "Idempotent producers whose state is kept, counted once for each partition."),
 	purgatorySize: {
 		"kafka.server:type=DelayedOperationPurgatory,name=PurgatorySize,delayedOperation=*", nil, gauge,
-		"Requests that wait: produces for replicas and disks, fetches for records.",
+		"Delayed requests, such as produce requests that wait for replication or fsync, and fetch requests that wait for records.",
 	},
 	fetchSessions:          {"kafka.server:type=FetchSessionCache,name=NumIncrementalFetchSessions", nil, gauge, "Fetch sessions."},
 	fetchSessionPartitions: {"kafka.server:type=FetchSessionCache,name=NumIncrementalFetchPartitionsCached", nil, gauge, "Partitions in fetch sessions."},
 	fetchSessionEvictions: {
 		"kafka.server:type=FetchSessionCache,name=IncrementalFetchSessionEvictionsPerSec", nil, counter,
-		"Fetch sessions that lost their place to another one.",
+		"Fetch sessions evicted in favor of another session.",
 	},
 
-	aclCount:       {"kafka.server:type=plugins#acls-total-count", nil, gauge, "ACLs that the node's authorizer has."},
-	authorizations: {"moldau_authorizations_total", []string{"result"}, counter, "Rights that requests needed, allowed or denied. Kafka has them as rates per minute."},
-	auditLines:     {"moldau_audit_lines_total", []string{"to", "result"}, counter, "Lines of the audit trail for the file or the topic: written, or lost since the queue was full."},
+	aclCount:       {"kafka.server:type=plugins#acls-total-count", nil, gauge, "ACLs loaded by the node's authorizer."},
+	authorizations: {"moldau_authorizations_total", []string{"result"}, counter, "Authorization decisions, by result: allowed or denied. Kafka reports them as rates per minute."},
+	auditLines:     {"moldau_audit_lines_total", []string{"to", "result"}, counter, "Audit trail lines for the file or the topic, by result: written, or lost because the queue was full."},
 
 	logSize:             partitionLog("Size", "Bytes of records on disk."),
-	logStartOffset:      partitionLog("LogStartOffset", "First offset."),
-	logEndOffset:        partitionLog("LogEndOffset", "Offset that the next record gets."),
+	logStartOffset:      partitionLog("LogStartOffset", "Log start offset."),
+	logEndOffset:        partitionLog("LogEndOffset", "Log end offset, which is the offset of the next record."),
 	numLogSegments:      partitionLog("NumLogSegments", "Segments."),
-	lastStableOffsetLag: partition("LastStableOffsetLag", "Records below the high watermark that readers of committed transactions cannot read yet."),
-	underReplicated:     partition("UnderReplicated", "Whether replicas of a partition led here are not in sync."),
-	underMinISR:         partition("UnderMinIsr", "Whether fewer replicas of a partition led here are in sync than min.insync.replicas."),
+	lastStableOffsetLag: partition("LastStableOffsetLag", "Records below the high watermark that read_committed consumers cannot read yet."),
+	underReplicated:     partition("UnderReplicated", "1 if a partition led by this broker has out-of-sync replicas, else 0."),
+	underMinISR:         partition("UnderMinIsr", "1 if a partition led by this broker has fewer in-sync replicas than min.insync.replicas, else 0."),
 
-	atMinISR:                   partition("AtMinIsr", "Whether exactly min.insync.replicas replicas of a partition led here are in sync."),
-	replicasCount:              partition("ReplicasCount", "Replicas of a partition led here."),
-	inSyncReplicasCount:        partition("InSyncReplicasCount", "Replicas of a partition led here that are in sync."),
-	partitionCurrentOffset:     exporterPartition("current_offset", "End of the committed records of a partition led here."),
-	partitionOldestOffset:      exporterPartition("oldest_offset", "First offset of a partition led here."),
-	partitionLeader:            exporterPartition("leader", "Node id of the leader, this node."),
-	partitionLeaderIsPreferred: exporterPartition("leader_is_preferred", "Whether the leader is the first of the replicas."),
+	atMinISR:                   partition("AtMinIsr", "1 if a partition led by this broker has exactly min.insync.replicas in-sync replicas, else 0."),
+	replicasCount:              partition("ReplicasCount", "Replicas of a partition led by this broker."),
+	inSyncReplicasCount:        partition("InSyncReplicasCount", "In-sync replicas of a partition led by this broker."),
+	partitionCurrentOffset:     exporterPartition("current_offset", "High watermark of a partition led by this broker."),
+	partitionOldestOffset:      exporterPartition("oldest_offset", "Log start offset of a partition led by this broker."),
+	partitionLeader:            exporterPartition("leader", "Node ID of the partition's leader, which is this broker."),
+	partitionLeaderIsPreferred: exporterPartition("leader_is_preferred", "1 if the leader is the preferred (first) replica, else 0."),
 
 	logFlush: {"kafka.log:type=LogFlushStats,name=LogFlushRateAndTimeMs", nil, histogram, "Time to sync a segment to disk."},
 	remainingLogsToRecover: {
 		"kafka.log:type=LogManager,name=remainingLogsToRecover", nil, gauge,
-		"Logs that are still to be opened at the start.",
+		"Logs that remain to be loaded during startup.",
 	},
 	offlineLogDirectoryCount: {"kafka.log:type=LogManager,name=OfflineLogDirectoryCount", nil, gauge, "Log directories that are offline."},
 	logDirectoryOffline:      {"kafka.log:type=LogManager,name=LogDirectoryOffline,logDirectory=*", nil, gauge, "Whether the log directory is offline."},
 	logDirSize:               logDirectory("size_bytes", "Bytes of records in the log directory."),
 	logDirTotal:              logDirectory("total_bytes", "Size of the file system that the log directory is on."),
-	logDirUsable:             logDirectory("usable_bytes", "Free space of the file system that the log directory is on; 0 also while what is left is too little for a write."),
-	logDirShort:              logDirectory("refuses_writes", "Whether the log directory takes no writes, since its disk is full or too many files are open. Reads go on, and writes again by themselves."),
-	logDirUnclean:            logDirectory("unclean_start", "Whether the logs of the directory were recovered at this start, since it had not been shut down cleanly."),
+	logDirUsable:             logDirectory("usable_bytes", "Free space in the file system of the log directory. It is also 0 while the remaining space is too small for a write."),
+	logDirShort:              logDirectory("refuses_writes", "1 if the log directory rejects writes because its disk is full or too many files are open. Reads continue, and writes resume automatically."),
+	logDirUnclean:            logDirectory("unclean_start", "1 if the logs in the directory were recovered at startup after an unclean shutdown, else 0."),
 
-	cleanerMaxDirty:          {"kafka.log:type=LogCleanerManager,name=max-dirty-percent", nil, gauge, "The largest part of a compacted log that is not compacted yet and could be."},
+	cleanerMaxDirty:          {"kafka.log:type=LogCleanerManager,name=max-dirty-percent", nil, gauge, "Highest percentage of any compacted log that is eligible for compaction and not yet compacted."},
 	cleanerSinceLastRun:      {"kafka.log:type=LogCleanerManager,name=time-since-last-run-ms", nil, gauge, "Time since the log cleaner last looked for a log to clean."},
 	uncleanablePartitions:    {"kafka.log:type=LogCleanerManager,name=uncleanable-partitions-count,logDirectory=*", nil, gauge, "Partitions whose last cleaning has failed."},
 	uncleanableBytes:         {"kafka.log:type=LogCleanerManager,name=uncleanable-bytes,logDirectory=*", nil, gauge, "Dirty bytes of the partitions whose last cleaning has failed."},
-	cleanerMaxDelay:          {"kafka.log:type=LogCleaner,name=max-compaction-delay-secs", nil, gauge, "By how much max.compaction.lag.ms had passed at most when the log cleaner last looked."},
+	cleanerMaxDelay:          {"kafka.log:type=LogCleaner,name=max-compaction-delay-secs", nil, gauge, "Longest time by which a log exceeded max.compaction.lag.ms at the log cleaner's last check."},
 	cleanerCleanTime:         {"kafka.log:type=LogCleaner,name=max-clean-time-secs", nil, gauge, "How long the last cleaning took."},
-	cleanerBufferUtilization: {"kafka.log:type=LogCleaner,name=max-buffer-utilization-percent", nil, gauge, "How much of its share of log.cleaner.dedupe.buffer.size the last cleaning filled with keys."},
-	cleanerRecopy:            {"kafka.log:type=LogCleaner,name=cleaner-recopy-percent", nil, gauge, "How much of what the last cleaning read has stayed."},
-	cleanerDeadThreads:       {"kafka.log:type=LogCleaner,name=DeadThreadCount", nil, gauge, "Always 0: an error ends one cleaning, and makes its partition uncleanable."},
-	openFiles:                {"moldau_log_open_files", nil, gauge, "Files of logs that are open."},
+	cleanerBufferUtilization: {"kafka.log:type=LogCleaner,name=max-buffer-utilization-percent", nil, gauge, "Percentage of its share of log.cleaner.dedupe.buffer.size that the last cleaning used."},
+	cleanerRecopy:            {"kafka.log:type=LogCleaner,name=cleaner-recopy-percent", nil, gauge, "Percentage of the bytes read by the last cleaning that were retained."},
+	cleanerDeadThreads:       {"kafka.log:type=LogCleaner,name=DeadThreadCount", nil, gauge, "Always 0, because an error only marks the affected partition as uncleanable."},
+	openFiles:                {"moldau_log_open_files", nil, gauge, "Open log files."},
 
-	totalShareFetchRequests:            topicMeter("TotalShareFetchRequests", "Partitions in answers to share fetches."),
-	failedShareFetchRequests:           topicMeter("FailedShareFetchRequests", "Partitions in share fetches that got an error."),
+	totalShareFetchRequests:            topicMeter("TotalShareFetchRequests", "Partitions in share fetch responses."),
+	failedShareFetchRequests:           topicMeter("FailedShareFetchRequests", "Partitions in share fetch requests that failed."),
 	totalShareAcknowledgementRequests:  topicMeter("TotalShareAcknowledgementRequests", "Partitions in requests with acknowledgements."),
-	failedShareAcknowledgementRequests: topicMeter("FailedShareAcknowledgementRequests", "Partitions whose acknowledgements got an error."),
+	failedShareAcknowledgementRequests: topicMeter("FailedShareAcknowledgementRequests", "Partitions whose acknowledgements failed."),
 	shareSessions: {
 		mbean: "kafka.server:type=ShareSessionCache,name=ShareSessionsCount", kind: gauge,
 		help: "Share sessions; at most group.share.max.share.sessions.",
@@ -452,7 +450,7 @@ var metrics = [numMetrics]metric{
 	},
 	shareSessionEvictions: {
 		mbean: "kafka.server:type=ShareSessionCache,name=ShareSessionEvictionsPerSec", kind: counter,
-		help: "Share sessions that have ended with their connections, without being closed.",
+		help: "Share sessions evicted because their connection closed.",
 	},
 	recordAcknowledgements: {
 		mbean: "kafka.server:type=ShareGroupMetrics,name=RecordAcknowledgementsPerSec,ackType=*", kind: counter,
@@ -460,15 +458,15 @@ var metrics = [numMetrics]metric{
 	},
 	sharePartitionLoadTime: {
 		mbean: "kafka.server:type=ShareGroupMetrics,name=PartitionLoadTimeMs", kind: histogram,
-		help: "How long share partitions took to get their state from the share coordinator.",
+		help: "Time to load the state of a share partition from the share coordinator.",
 	},
 	shareStateWrites: {
 		mbean: "kafka.server:type=share-coordinator-metrics#write-total", kind: counter,
-		help: "Records that requests have had this share coordinator write.",
+		help: "Records that this share coordinator has written for requests.",
 	},
 	deadLetters: {
 		mbean: "kafka.server:type=ShareGroupMetrics,name=DeadLetterQueueRecordCount", kind: gauge,
-		help: "Records written to dead-letter queues, of all groups.",
+		help: "Records written to the dead-letter queues of all groups.",
 	},
 	deadLetterProduces: {
 		mbean: "kafka.server:type=ShareGroupMetrics,name=DeadLetterQueueTotalProduceRequestsPerSec", kind: counter,
@@ -476,19 +474,19 @@ var metrics = [numMetrics]metric{
 	},
 	failedDeadLetterProduces: {
 		mbean: "kafka.server:type=ShareGroupMetrics,name=DeadLetterQueueFailedProduceRequestsPerSec", kind: counter,
-		help: "Attempts to write a batch to a dead-letter queue that have failed.",
+		help: "Failed attempts to write a batch to a dead-letter queue.",
 	},
 	deadLettersDropped: {
 		mbean: "moldau_share_dead_letters_dropped_total", kind: counter,
-		help: "Records that were archived although their dead-letter queue does not take them. The log says why.",
+		help: "Records that were archived without being written to their dead-letter queue. The log has the reason.",
 	},
 	inFlightMessages: {
 		mbean: "kafka.server:type=SharePartitionMetrics,name=InFlightMessageCount,group=*,topic=*,partition=*", kind: gauge,
-		help: "Offsets from the oldest record that a share group has not finished to the newest that it got.",
+		help: "Offsets between the oldest record that a share group has not completed and the newest that it has acquired.",
 	},
 	inFlightBatches: {
 		mbean: "kafka.server:type=SharePartitionMetrics,name=InFlightBatchCount,group=*,topic=*,partition=*", kind: gauge,
-		help: "Ranges in which the records in flight are kept.",
+		help: "Offset ranges that track the in-flight records.",
 	},
 	acquisitionLockTimeouts: {
 		mbean: "kafka.server:type=SharePartitionMetrics,name=AcquisitionLockTimeoutPerSec,group=*,topic=*,partition=*", kind: counter,
@@ -497,19 +495,19 @@ var metrics = [numMetrics]metric{
 
 	transactionLoadTimeMax: {
 		mbean: "kafka.server:type=transaction-coordinator-metrics#partition-load-time-max", kind: gauge,
-		help: "Milliseconds that it has taken at most to load a partition of __transaction_state, since the start.",
+		help: "Maximum time to load a partition of __transaction_state since startup, in milliseconds.",
 	},
 	transactionLoadTimeAvg: {
 		mbean: "kafka.server:type=transaction-coordinator-metrics#partition-load-time-avg", kind: gauge,
-		help: "Milliseconds that it has taken on average to load a partition of __transaction_state, since the start.",
+		help: "Average time to load a partition of __transaction_state since startup, in milliseconds.",
 	},
 	transactionsCompleted: {
 		mbean: "moldau_transactions_completed_total", kind: counter, own: []string{"result"},
-		help: "Transactions whose markers this coordinator has delivered, by commit and abort.",
+		help: "Transactions whose markers this coordinator has written, by result: commit or abort.",
 	},
 	transactionsEnding: {
 		mbean: "moldau_transactions_ending", kind: gauge,
-		help: "Transactions that are decided, and whose markers are on their way.",
+		help: "Transactions that are committing or aborting and whose markers are still being written.",
 	},
 	unknownDestinationQueueSize: {
 		mbean: "kafka.coordinator.transaction:type=TransactionMarkerChannelManager,name=UnknownDestinationQueueSize", kind: gauge,
@@ -525,11 +523,11 @@ var metrics = [numMetrics]metric{
 	},
 	partitionsWithLateTransactions: {
 		mbean: "kafka.server:type=ReplicaManager,name=PartitionsWithLateTransactionsCount", kind: gauge,
-		help: "Partitions led here in which a transaction has been open for five minutes longer than transaction.max.timeout.ms.",
+		help: "Partitions led by this broker with a transaction that has been open five minutes longer than transaction.max.timeout.ms.",
 	},
 	hangingTransactionsEnded: {
 		mbean: "moldau_transactions_hanging_ended_total", kind: counter,
-		help: "Transactions that this leader has ended in a partition because no coordinator knew of them.",
+		help: "Hanging transactions that this leader ended because no coordinator knew them.",
 	},
 
 	numGroups:                    groupMetadata("NumGroups", "Groups."),
@@ -537,7 +535,7 @@ var metrics = [numMetrics]metric{
 	numGroupsCompletingRebalance: groupMetadata("NumGroupsCompletingRebalance", "Classic groups that wait for the assignment."),
 	numGroupsStable:              groupMetadata("NumGroupsStable", "Classic groups that are stable."),
 	numGroupsEmpty:               groupMetadata("NumGroupsEmpty", "Classic groups without members."),
-	numGroupsDead:                groupMetadata("NumGroupsDead", "Classic groups that are about to be gone."),
+	numGroupsDead:                groupMetadata("NumGroupsDead", "Classic groups that are being deleted."),
 	groupCount:                   {"kafka.server:type=group-coordinator-metrics,protocol=*#group-count", nil, gauge, "Groups by protocol."},
 	consumerGroupCount:           groupsByState("consumer"),
 	consumerGroupRebalances:      groupRebalances("consumer"),
@@ -545,78 +543,79 @@ var metrics = [numMetrics]metric{
 	shareGroupRebalances:         groupRebalances("share"),
 	streamsGroupCount:            groupsByState("streams"),
 	streamsGroupRebalances:       groupRebalances("streams"),
-	numOffsets:                   groupMetadata("NumOffsets", "Committed offsets of the groups that are shown."),
+	numOffsets:                   groupMetadata("NumOffsets", "Committed offsets of the groups that this broker coordinates."),
 	groupPartitions: {
 		"kafka.server:type=group-coordinator-metrics,state=*#num-partitions", nil, gauge,
 		"Partitions of __consumer_offsets that this broker coordinates: active, loading, or failed.",
 	},
-	groupState:   {"moldau_group_state", []string{"group", "state"}, gauge, "The state that the group is in; always 1."},
+	groupState:   {"moldau_group_state", []string{"group", "state"}, gauge, "Current state of the group; always 1."},
 	groupMembers: {"moldau_group_members", []string{"group"}, gauge, "Members of the group."},
-	groupOffset:  groupPartition("offset", "Committed offset; of a share group, the first that it is not done with."),
-	groupLag:     groupPartition("lag", "Records between the committed offset and the high watermark, without those that a share group is done with."),
+	groupOffset:  groupPartition("offset", "Committed offset. For a share group, the first offset whose delivery is not complete."),
+	groupLag:     groupPartition("lag", "Records between the committed offset and the high watermark, excluding records that a share group has completed."),
 	groupLagSeconds: groupPartition("lag_seconds",
-		"Age of the oldest record that is not committed, by its timestamp; 0 when there is none."),
+		"Age of the first record at or after the committed offset, based on its timestamp; 0 if there is no lag."),
 
 	activeControllerCount:  kafkaController("ActiveControllerCount", "1 on the active controller, else 0."),
-	activeBrokerCount:      kafkaController("ActiveBrokerCount", "Brokers that clients may use."),
-	fencedBrokerCount:      kafkaController("FencedBrokerCount", "Brokers that are registered but kept from clients."),
+	activeBrokerCount:      kafkaController("ActiveBrokerCount", "Registered brokers that are not fenced."),
+	fencedBrokerCount:      kafkaController("FencedBrokerCount", "Registered brokers that are fenced."),
 	globalTopicCount:       kafkaController("GlobalTopicCount", "Topics of the cluster."),
 	globalPartitionCount:   kafkaController("GlobalPartitionCount", "Partitions of the cluster."),
 	offlinePartitionsCount: kafkaController("OfflinePartitionsCount", "Partitions of the cluster without a leader."),
 	preferredReplicaImbalanceCount: kafkaController("PreferredReplicaImbalanceCount",
-		"Partitions of the cluster that are not led by their first replica."),
+		"Partitions of the cluster that are not led by their preferred replica."),
 	uncleanLeaderElections: {
 		"kafka.controller:type=ControllerStats,name=UncleanLeaderElectionsPerSec", nil, counter,
-		"Leaders that were elected although they were not in sync: records may be lost.",
+		"Elections of a leader that was not in sync, which may have lost records.",
 	},
-	raftCurrentLeader: raft("current-leader", "Node id of the active controller; -1 if none is known."),
+	raftCurrentLeader: raft("current-leader", "Node ID of the active controller; -1 if it is unknown."),
 	raftCurrentEpoch:  raft("current-epoch", "Epoch of the quorum."),
-	raftHighWatermark: raft("high-watermark", "End of the committed metadata."),
-	raftLogEndOffset:  raft("log-end-offset", "End of this node's metadata log."),
+	raftHighWatermark: raft("high-watermark", "High watermark of the metadata log."),
+	raftLogEndOffset:  raft("log-end-offset", "End offset of this node's metadata log."),
 	raftVoters:        raft("number-of-voters", "Voters of the quorum."),
 	raftCurrentState: {
 		"kafka.server:type=raft-metrics,current-state=*#current-state", nil, gauge,
-		"What this node is in the quorum: leader, candidate, prospective, follower, unattached or observer; always 1.",
+		"Raft state of this node: leader, candidate, prospective, follower, unattached or observer; always 1.",
 	},
-	raftCurrentVote:         raft("current-vote", "Node id that this node has voted for in this epoch; -1 for none."),
-	raftAppendRecordsRate:   raft("append-records-rate", "Metadata records per second written as the leader"+sinceRead),
-	raftFetchRecordsRate:    raft("fetch-records-rate", "Metadata records per second got from the leader"+sinceRead),
-	raftCommitLatencyAvg:    raft("commit-latency-avg", "Milliseconds from writing metadata as the leader to its commit, on average"+sinceRead+orNaN),
-	raftCommitLatencyMax:    raft("commit-latency-max", "Milliseconds from writing metadata as the leader to its commit, at most"+sinceRead+orNaN),
-	raftElectionLatencyAvg:  raft("election-latency-avg", "Milliseconds that it took this node to be elected, on average"+sinceRead+orNaN),
-	raftElectionLatencyMax:  raft("election-latency-max", "Milliseconds that it took this node to be elected, at most"+sinceRead+orNaN),
+	raftCurrentVote:         raft("current-vote", "Node ID that this node has voted for in this epoch; -1 for none."),
+	raftAppendRecordsRate:   raft("append-records-rate", "Metadata records per second appended as the leader"+sinceScrape),
+	raftFetchRecordsRate:    raft("fetch-records-rate", "Metadata records per second fetched from the leader"+sinceScrape),
+	raftCommitLatencyAvg:    raft("commit-latency-avg", "Average time in milliseconds to commit metadata as the leader"+sinceScrape+orNaN),
+	raftCommitLatencyMax:    raft("commit-latency-max", "Maximum time in milliseconds to commit metadata as the leader"+sinceScrape+orNaN),
+	raftElectionLatencyAvg:  raft("election-latency-avg", "Average time in milliseconds for this node to win an election"+sinceScrape+orNaN),
+	raftElectionLatencyMax:  raft("election-latency-max", "Maximum time in milliseconds for this node to win an election"+sinceScrape+orNaN),
 	lastAppliedRecordLag:    kafkaController("LastAppliedRecordLagMs", "Age in milliseconds of the newest metadata record that this controller has applied; 0 on the active one."),
-	metadataErrorCount:      kafkaController("MetadataErrorCount", "Times that this controller has failed to work on the metadata."),
+	metadataErrorCount:      kafkaController("MetadataErrorCount", "Errors that this controller encountered while processing metadata."),
 	lastAppliedRecordOffset: {"kafka.server:type=broker-metadata-metrics#last-applied-record-offset", nil, gauge, "Last offset of the metadata that this broker has applied."},
 	metadataLag:             {"moldau_metadata_lag", nil, gauge, "Committed metadata records that this broker has not applied yet."},
 
-	brokers:         {"kafka_brokers", nil, gauge, "Brokers of the cluster. The active controller tells it, so that it is there once."},
-	brokerInfo:      {"kafka_broker_info", []string{"id", "address"}, gauge, "A broker of the cluster, as clients reach it; always 1. The active controller tells it."},
-	topicPartitions: {"kafka_topic_partitions", []string{"topic"}, gauge, "Partitions of the topic. The active controller tells it."},
+	brokers:         {"kafka_brokers", nil, gauge, "Brokers in the cluster. Only the active controller exports this metric, to avoid duplicates."},
+	brokerInfo:      {"kafka_broker_info", []string{"id", "address"}, gauge, "ID and address of a broker; always 1. Only the active controller exports this metric."},
+	topicPartitions: {"kafka_topic_partitions", []string{"topic"}, gauge, "Partitions of the topic. Only the active controller exports this metric."},
 
-	clientInstances: {"kafka.server:type=client-metrics#instance-count", nil, gauge, "Clients that ask this broker for subscriptions to their metrics, or push them."},
+	clientInstances: {"kafka.server:type=client-metrics#instance-count", nil, gauge, "Client instances that request telemetry subscriptions from this broker or push metrics to it."},
 	clientInfo: {
 		"moldau_client_info",
 		[]string{"client_id", "client_instance_id", "client_software_name", "client_software_version", "client_source_address", "principal"},
-		gauge, "A client whose own metrics are shown, under names that begin with kafka_client_; always 1.",
+		gauge, "A client whose pushed metrics are exported with the prefix kafka_client_; always 1.",
 	},
-	clientPushesForwarded: {"moldau_client_pushes_forwarded_total", []string{"result"}, counter, "Pushes of clients' metrics for moldau.telemetry.otlp.url: sent or lost."},
+	clientPushesForwarded: {"moldau_client_pushes_forwarded_total", []string{"result"}, counter, "Client metrics pushes forwarded to moldau.telemetry.otlp.url, by result: sent or lost."},
 	dropped: {
 		"moldau_metrics_dropped",
 		[]string{"what"},
 		gauge,
-		"Topics, partitions, groups and metrics of clients that have no series of their own, because of moldau.metrics.max.*.",
+		"Topics, partitions, groups and client metrics that have no series of their own because of moldau.metrics.max.*.",
 	},
 }
 
-// sinceRead is of gauges that tell of a span of time. Apache Kafka has one of its own.
+// These suffixes describe gauges that cover the time since the previous scrape. Apache Kafka uses its own sampling
+// window instead.
 const (
-	sinceRead = ", since the metrics were read before."
-	orNaN     = " NaN if there was none."
+	sinceScrape = ", since the previous scrape."
+	orNaN       = " NaN if there were no events."
 )
 
 func topicMeter(name, help string) metric {
-	return metric{"kafka.server:type=BrokerTopicMetrics,name=" + name + "PerSec,topic=*", nil, counter, help + " Without the label: of all topics, deleted ones included."}
+	return metric{"kafka.server:type=BrokerTopicMetrics,name=" + name + "PerSec,topic=*", nil, counter, help + " The series without a topic label is the total, including deleted topics."}
 }
 
 func requestTime(name, help string) metric {
@@ -635,13 +634,14 @@ func partition(name, help string) metric {
 	return metric{"kafka.cluster:type=Partition,name=" + name + ",topic=*,partition=*", nil, gauge, help}
 }
 
-// exporterPartition is a metric of kafka_exporter that no other has the value of.
+// exporterPartition returns a per-partition metric of kafka_exporter that has no equivalent MBean.
 func exporterPartition(name, help string) metric {
 	return metric{"kafka_topic_partition_" + name, []string{"topic", "partition"}, gauge, help}
 }
 
-// idleHelp is of metrics that in Apache Kafka are about threads, which there are none of.
-const idleHelp = "Share of the machine's CPU time that this node has not used since the metrics were read before, from 0 to 1."
+// idleHelp is the help text of the metrics that describe thread pools in Apache Kafka. Moldau has no such pools, so it
+// reports idle CPU time.
+const idleHelp = "Fraction of the machine's CPU time that this node has not used since the previous scrape, from 0 to 1."
 
 func logDirectory(name, help string) metric {
 	return metric{"moldau_log_directory_" + name, []string{"logdirectory"}, gauge, help}
@@ -656,7 +656,7 @@ func groupsByState(groupType string) metric {
 }
 
 func groupRebalances(groupType string) metric {
-	return metric{"kafka.server:type=group-coordinator-metrics#" + groupType + "-group-rebalance-count", nil, gauge, "New epochs of " + groupType + " groups since the start."}
+	return metric{"kafka.server:type=group-coordinator-metrics#" + groupType + "-group-rebalance-count", nil, gauge, "Rebalances (new group epochs) of " + groupType + " groups since startup."}
 }
 
 func groupPartition(name, help string) metric {

@@ -7,7 +7,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 )
 
-// topicMetrics are the metrics of a topic, and where their counts are.
+// topicMetrics lists the per-topic metrics, each with a function that reads its counter.
 var topicMetrics = []struct {
 	id id
 	of func(s *replica.TopicStats) int64
@@ -27,8 +27,7 @@ var topicMetrics = []struct {
 	{failedShareAcknowledgementRequests, func(s *replica.TopicStats) int64 { return s.FailedShareAcknowledgements.Load() }},
 }
 
-// writeTopics writes the traffic of topics and of all together, and gives the
-// number of topics that are left out.
+// writeTopics writes the traffic metrics of each topic and their totals, and returns the number of omitted topics.
 func writeTopics(e *exposition, replicas *replica.Manager, limit int) (omitted int) {
 	byName, total := replicas.TopicStats()
 	names := slices.Sorted(maps.Keys(byName))

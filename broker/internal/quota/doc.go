@@ -1,12 +1,15 @@
-// Package quota holds clients to their quotas on one node.
+// Package quota enforces client quotas on one node.
 //
-// A Manager follows the quotas in the metadata. It has a ledger for each Kind, and in it an account
-// for those who share a bound. It says how long a client has to wait; to tell the client, and not to
-// read its connection meanwhile, is the caller's business.
+// A Manager applies the quotas from the metadata. It has a ledger for each Kind, and each ledger has one account for
+// each set of clients that share a quota. The Manager computes throttle times. The caller must report them to the
+// client and mute its connection.
 //
-// What always holds: a kind of which no quota is set costs one atomic load; only clients under a
-// quota have an account; and accounts are bounded, whatever names clients give themselves.
+// Invariants:
 //
-// In Apache Kafka: ClientQuotaManager, ClientRequestQuotaManager, ControllerMutationQuotaManager,
-// ConnectionQuotas. KIPs: 13, 55, 124, 219, 599, 612.
+//   - If no quota of a kind is set, checking that kind costs one atomic load.
+//   - Only clients that have a quota have an account.
+//   - The number of accounts is bounded, regardless of the client IDs that clients choose.
+//
+// In Apache Kafka: ClientQuotaManager, ClientRequestQuotaManager, ControllerMutationQuotaManager, ConnectionQuotas.
+// KIPs: 13, 55, 124, 219, 599, 612.
 package quota

@@ -15,36 +15,37 @@ import (
 )
 
 const (
-	// maxAccounts bounds a ledger. From half of it on the new client ids of a user share an account,
-	// and at the bound all who are new.
+	// maxAccounts limits the accounts in a ledger. Once half of the limit is reached, all new client IDs of a user
+	// share one account. At the limit, all new clients share one account.
 	maxAccounts = 100_000
-	// maxNameBytes is how much of a name tells accounts apart.
+	// maxNameBytes is the length to which user names and client IDs are truncated in account keys.
 	maxNameBytes = 256
 	others       = "(others)"
-	// sweepInterval is how often accounts are dropped that have nothing to remember, logInterval how
-	// often the log hears of one that is throttled.
+	// sweepInterval is how often accounts without recent usage are removed. logInterval is the minimum time between log
+	// messages about the same throttled account.
 	sweepInterval = time.Minute
 	logInterval   = 10 * time.Minute
 )
 
-// ledger is the quotas of one kind, and what is used of them.
+// ledger holds the quotas of one kind and tracks their usage.
 type ledger struct {
 	kind    Kind
 	windows rate.Windows
 	logger  *slog.Logger
-	bounds  atomic.Pointer[rate.Bounds] // nil if there are none.
+	bounds  atomic.Pointer[rate.Bounds] // bounds is nil if no quota of this kind is set.
 
-	mu       sync.Mutex // Guards the fields below and the accounts; a leaf lock.
+	mu       sync.Mutex // mu guards the following fields and the accounts. No other lock is acquired while it is held.
 	accounts map[rate.Client]*account
 	sweptAt  time.Time
 	waited   time.Duration
 }
 
 type account struct {
-	bound  float64 // As of the last use.
+	bound  float64 // bound is the quota that applied when the account was last charged.
 	used   *rate.Rate
 	bucket rate.Bucket
-	// waits counts how often it was throttled, waited for how many milliseconds; nil before the first time.
+	// waits counts how often the account was throttled, and waited sums the throttle times in milliseconds. Both are
+	// nil until it is first throttled.
 	waits, waited *rate.Rate
 	loggedAt      time.Time
 }
@@ -71,7 +72,7 @@ func (l *ledger) entityOf(q *metadata.ClientQuota) rate.Entity {
 	if ip, err := netip.ParseAddr(e.User); err == nil {
 		e.User = ip.Unmap().WithZone("").String()
 	} else {
-		l.logger.Warn("A quota for a host name has no effect here", "host", e.User, "hint", "set it for the host's addresses: moldau quotas set --ip")
+		l.logger.Warn("Ignoring a connection quota that is set for a host name", "host", e.User, "hint", "set the quota for the host's IP addresses: moldau quotas set --ip")
 	}
 	return e
 }
@@ -101,19 +102,19 @@ func (l *ledger) charge(c rate.Client, use func(a *account, now time.Time) time.
 	}
 	sharers = shorten(sharers)
 	l.mu.Lock()
-	now := time.Now() // Under the lock: a Rate forgets all when time goes back.
+	now := time.Now() // Read the clock under the lock, because a Rate resets when time goes backward.
 	a := l.accountLocked(sharers, now)
 	a.bound = bound
 	wait := (use(a, now) + time.Millisecond - 1).Truncate(time.Millisecond)
-	news := wait > 0 && l.noteWaitLocked(a, now, wait)
+	shouldLog := wait > 0 && l.noteWaitLocked(a, now, wait)
 	l.mu.Unlock()
-	if news {
+	if shouldLog {
 		l.log(shorten(c), entity, bound, wait)
 	}
 	return wait
 }
 
-// shorten gives names that are fit to be kept and shown.
+// shorten truncates the user name and client ID and makes them valid UTF-8, so that they can be stored and displayed.
 func shorten(c rate.Client) rate.Client {
 	short := func(name string) string { return strings.ToValidUTF8(name[:min(len(name), maxNameBytes)], "?") }
 	return rate.Client{User: short(c.User), ClientID: short(c.ClientID)}
@@ -146,14 +147,14 @@ func (l *ledger) sweepLocked(now time.Time) {
 	}
 }
 
-// noteWaitLocked returns true if it is time to tell the log.
+// noteWaitLocked records that an account was throttled, and reports whether this should be logged.
 func (l *ledger) noteWaitLocked(a *account, now time.Time, wait time.Duration) bool {
 	if a.waits == nil {
 		a.waits, a.waited = rate.NewRate(l.windows), rate.NewRate(l.windows)
 	}
 	a.waits.Record(now, 1)
 	a.waited.Record(now, wait.Milliseconds())
-	l.waited = max(l.waited+wait, 0) // A counter that runs over begins again.
+	l.waited = max(l.waited+wait, 0) // The counter restarts at zero if it overflows.
 	if now.Sub(a.loggedAt) < logInterval {
 		return false
 	}
@@ -162,15 +163,15 @@ func (l *ledger) noteWaitLocked(a *account, now time.Time, wait time.Duration) b
 }
 
 func (l *ledger) log(c rate.Client, e rate.Entity, bound float64, wait time.Duration) {
-	message, first, attrs := "A client is over its quota, and is throttled", metadata.QuotaUser, []any{"user", c.User, "client.id", c.ClientID}
+	message, first, attrs := "Throttling a client that exceeds its quota", metadata.QuotaUser, []any{"user", c.User, "client.id", c.ClientID}
 	if l.kind == Connection {
-		message, first, attrs = "Connection refused: its address opens more than its quota allows", metadata.QuotaIP, []any{"address", c.User}
+		message, first, attrs = "Rejected a connection because its address exceeds the connection rate quota", metadata.QuotaIP, []any{"address", c.User}
 	}
-	hint := fmt.Sprintf("if it is to have more: moldau quotas set%s%s %v=...", flag(first, e.User, e.UserMatch), flag(metadata.QuotaClientID, e.ClientID, e.ClientIDMatch), l.kind)
+	hint := fmt.Sprintf("to raise the quota: moldau quotas set%s%s %v=...", flag(first, e.User, e.UserMatch), flag(metadata.QuotaClientID, e.ClientID, e.ClientIDMatch), l.kind)
 	l.logger.Info(message, append(attrs, l.kind.String(), bound/l.kind.unit(), "throttle", wait.String(), "hint", hint)...) //nolint:sloglint // One of two constants.
 }
 
-// flag names a part of an entity as the command line does.
+// flag formats one part of a quota entity as a command-line flag.
 func flag(entityType, name string, match rate.Match) string {
 	switch match {
 	case rate.Exact:

@@ -11,10 +11,10 @@ import (
 	"moldau.dev/moldau/broker/internal/quota/rate"
 )
 
-// Kind is what a quota bounds.
+// Kind is the type of resource that a quota limits.
 type Kind uint8
 
-// The kinds of quotas.
+// These are the quota kinds.
 const (
 	Produce Kind = iota
 	Fetch
@@ -24,12 +24,13 @@ const (
 	kinds
 )
 
-// String returns the key by which the quota is set.
+// String returns the config key of the quota, such as producer_byte_rate.
 func (k Kind) String() string {
 	return [kinds]string{"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate", "connection_creation_rate"}[k]
 }
 
-// unit is how much of what is counted makes 1 of the quota: a percent of a second, in nanoseconds.
+// unit returns the measured amount that corresponds to a quota value of 1. For request_percentage, this is one percent
+// of a second in nanoseconds.
 func (k Kind) unit() float64 {
 	if k == Request {
 		return float64(time.Second / 100)
@@ -37,11 +38,12 @@ func (k Kind) unit() float64 {
 	return 1
 }
 
-// Manager is safe for concurrent use, and never blocks. To all but Follow a nil one is one
-// without quotas. The times that it gives are whole milliseconds that fit a response.
+// Manager tracks quota usage and computes throttle times. It is safe for concurrent use and never blocks. Except in
+// Follow, a nil Manager behaves as if no quotas were set. Throttle times are whole milliseconds and fit into a
+// response's int32 field.
 type Manager struct{ ledgers [kinds]ledger }
 
-// New returns a manager without quotas, with the windows of quota.window.* and of
+// New returns a Manager without quotas. clients is configured by quota.window.*, and mutations by
 // controller.quota.window.*.
 func New(clients, mutations rate.Windows, logger *slog.Logger) *Manager {
 	m := &Manager{}
@@ -52,7 +54,7 @@ func New(clients, mutations rate.Windows, logger *slog.Logger) *Manager {
 	return m
 }
 
-// Follow takes over the quotas of an image. They hold for what was counted before, too.
+// Follow applies the quotas in a metadata image. New quotas also apply to usage that was recorded earlier.
 func (m *Manager) Follow(image *metadata.Image) {
 	for k := range kinds {
 		bounds := rate.Bounds{}
@@ -65,15 +67,16 @@ func (m *Manager) Follow(image *metadata.Image) {
 	}
 }
 
-// ClientOf gives whom the quotas of a principal (User:alice) and client id go by.
+// ClientOf returns the quota identity for a principal, such as User:alice, and a client ID.
 func ClientOf(principal, clientID string) rate.Client {
 	return rate.Client{User: principal[strings.IndexByte(principal, ':')+1:], ClientID: clientID}
 }
 
-// Has reports whether anybody has a quota of that kind.
+// Has reports whether any quota of the given kind is set.
 func (m *Manager) Has(k Kind) bool { return m != nil && m.ledgers[k].bounds.Load() != nil }
 
-// charge has use count for the client, if it has a quota, and say how long it has to wait.
+// charge calls use with the client's account and returns the resulting throttle time. It returns 0 if the client has no
+// quota.
 func (m *Manager) charge(k Kind, c rate.Client, use func(a *account, now time.Time) time.Duration) time.Duration {
 	if !m.Has(k) {
 		return 0
@@ -81,12 +84,12 @@ func (m *Manager) charge(k Kind, c rate.Client, use func(a *account, now time.Ti
 	return m.ledgers[k].charge(c, use)
 }
 
-// Produce counts a request of so many bytes.
+// Produce records a produce request of size bytes and returns the throttle time.
 func (m *Manager) Produce(c rate.Client, size int) time.Duration {
 	return m.charge(Produce, c, func(a *account, now time.Time) time.Duration { return a.record(now, int64(size)) })
 }
 
-// FetchMaxBytes returns the most that a client may be sent at once.
+// FetchMaxBytes returns the maximum number of bytes that the client's quota allows in one fetch response.
 func (m *Manager) FetchMaxBytes(c rate.Client) int {
 	if m.Has(Fetch) {
 		if _, _, bound, ok := m.ledgers[Fetch].find(c); ok {
@@ -96,41 +99,41 @@ func (m *Manager) FetchMaxBytes(c rate.Client) int {
 	return math.MaxInt32
 }
 
-// Fetch counts a response with so many bytes of records, and so many around them. One that
-// would exceed the quota is to be withheld, and is not counted.
+// Fetch records a fetch response with the given bytes of records and protocol overhead, and returns the throttle time.
+// If the response would exceed the quota, it is not recorded, and withheld is true.
 //
-// Differs from Kafka: a batch that is larger than all that the quota allows at once is sent
-// when the client is within its quota, where Kafka withholds it for ever.
-func (m *Manager) Fetch(c rate.Client, records, around int) (wait time.Duration, withheld bool) {
+// Differs from Kafka: a batch that is larger than the quota allows in one response is sent once the client is within
+// its quota. Kafka withholds such a batch forever.
+func (m *Manager) Fetch(c rate.Client, records, overhead int) (wait time.Duration, withheld bool) {
 	wait = m.charge(Fetch, c, func(a *account, now time.Time) time.Duration {
 		oversize := float64(records) > a.bound*m.ledgers[Fetch].windows.Shortest().Seconds()
 		due := a.used.PerSecond(now) == 0 || oversize && a.used.ThrottleTime(now, a.bound) == 0
-		wait := a.record(now, int64(records+around))
+		wait := a.record(now, int64(records+overhead))
 		if withheld = wait > 0 && !due; withheld {
-			a.used.Record(now, -int64(records+around))
+			a.used.Record(now, -int64(records+overhead))
 		}
 		return wait
 	})
 	return wait, withheld
 }
 
-// ShareFetch counts a response of so many bytes to the quota of Fetch.
+// ShareFetch charges a response of size bytes to the Fetch quota and returns the throttle time.
 //
-// Differs from Kafka: a member of a share group that exceeds its quota gets the records that it has
-// acquired, and waits afterwards. There they are withheld, and stay locked until they expire.
+// Differs from Kafka: a share group member that exceeds its quota receives the records that it has acquired, and is
+// throttled afterward. Kafka withholds the records, and they stay locked until the lock expires.
 func (m *Manager) ShareFetch(c rate.Client, size int) time.Duration {
 	return m.charge(Fetch, c, func(a *account, now time.Time) time.Duration { return a.record(now, int64(size)) })
 }
 
-// What the network takes for a request beside its handler: about what system calls and copies cost
-// on loopback. A clock would count the time for which the client does not read.
+// These constants estimate the network cost of a request outside its handler, based on the system calls and copies on
+// loopback. Measuring the real time would include the time during which the client is not reading.
 const (
 	timePerRequest = 10 * time.Microsecond
 	timePerKiB     = 500 * time.Nanosecond
 )
 
-// Request counts a request whose handler was busy for so long, and that moves so many bytes. The
-// wait is a window at most, so that a pause of the node is not taken out on a client.
+// Request records a request that kept its handler busy for the given time and transferred size bytes, and returns the
+// throttle time. The result is capped at one quota window, so that a client is not penalized for a pause of the node.
 func (m *Manager) Request(c rate.Client, busy time.Duration, size int) time.Duration {
 	return m.charge(Request, c, func(a *account, now time.Time) time.Duration {
 		spent := busy + timePerRequest + time.Duration(size>>10)*timePerKiB
@@ -138,15 +141,16 @@ func (m *Manager) Request(c rate.Client, busy time.Duration, size int) time.Dura
 	})
 }
 
-// Mutate counts partitions that are created or deleted, and gives when they are paid for.
+// Mutate records the creation or deletion of partitions, and returns the time until the client is within its quota
+// again.
 func (m *Manager) Mutate(c rate.Client, partitions int) time.Duration {
 	return m.charge(Mutation, c, func(a *account, now time.Time) time.Duration {
 		return rate.PaidAfter(a.bucket.Take(now, float64(partitions), a.bound, m.ledgers[Mutation].windows), a.bound)
 	})
 }
 
-// TryMutate counts the partitions, however many, and gives 0; or, while earlier ones are not paid
-// for, counts nothing and gives when to try again.
+// TryMutate records any number of partition mutations and returns 0 if the client is within its quota. Otherwise it
+// records nothing and returns the time after which to retry.
 func (m *Manager) TryMutate(c rate.Client, partitions int) time.Duration {
 	return m.charge(Mutation, c, func(a *account, now time.Time) time.Duration {
 		windows := m.ledgers[Mutation].windows
@@ -158,8 +162,8 @@ func (m *Manager) TryMutate(c rate.Client, partitions int) time.Duration {
 	})
 }
 
-// Connect counts a new connection and gives 0; or, if it is one too many, counts nothing and gives
-// for how long it is to be held before it is closed.
+// Connect records a new connection and returns 0. If the connection exceeds the quota, Connect does not record it, and
+// returns how long to hold the connection before closing it.
 func (m *Manager) Connect(ip netip.Addr) time.Duration {
 	if !m.Has(Connection) || !ip.IsValid() {
 		return 0
@@ -173,18 +177,18 @@ func (m *Manager) Connect(ip netip.Addr) time.Duration {
 	})
 }
 
-// Usage is what those who share a quota have lately used of it.
+// Usage is the recent usage of a quota by the clients that share it.
 type Usage struct {
 	rate.Client
-	// Used is in the quota's own unit; of Mutation it is the tokens that are left.
+	// Used is the usage in the unit of the quota. For Mutation, it is the number of remaining tokens.
 	Used float64
-	// Share is the part of the quota that is used: above 1 they are throttled.
+	// Share is the fraction of the quota that is used. Above 1, the clients are throttled.
 	Share float64
-	// ThrottleTime is the mean of their waits, 0 without any.
+	// ThrottleTime is the mean of the recent throttle times, or 0 if there were none.
 	ThrottleTime time.Duration
 }
 
-// Usage gives, in no order, the accounts of a kind, and the sum of all waits since the start.
+// Usage returns the usage of all accounts of a kind, in unspecified order, and the total throttle time since startup.
 func (m *Manager) Usage(k Kind) (accounts []Usage, waited time.Duration) {
 	if m == nil {
 		return nil, 0

@@ -1,35 +1,36 @@
 package rate
 
-// Client is who uses something, or all who share a quota: then what they need not have in common
-// is empty.
+// Client identifies a client, or a set of clients that share a quota. For a set, a field is empty if the clients may
+// differ in it.
 type Client struct {
-	// User is the principal's name without its type; of a connection rate, the address.
+	// User is the principal name without its type. For connection rate quotas, it is the IP address.
 	User, ClientID string
 }
 
-// Match says how an entity names the user, or the client id.
+// Match specifies how a quota entity matches the user or the client ID.
 type Match uint8
 
-// The ways to name one, the more specific first.
+// These are the match types, from the most to the least specific.
 const (
-	Exact   Match = iota // This very one.
-	Default              // Each one that has no quota of its own.
-	Absent               // All share the quota.
+	Exact   Match = iota // Exact matches one specific name.
+	Default              // Default matches each name that has no quota of its own, and applies the quota to each separately.
+	Absent               // Absent ignores the name, so all names share the quota.
 )
 
-// Entity is whom a quota is set for. Of Client it has only the names that are Exact.
+// Entity identifies the clients that a quota is set for. The fields of Client are set only if their match type is
+// Exact.
 type Entity struct {
 	Client
 	UserMatch, ClientIDMatch Match
 }
 
-// Bounds are the quotas of one kind.
+// Bounds maps entities to their quotas of one kind.
 type Bounds map[Entity]float64
 
-// Find returns the most specific of the eight entities that may stand for a client, the user counting
-// before the client id, and those with whom the client shares its bound.
+// Find returns the most specific of the eight entities that can match a client, the set of clients that share its
+// quota, and the quota. The user takes precedence over the client ID.
 //
-// Differs from Kafka: a client without an id does not escape the default for client ids.
+// Differs from Kafka: the default client ID quota also applies to clients without a client ID.
 func (b Bounds) Find(c Client) (e Entity, sharers Client, bound float64, ok bool) {
 	for e.UserMatch = Exact; e.UserMatch <= Absent; e.UserMatch++ {
 		e.User, sharers.User = e.UserMatch.names(c.User)

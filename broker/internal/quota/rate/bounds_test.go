@@ -2,16 +2,16 @@ package rate
 
 import "testing"
 
-func TestKafkasEightLevels(t *testing.T) {
+func TestQuotaPrecedenceMatchesKafka(t *testing.T) {
 	both, user, client := Client{"u", "c"}, Client{User: "u"}, Client{ClientID: "c"}
 	bounds := Bounds{{Client{"v", "c"}, Exact, Exact}: 99, {Client{ClientID: "d"}, Absent, Exact}: 99}
 	if _, _, _, ok := bounds.Find(both); ok {
-		t.Error("the quota of somebody else holds")
+		t.Error("the quota of another client matched")
 	}
 	for i, level := range []struct {
 		entity  Entity
 		sharers Client
-	}{ // The weakest first.
+	}{ // The levels are ordered from the lowest to the highest precedence.
 		{Entity{Client{}, Absent, Default}, client},
 		{Entity{client, Absent, Exact}, client},
 		{Entity{Client{}, Default, Absent}, user},

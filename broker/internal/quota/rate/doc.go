@@ -1,18 +1,19 @@
-// Package rate measures how fast something is used, and says how long whoever uses too much
-// has to wait.
+// Package rate measures usage rates and computes throttle times.
 //
-// A Rate is a pure state machine without lock or clock. It counts in Windows, of which the
-// oldest is forgotten when a new one begins. The bound is not part of it: it may change at any
-// time, and holds for what was counted before.
+// A Rate is a pure state machine without a lock or a clock. It records usage in a ring of windows, and discards the
+// oldest window when a new one begins. The quota is not part of a Rate. It may change at any time, and applies to the
+// usage recorded earlier.
 //
-// What always holds:
-//   - a rate is that of all windows, also of those before the first use: who has been silent
-//     may use at once what the bound allows in that time;
-//   - what was used counts no longer than all windows last, however much it was;
-//   - nothing is allocated but by NewRate.
+// Invariants:
 //
-// A Bucket is the quota for what comes seldom and in heaps. Bounds say which quota a client has, and
-// with whom it is counted together. How it is made to wait is the caller's business.
+//   - A rate is averaged over all windows, including those before the first use. An idle client may therefore use the
+//     quota for that whole period in one burst.
+//   - Recorded usage expires after the duration of all windows, regardless of its amount.
+//   - Only NewRate allocates.
 //
-// In Apache Kafka: Rate, SampledStat, TokenBucket, DefaultQuotaCallback, QuotaUtils.throttleTime. KIPs: 13, 55, 73, 599.
+// A Bucket is a token bucket for infrequent, bursty usage. Bounds determines which quota applies to a client, and which
+// clients share it. The caller enforces the throttle time.
+//
+// In Apache Kafka: Rate, SampledStat, TokenBucket, DefaultQuotaCallback, QuotaUtils.throttleTime. KIPs: 13, 55, 73,
+// 599.
 package rate

@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// Windows says over which time a rate is measured. Zero fields are Kafka's defaults.
+// Windows specifies the period over which a rate is measured. Zero fields use Kafka's defaults.
 type Windows struct {
-	// Number is quota.window.num, or its like; the one that has begun counts.
+	// Number is the number of windows, including the current one, as in quota.window.num.
 	Number int
-	// Size is quota.window.size.seconds, or its like.
+	// Size is the duration of one window, as in quota.window.size.seconds.
 	Size time.Duration
 }
 
@@ -20,42 +20,42 @@ func (w Windows) One() time.Duration { return cmp.Or(w.Size, time.Second) }
 // All returns the length of all windows.
 func (w Windows) All() time.Duration { return time.Duration(w.number()) * w.One() }
 
-// Shortest returns the least time over which a rate is measured: when a window has just begun.
+// Shortest returns the shortest period over which a rate is measured, which applies when a window has just begun.
 func (w Windows) Shortest() time.Duration { return max(w.All()-w.One(), w.One()) }
 
 func (w Windows) number() int { return cmp.Or(w.Number, 11) }
 
-// Rate is the use of something in the last Windows. It belongs to its shell, which guards it.
+// Rate tracks usage over a sliding set of windows. It is not safe for concurrent use.
 type Rate struct {
 	size time.Duration
-	// used is a ring with what was used in each window, total its sum.
+	// used is a ring buffer with the usage in each window, and total is its sum.
 	used  []int64
 	total int64
-	// newest is the index of the window that counts now, began since when.
+	// newest is the index of the current window, and began is that window's start time.
 	newest int
 	began  time.Time
 }
 
-// NewRate returns the Rate of something that has not been used.
+// NewRate returns a Rate with no recorded usage.
 func NewRate(w Windows) *Rate {
 	return &Rate{size: w.One(), used: make([]int64, w.number())}
 }
 
-// Record counts n units as used now.
+// Record adds n units of usage at the time now.
 func (r *Rate) Record(now time.Time, n int64) {
 	r.advance(now)
 	r.used[r.newest] += n
 	r.total += n
 }
 
-// PerSecond returns the units that are used in a second.
+// PerSecond returns the current rate in units per second.
 func (r *Rate) PerSecond(now time.Time) float64 {
 	span := r.advance(now)
 	return float64(r.total) / span.Seconds()
 }
 
-// ThrottleTime returns how long nothing must be used for what has been to make no more than bound
-// units a second; 0 if that is so already. The windows may forget it sooner.
+// ThrottleTime returns how long usage must pause for the rate to drop to bound units per second. It returns 0 if the
+// rate is within the bound. The recorded usage may expire from the windows sooner than that.
 func (r *Rate) ThrottleTime(now time.Time, bound float64) time.Duration {
 	span := r.advance(now)
 	if r.total == 0 {
@@ -65,13 +65,13 @@ func (r *Rate) ThrottleTime(now time.Time, bound float64) time.Duration {
 	return max(time.Duration(due)-span, 0)
 }
 
-// maxThrottleTime is the most that a response can tell.
+// maxThrottleTime is the largest throttle time that fits into a response.
 const maxThrottleTime = math.MaxInt32 * time.Millisecond
 
-// advance forgets the windows that are over, and gives the time that the others span.
+// advance discards expired windows and returns the period that the remaining windows cover.
 func (r *Rate) advance(now time.Time) time.Duration {
 	passed := now.Sub(r.began) / r.size
-	if passed < 0 || passed >= time.Duration(len(r.used)) { // The clock was set back, or all are over.
+	if passed < 0 || passed >= time.Duration(len(r.used)) { // The clock went backward, or all windows have expired.
 		clear(r.used)
 		r.total, r.began, passed = 0, now, 0
 	}

@@ -26,36 +26,36 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// world is a trail that writes to a file in memory.
-type world struct {
+// fixture is an audit trail that writes to an in-memory file.
+type fixture struct {
 	*Trail
 	t    *testing.T
 	disk *faultfs.FS
 	file File
 }
 
-func newWorld(t *testing.T, settings ...string) *world {
+func newFixture(t *testing.T, settings ...string) *fixture {
 	static, _, err := config.Load(config.Sources{Overrides: append(settings, "moldau.audit.file=/audit")})
 	if err != nil {
 		t.Fatal(err)
 	}
 	disk := faultfs.New(memfs.New())
-	return &world{New(static.Broker, slog.New(slog.DiscardHandler)), t, disk, File{FS: disk, Name: "/audit", MaxBytes: 1 << 30}}
+	return &fixture{New(static.Broker, slog.New(slog.DiscardHandler)), t, disk, File{FS: disk, Name: "/audit", MaxBytes: 1 << 30}}
 }
 
-func (w *world) decide(principal string, op kmsg.ACLOperation, topic string, allowed bool) {
+func (w *fixture) decide(principal string, op kmsg.ACLOperation, topic string, allowed bool) {
 	w.Decision(Origin{Principal: principal}, acl.Action{Operation: op, Resource: request.Topic(topic)}, acl.Decision{Allowed: allowed, Reason: acl.NoACL})
 }
 
-// answer has a request answered with that error throughout.
-func (w *world) answer(req kmsg.Request, err error) {
+// serve records a request whose response has err for every element.
+func (w *fixture) serve(req kmsg.Request, err error) {
 	w.Changes(func(context.Context, *request.Context, kmsg.Request) kmsg.Response {
 		return protocol.ErrorResponse(req, err)
 	})(w.t.Context(), &request.Context{Key: req.Key()}, req)
 }
 
-// take moves the file away, and gives the gist of its lines.
-func (w *world) take() (gists []string) {
+// take removes the audit file and returns a summary of each of its lines.
+func (w *fixture) take() (summaries []string) {
 	text, _ := vfs.ReadFile(w.disk, w.file.Name)
 	w.disk.Remove(w.file.Name)
 	for line := range bytes.Lines(text) {
@@ -63,20 +63,20 @@ func (w *world) take() (gists []string) {
 		if err := json.Unmarshal(line, &l); err != nil {
 			w.t.Fatalf("%s: %v", line, err)
 		}
-		gists = append(gists, strings.Join(strings.Fields(fmt.Sprintln(l.Event, l.Principal, l.Resource, l.What, l.Error, l.Count)), " "))
+		summaries = append(summaries, strings.Join(strings.Fields(fmt.Sprintln(l.Event, l.Principal, l.Resource, l.What, l.Error, l.Count)), " "))
 	}
-	return gists
+	return summaries
 }
 
-func (w *world) want(gists ...string) {
+func (w *fixture) want(summaries ...string) {
 	w.t.Helper()
-	if got := w.take(); !slices.Equal(got, gists) {
-		w.t.Errorf("got  %q\nwant %q", got, gists)
+	if got := w.take(); !slices.Equal(got, summaries) {
+		w.t.Errorf("got  %q\nwant %q", got, summaries)
 	}
 }
 
-func TestTheFilterNeverHidesARefusal(t *testing.T) {
-	w := newWorld(t, "moldau.audit.exclude.principals=User:node", "moldau.audit.resource.prefixes=pay")
+func TestFilterNeverHidesDenials(t *testing.T) {
+	w := newFixture(t, "moldau.audit.exclude.principals=User:node", "moldau.audit.resource.prefixes=pay")
 	for _, allowed := range []bool{true, false} {
 		w.decide("User:a", kmsg.ACLOperationRead, "pay\n\"", allowed)
 		w.decide("User:a", kmsg.ACLOperationDescribe, "payments", allowed)
@@ -89,9 +89,9 @@ func TestTheFilterNeverHidesARefusal(t *testing.T) {
 	w.want(`allowed User:a pay " 1`, `denied User:a pay " 1`, "denied User:a payments 1", "denied User:a logs 1", "denied User:node payments 1", "login User:node wrong 1")
 }
 
-func TestRepeatsAreCountedAndFailuresTriedAgain(t *testing.T) {
+func TestRepeatsAreCountedAndFailedWritesRetried(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		go w.Run(t.Context())
 		go w.File.Run(t.Context(), w.file)
 		w.disk.FailNth(3, syscall.ENOSPC)
@@ -108,20 +108,20 @@ func TestRepeatsAreCountedAndFailuresTriedAgain(t *testing.T) {
 	})
 }
 
-func TestARepeatAllocatesNothing(t *testing.T) {
-	w := newWorld(t)
+func TestRepeatedEventDoesNotAllocate(t *testing.T) {
+	w := newFixture(t)
 	if n := testing.AllocsPerRun(100, func() { w.decide("User:a", kmsg.ACLOperationWrite, "t", true) }); n > 0 {
 		t.Errorf("%v allocations", n)
 	}
 }
 
-func TestAFloodIsBoundedAndLeavesRoomForChanges(t *testing.T) {
-	w := newWorld(t)
+func TestFullQueueStillAcceptsChangeEvents(t *testing.T) {
+	w := newFixture(t)
 	const flood = 2 * maxRepeating
 	for i := range flood {
 		w.decide("User:a", kmsg.ACLOperationRead, fmt.Sprint(i, strings.Repeat("x", 2*maxText)), true)
 	}
-	w.answer(&kmsg.DeleteGroupsRequest{Groups: []string{strings.Repeat("g", maxText)}}, nil)
+	w.serve(&kmsg.DeleteGroupsRequest{Groups: []string{strings.Repeat("g", maxText)}}, nil)
 	if len(w.repeats) > maxRepeating || w.File.size > maxQueued {
 		t.Errorf("%d events and %d bytes are kept", len(w.repeats), w.File.size)
 	}
@@ -132,52 +132,52 @@ func TestAFloodIsBoundedAndLeavesRoomForChanges(t *testing.T) {
 	}
 }
 
-func TestWhoIsRefusedCannotPushOutTheTrail(t *testing.T) {
-	w := newWorld(t)
+func TestExcessDenialsAreAggregatedPerSource(t *testing.T) {
+	w := newFixture(t)
 	for range 2 {
-		for i := range maxRefusals + 1000 {
+		for i := range maxDenials + 1000 {
 			w.decide("User:a", kmsg.ACLOperationRead, fmt.Sprint(i), false)
 			w.Login(Origin{Principal: fmt.Sprint("User:", i)}, errors.New("wrong"))
 		}
 		w.decide("User:b", kmsg.ACLOperationRead, "t", false)
 		w.File.Flush(t.Context(), w.file)
-		got := slices.Sorted(slices.Values(w.take()[2*maxRefusals:]))
+		got := slices.Sorted(slices.Values(w.take()[2*maxDenials:]))
 		if !slices.Equal(got, []string{"denied User:a various 1", "denied User:a various 999", "denied User:b t 1", "login various 1", "login various 999"}) {
 			t.Fatalf("%d more lines: %.200s", len(got), fmt.Sprint(got))
 		}
-		w.writeRepeats() // A quiet interval.
+		w.writeRepeats() // Simulate an interval without events, which resets the repeat tracking.
 	}
 }
 
-func TestChangesShowNoSecrets(t *testing.T) {
-	w := newWorld(t)
+func TestChangeEventsOmitSensitiveValues(t *testing.T) {
+	w := newFixture(t)
 	req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker}}}
 	for _, name := range []string{"log.retention.ms", "ssl.key.password", "listener.name.a.plain.sasl.jaas.config", "of.a.plugin"} {
 		req.Resources[0].Configs = append(req.Resources[0].Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: new("7")})
 	}
-	w.answer(req, nil)
-	w.answer(req, kerr.InvalidConfig)
+	w.serve(req, nil)
+	w.serve(req, kerr.InvalidConfig)
 	req.ValidateOnly = true
-	w.answer(req, nil)
-	w.answer(&kmsg.DeleteTopicsRequest{TopicNames: []string{"t"}}, kerr.RequestTimedOut)
+	w.serve(req, nil)
+	w.serve(&kmsg.DeleteTopicsRequest{TopicNames: []string{"t"}}, kerr.RequestTimedOut)
 	w.File.Flush(t.Context(), w.file)
 	w.want("change broker: SET log.retention.ms=7 0", "change broker: SET ssl.key.password 0", "change broker: SET listener.name.a.plain.sasl.jaas.config 0",
 		"change broker: SET of.a.plugin 0", "change topic t REQUEST_TIMED_OUT 0")
 }
 
-// A controller that loses its office, or whose client hangs up, may have made the change.
-func TestAChangeThatMayHaveHappenedIsRecorded(t *testing.T) {
-	w := newWorld(t)
+// If a controller loses leadership or its client disconnects, the change may still have taken effect.
+func TestChangeWithUnknownOutcomeIsRecorded(t *testing.T) {
+	w := newFixture(t)
 	for _, err := range []error{context.Canceled, kerr.NotController, kerr.TopicDeletionDisabled} {
-		w.answer(&kmsg.DeleteTopicsRequest{TopicNames: []string{"t"}}, err)
+		w.serve(&kmsg.DeleteTopicsRequest{TopicNames: []string{"t"}}, err)
 	}
-	w.answer(&kmsg.DeleteGroupsRequest{Groups: []string{"g"}}, kerr.CoordinatorNotAvailable)
+	w.serve(&kmsg.DeleteGroupsRequest{Groups: []string{"g"}}, kerr.CoordinatorNotAvailable)
 	w.File.Flush(t.Context(), w.file)
 	w.want("change topic t UNKNOWN_SERVER_ERROR 0", "change topic t NOT_CONTROLLER 0", "change group g COORDINATOR_NOT_AVAILABLE 0")
 }
 
-func TestChangesSayWhatWasChanged(t *testing.T) {
-	w := newWorld(t)
+func TestChangeEventsDescribeTheChange(t *testing.T) {
+	w := newFixture(t)
 	configure := func(kind kmsg.ConfigResourceType, name string) kmsg.Request {
 		return &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
 			ResourceType: kind, ResourceName: "1", Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: new("7")}},
@@ -204,8 +204,8 @@ func TestChangesSayWhatWasChanged(t *testing.T) {
 		"topic t of group g": &kmsg.DeleteShareGroupOffsetsRequest{GroupID: "g", Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: "t"}}},
 		"partition t-2: ABORT the transaction of producer 7": markers,
 	} {
-		w.answer(req, kerr.ClusterAuthorizationFailed)
-		w.answer(req, kerr.RequestTimedOut)
+		w.serve(req, kerr.ClusterAuthorizationFailed)
+		w.serve(req, kerr.RequestTimedOut)
 		w.File.Flush(t.Context(), w.file)
 		w.want("change " + want + " REQUEST_TIMED_OUT 0")
 	}
@@ -216,10 +216,11 @@ func TestChangesSayWhatWasChanged(t *testing.T) {
 	w.want()
 }
 
-// Whichever operation fails, the files end with the newest lines, whole and in order, within their bound.
-func TestFilesOutliveAnyError(t *testing.T) {
+// No matter which file operation fails, the audit files end with the newest lines, complete and in order, and stay
+// within their size limit.
+func TestFileSinkRecoversFromAnyIOError(t *testing.T) {
 	for n, hit := 1, true; hit; n++ {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.file.MaxBytes = generations * 6
 		fault, want := w.disk.FailNth(n, syscall.EIO), []string{}
 		for i := 10; i < 34; i++ {
@@ -241,8 +242,8 @@ func TestFilesOutliveAnyError(t *testing.T) {
 	}
 }
 
-func TestATornLineStaysAlone(t *testing.T) {
-	w := newWorld(t)
+func TestTornLineDoesNotCorruptNextLine(t *testing.T) {
+	w := newFixture(t)
 	vfs.WriteFile(w.disk, "/audit", []byte(`{"ti`))
 	w.file.Write(t.Context(), [][]byte{[]byte("{}")})
 	if text, _ := vfs.ReadFile(w.disk, "/audit"); string(text) != "{\"ti\n{}\n" {

@@ -21,15 +21,16 @@ import (
 	"moldau.dev/moldau/internal/security/scram"
 )
 
-// Changes has a handler record what its requests change: a line for each thing, when it is
-// answered. A decision does not say that: who may delete all topics is not asked which.
+// Changes wraps a handler to record the changes that its requests make. It writes one line per changed resource when
+// the handler returns. Authorization decisions are not enough for this. For example, a client that may delete all
+// topics is not authorized topic by topic.
 func (t *Trail) Changes(next request.Handler) request.Handler {
 	if next == nil || !t.wants(kindChange) {
 		return next
 	}
 	return func(ctx context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
 		resp := next(ctx, rc, req)
-		var c change = func(code int16, format string, args ...any) {
+		var c changeRecorder = func(code int16, format string, args ...any) {
 			if !mayHaveHappened(code) {
 				return
 			}
@@ -40,18 +41,18 @@ func (t *Trail) Changes(next request.Handler) request.Handler {
 			}
 			t.write(l)
 		}
-		c.ofTopics(req, resp)
-		c.ofGroups(req, resp)
-		c.ofTransactions(rc, req, resp)
-		c.ofConfigs(req, resp)
-		c.ofRights(req, resp)
-		c.ofCluster(req, resp)
+		c.recordTopics(req, resp)
+		c.recordGroups(req, resp)
+		c.recordTransactions(rc, req, resp)
+		c.recordConfigs(req, resp)
+		c.recordSecurity(req, resp)
+		c.recordCluster(req, resp)
 		return resp
 	}
 }
 
-// mayHaveHappened is also true of the errors of who has stopped waiting: the time was over, the
-// client has gone, or another node has taken over.
+// mayHaveHappened reports whether a change with this error code may have taken effect. Besides success, this includes
+// errors that leave the outcome unknown, such as a timeout, a client disconnect or a failover.
 func mayHaveHappened(code int16) bool {
 	switch code {
 	case 0, kerr.RequestTimedOut.Code, kerr.UnknownServerError.Code, kerr.NotController.Code, kerr.NotCoordinator.Code, kerr.CoordinatorNotAvailable.Code:
@@ -60,22 +61,22 @@ func mayHaveHappened(code int16) bool {
 	return false
 }
 
-// change records one thing that was answered with the code.
-type change func(code int16, format string, args ...any)
+// changeRecorder records one change and the error code of its result.
+type changeRecorder func(code int16, format string, args ...any)
 
-func (c change) ofTopics(req kmsg.Request, resp kmsg.Response) {
+func (c changeRecorder) recordTopics(req kmsg.Request, resp kmsg.Response) {
 	switch resp := resp.(type) {
 	case *kmsg.CreateTopicsResponse:
-		for _, t := range unless(req.(*kmsg.CreateTopicsRequest).ValidateOnly, resp.Topics) {
+		for _, t := range unlessValidateOnly(req.(*kmsg.CreateTopicsRequest).ValidateOnly, resp.Topics) {
 			c(t.ErrorCode, "topic %s", t.Topic)
 		}
 	case *kmsg.CreatePartitionsResponse:
-		for _, t := range unless(req.(*kmsg.CreatePartitionsRequest).ValidateOnly, resp.Topics) {
+		for _, t := range unlessValidateOnly(req.(*kmsg.CreatePartitionsRequest).ValidateOnly, resp.Topics) {
 			c(t.ErrorCode, "topic %s", t.Topic)
 		}
 	case *kmsg.DeleteTopicsResponse:
 		for _, t := range resp.Topics {
-			c(t.ErrorCode, "topic %s", or(t.Topic, kafka.UUID(t.TopicID).String()))
+			c(t.ErrorCode, "topic %s", valueOr(t.Topic, kafka.UUID(t.TopicID).String()))
 		}
 	case *kmsg.DeleteRecordsResponse:
 		for _, t := range resp.Topics {
@@ -86,7 +87,7 @@ func (c change) ofTopics(req kmsg.Request, resp kmsg.Response) {
 	}
 }
 
-func (c change) ofGroups(req kmsg.Request, resp kmsg.Response) {
+func (c changeRecorder) recordGroups(req kmsg.Request, resp kmsg.Response) {
 	switch resp := resp.(type) {
 	case *kmsg.DeleteGroupsResponse:
 		for _, g := range resp.Groups {
@@ -127,7 +128,8 @@ func (c change) ofGroups(req kmsg.Request, resp kmsg.Response) {
 	}
 }
 
-// partitionCodes are the answers for partitions; a response with an error at its top names none.
+// partitionCodes holds the error code of each partition in a response. It is empty if the response has a top-level
+// error.
 type partitionCodes map[kafka.TopicPartition]int16
 
 func (codes partitionCodes) set(topic string, partition int32, code int16) {
@@ -138,8 +140,9 @@ func (codes partitionCodes) of(topic string, partition int32) int16 {
 	return codes[kafka.TopicPartition{Topic: topic, Partition: partition}]
 }
 
-// ofTransactions records the markers of an operator (KIP-664), and not those of coordinators.
-func (c change) ofTransactions(rc *request.Context, req kmsg.Request, resp kmsg.Response) {
+// recordTransactions records transaction markers that an operator has written (KIP-664). It ignores the markers of
+// transaction coordinators.
+func (c changeRecorder) recordTransactions(rc *request.Context, req kmsg.Request, resp kmsg.Response) {
 	written, ok := resp.(*kmsg.WriteTxnMarkersResponse)
 	if !ok {
 		return
@@ -162,31 +165,31 @@ func (c change) ofTransactions(rc *request.Context, req kmsg.Request, resp kmsg.
 	}
 }
 
-// configured is something that has a configuration.
-type configured struct {
+// configResource identifies a resource that has configs.
+type configResource struct {
 	kind kmsg.ConfigResourceType
 	name string
 }
 
-func (r configured) String() string { return strings.TrimSpace(acl.Word(r.kind) + " " + r.name) }
+func (r configResource) String() string { return strings.TrimSpace(acl.Word(r.kind) + " " + r.name) }
 
-// setting shows a value only if its key is known to be no secret.
-func (r configured) setting(name string, value *string) string {
+// setting formats a config for the audit trail. It includes the value only if the key is known not to be sensitive.
+func (r configResource) setting(name string, value *string) string {
 	if value != nil && config.IsPublic(r.kind, name) {
 		return name + "=" + *value
 	}
 	return name
 }
 
-func (c change) ofConfigs(req kmsg.Request, resp kmsg.Response) {
-	codes := map[configured]int16{}
+func (c changeRecorder) recordConfigs(req kmsg.Request, resp kmsg.Response) {
+	codes := map[configResource]int16{}
 	switch req := req.(type) {
 	case *kmsg.AlterConfigsRequest:
 		for _, r := range resp.(*kmsg.AlterConfigsResponse).Resources {
-			codes[configured{r.ResourceType, r.ResourceName}] = r.ErrorCode
+			codes[configResource{r.ResourceType, r.ResourceName}] = r.ErrorCode
 		}
-		for _, r := range unless(req.ValidateOnly, req.Resources) {
-			of := configured{r.ResourceType, r.ResourceName}
+		for _, r := range unlessValidateOnly(req.ValidateOnly, req.Resources) {
+			of := configResource{r.ResourceType, r.ResourceName}
 			c(codes[of], "%v: DELETE all", of)
 			for _, s := range r.Configs {
 				c(codes[of], "%v: SET %s", of, of.setting(s.Name, s.Value))
@@ -194,20 +197,20 @@ func (c change) ofConfigs(req kmsg.Request, resp kmsg.Response) {
 		}
 	case *kmsg.IncrementalAlterConfigsRequest:
 		for _, r := range resp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
-			codes[configured{r.ResourceType, r.ResourceName}] = r.ErrorCode
+			codes[configResource{r.ResourceType, r.ResourceName}] = r.ErrorCode
 		}
-		for _, r := range unless(req.ValidateOnly, req.Resources) {
-			of := configured{r.ResourceType, r.ResourceName}
+		for _, r := range unlessValidateOnly(req.ValidateOnly, req.Resources) {
+			of := configResource{r.ResourceType, r.ResourceName}
 			for _, s := range r.Configs {
 				c(codes[of], "%v: %v %s", of, s.Op, of.setting(s.Name, s.Value))
 			}
 		}
 	case *kmsg.AlterClientQuotasRequest:
-		c.ofQuotas(req, resp.(*kmsg.AlterClientQuotasResponse))
+		c.recordQuotas(req, resp.(*kmsg.AlterClientQuotasResponse))
 	}
 }
 
-func (c change) ofQuotas(req *kmsg.AlterClientQuotasRequest, resp *kmsg.AlterClientQuotasResponse) {
+func (c changeRecorder) recordQuotas(req *kmsg.AlterClientQuotasRequest, resp *kmsg.AlterClientQuotasResponse) {
 	ops := map[string][]string{}
 	for _, e := range req.Entries {
 		entity := entityOf(e.Entity)
@@ -219,24 +222,24 @@ func (c change) ofQuotas(req *kmsg.AlterClientQuotasRequest, resp *kmsg.AlterCli
 			ops[entity] = append(ops[entity], done)
 		}
 	}
-	for _, e := range unless(req.ValidateOnly, resp.Entries) {
+	for _, e := range unlessValidateOnly(req.ValidateOnly, resp.Entries) {
 		entity := entityOf(e.Entity)
 		c(e.ErrorCode, "quotas of %s: %s", entity, strings.Join(ops[entity], ", "))
-		delete(ops, entity) // Who names it often does not multiply the work.
+		delete(ops, entity) // Log the operations only once, even if the request lists the entity many times.
 	}
 }
 
-// entityOf names whom quotas are for. Of a type that is named twice the last counts.
+// entityOf formats a quota entity. If an entity type occurs twice, the last occurrence takes effect.
 func entityOf[Part kmsg.AlterClientQuotasRequestEntryEntity | kmsg.AlterClientQuotasResponseEntryEntity](parts []Part) string {
 	byType := map[string]string{}
 	for _, p := range parts {
 		part := kmsg.AlterClientQuotasRequestEntryEntity(p)
-		byType[part.Type] = part.Type + "=" + or(part.Name, "<default>")
+		byType[part.Type] = part.Type + "=" + valueOr(part.Name, "<default>")
 	}
 	return strings.Join(slices.Sorted(maps.Values(byType)), ",")
 }
 
-func (c change) ofRights(req kmsg.Request, resp kmsg.Response) {
+func (c changeRecorder) recordSecurity(req kmsg.Request, resp kmsg.Response) {
 	switch resp := resp.(type) {
 	case *kmsg.CreateACLsResponse:
 		creations := req.(*kmsg.CreateACLsRequest).Creations
@@ -265,14 +268,14 @@ func (c change) ofRights(req kmsg.Request, resp kmsg.Response) {
 		}
 	case *kmsg.CreateDelegationTokenResponse:
 		c(resp.ErrorCode, "token %s of %s:%s", resp.TokenID, resp.PrincipalType, resp.PrincipalName)
-	case *kmsg.RenewDelegationTokenResponse: // These two name the token by its secret.
+	case *kmsg.RenewDelegationTokenResponse: // Renew and expire requests identify the token by its secret HMAC, which must not be logged.
 		c(resp.ErrorCode, "a token, until %d", resp.ExpiryTimestamp)
 	case *kmsg.ExpireDelegationTokenResponse:
 		c(resp.ErrorCode, "a token, until %d", resp.ExpiryTimestamp)
 	}
 }
 
-func (c change) ofCluster(req kmsg.Request, resp kmsg.Response) {
+func (c changeRecorder) recordCluster(req kmsg.Request, resp kmsg.Response) {
 	switch resp := resp.(type) {
 	case *kmsg.ElectLeadersResponse:
 		for _, t := range resp.Topics {
@@ -294,7 +297,7 @@ func (c change) ofCluster(req kmsg.Request, resp kmsg.Response) {
 		}
 	case *kmsg.UpdateFeaturesResponse:
 		req := req.(*kmsg.UpdateFeaturesRequest)
-		for _, f := range unless(req.ValidateOnly, req.FeatureUpdates) {
+		for _, f := range unlessValidateOnly(req.ValidateOnly, req.FeatureUpdates) {
 			c(resp.ErrorCode, "feature %s=%d", f.Feature, f.MaxVersionLevel)
 		}
 	case *kmsg.UnregisterBrokerResponse:
@@ -308,14 +311,14 @@ func (c change) ofCluster(req kmsg.Request, resp kmsg.Response) {
 	}
 }
 
-func unless[T any](validateOnly bool, things []T) []T {
+func unlessValidateOnly[T any](validateOnly bool, items []T) []T {
 	if validateOnly {
 		return nil
 	}
-	return things
+	return items
 }
 
-func or(text *string, otherwise string) string {
+func valueOr(text *string, otherwise string) string {
 	if text == nil {
 		return otherwise
 	}

@@ -1,11 +1,11 @@
-// Package audit keeps the record of who did what from where, as lines of JSON.
+// Package audit writes an audit trail of logins, authorization decisions and changes, as JSON lines.
 //
-// A Trail is told of logins, decisions and changes. It drops what its filter does not want, counts
-// what repeats, and hands the rest to its Outlets. Each Outlet has a bounded queue, which one
-// goroutine empties into a Sink: a File, or a Topic. No request ever waits for a Sink. What does
-// not fit the queue is lost, changes last, and a line in its place says how much.
+// A Trail receives the events. It drops those that its filter excludes, counts repeated events, and passes the rest to
+// its Outlets. Each Outlet has a bounded queue, which one goroutine drains into a Sink (a File or a Topic). Requests
+// never wait for a Sink. When a queue is full, lines are dropped, and change events are dropped last. A later line
+// reports the number of dropped lines.
 //
-// A line has only what this package picks from a request by name, and so no secret.
+// A line contains only request fields that this package selects explicitly, so it never contains secrets.
 //
-// Apache Kafka has only the lines of kafka.authorizer.logger.
+// Apache Kafka has only the log lines of kafka.authorizer.logger.
 package audit

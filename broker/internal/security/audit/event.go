@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// The kinds of events: the values of moldau.audit.events, and what stands for those that are lost.
+// These are the event kinds. All except kindLost, which reports dropped lines, are values of moldau.audit.events.
 const (
 	kindLogin    = "login"
 	kindDenied   = "denied"
@@ -23,13 +23,14 @@ const (
 	kindLost     = "lost"
 )
 
-// Origin is who asks, from where, by what.
+// Origin identifies the client and the request that caused an event.
 type Origin struct {
 	Principal, Host, Listener, ClientID string
-	// Via is the mechanism of a login, or a request that has no API key; if it is empty, Key counts.
+	// Via is the SASL mechanism of a login, or the name of a request that has no API key. If it is empty, Key
+	// identifies the request.
 	Via string
 	Key int16
-	// Forwarded says that a broker has handed the request on to this controller.
+	// Forwarded indicates that a broker forwarded the request to this controller.
 	Forwarded bool
 }
 
@@ -41,12 +42,12 @@ func OriginOf(rc *request.Context) Origin {
 	}
 }
 
-// OriginOfLogin returns the origin of a login on that connection.
+// OriginOfLogin returns the origin of a login on the given connection.
 func OriginOfLogin(c *network.Conn, mechanism, principal, clientID string) Origin {
 	return Origin{Principal: principal, Host: strings.TrimPrefix(c.ClientHost, "/"), Listener: c.Listener, ClientID: clientID, Via: mechanism}
 }
 
-// Request names the request.
+// Request returns the name of the request, which is Via or the name of the API key.
 func (o Origin) Request() string {
 	if o.Via != "" {
 		return o.Via
@@ -54,38 +55,38 @@ func (o Origin) Request() string {
 	return protocol.KeyName(o.Key)
 }
 
-// event is a login or a decision. Equal ones are repeats.
+// event is a login or an authorization decision. Equal events are counted as repeats.
 type event struct {
 	Origin
 	kind     string
-	action   acl.Action // Without what Origin has.
+	action   acl.Action // action omits the principal and host, which are in Origin.
 	decision acl.Decision
 	failure  string
-	// various says that it stands for different refusals of one source.
-	various bool
+	// aggregated indicates that the event represents several different denials from one source.
+	aggregated bool
 }
 
-// texts are those that a client chooses. They may be long.
-func (e *event) texts() [5]*string {
+// clientStrings returns the fields that the client controls. They can be arbitrarily long.
+func (e *event) clientStrings() [5]*string {
 	return [...]*string{&e.Principal, &e.ClientID, &e.Via, &e.action.Resource.Name, &e.failure}
 }
 
-// source returns a refusal without all that its client can choose.
+// source returns the aggregated form of a denial, which omits all fields that the client can choose freely.
 func (e *event) source() event {
-	s := event{Origin: Origin{Host: e.Host, Listener: e.Listener}, kind: e.kind, various: true}
+	s := event{Origin: Origin{Host: e.Host, Listener: e.Listener}, kind: e.kind, aggregated: true}
 	if e.kind != kindLogin {
 		s.Principal = e.Principal
 	}
 	return s
 }
 
-// maxText is how many bytes of a name are recorded.
+// maxText is the maximum number of bytes of a name that are recorded.
 const maxText = 1024
 
-// Clip shortens a text that a client has chosen to what is worth recording.
+// Clip truncates a client-supplied string to the maximum length that is recorded.
 func Clip(text string) string { return text[:min(len(text), maxText)] }
 
-// Line is what is written. docs/ops/security.md says what the fields mean.
+// Line is one entry of the audit trail. docs/ops/security.md documents its fields.
 type Line struct {
 	Time         time.Time    `json:"time"`
 	Node         kafka.NodeID `json:"node"`
@@ -114,7 +115,7 @@ func (o Origin) line(kind string) Line {
 func (e event) line(count int64) Line {
 	l := e.Origin.line(e.kind)
 	l.Allowed, l.Count = new(e.decision.Allowed), count
-	if e.various {
+	if e.aggregated {
 		l.What = "various"
 		return l
 	}
@@ -127,9 +128,9 @@ func (e event) line(count int64) Line {
 	return l
 }
 
-// encode returns the line as of now, without a line feed.
+// encode returns the line as JSON with the current time, without a trailing newline.
 func (l Line) encode(node kafka.NodeID) []byte {
 	l.Time, l.Node = time.Now().UTC().Truncate(time.Millisecond), node
-	text, _ := json.Marshal(l) // It has nothing that can fail.
+	text, _ := json.Marshal(l) // Marshaling a Line cannot fail.
 	return text
 }

@@ -12,19 +12,19 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
-// generations is the number of files: NAME, and NAME.1 to NAME.9, the oldest.
+// generations is the number of audit files. NAME is the current file, and NAME.1 to NAME.9 are increasingly older ones.
 const generations = 10
 
-// File is the Sink that appends to a file which only its owner may read. It opens the file for each
-// write, so that others may move it away at any time.
+// File is a Sink that appends to a file that only its owner can read. It reopens the file for each write, so external
+// log rotation can move the file at any time.
 type File struct {
 	FS   vfs.FS
 	Name string
-	// MaxBytes bounds all generations together.
+	// MaxBytes limits the total size of the current file and all rotated files.
 	MaxBytes int64
 }
 
-// Write implements Sink. Without lines it only shows that the file can be written.
+// Write implements Sink. With no lines, it only checks that the file is writable.
 func (f File) Write(_ context.Context, lines [][]byte) error {
 	var text bytes.Buffer
 	for _, line := range lines {
@@ -59,7 +59,7 @@ func (f File) append(file vfs.File, text []byte) error {
 	if err != nil {
 		return err
 	}
-	if last[0] != '\n' { // A line that a crash has torn must not take the next one with it.
+	if last[0] != '\n' { // Terminate a line that a crash left incomplete, so that it does not corrupt the next line.
 		text = append([]byte{'\n'}, text...)
 	}
 	if _, err = file.WriteAt(text, size); err == nil {
@@ -71,8 +71,8 @@ func (f File) append(file vfs.File, text []byte) error {
 	return nil
 }
 
-// rotate moves the generations up as far as the first that is missing: after a failure half-way,
-// the next try costs no further one.
+// rotate renames each file to the next older generation, up to the first generation that is missing. A retry after a
+// partial failure therefore does not discard an additional generation.
 func (f File) rotate() error {
 	free := 1
 	for ; free < generations-1; free++ {

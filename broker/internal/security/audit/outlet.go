@@ -11,37 +11,39 @@ import (
 )
 
 const (
-	// maxQueued bounds the bytes that wait for a Sink, maxBatch about those of one write.
+	// maxQueued limits the bytes that are queued for a Sink. maxBatch is the approximate limit for one write.
 	maxQueued = 16 << 20
 	maxBatch  = 256 << 10
-	// pause is the least time between two rounds of writing, which bounds the syncs.
-	pause = 100 * time.Millisecond
-	// patience is how long a Sink may fail before the log is told, and how long a stop waits for it.
-	patience = 5 * time.Second
+	// writeInterval is the minimum time between two rounds of writing. It limits the fsync rate.
+	writeInterval = 100 * time.Millisecond
+	// sinkTimeout is how long a Sink may keep failing before an error is logged. It also limits the final flush at
+	// shutdown.
+	sinkTimeout = 5 * time.Second
 )
 
-// Sink is where lines go.
+// Sink is a destination for audit lines.
 type Sink interface {
-	// Write returns when the lines, which have no line feeds, are durable. After an error they come again.
+	// Write returns once the lines are durable. The lines contain no newlines. After an error, the caller retries with
+	// the same lines.
 	Write(ctx context.Context, lines [][]byte) error
 }
 
-// Outlet is the queue before one Sink. Run and Flush are for one goroutine at a time.
+// Outlet is the queue of lines for one Sink. Run and Flush must not be called concurrently.
 type Outlet struct {
 	// Name is "file" or "topic".
 	Name string
-	// Written and Lost count lines.
+	// Written counts the lines that reached the Sink, and Lost counts those dropped because the queue was full.
 	Written, Lost atomic.Int64
 
 	trail  *Trail
 	logger *slog.Logger
-	wake   chan struct{} // Capacity 1.
+	wake   chan struct{} // wake signals Run that lines are queued. Its capacity is 1.
 
-	mu    sync.Mutex // Guards the fields below; leaf lock.
+	mu    sync.Mutex // mu guards the following fields. No other lock is acquired while it is held.
 	lines [][]byte
 	size  int
-	// untold counts the lost lines of which no line tells yet.
-	untold int64
+	// unreported counts the dropped lines that no "lost" event has reported yet.
+	unreported int64
 }
 
 func (t *Trail) newOutlet(name string, logger *slog.Logger) *Outlet {
@@ -50,12 +52,12 @@ func (t *Trail) newOutlet(name string, logger *slog.Logger) *Outlet {
 	return o
 }
 
-// add queues a line, unless that takes the queue beyond room bytes.
-func (o *Outlet) add(line []byte, room int) {
+// add queues a line, or drops it if the queue would exceed limit bytes.
+func (o *Outlet) add(line []byte, limit int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.size+len(line) > room {
-		o.untold++
+	if o.size+len(line) > limit {
+		o.unreported++
 		o.Lost.Add(1)
 		return
 	}
@@ -66,7 +68,7 @@ func (o *Outlet) add(line []byte, room int) {
 	}
 }
 
-// Run writes to the sink until ctx ends, and tries again what fails.
+// Run writes queued lines to the sink until ctx is canceled. It retries failed writes.
 func (o *Outlet) Run(ctx context.Context, sink Sink) error {
 	for {
 		select {
@@ -76,34 +78,34 @@ func (o *Outlet) Run(ctx context.Context, sink Sink) error {
 		}
 		for since, done := time.Now(), false; !done; {
 			err := o.drain(ctx, sink)
-			if done = err == nil; !done && time.Since(since) > patience {
+			if done = err == nil; !done && time.Since(since) > sinkTimeout {
 				since = time.Now()
-				o.logger.Error("The audit trail cannot be written: its lines wait, and are lost when the queue is full",
+				o.logger.Error("Cannot write the audit trail; lines are queued, and dropped when the queue is full",
 					"to", loglimit.Source("moldau.audit."+o.Name), "error", err, "lost", o.Lost.Load())
 			}
 			select {
 			case <-ctx.Done():
 				return nil
-			case <-time.After(pause):
+			case <-time.After(writeInterval):
 			}
 		}
 	}
 }
 
-// Flush writes all that has happened, repeats too. It tries once, for some seconds at most.
+// Flush writes all pending events, including repeat counts. It does not retry, and gives up after sinkTimeout.
 func (o *Outlet) Flush(ctx context.Context, sink Sink) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, sinkTimeout)
 	defer cancel()
 	o.trail.writeRepeats()
 	if err := o.drain(ctx, sink); err != nil {
 		return err
 	}
-	return o.drain(ctx, sink) // The line that tells of lost ones.
+	return o.drain(ctx, sink) // The first drain may have queued a line that reports dropped lines.
 }
 
-// drain writes what waits now.
+// drain writes the lines that are currently queued.
 func (o *Outlet) drain(ctx context.Context, sink Sink) error {
-	for lines := o.waiting(); len(lines) > 0; {
+	for lines := o.queued(); len(lines) > 0; {
 		n, size := 0, 0
 		for ; n < len(lines) && size < maxBatch; n++ {
 			size += len(lines[n])
@@ -117,19 +119,20 @@ func (o *Outlet) drain(ctx context.Context, sink Sink) error {
 	return nil
 }
 
-func (o *Outlet) waiting() [][]byte {
+func (o *Outlet) queued() [][]byte {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.lines
 }
 
-// written takes the first n lines off the queue, which makes room to tell of those that had none.
+// written removes the first n lines from the queue. If lines were dropped in the meantime, it queues a line that
+// reports their number.
 func (o *Outlet) written(n, size int) {
 	o.Written.Add(int64(n))
 	o.mu.Lock()
 	clear(o.lines[:n])
-	lost := o.untold
-	o.lines, o.size, o.untold = o.lines[n:], o.size-size, 0
+	lost := o.unreported
+	o.lines, o.size, o.unreported = o.lines[n:], o.size-size, 0
 	o.mu.Unlock()
 	if lost > 0 {
 		o.add(Line{Event: kindLost, Count: lost}.encode(o.trail.node), 2*maxQueued)

@@ -15,16 +15,16 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// ClientID is the name under which brokers write to the topic.
+// ClientID is the client ID that brokers use to write to the audit topic.
 const ClientID = "moldau-audit"
 
-// Topic is the Sink that produces to a topic, with acks=all and the rights of the node. The key is
-// the node's id, and a node keeps to one partition. A write whose answer is lost is there twice.
+// Topic is a Sink that produces to a topic with acks=all, using the node's own credentials. The record key is the node
+// ID, and each node always writes to the same partition. If a response is lost, the retry duplicates the lines.
 type Topic struct {
 	Name   string
 	NodeID kafka.NodeID
 	Image  func() *metadata.Image
-	// Create creates the topic.
+	// Create creates the audit topic if it does not exist.
 	Create  func(ctx context.Context) error
 	Brokers *peer.Client
 }
@@ -54,8 +54,8 @@ func (t Topic) Write(ctx context.Context, lines [][]byte) error {
 	if err != nil {
 		return err
 	}
-	for _, answered := range resp.(*kmsg.ProduceResponse).Topics {
-		for _, p := range answered.Partitions {
+	for _, topicResp := range resp.(*kmsg.ProduceResponse).Topics {
+		for _, p := range topicResp.Partitions {
 			if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
 				return fmt.Errorf("produce to %s-%d: %w", t.Name, partition, err)
 			}

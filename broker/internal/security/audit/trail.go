@@ -15,33 +15,34 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// maxRepeating bounds the events whose repeats are counted. Others are written each time.
+// maxRepeating limits the number of distinct events whose repeats are counted. Further events are written every time
+// they occur.
 const maxRepeating = 10_000
 
-// maxRefusals bounds those of them that are refusals of one source; its further ones are counted
-// together. Else who has no right at all could push all that has happened out of file and topic.
-const maxRefusals = 100
+// maxDenials limits the distinct denials that are tracked per source. Further denials from that source are aggregated
+// into one event. Otherwise a client without any permissions could flood the trail until older entries are rotated out.
+const maxDenials = 100
 
-// Trail is the audit trail of one node. It is safe for concurrent use and never waits for I/O.
-// A nil Trail records no logins and no decisions.
+// Trail is the audit trail of one node. It is safe for concurrent use and never waits for I/O. A nil Trail records
+// nothing.
 type Trail struct {
-	// File and Topic take the lines for moldau.audit.file and .topic; nil if that is not set.
+	// File and Topic are the outlets for moldau.audit.file and moldau.audit.topic. Each is nil if its setting is empty.
 	File, Topic *Outlet
 
 	node     kafka.NodeID
 	settings config.AuthorizerSettings
 	outlets  []*Outlet
 
-	mu sync.Mutex // Guards the fields below and what they point to; leaf lock.
-	// repeats counts how often an event has happened since its last line.
+	mu sync.Mutex // mu guards the following fields and the counters in repeats. No other lock is acquired while it is held.
+	// repeats counts how often each event has occurred since it was last written.
 	repeats map[event]*int64
-	// refusals counts those in repeats, by event.source.
-	refusals map[event]int
+	// denials counts the denial events in repeats, keyed by event.source.
+	denials map[event]int
 }
 
-// New returns the trail that the settings ask for, nil if none.
+// New returns the audit trail for a broker configuration, or nil if auditing is disabled.
 func New(b *config.Broker, logger *slog.Logger) *Trail {
-	t := &Trail{node: b.NodeID, settings: b.AuthorizerSettings, repeats: map[event]*int64{}, refusals: map[event]int{}}
+	t := &Trail{node: b.NodeID, settings: b.AuthorizerSettings, repeats: map[event]*int64{}, denials: map[event]int{}}
 	if b.AuditFile != "" {
 		t.File = t.newOutlet("file", logger)
 	}
@@ -54,11 +55,11 @@ func New(b *config.Broker, logger *slog.Logger) *Trail {
 	return t
 }
 
-// Outlets returns those that there are. The slice is shared.
+// Outlets returns the configured outlets. The caller must not modify the slice.
 func (t *Trail) Outlets() []*Outlet { return t.outlets }
 
-// Login records a login by the mechanism origin.Via, which has failed if err is not nil. Then the
-// principal is who the client claimed to be, if anybody.
+// Login records a login with the mechanism origin.Via. If err is not nil, the login failed, and origin.Principal is the
+// identity that the client claimed, if any.
 func (t *Trail) Login(origin Origin, err error) {
 	if !t.wants(kindLogin) || err == nil && slices.Contains(t.settings.AuditExcludePrincipals, origin.Principal) {
 		return
@@ -70,7 +71,7 @@ func (t *Trail) Login(origin Origin, err error) {
 	t.record(e)
 }
 
-// Decision records what the authorizer has decided. A repeat allocates nothing.
+// Decision records an authorization decision. It does not allocate for a repeated decision.
 func (t *Trail) Decision(origin Origin, action acl.Action, d acl.Decision) {
 	kind := kindAllowed
 	switch op := action.Operation; {
@@ -92,7 +93,7 @@ func (t *Trail) wants(kind string) bool {
 
 func (t *Trail) wantsAllowed(origin Origin, action acl.Action, d acl.Decision) bool {
 	s, name := &t.settings, action.Resource.Name
-	// To record that the trail is written would never end.
+	// Skip the trail's own writes to the audit topic, because recording them would cause an endless loop.
 	own := origin.ClientID == ClientID && name == s.AuditTopic && action.Operation == kmsg.ACLOperationWrite &&
 		(d.Reason == acl.SuperUser || d.Reason == acl.NoAuthorizer)
 	return !own && !slices.Contains(s.AuditExcludePrincipals, origin.Principal) &&
@@ -100,7 +101,7 @@ func (t *Trail) wantsAllowed(origin Origin, action acl.Action, d acl.Decision) b
 }
 
 func (t *Trail) record(e event) {
-	for _, text := range e.texts() {
+	for _, text := range e.clientStrings() {
 		*text = Clip(*text)
 	}
 	if t.settings.AuditRepeatInterval == 0 || !t.repeated(&e) {
@@ -108,13 +109,13 @@ func (t *Trail) record(e event) {
 	}
 }
 
-// repeated counts an event that has had a line lately, or notes that it gets one now. A refusal
-// too many becomes its source.
+// repeated reports whether e was written recently, and if so counts the repeat. Otherwise it starts tracking e. If the
+// source of a denial has reached maxDenials, e is replaced by its aggregated form.
 func (t *Trail) repeated(e *event) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	count := t.repeats[*e]
-	if count == nil && !e.decision.Allowed && t.refusals[e.source()] >= maxRefusals {
+	if count == nil && !e.decision.Allowed && t.denials[e.source()] >= maxDenials {
 		*e = e.source()
 		count = t.repeats[*e]
 	}
@@ -123,22 +124,22 @@ func (t *Trail) repeated(e *event) bool {
 		return true
 	}
 	if len(t.repeats) < maxRepeating {
-		for _, text := range e.texts() {
+		for _, text := range e.clientStrings() {
 			*text = strings.Clone(*text)
 		}
 		t.repeats[*e] = new(int64)
-		t.countRefusalLocked(e)
+		t.countDenialLocked(e)
 	}
 	return false
 }
 
-func (t *Trail) countRefusalLocked(e *event) {
+func (t *Trail) countDenialLocked(e *event) {
 	if !e.decision.Allowed {
-		t.refusals[e.source()]++
+		t.denials[e.source()]++
 	}
 }
 
-// Run writes the counts of what repeats, until ctx ends.
+// Run periodically writes the counts of repeated events until ctx is canceled.
 func (t *Trail) Run(ctx context.Context) error {
 	for due := time.Tick(t.settings.AuditRepeatInterval); ; {
 		select {
@@ -153,13 +154,13 @@ func (t *Trail) Run(ctx context.Context) error {
 func (t *Trail) writeRepeats() {
 	counts := map[event]int64{}
 	t.mu.Lock()
-	clear(t.refusals)
+	clear(t.denials)
 	for e, count := range t.repeats {
 		if *count == 0 {
 			delete(t.repeats, e)
 		} else {
 			counts[e], *count = *count, 0
-			t.countRefusalLocked(&e)
+			t.countDenialLocked(&e)
 		}
 	}
 	t.mu.Unlock()
@@ -169,11 +170,11 @@ func (t *Trail) writeRepeats() {
 }
 
 func (t *Trail) write(l Line) {
-	text, room := l.encode(t.node), maxQueued/2
+	text, limit := l.encode(t.node), maxQueued/2
 	if l.Event == kindChange {
-		room = maxQueued // Who has no right at all cannot crowd out what others change.
+		limit = maxQueued // Changes may use the whole queue, so that a flood of denials cannot crowd them out.
 	}
 	for _, o := range t.outlets {
-		o.add(text, room)
+		o.add(text, limit)
 	}
 }

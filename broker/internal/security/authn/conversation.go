@@ -20,13 +20,13 @@ import (
 type state uint8
 
 const (
-	greeting state = iota
-	choosing
-	proving
-	admitted
+	initial state = iota
+	awaitingHandshake
+	authenticating
+	authenticated
 )
 
-// conversation is the login of one connection. It belongs to whoever serves that.
+// conversation is the SASL state of one connection. Only the goroutine that serves the connection may use it.
 type conversation struct {
 	logins   *Logins
 	listener *listener
@@ -34,12 +34,12 @@ type conversation struct {
 
 	state     state
 	mechanism *mechanism
-	// While proving: the exchange, whether its frames are raw, and a refusal that has been reported
-	// and is the answer to whatever comes.
-	exchange sasl.Exchange
-	raw      bool
-	doom     *sasl.Refusal
-	// principal is empty until the first login; expires is zero for a session without end.
+	// These fields are used in the authenticating state. raw indicates that SASL messages arrive without Kafka request
+	// headers. rejection is a failure that has already been reported, and is returned for any further message.
+	exchange  sasl.Exchange
+	raw       bool
+	rejection *sasl.Refusal
+	// principal is empty until the first successful login. expires is zero if the session never expires.
 	principal string
 	expires   time.Time
 	// session is nil unless the credential of the latest login is in the metadata.
@@ -49,19 +49,19 @@ type conversation struct {
 // Handle implements network.Handler.
 func (c *conversation) Handle(ctx context.Context, r *network.Request) {
 	switch key := kmsg.Key(r.Header.Key); {
-	case c.state == admitted:
+	case c.state == authenticated:
 		c.serve(ctx, r)
-	case c.state == proving && key == kmsg.SASLAuthenticate:
-		c.prove(ctx, r)
-	case c.state != proving && key == kmsg.SASLHandshake:
+	case c.state == authenticating && key == kmsg.SASLAuthenticate:
+		c.authenticate(ctx, r)
+	case c.state != authenticating && key == kmsg.SASLHandshake:
 		c.handshake(r)
-	case c.state == greeting && key == kmsg.ApiVersions:
+	case c.state == initial && key == kmsg.ApiVersions:
 		unnamed := r.Header.Version < 3
-		if c.apis.Handle(ctx, r); unnamed || r.Conn.Software().Name != "" { // Else it was refused, and may be tried again.
-			c.state = choosing
+		if c.apis.Handle(ctx, r); unnamed || r.Conn.Software().Name != "" { // If ApiVersions was rejected, the state stays the same so that the client can retry.
+			c.state = awaitingHandshake
 		}
 	default:
-		c.refuseRequest(r)
+		c.rejectRequest(r)
 	}
 }
 
@@ -100,27 +100,27 @@ func (c *conversation) handshake(r *network.Request) {
 	switch chosen := c.listener.mechanisms[req.Mechanism]; {
 	case chosen == nil:
 		resp.ErrorCode = kerr.UnsupportedSaslMechanism.Code
-		c.refuse(r, resp, &sasl.Refusal{
-			Reason: fmt.Sprintf("the client wants the mechanism %.40q", req.Mechanism),
-			Hint:   "set its sasl.mechanism to " + c.offer() + ", or add its own to sasl.enabled.mechanisms",
+		c.reject(r, resp, &sasl.Refusal{
+			Reason: fmt.Sprintf("the client requested the unsupported mechanism %.40q", req.Mechanism),
+			Hint:   "set the client's sasl.mechanism to " + c.enabledMechanisms() + ", or add its mechanism to sasl.enabled.mechanisms",
 		})
 		return
 	case c.mechanism != nil && chosen != c.mechanism:
-		c.report(r, &sasl.Refusal{Reason: "the client wants to change the mechanism to " + chosen.name, Hint: "have it open a new connection for that"})
+		c.report(r, &sasl.Refusal{Reason: "the client tried to change the mechanism to " + chosen.name, Hint: "open a new connection to use another mechanism"})
 	default:
 		c.mechanism, c.exchange = chosen, chosen.server.Begin(r.Conn.IP())
 	}
-	c.state, c.raw = proving, req.Version == 0
+	c.state, c.raw = authenticating, req.Version == 0
 	r.Conn.SetFraming(network.Framing{MaxBytes: c.listener.settings.MaxReceiveSize, Raw: c.raw})
 	r.Respond(network.Response{Message: resp})
 }
 
-func (c *conversation) offer() string {
+func (c *conversation) enabledMechanisms() string {
 	return strings.Join(c.listener.settings.EnabledMechanisms, " or ")
 }
 
-// prove takes one message of the mechanism.
-func (c *conversation) prove(ctx context.Context, r *network.Request) {
+// authenticate processes one SASL message from the client.
+func (c *conversation) authenticate(ctx context.Context, r *network.Request) {
 	req := &kmsg.SASLAuthenticateRequest{SASLAuthBytes: r.Body}
 	if !c.raw {
 		var ok bool
@@ -133,12 +133,12 @@ func (c *conversation) prove(ctx context.Context, r *network.Request) {
 	resp.SASLAuthBytes, resp.ErrorMessage = step.Answer, new("")
 	switch {
 	case step.Refusal != nil && step.Answer == nil:
-		c.refuse(r, protocol.ErrorResponse(req, c.failure(step.Refusal)), step.Refusal)
+		c.reject(r, protocol.ErrorResponse(req, c.failure(step.Refusal)), step.Refusal)
 		return
 	case step.Refusal != nil:
-		c.report(r, step.Refusal) // Now: many clients hang up instead of saying more.
+		c.report(r, step.Refusal) // Report the failure now, because many clients disconnect without sending another message.
 	case step.Identity != nil:
-		resp.SessionLifetimeMillis = c.admit(r, step.Identity).Milliseconds()
+		resp.SessionLifetimeMillis = c.startSession(r, step.Identity).Milliseconds()
 	}
 	switch {
 	case !c.raw:
@@ -151,37 +151,37 @@ func (c *conversation) prove(ctx context.Context, r *network.Request) {
 }
 
 func (c *conversation) step(ctx context.Context, conn *network.Conn, message []byte) sasl.Step {
-	if c.doom != nil {
-		return sasl.Step{Refusal: c.doom}
+	if c.rejection != nil {
+		return sasl.Step{Refusal: c.rejection}
 	}
 	step := c.exchange(ctx, message)
 	if step.Identity == nil {
 		return step
 	}
-	if refusal := c.accept(ctx, conn, step.Identity); refusal != nil {
-		return sasl.Step{Refusal: refusal}
+	if rejection := c.accept(ctx, conn, step.Identity); rejection != nil {
+		return sasl.Step{Refusal: rejection}
 	}
 	return step
 }
 
 // accept decides whether an identity that the mechanism has verified may use the connection. If so, the connection is
 // from then on closed when the identity's credential is revoked.
-func (c *conversation) accept(ctx context.Context, conn *network.Conn, who *sasl.Identity) *sasl.Refusal {
-	if c.principal != "" && who.Principal != c.principal {
+func (c *conversation) accept(ctx context.Context, conn *network.Conn, identity *sasl.Identity) *sasl.Refusal {
+	if c.principal != "" && identity.Principal != c.principal {
 		dotted := func(principal string) string { return strings.Replace(principal, ":", ".", 1) }
 		return &sasl.Refusal{
 			Message: fmt.Sprintf("Cannot change principals during re-authentication from %.256s: %.256s",
-				dotted(c.principal), dotted(who.Principal)),
-			Reason: fmt.Sprintf("the client wants to become %.256s", who.Principal),
-			Hint:   "have it open a new connection for that",
+				dotted(c.principal), dotted(identity.Principal)),
+			Reason: fmt.Sprintf("the client tried to re-authenticate as %.256s", identity.Principal),
+			Hint:   "open a new connection to use another principal",
 		}
 	}
-	if refusal := c.logins.checkNodePrincipal(c.mechanism.name, who); refusal != nil {
-		return refusal
+	if rejection := c.logins.checkNodePrincipal(c.mechanism.name, identity); rejection != nil {
+		return rejection
 	}
-	next, refusal := c.logins.sessions.add(ctx, conn, c.mechanism.name, who)
-	if refusal != nil {
-		return refusal
+	next, rejection := c.logins.sessions.add(ctx, conn, c.mechanism.name, identity)
+	if rejection != nil {
+		return rejection
 	}
 	if c.session != nil {
 		c.session.stop()
@@ -191,81 +191,85 @@ func (c *conversation) accept(ctx context.Context, conn *network.Conn, who *sasl
 	return nil
 }
 
-// admit begins a session and gives how long it lasts; 0 if it has no end, or is over already.
-func (c *conversation) admit(r *network.Request, who *sasl.Identity) time.Duration {
+// startSession starts an authenticated session and returns its lifetime. It returns 0 if the session never expires or
+// has already expired.
+func (c *conversation) startSession(r *network.Request, identity *sasl.Identity) time.Duration {
 	now := time.Now()
-	c.expires = who.Expires
+	c.expires = identity.Expires
 	if limit := c.mechanism.maxReauth; limit > 0 && (c.expires.IsZero() || c.expires.Sub(now) > limit) {
 		c.expires = now.Add(limit)
 	}
-	r.Conn.SetPrincipal(who.Principal)
-	if who.TokenID != "" {
+	r.Conn.SetPrincipal(identity.Principal)
+	if identity.TokenID != "" {
 		r.Conn.MarkByToken()
 	}
 	r.Conn.SetFraming(network.Framing{})
-	c.logins.o.Observe(c.event(r, who.Principal, nil))
-	c.state, c.principal, c.exchange = admitted, who.Principal, nil
+	c.logins.o.Observe(c.event(r, identity.Principal, nil))
+	c.state, c.principal, c.exchange = authenticated, identity.Principal, nil
 	return max(c.expires.Sub(now), 0)
 }
 
-// failure is what the client is told.
-func (c *conversation) failure(refusal *sasl.Refusal) error {
+// failure returns the authentication error that is sent to the client.
+func (c *conversation) failure(rejection *sasl.Refusal) error {
 	during := "authentication"
 	if c.principal != "" {
 		during = "re-authentication"
 	}
 	general := "Authentication failed during " + during + " due to invalid credentials with SASL mechanism " + c.mechanism.name
-	return &kafka.Error{Code: kerr.SaslAuthenticationFailed, Message: cmp.Or(refusal.Message, general)}
+	return &kafka.Error{Code: kerr.SaslAuthenticationFailed, Message: cmp.Or(rejection.Message, general)}
 }
 
-// maxStrayBytes bounds the requests that are decoded only to be refused in their own form, which may
-// be many times as large.
-const maxStrayBytes = 4 << 10
+// maxUnexpectedBytes limits the size of unexpected requests that are decoded only to build their error response, which
+// can be many times larger than the request.
+const maxUnexpectedBytes = 4 << 10
 
-// refuseRequest ends a client that asks for something out of turn.
-func (c *conversation) refuseRequest(r *network.Request) {
+// rejectRequest closes the connection of a client that sends a request that is not allowed in the current
+// authentication state.
+func (c *conversation) rejectRequest(r *network.Request) {
 	var resp kmsg.Response
-	if c.state == proving && r.Size <= maxStrayBytes {
+	if c.state == authenticating && r.Size <= maxUnexpectedBytes {
 		if req, err := protocol.Decode(r.Header, r.Body); err == nil {
 			resp = protocol.ErrorResponse(req, kerr.IllegalSaslState)
 		}
 	}
-	c.refuse(r, resp, &sasl.Refusal{
-		Reason: "the client sends " + protocol.KeyName(r.Header.Key) + " without having logged in",
-		Hint:   fmt.Sprintf("set its security.protocol to %v, its sasl.mechanism to %s, and give it credentials", c.listener.SecurityProtocol, c.offer()),
+	c.reject(r, resp, &sasl.Refusal{
+		Reason: "the client sent " + protocol.KeyName(r.Header.Key) + " without authenticating",
+		Hint:   fmt.Sprintf("set the client's security.protocol to %v and its sasl.mechanism to %s, and configure its credentials", c.listener.SecurityProtocol, c.enabledMechanisms()),
 	})
 }
 
-// decode refuses what cannot be read.
+// decode decodes a SASL request. If the request is malformed, decode fails the authentication and returns false.
 func decode[Req kmsg.Request](c *conversation, r *network.Request) (req Req, ok bool) {
 	decoded, err := protocol.Decode(r.Header, r.Body)
 	if err != nil {
-		c.refuse(r, nil, &sasl.Refusal{Reason: err.Error(), Hint: "use a client that asks with ApiVersions what is spoken here"})
+		c.reject(r, nil, &sasl.Refusal{Reason: err.Error(), Hint: "use a client that negotiates protocol versions with ApiVersions"})
 		return req, false
 	}
 	return decoded.(Req), true
 }
 
-// refuse ends the connection, late, and with an answer if there is one and a place for it.
-func (c *conversation) refuse(r *network.Request, resp kmsg.Response, refusal *sasl.Refusal) {
-	if c.report(r, refusal); c.raw && c.state == proving {
+// reject fails the authentication and closes the connection after the configured delay. It first sends resp, unless
+// resp is nil or the exchange uses raw frames.
+func (c *conversation) reject(r *network.Request, resp kmsg.Response, rejection *sasl.Refusal) {
+	if c.report(r, rejection); c.raw && c.state == authenticating {
 		resp = nil
 	}
-	// From the request on: how long it took to find and to log the reason must not show.
+	// Measure the delay from the arrival of the request, so that the response time does not reveal the reason for the
+	// failure.
 	r.Dismiss(network.Response{Message: resp}, c.listener.settings.FailedDelay-time.Since(r.ReceivedAt))
 }
 
-// report tells of the connection's first refusal, which is final.
-func (c *conversation) report(r *network.Request, refusal *sasl.Refusal) {
-	if c.doom != nil {
+// report logs and records the first authentication failure of the connection, and ignores later ones.
+func (c *conversation) report(r *network.Request, rejection *sasl.Refusal) {
+	if c.rejection != nil {
 		return
 	}
-	c.doom = refusal
-	e := c.event(r, c.principal, refusal)
-	if refusal.User != "" {
-		e.Principal = fmt.Sprintf("User:%.256s", refusal.User)
+	c.rejection = rejection
+	e := c.event(r, c.principal, rejection)
+	if rejection.User != "" {
+		e.Principal = fmt.Sprintf("User:%.256s", rejection.User)
 	}
-	r.Conn.Blame("Failed authentication", e.ClientID, refusal, "mechanism", e.Mechanism, "principal", loglimit.Source(e.Principal))
+	r.Conn.Blame("Failed authentication", e.ClientID, rejection, "mechanism", e.Mechanism, "principal", loglimit.Source(e.Principal))
 	c.logins.o.Observe(e)
 }
 

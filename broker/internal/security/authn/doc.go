@@ -1,23 +1,26 @@
-// Package authn stands between the connections of a listener with SASL and the APIs, and lets through
-// only what comes from a client that has logged in.
+// Package authn authenticates the connections of SASL listeners. It passes requests on to the API handlers only after
+// the client has authenticated.
 //
-// Logins has the listeners with their mechanisms; each connection has a conversation:
+// Logins holds the listeners and their mechanisms. Each connection has a conversation, which is a state machine:
 //
-//	         ApiVersions, once    SaslHandshake          the mechanism's last message
-//	greeting ───────────────► choosing ──────► proving ─────────────────────────────► admitted
-//	                                              ▲        SaslHandshake (KIP-368)        │
-//	                                              └───────────────────────────────────────┘
+//	initial -> awaitingHandshake        on one ApiVersions request (optional)
+//	awaitingHandshake -> authenticating on SaslHandshake
+//	authenticating -> authenticated     on the mechanism's last message
+//	authenticated -> authenticating     on SaslHandshake, to re-authenticate (KIP-368)
 //
-// What always holds: of a client that is not admitted only ApiVersions reaches the APIs, and no frame
-// is larger than sasl.server.max.receive.size. A connection has one attempt: after a refusal nothing
-// more is read, the answer comes after connection.failed.authentication.delay.ms, and the log has a
-// line with the hint. Neither principal nor mechanism of a connection ever change. No request that
-// comes after the end of a session is served.
+// Invariants:
 //
-// A connection is closed when the SCRAM credential or delegation token that it logged in with is removed from the
-// metadata (sessions.go). A SASL name cannot take a principal that identifies nodes by certificate (nodes.go).
+//   - Before a client has authenticated, only ApiVersions reaches the API handlers, and frames are limited to
+//     sasl.server.max.receive.size.
+//   - A connection has one attempt. After a failure, nothing more is read, the response is delayed by
+//     connection.failed.authentication.delay.ms, and the reason is logged with a hint.
+//   - The principal and the mechanism of a connection never change.
+//   - A request that arrives after the session has expired is never served.
 //
-// The mechanisms are in internal/security/sasl.
+// A connection is closed when the SCRAM credential or delegation token that it authenticated with is removed from the
+// metadata (sessions.go). A SASL user cannot claim a principal that identifies nodes by certificate (nodes.go).
+//
+// The mechanisms are implemented in internal/security/sasl.
 //
 // In Apache Kafka: SaslServerAuthenticator, SaslChannelBuilder, CredentialProvider.
 package authn

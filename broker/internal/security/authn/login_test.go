@@ -28,7 +28,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// settings are those of the Apache Kafka of testdata.
+// settings returns the configuration of the Apache Kafka broker that the conversations in testdata were recorded from.
 var settings = sync.OnceValues(func() (*config.Static, error) {
 	overrides := []string{
 		"listeners=PLAINTEXT://node:1,SASL://node:3,REAUTH://node:4",
@@ -45,32 +45,32 @@ var settings = sync.OnceValues(func() (*config.Static, error) {
 	return static, err
 })
 
-// world is a client at a listener, behind which every request gets an empty answer. Its fields are
-// read after synctest.Wait.
-type world struct {
+// fixture is a client connection to a SASL listener whose API handler sends an empty response to every request. Read
+// its fields only after synctest.Wait.
+type fixture struct {
 	net.Conn
 	t      *testing.T
 	log    bytes.Buffer
 	events []Event
-	served int // Requests beside ApiVersions.
+	served int // served counts the requests other than ApiVersions that reached the API handler.
 }
 
-func connect(t *testing.T, listener string) *world {
+func connect(t *testing.T, listener string) *fixture {
 	static, err := settings()
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &world{t: t}
+	w := &fixture{t: t}
 	logger := slog.New(slog.NewTextHandler(&w.log, nil))
 	logins, err := Open(Options{Config: static.Broker, Image: metadata.EmptyImage, Logger: logger, Observe: w.observe})
 	if err != nil {
 		t.Fatal(err)
 	}
 	w.log.Reset()
-	server, wires := network.New(network.Options{Handler: w, Login: logins.Guard, Limits: network.DefaultLimits(), Logger: logger}), simnet.New()
-	l, _ := wires.Host("node").Listen(t.Context(), "tcp", ":1")
+	server, simNet := network.New(network.Options{Handler: w, Login: logins.Guard, Limits: network.DefaultLimits(), Logger: logger}), simnet.New()
+	l, _ := simNet.Host("node").Listen(t.Context(), "tcp", ":1")
 	go server.Serve(l, listener)
-	w.Conn, _ = wires.Host("client").DialContext(t.Context(), "tcp", "node:1")
+	w.Conn, _ = simNet.Host("client").DialContext(t.Context(), "tcp", "node:1")
 	t.Cleanup(func() {
 		w.Close()
 		server.Shutdown(context.Background())
@@ -78,14 +78,15 @@ func connect(t *testing.T, listener string) *world {
 	return w
 }
 
-// observe takes its time over the refusal of a stranger, which the client must not notice.
-func (w *world) observe(e Event) {
+// observe records an event. It is deliberately slow for a failed first login, to check that this does not affect the
+// response time.
+func (w *fixture) observe(e Event) {
 	if w.events = append(w.events, e); e.Err != nil && !e.Again {
 		time.Sleep(time.Millisecond)
 	}
 }
 
-func (w *world) Handle(_ context.Context, r *network.Request) {
+func (w *fixture) Handle(_ context.Context, r *network.Request) {
 	var resp network.Response
 	switch key := kmsg.Key(r.Header.Key); {
 	case key == kmsg.ApiVersions:
@@ -102,7 +103,7 @@ func (w *world) Handle(_ context.Context, r *network.Request) {
 	r.Respond(resp)
 }
 
-func (w *world) read() ([]byte, error) {
+func (w *fixture) read() ([]byte, error) {
 	w.SetReadDeadline(time.Now().Add(time.Second))
 	var size uint32
 	if err := binary.Read(w, binary.BigEndian, &size); err != nil {
@@ -113,13 +114,13 @@ func (w *world) read() ([]byte, error) {
 	return frame, err
 }
 
-// say sends all at once, and reads until nothing more comes.
-func (w *world) say(stream ...[]byte) (answers int, closed bool) {
+// send writes all frames at once, and reads responses until the connection closes or a read times out.
+func (w *fixture) send(stream ...[]byte) (responses int, closed bool) {
 	go w.Write(slices.Concat(stream...))
-	for ; ; answers++ {
+	for ; ; responses++ {
 		if _, err := w.read(); err != nil {
 			synctest.Wait()
-			return answers, !errors.Is(err, os.ErrDeadlineExceeded)
+			return responses, !errors.Is(err, os.ErrDeadlineExceeded)
 		}
 	}
 }
@@ -128,7 +129,7 @@ func framed(b []byte) []byte { return append(binary.BigEndian.AppendUint32(nil, 
 
 func frameOf(req kmsg.Request) []byte { return kmsg.NewRequestFormatter().AppendRequest(nil, req, 1) }
 
-func choose(mechanism string) []byte {
+func handshakeFrame(mechanism string) []byte {
 	return frameOf(&kmsg.SASLHandshakeRequest{Version: 1, Mechanism: mechanism})
 }
 
@@ -137,11 +138,11 @@ func plain(user, password string) []byte {
 }
 
 var (
-	bob     = slices.Concat(choose("PLAIN"), plain("bob", "pw"))
+	bob     = slices.Concat(handshakeFrame("PLAIN"), plain("bob", "pw"))
 	produce = frameOf(&kmsg.ProduceRequest{Version: 3, Acks: 1})
 )
 
-// conversations are those of testdata, as lines.
+// conversations returns the lines of each recorded conversation in testdata.
 func conversations(t testing.TB) (all [][]string) {
 	text, err := os.ReadFile("testdata/conversations.txt")
 	if err != nil {
@@ -153,14 +154,14 @@ func conversations(t testing.TB) (all [][]string) {
 	return all
 }
 
-func TestAnswersAreApacheKafkas(t *testing.T) {
+func TestResponsesMatchApacheKafka(t *testing.T) {
 	for _, lines := range conversations(t) {
 		t.Run(lines[0], func(t *testing.T) { bubble.Test(t, func(t *testing.T) { replay(t, lines) }) })
 	}
 }
 
 func replay(t *testing.T, lines []string) {
-	client := sync.OnceValue(func() *world { return connect(t, strings.Fields(lines[0])[0]) }) // When its time has come.
+	client := sync.OnceValue(func() *fixture { return connect(t, strings.Fields(lines[0])[0]) }) // Connect lazily, after the virtual clock has advanced to the time of the recording.
 	for _, line := range lines[1:] {
 		kind, value, _ := strings.Cut(line, " ")
 		frame, _ := hex.DecodeString(value)
@@ -171,8 +172,8 @@ func replay(t *testing.T, lines []string) {
 		case ">":
 			client().Write(framed(frame))
 		case ".":
-			if answers, closed := client().say(); answers > 0 || !closed || client().log.Len() == 0 {
-				t.Errorf("%d answers, closed %v, log %q; want the end, and why", answers, closed, &client().log)
+			if responses, closed := client().send(); responses > 0 || !closed || client().log.Len() == 0 {
+				t.Errorf("got %d responses, closed %v, log %q; want a closed connection and a logged reason", responses, closed, &client().log)
 			}
 		default:
 			got, err := client().read()
@@ -189,25 +190,25 @@ func replay(t *testing.T, lines []string) {
 	}
 }
 
-// Whatever a refused client has sent ahead, it has had its one attempt.
-func TestRefusalsAreLateFinalAndExplained(t *testing.T) {
+// A failed login is final, even if the client has already pipelined valid credentials.
+func TestFailedLoginIsDelayedFinalAndLogged(t *testing.T) {
 	for want, test := range map[string]struct {
-		stream  [][]byte
-		answers int
+		stream    [][]byte
+		responses int
 	}{
-		"the password is wrong: give the client":      {[][]byte{choose("PLAIN"), plain("bob", "hush"), plain("bob", "pw")}, 2},
-		"there is no such user: correct":              {[][]byte{choose("PLAIN"), plain("nobody", "hush")}, 2},
-		"set its security.protocol to SASL_PLAINTEXT": {[][]byte{produce}, 0},
-		"set its sasl.mechanism to ":                  {[][]byte{choose("ANONYMOUS")}, 1},
-		"wants to become User:carol":                  {[][]byte{bob, choose("PLAIN"), plain("carol", "pw")}, 4},
-		"wants to change the mechanism":               {[][]byte{bob, choose("OAUTHBEARER"), plain("bob", "pw")}, 4},
-		"sends Produce without having logged in":      {[][]byte{bob, choose("PLAIN"), produce}, 4},
+		"the password is wrong: give the client":               {[][]byte{handshakeFrame("PLAIN"), plain("bob", "hush"), plain("bob", "pw")}, 2},
+		"there is no such user: correct":                       {[][]byte{handshakeFrame("PLAIN"), plain("nobody", "hush")}, 2},
+		"set the client's security.protocol to SASL_PLAINTEXT": {[][]byte{produce}, 0},
+		"set the client's sasl.mechanism to ":                  {[][]byte{handshakeFrame("ANONYMOUS")}, 1},
+		"tried to re-authenticate as User:carol":               {[][]byte{bob, handshakeFrame("PLAIN"), plain("carol", "pw")}, 4},
+		"tried to change the mechanism":                        {[][]byte{bob, handshakeFrame("OAUTHBEARER"), plain("bob", "pw")}, 4},
+		"sent Produce without authenticating":                  {[][]byte{bob, handshakeFrame("PLAIN"), produce}, 4},
 	} {
 		bubble.Test(t, func(t *testing.T) {
 			w, began := connect(t, "REAUTH"), time.Now()
-			answers, closed := w.say(append(test.stream, bob, produce)...)
-			if took := time.Since(began); answers != test.answers || !closed || w.served > 0 || took != 100*time.Millisecond {
-				t.Errorf("%s: %d answers, %d served, closed %v after %v", want, answers, w.served, closed, took)
+			responses, closed := w.send(append(test.stream, bob, produce)...)
+			if took := time.Since(began); responses != test.responses || !closed || w.served > 0 || took != 100*time.Millisecond {
+				t.Errorf("%s: %d responses, %d served, closed %v after %v", want, responses, w.served, closed, took)
 			}
 			if log := w.log.String(); !strings.Contains(log, want) || strings.Count(log, "\n") != 1 || strings.Contains(log, "hush") || w.events[len(w.events)-1].Err == nil {
 				t.Errorf("%s: events %+v, log %s", want, w.events, log)
@@ -216,20 +217,20 @@ func TestRefusalsAreLateFinalAndExplained(t *testing.T) {
 	}
 }
 
-func TestFramesAreSmallUntilTheLogin(t *testing.T) {
+func TestFrameSizeIsLimitedBeforeAuthentication(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		large := framed(slices.Concat(produce[4:], make([]byte, 512<<10)))
-		stranger, user := connect(t, "SASL"), connect(t, "SASL")
-		if _, closed := stranger.say(large[:4]); !closed || !strings.Contains(stranger.log.String(), "sasl.server.max.receive.size") {
-			t.Errorf("closed %v, log %s", closed, &stranger.log)
+		anonymousClient, user := connect(t, "SASL"), connect(t, "SASL")
+		if _, closed := anonymousClient.send(large[:4]); !closed || !strings.Contains(anonymousClient.log.String(), "sasl.server.max.receive.size") {
+			t.Errorf("closed %v, log %s", closed, &anonymousClient.log)
 		}
-		if user.say(bob, large); user.served != 1 {
+		if user.send(bob, large); user.served != 1 {
 			t.Errorf("not served: %s", &user.log)
 		}
 	})
 }
 
-func TestTheSecretOutlastsARestart(t *testing.T) {
+func TestClusterSecretSurvivesBrokerRestart(t *testing.T) {
 	secret := func(directory kafka.UUID) string {
 		delta := metadata.NewDelta(metadata.EmptyImage())
 		if err := delta.Replay(&metadata.RegisterBrokerRecord{IncarnationID: kafka.NewUUID(), LogDirs: []kafka.UUID{directory}}); err != nil {
@@ -240,12 +241,12 @@ func TestTheSecretOutlastsARestart(t *testing.T) {
 	}
 	directory := kafka.NewUUID()
 	if first := secret(directory); first != secret(directory) || first == secret(kafka.NewUUID()) {
-		t.Error("a cluster has no secret of its own that stays")
+		t.Error("the secret must be stable across restarts and differ between clusters")
 	}
 }
 
-// A login may end anywhere: with the stream, or in a frame that says so.
-func TestTruncatedLogins(t *testing.T) {
+// A login must never succeed if the stream or the SaslAuthenticate frame is truncated at any position.
+func TestTruncatedLoginNeverSucceeds(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var streams [][]byte
 		for end := range bob {
@@ -253,26 +254,26 @@ func TestTruncatedLogins(t *testing.T) {
 		}
 		proof := plain("bob", "pw")[4:]
 		for end := range proof {
-			streams = append(streams, slices.Concat(choose("PLAIN"), framed(proof[:end]), produce))
+			streams = append(streams, slices.Concat(handshakeFrame("PLAIN"), framed(proof[:end]), produce))
 		}
 		for _, stream := range streams {
 			w := connect(t, "SASL")
-			w.say(stream)
+			w.send(stream)
 			w.Close()
 			if synctest.Wait(); slices.ContainsFunc(w.events, func(e Event) bool { return e.Err == nil }) {
-				t.Errorf("%q logs in", stream)
+				t.Errorf("truncated login %q succeeded", stream)
 			}
 		}
 	})
 }
 
-// FuzzConnection has world.Handle see that nothing is served without a login.
+// FuzzConnection sends arbitrary bytes. fixture.Handle checks that no request is served before authentication.
 func FuzzConnection(f *testing.F) {
 	for _, lines := range conversations(f) {
 		var stream []byte
 		for _, line := range lines {
-			if said, ok := strings.CutPrefix(line, "> "); ok {
-				frame, _ := hex.DecodeString(said)
+			if sent, ok := strings.CutPrefix(line, "> "); ok {
+				frame, _ := hex.DecodeString(sent)
 				stream = append(stream, framed(frame)...)
 			}
 		}
@@ -281,8 +282,8 @@ func FuzzConnection(f *testing.F) {
 	f.Fuzz(func(t *testing.T, stream []byte) {
 		bubble.Test(t, func(t *testing.T) {
 			w := connect(t, "REAUTH")
-			if _, closed := w.say(stream); closed && w.log.Len() == 0 {
-				t.Error("closed without a word in the log")
+			if _, closed := w.send(stream); closed && w.log.Len() == 0 {
+				t.Error("the connection was closed without a log message")
 			}
 		})
 	})

@@ -14,43 +14,46 @@ import (
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
-// Options are what Logins needs.
+// Options configures Logins.
 type Options struct {
-	// Config is the one that the node has started with.
+	// Config is the configuration that the node started with.
 	Config *config.Broker
-	// Image returns the metadata, with SCRAM's users and the delegation tokens. It is asked at each login.
+	// Image returns the current metadata, which holds the SCRAM credentials and delegation tokens. It is called for
+	// each login.
 	Image func() *metadata.Image
 	// TLS returns the current certificates of a listener that uses TLS.
 	TLS    func(listener string) *ssl.Context
 	Logger *slog.Logger
-	// Observe is told of each Event, on the goroutine of its connection. It must not block.
+	// Observe is called with each Event, on the goroutine of the connection. It must not block.
 	Observe func(Event)
 }
 
-// Event is a login that has succeeded or failed, or a session that has run out.
+// Event describes a successful login, a failed login or an expired session.
 type Event struct {
 	Conn     *network.Conn
 	ClientID string
-	// Mechanism is empty if the client has not chosen one of the listener's.
+	// Mechanism is empty if the client has not chosen a mechanism that the listener supports.
 	Mechanism string
-	// Principal is who the client is, or beside Err claims to be; empty if it has not said.
+	// Principal is the authenticated principal. If Err is set, it is the principal that the client claimed, which may
+	// be empty.
 	Principal string
-	// Again tells that the client had logged in before, and Legacy that it is too old to learn when it
-	// has to (KIP-368).
+	// Reauthentication indicates that the client had already authenticated on this connection. Legacy indicates that
+	// the client is too old to support re-authentication (KIP-368).
 	Again, Legacy bool
 	// Err is nil, ErrExpired, or a *sasl.Refusal.
 	Err error
 }
 
-// errPasswordChanged is why a connection is closed when it sends a delegation token request.
+// errPasswordChanged is the reason for closing a connection that sends a delegation token request after its password
+// has changed.
 var errPasswordChanged = errors.New("the user's password has changed since this connection logged in: " +
 	"the client must reconnect with the current password to manage delegation tokens")
 
-// ErrExpired is the Event of a connection that is closed for a request after the end of its session.
-var ErrExpired = errors.New("the client has not logged in again before its token's end or connections.max.reauth.ms: " +
-	"upgrade it to one that does (Kafka 2.2, librdkafka 2.2), and see that it renews tokens in time")
+// ErrExpired is the Event.Err for a connection that is closed because it sent a request after its session had expired.
+var ErrExpired = errors.New("the client did not re-authenticate before its token or connections.max.reauth.ms expired: upgrade to a client that supports re-authentication (Kafka 2.2, librdkafka 2.2), and make sure that it renews its tokens in time")
 
-// Logins are those at the listeners of one node, and its own at others. It is safe for concurrent use.
+// Logins authenticates clients on the SASL listeners of one node, and holds the node's own SASL clients for connecting
+// to other nodes. It is safe for concurrent use.
 type Logins struct {
 	o         Options
 	listeners []*listener
@@ -58,7 +61,8 @@ type Logins struct {
 	sessions  sessions
 	// own lists how this node authenticates at other nodes, for each listener that it connects to.
 	own []ownLogin
-	// AtBrokers and AtControllers are how the node logs in there; nil where there is no SASL.
+	// AtBrokers and AtControllers are the SASL clients for connections to brokers and to controllers. Each is nil if
+	// that listener does not use SASL.
 	AtBrokers, AtControllers sasl.Client
 }
 
@@ -75,7 +79,8 @@ type mechanism struct {
 	maxReauth time.Duration
 }
 
-// Open reads the files that the settings name. The error has all that is wrong, each with its hint.
+// Open sets up the SASL listeners and reads the files that their settings refer to. The error lists every configuration
+// problem, each with a hint.
 func Open(o Options) (*Logins, error) {
 	b, all := o.Config, &Logins{o: o, sessions: sessions{image: o.Image, logger: o.Logger}}
 	var errs []error
@@ -102,7 +107,7 @@ func (all *Logins) openListener(configured config.Listener) (err error) {
 		return err
 	}
 	if len(l.settings.EnabledMechanisms) == 0 {
-		return fmt.Errorf("nobody can log in at listener %s: set sasl.enabled.mechanisms to some of %s", l.Name, sasl.Mechanisms)
+		return fmt.Errorf("listener %s has no SASL mechanism: set sasl.enabled.mechanisms to one or more of %s", l.Name, sasl.Mechanisms)
 	}
 	for _, name := range l.settings.EnabledMechanisms {
 		if failure := all.openMechanism(l, name); failure != nil {
@@ -123,14 +128,15 @@ func (all *Logins) openMechanism(l *listener, name string) error {
 		return err
 	}
 	if sasl.Unsecured(server) {
-		all.o.Logger.Warn("Anybody can log in as anybody: OAUTHBEARER takes tokens without a signature", "listener", l.Name,
+		all.o.Logger.Warn("OAUTHBEARER accepts unsigned tokens, so any client can authenticate as any user", "listener", l.Name,
 			"hint", "unless this is a test, set sasl.oauthbearer.jwks.endpoint.url")
 	}
 	l.mechanisms[name] = &mechanism{name, server, settings.MaxReauth}
 	return nil
 }
 
-// openClient does not keep the node from starting: one that is alone never logs in anywhere.
+// openClient returns the SASL client for a listener of other nodes, or nil if that listener does not use SASL. A
+// configuration error is only logged, because a single-node cluster never needs the client.
 func (all *Logins) openClient(listener, mechanism, key string) (client sasl.Client) {
 	if !all.o.Config.ListenerProtocols[strings.ToUpper(listener)].SASL() {
 		all.own = append(all.own, ownLogin{listener: strings.ToUpper(listener)})
@@ -143,7 +149,7 @@ func (all *Logins) openClient(listener, mechanism, key string) (client sasl.Clie
 		client, err = sasl.OpenClient(options)
 	}
 	if err != nil {
-		all.o.Logger.Warn("This node cannot log in at others", "listener", listener, key, mechanism, "error", err)
+		all.o.Logger.Warn("This node cannot authenticate to other nodes", "listener", listener, key, mechanism, "error", err)
 		return sasl.Failing(mechanism, err)
 	}
 	return client
@@ -158,7 +164,8 @@ func (all *Logins) listener(name string) *listener {
 	return nil
 }
 
-// Guard is network.Options.Login.
+// Guard returns the handler for a new connection, which requires SASL authentication if the listener uses SASL. It is
+// used as network.Options.Login.
 func (all *Logins) Guard(conn *network.Conn, apis network.Handler) network.Handler {
 	l := all.listener(conn.Listener)
 	if l == nil {

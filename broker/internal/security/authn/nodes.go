@@ -20,24 +20,24 @@ type ownLogin struct {
 	mechanism, username string
 }
 
-// checkNodePrincipal keeps SASL users apart from nodes. Principals of all mechanisms share one namespace, so an OAuth
-// subject such as CN=localhost would otherwise get the permissions of the node with that certificate.
+// checkNodePrincipal prevents SASL users from impersonating nodes. Principals of all mechanisms share one namespace, so
+// an OAuth subject such as CN=localhost would otherwise get the permissions of the node with that certificate.
 //
-// Only a name that cannot be meant as a SASL user is refused. A short name can be shared on purpose, for example while
-// the nodes move to another mechanism. It causes a warning if an external identity provider has asserted it. Nothing
-// is refused for a mechanism that the nodes use themselves, because the client could then be a node.
+// Only names that are implausible for a SASL user are rejected. A short name can be shared on purpose, for example
+// while the nodes move to another mechanism. Such a name causes a warning if an external identity provider has asserted
+// it. Nothing is rejected for a mechanism that the nodes use themselves, because the client could then be a node.
 //
-// Differs from Kafka: if the nodes authenticate with certificates, a SASL login is refused when its name is a
+// Differs from Kafka: if the nodes authenticate with certificates, a SASL login is rejected when its name is a
 // distinguished name that belongs to this node or is in super.users. If the nodes are anonymous, the SASL name
-// ANONYMOUS is refused.
-func (all *Logins) checkNodePrincipal(mechanism string, who *sasl.Identity) *sasl.Refusal {
-	name := strings.TrimPrefix(who.Principal, "User:")
+// ANONYMOUS is rejected.
+func (all *Logins) checkNodePrincipal(mechanism string, identity *sasl.Identity) *sasl.Refusal {
+	name := strings.TrimPrefix(identity.Principal, "User:")
 	external := mechanism == sasl.OAuthBearer || mechanism == sasl.GSSAPI
-	reserved := who.Principal == anonymous || strings.Contains(name, "=")
-	if who.TokenID != "" || !external && !reserved {
+	reserved := identity.Principal == anonymous || strings.Contains(name, "=")
+	if identity.TokenID != "" || !external && !reserved {
 		return nil
 	}
-	if !slices.ContainsFunc(all.own, func(own ownLogin) bool { return all.identifiesNode(own, who.Principal) }) {
+	if !slices.ContainsFunc(all.own, func(own ownLogin) bool { return all.identifiesNode(own, identity.Principal) }) {
 		return nil
 	}
 	if reserved && !slices.ContainsFunc(all.own, func(own ownLogin) bool { return own.mechanism == mechanism }) {
@@ -47,13 +47,13 @@ func (all *Logins) checkNodePrincipal(mechanism string, who *sasl.Identity) *sas
 		}
 	}
 	all.o.Logger.Warn("A SASL client has the same principal as a node, and so has the permissions of a node",
-		"principal", loglimit.Source(who.Principal), "mechanism", mechanism,
+		"principal", loglimit.Source(identity.Principal), "mechanism", mechanism,
 		"hint", "unless the client is a node, rename its user or the nodes")
 	return nil
 }
 
-// identifiesNode reports whether a node that authenticates as own describes may have this principal. The certificates
-// of other nodes are unknown here, so every distinguished name in super.users counts as one of theirs.
+// identifiesNode reports whether principal could belong to a node that authenticates with the given method. The
+// certificates of other nodes are unknown, so every distinguished name in super.users is assumed to belong to a node.
 func (all *Logins) identifiesNode(own ownLogin, principal string) bool {
 	if own.mechanism != "" {
 		return own.username != "" && principal == "User:"+own.username

@@ -26,7 +26,7 @@ type sessions struct {
 	image  func() *metadata.Image
 	logger *slog.Logger
 
-	mu   sync.Mutex // Guards open and the timer of each session.
+	mu   sync.Mutex // mu guards open and the timer of each session.
 	open map[*session]struct{}
 }
 
@@ -35,22 +35,23 @@ type session struct {
 	sasl.Identity
 	conn      *network.Conn
 	mechanism scram.Mechanism
-	// stop cancels the removal of the session at the end of its connection.
+	// stop cancels the automatic removal of the session when its connection closes.
 	stop func() bool
 	// timer is set if the token's expiry has been moved to a time before Expires.
 	timer *time.Timer
 }
 
-// add tracks a login until ctx ends or remove is called. It returns no session for a credential that is not in the
-// metadata. It refuses a credential that was revoked or replaced during the exchange, which a client can prolong.
+// add tracks a login until ctx is canceled or remove is called. It returns no session for a credential that is not in
+// the metadata. It rejects a credential that was revoked or replaced during the SASL exchange, because a client can
+// prolong the exchange.
 func (all *sessions) add(
-	ctx context.Context, conn *network.Conn, mechanism string, who *sasl.Identity,
+	ctx context.Context, conn *network.Conn, mechanism string, identity *sasl.Identity,
 ) (*session, *sasl.Refusal) {
-	if who.TokenID == "" && who.StoredKey == nil {
+	if identity.TokenID == "" && identity.StoredKey == nil {
 		return nil, nil
 	}
-	s := &session{Identity: *who, conn: conn}
-	s.mechanism, _ = scram.Parse(mechanism) // Only SCRAM has such credentials.
+	s := &session{Identity: *identity, conn: conn}
+	s.mechanism, _ = scram.Parse(mechanism) // The error is ignored because only SCRAM mechanisms use credentials from the metadata.
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if s.passwordChanged(all.image()) || all.checkTokenLocked(s) != "" {
@@ -118,7 +119,7 @@ func (all *sessions) checkTokenLocked(s *session) (reason string) {
 	}
 	expires := time.UnixMilli(token.ExpirationTimestamp)
 	switch left := time.Until(expires); {
-	case !expires.Before(s.Expires): // The conversation enforces the expiry that the client was told.
+	case !expires.Before(s.Expires): // The conversation already enforces the expiry time that was sent to the client.
 	case left <= 0:
 		return "the delegation token was expired"
 	case s.timer == nil:

@@ -8,7 +8,7 @@ import (
 	"moldau.dev/moldau/internal/security/scram"
 )
 
-// users is sasl.Users of the metadata.
+// users implements sasl.Users with the credentials in the cluster metadata.
 type users struct {
 	image         func() *metadata.Image
 	tokenKey      string
@@ -25,11 +25,11 @@ func (u users) AnyCredential(m scram.Mechanism) (scram.Credential, bool) {
 	return credentialOf(u.image().FirstScramCredential(int8(m)))
 }
 
-// Secret is the id of a log directory of the first broker. It is random, outlasts restarts, and is
-// told only to who may describe the cluster, and so list its users.
+// Secret returns the ID of a log directory of the first broker. The ID is random and survives restarts. It is visible
+// only to clients that may describe the cluster, and those can list the users anyway.
 func (u users) Secret() []byte {
 	for b := range u.image().Brokers() {
-		if len(b.Directories) == 0 { // Before metadata.version 3.7.
+		if len(b.Directories) == 0 { // Brokers register no directories before metadata.version 3.7.
 			return b.IncarnationID[:]
 		}
 		return b.Directories[0][:]

@@ -15,20 +15,20 @@ import (
 	"moldau.dev/moldau/internal/kafka/acl"
 )
 
-// Authorizer decides what the clients of one node may do. It is safe for concurrent use, and takes
-// no lock but the audit trail's.
+// Authorizer authorizes the clients of one node. It is safe for concurrent use, and takes no lock except that of the
+// audit trail.
 type Authorizer struct {
 	policy acl.Policy
 	trail  *audit.Trail
 	logger *slog.Logger
 
 	index           atomic.Pointer[acl.Index]
-	image           atomic.Pointer[metadata.Image] // Never ahead of index.
+	image           atomic.Pointer[metadata.Image] // image is stored after index, so it is never newer than index.
 	loaded          atomic.Bool
 	allowed, denied atomic.Int64
 }
 
-// New returns an Authorizer that is not loaded. The trail may be nil.
+// New returns an Authorizer that has not loaded any ACLs yet. trail may be nil.
 func New(policy acl.Policy, trail *audit.Trail, logger *slog.Logger) *Authorizer {
 	a := &Authorizer{policy: policy, trail: trail, logger: logger}
 	a.index.Store(acl.NewIndex(nil))
@@ -36,7 +36,7 @@ func New(policy acl.Policy, trail *audit.Trail, logger *slog.Logger) *Authorizer
 	return a
 }
 
-// Follow is a subscriber of the metadata. ACLs that change together take effect together.
+// Follow applies a metadata change. All ACL changes in one delta take effect atomically.
 func (a *Authorizer) Follow(delta *metadata.Delta, image *metadata.Image) {
 	if delta.ACLsChanged() {
 		a.index.Store(acl.NewIndex(image.Bindings(acl.Everything())))
@@ -44,21 +44,22 @@ func (a *Authorizer) Follow(delta *metadata.Delta, image *metadata.Image) {
 	a.image.Store(image)
 }
 
-// Image gives metadata whose ACLs are in force.
+// Image returns a metadata image whose ACLs are already enforced.
 func (a *Authorizer) Image() *metadata.Image { return a.image.Load() }
 
-// CompleteLoad says that Follow has seen all that was committed when the node started.
+// CompleteLoad records that Follow has received all metadata that was committed when the node started.
 func (a *Authorizer) CompleteLoad() { a.loaded.Store(true) }
 
-// Loaded reports whether there are decisions about others than super users.
+// Loaded reports whether the authorizer can authorize clients other than super users.
 func (a *Authorizer) Loaded() bool { return a.policy.Open || a.loaded.Load() }
 
-// IsSuperUser reports whether super.users names the principal.
+// IsSuperUser reports whether the principal is listed in super.users.
 func (a *Authorizer) IsSuperUser(principal string) bool {
 	return slices.Contains(a.policy.SuperUsers, principal)
 }
 
-// Decide decides and tells nobody. A nil Authorizer allows everything.
+// Decide returns the decision for an action without logging, counting or auditing it. A nil Authorizer allows
+// everything.
 func (a *Authorizer) Decide(action acl.Action) acl.Decision {
 	switch {
 	case a == nil:
@@ -75,22 +76,22 @@ func (a *Authorizer) Authorize(rc *request.Context, op kmsg.ACLOperation, resour
 	action := acl.Action{Principal: rc.Principal, Host: strings.TrimPrefix(rc.ClientHost, "/"), Operation: op, Resource: resource}
 	d := a.Decide(action)
 	if purpose == request.Needed || purpose == request.Sufficient && d.Allowed {
-		a.tell(audit.OriginOf(rc), action, d)
+		a.record(audit.OriginOf(rc), action, d)
 	}
 	return d.Allowed
 }
 
-// May decides about a right that a request needs which is not of Kafka's protocol; via names it,
-// such as "POST /subjects". A nil Authorizer allows everything.
+// May authorizes an action for a request that does not use the Kafka protocol. via names the request, for example "POST
+// /subjects". A nil Authorizer allows everything.
 func (a *Authorizer) May(action acl.Action, via string) bool {
 	d := a.Decide(action)
 	if a != nil {
-		a.tell(audit.Origin{Principal: action.Principal, Host: action.Host, Via: via}, action, d)
+		a.record(audit.Origin{Principal: action.Principal, Host: action.Host, Via: via}, action, d)
 	}
 	return d.Allowed
 }
 
-func (a *Authorizer) tell(origin audit.Origin, action acl.Action, d acl.Decision) {
+func (a *Authorizer) record(origin audit.Origin, action acl.Action, d acl.Decision) {
 	a.trail.Decision(origin, action, d)
 	if d.Allowed {
 		a.allowed.Add(1)
@@ -108,15 +109,15 @@ func hint(action acl.Action, d acl.Decision) string {
 	case d.Reason == acl.NotLoaded:
 		return "wait until the node is ready"
 	case action.Operation == kmsg.ACLOperationClusterAction && action.Principal != request.Anonymous:
-		return "only if it is a node of this cluster: add " + action.Principal + " to super.users of every node"
+		return "if the client is a node of this cluster, add " + action.Principal + " to super.users on every node"
 	case action.Principal == request.Anonymous:
-		return "have it log in, with SASL or a certificate; or, for all who do not: " + action.Hint(d)
+		return "have the client authenticate with SASL or a certificate; or, to allow all anonymous clients: " + action.Hint(d)
 	default:
 		return "if it should be allowed: " + action.Hint(d)
 	}
 }
 
-// Stats returns the number of ACLs, and how often requests were allowed and denied something.
+// Stats returns the number of ACLs and the numbers of allowed and denied operations.
 func (a *Authorizer) Stats() (acls int, allowed, denied int64) {
 	return a.index.Load().Len(), a.allowed.Load(), a.denied.Load()
 }

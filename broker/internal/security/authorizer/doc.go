@@ -1,9 +1,8 @@
-// Package authorizer is the shell around package acl: it keeps the index of the cluster's ACLs
-// up to date, decides by it, counts, tells the log what would hint each refusal, and tells the
-// audit trail of all decisions.
+// Package authorizer authorizes requests with package acl. It keeps an index of the cluster's ACLs up to date, counts
+// decisions, logs each denial with a hint, and reports decisions to the audit trail.
 //
-// Until a node has the metadata that were committed when it started, only super users may do
-// anything: by older ACLs it might allow what has been taken away since.
+// Until a node has loaded the metadata that was committed when it started, only super users are allowed, because
+// outdated ACLs could grant permissions that have since been revoked.
 //
 // In Apache Kafka: StandardAuthorizer, AclPublisher.
 package authorizer

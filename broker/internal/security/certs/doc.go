@@ -1,11 +1,10 @@
-// Package certs keeps the certificates of a node: one ssl.Context for each listener with TLS that
-// the node has, or connects to.
+// Package certs manages the TLS certificates of a node. It keeps one ssl.Context for each TLS listener that the node
+// serves or connects to.
 //
-// A Keyring loads them at the start, and again when a dynamic configuration or a file has
-// changed; it warns of those that are about to expire.
+// A Keyring loads the key stores and trust stores at startup, and reloads them when a dynamic config or a file changes.
+// It logs warnings for certificates that are about to expire.
 //
-// What always holds: a store that cannot be used leaves the one before in place, and
-// connections that are open go on as they began.
+// If a new store is unusable, the previous one stays in use. Reloading does not affect open connections.
 //
 // In Apache Kafka: SslFactory as a ListenerReconfigurable. KIPs: 226, 687, 978.
 package certs

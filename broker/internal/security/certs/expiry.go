@@ -10,23 +10,23 @@ import (
 
 const (
 	warnInterval = time.Hour
-	// warnAhead is how long before its end a certificate is warned of: but only in the last quarter
-	// of its life, since those of a few days are renewed by machines, mostly with a third left.
+	// warnAhead is how long before a certificate expires the warnings begin. They are also limited to the last quarter
+	// of its validity period, because short-lived certificates are usually renewed automatically when a third remains.
 	warnAhead = 30 * 24 * time.Hour
 )
 
-// Certificate is one that is in use.
+// Certificate describes a certificate that is in use.
 type Certificate struct {
 	Listener string
-	// Store is keystore or truststore.
+	// Store is "keystore" or "truststore".
 	Store string
-	// Subject is the certificate's name, as in principals.
+	// Subject is the certificate's distinguished name, in the format used for principals.
 	Subject             string
 	NotBefore, NotAfter time.Time
 }
 
-// Certificates returns those of all stores. Of several with one name in a store it gives the one that
-// lasts longest: the others have been renewed.
+// Certificates returns the certificates in all stores. If a store has several with the same subject, only the one that
+// expires last is returned, because it supersedes the others.
 func (k *Keyring) Certificates() (all []Certificate) {
 	add := func(listener, store string, certificates []*x509.Certificate) {
 		seen := map[string]bool{}
@@ -49,11 +49,11 @@ func (k *Keyring) warnOfExpiry(now time.Time) {
 	for _, c := range k.Certificates() {
 		attrs := []any{
 			"listener", c.Listener, "subject", c.Subject, "expires", c.NotAfter.Format(time.RFC3339),
-			"hint", "put a renewed one in the file of ssl." + c.Store + ".location: the node reads it without a restart",
+			"hint", "put a renewed certificate in the file at ssl." + c.Store + ".location; the node reloads it without a restart",
 		}
 		switch left := c.NotAfter.Sub(now); {
 		case left < 0:
-			k.logger.Error("A certificate has expired: new connections that rest on it fail", attrs...)
+			k.logger.Error("A certificate has expired; new connections that depend on it will fail", attrs...)
 		case left < min(warnAhead, c.NotAfter.Sub(c.NotBefore)/4):
 			k.logger.Warn("A certificate expires soon", attrs...)
 		}

@@ -20,33 +20,34 @@ import (
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
-// lookInterval is how often the files of the stores are read.
-const lookInterval = 5 * time.Second
+// pollInterval is how often the store files are checked for changes.
+const pollInterval = 5 * time.Second
 
-// Keyring is safe for concurrent use.
+// Keyring holds the key stores and trust stores of a node's TLS listeners. It is safe for concurrent use.
 type Keyring struct {
 	// TrustChanged, if not nil, is called by Run after the trust store of a listener has changed. Set it before Run.
 	TrustChanged func(listener string)
 
 	logger    *slog.Logger
-	listeners []*listener   // By name.
-	reloaded  chan struct{} // Wakes Run after a trust store has changed. Its capacity is 1.
-	// mu is held while stores are loaded. It guards the fields of the listeners that say so.
+	listeners []*listener   // listeners is sorted by name.
+	reloaded  chan struct{} // reloaded wakes Run after a trust store has changed. Its capacity is 1.
+	// mu is held while stores are loaded. It also guards the wanted and lastError fields of each listener.
 	mu sync.Mutex
 }
 
-// listener is the TLS of one listener name.
+// listener is the TLS state for one listener name.
 type listener struct {
 	name string
-	// served says that this node listens by that name, dialed that it connects to others by it.
+	// served indicates that this node has a listener with this name. dialed indicates that it connects to other nodes
+	// on a listener with this name.
 	served, dialed bool
-	static         map[string]string // Its keys at the start.
+	static         map[string]string // static holds the listener's ssl.* configs at startup.
 	loaded         atomic.Pointer[loaded]
-	trustChanged   atomic.Bool // Run has yet to call TrustChanged.
+	trustChanged   atomic.Bool // trustChanged indicates that Run still has to call TrustChanged.
 
-	// Keyring.mu guards these.
-	wanted  map[string]string // The keys as they are configured now.
-	refusal string            // Why they, or the files, are not in use; logged once.
+	// Keyring.mu guards the following fields.
+	wanted    map[string]string // wanted holds the listener's current ssl.* configs.
+	lastError string            // lastError is the last error from loading the stores. It is kept so that the error is logged only once.
 }
 
 type loaded struct {
@@ -54,7 +55,7 @@ type loaded struct {
 	keys map[string]string
 }
 
-// Open loads the stores. Without TLS it touches nothing.
+// Open loads the stores of all TLS listeners. It reads no files if the node does not use TLS.
 //
 // Differs from Kafka: a node with a TLS listener and no key store does not start.
 func Open(b *config.Broker, logger *slog.Logger) (*Keyring, error) {
@@ -75,36 +76,38 @@ func Open(b *config.Broker, logger *slog.Logger) (*Keyring, error) {
 		l.wanted = l.static
 		l.loaded.Store(first)
 		k.listeners = append(k.listeners, l)
-		k.advise(l, b)
+		k.warnAboutConfig(l, b)
 	}
 	return k, nil
 }
 
-// advise warns of what will fail later, and in somebody else's log.
-func (k *Keyring) advise(l *listener, b *config.Broker) {
+// warnAboutConfig logs configuration problems that would otherwise show up only later, in the logs of clients or other
+// nodes.
+func (k *Keyring) warnAboutConfig(l *listener, b *config.Broker) {
 	now := l.loaded.Load()
 	if err := l.checkMutual(now); err != nil {
 		k.logger.Warn("Nodes with this configuration do not trust each other", "listener", l.name, "error", err,
-			"hint", "set ssl.truststore.location to the authority's certificate; a node's own must be valid now, and for serverAuth and clientAuth")
+			"hint", "set ssl.truststore.location to the CA certificate; the node's certificate must be currently valid and allow serverAuth and clientAuth")
 	}
 	if l.served && len(now.Trusted()) == 0 && now.Server().ClientAuth != tls.NoClientCert {
-		k.logger.Warn("Clients are let in with a certificate of any authority that this machine trusts", "listener", l.name,
-			"hint", "set ssl.truststore.location to the authorities of your clients")
+		k.logger.Warn("The listener accepts client certificates from any CA in the system trust store", "listener", l.name,
+			"hint", "set ssl.truststore.location to the CA certificates of your clients")
 	}
 	for _, a := range slices.Concat(b.AdvertisedListeners, b.AdvertisedControllerListeners) {
 		if a.Name != l.name || !l.served || l.static[identification] == "" {
 			continue
 		}
 		if err := ssl.CheckHost(now.Own()[0], a.Host); err != nil {
-			k.logger.Warn("The certificate does not name the advertised host: clients will refuse it", "listener", l.name, "error", err,
-				"hint", "have one issued for "+a.Host+", or change advertised.listeners")
+			k.logger.Warn("The certificate does not match the advertised host; clients will reject it", "listener", l.name, "error", err,
+				"hint", "issue a certificate for "+a.Host+", or change advertised.listeners")
 		}
 	}
 }
 
 const identification = "ssl.endpoint.identification.algorithm"
 
-// Context returns the way to a listener's certificates as they are at each call; nil without TLS.
+// Context returns a function that returns the current TLS context of a listener. It returns nil if the listener does
+// not use TLS.
 func (k *Keyring) Context(name string) func() *ssl.Context {
 	if l := k.find(name); l != nil {
 		return func() *ssl.Context { return l.loaded.Load().Context }
@@ -119,17 +122,17 @@ func (k *Keyring) find(name string) *listener {
 	return nil
 }
 
-// Dial is net.Dialer.DialContext.
+// Dial is a function with the signature of net.Dialer.DialContext.
 type Dial = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// Dialer returns the way to other nodes' listeners of that name: plain itself, which may be nil for
-// TCP, or TLS over it.
+// Dialer returns a function that connects to the named listener of other nodes. It adds TLS on top of plain if the
+// listener uses TLS. If plain is nil, TCP is used.
 func (k *Keyring) Dialer(name string, plain Dial) Dial {
 	return k.dialer(name, plain, func(c *ssl.Context) *ssl.Context { return c })
 }
 
-// AnonymousDialer is Dialer without the node's certificate: for connections on behalf of others,
-// who must not get its rights.
+// AnonymousDialer is like Dialer, but does not present the node's certificate. It is for connections on behalf of
+// clients, which must not get the node's permissions.
 func (k *Keyring) AnonymousDialer(name string, plain Dial) Dial {
 	return k.dialer(name, plain, (*ssl.Context).Anonymous)
 }
@@ -152,7 +155,7 @@ func (k *Keyring) dialer(name string, plain Dial, as func(*ssl.Context) *ssl.Con
 		if now.keys[identification] == "" {
 			of = (*ssl.Context).ClientOfAnyName
 		}
-		host, _, _ := net.SplitHostPort(address) // It has been dialed.
+		host, _, _ := net.SplitHostPort(address) // The address is valid, because dialing it succeeded.
 		conn := tls.Client(readAhead{raw, bufio.NewReaderSize(raw, readAheadBytes)}, of(as(now.Context), host))
 		if err := conn.HandshakeContext(ctx); err != nil {
 			_ = raw.Close()
@@ -161,13 +164,13 @@ func (k *Keyring) dialer(name string, plain Dial, as func(*ssl.Context) *ssl.Con
 			}
 			return nil, fmt.Errorf("%w with %s: %w", ssl.ErrHandshake, address, err)
 		}
-		return abrupt{conn}, nil
+		return noNotifyConn{conn}, nil
 	}
 }
 
 const readAheadBytes = 64 << 10
 
-// readAhead brings several records of TLS with one system call.
+// readAhead buffers reads, so that one system call can fetch several TLS records.
 type readAhead struct {
 	net.Conn
 	reader *bufio.Reader
@@ -175,14 +178,14 @@ type readAhead struct {
 
 func (r readAhead) Read(b []byte) (int, error) { return r.reader.Read(b) }
 
-// abrupt closes without close_notify, for which a node that does not read would be waited for.
-// Frames tell by themselves whether they are whole.
-type abrupt struct{ *tls.Conn }
+// noNotifyConn is a TLS connection that closes without sending close_notify, which could block on a peer that is not
+// reading. Kafka frames have a length prefix, so the peer still detects truncation.
+type noNotifyConn struct{ *tls.Conn }
 
-func (a abrupt) Close() error { return a.NetConn().Close() }
+func (a noNotifyConn) Close() error { return a.NetConn().Close() }
 
-// Check says why the node could not go on with that configuration; nil if it could. As in Kafka,
-// files that were replaced are read at once, and judged if altered names a key of their listener.
+// Check returns an error if the node cannot use the stores of a new configuration. As in Kafka, if altered includes an
+// ssl.* key of a listener, its store files are reloaded and validated immediately.
 func (k *Keyring) Check(b *config.Broker, altered []string) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -199,10 +202,10 @@ func (k *Keyring) Check(b *config.Broker, altered []string) error {
 	return nil
 }
 
-// Follow takes over a configuration of the metadata.
+// Follow applies a new dynamic broker configuration.
 //
-// Differs from Kafka: dynamic values of ssl.client.auth, ssl.enabled.protocols and
-// ssl.cipher.suites hold for new connections, where Kafka takes them and goes on as before.
+// Differs from Kafka: dynamic values of ssl.client.auth, ssl.enabled.protocols and ssl.cipher.suites apply to new
+// connections. Kafka accepts such changes but ignores them.
 func (k *Keyring) Follow(b *config.Broker) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -212,9 +215,9 @@ func (k *Keyring) Follow(b *config.Broker) {
 	}
 }
 
-// Run looks after files and expiry until ctx ends.
+// Run reloads changed store files and warns about expiring certificates until ctx is canceled.
 //
-// Differs from Kafka: a store that is replaced under its name is noticed within five seconds.
+// Differs from Kafka: a store file that is replaced in place is reloaded within five seconds.
 func (k *Keyring) Run(ctx context.Context) error {
 	for warned := (time.Time{}); len(k.listeners) > 0; {
 		if time.Since(warned) >= warnInterval {
@@ -225,7 +228,7 @@ func (k *Keyring) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-k.reloaded:
-		case <-time.After(lookInterval):
+		case <-time.After(pollInterval):
 		}
 		k.mu.Lock()
 		for _, l := range k.listeners {
@@ -245,9 +248,9 @@ func (k *Keyring) refreshLocked(l *listener) {
 	load := l.renew
 	switch now := l.loaded.Load(); {
 	case !maps.Equal(now.keys, l.wanted):
-		load = l.load // Check has judged them, maybe in an earlier life of the node.
+		load = l.load // Check has already validated these configs, possibly before the node restarted.
 	case !now.Stale():
-		l.refusal = ""
+		l.lastError = ""
 		return
 	}
 	next, err := load(l.wanted)
@@ -259,16 +262,17 @@ func (k *Keyring) refreshLocked(l *listener) {
 			default:
 			}
 		}
-		l.refusal = ""
+		l.lastError = ""
 		k.logger.Info("Loaded new key and trust stores for new connections", "listener", l.name)
-	} else if err.Error() != l.refusal {
-		l.refusal = err.Error()
-		k.logger.Warn("A changed key or trust store cannot be used: the one before stays", "listener", l.name, "error", err,
-			"hint", "mend or restore it before the node is started again")
+	} else if err.Error() != l.lastError {
+		l.lastError = err.Error()
+		k.logger.Warn("Cannot use a changed key store or trust store; keeping the previous one", "listener", l.name, "error", err,
+			"hint", "fix or restore the store before restarting the node")
 	}
 }
 
-// keysOf returns the listener's keys. Those that are not dynamic do not become so by its prefix.
+// keysOf returns the listener's ssl.* configs. Read-only configs keep their startup values, even if they were set with
+// the listener prefix.
 func (l *listener) keysOf(b *config.Broker) map[string]string {
 	keys := b.SSL.Of(l.name, b.ListenerProtocols[l.name])
 	for name := range keys {
@@ -285,12 +289,12 @@ func (l *listener) load(keys map[string]string) (*loaded, error) {
 		return nil, err
 	}
 	if l.served && len(c.Own()) == 0 {
-		return nil, errors.New("it uses SSL, and there is no key store: set ssl.keystore.location; moldau certs makes one")
+		return nil, errors.New("it uses SSL but has no key store: set ssl.keystore.location (moldau certs can create a key store)")
 	}
 	return &loaded{c, keys}, nil
 }
 
-// renew loads what may take the place of that which is in use.
+// renew loads new stores and checks that they may replace the current ones.
 func (l *listener) renew(keys map[string]string) (*loaded, error) {
 	next, err := l.load(keys)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
-// lines is a log.
+// lines is an io.Writer that sends each log line to a channel.
 type lines chan string
 
 func (l lines) Write(b []byte) (int, error) {
@@ -23,7 +23,7 @@ func (l lines) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func TestFilesAreFollowedAndExpiryIsToldOf(t *testing.T) {
+func TestKeyringReloadsFilesAndWarnsAboutExpiry(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		a, _ := ssl.NewAuthority("ca", 1000*time.Hour)
 		issue := func(name, host string, validity time.Duration) []byte {
@@ -65,14 +65,14 @@ func TestFilesAreFollowedAndExpiryIsToldOf(t *testing.T) {
 			after(time.Minute, want)
 		}
 		if k.Context("SSL")() != before {
-			t.Fatal("a store that was refused is in use")
+			t.Fatal("a rejected store is in use")
 		}
 		os.WriteFile(file, renewed, 0o600)
 		after(time.Hour, "Loaded new")
 	})
 }
 
-func TestNodesCheckWhomTheyDial(t *testing.T) {
+func TestDialerVerifiesHostAndPresentsCertificate(t *testing.T) {
 	a, _ := ssl.NewAuthority("ca", time.Hour)
 	identity, _ := a.Issue(ssl.Subject{Name: "node", Hosts: []string{"localhost"}}, time.Hour)
 	for _, test := range []struct {
@@ -92,8 +92,8 @@ func TestNodesCheckWhomTheyDial(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		wires, seen := simnet.New(), make(chan string)
-		l, _ := wires.Host(test.host).Listen(t.Context(), "tcp", ":1")
+		simNet, seen := simnet.New(), make(chan string)
+		l, _ := simNet.Host(test.host).Listen(t.Context(), "tcp", ":1")
 		go func() {
 			raw, _ := l.Accept()
 			conn := k.Context("SSL")().Accept(raw)
@@ -101,7 +101,7 @@ func TestNodesCheckWhomTheyDial(t *testing.T) {
 			principal, _ := k.Context("SSL")().Principal(conn.ConnectionState())
 			seen <- principal
 		}()
-		_, err = test.dialer(k, "SSL", wires.Host(test.host).DialContext)(t.Context(), "tcp", test.host+":1")
+		_, err = test.dialer(k, "SSL", simNet.Host(test.host).DialContext)(t.Context(), "tcp", test.host+":1")
 		got := <-seen
 		if err != nil {
 			got = err.Error()
