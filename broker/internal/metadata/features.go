@@ -18,7 +18,7 @@ const (
 
 // MetadataVersion is a level of the metadata.version feature. It determines which records, record versions and requests
 // every node of the cluster supports.
-type MetadataVersion int16 //nolint:revive // The feature's name in Kafka.
+type MetadataVersion int16 //nolint:revive // The type is named after the Kafka feature.
 
 // These are the metadata.version levels that affect Moldau's behavior.
 const (

@@ -34,7 +34,7 @@ func (x *Exporter) writeProcess(e *exposition) error {
 	if x.process == nil {
 		registry := prometheus.NewRegistry()
 		// Use the deprecated constructors, because their replacements in package collectors import database/sql.
-		registry.MustRegister(prometheus.NewGoCollector(), prometheus.NewProcessCollector(prometheus.ProcessCollectorOpts{})) //nolint:staticcheck // See above.
+		registry.MustRegister(prometheus.NewGoCollector(), prometheus.NewProcessCollector(prometheus.ProcessCollectorOpts{})) //nolint:staticcheck // The replacements import database/sql.
 		x.process = registry
 	}
 	e.end()

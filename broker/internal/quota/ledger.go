@@ -168,7 +168,7 @@ func (l *ledger) log(c rate.Client, e rate.Entity, bound float64, wait time.Dura
 		message, first, attrs = "Rejected a connection because its address exceeds the connection rate quota", metadata.QuotaIP, []any{"address", c.User}
 	}
 	hint := fmt.Sprintf("to raise the quota: moldau quotas set%s%s %v=...", flag(first, e.User, e.UserMatch), flag(metadata.QuotaClientID, e.ClientID, e.ClientIDMatch), l.kind)
-	l.logger.Info(message, append(attrs, l.kind.String(), bound/l.kind.unit(), "throttle", wait.String(), "hint", hint)...) //nolint:sloglint // One of two constants.
+	l.logger.Info(message, append(attrs, l.kind.String(), bound/l.kind.unit(), "throttle", wait.String(), "hint", hint)...) //nolint:sloglint // The message is one of two constants.
 }
 
 // flag formats one part of a quota entity as a command-line flag.

@@ -192,7 +192,7 @@ func TestOffsetFetchAcrossVersions(t *testing.T) {
 			named.Topics = append(named.Topics, gt)
 		}
 		all, unknownGroup := kmsg.NewOffsetFetchRequestGroup(), kmsg.NewOffsetFetchRequestGroup()
-		all.Group, unknownGroup.Group = "g", "nobody"
+		all.Group, unknownGroup.Group = "g", "unknown"
 		batched.Groups = append(batched.Groups, named, all, unknownGroup)
 		resp = call(ctx, h.OffsetFetch, batched)
 		if ts := resp.Groups[0].Topics; len(ts) != 2 || ts[0].Partitions[0].Offset != 100 || ts[1].Partitions[0].ErrorCode != kerr.UnknownTopicID.Code {
@@ -264,7 +264,7 @@ func TestGroupsAreDescribedListedAndDeleted(t *testing.T) {
 			t.Errorf("listed: %+v", gs)
 		}
 		del := kmsg.NewPtrDeleteGroupsRequest()
-		del.Version, del.Groups = 2, []string{"g", "nobody", "g"}
+		del.Version, del.Groups = 2, []string{"g", "unknown", "g"}
 		resp := call(ctx, h.DeleteGroups, del)
 		if len(resp.Groups) != 2 || resp.Groups[0].ErrorCode != 0 || resp.Groups[1].ErrorCode != kerr.GroupIDNotFound.Code {
 			t.Errorf("deleted: %+v", resp)
@@ -380,8 +380,8 @@ func TestDuplicateGroupsInRequestAreReturnedOnce(t *testing.T) {
 	serve(t, func(ctx context.Context, h *Handlers) {
 		call(ctx, h.OffsetCommit, commitRequest(9, "t", kafka.UUID{}, 0, 1))
 		describe := kmsg.NewPtrDescribeGroupsRequest()
-		describe.Version, describe.Groups = 5, []string{"g", "nobody", "g"}
-		if got := call(ctx, h.DescribeGroups, describe).Groups; len(got) != 2 || got[0].Group != "g" || got[1].Group != "nobody" {
+		describe.Version, describe.Groups = 5, []string{"g", "unknown", "g"}
+		if got := call(ctx, h.DescribeGroups, describe).Groups; len(got) != 2 || got[0].Group != "g" || got[1].Group != "unknown" {
 			t.Errorf("described: %+v", got)
 		}
 		fetch := kmsg.NewPtrOffsetFetchRequest()

@@ -92,7 +92,7 @@ func (o *Outlet) Run(ctx context.Context, sink Sink) error {
 	}
 }
 
-// Flush writes all pending events, including repeat counts. It does not retry, and gives up after sinkTimeout.
+// Flush writes all pending events, including repeat counts. It does not retry, and fails after sinkTimeout.
 func (o *Outlet) Flush(ctx context.Context, sink Sink) error {
 	ctx, cancel := context.WithTimeout(ctx, sinkTimeout)
 	defer cancel()

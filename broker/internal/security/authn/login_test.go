@@ -197,7 +197,7 @@ func TestFailedLoginIsDelayedFinalAndLogged(t *testing.T) {
 		responses int
 	}{
 		"the password is wrong: give the client":               {[][]byte{handshakeFrame("PLAIN"), plain("bob", "hush"), plain("bob", "pw")}, 2},
-		"there is no such user: correct":                       {[][]byte{handshakeFrame("PLAIN"), plain("nobody", "hush")}, 2},
+		"there is no such user: correct":                       {[][]byte{handshakeFrame("PLAIN"), plain("unknown", "hush")}, 2},
 		"set the client's security.protocol to SASL_PLAINTEXT": {[][]byte{produce}, 0},
 		"set the client's sasl.mechanism to ":                  {[][]byte{handshakeFrame("ANONYMOUS")}, 1},
 		"tried to re-authenticate as User:carol":               {[][]byte{bob, handshakeFrame("PLAIN"), plain("carol", "pw")}, 4},
