@@ -196,12 +196,12 @@ func TestDecodeRejectsMalformedRecords(t *testing.T) {
 		"a cut record":             {"010200", "ends in the middle"},
 		"a long varint":            {"0114ffffffffffffffffff7f", "32 bits"},
 		"bytes at the end":         {"0114000000", "1 bytes too many"},
-		"a null where none may be": {"01020000" + strings.Repeat("00", 17), "may not be null"},
-		"a string beyond the end":  {"010200" + "ff7f" + "61", "does not fit"},
-		"too many array elements":  {"010300" + "00000000" + strings.Repeat("00", 16) + "ff01", "does not fit"},
+		"a null where none may be": {"01020000" + strings.Repeat("00", 17), "non-nullable field is null"},
+		"a string beyond the end":  {"010200" + "ff7f" + "61", "exceeds the size of the record"},
+		"too many array elements":  {"010300" + "00000000" + strings.Repeat("00", 16) + "ff01", "exceeds the size of the record"},
 		"a tag beyond the end":     {"01140001" + "0009", "ends in the middle"},
-		"tags out of order":        {"01140002" + "050100" + "050100", "comes after"},
-		"a tag with bytes left":    {"011700" + "01" + "0003" + "02" + "61" + "62", "bytes too many"},
+		"tags out of order":        {"01140002" + "050100" + "050100", "is out of order"},
+		"a tag with bytes left":    {"011700" + "01" + "0003" + "02" + "61" + "62", "trailing bytes"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b, err := hex.DecodeString(test.digits)
