@@ -10,7 +10,7 @@ import (
 
 // Client is the party on whose behalf a resource is used. The zero value is valid, for programs with one user.
 type Client struct {
-	// Principal is empty before the login.
+	// Principal is the authenticated user. It is empty before authentication.
 	Principal string
 	Addr      netip.Addr
 	// Revoke stops the work that uses a lease. It receives an *Error and must not block. If Revoke is nil, the leases

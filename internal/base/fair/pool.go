@@ -22,8 +22,9 @@ type Limit struct {
 	// Revocable allows the pool to revoke leases. Set it if a client decides how long it holds the resource. Leave
 	// it unset for short computations, for which a fair queue is enough.
 	Revocable bool
-	// Turn, if positive, is for a revocable pool that is too small to divide. A lease that has been held this long
-	// without Renew may be revoked by the first waiter in the queue, if that waiter's client holds less.
+	// Turn, if positive, is a time slice for a revocable pool that is too small to divide. A lease that has been held
+	// this long without Renew may be revoked by the first waiter in the queue, if that waiter's client holds fewer
+	// units.
 	Turn time.Duration
 }
 
@@ -37,9 +38,9 @@ type Pool struct {
 	mu       sync.Mutex // Guards the fields below and those of all leases. It is not held during Client.Revoke.
 	used     int64
 	accounts map[accountKey]*account
-	// revocable has the leases that may be revoked, the least recently renewed first.
+	// revocable holds the leases that may be revoked, least recently renewed first.
 	revocable list.List
-	// waiting has the leases that Acquire waits for, in order of arrival.
+	// waiting holds the leases for which Acquire is blocked, in order of arrival.
 	waiting []*Lease
 	// clock is a logical time for account.served.
 	clock uint64
@@ -51,7 +52,8 @@ type account struct {
 	refs int
 	// held is the number of units in leases that are not pinned.
 	held int64
-	// served is when the account was created or last released units. It makes equal clients take turns.
+	// served is the logical time at which the account was created or last released units. It orders clients with equal
+	// holdings round-robin.
 	served uint64
 }
 
@@ -215,7 +217,8 @@ func (l *Lease) mayRevoke(other *Lease) bool {
 	return false
 }
 
-// isDueAfter reports whether the other lease's turn is over and this lease is next. The caller holds Pool.mu.
+// isDueAfter reports whether the other lease's time slice has expired and this lease is first in the queue. The caller
+// holds Pool.mu.
 func (l *Lease) isDueAfter(other *Lease) bool {
 	p := l.pool
 	return p.limit.Turn > 0 && time.Since(other.renewed) >= p.limit.Turn && len(p.waiting) > 0 && p.nextLocked() == l

@@ -38,10 +38,10 @@ func (h *holder) try(p *Pool) bool {
 
 func TestGreedyClientsReachEqualSharesInAnyOrder(t *testing.T) {
 	for seed := range uint64(50) {
-		random := rand.New(rand.NewPCG(seed, 0))
+		rng := rand.New(rand.NewPCG(seed, 0))
 		want := map[*holder]int{
 			newHolder("alice", "10.0.0.1"):    8,
-			newHolder("bob", "10.0.0.1"):      8, // Behind the same proxy as alice.
+			newHolder("bob", "10.0.0.1"):      8, // bob is behind the same proxy as alice.
 			newHolder("eve", "10.0.0.2"):      4,
 			newHolder("eve", "2001:db8::1"):   2,
 			newHolder("eve", "2001:db8::2"):   2,
@@ -51,12 +51,12 @@ func TestGreedyClientsReachEqualSharesInAnyOrder(t *testing.T) {
 		holders := slices.Collect(maps.Keys(want))
 		slices.SortFunc(holders, func(a, b *holder) int { return a.client.Addr.Compare(b.client.Addr) })
 		p := NewPool(Limit{Size: 32, Revocable: true})
-		for holders[random.IntN(len(holders))].try(p) && random.IntN(8) > 0 {
+		for holders[rng.IntN(len(holders))].try(p) && rng.IntN(8) > 0 {
 		}
-		for first := holders[random.IntN(len(holders))]; first.try(p); {
+		for first := holders[rng.IntN(len(holders))]; first.try(p); {
 		}
 		for range 1000 {
-			holders[random.IntN(len(holders))].try(p)
+			holders[rng.IntN(len(holders))].try(p)
 		}
 		for h, share := range want {
 			if len(h.leases) != share {
@@ -84,7 +84,7 @@ func TestOneClientMayUseAnIdlePool(t *testing.T) {
 	}
 }
 
-func TestWaitersTakeTurns(t *testing.T) {
+func TestWaitersAreServedRoundRobin(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := NewPool(Limit{Size: 1})
 		first, _ := p.TryAcquire(Client{Principal: "a"}, 1)
@@ -145,12 +145,12 @@ func TestSeizeRevokesTheOldestUnpinnedLeaseOfTheLargestHolder(t *testing.T) {
 	}
 }
 
-func TestExpiredTurnGoesToTheFirstWaiter(t *testing.T) {
+func TestExpiredTimeSliceGoesToFirstWaiter(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := NewPool(Limit{Size: 1, Revocable: true, Turn: 10 * grace})
 		newHolder("slow", "10.0.0.1").try(p)
 		granted := make(chan string)
-		// The second waiter is the first to look at the pool after the turn has ended.
+		// The second waiter is the first to retry after the holder's time slice has expired.
 		for _, name := range []string{"first", "second"} {
 			time.Sleep(grace * 2 / 3)
 			go func() {

@@ -1,4 +1,4 @@
-// Package human formats and parses sizes, durations, times and counts for people.
+// Package human formats and parses sizes, durations, times and counts in human-readable form.
 package human
 
 import (
@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Bytes writes a size as a person reads it, in powers of 1024: "512 B", "1.5 MiB".
+// Bytes formats a size with binary units, such as "512 B" or "1.5 MiB".
 func Bytes(n int64) string {
 	const units = "KMGTPE"
 	if n > -1024 && n < 1024 {
@@ -22,8 +22,7 @@ func Bytes(n int64) string {
 	return fmt.Sprintf("%.1f %ciB", size, units[unit])
 }
 
-// Duration writes a duration as a person reads it, with two units at most:
-// "250ms", "1.5s", "2m30s", "7d", "3d4h".
+// Duration formats a duration with at most two units, such as "250ms", "1.5s", "2m30s", "7d" or "3d4h".
 func Duration(d time.Duration) string {
 	if d < 0 {
 		return "-" + Duration(-d)
@@ -53,14 +52,14 @@ func units(d, large time.Duration, largeName string, small time.Duration, smallN
 	return s
 }
 
-// TimeLayout is how times are written: RFC 3339 with milliseconds, as Kafka has them.
+// TimeLayout is RFC 3339 with milliseconds, the precision of Kafka's timestamps.
 const TimeLayout = "2006-01-02T15:04:05.000Z07:00"
 
-// Time writes a time in UTC, so that outputs of two machines compare.
+// Time formats t in UTC, so that output from different machines is comparable.
 func Time(t time.Time) string { return t.UTC().Format(TimeLayout) }
 
-// Timestamp writes a timestamp of Kafka's, milliseconds since 1970 where a
-// negative one means none.
+// Timestamp formats a Kafka timestamp in milliseconds since the Unix epoch. It returns "" for a negative value, which
+// means no timestamp.
 func Timestamp(ms int64) string {
 	if ms < 0 {
 		return ""
@@ -68,7 +67,7 @@ func Timestamp(ms int64) string {
 	return Time(time.UnixMilli(ms))
 }
 
-// Count writes a number with a noun: "1 partition", "3 partitions".
+// Count formats a number with a singular or plural noun, such as "1 partition" or "3 partitions".
 func Count[N ~int | ~int32 | ~int64](n N, noun string) string {
 	if n == 1 {
 		return "1 " + noun
@@ -80,10 +79,10 @@ func Count[N ~int | ~int32 | ~int64](n N, noun string) string {
 	return fmt.Sprintf("%d %s", n, plural)
 }
 
-// Number writes a number for a table.
+// Number formats an integer in decimal.
 func Number[N ~int | ~int16 | ~int32 | ~int64](n N) string { return strconv.FormatInt(int64(n), 10) }
 
-// Wrap breaks a text into lines of at most width columns, each with that indent.
+// Wrap breaks s into lines of at most width columns, and prefixes each line with indent.
 func Wrap(s string, width int, indent string) string {
 	var b strings.Builder
 	column := 0
@@ -105,7 +104,7 @@ func Wrap(s string, width int, indent string) string {
 	return b.String()
 }
 
-// Word writes a text as one word of a shell's command line.
+// ShellQuote quotes s, if necessary, so that a POSIX shell reads it as a single argument.
 func Word(s string) string {
 	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+=.,:/@%"
 	if s != "" && strings.Trim(s, plain) == "" {

@@ -75,7 +75,7 @@ func TestParseInstant(t *testing.T) {
 	}
 	for _, text := range []string{"", "noon", "10", "-5", "10x", "2026-13-01", "d", "1.5d"} {
 		if got, err := ParseInstant(text, now); err == nil {
-			t.Errorf("%q became %v", text, got)
+			t.Errorf("ParseInstant(%q) = %v, want an error", text, got)
 		}
 	}
 }
@@ -90,7 +90,7 @@ func TestParseDuration(t *testing.T) {
 	}
 	for _, text := range []string{"", "1", "d", "-1d", "1h-2m", "-1s", "1d1w", "99999999999d", "200000w", "106751d24h"} {
 		if got, err := ParseDuration(text); err == nil {
-			t.Errorf("%q became %v", text, got)
+			t.Errorf("ParseDuration(%q) = %v, want an error", text, got)
 		}
 	}
 }

@@ -8,19 +8,17 @@ import (
 	"time"
 )
 
-// instantForms are what ParseInstant understands, for messages and help texts.
-const instantForms = "a time such as 2026-01-31T18:00:00Z, '2026-01-31 18:00', 2026-01-31 or 18:00 (this machine's time zone where none is given), " +
-	"how long ago (10m, 2h30m, 7d), milliseconds since 1970, or now"
+// instantForms describes the formats that ParseInstant accepts, for error messages.
+const instantForms = "a time such as 2026-01-31T18:00:00Z, '2026-01-31 18:00', 2026-01-31 or 18:00 (local time unless a zone is given), " + "a duration before now (10m, 2h30m, 7d), milliseconds since 1970, or now"
 
-// layouts are the forms of a point in time, the exact ones first.
+// layouts lists the accepted date formats, most precise first.
 var layouts = [...]string{
 	time.RFC3339Nano, "2006-01-02T15:04:05.999999999", "2006-01-02 15:04:05.999999999Z07:00", "2006-01-02 15:04:05.999999999",
 	"2006-01-02T15:04", "2006-01-02 15:04", "2006-01-02",
 }
 
-// ParseInstant reads a point in time as a person writes it: RFC 3339 or a part
-// of it (in the zone of now where it names none), how long before now ("10m",
-// "-10m", "7d"), milliseconds since 1970, or "now".
+// ParseInstant parses a point in time. It accepts a full or partial RFC 3339 time, a duration before now ("10m",
+// "-10m", "7d"), milliseconds since the Unix epoch, or "now". A time without a zone is interpreted in the zone of now.
 func ParseInstant(s string, now time.Time) (time.Time, error) {
 	if s == "now" {
 		return now, nil
@@ -36,8 +34,7 @@ func ParseInstant(s string, now time.Time) (time.Time, error) {
 		}
 	}
 	if ms, err := strconv.ParseInt(s, 10, 64); err == nil {
-		// Nobody means the first seconds of 1970: a small number is an offset or
-		// a duration without its unit.
+		// A small number is probably an offset or a duration without a unit, not a time in early 1970.
 		if ms < 1e9 {
 			return time.Time{}, fmt.Errorf("%q is neither a time nor milliseconds since 1970: write %ss for seconds ago", s, strings.TrimPrefix(s, "-"))
 		}
@@ -49,8 +46,8 @@ func ParseInstant(s string, now time.Time) (time.Time, error) {
 	return time.Time{}, fmt.Errorf("%q is not a time: want %s", s, instantForms)
 }
 
-// ParseDuration reads a duration as Go does ("1h30m", "250ms"), with d for days
-// and w for weeks before the rest ("7d", "1w2d12h").
+// ParseDuration parses a non-negative Go duration such as "1h30m" or "250ms". It also accepts leading weeks and days,
+// as in "7d" or "1w2d12h".
 func ParseDuration(s string) (time.Duration, error) {
 	rest, total := s, time.Duration(0)
 	for _, unit := range [...]struct {

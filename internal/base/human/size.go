@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// Size is a flag's value in bytes, with a unit or without.
+// Size is a command-line flag value that holds a number of bytes, with an optional unit.
 type Size int64
 
-// sizeUnits are of two kinds: Kafka's own are powers of 1024, and those of disks are not.
+// sizeUnits lists the accepted suffixes. KiB and K are powers of 1024, and KB is a power of 1000.
 var sizeUnits = []struct {
 	name  string
 	bytes int64
@@ -29,7 +29,7 @@ var sizeUnits = []struct {
 	{"b", 1},
 }
 
-// Set takes the flag's value.
+// Set parses a size such as "100", "64KiB" or "2GB".
 func (s *Size) Set(text string) error {
 	number, factor := strings.ToLower(strings.ReplaceAll(text, " ", "")), int64(1)
 	for _, unit := range sizeUnits {
@@ -39,8 +39,8 @@ func (s *Size) Set(text string) error {
 		}
 	}
 	n, err := strconv.ParseFloat(number, 64)
-	const most = 1 << 62
-	if err != nil || !(n >= 0 && n*float64(factor) <= most) { // NaN is neither.
+	const maxSize = 1 << 62
+	if err != nil || !(n >= 0 && n*float64(factor) <= maxSize) { // The negated condition also rejects NaN.
 		return fmt.Errorf("want a size such as 100, 64KiB or 2GB")
 	}
 	*s = Size(n * float64(factor))
@@ -54,5 +54,5 @@ func (s *Size) String() string {
 	return strings.ReplaceAll(strings.Replace(Bytes(int64(*s)), ".0 ", " ", 1), " ", "")
 }
 
-// Type names the value in the help.
+// Type returns the name of the flag's value type for help output.
 func (s *Size) Type() string { return "size" }

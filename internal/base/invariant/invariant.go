@@ -1,13 +1,12 @@
-// Package invariant states what must always hold in our own code.
+// Package invariant asserts Moldau's internal invariants.
 //
-// A broken invariant is a bug of ours, never of a client or a disk: going on
-// would risk wrong data, so Assert panics and the process exits. Bad input and
-// failing hardware are errors, not invariants.
+// A violated invariant is a bug in Moldau. Continuing could corrupt data, so Assert panics and the process exits.
+// Invalid input and hardware failures must be handled as errors, not with assertions.
 package invariant
 
 import "fmt"
 
-// Assert panics with the message when the condition does not hold.
+// Assert panics with the formatted message if condition is false.
 func Assert(condition bool, format string, args ...any) {
 	if !condition {
 		panic("invariant violated (a bug in Moldau): " + fmt.Sprintf(format, args...))

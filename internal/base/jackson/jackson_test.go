@@ -8,29 +8,29 @@ import (
 	"testing"
 )
 
-// The results are those of Jackson 2.21 with its default settings.
+// The expected results come from Jackson 2.21 with its default settings.
 func TestScalarsAreConverted(t *testing.T) {
-	const refused = "refused"
-	for value, want := range map[string][3]string{ // As an integer, a boolean and a string.
+	const rejected = "rejected"
+	for value, want := range map[string][3]string{ // Each value is decoded as an integer, a boolean and a string.
 		`1`:            {"1", "true", `"1"`},
 		`0`:            {"0", "false", `"0"`},
-		`"1"`:          {"1", refused, `"1"`},
-		`" +01 "`:      {"1", refused, `" +01 "`},
-		`-1.90`:        {"-1", refused, `"-1.90"`},
-		`1e2`:          {"100", refused, `"1e2"`},
-		`"1.0"`:        {refused, refused, `"1.0"`},
-		`"2147483648"`: {refused, refused, `"2147483648"`},
-		`1e30`:         {refused, refused, `"1e30"`},
-		`true`:         {refused, "true", `"true"`},
-		`"TRUE"`:       {refused, "true", `"TRUE"`},
-		`"tRue"`:       {refused, refused, `"tRue"`},
+		`"1"`:          {"1", rejected, `"1"`},
+		`" +01 "`:      {"1", rejected, `" +01 "`},
+		`-1.90`:        {"-1", rejected, `"-1.90"`},
+		`1e2`:          {"100", rejected, `"1e2"`},
+		`"1.0"`:        {rejected, rejected, `"1.0"`},
+		`"2147483648"`: {rejected, rejected, `"2147483648"`},
+		`1e30`:         {rejected, rejected, `"1e30"`},
+		`true`:         {rejected, "true", `"true"`},
+		`"TRUE"`:       {rejected, "true", `"TRUE"`},
+		`"tRue"`:       {rejected, rejected, `"tRue"`},
 		`""`:           {"null", "null", `""`},
 		`"null"`:       {"null", "null", `"null"`},
 		`null`:         {"null", "null", "null"},
-		`[1]`:          {refused, refused, refused},
+		`[1]`:          {rejected, rejected, rejected},
 	} {
 		for i, v := range []any{new(*int32), new(*bool), new(*string)} {
-			got := []byte(refused)
+			got := []byte(rejected)
 			if Unmarshal([]byte(value), v) == nil {
 				got, _ = json.Marshal(v)
 			}

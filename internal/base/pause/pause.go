@@ -1,4 +1,4 @@
-// Package pause is time.Sleep for those who have a context.
+// Package pause provides a sleep that can be canceled with a context.
 package pause
 
 import (
@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// For blocks until d has passed or ctx has ended, and gives the error of ctx.
+// For blocks until d has elapsed or ctx is done, and returns ctx.Err().
 func For(ctx context.Context, d time.Duration) error {
 	if d > 0 {
 		select {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestWideRangesThatIgnoreCaseAreRefused(t *testing.T) {
+func TestWideCaseInsensitiveRangesAreRejected(t *testing.T) {
 	for expression, want := range map[string]error{
 		"(?i)orders-[a-z]+-[0-9]+":                          nil,
 		"[" + strings.Repeat("B-\U0001e942", 10) + "]":      nil,

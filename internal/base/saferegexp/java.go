@@ -50,7 +50,7 @@ func (p *javaParser) re2() (*regexp.Regexp, error) {
 	var b strings.Builder
 	p.root.writeRE2(&b)
 	re, err := regexp.Compile(b.String())
-	if err != nil { // The parser has excluded all other causes.
+	if err != nil { // The parser has already rejected every other cause of a compile error.
 		return nil, fmt.Errorf("repeating more than 1,000 times %w here: use + or *", ErrUnsupported)
 	}
 	return re, nil
@@ -82,8 +82,8 @@ func (n *node) writeRE2(b *strings.Builder) {
 		}
 	case opRepeat:
 		list("(?:", "")
-		if fmt.Fprintf(b, "{%d,", n.least); n.most < unbounded {
-			fmt.Fprint(b, n.most)
+		if fmt.Fprintf(b, "{%d,", n.minCount); n.maxCount < unbounded {
+			fmt.Fprint(b, n.maxCount)
 		}
 		if b.WriteByte('}'); n.lazy {
 			b.WriteByte('?')
@@ -106,11 +106,11 @@ type Java struct {
 	spend     func(steps int) bool
 }
 
-// CompileJava parses an expression. Compiling and matching pay for their work with spend, which reports whether that
-// many steps were left. A step takes up to about 100 ns.
+// CompileJava parses an expression. Compiling and matching charge their work to spend, which reports whether the budget
+// had that many steps left. A step takes up to about 100 ns.
 //
-// Unicode blocks, most binary Unicode properties, \G, \N, \X, the flags d and U, and backreferences that ignore case
-// give an error that wraps ErrUnsupported.
+// Unicode blocks, most binary Unicode properties, \G, \N, \X, the flags d and U, and case-insensitive backreferences
+// cause an error that wraps ErrUnsupported.
 func CompileJava(expression string, spend func(steps int) bool) (*Java, error) {
 	p, err := parseJava(expression)
 	if !spend(20*len(expression) + 10*p.ranges) {
@@ -121,7 +121,7 @@ func CompileJava(expression string, spend func(steps int) bool) (*Java, error) {
 	}
 	j := &Java{root: p.root, groups: p.groups, hasDollar: p.hasDollar, spend: spend}
 	if !p.hasLineAnchors && p.root.size <= maxSize && spend(20*p.root.size) {
-		j.linear, _ = p.re2() // Without it, Find backtracks.
+		j.linear, _ = p.re2() // If compilation fails, linear stays nil and Find uses backtracking.
 	}
 	return j, nil
 }

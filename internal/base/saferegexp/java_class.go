@@ -8,7 +8,7 @@ import (
 	"unicode/utf16"
 )
 
-// class reads what follows an opening bracket. A ^ negates the whole class, including its intersections.
+// class parses a character class after its opening bracket. A ^ negates the whole class, including its intersections.
 func (p *javaParser) class() runeSet {
 	p.enter()
 	negated := p.cut("^")
@@ -24,7 +24,7 @@ func (p *javaParser) class() runeSet {
 			break
 		}
 		switch {
-		case p.take("&&&"): // What Java makes of this depends on the members around it.
+		case p.take("&&&"): // Java's interpretation of &&& depends on the surrounding class members.
 			p.unsupported("&&& in a class")
 		case p.take("&&]"): // Java intersects the class with its last member, for some kinds of members.
 			p.unsupported("&& at the end of a class")
@@ -70,7 +70,7 @@ func (p *javaParser) counted(set runeSet) runeSet {
 	return set
 }
 
-// folded adds the other cases if the flag i is set: those of ASCII, and with the flag u all.
+// folded adds case variants to the set if the flag i is set. It folds only ASCII letters unless the flag u is also set.
 func (p *javaParser) folded(set runeSet) runeSet {
 	if !p.has('i') {
 		return set
@@ -120,7 +120,7 @@ func (p *javaParser) property(name string) runeSet {
 	if !p.has('i') {
 		return set
 	}
-	// With the flag i, Java takes a class of one case for all three.
+	// With the flag i, Java treats an uppercase, lowercase or titlecase class as the union of all three.
 	for _, cases := range [][]string{{"Lu", "Ll", "Lt"}, {"uppercase", "lowercase", "Lt"}} {
 		if slices.ContainsFunc(cases, func(c string) bool { return slices.Equal(p.counted(unicodeClass(c)), set) }) {
 			return union(unicodeClass(cases[0]), unicodeClass(cases[1]), unicodeClass(cases[2]))

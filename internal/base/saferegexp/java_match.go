@@ -13,14 +13,15 @@ const (
 	visitsPerStep = 4
 )
 
-// backtracker is one search. Positions are byte offsets in text.
+// backtracker holds the state of one backtracking search. Positions are byte offsets in text.
 type backtracker struct {
 	text  string
 	spend func(int) bool
 	// captures has the start and end of each group, with a start of -1 if the group has not matched.
 	captures      [][2]int
 	visits, depth int
-	// exhausted is set when the budget or the stack is used up. Everything fails from then on, and the result is void.
+	// exhausted is set when the budget or the stack limit is used up. All later match attempts fail, and the result is
+	// discarded.
 	exhausted bool
 }
 
@@ -40,7 +41,7 @@ func backtrack(j *Java, text string) (bool, error) {
 	return found, nil
 }
 
-// visit pays for n visits and reports whether the search may go on.
+// visit charges n visits to the budget and reports whether the search may continue.
 func (m *backtracker) visit(n int) bool {
 	if m.visits += n; m.visits >= visitsPerStep {
 		m.exhausted = m.exhausted || !m.spend(m.visits/visitsPerStep)
@@ -125,15 +126,15 @@ func (m *backtracker) concat(nodes []*node, at int, next func(int) bool) bool {
 // repeat continues a repetition that has matched count times.
 func (m *backtracker) repeat(n *node, count, at int, next func(int) bool) bool {
 	again := func() bool {
-		return count < n.most && m.match(n.subs[0], at, func(end int) bool {
-			if end == at { // An empty repetition would repeat for ever.
+		return count < n.maxCount && m.match(n.subs[0], at, func(end int) bool {
+			if end == at { // Stop repeating after an empty match, which would otherwise loop forever.
 				return next(end)
 			}
 			return m.repeat(n, count+1, end, next)
 		})
 	}
 	switch {
-	case count < n.least:
+	case count < n.minCount:
 		return again()
 	case n.lazy:
 		return next(at) || again()
@@ -145,16 +146,16 @@ func (m *backtracker) repeat(n *node, count, at int, next func(int) bool) bool {
 func (m *backtracker) repeatSet(n *node, at int, next func(int) bool) bool {
 	count := 0
 	for ; m.visit(1); count++ {
-		if n.lazy && count >= n.least && next(at) {
+		if n.lazy && count >= n.minCount && next(at) {
 			return true
 		}
 		end, ok := m.character(n.subs[0].set, at)
-		if !ok || count == n.most {
+		if !ok || count == n.maxCount {
 			break
 		}
 		at = end
 	}
-	for ; !n.lazy && count >= n.least && m.visit(1); count-- {
+	for ; !n.lazy && count >= n.minCount && m.visit(1); count-- {
 		if next(at) {
 			return true
 		}
@@ -174,12 +175,12 @@ func (m *backtracker) lookbehind(n *node, at int) bool {
 	return false
 }
 
-// lineTerminators end a line in Java, as does "\r\n".
+// lineTerminators lists the characters that end a line in Java. The sequence "\r\n" also counts as one terminator.
 const lineTerminators = "\n\r\u0085\u2028\u2029"
 
 func isLineTerminator(r rune) bool { return strings.ContainsRune(lineTerminators, r) }
 
-// The anchors get the text before and after a position.
+// Each anchor function receives the text before and after a position, and reports whether the anchor matches there.
 
 func atStart(before, _ string) bool { return before == "" }
 

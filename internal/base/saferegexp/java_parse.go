@@ -15,17 +15,17 @@ type node struct {
 	op   op
 	subs []*node
 	set  runeSet
-	// holds tests an anchor.
+	// holds reports whether an anchor matches between the two strings.
 	holds func(before, after string) bool
 	// text is an anchor in the syntax of RE2, or the name of a group.
 	text string
-	// group is the number of a capturing group, or of the group that a backreference means.
+	// group is the number of a capturing group, or of the group that a backreference refers to.
 	group int
-	// least and most bound a repetition.
-	least, most   int
-	lazy, negated bool
-	// width is the largest number of characters that the node matches, and size is about the number of instructions
-	// that it has in package regexp. Both end at unbounded.
+	// minCount and maxCount are the bounds of a repetition.
+	minCount, maxCount int
+	lazy, negated      bool
+	// width is the largest number of characters that the node matches, and size is its approximate number of
+	// instructions in package regexp. Both are capped at unbounded.
 	width, size int
 }
 
@@ -52,7 +52,7 @@ const (
 	maxRanges = 100_000
 )
 
-// measured returns n with its width and size, which follow from those of its parts.
+// measured returns n with its width and size computed from its subexpressions.
 func measured(n node) *node {
 	var width, size int64
 	for _, sub := range n.subs {
@@ -66,7 +66,7 @@ func measured(n node) *node {
 	case opSet:
 		width, size = 1, int64(len(n.set)/16)
 	case opRepeat:
-		width, size = width*int64(n.most), size*int64(max(1, n.least, n.most%unbounded))
+		width, size = width*int64(n.maxCount), size*int64(max(1, n.minCount, n.maxCount%unbounded))
 	case opBackreference:
 		width = unbounded
 	case opLookahead, opLookbehind:
@@ -76,10 +76,10 @@ func measured(n node) *node {
 	return &n
 }
 
-// javaParser reads the syntax of java.util.regex.Pattern. Where Java would fail, it also takes what JavaScript and RE2
-// have: a { that begins no repetition, (?P<name>…), \u{…}, and \p{Letter} or \p{Greek} without the prefix Is.
+// javaParser parses the syntax of java.util.regex.Pattern. It also accepts some JavaScript and RE2 syntax that Java
+// rejects: a { that does not begin a repetition, (?P<name>…), \u{…}, and \p{Letter} or \p{Greek} without the prefix Is.
 //
-// After the first error, rest is empty and all loops end.
+// After the first error, rest is empty, which ends all parsing loops.
 type javaParser struct {
 	rest string
 	err  error
@@ -91,7 +91,7 @@ type javaParser struct {
 	groupNamed     map[string]int
 
 	root *node
-	// backtracks names a construct that package regexp lacks, if the expression has one.
+	// backtracks names a construct in the expression that package regexp does not support, or is empty.
 	backtracks     string
 	hasLineAnchors bool
 	hasDollar      bool
@@ -125,7 +125,7 @@ func (p *javaParser) cut(prefix string) (found bool) {
 	return found
 }
 
-// skip passes over \Q and \E, and with the flag x over white space and comments. It reports whether anything is left.
+// skip skips \Q and \E, and with the flag x also white space and comments. It reports whether any input remains.
 func (p *javaParser) skip() bool {
 	for p.rest != "" {
 		switch {
@@ -144,7 +144,7 @@ func (p *javaParser) skip() bool {
 	return false
 }
 
-// sees reports whether an operator comes next.
+// sees reports whether the next token is the given operator, without consuming it.
 func (p *javaParser) sees(operator string) bool {
 	return p.skip() && !p.quoting && strings.HasPrefix(p.rest, operator)
 }
@@ -159,7 +159,7 @@ func (p *javaParser) next() rune {
 	return r
 }
 
-// until returns the text up to a delimiter, and passes over both.
+// until consumes the input through the next delimiter, and returns the text before the delimiter.
 func (p *javaParser) until(delimiter string) string {
 	text, rest, found := strings.Cut(p.rest, delimiter)
 	if p.rest = rest; !found {
@@ -202,21 +202,21 @@ func (p *javaParser) seesCount() bool {
 
 // repetitions returns the atom with its quantifier, if it has one.
 func (p *javaParser) repetitions(atom *node) *node {
-	n := node{op: opRepeat, subs: []*node{atom}, most: unbounded}
+	n := node{op: opRepeat, subs: []*node{atom}, maxCount: unbounded}
 	switch {
 	case p.take("*"):
 	case p.take("+"):
-		n.least = 1
+		n.minCount = 1
 	case p.take("?"):
-		n.most = 1
+		n.maxCount = 1
 	case p.seesCount():
-		least, most, isRange := strings.Cut(strings.TrimPrefix(p.until("}"), "{"), ",")
-		if n.least = p.count(least); !isRange {
-			n.most = n.least
-		} else if most != "" {
-			n.most = p.count(most)
+		minCount, maxCount, isRange := strings.Cut(strings.TrimPrefix(p.until("}"), "{"), ",")
+		if n.minCount = p.count(minCount); !isRange {
+			n.maxCount = n.minCount
+		} else if maxCount != "" {
+			n.maxCount = p.count(maxCount)
 		}
-		if n.most < n.least {
+		if n.maxCount < n.minCount {
 			p.invalid("invalid repeat count")
 		}
 	default:
@@ -237,7 +237,7 @@ func (p *javaParser) count(digits string) int {
 	return int(n)
 }
 
-// atom returns nil for a group that only sets flags.
+// atom parses one atom of the expression. It returns nil for a group that only sets flags.
 func (p *javaParser) atom() *node {
 	switch {
 	case p.take("("):
@@ -274,7 +274,7 @@ func (p *javaParser) atom() *node {
 	case p.sees(`\k<`), p.sees(`\`) && len(p.rest) > 1 && '1' <= p.rest[1] && p.rest[1] <= '9':
 		return p.backreference()
 	case p.seesCount():
-		return combined(opConcat, nil) // Java repeats the empty string here.
+		return combined(opConcat, nil) // Java applies a repetition count without an operand to the empty string.
 	case p.take("*"), p.take("+"), p.take("?"):
 		p.invalid("missing argument to repetition operator")
 	}
@@ -291,7 +291,7 @@ func anchor(re2 string, holds func(before, after string) bool) *node {
 	return measured(node{op: opAnchor, text: re2, holds: holds})
 }
 
-// group reads what follows an opening parenthesis.
+// group parses a group after its opening parenthesis.
 func (p *javaParser) group() *node {
 	n, outerFlags := node{op: opConcat}, p.flags
 	switch {
@@ -304,8 +304,8 @@ func (p *javaParser) group() *node {
 	case p.take("?<"), p.take("?P<"):
 		p.groups++
 		n.op, n.group, n.text = opCapture, p.groups, p.until(">")
-		foreign := func(r rune) bool { return r > unicode.MaxASCII || !atWordBoundary("", string(r)) }
-		if n.text == "" || strings.ContainsFunc(n.text, foreign) || p.groupNamed[n.text] != 0 {
+		isInvalid := func(r rune) bool { return r > unicode.MaxASCII || !atWordBoundary("", string(r)) }
+		if n.text == "" || strings.ContainsFunc(n.text, isInvalid) || p.groupNamed[n.text] != 0 {
 			p.invalid("invalid or duplicate group name")
 		}
 		p.groupNamed[n.text] = n.group

@@ -19,7 +19,7 @@ func find(expression, s string) (bool, error) {
 	return j.Find(s)
 }
 
-// The results are those of java.util.regex.
+// The expected results come from java.util.regex.
 func TestJavaExpressions(t *testing.T) {
 	for _, c := range []struct{ expression, matching, other string }{
 		{`^\u0041$`, "A", "u0041"},

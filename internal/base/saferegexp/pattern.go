@@ -7,7 +7,7 @@
 // use. Package regexp rejects some of it, such as \u0041, and silently reads some of it differently, such as
 // [a-z&&[^x]]. These functions either match as Java does or return an error that names the cause.
 //
-// Apache Kafka has no bound.
+// Apache Kafka does not limit the cost of regular expressions.
 package saferegexp
 
 import (
@@ -18,19 +18,20 @@ import (
 	"unicode/utf8"
 )
 
-// maxSize bounds the bytes and the Size of what Whole takes.
+// maxSize limits both the length in bytes and the program Size of an expression.
 const maxSize = 16 << 10
 
-var errTooLarge = errors.New("it is too large: write it with fewer alternatives, or shorter repetitions")
+var errTooLarge = errors.New("it is too large: use fewer alternatives or smaller repetition counts")
 
-// Whole gives what reports whether an expression matches all of a name, or says what is wrong with it.
+// Whole compiles an RE2 expression and returns a function that reports whether the expression matches an entire name.
+// It returns an error if the expression is invalid or too large.
 //
-// Differs from Kafka: a regular expression of more than 16,384 bytes, or instructions, is refused.
+// Differs from Kafka: a regular expression with more than 16,384 bytes or instructions is rejected.
 func Whole(expression string) (func(name string) bool, error) {
 	if len(expression) > maxSize || FoldingSize(expression) > maxSize {
 		return nil, errTooLarge
 	}
-	expression = strings.ToValidUTF8(expression, "\ufffd") // As Java reads it.
+	expression = strings.ToValidUTF8(expression, "\ufffd") // Replace invalid UTF-8 as Java does when it decodes the string.
 	if parsed, err := syntax.Parse(expression, syntax.Perl); err == nil && Size(parsed) > maxSize {
 		return nil, errTooLarge
 	}
@@ -45,7 +46,7 @@ func Whole(expression string) (func(name string) bool, error) {
 	}, nil
 }
 
-// Size gives about how many instructions and characters the program of an expression has.
+// Size estimates the number of instructions and characters in the compiled program of an expression.
 func Size(r *syntax.Regexp) int {
 	size := 1 + len(r.Rune)
 	for _, sub := range r.Sub {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestWhole(t *testing.T) {
+func TestWholeMatchesEntireName(t *testing.T) {
 	for expression, want := range map[string]bool{"l|list.*?": true, "list": false, "isted": false, `[\w.-]{1,249}`: true} {
 		if matches, err := Whole(expression); err != nil || matches("listed") != want {
 			t.Errorf("%s: %v, want %v", expression, err, want)
@@ -13,7 +13,7 @@ func TestWhole(t *testing.T) {
 	}
 	for _, expression := range []string{"(", strings.Repeat("x{1000}", 100), strings.Repeat("(?i)", maxSize)} {
 		if _, err := Whole(expression); err == nil {
-			t.Errorf("%.20s is taken", expression)
+			t.Errorf("Whole(%.20s) succeeded, want an error", expression)
 		}
 	}
 }

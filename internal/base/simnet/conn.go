@@ -18,15 +18,15 @@ type Conn struct {
 	closed        atomic.Bool
 }
 
-// Read reads what has arrived, at least one byte. After the peer's Close it gives
-// io.EOF, after a reset ECONNRESET.
+// Read blocks until at least one byte has arrived. It returns io.EOF after the peer has closed the connection, and
+// ECONNRESET after a reset.
 func (c *Conn) Read(p []byte) (int, error) {
 	n, err := c.in.recv(p)
 	return n, c.fail("read", err)
 }
 
-// Write sends all of p; it waits while too much is on its way. Its errors are
-// EPIPE after the peer's Close and ECONNRESET after a reset.
+// Write sends all of p, and blocks while the stream's buffer is full. It returns EPIPE after the peer has closed the
+// connection, and ECONNRESET after a reset.
 func (c *Conn) Write(p []byte) (int, error) {
 	n, err := c.out.send(p)
 	return n, c.fail("write", err)
@@ -39,7 +39,7 @@ func (c *Conn) fail(op string, err error) error {
 	return &net.OpError{Op: op, Net: "tcp", Source: c.local, Addr: c.remote, Err: err}
 }
 
-// CloseWrite ends what this end sends; it may still read.
+// CloseWrite shuts down the writing side of the connection. The caller can still read.
 func (c *Conn) CloseWrite() error {
 	if c.closed.Load() {
 		return c.fail("close", net.ErrClosed)
@@ -48,8 +48,8 @@ func (c *Conn) CloseWrite() error {
 	return nil
 }
 
-// Close closes the connection. The peer reads what was sent before, unless this
-// end has left something unread.
+// Close closes the connection. The peer can read the data that was already sent, unless this end has unread data, in
+// which case the connection is reset.
 func (c *Conn) Close() error {
 	if !c.closed.CompareAndSwap(false, true) {
 		return c.fail("close", net.ErrClosed)
@@ -63,8 +63,7 @@ func (c *Conn) Close() error {
 	return nil
 }
 
-// Reset breaks the connection off: what is on its way is lost, and the peer is
-// told so.
+// Reset aborts the connection. Data in flight is lost, and the peer gets ECONNRESET.
 func (c *Conn) Reset() {
 	if !c.closed.CompareAndSwap(false, true) {
 		return
@@ -76,7 +75,7 @@ func (c *Conn) Reset() {
 	c.forgetIfClosed()
 }
 
-// forgetIfClosed lets the network forget a connection of which both ends are closed.
+// forgetIfClosed removes the connection from the network once both ends are closed.
 func (c *Conn) forgetIfClosed() {
 	if !c.closed.Load() || !c.peer.closed.Load() {
 		return
@@ -87,19 +86,18 @@ func (c *Conn) forgetIfClosed() {
 	delete(c.network.conns, c.peer)
 }
 
-// LocalAddr is a *net.TCPAddr.
+// LocalAddr returns the local address as a *net.TCPAddr.
 func (c *Conn) LocalAddr() net.Addr { return c.local }
 
-// RemoteAddr is a *net.TCPAddr.
+// RemoteAddr returns the peer's address as a *net.TCPAddr.
 func (c *Conn) RemoteAddr() net.Addr { return c.remote }
 
-// SetDeadline sets both deadlines.
+// SetDeadline sets the read and write deadlines.
 func (c *Conn) SetDeadline(t time.Time) error {
 	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
 }
 
-// SetReadDeadline ends Reads at that time with os.ErrDeadlineExceeded; the zero
-// time ends none.
+// SetReadDeadline makes Read fail with os.ErrDeadlineExceeded at time t. The zero time disables the deadline.
 func (c *Conn) SetReadDeadline(t time.Time) error {
 	if c.closed.Load() {
 		return c.fail("set", net.ErrClosed)
@@ -108,8 +106,7 @@ func (c *Conn) SetReadDeadline(t time.Time) error {
 	return nil
 }
 
-// SetWriteDeadline ends Writes at that time with os.ErrDeadlineExceeded; the zero
-// time ends none.
+// SetWriteDeadline makes Write fail with os.ErrDeadlineExceeded at time t. The zero time disables the deadline.
 func (c *Conn) SetWriteDeadline(t time.Time) error {
 	if c.closed.Load() {
 		return c.fail("set", net.ErrClosed)

@@ -1,19 +1,20 @@
-// Package simnet is a network in memory: hosts with names, listeners and
-// connections that behave like TCP's, without a socket.
+// Package simnet is an in-memory network for tests. It has named hosts, and listeners and connections that behave like
+// TCP without using sockets.
 //
-// Network is the network, Host one machine on it, by which connections are
-// opened and accepted. Conn carries bytes through two bounded streams, one in
-// each direction. A connection ends as with TCP: Close lets the peer read what was
-// sent and then io.EOF, unless bytes were left unread, and that, as well as Reset,
-// gives the peer ECONNRESET. Bytes may take time (SetLatency), and hosts may be cut
-// off from each other (Cut, Heal): what is sent meanwhile waits, as it does where
-// TCP sends it again, and nobody is told. SetLink does either to one direction.
+// A [Network] contains Hosts, and a [Host] dials and listens. A [Conn] carries bytes through two bounded streams, one
+// per direction. After Close, the peer reads the remaining data and then io.EOF. After Reset, or a Close with unread
+// data, the peer gets ECONNRESET.
 //
-// What always holds: bytes arrive in order, once, or not at all; no buffer grows
-// beyond its bound, a full one blocks the writer; the package has no goroutine; who
-// waits is blocked durably in the sense of testing/synctest, so that brokers and
-// clients on a network that was made in a bubble live in the bubble's time.
+// SetLatency delays delivery. Cut partitions two hosts until Reconnect is called. During a partition, sent data is held
+// without any error, as it is while TCP retransmits. SetLink delays or cuts a single direction.
 //
-// It does not simulate packets, congestion or a half-closed peer's timeouts, and
-// decides nothing by chance.
+// Invariants:
+//
+//   - Bytes are delivered in order and at most once.
+//   - Buffers are bounded, and a full buffer blocks the writer.
+//   - The package starts no long-lived goroutines.
+//   - Blocked calls are durably blocked as defined by testing/synctest, so brokers and clients on a network that was
+//     created in a bubble run in virtual time.
+//
+// The package is deterministic. It does not simulate packets, congestion or timeouts of half-closed connections.
 package simnet

@@ -13,26 +13,26 @@ import (
 	"time"
 )
 
-// firstPort and lastPort bound the ports that are given to listeners on port 0
-// and to the near ends of connections, as on Linux.
+// firstPort and lastPort are the range of ephemeral ports, as on Linux. The range is used for listeners on port 0 and
+// for outgoing connections.
 const firstPort, lastPort = 32768, 60999
 
 var loopback = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 
-// Network is a network in memory. It is safe for concurrent use.
+// Network is an in-memory network. It is safe for concurrent use.
 type Network struct {
 	mu        sync.Mutex // Guards the fields below. A stream's lock may be taken while it is held.
 	hosts     map[string]*Host
 	byIP      map[netip.Addr]*Host
 	listeners map[endpoint]*Listener
-	conns     map[*Conn]struct{} // One of the two ends of each connection: the dialer's.
+	conns     map[*Conn]struct{} // conns holds the dialing end of each connection.
 	latency   time.Duration
-	links     map[way]Link
-	// changed is closed, and replaced, when a link changes.
+	links     map[direction]Link
+	// changed is closed and replaced whenever a link changes.
 	changed chan struct{}
 }
 
-type way struct{ from, to *Host }
+type direction struct{ from, to *Host }
 
 // endpoint is a port of a host.
 type endpoint struct {
@@ -44,12 +44,11 @@ type endpoint struct {
 func New() *Network {
 	return &Network{
 		hosts: map[string]*Host{}, byIP: map[netip.Addr]*Host{}, listeners: map[endpoint]*Listener{},
-		conns: map[*Conn]struct{}{}, links: map[way]Link{}, changed: make(chan struct{}),
+		conns: map[*Conn]struct{}{}, links: map[direction]Link{}, changed: make(chan struct{}),
 	}
 }
 
-// SetLatency lets bytes that are sent from now on take that long from one end to
-// the other. Opening a connection takes it twice.
+// SetLatency sets the one-way delay for data sent from now on. Opening a connection takes twice that delay.
 func (n *Network) SetLatency(latency time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -57,44 +56,43 @@ func (n *Network) SetLatency(latency time.Duration) {
 	n.changedLocked()
 }
 
-// Link is what is wrong with the way from one host to another; the zero value is nothing.
+// Link describes the faults on the path from one host to another. The zero value is a healthy link.
 type Link struct {
-	// Cut lets nothing arrive. What was sent meanwhile does when that is over.
+	// Cut blocks delivery. Data sent in the meantime is delivered when the link is restored.
 	Cut bool
 	// Delay is added to the latency of the network.
 	Delay time.Duration
 }
 
-// SetLink changes the way from one host to another, and leaves the way back as it is.
-// Opening a connection needs both.
+// SetLink sets the faults for one direction between two hosts. Opening a connection requires both directions to work.
 func (n *Network) SetLink(from, to *Host, l Link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.links[way{from, to}] = l
+	n.links[direction{from, to}] = l
 	n.changedLocked()
 }
 
-// Cut lets nothing pass between two hosts, in both directions, until Heal.
+// Cut partitions two hosts from each other, in both directions, until Reconnect is called.
 func (n *Network) Cut(a, b *Host) { n.setLinks(a, b, Link{Cut: true}) }
 
-// Heal undoes Cut. What was sent meanwhile arrives now.
+// Reconnect undoes Cut. Data that was sent during the partition is then delivered.
 func (n *Network) Heal(a, b *Host) { n.setLinks(a, b, Link{}) }
 
 func (n *Network) setLinks(a, b *Host, l Link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.links[way{a, b}], n.links[way{b, a}] = l, l
+	n.links[direction{a, b}], n.links[direction{b, a}] = l, l
 	n.changedLocked()
 }
 
-// linkLocked returns a link with the latency of the network in its delay.
+// linkLocked returns the link between two hosts, with the network's latency added to its delay.
 func (n *Network) linkLocked(from, to *Host) Link {
-	l := n.links[way{from, to}]
+	l := n.links[direction{from, to}]
 	l.Delay += n.latency
 	return l
 }
 
-// changedLocked tells connections, and those who dial, how the links are now.
+// changedLocked applies the current link settings to all connections and wakes blocked dialers.
 func (n *Network) changedLocked() {
 	for c := range n.conns {
 		c.out.setLink(n.linkLocked(c.near, c.far))
@@ -118,21 +116,21 @@ func (n *Network) Host(name string) *Host {
 	return h
 }
 
-// Host is a machine of a network. Its methods are safe for concurrent use.
+// Host is a machine on a Network. Its methods are safe for concurrent use.
 type Host struct {
 	network  *Network
 	name     string
 	ip       netip.Addr
-	nextPort uint16 // Guarded by the network's lock.
+	nextPort uint16 // nextPort is guarded by Network.mu.
 }
 
-// Name is the name by which others reach the host.
+// Name returns the host name that other hosts can dial.
 func (h *Host) Name() string { return h.name }
 
-// IP is the host's address.
+// IP returns the host's IP address.
 func (h *Host) IP() netip.Addr { return h.ip }
 
-// Conns gives this host's ends of connections, as far as they are open, in no order.
+// Conns returns this host's open connection ends, in no particular order.
 func (h *Host) Conns() []*Conn {
 	h.network.mu.Lock()
 	defer h.network.mu.Unlock()
@@ -147,10 +145,9 @@ func (h *Host) Conns() []*Conn {
 	return open
 }
 
-// Listen listens on a port of the host; port 0 lets the network choose one. The
-// host in address is empty, or one of this host's own names or addresses. network
-// is "tcp" or "tcp4". The listener keeps 128 connections that nobody has accepted;
-// who dials then waits.
+// Listen listens on a port of the host. Port 0 selects a free port. The host part of address must be empty or one of
+// this host's names or addresses, and network must be "tcp" or "tcp4". The listener has a backlog of 128 connections,
+// and dialers block while it is full.
 func (h *Host) Listen(_ context.Context, network, address string) (net.Listener, error) {
 	fail := func(err error) (net.Listener, error) {
 		return nil, &net.OpError{Op: "listen", Net: network, Err: fmt.Errorf("%s: %w", address, err)}
@@ -181,9 +178,9 @@ func (h *Host) Listen(_ context.Context, network, address string) (net.Listener,
 	return l, nil
 }
 
-// DialContext opens a connection to host:port, where localhost and the addresses
-// of loopback are this host. It fails as TCP does: at once if nobody listens there
-// or no host has that name, with the end of ctx if the host is cut off.
+// DialContext opens a connection to host:port. The name localhost and loopback addresses refer to this host. As with
+// TCP, it fails immediately if the host is unknown or the port has no listener. If the link is cut, it blocks until the
+// link is restored or ctx is done.
 func (h *Host) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
 	n := h.network
 	fail := func(err error) (net.Conn, error) {
@@ -209,15 +206,14 @@ func (h *Host) DialContext(ctx context.Context, network, address string) (net.Co
 	return conn, nil
 }
 
-// awaitPath waits until hosts can reach each other, and for as long as a
-// handshake between them takes.
+// awaitPath waits until two hosts can reach each other, and then for the round trip of the handshake.
 func (n *Network) awaitPath(ctx context.Context, a, b *Host) error {
 	for {
 		n.mu.Lock()
-		there, back, changed := n.linkLocked(a, b), n.linkLocked(b, a), n.changed
+		forward, reverse, changed := n.linkLocked(a, b), n.linkLocked(b, a), n.changed
 		n.mu.Unlock()
-		if !there.Cut && !back.Cut {
-			roundTrip := there.Delay + back.Delay
+		if !forward.Cut && !reverse.Cut {
+			roundTrip := forward.Delay + reverse.Delay
 			if roundTrip == 0 {
 				return ctx.Err()
 			}
@@ -238,7 +234,7 @@ func (n *Network) awaitPath(ctx context.Context, a, b *Host) error {
 	}
 }
 
-// connect makes both ends of a connection to whoever listens there.
+// connect creates both ends of a connection to the listener at an endpoint.
 func (h *Host) connect(to endpoint, ip netip.Addr) (*Conn, *Listener, error) {
 	n := h.network
 	n.mu.Lock()
@@ -251,17 +247,16 @@ func (h *Host) connect(to endpoint, ip netip.Addr) (*Conn, *Listener, error) {
 	if ip.IsLoopback() {
 		own = ip
 	}
-	there, back := newStream(n.linkLocked(h, to.host)), newStream(n.linkLocked(to.host, h))
-	near, far := tcpAddr(own, h.nearPortLocked()), tcpAddr(ip, to.port)
-	dialed := &Conn{network: n, near: h, far: to.host, local: near, remote: far, in: back, out: there}
-	accepted := &Conn{network: n, near: to.host, far: h, local: far, remote: near, in: there, out: back}
+	forward, reverse := newStream(n.linkLocked(h, to.host)), newStream(n.linkLocked(to.host, h))
+	near, far := tcpAddr(own, h.nextEphemeralPortLocked()), tcpAddr(ip, to.port)
+	dialed := &Conn{network: n, near: h, far: to.host, local: near, remote: far, in: reverse, out: forward}
+	accepted := &Conn{network: n, near: to.host, far: h, local: far, remote: near, in: forward, out: reverse}
 	dialed.peer, accepted.peer = accepted, dialed
 	n.conns[dialed] = struct{}{}
 	return dialed, l, nil
 }
 
-// resolveLocked returns the endpoint that an address means to this host, and the IP
-// address it is reached by.
+// resolveLocked resolves an address from this host's point of view, and returns the endpoint and its IP address.
 func (h *Host) resolveLocked(network, address string) (endpoint, netip.Addr, error) {
 	if network != "tcp" && network != "tcp4" {
 		return endpoint{}, netip.Addr{}, net.UnknownNetworkError(network)
@@ -293,18 +288,18 @@ func (h *Host) resolveLocked(network, address string) (endpoint, netip.Addr, err
 	return endpoint{to, uint16(port)}, ip, nil
 }
 
-// freePortLocked returns a port nobody listens on, 0 if there is none.
+// freePortLocked returns an ephemeral port that has no listener, or 0 if there is none.
 func (h *Host) freePortLocked() uint16 {
 	for range lastPort - firstPort + 1 {
-		if port := h.nearPortLocked(); h.network.listeners[endpoint{h, port}] == nil {
+		if port := h.nextEphemeralPortLocked(); h.network.listeners[endpoint{h, port}] == nil {
 			return port
 		}
 	}
 	return 0
 }
 
-// nearPortLocked returns the ports in turn.
-func (h *Host) nearPortLocked() uint16 {
+// nextEphemeralPortLocked returns the next ephemeral port in round-robin order.
+func (h *Host) nextEphemeralPortLocked() uint16 {
 	port := h.nextPort
 	if h.nextPort++; h.nextPort > lastPort {
 		h.nextPort = firstPort
@@ -316,10 +311,10 @@ func tcpAddr(ip netip.Addr, port uint16) *net.TCPAddr {
 	return net.TCPAddrFromAddrPort(netip.AddrPortFrom(ip, port))
 }
 
-// backlog is how many connections a listener keeps that nobody has accepted.
+// backlog is the maximum number of connections that a listener queues for Accept.
 const backlog = 128
 
-// Listener accepts connections.
+// Listener is a net.Listener on a simulated host.
 type Listener struct {
 	network *Network
 	at      endpoint
@@ -329,7 +324,7 @@ type Listener struct {
 	closed  chan struct{}
 }
 
-// Accept waits for a connection; the error is net.ErrClosed after Close.
+// Accept waits for the next connection. It returns net.ErrClosed after Close.
 func (l *Listener) Accept() (net.Conn, error) {
 	select {
 	case <-l.closed:
@@ -348,10 +343,10 @@ func (l *Listener) fail(err error) error {
 	return &net.OpError{Op: "accept", Net: "tcp", Addr: l.addr, Err: err}
 }
 
-// Addr is a *net.TCPAddr.
+// Addr returns the listener's address as a *net.TCPAddr.
 func (l *Listener) Addr() net.Addr { return l.addr }
 
-// Close refuses further connections, and resets those that nobody has accepted.
+// Close stops listening, and resets the connections that have not been accepted yet.
 func (l *Listener) Close() error {
 	err := error(l.fail(net.ErrClosed))
 	l.once.Do(func() {
@@ -376,7 +371,7 @@ func (l *Listener) drain() {
 	}
 }
 
-// enqueue hands the connection to Accept.
+// enqueue adds a connection to the listener's backlog, and blocks while the backlog is full.
 func (l *Listener) enqueue(ctx context.Context, c *Conn) error {
 	select {
 	case l.accept <- c:
@@ -387,7 +382,7 @@ func (l *Listener) enqueue(ctx context.Context, c *Conn) error {
 	}
 	select {
 	case <-l.closed:
-		l.drain() // Close may have missed it.
+		l.drain() // A concurrent Close may have drained the backlog before this connection was added.
 	default:
 	}
 	return nil

@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// connected gives both ends of a connection between the hosts a and b.
+// connected returns both ends of a new connection between the hosts a and b.
 func connected(t *testing.T, n *Network) (dialed, accepted *Conn) {
 	t.Helper()
 	l, err := n.Host("b").Listen(t.Context(), "tcp", ":0")
@@ -61,7 +61,7 @@ func wantRead(t *testing.T, c net.Conn, want string) {
 	}
 }
 
-func TestAddresses(t *testing.T) {
+func TestAddressResolution(t *testing.T) {
 	n := New()
 	a, b := n.Host("a"), n.Host("b")
 	l, err := b.Listen(t.Context(), "tcp", "b:9092")
@@ -113,22 +113,22 @@ func TestAddresses(t *testing.T) {
 	}
 	for _, address := range []string{"b", "b:x", "b:70000"} {
 		if _, err := a.DialContext(t.Context(), "tcp", address); err == nil {
-			t.Errorf("%s is an address", address)
+			t.Errorf("dialing the invalid address %s succeeded", address)
 		}
 	}
 	if _, err := a.DialContext(t.Context(), "udp", "b:9092"); err == nil {
-		t.Error("there is UDP")
+		t.Error("dialing UDP succeeded, want an error")
 	}
 	_, err = b.Listen(t.Context(), "tcp", ":9092")
 	wantErr(t, "a port in use", err, syscall.EADDRINUSE)
 	_, err = a.Listen(t.Context(), "tcp", "b:9093")
 	wantErr(t, "another host's address", err, syscall.EADDRNOTAVAIL)
 	if len(n.conns) > 0 {
-		t.Errorf("%d connections are remembered", len(n.conns))
+		t.Errorf("the network still tracks %d connections, want 0", len(n.conns))
 	}
 }
 
-func TestClosedListenerRefusesAndResets(t *testing.T) {
+func TestClosedListenerRejectsAndResetsConnections(t *testing.T) {
 	n := New()
 	l, err := n.Host("b").Listen(t.Context(), "tcp", ":1")
 	if err != nil {
@@ -142,7 +142,7 @@ func TestClosedListenerRefusesAndResets(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = waiting.Read(make([]byte, 1))
-	wantErr(t, "read where nobody has accepted", err, syscall.ECONNRESET)
+	wantErr(t, "read on a connection that was never accepted", err, syscall.ECONNRESET)
 	_, err = l.Accept()
 	wantErr(t, "accept", err, net.ErrClosed)
 	_, err = n.Host("a").DialContext(t.Context(), "tcp", "b:1")
@@ -155,7 +155,7 @@ func TestClosedListenerRefusesAndResets(t *testing.T) {
 	_, _ = again.Close(), waiting.Close()
 }
 
-func TestFullBacklogLetsDialersWait(t *testing.T) {
+func TestFullBacklogBlocksDialers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := New()
 		l, err := n.Host("b").Listen(t.Context(), "tcp", ":1")
@@ -175,8 +175,8 @@ func TestFullBacklogLetsDialersWait(t *testing.T) {
 	})
 }
 
-// TestEndsLikeTCP closes one end in every way and looks at the other.
-func TestEndsLikeTCP(t *testing.T) {
+// The test closes one end of a connection in each possible way, and checks what the other end observes.
+func TestCloseBehavesLikeTCP(t *testing.T) {
 	one := make([]byte, 1)
 	t.Run("close after sending", func(t *testing.T) {
 		d, a := connected(t, New())
@@ -185,7 +185,7 @@ func TestEndsLikeTCP(t *testing.T) {
 			t.Fatal(err)
 		}
 		wantRead(t, a, "bye")
-		if n, err := a.Read(one); n != 0 || err != io.EOF { //nolint:errorlint // io.Reader gives it bare.
+		if n, err := a.Read(one); n != 0 || err != io.EOF { //nolint:errorlint // An io.Reader must return io.EOF unwrapped.
 			t.Errorf("then %d, %v, want io.EOF", n, err)
 		}
 		_, err := a.Write(one)
@@ -219,19 +219,19 @@ func TestEndsLikeTCP(t *testing.T) {
 	})
 	t.Run("half close", func(t *testing.T) {
 		d, a := connected(t, New())
-		send(t, d, "question")
+		send(t, d, "request")
 		if err := d.CloseWrite(); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := io.ReadAll(a); err != nil || string(got) != "question" {
+		if got, err := io.ReadAll(a); err != nil || string(got) != "request" {
 			t.Fatalf("%q, %v", got, err)
 		}
-		send(t, a, "answer")
-		wantRead(t, d, "answer")
+		send(t, a, "response")
+		wantRead(t, d, "response")
 		_, err := d.Write(one)
 		wantErr(t, "write after CloseWrite", err, syscall.EPIPE)
 	})
-	t.Run("close ends those who wait", func(t *testing.T) {
+	t.Run("close unblocks readers and writers", func(t *testing.T) {
 		d, _ := connected(t, New())
 		var wg sync.WaitGroup
 		wg.Go(func() {
@@ -258,7 +258,7 @@ func TestDeadlines(t *testing.T) {
 		wantErr(t, "read", err, os.ErrDeadlineExceeded)
 		var netErr net.Error
 		if !errors.As(err, &netErr) || !netErr.Timeout() {
-			t.Errorf("%v is no timeout", err)
+			t.Errorf("%v is not a timeout", err)
 		}
 		if took := time.Since(began); took != time.Hour {
 			t.Errorf("waited %v", took)
@@ -272,7 +272,7 @@ func TestDeadlines(t *testing.T) {
 		_ = d.SetDeadline(time.Time{})
 		send(t, a, "x")
 		wantRead(t, d, "x")
-		// A deadline that is set in the past wakes who waits already.
+		// Setting a deadline in the past must wake a reader that is already blocked.
 		go func() {
 			time.Sleep(time.Minute)
 			_ = d.SetReadDeadline(time.Unix(1, 0))
@@ -300,7 +300,7 @@ func TestLatency(t *testing.T) {
 		send(t, d, "ping")
 		wantRead(t, a, "ping")
 		check("arrived", 10*time.Millisecond)
-		// Lower latency does not let later bytes overtake.
+		// Lowering the latency must not reorder bytes.
 		send(t, d, "first ")
 		n.SetLatency(0)
 		send(t, d, "second")
@@ -308,7 +308,7 @@ func TestLatency(t *testing.T) {
 		check("both arrived", 10*time.Millisecond)
 		n.SetLatency(time.Second)
 		_ = d.Close()
-		if _, err := a.Read(make([]byte, 1)); err != io.EOF { //nolint:errorlint // io.Reader gives it bare.
+		if _, err := a.Read(make([]byte, 1)); err != io.EOF { //nolint:errorlint // An io.Reader must return io.EOF unwrapped.
 			t.Error(err)
 		}
 		check("closed", time.Second)
@@ -316,7 +316,7 @@ func TestLatency(t *testing.T) {
 	})
 }
 
-func TestCutHostsHearNothing(t *testing.T) {
+func TestPartitionHoldsDataUntilReconnect(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := New()
 		d, a := connected(t, n)
@@ -339,10 +339,10 @@ func TestCutHostsHearNothing(t *testing.T) {
 		if took := time.Since(began); took != time.Hour {
 			t.Errorf("arrived after %v", took)
 		}
-		// The end that died while it was cut off is found out afterwards.
+		// A reset during a partition must be delivered after the partition ends.
 		n.Cut(n.Host("a"), n.Host("b"))
 		d.Reset()
-		send(t, a, "to nobody")
+		send(t, a, "undeliverable")
 		n.Heal(n.Host("a"), n.Host("b"))
 		_, err = a.Read(make([]byte, 1))
 		wantErr(t, "read", err, syscall.ECONNRESET)
@@ -350,8 +350,8 @@ func TestCutHostsHearNothing(t *testing.T) {
 	})
 }
 
-// TestBytesArriveInOrderOnce sends much more than fits, in pieces of all sizes,
-// both ways at once, with a latency that changes.
+// The test sends far more than the buffer size in both directions at once, with random write sizes and a changing
+// latency.
 func TestBytesArriveInOrderOnce(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := New()
@@ -361,20 +361,20 @@ func TestBytesArriveInOrderOnce(t *testing.T) {
 		for i, pipe := range [][2]*Conn{{d, a}, {a, d}} {
 			from, to := pipe[0], pipe[1]
 			data := make([]byte, total)
-			random := rand.New(rand.NewPCG(1, uint64(i))) //nolint:gosec // No secret.
+			rng := rand.New(rand.NewPCG(1, uint64(i)))
 			for j := range data {
-				data[j] = byte(random.Uint32())
+				data[j] = byte(rng.Uint32())
 			}
 			wg.Go(func() {
 				for rest := data; len(rest) > 0; {
-					size := min(len(rest), 1+random.IntN(100_000))
+					size := min(len(rest), 1+rng.IntN(100_000))
 					if _, err := from.Write(rest[:size]); err != nil {
 						t.Error(err)
 						return
 					}
 					rest = rest[size:]
-					if random.IntN(5) == 0 {
-						n.SetLatency(time.Duration(random.IntN(3)) * time.Millisecond)
+					if rng.IntN(5) == 0 {
+						n.SetLatency(time.Duration(rng.IntN(3)) * time.Millisecond)
 					}
 				}
 				_ = from.CloseWrite()
@@ -388,12 +388,12 @@ func TestBytesArriveInOrderOnce(t *testing.T) {
 		wg.Wait()
 		_, _ = d.Close(), a.Close()
 		if len(n.conns) > 0 {
-			t.Errorf("%d connections are remembered", len(n.conns))
+			t.Errorf("the network still tracks %d connections, want 0", len(n.conns))
 		}
 	})
 }
 
-func TestALinkIsOneWay(t *testing.T) {
+func TestSetLinkAffectsOneDirection(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := New()
 		dialed, accepted := connected(t, n)
@@ -407,11 +407,11 @@ func TestALinkIsOneWay(t *testing.T) {
 		back := time.Since(began)
 		wantRead(t, accepted, "there")
 		if there := time.Since(began); back != time.Second || there != time.Minute {
-			t.Errorf("the way there took %v, and the way back %v", there, back)
+			t.Errorf("got %v forward and %v in reverse, want 1m0s and 1s", there, back)
 		}
 		_ = dialed.Close()
 		if left := b.Conns(); len(a.Conns()) != 0 || len(left) != 1 || left[0] != accepted {
-			t.Errorf("open are %v and %v", a.Conns(), left)
+			t.Errorf("got open connections %v and %v, want only the accepted end", a.Conns(), left)
 		}
 	})
 }

@@ -9,38 +9,37 @@ import (
 	"time"
 )
 
-// streamMax bounds the bytes that are on their way in one direction, as the
-// socket buffers of both ends together do.
+// streamMax limits the bytes in flight in one direction. It models the combined socket buffers of both ends.
 const streamMax = 256 << 10
 
-// stream carries bytes from the end that writes to the end that reads.
+// stream carries the bytes of one direction of a connection.
 type stream struct {
 	mu   sync.Mutex // Guards the fields below.
-	cond sync.Cond  // Signals every change of them, deadlines that pass, and bytes that arrive.
+	cond sync.Cond  // cond is signaled when a field changes, a deadline expires or data arrives.
 
 	latency time.Duration
-	held    bool // Nothing arrives.
+	held    bool // held is true while the link is cut and no data is delivered.
 
-	// pieces are the bytes on their way; size is how many.
-	pieces []piece
+	// chunks holds the data in flight, and size is its total length in bytes.
+	chunks []chunk
 	size   int
-	// finished says that the writer has sent all, at finAt.
+	// finished is true once the writer has shut down its side. The reader sees EOF at finAt.
 	finished bool
 	finAt    time.Time
-	// reset is set when the connection was broken off; the reader hears of it at resetAt.
+	// reset is true if the connection was aborted. The reader sees the reset at resetAt.
 	reset   bool
 	resetAt time.Time
-	// readerGone and writerGone say that this end's Close has been called.
+	// readerGone and writerGone are true once the reading or writing end has been closed.
 	readerGone, writerGone bool
 
 	read, write deadline
-	arrival     *time.Timer // Wakes the reader for what arrives next.
+	arrival     *time.Timer // arrival wakes the reader when the next chunk, EOF or reset is due.
 }
 
-// piece is what was written at once.
-type piece struct {
+// chunk is a run of bytes that arrive at the same time.
+type chunk struct {
 	bytes []byte
-	at    time.Time // When it arrives.
+	at    time.Time // at is the time at which the chunk becomes readable.
 }
 
 func newStream(l Link) *stream {
@@ -49,7 +48,7 @@ func newStream(l Link) *stream {
 	return s
 }
 
-// setLink lets nothing arrive over a link that is cut, and all that waited when it is no more.
+// setLink updates the stream's latency, and holds or releases its data depending on whether the link is cut.
 func (s *stream) setLink(l Link) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -59,7 +58,7 @@ func (s *stream) setLink(l Link) {
 	s.latency, s.held = l.Delay, l.Cut
 }
 
-// recv is Read: it waits for the first bytes, the end, or the deadline.
+// recv implements Conn.Read. It blocks until data, EOF or a reset arrives, or the deadline expires.
 func (s *stream) recv(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -74,9 +73,9 @@ func (s *stream) recv(p []byte) (int, error) {
 		case s.held:
 		case s.reset && !s.resetAt.After(now):
 			return 0, os.NewSyscallError("read", syscall.ECONNRESET)
-		case len(s.pieces) > 0 && !s.pieces[0].at.After(now):
+		case len(s.chunks) > 0 && !s.chunks[0].at.After(now):
 			return s.takeLocked(p, now), nil
-		case len(s.pieces) == 0 && s.finished && !s.finAt.After(now):
+		case len(s.chunks) == 0 && s.finished && !s.finAt.After(now):
 			return 0, io.EOF
 		default:
 			s.awaitArrivalLocked(now)
@@ -85,27 +84,27 @@ func (s *stream) recv(p []byte) (int, error) {
 	}
 }
 
-// takeLocked takes what has arrived, as far as there is room.
+// takeLocked moves as many delivered bytes as fit into p, and returns their number.
 func (s *stream) takeLocked(p []byte, now time.Time) int {
 	n := 0
-	for n < len(p) && len(s.pieces) > 0 && !s.pieces[0].at.After(now) {
-		first := &s.pieces[0]
+	for n < len(p) && len(s.chunks) > 0 && !s.chunks[0].at.After(now) {
+		first := &s.chunks[0]
 		copied := copy(p[n:], first.bytes)
 		n += copied
 		if first.bytes = first.bytes[copied:]; len(first.bytes) == 0 {
-			s.pieces[0] = piece{}
-			s.pieces = s.pieces[1:]
+			s.chunks[0] = chunk{}
+			s.chunks = s.chunks[1:]
 		}
 	}
-	if len(s.pieces) == 0 {
-		s.pieces = nil
+	if len(s.chunks) == 0 {
+		s.chunks = nil
 	}
 	s.size -= n
 	s.cond.Broadcast()
 	return n
 }
 
-// awaitArrivalLocked has the reader woken for what is on its way.
+// awaitArrivalLocked sets a timer to wake the reader when the next chunk, EOF or reset is due.
 func (s *stream) awaitArrivalLocked(now time.Time) {
 	var next time.Time
 	earlier := func(at time.Time) {
@@ -113,8 +112,8 @@ func (s *stream) awaitArrivalLocked(now time.Time) {
 			next = at
 		}
 	}
-	if len(s.pieces) > 0 {
-		earlier(s.pieces[0].at)
+	if len(s.chunks) > 0 {
+		earlier(s.chunks[0].at)
 	} else if s.finished {
 		earlier(s.finAt)
 	}
@@ -137,7 +136,7 @@ func (s *stream) wake() {
 	s.cond.Broadcast()
 }
 
-// send is Write: it waits until all bytes are on their way.
+// send implements Conn.Write. It blocks until all of p has been buffered.
 func (s *stream) send(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -165,24 +164,24 @@ func (s *stream) send(p []byte) (int, error) {
 	}
 }
 
-// putLocked puts bytes on their way, behind those that are.
+// putLocked appends p to the data in flight.
 func (s *stream) putLocked(p []byte, now time.Time) {
 	at := now.Add(s.latency)
 	s.size += len(p)
 	defer s.cond.Broadcast()
-	if last := len(s.pieces) - 1; last >= 0 {
-		if s.pieces[last].at.After(at) { // The latency was lowered: order comes first.
-			at = s.pieces[last].at
+	if last := len(s.chunks) - 1; last >= 0 {
+		if s.chunks[last].at.After(at) { // After the latency was lowered, new bytes must not overtake earlier ones.
+			at = s.chunks[last].at
 		}
 		if s.latency == 0 {
-			s.pieces[last].bytes = append(s.pieces[last].bytes, p...)
+			s.chunks[last].bytes = append(s.chunks[last].bytes, p...)
 			return
 		}
 	}
-	s.pieces = append(s.pieces, piece{append([]byte(nil), p...), at})
+	s.chunks = append(s.chunks, chunk{append([]byte(nil), p...), at})
 }
 
-// finish ends the stream after what is on its way.
+// finish makes the reader see EOF after the data in flight.
 func (s *stream) finish() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -196,7 +195,7 @@ func (s *stream) finishLocked() {
 	s.cond.Broadcast()
 }
 
-// closeWriter is Close at the end that writes.
+// closeWriter closes the writing end of the stream.
 func (s *stream) closeWriter() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -205,7 +204,7 @@ func (s *stream) closeWriter() {
 	s.finishLocked()
 }
 
-// closeReader is Close at the end that reads. It reports whether bytes were left unread.
+// closeReader closes the reading end of the stream, and reports whether it discarded unread bytes.
 func (s *stream) closeReader() (unread bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -215,12 +214,12 @@ func (s *stream) closeReader() (unread bool) {
 		s.arrival.Stop()
 	}
 	unread = s.size > 0
-	s.pieces, s.size = nil, 0
+	s.chunks, s.size = nil, 0
 	s.cond.Broadcast()
 	return unread
 }
 
-// abort breaks the stream off: the reader loses what it has not read.
+// abort resets the stream, so that the reader loses any unread data.
 func (s *stream) abort() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -248,7 +247,7 @@ func (s *stream) setWriteDeadline(at time.Time) {
 	s.cond.Broadcast()
 }
 
-// deadline is a point in time at which waiting ends; the zero one never comes.
+// deadline is the time at which a blocked read or write fails. The zero value never expires.
 type deadline struct {
 	at    time.Time
 	timer *time.Timer

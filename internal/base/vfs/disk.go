@@ -7,34 +7,37 @@ import (
 	"sync/atomic"
 )
 
-// Disk is a file system that knows what of it is durable. Whoever changes something on it
-// keeps a Mark of that: this is all there is to know about what a power failure may take.
+// Disk is a file system that tracks which changes are durable. Code that modifies a file or directory records the
+// change in a Mark, so the Marks show everything that a power failure could lose.
 //
-// Two things follow from how systems sync. One sync of the whole makes every Mark durable
-// that was set before it began, so that ten thousand files cost as much as one. And a sync
-// that failed is final: the system may have dropped the bytes, so no later one is tried.
+// A file-system-wide sync makes every change durable that was marked before the sync began, so syncing ten thousand
+// files takes a single call.
+//
+// A failed sync is permanent. The kernel may have dropped the dirty pages, so Disk does not attempt any later sync.
 type Disk struct {
 	FS
-	volume Volume // nil if it cannot be synced as a whole.
-	// begun counts the syncs of the whole that have begun, plus one; changes carry it.
-	begun atomic.Int64
-	// durable: changes that carry less are on disk.
+	volume Volume // volume is nil if the file system cannot be synced with a single call.
+	// generation is 1 plus the number of file-system-wide syncs that have started. Mark.Changed records its current
+	// value.
+	generation atomic.Int64
+	// durable is the generation below which all changes are known to be on disk.
 	durable atomic.Int64
 	failure atomic.Pointer[error]
 }
 
-// NewDisk gives fsys as a Disk: itself if it is one, else one that is synced piece by piece.
+// NewDisk returns fsys if it is already a *Disk. Otherwise it returns a Disk that syncs each file and directory
+// individually.
 func NewDisk(fsys FS) *Disk {
 	if d, ok := fsys.(*Disk); ok {
 		return d
 	}
 	d := &Disk{FS: fsys}
-	d.begun.Store(1)
+	d.generation.Store(1)
 	return d
 }
 
-// OpenDisk returns the file system that holds dir. It stays open, since the system tells of
-// a failed write-back only those who were there when it happened.
+// OpenDisk opens the file system that contains dir. The Disk keeps a descriptor open, because the kernel reports a
+// write-back error only to descriptors that were open when it occurred.
 func OpenDisk(fsys FS, dir string) (*Disk, error) {
 	d := NewDisk(fsys)
 	volume, err := fsys.OpenVolume(dir)
@@ -45,22 +48,22 @@ func OpenDisk(fsys FS, dir string) (*Disk, error) {
 	return d, err
 }
 
-// Whole reports whether Sync works.
+// CanSyncAll reports whether the file system supports Sync.
 func (d *Disk) Whole() bool { return d.volume != nil }
 
-// PreferWhole reports whether Sync costs less than to sync that many things on their own.
-func (d *Disk) PreferWhole(n int) bool { return d.volume != nil && n >= wholeFrom }
+// ShouldSyncAll reports whether one Sync is cheaper than syncing n files or directories individually.
+func (d *Disk) PreferWhole(n int) bool { return d.volume != nil && n >= syncAllThreshold }
 
-// wholeFrom is from how many things on that is so.
-const wholeFrom = 64
+// syncAllThreshold is the number of files from which a file-system-wide sync is cheaper than individual syncs.
+const syncAllThreshold = 64
 
-// Sync makes everything durable that was done before, on the whole file system.
+// Sync makes all earlier changes on the entire file system durable. It requires CanSyncAll to be true.
 func (d *Disk) Sync() error {
 	if err := d.err(); err != nil {
 		return err
 	}
-	began := d.begun.Add(1)
-	if err := d.note(d.volume.Sync()); err != nil {
+	began := d.generation.Add(1)
+	if err := d.recordFailure(d.volume.Sync()); err != nil {
 		return err
 	}
 	for {
@@ -71,7 +74,7 @@ func (d *Disk) Sync() error {
 	}
 }
 
-// Close returns the file system back.
+// Close releases the descriptor that OpenDisk opened.
 func (d *Disk) Close() error {
 	if d.volume == nil {
 		return nil
@@ -86,52 +89,50 @@ func (d *Disk) err() error {
 	return nil
 }
 
-// note remembers the first sync that failed for good.
-func (d *Disk) note(err error) error {
+// recordFailure stores err if it is the first permanent sync error, and returns err.
+func (d *Disk) recordFailure(err error) error {
 	if err != nil && !Heals(err) && !errors.Is(err, fs.ErrNotExist) {
 		d.failure.CompareAndSwap(nil, &err)
 	}
 	return err
 }
 
-// Values of Mark.at besides the number of the sync of the whole that was begun last.
+// These are the special values of Mark.at. Any other value is the Disk's generation at the time of the last change.
 const (
 	unknown int64 = 0
 	clean   int64 = -1
 )
 
-// Mark says whether one thing is durable: the bytes of a file, or the names in a directory.
-// The zero Mark is that of a thing from before the Disk was opened, of which nobody knows: the
-// first Sync sees to it, or that of the whole. Whatever is new must be Changed. It is safe for
-// concurrent use.
+// Mark tracks whether the content of one file, or the entries of one directory, are durable. The zero value represents
+// a file or directory that existed before the Disk was opened and whose state is unknown. The first Mark.Sync or
+// Disk.Sync makes it durable. Call Changed for a newly created file or directory. A Mark is safe for concurrent use.
 type Mark struct {
-	mu sync.Mutex // Held during a sync: whoever comes meanwhile waits for its result.
+	mu sync.Mutex // mu is held during a sync, so that concurrent callers wait for its result.
 	at atomic.Int64
 }
 
-// Changed is called after each change, before anybody is told of it.
-func (m *Mark) Changed(d *Disk) { m.at.Store(d.begun.Load()) }
+// Changed records a change. Call it after each change and before acknowledging that change.
+func (m *Mark) Changed(d *Disk) { m.at.Store(d.generation.Load()) }
 
-// Lost reports whether something could be lost without a word if the file were closed now:
-// there were changes since the last sync, and none has failed yet.
+// IsDirty reports whether there are unsynced changes and no sync on the Disk has failed. Closing the file in that state
+// could lose data without an error being reported.
 func (m *Mark) Lost(d *Disk) bool {
 	at := m.at.Load()
 	return at > unknown && at >= d.durable.Load() && d.err() == nil
 }
 
-// Sync makes the thing durable with sync, unless it is. After an error that heals it can be
-// called again.
+// Sync calls sync unless the file or directory is already durable. It may be retried after a transient error.
 func (m *Mark) Sync(d *Disk, sync func() error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err := d.err(); err != nil {
 		return err
 	}
-	at := m.at.Swap(clean) // What changes while sync runs may need another one.
+	at := m.at.Swap(clean) // Clear the mark first, so that a change made during the sync requires another sync.
 	if at < d.durable.Load() {
 		return nil
 	}
-	err := d.note(sync())
+	err := d.recordFailure(sync())
 	if err != nil {
 		m.at.CompareAndSwap(clean, at)
 	}

@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-func TestMarkKnowsWhatIsDurable(t *testing.T) {
+func TestMarkTracksDurability(t *testing.T) {
 	mem := memfs.New()
 	fsys := faultfs.New(mem)
 	d, err := vfs.OpenDisk(fsys, "/")
@@ -33,20 +33,20 @@ func TestMarkKnowsWhatIsDurable(t *testing.T) {
 			t.Errorf("%d syncs, want %d", n, want)
 		}
 	}
-	syncs(1) // Nobody knows what was there before.
+	syncs(1) // A zero Mark has an unknown state, so the first call must sync.
 	syncs(0)
 	if _, err := f.WriteAt([]byte("x"), 0); err != nil {
 		t.Fatal(err)
 	}
 	m.Changed(d)
 	if !m.Lost(d) {
-		t.Error("a change that was not synced")
+		t.Error("the mark is clean after an unsynced change")
 	}
 	if err := d.Sync(); err != nil {
 		t.Fatal(err)
 	}
 	if m.Lost(d) {
-		t.Error("a change before a sync of the whole")
+		t.Error("the mark is dirty after a file-system-wide sync")
 	}
 	syncs(0)
 	if data, err := vfs.ReadFile(mem.CrashClone(memfs.CrashOptions{}), "/f"); string(data) != "x" {
@@ -58,12 +58,13 @@ func TestMarkKnowsWhatIsDurable(t *testing.T) {
 	if err := m.Sync(d, func() error { return syscall.EMFILE }); !errors.Is(err, syscall.EMFILE) {
 		t.Fatal(err)
 	}
-	syncs(1) // What heals is tried again.
+	syncs(1) // The sync must be retried after a transient error.
 }
 
-// The system tells of a failed sync only once, and the next one would say that all is well.
-func TestFailedSyncIsFinalForTheDisk(t *testing.T) {
-	for _, whole := range []bool{true, false} {
+// The kernel reports a sync failure only once, and a retry would wrongly succeed. Disk must therefore fail all later
+// syncs.
+func TestFailedSyncFailsAllLaterSyncs(t *testing.T) {
+	for _, syncAll := range []bool{true, false} {
 		fsys := faultfs.New(memfs.New())
 		d, err := vfs.OpenDisk(fsys, "/")
 		if err != nil {
@@ -75,7 +76,7 @@ func TestFailedSyncIsFinalForTheDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 		var m, other vfs.Mark
-		if whole {
+		if syncAll {
 			err = d.Sync()
 		} else {
 			err = m.Sync(d, f.Sync)
@@ -84,12 +85,12 @@ func TestFailedSyncIsFinalForTheDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 		if m.Sync(d, f.Sync) == nil || other.Sync(d, f.Sync) == nil || d.Sync() == nil {
-			t.Error("a later sync succeeds")
+			t.Error("a sync succeeded after an earlier sync had failed")
 		}
 	}
 }
 
-func TestDiskOfTheSystem(t *testing.T) {
+func TestOpenDiskOnOSFileSystem(t *testing.T) {
 	d, err := vfs.OpenDisk(vfs.Default, t.TempDir())
 	if err != nil {
 		t.Fatal(err)

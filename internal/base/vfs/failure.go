@@ -5,25 +5,24 @@ import (
 	"syscall"
 )
 
-// Failure says what the error of an operation means for those that follow.
+// Failure classifies a file system error by its effect on later operations.
 type Failure int
 
 const (
-	// Failed is an error of the disk, or of what is on it: nobody knows what it holds.
+	// Failed means that the disk or its data is faulty, so its content is unknown.
 	Failed Failure = iota
-	// Full says that there is no space, or no quota. The operation changed nothing that
-	// counts, and works when there is space again.
+	// Full means that the disk is out of space or quota. The operation did no damage, and can succeed once space is
+	// available.
 	Full
-	// TryAgain says that the system was short of something else for a moment, such as
-	// file descriptors.
+	// TryAgain means that the system temporarily ran out of another resource, such as file descriptors.
 	TryAgain
 )
 
-// Classify tells what an error means, which must not be nil; of several that were joined
-// the worst counts. A sync that failed is final whatever its cause: the system may have
-// dropped the bytes, and the next one would say that all is well.
+// Classify returns the Failure class of a non-nil error. For joined errors it returns the most severe class. A failed
+// sync is always Failed, because the kernel may have dropped the dirty pages and a retry would then wrongly report
+// success.
 func Classify(err error) Failure {
-	switch e := err.(type) { //nolint:errorlint // It goes down the tree itself.
+	switch e := err.(type) { //nolint:errorlint // Classify walks the error tree itself.
 	case syscall.Errno:
 		return classifyErrno(e)
 	case interface{ Unwrap() []error }:
@@ -33,7 +32,7 @@ func Classify(err error) Failure {
 		}
 		return worst
 	case interface{ Unwrap() error }:
-		if path, ok := err.(*fs.PathError); ok && path.Op == "sync" { //nolint:errorlint // As above.
+		if path, ok := err.(*fs.PathError); ok && path.Op == "sync" { //nolint:errorlint // Classify walks the error tree itself.
 			return Failed
 		}
 		return Classify(e.Unwrap())
@@ -53,6 +52,6 @@ func classifyErrno(errno syscall.Errno) Failure {
 	}
 }
 
-// Heals reports whether err is one that passes: what failed can be tried again, and the disk
-// is in order.
+// IsTransient reports whether err is a temporary error, which means that the disk is healthy and the operation can be
+// retried.
 func Heals(err error) bool { return err != nil && Classify(err) != Failed }

@@ -6,9 +6,8 @@ import (
 	"os"
 )
 
-// Locked reports whether a process holds the exclusive lock of the named file. It
-// neither creates the file nor takes a lock. On systems that cannot tell, the
-// answer is false.
+// Locked reports whether a process holds the exclusive lock on the named file. It neither creates the file nor acquires
+// the lock. It returns false on platforms that cannot query locks.
 func Locked(name string) (bool, error) {
 	f, err := os.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -17,6 +16,6 @@ func Locked(name string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	defer func() { _ = f.Close() }() // Only read.
+	defer func() { _ = f.Close() }() // The file was only read, so the error does not matter.
 	return isLocked(f)
 }

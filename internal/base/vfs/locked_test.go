@@ -8,14 +8,14 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
-func TestLockedSeesTheLockAndTakesNone(t *testing.T) {
+func TestLockedDetectsLockWithoutAcquiringIt(t *testing.T) {
 	if runtime.GOOS == "windows" {
-		t.Skip("this system cannot tell")
+		t.Skip("Windows cannot query file locks")
 	}
 	name := filepath.Join(t.TempDir(), ".lock")
 	expect := func(when string, want bool) {
 		t.Helper()
-		for range 2 { // The second question must not meet a lock of the first.
+		for range 2 { // Call Locked twice to check that the first call does not leave a lock behind.
 			if got, err := vfs.Locked(name); err != nil || got != want {
 				t.Fatalf("%s: locked %v, %v", when, got, err)
 			}
@@ -23,7 +23,7 @@ func TestLockedSeesTheLockAndTakesNone(t *testing.T) {
 	}
 	expect("without a file", false)
 	if exists, err := vfs.Exists(vfs.Default, name); err != nil || exists {
-		t.Fatalf("the question created the file: %v, %v", exists, err)
+		t.Fatalf("Locked created the file: %v, %v", exists, err)
 	}
 	lock, err := vfs.Default.Lock(name)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// isLocked asks for the lock that would be in the way of ours.
+// isLocked reports whether an existing lock would conflict with an exclusive lock on f.
 func isLocked(f *os.File) (bool, error) {
 	lock := unix.Flock_t{Type: unix.F_WRLCK}
 	if err := retry(func() error { return unix.FcntlFlock(f.Fd(), unix.F_GETLK, &lock) }); err != nil {

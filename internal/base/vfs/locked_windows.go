@@ -2,5 +2,5 @@ package vfs
 
 import "os"
 
-// isLocked cannot be told without taking the lock.
+// isLocked always returns false, because Windows cannot query a lock without acquiring it.
 func isLocked(*os.File) (bool, error) { return false, nil }

@@ -10,8 +10,7 @@ import (
 // Default is the operating system's file system.
 var Default FS = osFS{}
 
-// ErrLocked says that another process, or another open lock of this process,
-// holds the lock of a file.
+// ErrLocked is returned by Lock if the file is already locked, either by another process or by this one.
 var ErrLocked = errors.New("locked by another process")
 
 type osFS struct{}
@@ -39,14 +38,14 @@ func (osFS) Lock(name string) (io.Closer, error) {
 		return nil, err
 	}
 	if err := lockFile(f); err != nil {
-		_ = f.Close() // Nothing was written.
+		_ = f.Close() // Nothing was written, so the error from Close does not matter.
 		return nil, &fs.PathError{Op: "lock", Path: name, Err: err}
 	}
-	// Closing the file gives the lock back.
+	// Closing the file releases the lock.
 	return f, nil
 }
 
-// osFile is an os.File with the syncing and reserving of the platform.
+// osFile extends os.File with the platform's sync and preallocation calls.
 type osFile struct{ *os.File }
 
 func (f osFile) OSFile() *os.File { return f.File }
@@ -77,7 +76,7 @@ func (f osFile) Preallocate(position, size int64) error {
 	return nil
 }
 
-// control runs op on the descriptor while a concurrent Close waits for it.
+// control calls op with the file descriptor, which stays open until op returns even if Close is called concurrently.
 func (f osFile) control(op func(fd uintptr) error) error {
 	raw, err := f.SyscallConn()
 	if err != nil {

@@ -8,8 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lockFile uses flock, which these kernels keep in one list with the record
-// locks that Java takes.
+// lockFile uses flock, which on macOS and FreeBSD conflicts with the fcntl record locks that Java uses.
 func lockFile(f *os.File) error { return flock(f) }
 
 func blockSize(s *unix.Statfs_t) int64 { return int64(s.Bsize) }

@@ -2,14 +2,13 @@ package vfs
 
 import "golang.org/x/sys/unix"
 
-// datasync asks the drive to empty its cache too: plain fsync on this system
-// only hands the bytes to the drive.
+// datasync uses F_FULLFSYNC, because fsync on macOS does not flush the drive's write cache.
 func datasync(fd uintptr) error {
 	err := retry(func() error {
 		_, err := unix.FcntlInt(fd, unix.F_FULLFSYNC, 0)
 		return err
 	})
-	if isUnsupported(err) { // Network file systems.
+	if isUnsupported(err) { // Network file systems do not support F_FULLFSYNC.
 		return retry(func() error { return unix.Fsync(int(fd)) })
 	}
 	return err
@@ -20,7 +19,7 @@ func preallocate(fd uintptr, position, size int64) error {
 	if err := unix.Fstat(int(fd), &stat); err != nil {
 		return err
 	}
-	// The system reserves from the end of what is allocated.
+	// F_PEOFPOSMODE allocates from the end of the space that is already allocated.
 	missing := position + size - stat.Blocks*512
 	if missing <= 0 {
 		return nil

@@ -6,5 +6,5 @@ func datasync(fd uintptr) error {
 	return retry(func() error { return unix.Fsync(int(fd)) })
 }
 
-// preallocate does nothing: this system can only reserve by growing the file.
+// preallocate does nothing, because FreeBSD cannot reserve space without growing the file.
 func preallocate(uintptr, int64, int64) error { return nil }

@@ -17,9 +17,8 @@ func preallocate(fd uintptr, position, size int64) error {
 	return retry(func() error { return unix.Fallocate(int(fd), unix.FALLOC_FL_KEEP_SIZE, position, size) })
 }
 
-// lockFile takes a lock that belongs to the open file, so that it holds against
-// this process too, and that conflicts with the record locks Java takes: Apache
-// Kafka and we keep each other out of a log directory.
+// lockFile acquires an open file description lock, which also excludes other locks in this process. It conflicts with
+// the record locks that Java uses, so Apache Kafka and Moldau cannot use a log directory at the same time.
 func lockFile(f *os.File) error {
 	lock := unix.Flock_t{Type: unix.F_WRLCK}
 	err := retry(func() error { return unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &lock) })
@@ -27,7 +26,7 @@ func lockFile(f *os.File) error {
 	case errors.Is(err, unix.EAGAIN), errors.Is(err, unix.EACCES):
 		return ErrLocked
 	case errors.Is(err, unix.EINVAL), errors.Is(err, unix.ENOSYS):
-		return flock(f) // Emulated kernels without such locks.
+		return flock(f) // Fall back to flock on emulated kernels that do not support open file description locks.
 	default:
 		return err
 	}
@@ -40,22 +39,23 @@ func blockSize(s *unix.Statfs_t) int64 {
 	return int64(s.Bsize)
 }
 
-// volume is a directory of the file system.
-type volume struct{ folder *os.File }
+// volume is an open directory that is used to call syncfs on its file system.
+type volume struct{ dir *os.File }
 
 func openVolume(name string) (Volume, error) {
-	if !syncfsTellsErrors() {
+	if !syncfsReportsErrors() {
 		return nil, errors.ErrUnsupported
 	}
-	folder, err := os.Open(name)
+	dir, err := os.Open(name)
 	if err != nil {
 		return nil, err
 	}
-	return volume{folder}, nil
+	return volume{dir}, nil
 }
 
-// syncfsTellsErrors: before Linux 5.8 it says that all is well whatever the disk says.
-func syncfsTellsErrors() bool {
+// syncfsReportsErrors reports whether the kernel is Linux 5.8 or later. In older versions, syncfs succeeds even after
+// write-back errors.
+func syncfsReportsErrors() bool {
 	var name unix.Utsname
 	if unix.Uname(&name) != nil {
 		return false
@@ -68,10 +68,10 @@ func syncfsTellsErrors() bool {
 }
 
 func (v volume) Sync() error {
-	if err := (osFile{v.folder}).control(func(fd uintptr) error { return unix.Syncfs(int(fd)) }); err != nil {
-		return &fs.PathError{Op: "sync", Path: v.folder.Name(), Err: err}
+	if err := (osFile{v.dir}).control(func(fd uintptr) error { return unix.Syncfs(int(fd)) }); err != nil {
+		return &fs.PathError{Op: "sync", Path: v.dir.Name(), Err: err}
 	}
 	return nil
 }
 
-func (v volume) Close() error { return v.folder.Close() }
+func (v volume) Close() error { return v.dir.Close() }

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// retry repeats op while a signal interrupts it.
+// retry calls op until it returns something other than EINTR.
 func retry(op func() error) error {
 	for {
 		if err := op(); !errors.Is(err, unix.EINTR) {
@@ -19,9 +19,8 @@ func retry(op func() error) error {
 	}
 }
 
-// openFile is os.OpenFile without the attempt to add the file to the runtime's
-// poller, which regular files cannot be in: five system calls more than the one
-// that opens, for each of the files of ten thousand partitions.
+// openFile is like os.OpenFile, but does not try to register the file with the runtime's poller, which does not support
+// regular files. This saves five system calls per open, which matters with ten thousand partitions.
 func openFile(name string, flag int, perm fs.FileMode) (*os.File, error) {
 	var fd int
 	err := retry(func() (err error) {

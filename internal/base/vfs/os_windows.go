@@ -14,7 +14,7 @@ func openFile(name string, flag int, perm fs.FileMode) (*os.File, error) {
 
 func datasync(fd uintptr) error { return windows.FlushFileBuffers(windows.Handle(fd)) }
 
-// preallocate does nothing: this system reserves by growing the file.
+// preallocate does nothing, because Windows reserves space by growing the file.
 func preallocate(uintptr, int64, int64) error { return nil }
 
 func isUnsupported(error) bool { return false }
@@ -28,8 +28,7 @@ func lockFile(f *os.File) error {
 	return err
 }
 
-// syncDir does nothing: this system keeps names in its own journal and has no
-// call for it.
+// syncDir does nothing, because Windows journals directory changes and has no call to sync a directory.
 func syncDir(string) error { return nil }
 
 func diskUsage(name string) (total, usable int64, err error) {

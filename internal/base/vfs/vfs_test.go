@@ -15,7 +15,7 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// fileSystems returns every implementation with an empty directory in it.
+// fileSystems returns each FS implementation together with an empty directory on it.
 func fileSystems(t *testing.T) map[string]struct {
 	fsys vfs.FS
 	dir  string
@@ -39,7 +39,7 @@ func fileSystems(t *testing.T) map[string]struct {
 	}
 }
 
-// forEach runs a test over every implementation: they must not differ.
+// forEach runs a test against each FS implementation, because they must all behave the same.
 func forEach(t *testing.T, test func(t *testing.T, fsys vfs.FS, dir string)) {
 	for name, place := range fileSystems(t) {
 		t.Run(name, func(t *testing.T) { test(t, place.fsys, place.dir) })
@@ -104,7 +104,7 @@ func TestFilesAreReadAndWrittenByPosition(t *testing.T) {
 	})
 }
 
-func TestNames(t *testing.T) {
+func TestCreateRenameAndRemove(t *testing.T) {
 	forEach(t, func(t *testing.T, fsys vfs.FS, dir string) {
 		name := func(parts ...string) string { return filepath.Join(append([]string{dir}, parts...)...) }
 		_, err := fsys.OpenFile(name("a"), os.O_RDWR, 0)
@@ -142,7 +142,7 @@ func TestNames(t *testing.T) {
 	})
 }
 
-func TestOpenFileSurvivesItsName(t *testing.T) {
+func TestOpenFileIsReadableAfterRemove(t *testing.T) {
 	forEach(t, func(t *testing.T, fsys vfs.FS, dir string) {
 		f := create(t, fsys, filepath.Join(dir, "f"), "data")
 		must(t, fsys.Remove(filepath.Join(dir, "f")))
@@ -192,9 +192,9 @@ func TestWriteFileReplacesLongerContent(t *testing.T) {
 			if string(data) != "short" {
 				t.Fatalf("content %q", data)
 			}
-			there, err := vfs.Exists(fsys, name)
+			exists, err := vfs.Exists(fsys, name)
 			must(t, err)
-			if !there {
+			if !exists {
 				t.Fatal("written file does not exist")
 			}
 			must(t, vfs.RemoveIfExists(fsys, name))
@@ -204,8 +204,8 @@ func TestWriteFileReplacesLongerContent(t *testing.T) {
 }
 
 func TestWriteFileAtomicSurvivesCrashes(t *testing.T) {
-	// At every operation of the write, crash with many seeds: the old or the new
-	// content is there, and the new one once the write has returned.
+	// Simulate crashes with many seeds before each operation of the write. The file must have either the old or the new
+	// content, and the new content once the write has returned.
 	mem := memfs.New()
 	must(t, mem.MkdirAll("/d", 0o755))
 	must(t, mem.SyncDir("/"))
@@ -232,8 +232,7 @@ func TestWriteFileAtomicSurvivesCrashes(t *testing.T) {
 }
 
 func TestWriteFileAtomicReportsEveryError(t *testing.T) {
-	// The n-th operation fails, for all n: the write must say so and leave one of the
-	// two contents.
+	// Fail the n-th operation for every n. The write must return the error and leave either the old or the new content.
 	boom := errors.New("boom")
 	for n := 1; ; n++ {
 		faulty := faultfs.New(memfs.New())

@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 )
 
-// tmpSuffix marks a file that is being written and not yet in its place. A crash
-// may leave one behind; it is overwritten by the next write of the same file.
+// tmpSuffix marks a temporary file that has not yet been renamed to its final name. A crash may leave such a file
+// behind, and the next write of the same file overwrites it.
 const tmpSuffix = ".tmp"
 
 // ReadFile reads a whole file.
@@ -19,7 +19,7 @@ func ReadFile(fsys FS, name string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = f.Close() }() // Only read.
+	defer func() { _ = f.Close() }() // The file was only read, so the error does not matter.
 	size, err := f.Size()
 	if err != nil {
 		return nil, err
@@ -32,8 +32,8 @@ func ReadFile(fsys FS, name string) ([]byte, error) {
 	return data[:n], nil
 }
 
-// WriteFile creates or replaces a file in place, without syncing it: after a
-// crash it may be missing, empty or torn, so its reader must be able to tell.
+// WriteFile creates or overwrites a file in place without syncing it. After a crash the file may be missing, empty or
+// torn, so readers must be able to detect that.
 func WriteFile(fsys FS, name string, data []byte) error {
 	return writeFile(fsys, name, data, false)
 }
@@ -51,13 +51,13 @@ func WriteFileAtomic(fsys FS, name string, data []byte) error {
 	return fsys.SyncDir(filepath.Dir(name))
 }
 
-// WriteBeside does the first step of WriteFileAtomic without the sync, and PutInPlace the
-// second: for those who sync many files at once in between.
+// WriteTemp writes name.tmp without syncing it. Together with RenameTemp, it splits WriteFileAtomic into steps for
+// callers that sync many files at once in between.
 func WriteBeside(fsys FS, name string, data []byte) error {
 	return writeFile(fsys, name+tmpSuffix, data, false)
 }
 
-// PutInPlace replaces a file by what was written beside it and synced.
+// RenameTemp renames the file that WriteTemp wrote to name. The caller must have synced that file.
 func PutInPlace(fsys FS, name string) error { return fsys.Rename(name+tmpSuffix, name) }
 
 func writeFile(fsys FS, name string, data []byte, sync bool) error {
@@ -75,7 +75,7 @@ func writeFile(fsys FS, name string, data []byte, sync bool) error {
 	return err
 }
 
-// SyncFile makes the bytes of a file durable; a missing one is no error.
+// SyncFile makes the content of the named file durable. It succeeds if the file does not exist.
 func SyncFile(fsys FS, name string) error {
 	f, err := fsys.OpenFile(name, os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -91,7 +91,7 @@ func SyncFile(fsys FS, name string) error {
 	return err
 }
 
-// RemoveIfExists removes a file; a missing one is no error.
+// RemoveIfExists removes a file. It succeeds if the file does not exist.
 func RemoveIfExists(fsys FS, name string) error {
 	if err := fsys.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -99,7 +99,7 @@ func RemoveIfExists(fsys FS, name string) error {
 	return nil
 }
 
-// Exists reports whether a name is there. Any error but "does not exist" is returned.
+// Exists reports whether a file or directory exists. It returns any error other than fs.ErrNotExist.
 func Exists(fsys FS, name string) (bool, error) {
 	_, err := fsys.Stat(name)
 	switch {
@@ -112,8 +112,7 @@ func Exists(fsys FS, name string) (bool, error) {
 	}
 }
 
-// IsDir reports whether an entry of the directory dir is a directory, or a symbolic
-// link to one. A link that leads nowhere is none.
+// IsDir reports whether an entry of dir is a directory or a symbolic link to one. It returns false for a dangling link.
 func IsDir(fsys FS, dir string, entry fs.DirEntry) bool {
 	if entry.Type()&fs.ModeSymlink == 0 {
 		return entry.IsDir()

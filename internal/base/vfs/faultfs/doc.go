@@ -1,14 +1,12 @@
-// Package faultfs makes any file system fail, stall and tell what is done to it.
+// Package faultfs wraps a file system to inject errors and delays and to observe its operations.
 //
-// FS wraps another vfs.FS. Every operation is counted, shown to the hook, and
-// compared with the faults that Inject added, in their order: the first that
-// matches and is due decides. FailNth is the one for tests that let the n-th
-// operation fail for n = 1, 2, 3 and so on, until a run meets no fault.
+// An [FS] counts every operation, passes it to the hook, and compares it with the injected faults in the order in which
+// they were added. The first fault that matches and triggers is applied. [FS.FailNth] supports tests that fail the n-th
+// operation for n = 1, 2, 3 and so on, until a run completes without hitting the fault.
 //
-// A failed operation does not reach the file system below, with two exceptions:
-// Close always closes, and a fault with Torn writes the first half of the bytes.
-// A failed Sync syncs nothing, and says so only once if its fault does: this is
-// how real disks lose data, so the caller must not trust a later Sync.
+// A failed operation does not reach the underlying file system, with two exceptions: Close always closes the file, and
+// a Torn fault writes the first half of the data. A failed Sync syncs nothing, and a later Sync succeeds if the fault
+// has expired. Real disks lose data this way, so callers must not trust a Sync that follows a failed one.
 //
-// An FS is safe for concurrent use. It decides nothing by chance.
+// An FS is deterministic and safe for concurrent use.
 package faultfs

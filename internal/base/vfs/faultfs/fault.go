@@ -6,23 +6,22 @@ import (
 	"time"
 )
 
-// Fault says which operations go wrong, and how. The zero value matches every
-// operation and does nothing to it.
+// Fault selects operations and describes how they fail. The zero value matches every operation and has no effect on it.
 type Fault struct {
-	// Kinds are the kinds of operations it matches, all if empty.
+	// Kinds lists the kinds of operations that the fault matches. If it is empty, all kinds match.
 	Kinds []Kind
-	// Path is a pattern of path/filepath.Match for the whole path or for its last
-	// component, all if empty. A rename matches by either name.
+	// Path is a filepath.Match pattern for the full path or its last element. If it is empty, all paths match. A rename
+	// matches by either its old or its new name.
 	Path string
-	// Skip is how many matching operations pass before the first is hit.
+	// Skip is the number of matching operations to let through before the fault triggers.
 	Skip int
-	// Times is how many are hit; 0 means all from then on.
+	// Times is the number of operations that the fault affects. Zero means no limit.
 	Times int
-	// Delay makes the operation wait first: a slow disk.
+	// Delay is how long the operation sleeps first, to simulate a slow disk.
 	Delay time.Duration
-	// Err is what the operation returns; nil lets it go on after the delay.
+	// Err is the error that the operation returns. If it is nil, the operation proceeds after the delay.
 	Err error
-	// Torn writes the first half of the bytes before failing.
+	// Torn makes a write store the first half of its data before it fails.
 	Torn bool
 }
 
@@ -34,37 +33,37 @@ func (f *Fault) matches(op Op) bool {
 }
 
 func matchPath(pattern, path string) bool {
-	if ok, _ := filepath.Match(pattern, path); ok { // A bad pattern matches nothing.
+	if ok, _ := filepath.Match(pattern, path); ok { // A malformed pattern matches nothing.
 		return true
 	}
 	ok, _ := filepath.Match(pattern, filepath.Base(path))
 	return ok
 }
 
-// Injected is a fault in force.
+// Injected is a handle for an active fault.
 type Injected struct {
 	fsys  *FS
 	fault Fault
-	// seen and hit are guarded by the FS's lock.
+	// seen and hit count the matching and the affected operations. They are guarded by FS.mu.
 	seen, hit int
 }
 
-// Hits is how many operations the fault has hit.
+// Hits returns the number of operations that the fault has affected.
 func (i *Injected) Hits() int {
 	i.fsys.mu.Lock()
 	defer i.fsys.mu.Unlock()
 	return i.hit
 }
 
-// Remove ends the fault.
+// Remove deactivates the fault.
 func (i *Injected) Remove() {
 	i.fsys.mu.Lock()
 	defer i.fsys.mu.Unlock()
 	i.fsys.faults = slices.DeleteFunc(i.fsys.faults, func(other *Injected) bool { return other == i })
 }
 
-// due counts a matching operation and reports whether it is hit.
-func (i *Injected) due() bool {
+// trigger counts a matching operation and reports whether the fault applies to it.
+func (i *Injected) trigger() bool {
 	i.seen++
 	if i.seen <= i.fault.Skip || i.fault.Times > 0 && i.hit >= i.fault.Times {
 		return false

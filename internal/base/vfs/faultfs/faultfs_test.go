@@ -27,7 +27,7 @@ func TestFaultsByKindPathAndNumber(t *testing.T) {
 	fsys := New(memfs.New())
 	a, b := open(t, fsys, "/a.log"), open(t, fsys, "/b.index")
 	fault := fsys.Inject(Fault{Kinds: []Kind{Write}, Path: "*.log", Skip: 1, Times: 2, Err: errBoom})
-	want := []bool{true, false, false, true} // The first passes, two fail.
+	want := []bool{true, false, false, true} // The first write is skipped by the fault, the next two fail, and the last succeeds.
 	for i, ok := range want {
 		if _, err := b.WriteAt([]byte("x"), 0); err != nil {
 			t.Fatal(err)
@@ -113,7 +113,7 @@ func TestSlowDisk(t *testing.T) {
 }
 
 func TestEveryOperationCanFail(t *testing.T) {
-	// With a fault on everything no operation may succeed, and closing still closes.
+	// With a fault that matches everything, every operation must fail, but Close must still close the file.
 	fsys := New(memfs.New())
 	f := open(t, fsys, "/f")
 	volume, err := fsys.OpenVolume("/")
@@ -143,7 +143,7 @@ func TestEveryOperationCanFail(t *testing.T) {
 		OpenVolume:  func() error { _, err := fsys.OpenVolume("/"); return err },
 		SyncVolume:  volume.Sync,
 	}
-	for kind := range kinds {
+	for kind := range numKinds {
 		before := fsys.Count(kind)
 		if err := operations[kind](); !errors.Is(err, errBoom) {
 			t.Errorf("%v: %v", kind, err)

@@ -10,25 +10,24 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
-// FS is a file system with faults.
+// FS is a vfs.FS that injects faults into another file system.
 type FS struct {
 	inner vfs.FS
 
-	// mu guards the fields below. It is not held over an operation, a delay or the
-	// hook.
+	// mu guards the fields below. It is not held during an operation, a delay or a call to the hook.
 	mu     sync.Mutex
 	faults []*Injected
 	hook   func(Op)
-	counts [kinds]int
+	counts [numKinds]int
 }
 
 var _ vfs.FS = (*FS)(nil)
 
-// New wraps a file system. Without faults it behaves as the one it wraps, except
-// that its files give no OSFile: the operating system would go past it.
+// New wraps a file system. Without faults, the result behaves like inner, except that File.OSFile returns nil. Direct
+// access to the descriptor would bypass fault injection.
 func New(inner vfs.FS) *FS { return &FS{inner: inner} }
 
-// Inject adds a fault, after those already there.
+// Inject adds a fault. Faults that were added earlier take precedence.
 func (f *FS) Inject(fault Fault) *Injected {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -37,8 +36,8 @@ func (f *FS) Inject(fault Fault) *Injected {
 	return injected
 }
 
-// FailNth lets the n-th operation from now fail, counted from 1, of these kinds or
-// of any. Later ones succeed.
+// FailNth makes the n-th operation from now fail with err, counting from 1. If kinds are given, it counts only
+// operations of those kinds. Later operations succeed.
 func (f *FS) FailNth(n int, err error, of ...Kind) *Injected {
 	return f.Inject(Fault{Kinds: of, Skip: n - 1, Times: 1, Err: err})
 }
@@ -50,15 +49,15 @@ func (f *FS) Clear() {
 	f.faults = nil
 }
 
-// SetHook has every operation shown to hook before it happens; nil ends it. Hooks
-// of concurrent operations run concurrently.
+// SetHook sets a function that is called before every operation, or removes it if hook is nil. Concurrent operations
+// call the hook concurrently.
 func (f *FS) SetHook(hook func(Op)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.hook = hook
 }
 
-// Count is the number of operations so far, of these kinds or of all.
+// Count returns the number of operations so far of the given kinds, or of all kinds if none is given.
 func (f *FS) Count(of ...Kind) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -74,13 +73,13 @@ func (f *FS) Count(of ...Kind) int {
 	return total
 }
 
-// before counts the operation and returns the fault that hits it.
+// before counts an operation, calls the hook, applies any delay, and returns the fault that affects the operation.
 func (f *FS) before(op Op) Fault {
 	f.mu.Lock()
 	f.counts[op.Kind]++
 	hook, hit := f.hook, Fault{}
 	for _, i := range f.faults {
-		if i.fault.matches(op) && i.due() {
+		if i.fault.matches(op) && i.trigger() {
 			hit = i.fault
 			break
 		}
@@ -102,7 +101,7 @@ func (f *FS) check(op Op) error {
 	return nil
 }
 
-// OpenFile is an Open, or a Create if the flag allows to.
+// OpenFile implements vfs.FS. The operation's kind is Create if flag includes os.O_CREATE, and Open otherwise.
 func (f *FS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
 	kind := Open
 	if flag&os.O_CREATE != 0 {
@@ -118,7 +117,7 @@ func (f *FS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error)
 	return &file{fsys: f, inner: inner}, nil
 }
 
-// Remove passes a Remove on.
+// Remove implements vfs.FS.
 func (f *FS) Remove(name string) error {
 	if err := f.check(Op{Kind: Remove, Path: name}); err != nil {
 		return err
@@ -126,7 +125,7 @@ func (f *FS) Remove(name string) error {
 	return f.inner.Remove(name)
 }
 
-// RemoveAll passes a RemoveAll on.
+// RemoveAll implements vfs.FS.
 func (f *FS) RemoveAll(name string) error {
 	if err := f.check(Op{Kind: RemoveAll, Path: name}); err != nil {
 		return err
@@ -134,7 +133,7 @@ func (f *FS) RemoveAll(name string) error {
 	return f.inner.RemoveAll(name)
 }
 
-// Rename passes a Rename on.
+// Rename implements vfs.FS.
 func (f *FS) Rename(oldName, newName string) error {
 	if err := f.check(Op{Kind: Rename, Path: oldName, NewPath: newName}); err != nil {
 		return err
@@ -142,7 +141,7 @@ func (f *FS) Rename(oldName, newName string) error {
 	return f.inner.Rename(oldName, newName)
 }
 
-// MkdirAll passes a MkdirAll on.
+// MkdirAll implements vfs.FS.
 func (f *FS) MkdirAll(name string, perm fs.FileMode) error {
 	if err := f.check(Op{Kind: MkdirAll, Path: name}); err != nil {
 		return err
@@ -150,7 +149,7 @@ func (f *FS) MkdirAll(name string, perm fs.FileMode) error {
 	return f.inner.MkdirAll(name, perm)
 }
 
-// ReadDir passes a ReadDir on.
+// ReadDir implements vfs.FS.
 func (f *FS) ReadDir(name string) ([]fs.DirEntry, error) {
 	if err := f.check(Op{Kind: ReadDir, Path: name}); err != nil {
 		return nil, err
@@ -158,7 +157,7 @@ func (f *FS) ReadDir(name string) ([]fs.DirEntry, error) {
 	return f.inner.ReadDir(name)
 }
 
-// Stat passes a Stat on.
+// Stat implements vfs.FS.
 func (f *FS) Stat(name string) (fs.FileInfo, error) {
 	if err := f.check(Op{Kind: Stat, Path: name}); err != nil {
 		return nil, err
@@ -166,7 +165,7 @@ func (f *FS) Stat(name string) (fs.FileInfo, error) {
 	return f.inner.Stat(name)
 }
 
-// SyncDir passes a SyncDir on.
+// SyncDir implements vfs.FS.
 func (f *FS) SyncDir(name string) error {
 	if err := f.check(Op{Kind: SyncDir, Path: name}); err != nil {
 		return err
@@ -174,7 +173,7 @@ func (f *FS) SyncDir(name string) error {
 	return f.inner.SyncDir(name)
 }
 
-// Lock passes a Lock on.
+// Lock implements vfs.FS.
 func (f *FS) Lock(name string) (io.Closer, error) {
 	if err := f.check(Op{Kind: Lock, Path: name}); err != nil {
 		return nil, err
@@ -182,7 +181,7 @@ func (f *FS) Lock(name string) (io.Closer, error) {
 	return f.inner.Lock(name)
 }
 
-// OpenVolume passes an OpenVolume on.
+// OpenVolume implements vfs.FS.
 func (f *FS) OpenVolume(name string) (vfs.Volume, error) {
 	if err := f.check(Op{Kind: OpenVolume, Path: name}); err != nil {
 		return nil, err
@@ -209,7 +208,7 @@ func (v *volume) Sync() error {
 
 func (v *volume) Close() error { return v.inner.Close() }
 
-// DiskUsage passes a DiskUsage on.
+// DiskUsage implements vfs.FS.
 func (f *FS) DiskUsage(name string) (total, usable int64, err error) {
 	if err := f.check(Op{Kind: DiskUsage, Path: name}); err != nil {
 		return 0, 0, err
@@ -217,7 +216,7 @@ func (f *FS) DiskUsage(name string) (total, usable int64, err error) {
 	return f.inner.DiskUsage(name)
 }
 
-// file is an open file with faults.
+// file wraps an open file and injects faults into its operations.
 type file struct {
 	fsys  *FS
 	inner vfs.File
@@ -239,7 +238,7 @@ func (f *file) WriteAt(p []byte, off int64) (int, error) {
 	}
 	n := 0
 	if hit.Torn {
-		n, _ = f.inner.WriteAt(p[:len(p)/2], off) // The fault's own error is returned.
+		n, _ = f.inner.WriteAt(p[:len(p)/2], off) // The injected error is returned instead of any error from the partial write.
 	}
 	return n, &fs.PathError{Op: op.Kind.String(), Path: op.Path, Err: hit.Err}
 }

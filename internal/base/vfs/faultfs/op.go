@@ -2,10 +2,10 @@ package faultfs
 
 import "fmt"
 
-// Kind is the kind of an operation.
+// Kind identifies a type of file system operation.
 type Kind int
 
-// The kinds of operations. Open is one that cannot create, Create one that can.
+// These are the kinds of operations. OpenFile counts as Create with os.O_CREATE, and as Open otherwise.
 const (
 	Open Kind = iota
 	Create
@@ -27,16 +27,16 @@ const (
 	DiskUsage
 	OpenVolume
 	SyncVolume
-	kinds // The number of kinds.
+	numKinds // numKinds is the number of operation kinds.
 )
 
-var kindNames = [kinds]string{
+var kindNames = [numKinds]string{
 	"open", "create", "read", "write", "sync", "truncate", "preallocate", "size", "close",
 	"remove", "remove-all", "rename", "mkdir-all", "read-dir", "stat", "sync-dir", "lock", "disk-usage", "open-volume", "sync-volume",
 }
 
 func (k Kind) String() string {
-	if k < 0 || k >= kinds {
+	if k < 0 || k >= numKinds {
 		return fmt.Sprintf("kind(%d)", int(k))
 	}
 	return kindNames[k]
@@ -52,19 +52,19 @@ func (k Kind) Changes() bool {
 	}
 }
 
-// Op is one operation.
+// Op describes one file system operation.
 type Op struct {
 	Kind Kind
-	// Path is the file or directory; for a rename the old name.
+	// Path is the path of the file or directory. For a rename, it is the old path.
 	Path string
 	// NewPath is a rename's new name.
 	NewPath string
-	// Position and Length are set for reads, writes and preallocations, in bytes; a
-	// truncation's size is its Position.
+	// Position and Length are the byte range of a read, write or preallocation. For a truncation, Position is the new
+	// size.
 	Position, Length int64
 }
 
-// String returns a line for traces.
+// String formats the operation as one line of a trace.
 func (o Op) String() string {
 	switch o.Kind {
 	case Rename:

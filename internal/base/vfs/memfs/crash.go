@@ -6,30 +6,25 @@ import (
 	"slices"
 )
 
-// sectorSize is what a disk writes as a whole: blocks tear between sectors.
+// sectorSize is the unit of atomic disk writes, in bytes. Blocks tear only at sector boundaries.
 const sectorSize = 512
 
-// CrashOptions says what of the unsynced survives a crash. The zero value keeps
-// nothing.
+// CrashOptions controls which unsynced changes survive a crash. With the zero value, none survive.
 type CrashOptions struct {
-	// Seed makes the choice repeatable.
+	// Seed seeds the random choices, so that a crash is reproducible.
 	Seed uint64
-	// KeepPercent is the chance that a block, a file size or a name change that was
-	// not synced survives, 0 to 100.
+	// KeepPercent is the probability, from 0 to 100, that an unsynced block, file size or directory change survives.
 	KeepPercent int
-	// TearPercent is the chance that a surviving block is torn: some of its sectors
-	// are lost.
+	// TearPercent is the probability, from 0 to 100, that a surviving block is torn and loses some of its sectors.
 	TearPercent int
 }
 
-// CrashClone returns the file system as a restart after a power failure at this
-// moment could find it. The original goes on as if nothing had happened, so that
-// a test may try many crashes of one run. Locks and open files do not survive; the
-// capacity does.
+// CrashClone returns a copy of the file system as it could be after a power failure at this moment. The original is not
+// affected, so a test can simulate many crashes in one run. The copy has the same capacity, but no locks or open files.
 func (f *FS) CrashClone(o CrashOptions) *FS {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	c := &crash{options: o, random: rand.New(rand.NewPCG(o.Seed, 0)), copies: map[*node]*node{}}
+	c := &crash{options: o, rng: rand.New(rand.NewPCG(o.Seed, 0)), copies: map[*node]*node{}}
 	c.names = c.survivingNames(f)
 	clone := &FS{capacity: f.capacity, maxOpen: f.maxOpen}
 	clone.root = c.copy(f.root)
@@ -45,17 +40,17 @@ func (f *FS) CrashClone(o CrashOptions) *FS {
 
 type crash struct {
 	options CrashOptions
-	random  *rand.Rand
-	// names are the surviving names of those directories that have unsynced ones.
+	rng     *rand.Rand
+	// names holds the surviving entries of each directory that has unsynced changes.
 	names map[*node]map[string]*node
-	// copies keeps one copy per node.
+	// copies maps each original node to its copy, so that a node is copied only once.
 	copies map[*node]*node
 }
 
-func (c *crash) chance(percent int) bool { return c.random.IntN(100) < percent }
+func (c *crash) chance(percent int) bool { return c.rng.IntN(100) < percent }
 
-// survivingNames goes through the unsynced name changes in order. One survives by
-// chance, and only if what it builds on did.
+// survivingNames replays the unsynced directory changes in order. Each change survives at random, and only if the
+// changes that it depends on have survived.
 func (c *crash) survivingNames(f *FS) map[*node]map[string]*node {
 	surviving := map[*node]map[string]*node{}
 	of := func(dir *node) map[string]*node {
@@ -113,12 +108,12 @@ func (c *crash) copyFile(n *node) *node {
 		}
 		clone.blocks[i] = c.survivingBlock(clone.blocks[i], n.block(i))
 	}
-	clone.truncateAtRest()
+	clone.trimAndSync()
 	clone.syncedReserved = n.syncedReserved
 	return clone
 }
 
-// block returns block i as it is seen, nil for zeros.
+// block returns the visible content of block i, or nil if the block is all zeros.
 func (n *node) block(i int) *block {
 	if i < len(n.blocks) {
 		return n.blocks[i]
@@ -132,7 +127,7 @@ func (c *crash) survivingSize(n *node) int64 {
 	case low == high || !c.chance(c.options.KeepPercent):
 		return n.syncedSize
 	case c.chance(c.options.TearPercent):
-		return low + c.random.Int64N(high-low+1)
+		return low + c.rng.Int64N(high-low+1)
 	default:
 		return n.size
 	}
@@ -158,8 +153,8 @@ func (c *crash) survivingBlock(old, current *block) *block {
 	return &survivor
 }
 
-// truncateAtRest fits the blocks of a copy to its size and makes it synced.
-func (n *node) truncateAtRest() {
+// trimAndSync trims the blocks of a copied file to its size and marks the file as synced.
+func (n *node) trimAndSync() {
 	if keep := blocksFor(n.size); keep < len(n.blocks) {
 		n.blocks = n.blocks[:keep]
 	}

@@ -1,20 +1,19 @@
-// Package memfs is a file system in memory that can crash: it knows what was
-// synced, and CrashClone gives what a power failure could leave.
+// Package memfs is an in-memory file system that can simulate crashes. It tracks which changes have been synced, and
+// [FS.CrashClone] returns a state that a power failure could leave behind.
 //
-// FS is the file system. Files are made of blocks of 4 KiB, and each has two
-// states, what programs see and what the disk holds; File.Sync makes them equal.
-// Directories have the same two states, which SyncDir makes equal, and between
-// them a list of name changes in the order they were made.
+// Files consist of 4 KiB blocks. Each file has a visible state and a durable state, and File.Sync copies the first to
+// the second. Directories have the same two states, which SyncDir makes equal. The file system also keeps an ordered
+// list of the directory changes that have not been synced.
 //
-// Invariants: what was synced survives every crash. A block that was not synced
-// is kept, lost or torn; a name change that was not synced happened or did not,
-// and a rename does so as a whole; a change builds only on changes to the same
-// names that survived. A file's sync says nothing about its name, nor about
-// those of the directories above it: this is stricter than most real file
-// systems are, on purpose.
+// Invariants:
 //
-// It also has a capacity, beyond which writes fail with ENOSPC, a
-// limit of open files, and locks. It
-// knows no permissions, links or times of access. Relative names count from the
-// root. An FS is safe for concurrent use.
+//   - Synced data survives every crash.
+//   - An unsynced block is kept, lost or torn.
+//   - An unsynced directory change is either kept or lost, and a rename is atomic.
+//   - A directory change survives only if the earlier changes to the same names survive.
+//   - Syncing a file does not make its directory entry or its parent directories durable. This is deliberately stricter
+//     than most real file systems.
+//
+// An FS also supports locks, a limit on open files, and a capacity beyond which writes fail with ENOSPC. It has no
+// permissions, links or access times. Relative paths are resolved from the root. An FS is safe for concurrent use.
 package memfs

@@ -14,29 +14,28 @@ const blockSize = 4096
 
 type block = [blockSize]byte
 
-// node is a file or a directory. The FS's lock guards it.
+// node is a file or directory. Its fields are guarded by FS.mu.
 type node struct {
-	// modTime is when the bytes, or the names of a directory, changed last.
+	// modTime is the time of the last change to a file's content or a directory's entries.
 	modTime time.Time
-	// names and syncedNames are set for directories only: what is seen, and what
-	// is on disk.
+	// names and syncedNames are the visible and the durable entries of a directory. They are nil for a file.
 	names, syncedNames map[string]*node
 
-	// links is in how many directories the node is, handles how often it is open.
+	// links is the number of directory entries for the node, and handles is the number of open handles.
 	links, handles int
 	locked         bool
 
-	// blocks holds the bytes that are seen; nil stands for zeros. A block that is
-	// not dirty is shared with synced, and with other file systems cloned from this
-	// one: it is copied before it changes. A dirty block above the list is zeros.
+	// blocks holds the visible content, where nil means a block of zeros. A clean block is shared with synced and with
+	// clones of the file system, so it is copied before it is modified. A dirty index beyond the end of blocks also
+	// means zeros.
 	blocks []*block
 	dirty  map[int]bool
 	size   int64
-	// synced and syncedSize are what is on disk.
+	// synced and syncedSize are the durable content and size.
 	synced     []*block
 	syncedSize int64
-	// reserved is how many blocks from the start are taken from the capacity,
-	// syncedReserved how many of them a crash leaves.
+	// reserved is the number of blocks that the file takes from the capacity, and syncedReserved is the number that
+	// remain reserved after a crash.
 	reserved, syncedReserved int
 }
 
@@ -44,8 +43,8 @@ func (n *node) isDir() bool { return n.names != nil }
 
 func blocksFor(size int64) int { return int((size + blockSize - 1) / blockSize) }
 
-// own returns block i for writing, with the list long enough.
-func (n *node) own(i int) *block {
+// writableBlock returns block i for writing. It extends the block list and copies a shared block if necessary.
+func (n *node) writableBlock(i int) *block {
 	for len(n.blocks) <= i {
 		n.blocks = append(n.blocks, nil)
 	}
@@ -97,7 +96,7 @@ func (n *node) readAt(p []byte, off int64) (int, error) {
 func (n *node) writeAt(p []byte, off int64) {
 	for done := 0; done < len(p); {
 		i, at := int((off+int64(done))/blockSize), int((off+int64(done))%blockSize)
-		done += copy(n.own(i)[at:], p[done:])
+		done += copy(n.writableBlock(i)[at:], p[done:])
 	}
 	n.size = max(n.size, off+int64(len(p)))
 }
@@ -105,11 +104,11 @@ func (n *node) writeAt(p []byte, off int64) {
 func (n *node) truncate(size int64) {
 	if size < n.size {
 		if at := size % blockSize; at != 0 && blocksFor(size) <= len(n.blocks) {
-			clear(n.own(int(size / blockSize))[at:])
+			clear(n.writableBlock(int(size / blockSize))[at:])
 		}
 		keep := min(blocksFor(size), len(n.blocks))
 		n.blocks = n.blocks[:keep:keep]
-		// What is on disk above reads as zeros if the file grows again.
+		// Mark the truncated blocks dirty, so that they read as zeros if the file grows again.
 		for i := keep; i < len(n.synced); i++ {
 			n.markDirty(i)
 		}
@@ -117,13 +116,13 @@ func (n *node) truncate(size int64) {
 	n.size = size
 }
 
-// sync makes the disk hold what is seen.
+// sync makes the visible state of a file durable.
 func (n *node) sync() {
 	n.synced, n.syncedSize, n.syncedReserved = slices.Clone(n.blocks), n.size, n.reserved
 	n.dirty = nil
 }
 
-// file is an open file.
+// file is an open handle for a node.
 type file struct {
 	fsys     *FS
 	node     *node
@@ -153,7 +152,7 @@ func (f *file) ReadAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// WriteAt writes as much as the capacity allows.
+// WriteAt writes as much of p as the capacity allows, and returns ENOSPC if that is not all of it.
 func (f *file) WriteAt(p []byte, off int64) (int, error) {
 	f.fsys.mu.Lock()
 	defer f.fsys.mu.Unlock()

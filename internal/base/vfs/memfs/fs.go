@@ -17,25 +17,25 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
-// unlimited is the total that DiskUsage tells of a file system without capacity.
+// unlimited is the total size that DiskUsage reports for a file system without a capacity limit.
 const unlimited = int64(1) << 50
 
-// FS is a file system in memory. It is safe for concurrent use.
+// FS is an in-memory file system. It is safe for concurrent use.
 type FS struct {
-	// mu guards everything below, the nodes included.
+	// mu guards the fields below and all nodes.
 	mu   sync.RWMutex
 	root *node
-	// pending are the name changes that are not wholly synced, in order.
+	// pending lists the directory changes that are not fully synced, oldest first.
 	pending []*change
-	// capacity is in blocks, used what files reserve of it.
+	// capacity is the total number of blocks, and used is the number that files have reserved.
 	capacity, used int64
-	// maxOpen is how many files can be open, and open how many are.
+	// maxOpen is the limit on open files, and open is their current number.
 	maxOpen, open int
 }
 
 var _ vfs.FS = (*FS)(nil)
 
-// New returns an empty file system without limit.
+// New returns an empty file system with no capacity limit.
 func New() *FS {
 	root := newDir()
 	root.links = 1
@@ -46,9 +46,8 @@ func newDir() *node {
 	return &node{modTime: time.Now(), names: map[string]*node{}, syncedNames: map[string]*node{}}
 }
 
-// SetCapacity limits the space to that many bytes, rounded up to blocks of 4 KiB;
-// a negative one lifts the limit. It may be less than what is used: nothing can be
-// written then until enough is removed.
+// SetCapacity limits the file system to the given number of bytes, rounded up to 4 KiB blocks. A negative value removes
+// the limit. If the limit is below the current usage, files cannot grow until enough data is removed.
 func (f *FS) SetCapacity(bytes int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -58,16 +57,15 @@ func (f *FS) SetCapacity(bytes int64) {
 	}
 }
 
-// SetMaxOpen limits the files that can be open at a time, as ulimit -n does: everything that
-// needs another descriptor fails with EMFILE.
+// SetMaxOpen limits the number of open files, like ulimit -n. Operations that need another descriptor then fail with
+// EMFILE.
 func (f *FS) SetMaxOpen(n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.maxOpen = n
 }
 
-// reserve takes blocks from the capacity so that the node may reach size, and
-// returns up to where it may.
+// reserve allocates blocks so that the node can grow to size, and returns the size that the capacity actually allows.
 func (f *FS) reserve(n *node, size int64) int64 {
 	missing := int64(blocksFor(size) - n.reserved)
 	if missing > 0 {
@@ -78,7 +76,7 @@ func (f *FS) reserve(n *node, size int64) int64 {
 	return min(size, int64(n.reserved)*blockSize)
 }
 
-// release gives back what the node reserves above size.
+// release frees the blocks that the node has reserved beyond size.
 func (f *FS) release(n *node, size int64) {
 	if excess := n.reserved - blocksFor(size); excess > 0 {
 		n.reserved -= excess
@@ -86,7 +84,7 @@ func (f *FS) release(n *node, size int64) {
 	}
 }
 
-// collect gives back the space of a node that no name and no handle leads to.
+// collect frees the blocks of a node that has no directory entries and no open handles.
 func (f *FS) collect(n *node) {
 	if n.links == 0 && n.handles == 0 {
 		f.release(n, 0)
@@ -95,7 +93,7 @@ func (f *FS) collect(n *node) {
 
 func fail(op, name string, err error) error { return &fs.PathError{Op: op, Path: name, Err: err} }
 
-// split returns the components of a name below the root.
+// split returns the elements of a path, relative to the root.
 func split(name string) []string {
 	clean := path.Clean("/" + strings.TrimPrefix(filepath.ToSlash(name), filepath.VolumeName(name)))
 	if clean == "/" {
@@ -104,7 +102,7 @@ func split(name string) []string {
 	return strings.Split(clean[1:], "/")
 }
 
-// walk follows a path.
+// walk returns the node at the given path elements.
 func (f *FS) walk(parts []string) (*node, error) {
 	n := f.root
 	for _, part := range parts {
@@ -122,7 +120,7 @@ func (f *FS) walk(parts []string) (*node, error) {
 
 func (f *FS) find(name string) (*node, error) { return f.walk(split(name)) }
 
-// parent finds the directory that holds, or would hold, a name.
+// parent returns the parent directory and the last element of a path. The last element need not exist.
 func (f *FS) parent(name string) (dir *node, base string, err error) {
 	parts := split(name)
 	if len(parts) == 0 {
@@ -140,7 +138,7 @@ func (f *FS) OpenFile(name string, flag int, _ fs.FileMode) (vfs.File, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if flag&os.O_APPEND != 0 {
-		return nil, fail("open", name, syscall.EINVAL) // Files are written by position only.
+		return nil, fail("open", name, syscall.EINVAL) // Appending is not supported, because files are written only at explicit positions.
 	}
 	if f.open >= f.maxOpen {
 		return nil, fail("open", name, syscall.EMFILE)
@@ -197,7 +195,7 @@ func (f *FS) Remove(name string) error {
 	return nil
 }
 
-// RemoveAll removes a tree, leaves first. A missing one is no error.
+// RemoveAll removes a directory tree, children first. It succeeds if the path does not exist.
 func (f *FS) RemoveAll(name string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -272,7 +270,7 @@ func (n *node) contains(dir *node) bool {
 	return false
 }
 
-// MkdirAll creates a directory and those above it.
+// MkdirAll creates a directory and any missing parents.
 func (f *FS) MkdirAll(name string, _ fs.FileMode) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -323,7 +321,7 @@ func (f *FS) Stat(name string) (fs.FileInfo, error) {
 	return newInfo(filepath.Base(name), n), nil
 }
 
-// Lock takes the exclusive lock of a file, which it creates.
+// Lock acquires an exclusive lock on a file, and creates the file if necessary.
 func (f *FS) Lock(name string) (io.Closer, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -352,7 +350,7 @@ func (l *lock) Close() error {
 	return nil
 }
 
-// DiskUsage tells the capacity and what is left of it.
+// DiskUsage returns the capacity and the free space in bytes.
 func (f *FS) DiskUsage(name string) (total, usable int64, err error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -365,7 +363,7 @@ func (f *FS) DiskUsage(name string) (total, usable int64, err error) {
 	return f.capacity * blockSize, max(0, f.capacity-f.used) * blockSize, nil
 }
 
-// info is a node as it was when it was asked for.
+// info is an fs.FileInfo that holds a snapshot of a node's attributes.
 type info struct {
 	name    string
 	size    int64

@@ -30,7 +30,7 @@ func create(t testing.TB, fsys vfs.FS, name string, content []byte) vfs.File {
 	return f
 }
 
-func TestCrashLosesWhatWasNotSynced(t *testing.T) {
+func TestCrashLosesUnsyncedChanges(t *testing.T) {
 	fsys := New()
 	f := create(t, fsys, "/f", []byte("synced"))
 	must(t, f.Sync())
@@ -71,7 +71,7 @@ func TestSyncedFileWithoutSyncedNameIsLost(t *testing.T) {
 	}
 }
 
-func TestRenameHappensAsAWhole(t *testing.T) {
+func TestRenameIsAtomicAcrossCrash(t *testing.T) {
 	seen := map[string]bool{}
 	for seed := range uint64(50) {
 		fsys := New()
@@ -99,7 +99,7 @@ func TestRenameHappensAsAWhole(t *testing.T) {
 	}
 }
 
-func TestRenameBetweenDirectoriesIsSyncedByHalves(t *testing.T) {
+func TestCrossDirectoryRenameNeedsBothDirectoriesSynced(t *testing.T) {
 	fsys := New()
 	must(t, fsys.MkdirAll("/a", 0o755))
 	must(t, fsys.MkdirAll("/b", 0o755))
@@ -124,9 +124,9 @@ func TestRenameBetweenDirectoriesIsSyncedByHalves(t *testing.T) {
 		}
 	}
 	check("first true,  false", " false, first true")
-	must(t, fsys.SyncDir("/a")) // The wrong one first: the file is in danger.
+	must(t, fsys.SyncDir("/a")) // Syncing the source directory first lets a crash lose the file entirely.
 	check(" false,  false", " false, first true")
-	// What happens to the old name later is not undone by the half that is missing.
+	// Replaying the unsynced half of the rename must not undo a later change to the old name.
 	must(t, create(t, fsys, "/a/f", []byte("second")).Sync())
 	must(t, fsys.SyncDir("/a"))
 	must(t, fsys.SyncDir("/a"))
@@ -164,7 +164,7 @@ func TestCrashTearsBlocks(t *testing.T) {
 		again, err := vfs.ReadFile(fsys.CrashClone(o), "/f")
 		must(t, err)
 		if !bytes.Equal(data, again) {
-			t.Fatalf("seed %d gives two results", seed)
+			t.Fatalf("seed %d produced two different results", seed)
 		}
 	}
 	if torn == 0 {
@@ -210,7 +210,7 @@ func TestFullDisk(t *testing.T) {
 	}
 	must(t, fsys.Remove("/g"))
 	if _, usable, _ := fsys.DiskUsage("/"); usable != 0 {
-		t.Errorf("an open file gave its space back: usable %d", usable)
+		t.Errorf("removing an open file freed its space: usable %d", usable)
 	}
 	must(t, g.Close())
 	if _, usable, _ := fsys.DiskUsage("/"); usable != 2*blockSize {
@@ -250,9 +250,9 @@ func TestLocksDoNotSurviveCrash(t *testing.T) {
 	}
 }
 
-// TestFileAgainstSlice compares a file, its synced state and its full clone with
-// two byte slices.
-func TestFileAgainstSlice(t *testing.T) {
+// The test compares a file's visible content, its durable content and a lossless crash clone with a model made of two
+// byte slices.
+func TestFileMatchesByteSliceModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		fsys := New()
 		f, err := fsys.OpenFile("/f", os.O_RDWR|os.O_CREATE, 0o644)

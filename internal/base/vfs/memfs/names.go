@@ -6,8 +6,7 @@ import (
 	"time"
 )
 
-// edit is a change of one name in one directory: from the node from to the node
-// to, nil standing for none.
+// edit changes one directory entry from one node to another. A nil node means that the entry does not exist.
 type edit struct {
 	dir      *node
 	name     string
@@ -15,10 +14,10 @@ type edit struct {
 	synced   bool
 }
 
-// change is what happens to names as a whole: one edit, or the two of a rename.
+// change is an atomic directory operation. It has two edits for a rename, and one edit otherwise.
 type change struct{ edits []edit }
 
-// apply makes a change visible and notes that it is not synced.
+// apply makes a directory change visible and adds it to the list of unsynced changes.
 func (f *FS) apply(c *change) {
 	now := time.Now()
 	for i := range c.edits {
@@ -48,8 +47,8 @@ func setName(names map[string]*node, name string, n *node) {
 	names[name] = n
 }
 
-// SyncDir makes the names in a directory durable. Of a rename between two
-// directories it makes durable what concerns this one.
+// SyncDir makes a directory's entries durable. For a rename between two directories, it makes only this directory's
+// half durable.
 func (f *FS) SyncDir(name string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

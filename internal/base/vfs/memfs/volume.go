@@ -8,10 +8,10 @@ import (
 
 type volume struct{ fsys *FS }
 
-// OpenVolume opens the whole file system.
+// OpenVolume returns a handle that syncs the entire file system.
 func (f *FS) OpenVolume(string) (vfs.Volume, error) { return volume{f}, nil }
 
-// Sync makes everything durable.
+// Sync makes all files and directories durable.
 func (v volume) Sync() error {
 	v.fsys.mu.Lock()
 	defer v.fsys.mu.Unlock()
