@@ -6,11 +6,10 @@ import (
 	"math"
 )
 
-// Codec names a compression algorithm by its number in the lowest three bits
-// of a batch's attributes.
+// Codec identifies a compression algorithm by the number in the lowest three bits of a batch's attributes.
 type Codec int8
 
-// The codecs of the wire format.
+// These are the codecs that Kafka's wire format defines.
 const (
 	None   Codec = 0
 	Gzip   Codec = 1
@@ -19,11 +18,11 @@ const (
 	Zstd   Codec = 4
 )
 
-// DefaultLevel asks for the codec's own default level: gzip -1 (6), lz4 9,
-// zstd 3. Snappy and None have no levels and ignore the argument.
+// DefaultLevel selects the codec's default level: -1 (equivalent to 6) for gzip, 9 for lz4 and 3 for zstd. Snappy and
+// None have no levels and ignore the level argument.
 const DefaultLevel = math.MinInt32
 
-// Bounds of the levels, as in Kafka's compression.<codec>.level.
+// These are the minimum, maximum and default values of Kafka's compression.<codec>.level settings.
 const (
 	GzipMinLevel     = 1
 	GzipMaxLevel     = 9
@@ -37,18 +36,17 @@ const (
 )
 
 var (
-	// ErrTooLarge says that the data would decompress to more than the caller
-	// allows.
+	// ErrTooLarge is returned if the decompressed data would exceed the caller's limit.
 	ErrTooLarge = errors.New("decompressed data exceeds the allowed size")
-	// ErrUnknownCodec says that a codec number means nothing (5, 6 and 7 fit
-	// into the attributes but are not assigned).
+	// ErrUnknownCodec is returned for an undefined codec. The numbers 5, 6 and 7 fit in the attributes but are not
+	// assigned.
 	ErrUnknownCodec = errors.New("unknown compression codec")
 )
 
 // Valid reports whether c is one of the codecs of the wire format.
 func (c Codec) Valid() bool { return c >= None && c <= Zstd }
 
-// String gives Kafka's name of the codec.
+// String returns Kafka's name for the codec.
 func (c Codec) String() string {
 	switch c {
 	case None:
@@ -66,8 +64,8 @@ func (c Codec) String() string {
 	}
 }
 
-// ParseCodec reads a codec's name. "uncompressed", the topic config's word for
-// none, is understood; "producer" is not a codec and is the caller's to handle.
+// ParseCodec returns the codec with the given name. It accepts "uncompressed", which the topic configuration uses for
+// none. It does not accept "producer", which the caller must handle.
 func ParseCodec(name string) (Codec, error) {
 	switch name {
 	case "none", "uncompressed":
@@ -85,7 +83,7 @@ func ParseCodec(name string) (Codec, error) {
 	}
 }
 
-// CheckLevel says whether the codec takes that level.
+// CheckLevel returns an error if level is not a valid compression level for the codec.
 func CheckLevel(c Codec, level int) error {
 	if level == DefaultLevel {
 		return nil

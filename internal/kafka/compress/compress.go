@@ -6,12 +6,11 @@ import (
 	"slices"
 )
 
-// errCorrupt is what malformed input of the framings read here wraps.
+// errCorrupt is wrapped by all errors for malformed compressed input.
 var errCorrupt = errors.New("corrupt compressed data")
 
-// Compress appends src, packed with codec c at that level, to dst. Levels
-// outside the codec's bounds are taken as the nearest bound. The only error is
-// ErrUnknownCodec.
+// Compress compresses src with codec c and appends the result to dst. A level outside the codec's range is clamped to
+// that range. The only error is ErrUnknownCodec.
 func Compress(dst []byte, c Codec, level int, src []byte) ([]byte, error) {
 	switch c {
 	case None:
@@ -29,14 +28,15 @@ func Compress(dst []byte, c Codec, level int, src []byte) ([]byte, error) {
 	}
 }
 
-// Decompress appends the unpacked src to dst and returns the extended slice.
-// No more than maxSize bytes are appended: ErrTooLarge beyond. Memory grows
-// with what was really unpacked, not with sizes that the input claims; beyond
-// maxSize, a block of the format (4 MiB) or zstd's window (128 MiB, usually 8)
-// may be unpacked before the bound is noticed. On an
-// error the returned slice is dst as it was passed, but perhaps in larger memory
-// that the caller may use again; bytes between its length and its capacity may
-// have been overwritten.
+// Decompress decompresses src, appends the result to dst, and returns the extended slice. It returns ErrTooLarge if the
+// result would exceed maxSize bytes.
+//
+// Memory use grows with the data actually decompressed, not with sizes stated in the input. Before it detects that
+// maxSize is exceeded, Decompress may decode one more block (up to 4 MiB) or one zstd window (usually 8 MiB, at most
+// 128 MiB).
+//
+// On error, the returned slice has the original length and content of dst, but may have a larger capacity that the
+// caller can reuse. Bytes beyond its length may have been overwritten.
 func Decompress(dst []byte, c Codec, src []byte, maxSize int) ([]byte, error) {
 	maxSize = max(maxSize, 0)
 	var (
@@ -70,14 +70,13 @@ func Decompress(dst []byte, c Codec, src []byte, maxSize int) ([]byte, error) {
 	}
 }
 
-// extend grows b by n bytes of any content.
+// extend lengthens b by n bytes with unspecified content.
 func extend(b []byte, n int) []byte {
 	return slices.Grow(b, n)[:len(b)+n]
 }
 
-// grow makes room for n bytes more. It doubles what there was, up to the limit that
-// b is to have: append grows large slices by a quarter only, which on the way to a
-// hundred megabytes leaves five times as much to the garbage collector.
+// grow ensures that b has capacity for n more bytes. It doubles the capacity, up to limit. The built-in append grows
+// large slices by only a quarter, which would create about 500 MB of garbage while growing to 100 MB.
 func grow(b []byte, n, limit int) []byte {
 	if cap(b)-len(b) >= n {
 		return b

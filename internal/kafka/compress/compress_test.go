@@ -15,9 +15,11 @@ import (
 	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
 	"pgregory.net/rapid"
+
+	"moldau.dev/moldau/internal/base/testtier"
 )
 
-var packing = []Codec{Gzip, Snappy, LZ4, Zstd}
+var compressingCodecs = []Codec{Gzip, Snappy, LZ4, Zstd}
 
 func levels(c Codec) []int {
 	switch c {
@@ -50,18 +52,18 @@ func inputs() map[string][]byte {
 
 func TestRoundTrip(t *testing.T) {
 	t.Parallel()
-	for _, c := range append([]Codec{None}, packing...) {
+	for _, c := range append([]Codec{None}, compressingCodecs...) {
 		for _, level := range levels(c) {
 			for name, in := range inputs() {
 				prefix := []byte("prefix")
-				packed, err := Compress(prefix, c, level, in)
+				compressed, err := Compress(prefix, c, level, in)
 				if err != nil {
 					t.Fatalf("%v level %d %s: %v", c, level, name, err)
 				}
-				if !bytes.HasPrefix(packed, prefix) {
+				if !bytes.HasPrefix(compressed, prefix) {
 					t.Fatalf("%v: Compress did not append", c)
 				}
-				out, err := Decompress([]byte("before"), c, packed[len(prefix):], len(in))
+				out, err := Decompress([]byte("before"), c, compressed[len(prefix):], len(in))
 				if err != nil {
 					t.Fatalf("%v level %d %s: %v", c, level, name, err)
 				}
@@ -73,20 +75,20 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-func TestDecompressStopsAtTheBound(t *testing.T) {
+func TestDecompressEnforcesSizeLimit(t *testing.T) {
 	t.Parallel()
-	for _, c := range append([]Codec{None}, packing...) {
+	for _, c := range append([]Codec{None}, compressingCodecs...) {
 		for name, in := range inputs() {
 			if len(in) == 0 {
 				continue
 			}
-			packed, err := Compress(nil, c, DefaultLevel, in)
+			compressed, err := Compress(nil, c, DefaultLevel, in)
 			if err != nil {
 				t.Fatal(err)
 			}
 			for _, limit := range []int{len(in) - 1, len(in) / 2, 0, -1} {
 				dst := []byte("kept")
-				out, err := Decompress(dst, c, packed, limit)
+				out, err := Decompress(dst, c, compressed, limit)
 				if !errors.Is(err, ErrTooLarge) {
 					t.Fatalf("%v %s with limit %d of %d: error %v", c, name, limit, len(in), err)
 				}
@@ -98,10 +100,11 @@ func TestDecompressStopsAtTheBound(t *testing.T) {
 	}
 }
 
-// A frame may come without content size, and may claim a wrong one.
-func TestZstdSizes(t *testing.T) {
+// The size limit must hold for a zstd frame that has no content size, and a frame with a wrong content size must be
+// rejected.
+func TestZstdMissingOrWrongContentSize(t *testing.T) {
 	t.Parallel()
-	bomb := make([]byte, 64<<20)
+	bomb := make([]byte, testtier.Pick(16<<20, 64<<20))
 	var stream bytes.Buffer
 	w, err := zstd.NewWriter(&stream, zstd.WithEncoderLevel(zstd.SpeedFastest))
 	if err != nil {
@@ -121,14 +124,13 @@ func TestZstdSizes(t *testing.T) {
 		t.Errorf("the exact bound: %d bytes, %v", len(out), err)
 	}
 
-	// A single-segment frame with 8-byte content size of 100 MiB and one raw
-	// block of 1 byte.
-	liar := []byte{0x28, 0xb5, 0x2f, 0xfd, 0xe0}
-	liar = binary.LittleEndian.AppendUint64(liar, 100<<20)
-	liar = append(liar, 1|1<<3, 0, 0, 'x')
-	out, err = Decompress(nil, Zstd, liar, 1<<30)
+	// Build a single-segment frame that declares a content size of 100 MiB but contains one raw block of 1 byte.
+	oversizedFrame := []byte{0x28, 0xb5, 0x2f, 0xfd, 0xe0}
+	oversizedFrame = binary.LittleEndian.AppendUint64(oversizedFrame, 100<<20)
+	oversizedFrame = append(oversizedFrame, 1|1<<3, 0, 0, 'x')
+	out, err = Decompress(nil, Zstd, oversizedFrame, 1<<30)
 	if err == nil {
-		t.Errorf("a frame that is shorter than it says gave %d bytes", len(out))
+		t.Errorf("a frame shorter than its declared size was accepted with %d bytes", len(out))
 	}
 }
 
@@ -141,18 +143,18 @@ func TestZstdFramesConcatenated(t *testing.T) {
 		t.Fatalf("%d bytes, %v", len(out), err)
 	}
 	if _, err := Decompress(nil, Zstd, both, 150_000); !errors.Is(err, ErrTooLarge) {
-		t.Fatalf("the bound counts one frame only: %v", err)
+		t.Fatalf("got %v, want ErrTooLarge for the combined size of both frames", err)
 	}
 }
 
-func TestGzipMembersAndWhatFollows(t *testing.T) {
+func TestGzipMultipleMembersAndTrailingBytes(t *testing.T) {
 	t.Parallel()
 	member := func(s string) []byte {
-		packed, err := Compress(nil, Gzip, DefaultLevel, []byte(s))
+		compressed, err := Compress(nil, Gzip, DefaultLevel, []byte(s))
 		if err != nil {
 			t.Fatal(err)
 		}
-		return packed
+		return compressed
 	}
 	for name, test := range map[string]struct {
 		in   []byte
@@ -170,7 +172,7 @@ func TestGzipMembersAndWhatFollows(t *testing.T) {
 	}
 	cut := slices.Concat(member("one "), member("two"))
 	if out, err := Decompress(nil, Gzip, cut[:len(cut)-9], 100); err == nil {
-		t.Errorf("a second member that is cut off gave %q", out)
+		t.Errorf("a truncated second member was accepted as %q", out)
 	}
 }
 
@@ -185,17 +187,17 @@ func TestRawSnappy(t *testing.T) {
 
 func TestSnappyStreamsConcatenated(t *testing.T) {
 	t.Parallel()
-	packed := compressSnappy(compressSnappy(nil, []byte("one ")), []byte("two"))
-	out, err := Decompress(nil, Snappy, packed, 100)
+	compressed := compressSnappy(compressSnappy(nil, []byte("one ")), []byte("two"))
+	out, err := Decompress(nil, Snappy, compressed, 100)
 	if err != nil || string(out) != "one two" {
 		t.Fatalf("%q, %v", out, err)
 	}
 }
 
-// Blocks that use s2's extension are unreadable for snappy-java.
-func TestSnappyRefusesS2(t *testing.T) {
+// Blocks that use the S2 extension of snappy must be rejected, because snappy-java cannot read them.
+func TestSnappyRejectsS2Extension(t *testing.T) {
 	t.Parallel()
-	// Literal "abcd", a copy of 4 at offset 4, then a copy with offset 0.
+	// The block has the literal "abcd", a copy of 4 bytes at offset 4, and a copy with offset 0, which only S2 allows.
 	block := []byte{12, 3 << 2, 'a', 'b', 'c', 'd', 1, 4, 1, 0}
 	if _, err := s2.Decode(nil, block); err != nil {
 		t.Fatalf("the test's block is not s2: %v", err)
@@ -205,20 +207,20 @@ func TestSnappyRefusesS2(t *testing.T) {
 	}
 }
 
-func TestCorruptInput(t *testing.T) {
+func TestDecompressRejectsTruncatedInput(t *testing.T) {
 	t.Parallel()
-	for _, c := range packing {
-		packed, err := Compress(nil, c, DefaultLevel, []byte(strings.Repeat("0123456789", 10_000)))
+	for _, c := range compressingCodecs {
+		compressed, err := Compress(nil, c, DefaultLevel, []byte(strings.Repeat("0123456789", 10_000)))
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, cut := range []int{0, 1, 5, len(packed) / 2, len(packed) - 1} {
+		for _, cut := range []int{0, 1, 5, len(compressed) / 2, len(compressed) - 1} {
 			if c == Snappy && cut == 0 {
 				continue
 			}
-			out, err := Decompress(nil, c, packed[:cut], 1<<20)
+			out, err := Decompress(nil, c, compressed[:cut], 1<<20)
 			if err == nil {
-				t.Errorf("%v cut to %d of %d bytes gave %d bytes", c, cut, len(packed), len(out))
+				t.Errorf("%v cut to %d of %d bytes gave %d bytes", c, cut, len(compressed), len(out))
 			}
 			if errors.Is(err, ErrTooLarge) {
 				t.Errorf("%v cut to %d bytes: %v", c, cut, err)
@@ -227,7 +229,7 @@ func TestCorruptInput(t *testing.T) {
 	}
 }
 
-func TestLZ4Header(t *testing.T) {
+func TestLZ4RejectsInvalidFrameHeader(t *testing.T) {
 	t.Parallel()
 	good := compressLZ4(nil, DefaultLevel, []byte("hello"))
 	for name, test := range map[string]struct {
@@ -249,8 +251,7 @@ func TestLZ4Header(t *testing.T) {
 	}
 }
 
-// Frames with content size, block checksums and content checksum, as the
-// reference tool writes them.
+// The reference lz4 tool writes frames with a content size, block checksums and a content checksum.
 func TestLZ4OptionalFields(t *testing.T) {
 	t.Parallel()
 	descriptor := []byte{lz4Version | lz4Independent | lz4BlockSums | lz4ContentSize | lz4ContentSum, 0x70}
@@ -268,7 +269,7 @@ func TestLZ4OptionalFields(t *testing.T) {
 		t.Fatalf("%q, %v", out, err)
 	}
 	if _, err := Decompress(nil, LZ4, frame[:len(frame)-1], 5); err == nil {
-		t.Fatal("a cut content checksum was accepted, at which Java fails")
+		t.Fatal("a truncated content checksum was accepted, but Java rejects it")
 	}
 	frame[sum]++
 	if _, err := Decompress(nil, LZ4, frame, 5); err == nil {
@@ -278,7 +279,7 @@ func TestLZ4OptionalFields(t *testing.T) {
 
 func TestXXH32(t *testing.T) {
 	t.Parallel()
-	// Vectors of the reference implementation.
+	// These test vectors come from the reference implementation of xxHash.
 	for in, want := range map[string]uint32{
 		"":    0x02cc5d05,
 		"a":   0x550d7456,
@@ -311,7 +312,7 @@ func TestUnknownCodec(t *testing.T) {
 	}
 }
 
-func TestNames(t *testing.T) {
+func TestParseCodec(t *testing.T) {
 	t.Parallel()
 	for c := None; c <= Zstd; c++ {
 		got, err := ParseCodec(c.String())
@@ -365,14 +366,14 @@ func TestConcurrentUse(t *testing.T) {
 	for i := range 8 {
 		wg.Go(func() {
 			in := bytes.Repeat([]byte{byte(i), 1, 2}, 10_000+i)
-			for _, c := range packing {
+			for _, c := range compressingCodecs {
 				for range 5 {
-					packed, err := Compress(nil, c, DefaultLevel, in)
+					compressed, err := Compress(nil, c, DefaultLevel, in)
 					if err != nil {
 						t.Error(err)
 						return
 					}
-					out, err := Decompress(nil, c, packed, len(in))
+					out, err := Decompress(nil, c, compressed, len(in))
 					if err != nil || !bytes.Equal(out, in) {
 						t.Errorf("%v: %d bytes, %v", c, len(out), err)
 						return
@@ -387,15 +388,15 @@ func TestConcurrentUse(t *testing.T) {
 func TestRoundTripProperty(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		c := rapid.SampledFrom(packing).Draw(t, "codec")
+		c := rapid.SampledFrom(compressingCodecs).Draw(t, "codec")
 		level := rapid.SampledFrom(levels(c)).Draw(t, "level")
 		unit := rapid.SliceOfN(rapid.Byte(), 0, 300).Draw(t, "unit")
 		in := bytes.Repeat(unit, rapid.IntRange(0, 300).Draw(t, "times"))
-		packed, err := Compress(nil, c, level, in)
+		compressed, err := Compress(nil, c, level, in)
 		if err != nil {
 			t.Fatal(err)
 		}
-		out, err := Decompress(make([]byte, 0, rapid.IntRange(0, 100).Draw(t, "capacity")), c, packed, len(in))
+		out, err := Decompress(make([]byte, 0, rapid.IntRange(0, 100).Draw(t, "capacity")), c, compressed, len(in))
 		if err != nil || !bytes.Equal(out, in) {
 			t.Fatalf("%d bytes of %d, %v", len(out), len(in), err)
 		}
@@ -403,13 +404,13 @@ func TestRoundTripProperty(t *testing.T) {
 }
 
 func FuzzDecompress(f *testing.F) {
-	for _, c := range append([]Codec{None}, packing...) {
+	for _, c := range append([]Codec{None}, compressingCodecs...) {
 		for _, in := range []string{"", "x", strings.Repeat("0123456789", 1000)} {
-			packed, err := Compress(nil, c, DefaultLevel, []byte(in))
+			compressed, err := Compress(nil, c, DefaultLevel, []byte(in))
 			if err != nil {
 				f.Fatal(err)
 			}
-			f.Add(int8(c), packed)
+			f.Add(int8(c), compressed)
 		}
 	}
 	f.Add(int8(Snappy), s2.EncodeSnappy(nil, []byte("raw raw raw")))
@@ -428,9 +429,9 @@ func FuzzDecompress(f *testing.F) {
 
 func BenchmarkDecompress(b *testing.B) {
 	in := []byte(strings.Repeat(`{"id":12345,"name":"Moldau","tags":["river","go"]}`, 400))
-	for _, c := range packing {
+	for _, c := range compressingCodecs {
 		b.Run(c.String(), func(b *testing.B) {
-			packed, err := Compress(nil, c, DefaultLevel, in)
+			compressed, err := Compress(nil, c, DefaultLevel, in)
 			if err != nil {
 				b.Fatal(err)
 			}
@@ -438,7 +439,7 @@ func BenchmarkDecompress(b *testing.B) {
 			b.SetBytes(int64(len(in)))
 			b.ReportAllocs()
 			for b.Loop() {
-				if out, err = Decompress(out[:0], c, packed, 1<<20); err != nil {
+				if out, err = Decompress(out[:0], c, compressed, 1<<20); err != nil {
 					b.Fatal(err)
 				}
 			}
@@ -448,7 +449,7 @@ func BenchmarkDecompress(b *testing.B) {
 
 func BenchmarkCompress(b *testing.B) {
 	in := []byte(strings.Repeat(`{"id":12345,"name":"Moldau","tags":["river","go"]}`, 400))
-	for _, c := range packing {
+	for _, c := range compressingCodecs {
 		b.Run(fmt.Sprint(c), func(b *testing.B) {
 			var out []byte
 			b.SetBytes(int64(len(in)))

@@ -11,7 +11,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 )
 
-// sliceWriter appends to a slice.
+// sliceWriter is an io.Writer that appends to a byte slice.
 type sliceWriter struct{ b []byte }
 
 func (w *sliceWriter) Write(p []byte) (int, error) {
@@ -24,7 +24,7 @@ type gzipWriter struct {
 	w   *gzip.Writer
 }
 
-// gzipWriters has one pool per level: DefaultCompression, then 1 to 9.
+// gzipWriters holds one pool per level. Index 0 is for the default level, and indexes 1 to 9 are for those levels.
 var gzipWriters [GzipMaxLevel + 1]sync.Pool
 
 func compressGzip(dst []byte, level int, src []byte) ([]byte, error) {
@@ -83,7 +83,7 @@ func decompressGzip(dst, src []byte, maxSize int) ([]byte, error) {
 		if len(dst) == cap(dst) {
 			dst = grow(dst, max(512, min(2*len(src), maxSize)), start+maxSize+1)
 		}
-		// One byte beyond the bound tells a bomb from an exact fit.
+		// Read one byte past the limit to distinguish oversized data from data that fits exactly.
 		room := dst[len(dst):min(cap(dst), start+maxSize+1)]
 		n, err := g.r.Read(room)
 		dst = dst[:len(dst)+n]
@@ -91,8 +91,8 @@ func decompressGzip(dst, src []byte, maxSize int) ([]byte, error) {
 			return dst, ErrTooLarge
 		}
 		if errors.Is(err, io.EOF) {
-			// Java reads over whatever follows a member and does not begin another, and
-			// some clients leave zeros there.
+			// Like Java, ignore trailing bytes that do not start another gzip member, because some clients append
+			// zeros.
 			if g.in.Len() == 0 || g.r.Reset(&g.in) != nil {
 				return dst, nil
 			}

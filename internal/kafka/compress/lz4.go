@@ -9,9 +9,8 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// The LZ4 frame format, in the subset that Kafka's Java client reads and
-// writes: version 1, independent blocks, no dictionary. Content checksums are
-// skipped as Java skips them; block and header checksums are verified.
+// These constants describe the subset of the LZ4 frame format that Kafka's Java client supports: version 1, independent
+// blocks and no dictionary. As in Java, header and block checksums are verified, and content checksums are skipped.
 const (
 	lz4Magic        = 0x184D2204
 	lz4Version      = 1 << 6
@@ -25,7 +24,7 @@ const (
 	lz4MaxRatio     = 255
 )
 
-// lz4Header is the frame header that Java writes: 64 KiB blocks, no checksums.
+// lz4Header is the frame header that Kafka's Java client writes, with 64 KiB blocks and no block or content checksums.
 var lz4Header = []byte{0x04, 0x22, 0x4d, 0x18, lz4Version | lz4Independent, 0x40, 0x82}
 
 var (
@@ -34,18 +33,18 @@ var (
 )
 
 func compressLZ4(dst []byte, level int, src []byte) []byte {
-	// Java takes its fast compressor for the default level only.
-	var pack func(src, dst []byte) (int, error)
+	// Like Kafka's Java client, use the fast compressor only for the default level.
+	var compressBlock func(src, dst []byte) (int, error)
 	if level == DefaultLevel || level == LZ4DefaultLevel {
 		c := lz4Fast.Get().(*lz4.Compressor)
 		defer lz4Fast.Put(c)
-		pack = c.CompressBlock
+		compressBlock = c.CompressBlock
 	} else {
 		c := lz4High.Get().(*lz4.CompressorHC)
 		defer lz4High.Put(c)
-		// The library's levels end at 9, as bits from 9 on.
+		// The lz4 library has levels 1 to 9, and represents level n as 1<<(8+n).
 		c.Level = lz4.CompressionLevel(1 << (8 + min(max(level, 1), 9)))
-		pack = c.CompressBlock
+		compressBlock = c.CompressBlock
 	}
 	dst = append(dst, lz4Header...)
 	for len(src) > 0 {
@@ -53,7 +52,7 @@ func compressLZ4(dst []byte, level int, src []byte) []byte {
 		src = src[len(block):]
 		at := len(dst)
 		dst = extend(dst, 4+lz4.CompressBlockBound(len(block)))
-		n, err := pack(block, dst[at+4:])
+		n, err := compressBlock(block, dst[at+4:])
 		if err != nil || n == 0 || n >= len(block) {
 			binary.LittleEndian.PutUint32(dst[at:], uint32(len(block))|lz4Uncompressed)
 			dst = append(dst[:at+4], block...)
@@ -65,7 +64,7 @@ func compressLZ4(dst []byte, level int, src []byte) []byte {
 	return append(dst, 0, 0, 0, 0)
 }
 
-// lz4Frame is what a frame's header says.
+// lz4Frame holds the parameters from an LZ4 frame header.
 type lz4Frame struct {
 	blockMax   int
 	blockSums  bool
@@ -84,11 +83,11 @@ func parseLZ4Header(src []byte) (lz4Frame, []byte, error) {
 	blockSize := descriptor >> 4 & 7
 	switch {
 	case len(src) < 4+size+1:
-		return lz4Frame{}, nil, fmt.Errorf("%w: lz4: cut frame header", errCorrupt)
+		return lz4Frame{}, nil, fmt.Errorf("%w: lz4: truncated frame header", errCorrupt)
 	case flags>>6 != 1 || flags&lz4Reserved != 0 || descriptor&0x8f != 0 || blockSize < 4:
 		return lz4Frame{}, nil, fmt.Errorf("%w: lz4: unsupported frame descriptor %#02x %#02x", errCorrupt, flags, descriptor)
 	case flags&lz4Independent == 0:
-		// Java consumers cannot read them, so they must not get into the log.
+		// Java consumers cannot read dependent blocks, so such batches must not be written to the log.
 		return lz4Frame{}, nil, fmt.Errorf("%w: lz4: dependent blocks are not supported", errCorrupt)
 	case byte(xxh32(src[4:4+size])>>8) != src[4+size]:
 		return lz4Frame{}, nil, fmt.Errorf("%w: lz4: frame header checksum mismatch", errCorrupt)
@@ -112,7 +111,7 @@ func decompressLZ4(dst, src []byte, maxSize int) ([]byte, error) {
 		src = src[4:]
 		if size == 0 {
 			if frame.contentSum && len(src) < 4 {
-				// Java does not verify it, but fails if it is not there.
+				// Java does not verify the content checksum, but fails if it is missing.
 				return nil, fmt.Errorf("%w: lz4: no content checksum", errCorrupt)
 			}
 			return dst, nil
@@ -138,8 +137,8 @@ func decompressLZ4(dst, src []byte, maxSize int) ([]byte, error) {
 	}
 }
 
-func appendLZ4Block(dst, block []byte, packed bool, blockMax int) ([]byte, error) {
-	if !packed {
+func appendLZ4Block(dst, block []byte, compressed bool, blockMax int) ([]byte, error) {
+	if !compressed {
 		return append(dst, block...), nil
 	}
 	at := len(dst)
@@ -152,7 +151,7 @@ func appendLZ4Block(dst, block []byte, packed bool, blockMax int) ([]byte, error
 	return dst[:at+n], nil
 }
 
-// xxh32 is the XXH32 hash with seed 0, the checksum of LZ4 frames.
+// xxh32 returns the XXH32 hash of p with seed 0, which LZ4 frames use as their checksum.
 func xxh32(p []byte) uint32 {
 	const (
 		prime1 uint32 = 2654435761

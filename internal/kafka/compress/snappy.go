@@ -9,8 +9,8 @@ import (
 	"github.com/klauspost/compress/snappy"
 )
 
-// The framing of snappy-java: a header of magic, version and lowest readable
-// version, then blocks of raw snappy, each behind its size (big endian).
+// These constants describe the framing of snappy-java. The header holds a magic number, the version and the minimum
+// compatible version. It is followed by raw snappy blocks, each prefixed with its big-endian size.
 const (
 	xerialHeaderSize = 16
 	xerialBlockSize  = 32 << 10
@@ -21,7 +21,8 @@ var xerialMagic = []byte{0x82, 'S', 'N', 'A', 'P', 'P', 'Y', 0}
 
 var xerialHeader = append(append([]byte(nil), xerialMagic...), 0, 0, 0, xerialMaxVersion, 0, 0, 0, xerialMaxVersion)
 
-// snappyMaxRatio bounds what raw snappy can expand to: three bytes copy 64.
+// snappyMaxRatio is an upper bound on the expansion ratio of raw snappy, in which a 3-byte copy instruction produces at
+// most 64 bytes.
 const snappyMaxRatio = 22
 
 func compressSnappy(dst, src []byte) []byte {
@@ -31,9 +32,9 @@ func compressSnappy(dst, src []byte) []byte {
 		src = src[len(block):]
 		at := len(dst)
 		dst = extend(dst, 4+s2.MaxEncodedLen(len(block)))
-		packed := s2.EncodeSnappy(dst[at+4:], block)
-		binary.BigEndian.PutUint32(dst[at:], uint32(len(packed)))
-		dst = dst[:at+4+len(packed)]
+		compressed := s2.EncodeSnappy(dst[at+4:], block)
+		binary.BigEndian.PutUint32(dst[at:], uint32(len(compressed)))
+		dst = dst[:at+4+len(compressed)]
 	}
 	return dst
 }
@@ -44,9 +45,9 @@ func decompressSnappy(dst, src []byte, maxSize int) ([]byte, error) {
 	}
 	start := len(dst)
 	for len(src) > 0 {
-		if bytes.HasPrefix(src, xerialMagic) { // Streams may be concatenated.
+		if bytes.HasPrefix(src, xerialMagic) { // A header can appear more than once, because snappy streams may be concatenated.
 			if len(src) < xerialHeaderSize {
-				return nil, fmt.Errorf("%w: snappy: cut header", errCorrupt)
+				return nil, fmt.Errorf("%w: snappy: truncated header", errCorrupt)
 			}
 			if lowest := binary.BigEndian.Uint32(src[12:]); lowest > xerialMaxVersion {
 				return nil, fmt.Errorf("%w: snappy: framing needs version %d", errCorrupt, lowest)
@@ -55,7 +56,7 @@ func decompressSnappy(dst, src []byte, maxSize int) ([]byte, error) {
 			continue
 		}
 		if len(src) < 4 {
-			return nil, fmt.Errorf("%w: snappy: cut block size", errCorrupt)
+			return nil, fmt.Errorf("%w: snappy: truncated block size", errCorrupt)
 		}
 		size := binary.BigEndian.Uint32(src)
 		src = src[4:]
@@ -71,8 +72,8 @@ func decompressSnappy(dst, src []byte, maxSize int) ([]byte, error) {
 	return dst, nil
 }
 
-// appendSnappyBlock unpacks one raw block. Extensions of the format that
-// snappy-java would refuse are refused.
+// appendSnappyBlock decompresses one raw snappy block and appends it to dst. It rejects format extensions that
+// snappy-java cannot read.
 func appendSnappyBlock(dst, block []byte, maxSize int) ([]byte, error) {
 	n, err := snappy.DecodedLen(block)
 	switch {

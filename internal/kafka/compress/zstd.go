@@ -12,16 +12,16 @@ import (
 )
 
 const (
-	// zstdMaxWindow is the largest window that libzstd reads by default. No
-	// window is allocated: frames are unpacked straight into the output.
+	// zstdMaxWindow is the largest window that libzstd accepts by default. No window is allocated, because frames are
+	// decompressed directly into the output.
 	zstdMaxWindow = 128 << 20
-	// zstdMinBlock is the size of the smallest block, zstdMaxBlock what any
-	// block unpacks to at most, in bytes.
+	// zstdMinBlock is the minimum encoded size of a block, and zstdMaxBlock is the maximum decompressed size of a
+	// block. Both are in bytes.
 	zstdMinBlock = 3
 	zstdMaxBlock = 128 << 10
 )
 
-// zstdEncoders has one pool per speed of the library, which knows four.
+// zstdEncoders holds one pool for each of the zstd library's four speed levels.
 var zstdEncoders [zstd.SpeedBestCompression + 1]sync.Pool
 
 func compressZstd(dst []byte, level int, src []byte) []byte {
@@ -39,7 +39,7 @@ func compressZstd(dst []byte, level int, src []byte) []byte {
 			zstd.WithLowerEncoderMem(true),
 			zstd.WithEncoderCRC(false),
 			zstd.WithZeroFrames(true))
-		invariant.Assert(err == nil, "zstd encoder of constant options: %v", err)
+		invariant.Assert(err == nil, "create zstd encoder: %v", err)
 	}
 	dst = e.EncodeAll(src, dst)
 	if ok || !inBubble() {
@@ -48,12 +48,12 @@ func compressZstd(dst []byte, level int, src []byte) []byte {
 	return dst
 }
 
-// inBubble reports whether this is a bubble of testing/synctest, whose time begins in
-// the year 2000. The library's encoders and decoders have channels; one that was
-// made in a bubble would end the process if it were used outside of it.
+// inBubble reports whether the caller runs in a testing/synctest bubble, whose clock starts in the year 2000. An
+// encoder or decoder created in a bubble must not be pooled, because it contains channels, and using those outside the
+// bubble crashes the process.
 func inBubble() bool { return time.Now().Year() < 2020 }
 
-// zstdDecoder remembers the bound that its decoder is set to.
+// zstdDecoder is a pooled decoder together with its current output limit.
 type zstdDecoder struct {
 	d       *zstd.Decoder
 	maxSize int
@@ -67,17 +67,17 @@ func newZstdDecoder(maxSize int) *zstdDecoder {
 		zstd.WithDecoderLowmem(true),
 		zstd.WithDecoderMaxWindow(zstdMaxWindow),
 		zstd.WithDecoderMaxMemory(uint64(max(maxSize, 1))))
-	invariant.Assert(err == nil, "zstd decoder of constant options: %v", err)
+	invariant.Assert(err == nil, "create zstd decoder: %v", err)
 	return &zstdDecoder{d: d, maxSize: maxSize}
 }
 
-// limit sets the bound of what DecodeAll gives.
+// limit sets the maximum output size of DecodeAll, in bytes.
 func (z *zstdDecoder) limit(maxSize int) {
 	if z.maxSize == maxSize {
 		return
 	}
 	err := z.d.ResetWithOptions(nil, zstd.WithDecoderMaxMemory(uint64(max(maxSize, 1))))
-	invariant.Assert(err == nil, "bound of a zstd decoder: %v", err)
+	invariant.Assert(err == nil, "set the limit of a zstd decoder: %v", err)
 	z.maxSize = maxSize
 }
 
@@ -86,8 +86,8 @@ func decompressZstd(dst, src []byte, maxSize int) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The decoder does not read frames whose window is beyond its bound, even
-	// if what they hold is small.
+	// Raise the decoder's limit to the window size, because it rejects a frame with a larger window even if the content
+	// is small.
 	bound := max(maxSize, window)
 	z, ok := zstdDecoders.Get().(*zstdDecoder)
 	if !ok {
@@ -107,13 +107,12 @@ func decompressZstd(dst, src []byte, maxSize int) ([]byte, error) {
 	case start == 0 && len(out) > 0:
 		return out, nil
 	default:
-		return append(dst, out...), nil // A copy onto itself, if it had room.
+		return append(dst, out...), nil // If dst had enough capacity, out is already in place and append does not allocate.
 	}
 }
 
-// checkZstdHeader returns the window of the first frame. It refuses a frame whose
-// content size is beyond the bound, or beyond what so many bytes can hold: the
-// decoder allocates by it.
+// checkZstdHeader returns the window size of the first frame. It rejects a frame whose declared content size exceeds
+// maxSize or is impossible for the input length, because the decoder allocates that size up front.
 func checkZstdHeader(src []byte, maxSize int) (window int, err error) {
 	var header zstd.Header
 	if err := header.Decode(src); err != nil {

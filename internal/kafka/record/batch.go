@@ -10,25 +10,24 @@ import (
 	"moldau.dev/moldau/internal/kafka/compress"
 )
 
-// Sizes in bytes.
+// These sizes of the batch format are in bytes.
 const (
-	// HeaderSize is the size of the header of a v2 batch, up to the records.
+	// HeaderSize is the size of a v2 batch header, which precedes the records.
 	HeaderSize = 61
-	// LogOverhead is the size of base offset and length, which the length
-	// field does not count.
+	// LogOverhead is the combined size of the base offset and length fields, which the length field does not include.
 	LogOverhead = 12
-	// PeekLen is how many bytes Peek and PeekSize need: up to the magic byte,
-	// which every version has at the same place.
+	// PeekLen is the number of bytes that Peek and PeekSize need. It includes the magic byte, which is at the same
+	// position in every format version.
 	PeekLen = 17
 )
 
-// Magic is the only version of the batch format that is written.
+// Magic is the only batch format version that Moldau writes.
 const Magic = 2
 
-// NoTimestamp is the timestamp of a record without one, in milliseconds.
+// NoTimestamp indicates that a record has no timestamp.
 const NoTimestamp int64 = -1
 
-// Positions in the header.
+// These constants are the byte positions of the fields in a batch header.
 const (
 	offBaseOffset      = 0
 	offLength          = 8
@@ -48,7 +47,7 @@ const (
 // Attributes are the flags of a batch.
 type Attributes int16
 
-// The bits of Attributes; the rest is unused.
+// These masks select the defined bits of Attributes. The other bits are unused.
 const (
 	attrCodecMask     Attributes = 0x07
 	attrLogAppendTime Attributes = 0x08
@@ -58,14 +57,14 @@ const (
 	attrKnown                    = attrCodecMask | attrLogAppendTime | attrTransactional | attrControl | attrDeleteHorizon
 )
 
-// TimestampType says who set the timestamps of a batch.
+// TimestampType indicates whether the producer or the broker set the timestamps of a batch.
 type TimestampType int8
 
-// The timestamp types, numbered as on the wire.
+// The timestamp types have the same numbers as in the wire protocol.
 const (
-	// CreateTime is the time the producer set.
+	// CreateTime means that the producer set the timestamps.
 	CreateTime TimestampType = 0
-	// LogAppendTime is the time at which the leader appended the batch.
+	// LogAppendTime means that the timestamp is the time at which the leader appended the batch.
 	LogAppendTime TimestampType = 1
 )
 
@@ -79,48 +78,46 @@ func (t TimestampType) String() string {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Batch is exactly one whole v2 batch, a view over the memory it was read from.
-// Its methods are valid for what Read or Builder.Build returned; the setters
-// write into that memory.
+// Batch is one complete v2 record batch. It aliases the memory that it was read from, and its setters modify that
+// memory. Call its methods only on a value returned by Read or Builder.Build.
 type Batch []byte
 
 func (b Batch) int16(at int) int16 { return int16(binary.BigEndian.Uint16(b[at:])) }
 func (b Batch) int32(at int) int32 { return int32(binary.BigEndian.Uint32(b[at:])) }
 func (b Batch) int64(at int) int64 { return int64(binary.BigEndian.Uint64(b[at:])) }
 
-// BaseOffset is the offset of the first record of the batch as it was
-// produced; compaction may since have removed that record.
+// BaseOffset returns the offset of the first record in the batch as it was produced. Compaction may have removed that
+// record since.
 func (b Batch) BaseOffset() kafka.Offset { return kafka.Offset(b.int64(offBaseOffset)) }
 
-// LastOffset is the offset of the last record of the batch as it was produced.
+// LastOffset returns the offset of the last record in the batch as it was produced.
 func (b Batch) LastOffset() kafka.Offset {
 	return b.BaseOffset() + kafka.Offset(b.LastOffsetDelta())
 }
 
-// NextOffset is the offset that follows the batch.
+// NextOffset returns the offset that follows the batch.
 func (b Batch) NextOffset() kafka.Offset { return b.LastOffset() + 1 }
 
-// Size is the size of the batch in bytes, by its length field; it equals
-// len(b) for every batch that Read returned.
+// Size returns the size of the batch in bytes according to its length field. It equals len(b) for every batch returned
+// by Read.
 func (b Batch) Size() int { return int(b.int32(offLength)) + LogOverhead }
 
-// LeaderEpoch is the epoch of the leader that appended the batch.
+// LeaderEpoch returns the epoch of the leader that appended the batch.
 func (b Batch) LeaderEpoch() kafka.LeaderEpoch { return kafka.LeaderEpoch(b.int32(offLeaderEpoch)) }
 
-// Magic is the version of the format: 2.
+// Magic returns the format version of the batch, which is 2 for a valid batch.
 func (b Batch) Magic() int8 { return int8(b[offMagic]) }
 
-// CRC is the stored CRC-32C of everything from the attributes on.
+// CRC returns the stored CRC-32C, which covers the bytes from the attributes to the end of the batch.
 func (b Batch) CRC() uint32 { return binary.BigEndian.Uint32(b[offCRC:]) }
 
 // Attributes returns the raw flags.
 func (b Batch) Attributes() Attributes { return Attributes(b.int16(offAttributes)) }
 
-// Codec is the codec of the payload. It may be one that does not exist; Check
-// refuses such a batch.
+// Codec returns the compression codec of the payload. The codec may be invalid, in which case Check rejects the batch.
 func (b Batch) Codec() compress.Codec { return compress.Codec(b.Attributes() & attrCodecMask) }
 
-// TimestampType says who set the timestamps.
+// TimestampType returns whether the batch uses CreateTime or LogAppendTime.
 func (b Batch) TimestampType() TimestampType {
 	if b.Attributes()&attrLogAppendTime != 0 {
 		return LogAppendTime
@@ -131,16 +128,15 @@ func (b Batch) TimestampType() TimestampType {
 // IsTransactional reports whether the batch belongs to a transaction.
 func (b Batch) IsTransactional() bool { return b.Attributes()&attrTransactional != 0 }
 
-// IsControl reports whether the records are control records, which consumers
-// never see.
+// IsControl reports whether the batch contains control records, which are not delivered to applications.
 func (b Batch) IsControl() bool { return b.Attributes()&attrControl != 0 }
 
 // HasProducerID reports whether an idempotent or transactional producer wrote
 // the batch.
 func (b Batch) HasProducerID() bool { return b.ProducerID() > kafka.NoProducerID }
 
-// DeleteHorizon is the time in milliseconds at which compaction may remove the
-// tombstones and markers of the batch; false when none was set.
+// DeleteHorizon returns the time in milliseconds after which compaction may remove the batch's tombstones and
+// transaction markers. It returns false if the batch has no delete horizon.
 func (b Batch) DeleteHorizon() (int64, bool) {
 	if b.Attributes()&attrDeleteHorizon == 0 {
 		return NoTimestamp, false
@@ -148,31 +144,28 @@ func (b Batch) DeleteHorizon() (int64, bool) {
 	return b.BaseTimestamp(), true
 }
 
-// LastOffsetDelta is LastOffset minus BaseOffset.
+// LastOffsetDelta returns LastOffset minus BaseOffset.
 func (b Batch) LastOffsetDelta() int32 { return b.int32(offLastOffsetDelta) }
 
-// BaseTimestamp is what the timestamp deltas of the records count from, in
-// milliseconds.
+// BaseTimestamp returns the timestamp in milliseconds to which the records' timestamp deltas are relative.
 func (b Batch) BaseTimestamp() int64 { return b.int64(offBaseTimestamp) }
 
-// MaxTimestamp is the largest timestamp of the batch in milliseconds, or the
-// append time with LogAppendTime.
+// MaxTimestamp returns the largest timestamp in the batch in milliseconds. With LogAppendTime, it is the append time.
 func (b Batch) MaxTimestamp() int64 { return b.int64(offMaxTimestamp) }
 
-// ProducerID is kafka.NoProducerID for producers that are not idempotent.
+// ProducerID returns the producer ID, or kafka.NoProducerID if the producer is not idempotent.
 func (b Batch) ProducerID() kafka.ProducerID { return kafka.ProducerID(b.int64(offProducerID)) }
 
-// ProducerEpoch goes with ProducerID.
+// ProducerEpoch returns the epoch of the producer that wrote the batch.
 func (b Batch) ProducerEpoch() kafka.ProducerEpoch {
 	return kafka.ProducerEpoch(b.int16(offProducerEpoch))
 }
 
-// BaseSequence is the producer's sequence number of the first record, or
-// kafka.NoSequence.
+// BaseSequence returns the sequence number of the first record, or kafka.NoSequence.
 func (b Batch) BaseSequence() int32 { return b.int32(offBaseSequence) }
 
-// LastSequence is the producer's sequence number of the last record, or
-// kafka.NoSequence. Sequences wrap from the largest int32 to 0.
+// LastSequence returns the sequence number of the last record, or kafka.NoSequence. Sequence numbers wrap from
+// math.MaxInt32 to 0.
 func (b Batch) LastSequence() int32 {
 	base := b.BaseSequence()
 	if base == kafka.NoSequence {
@@ -181,19 +174,19 @@ func (b Batch) LastSequence() int32 {
 	return AddSequence(base, b.LastOffsetDelta())
 }
 
-// Count is the number of records in the batch by its header.
+// Count returns the number of records according to the batch header.
 func (b Batch) Count() int32 { return b.int32(offCount) }
 
-// Payload is the records as stored, compressed if Codec says so.
+// Payload returns the encoded records, which are compressed with the batch's Codec.
 func (b Batch) Payload() []byte { return b[HeaderSize:] }
 
-// Offset is the offset of one of the batch's records.
+// Offset returns the absolute offset of a record in the batch.
 func (b Batch) Offset(r *Record) kafka.Offset {
 	return b.BaseOffset() + kafka.Offset(r.OffsetDelta)
 }
 
-// Timestamp is the timestamp of one of the batch's records in milliseconds:
-// the batch's append time with LogAppendTime.
+// Timestamp returns the timestamp of a record in the batch, in milliseconds. With LogAppendTime, it is the batch's
+// append time.
 func (b Batch) Timestamp(r *Record) int64 {
 	if b.TimestampType() == LogAppendTime {
 		return b.MaxTimestamp()
@@ -201,19 +194,17 @@ func (b Batch) Timestamp(r *Record) int64 {
 	return b.BaseTimestamp() + r.TimestampDelta
 }
 
-// SetBaseOffset stamps the batch's place in the log. The checksum does not
-// cover it.
+// SetBaseOffset sets the base offset, which the checksum does not cover.
 func (b Batch) SetBaseOffset(o kafka.Offset) {
 	binary.BigEndian.PutUint64(b[offBaseOffset:], uint64(o))
 }
 
-// SetLeaderEpoch stamps the leader's epoch. The checksum does not cover it.
+// SetLeaderEpoch sets the partition leader epoch, which the checksum does not cover.
 func (b Batch) SetLeaderEpoch(e kafka.LeaderEpoch) {
 	binary.BigEndian.PutUint32(b[offLeaderEpoch:], uint32(e))
 }
 
-// SetMaxTimestamp sets the timestamp type and the largest timestamp, and
-// recomputes the checksum if that changed anything.
+// SetMaxTimestamp sets the timestamp type and the maximum timestamp, and recomputes the checksum if either has changed.
 func (b Batch) SetMaxTimestamp(t TimestampType, ms int64) {
 	if b.TimestampType() == t && b.MaxTimestamp() == ms {
 		return
@@ -227,7 +218,7 @@ func (b Batch) SetMaxTimestamp(t TimestampType, ms int64) {
 	b.updateCRC()
 }
 
-// SetTransactional makes it a batch of a producer's transaction, and recomputes the checksum.
+// SetTransactional marks the batch as transactional, sets its producer fields, and recomputes the checksum.
 func (b Batch) SetTransactional(id kafka.ProducerID, epoch kafka.ProducerEpoch, baseSequence int32) {
 	binary.BigEndian.PutUint16(b[offAttributes:], uint16(b.Attributes()|attrTransactional))
 	binary.BigEndian.PutUint64(b[offProducerID:], uint64(id))
@@ -240,16 +231,16 @@ func (b Batch) updateCRC() { binary.BigEndian.PutUint32(b[offCRC:], b.computeCRC
 
 func (b Batch) computeCRC() uint32 { return crc32.Checksum(b[offAttributes:], castagnoli) }
 
-// Check verifies the checksum and what must hold of every header, wherever the
-// batch comes from: *CorruptError otherwise. The records are not looked at.
+// Check verifies the checksum and the header fields that must be valid for a batch from any origin. It returns a
+// *CorruptError if they are not. It does not decode the records.
 func (b Batch) Check() error {
 	switch {
 	case len(b) < HeaderSize:
-		return corruptf(NoPosition, "%d bytes are less than the header's %d", len(b), HeaderSize)
+		return corruptf(NoPosition, "%d bytes are fewer than the header size of %d", len(b), HeaderSize)
 	case b.Magic() != Magic:
 		return corruptf(offMagic, "magic %d is not %d", b.Magic(), Magic)
 	case b.Size() != len(b):
-		return corruptf(offLength, "the length field says %d bytes, the batch has %d", b.Size(), len(b))
+		return corruptf(offLength, "the length field indicates %d bytes, but the batch has %d", b.Size(), len(b))
 	}
 	if crc := b.computeCRC(); crc != b.CRC() {
 		return corruptf(offCRC, "stored crc = %d, computed crc = %d", b.CRC(), crc)
@@ -267,20 +258,19 @@ func (b Batch) Check() error {
 	return nil
 }
 
-// SetFrame writes the length and the magic, which lie outside of the checksum.
+// SetFrame sets the length field from len(b) and the magic byte to Magic. The checksum covers neither field.
 func (b Batch) SetFrame() {
 	binary.BigEndian.PutUint32(b[offLength:], uint32(len(b)-LogOverhead))
 	b[offMagic] = Magic
 }
 
-// ChecksumHolds reports whether the checksum is right for the bytes given, whatever
-// the length field says.
+// HasValidChecksum reports whether the stored checksum matches the bytes of b, regardless of the length field.
 func (b Batch) ChecksumHolds() bool { return b.computeCRC() == b.CRC() }
 
-// Clone returns a copy with memory of its own.
+// Clone returns a copy of the batch that shares no memory with it.
 func (b Batch) Clone() Batch { return append(Batch(nil), b...) }
 
-// String describes the header, for logs.
+// String formats the batch header for log messages.
 func (b Batch) String() string {
 	if len(b) < HeaderSize {
 		return fmt.Sprintf("Batch(%d bytes)", len(b))
@@ -290,8 +280,7 @@ func (b Batch) String() string {
 		b.LeaderEpoch(), b.IsTransactional(), b.IsControl(), b.Codec(), b.TimestampType(), b.CRC())
 }
 
-// AddSequence advances a sequence number, which wraps from the largest int32
-// to 0. The increment must not be negative.
+// AddSequence adds a non-negative increment to a sequence number, wrapping from math.MaxInt32 to 0.
 func AddSequence(sequence, increment int32) int32 {
 	if sequence > math.MaxInt32-increment {
 		return increment - (math.MaxInt32 - sequence) - 1

@@ -16,7 +16,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/compress"
 )
 
-func TestReadCutAndBroken(t *testing.T) {
+func TestReadRejectsTruncatedAndCorruptBatches(t *testing.T) {
 	t.Parallel()
 	whole := []byte(goldenBuilder(compress.None).Build())
 	for cut := range whole {
@@ -46,7 +46,7 @@ func TestReadCutAndBroken(t *testing.T) {
 	}
 }
 
-func TestBatches(t *testing.T) {
+func TestBatchesIteratesOverLog(t *testing.T) {
 	t.Parallel()
 	one := goldenBuilder(compress.None).Build()
 	two := goldenBuilder(compress.LZ4).Build()
@@ -70,11 +70,11 @@ func TestBatches(t *testing.T) {
 		last = err
 	}
 	if !errors.Is(last, io.ErrUnexpectedEOF) {
-		t.Errorf("a cut log ends with %v", last)
+		t.Errorf("truncated log: got %v, want io.ErrUnexpectedEOF", last)
 	}
 }
 
-func TestSetters(t *testing.T) {
+func TestSettersKeepChecksumValid(t *testing.T) {
 	t.Parallel()
 	b := goldenBuilder(compress.Snappy).Build()
 	crc := b.CRC()
@@ -96,7 +96,7 @@ func TestSetters(t *testing.T) {
 	}
 }
 
-func TestCheck(t *testing.T) {
+func TestCheckRejectsInvalidHeaders(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(b Batch){
 		"checksum":             func(b Batch) { b[len(b)-1]++ },
@@ -133,7 +133,7 @@ func TestDeleteHorizon(t *testing.T) {
 	if !ok || horizon != 5000 || b.LastOffset() != 20 || b.MaxTimestamp() != 1000 {
 		t.Error(b, horizon, ok)
 	}
-	want := []stamped{{12, 1000, Record{Key: []byte("k"), TimestampDelta: -4000, OffsetDelta: 2}}}
+	want := []absoluteRecord{{12, 1000, Record{Key: []byte("k"), TimestampDelta: -4000, OffsetDelta: 2}}}
 	if diff := cmp.Diff(want, readAll(t, b)); diff != "" {
 		t.Error(diff)
 	}
@@ -188,13 +188,13 @@ func TestVarints(t *testing.T) {
 	}
 }
 
-// genRecords draws the records of a batch.
-func genRecords(t *rapid.T) []stamped {
+// genRecords generates random records for a batch.
+func genRecords(t *rapid.T) []absoluteRecord {
 	nullable := rapid.OneOf(rapid.Just([]byte(nil)), rapid.SliceOfN(rapid.Byte(), 0, 200))
 	offset := kafka.Offset(rapid.Int64Range(0, 1<<50).Draw(t, "base"))
-	var all []stamped
+	var all []absoluteRecord
 	for range rapid.IntRange(1, 20).Draw(t, "count") {
-		s := stamped{Offset: offset, Timestamp: rapid.Int64Range(-1, 1<<45).Draw(t, "timestamp")}
+		s := absoluteRecord{Offset: offset, Timestamp: rapid.Int64Range(-1, 1<<45).Draw(t, "timestamp")}
 		s.Record.Key = nullable.Draw(t, "key")
 		s.Record.Value = nullable.Draw(t, "value")
 		for range rapid.IntRange(0, 3).Draw(t, "headers") {
@@ -206,7 +206,7 @@ func genRecords(t *rapid.T) []stamped {
 	return all
 }
 
-func build(o Options, records []stamped) Batch {
+func build(o Options, records []absoluteRecord) Batch {
 	o.BaseOffset = records[0].Offset
 	b := NewBuilder(o)
 	for _, s := range records {
@@ -242,7 +242,7 @@ func TestBuildAndReadBack(t *testing.T) {
 	})
 }
 
-// kmsg's record types are written independently of ours.
+// The test compares the builder with franz-go's kmsg package, which is an independent implementation of the format.
 func TestBuilderAgainstKmsg(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
@@ -259,7 +259,7 @@ func TestBuilderAgainstKmsg(t *testing.T) {
 		}
 		again := batch.AppendTo(nil)
 		if !bytes.Equal(again, b) {
-			t.Fatalf("kmsg writes\n%x\nwe\n%x", again, []byte(b))
+			t.Fatalf("kmsg encoded\n%x\nbut Builder encoded\n%x", again, []byte(b))
 		}
 		rest := batch.Records
 		for _, want := range records {
@@ -287,7 +287,7 @@ func TestBuilderReset(t *testing.T) {
 	want := b.Build().Clone()
 	b.Reset(NewOptions(0))
 	if b.Count() != 0 || b.Len() != HeaderSize || b.Build() != nil {
-		t.Error("Reset left something")
+		t.Error("the builder is not empty after Reset")
 	}
 	b.Append(1, nil, []byte("x"))
 	if got := readAll(t, b.Build()); len(got) != 1 || got[0].Offset != 0 {
@@ -302,9 +302,8 @@ func TestBuilderReset(t *testing.T) {
 	}
 }
 
-// A step's records stay intact while the loop goes on, and after the loop if
-// they were cloned.
-func TestClonedRecordsSurvive(t *testing.T) {
+// Cloned records must stay intact after other batches have reused the decompression buffer.
+func TestClonedRecordsSurviveBufferReuse(t *testing.T) {
 	t.Parallel()
 	b := goldenBuilder(compress.Zstd).Build()
 	first := readAll(t, b)
@@ -318,7 +317,7 @@ func TestClonedRecordsSurvive(t *testing.T) {
 	}
 }
 
-func TestRecordsStop(t *testing.T) {
+func TestRecordsIteratorStopsOnBreak(t *testing.T) {
 	t.Parallel()
 	for c := compress.None; c <= compress.Zstd; c++ {
 		n := 0
@@ -348,21 +347,21 @@ func TestBuilderAllocatesNothing(t *testing.T) {
 	}
 	fill()
 	if n := testing.AllocsPerRun(100, fill); n != 0 {
-		t.Errorf("%v allocations in memory of the right size", n)
+		t.Errorf("got %v allocations with a reused buffer, want 0", n)
 	}
 }
 
-func TestBuilderAssertsOffsets(t *testing.T) {
+func TestBuilderPanicsOnInvalidOffsets(t *testing.T) {
 	t.Parallel()
 	for name, misuse := range map[string]func(b *Builder){
-		"going back":        func(b *Builder) { b.AppendAt(45, 0, nil, nil) },
-		"too far":           func(b *Builder) { b.AppendAt(42+math.MaxInt32+1, 0, nil, nil) },
-		"last offset below": func(b *Builder) { b.SetLastOffset(45) },
+		"decreasing offset":                 func(b *Builder) { b.AppendAt(45, 0, nil, nil) },
+		"offset delta overflow":             func(b *Builder) { b.AppendAt(42+math.MaxInt32+1, 0, nil, nil) },
+		"last offset below the last record": func(b *Builder) { b.SetLastOffset(45) },
 	} {
 		func() {
 			defer func() {
 				if recover() == nil {
-					t.Errorf("%s went unnoticed", name)
+					t.Errorf("%s did not panic", name)
 				}
 			}()
 			misuse(goldenBuilder(compress.None))

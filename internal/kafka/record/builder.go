@@ -9,31 +9,29 @@ import (
 	"moldau.dev/moldau/internal/kafka/compress"
 )
 
-// Options describes the batch that a Builder builds. Start from NewOptions: in
-// the zero value, producer 0 and leader epoch 0 are set, which are real ids.
+// Options describes the batch that a Builder builds. Start from NewOptions, because the zero value has producer ID 0
+// and leader epoch 0, which are valid values.
 type Options struct {
 	BaseOffset  kafka.Offset
 	LeaderEpoch kafka.LeaderEpoch
 	Codec       compress.Codec
-	// Level is the codec's level; 0 and compress.DefaultLevel ask for the
-	// codec's default.
+	// Level is the compression level. Both 0 and compress.DefaultLevel select the codec's default.
 	Level         int
 	TimestampType TimestampType
-	// LogAppendTimeMs is the batch's max timestamp with LogAppendTime.
+	// LogAppendTimeMs is the batch's maximum timestamp if TimestampType is LogAppendTime.
 	LogAppendTimeMs int64
 	ProducerID      kafka.ProducerID
 	ProducerEpoch   kafka.ProducerEpoch
 	BaseSequence    int32
 	Transactional   bool
 	Control         bool
-	// DeleteHorizonMs becomes the base timestamp, and the flag is set, if
-	// HasDeleteHorizon (KIP-534).
+	// If HasDeleteHorizon is true, the builder sets the delete horizon flag and stores DeleteHorizonMs as the base
+	// timestamp (KIP-534).
 	DeleteHorizonMs  int64
 	HasDeleteHorizon bool
 }
 
-// NewOptions returns the options of an uncompressed batch at that offset without
-// producer id and leader epoch.
+// NewOptions returns the options for an uncompressed batch that starts at base and has no producer ID or leader epoch.
 func NewOptions(base kafka.Offset) Options {
 	return Options{
 		BaseOffset:    base,
@@ -44,18 +42,17 @@ func NewOptions(base kafka.Offset) Options {
 	}
 }
 
-// Builder builds one batch record by record. It is for our own data: what
-// cannot be encoded (an offset below the last one, a batch of 2 GiB) is a
-// broken invariant. Not safe for concurrent use.
+// Builder builds a batch one record at a time. It is meant for trusted input and panics on data that cannot be encoded,
+// such as a decreasing offset or a batch of 2 GiB. A Builder is not safe for concurrent use.
 type Builder struct {
 	opts Options
-	// buf holds room for the header, then the records.
+	// buf holds space for the header, followed by the encoded records.
 	buf           []byte
 	count         int32
 	nextOffset    kafka.Offset
 	baseTimestamp int64
 	maxTimestamp  int64
-	// maxTimestampSet says that maxTimestamp was overridden.
+	// maxTimestampSet is true if SetMaxTimestamp has overridden maxTimestamp.
 	maxTimestampSet bool
 	lastOffset      kafka.Offset
 	lastOffsetSet   bool
@@ -68,8 +65,8 @@ func NewBuilder(o Options) *Builder {
 	return b
 }
 
-// Reset starts another batch in the same memory. A batch without codec that
-// Build returned before is overwritten.
+// Reset starts a new batch and reuses the builder's buffer. This overwrites any uncompressed batch that Build has
+// returned.
 func (b *Builder) Reset(o Options) {
 	buf := b.buf
 	if cap(buf) < HeaderSize {
@@ -87,16 +84,16 @@ func (b *Builder) Reset(o Options) {
 	}
 }
 
-// Append adds a record at the offset after the last one.
+// Append adds a record at the next offset.
 func (b *Builder) Append(timestampMs int64, key, value []byte, headers ...Header) {
 	b.AppendAt(b.nextOffset, timestampMs, key, value, headers...)
 }
 
-// AppendAt adds a record at that offset, which must be above the last one's;
-// gaps are what compaction leaves. Nil key or value is Kafka's null.
+// AppendAt adds a record at the given offset, which must be greater than the previous record's offset. Gaps are allowed
+// because compaction creates them. A nil key or value is encoded as null.
 func (b *Builder) AppendAt(offset kafka.Offset, timestampMs int64, key, value []byte, headers ...Header) {
 	delta := offset - b.opts.BaseOffset
-	// The arguments of Assert are allocated whether or not it holds.
+	// The condition is tested outside Assert, because Assert's arguments are allocated on every call.
 	if offset < b.nextOffset || delta > math.MaxInt32 {
 		invariant.Assert(false, "record at offset %d in a batch at %d whose next offset is %d", offset, b.opts.BaseOffset, b.nextOffset)
 	}
@@ -120,31 +117,29 @@ func (b *Builder) AppendAt(offset kafka.Offset, timestampMs int64, key, value []
 	b.nextOffset = offset + 1
 }
 
-// SetLastOffset makes the batch end at that offset although its last records
-// are gone: compaction keeps the offsets of a batch. With it, Build gives a
-// batch even if there is no record.
+// SetLastOffset sets the last offset of the batch even if no record has that offset. Compaction uses it to preserve a
+// batch's offset range. After SetLastOffset, Build returns a batch even if it has no records.
 func (b *Builder) SetLastOffset(o kafka.Offset) {
 	invariant.Assert(o >= b.nextOffset-1 && o >= b.opts.BaseOffset && o-b.opts.BaseOffset <= math.MaxInt32,
 		"last offset %d of a batch at %d whose next offset is %d", o, b.opts.BaseOffset, b.nextOffset)
 	b.lastOffset, b.lastOffsetSet = o, true
 }
 
-// SetMaxTimestamp overrides the largest timestamp, in milliseconds: compaction
-// keeps that of a batch that became empty.
+// SetMaxTimestamp overrides the maximum timestamp, in milliseconds. Compaction uses it to preserve the timestamp of a
+// batch that has become empty.
 func (b *Builder) SetMaxTimestamp(ms int64) { b.maxTimestamp, b.maxTimestampSet = ms, true }
 
-// Len is the size in bytes the batch would have now, uncompressed.
+// Len returns the current uncompressed size of the batch in bytes.
 func (b *Builder) Len() int { return len(b.buf) }
 
-// Count is the number of records appended.
+// Count returns the number of records appended so far.
 func (b *Builder) Count() int { return int(b.count) }
 
-// NextOffset is where Append would put the next record.
+// NextOffset returns the offset that Append will assign to the next record.
 func (b *Builder) NextOffset() kafka.Offset { return b.nextOffset }
 
-// Build returns the finished batch; nil if it has no records and no last offset
-// was set. Until Reset nothing may be appended; without a codec the batch lies
-// in the builder's memory.
+// Build returns the finished batch, or nil if the batch has no records and SetLastOffset was not called. The caller
+// must call Reset before appending again. An uncompressed batch aliases the builder's buffer.
 func (b *Builder) Build() Batch {
 	if b.count == 0 && !b.lastOffsetSet {
 		return nil
@@ -168,16 +163,16 @@ func (b *Builder) Build() Batch {
 	}
 	out := Batch(b.buf)
 	if h.Codec != compress.None {
-		packed := make([]byte, HeaderSize, HeaderSize+len(b.buf)/2)
-		packed, err := compress.Compress(packed, h.Codec, levelOf(b.opts.Level), b.buf[HeaderSize:])
+		compressed := make([]byte, HeaderSize, HeaderSize+len(b.buf)/2)
+		compressed, err := compress.Compress(compressed, h.Codec, levelOf(b.opts.Level), b.buf[HeaderSize:])
 		invariant.Assert(err == nil, "compress a batch: %v", err)
-		out = packed
+		out = compressed
 	}
 	h.write(out)
 	return out
 }
 
-// levelOf lets the zero value of a config stand for the codec's default.
+// levelOf maps the zero value of a configured level to the codec's default level.
 func levelOf(level int) int {
 	if level == 0 {
 		return compress.DefaultLevel
@@ -185,7 +180,7 @@ func levelOf(level int) int {
 	return level
 }
 
-// header is what a batch's header says, besides its size.
+// header holds the fields of a batch header, except for the length and checksum.
 type header struct {
 	Options
 	lastOffsetDelta             int32
@@ -210,7 +205,7 @@ func (h *header) attributes() Attributes {
 	return a
 }
 
-// write fills in the header of b, whose payload is in place, and its checksum.
+// write writes the header and checksum into b, which must already contain the payload.
 func (h *header) write(b Batch) {
 	be := binary.BigEndian
 	be.PutUint64(b[offBaseOffset:], uint64(h.BaseOffset))
@@ -228,7 +223,7 @@ func (h *header) write(b Batch) {
 	b.updateCRC()
 }
 
-// appendRecord encodes one record.
+// appendRecord appends the encoding of one record to dst.
 func appendRecord(dst []byte, r *Record) []byte {
 	size := 1 + varlongSize(r.TimestampDelta) + varintSize(r.OffsetDelta) +
 		bytesSize(r.Key) + bytesSize(r.Value) + varintSize(int32(len(r.Headers)))

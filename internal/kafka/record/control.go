@@ -7,10 +7,10 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// ControlType says what a control record is about. It is in the record's key.
+// ControlType is the type of a control record, which is stored in the record's key.
 type ControlType int16
 
-// The types of control records. Readers skip those they do not know.
+// These are the known control record types. Readers skip records of unknown types.
 const (
 	ControlAbort          ControlType = 0
 	ControlCommit         ControlType = 1
@@ -26,7 +26,7 @@ const (
 	controlKeyVersion = 0
 )
 
-// String gives Kafka's name of the type.
+// String returns Kafka's name for the control record type.
 func (t ControlType) String() string {
 	names := [...]string{"ABORT", "COMMIT", "LEADER_CHANGE", "SNAPSHOT_HEADER", "SNAPSHOT_FOOTER", "KRAFT_VERSION", "KRAFT_VOTERS"}
 	if t < 0 || int(t) >= len(names) {
@@ -35,16 +35,15 @@ func (t ControlType) String() string {
 	return names[t]
 }
 
-// Key encodes the key of a control record of that type.
+// Key returns the encoded key of a control record of type t.
 func (t ControlType) Key() []byte {
 	key := make([]byte, 0, controlKeySize)
 	key = binary.BigEndian.AppendUint16(key, controlKeyVersion)
 	return binary.BigEndian.AppendUint16(key, uint16(t))
 }
 
-// ParseControlKey reads the key of a control record: *CorruptError if it is too
-// short or has a negative version. Later versions may add to the key, so they
-// are read as far as they are known.
+// ParseControlKey returns the type in a control record's key. It returns a *CorruptError if the key is too short or has
+// a negative version. It ignores extra bytes, because later versions may extend the key.
 func ParseControlKey(key []byte) (ControlType, error) {
 	if len(key) < controlKeySize {
 		return 0, corruptf(NoPosition, "control record key of %d bytes", len(key))
@@ -55,10 +54,10 @@ func ParseControlKey(key []byte) (ControlType, error) {
 	return ControlType(binary.BigEndian.Uint16(key[2:])), nil
 }
 
-// EndTxnMarker ends a producer's transaction in a partition. Its batch carries
-// the producer id and epoch and is transactional.
+// EndTxnMarker is the control record that ends a producer's transaction in a partition. Its batch is transactional and
+// carries the producer ID and epoch.
 type EndTxnMarker struct {
-	// Commit is false for an abort.
+	// Commit is true for a commit marker and false for an abort marker.
 	Commit bool
 	// CoordinatorEpoch is the leader epoch of the transaction coordinator.
 	CoordinatorEpoch int32
@@ -69,7 +68,7 @@ const (
 	endTxnMarkerVersion = 0
 )
 
-// Type is ControlCommit or ControlAbort.
+// Type returns ControlCommit or ControlAbort.
 func (m EndTxnMarker) Type() ControlType {
 	if m.Commit {
 		return ControlCommit
@@ -77,15 +76,15 @@ func (m EndTxnMarker) Type() ControlType {
 	return ControlAbort
 }
 
-// Value encodes the value of the marker's record; its key is Type().Key().
+// Value returns the encoded value of the marker's record. The record's key is Type().Key().
 func (m EndTxnMarker) Value() []byte {
 	value := make([]byte, 0, endTxnMarkerSize)
 	value = binary.BigEndian.AppendUint16(value, endTxnMarkerVersion)
 	return binary.BigEndian.AppendUint32(value, uint32(m.CoordinatorEpoch))
 }
 
-// ParseEndTxnMarker reads a marker from its record's key and value:
-// *CorruptError if they are not one.
+// ParseEndTxnMarker parses a transaction marker from a record's key and value. It returns a *CorruptError if the record
+// is not a valid marker.
 func ParseEndTxnMarker(key, value []byte) (EndTxnMarker, error) {
 	t, err := ParseControlKey(key)
 	if err != nil {
@@ -103,7 +102,7 @@ func ParseEndTxnMarker(key, value []byte) (EndTxnMarker, error) {
 	return EndTxnMarker{Commit: t == ControlCommit, CoordinatorEpoch: int32(binary.BigEndian.Uint32(value[2:]))}, nil
 }
 
-// NewEndTxnBatch builds the batch of a transaction marker.
+// NewEndTxnBatch returns a control batch that contains one transaction marker.
 func NewEndTxnBatch(m EndTxnMarker, timestampMs int64, id kafka.ProducerID, epoch kafka.ProducerEpoch) Batch {
 	o := NewOptions(0)
 	o.ProducerID, o.ProducerEpoch = id, epoch

@@ -10,7 +10,7 @@ import (
 // ControlRecord is one record of a control batch.
 type ControlRecord struct {
 	Type  ControlType
-	Value []byte // Encoded; ParseVoters and its like read it.
+	Value []byte // Value is the encoded value. Decode it with the parser for Type, such as ParseVoters.
 }
 
 // NewControlBatch builds a control batch of the metadata log.
@@ -24,8 +24,8 @@ func NewControlBatch(base kafka.Offset, epoch kafka.LeaderEpoch, timestampMs int
 	return b.Build()
 }
 
-// ControlRecords reads the records of a control batch. Nobody compresses those: one
-// that grows is refused.
+// ControlRecords returns the records of a control batch. Control batches are normally uncompressed, so it returns an
+// error if the records decompress to more than the size of the batch.
 func (b Batch) ControlRecords() ([]ControlRecord, error) {
 	var all []ControlRecord
 	for r, err := range b.Records(len(b)) {

@@ -8,23 +8,22 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// The values of the metadata log's control records. Their encodings are the
-// flexible ones of version 0, which is what Kafka writes and reads; the version
-// field inside them tells the content's version. Unknown tagged fields are
-// skipped.
+// This file implements the values of the control records in the metadata log. Like Kafka, it always uses the flexible
+// encoding of schema version 0. The Version field inside a value is the version of its content. Unknown tagged fields
+// are skipped.
 
 // LeaderChange is the first record of every epoch of the metadata log.
 type LeaderChange struct {
-	// Version is 0.
+	// Version is the content version, which is 0 in the records that Moldau writes.
 	Version  int16
 	LeaderID kafka.NodeID
-	// Voters is the voter set, GrantingVoters those who voted for the leader.
+	// Voters is the voter set, and GrantingVoters lists the voters that voted for the leader.
 	Voters, GrantingVoters []kafka.NodeID
 }
 
 // SnapshotHeader is the first record of a snapshot.
 type SnapshotHeader struct {
-	// Version is 0.
+	// Version is the content version, which is 0 in the records that Moldau writes.
 	Version int16
 	// LastContainedLogTimestamp is the append time of the last record in the
 	// snapshot, in milliseconds.
@@ -33,21 +32,21 @@ type SnapshotHeader struct {
 
 // SnapshotFooter is the last record of a snapshot.
 type SnapshotFooter struct {
-	// Version is 0.
+	// Version is the content version, which is 0 in the records that Moldau writes.
 	Version int16
 }
 
-// KRaftVersion states the feature level kraft.version.
+// KRaftVersion is the control record that sets the feature level kraft.version.
 type KRaftVersion struct {
-	// Version is 0.
+	// Version is the content version, which is 0 in the records that Moldau writes.
 	Version int16
-	// Level is 0 for static voters, 1 for voter sets in the log (KIP-853).
+	// Level is 0 for a static voter set, and 1 if the voter set is stored in the log (KIP-853).
 	Level int16
 }
 
-// Voters states the voter set of the metadata quorum (KIP-853).
+// Voters is the control record that sets the voter set of the metadata quorum (KIP-853).
 type Voters struct {
-	// Version is 0.
+	// Version is the content version, which is 0 in the records that Moldau writes.
 	Version int16
 	Voters  []Voter
 }
@@ -62,13 +61,13 @@ type Voter struct {
 	MinKRaftVersion, MaxKRaftVersion int16
 }
 
-// VoterEndpoint is an address of a voter, named after its listener.
+// VoterEndpoint is the address of one of a voter's listeners.
 type VoterEndpoint struct {
 	Name, Host string
 	Port       uint16
 }
 
-// Value encodes the value of the record; its key is ControlLeaderChange.Key().
+// Value returns the encoded record value. The record's key is ControlLeaderChange.Key().
 func (m *LeaderChange) Value() []byte {
 	dst := kbin.AppendInt16(nil, m.Version)
 	dst = kbin.AppendInt32(dst, int32(m.LeaderID))
@@ -104,7 +103,7 @@ func readVoterIDs(r *kbin.Reader) []kafka.NodeID {
 	return ids
 }
 
-// Value encodes the value of the record; its key is ControlSnapshotHeader.Key().
+// Value returns the encoded record value. The record's key is ControlSnapshotHeader.Key().
 func (m SnapshotHeader) Value() []byte {
 	dst := kbin.AppendInt16(nil, m.Version)
 	dst = kbin.AppendInt64(dst, m.LastContainedLogTimestamp)
@@ -118,7 +117,7 @@ func ParseSnapshotHeader(value []byte) (SnapshotHeader, error) {
 	return m, endControl(&r, ControlSnapshotHeader)
 }
 
-// Value encodes the value of the record; its key is ControlSnapshotFooter.Key().
+// Value returns the encoded record value. The record's key is ControlSnapshotFooter.Key().
 func (m SnapshotFooter) Value() []byte {
 	return append(kbin.AppendInt16(nil, m.Version), 0)
 }
@@ -130,21 +129,21 @@ func ParseSnapshotFooter(value []byte) (SnapshotFooter, error) {
 	return m, endControl(&r, ControlSnapshotFooter)
 }
 
-// Value encodes the value of the record; its key is ControlKRaftVersion.Key().
+// Value returns the encoded record value. The record's key is ControlKRaftVersion.Key().
 func (m KRaftVersion) Value() []byte {
 	dst := kbin.AppendInt16(nil, m.Version)
 	dst = kbin.AppendInt16(dst, m.Level)
 	return append(dst, 0)
 }
 
-// ParseKRaftVersion reads the value of a kraft version record.
+// ParseKRaftVersion parses the value of a KRaftVersion control record.
 func ParseKRaftVersion(value []byte) (KRaftVersion, error) {
 	r := kbin.Reader{Src: value}
 	m := KRaftVersion{Version: r.Int16(), Level: r.Int16()}
 	return m, endControl(&r, ControlKRaftVersion)
 }
 
-// Value encodes the value of the record; its key is ControlVoters.Key().
+// Value returns the encoded record value. The record's key is ControlVoters.Key().
 func (m *Voters) Value() []byte {
 	dst := kbin.AppendInt16(nil, m.Version)
 	dst = kbin.AppendCompactArrayLen(dst, len(m.Voters))
@@ -161,7 +160,7 @@ func (m *Voters) Value() []byte {
 		}
 		dst = kbin.AppendInt16(dst, v.MinKRaftVersion)
 		dst = kbin.AppendInt16(dst, v.MaxKRaftVersion)
-		dst = append(dst, 0, 0) // Tags of the feature range and of the voter.
+		dst = append(dst, 0, 0) // Neither the feature range nor the voter has tagged fields.
 	}
 	return append(dst, 0)
 }
@@ -184,7 +183,7 @@ func ParseVoters(value []byte) (*Voters, error) {
 	return m, endControl(&r, ControlVoters)
 }
 
-// endControl skips the closing tags and reports whether everything was read.
+// endControl skips the final tagged fields, and returns a *CorruptError if any read from r has failed.
 func endControl(r *kbin.Reader, t ControlType) error {
 	skipTags(r)
 	if !r.Ok() {
@@ -193,7 +192,7 @@ func endControl(r *kbin.Reader, t ControlType) error {
 	return nil
 }
 
-// skipTags passes over the tagged fields of one struct.
+// skipTags skips the tagged fields of one struct.
 func skipTags(r *kbin.Reader) {
 	for n := r.Uvarint(); n > 0 && r.Ok(); n-- {
 		r.Uvarint()

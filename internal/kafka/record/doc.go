@@ -1,24 +1,22 @@
-// Package record is the batch format of the log and of the Produce and Fetch
-// APIs: reading it without copies, building it, and validating what a client
-// sent before it is stored.
+// Package record implements the record batch format of the log and of the Produce and Fetch APIs. It reads batches
+// without copying, builds them, and validates the batches that clients send.
 //
-// A Batch is a view over bytes: accessors read the header in place, setters
-// change it in place. The base offset and the leader epoch lie outside the
-// checksum, so a leader stamps them onto the client's bytes and writes those.
+// A [Batch] is a view of a byte slice. Its accessors read the header in place, and its setters modify it in place. The
+// checksum does not cover the base offset or the leader epoch, so a leader can set them in the client's bytes and write
+// those bytes to the log.
 //
-// Invariants: no function here panics, reads out of bounds, or allocates by a
-// number found in the input, whatever the input is. A Batch obtained from Read
-// is as long as its header says and holds a whole header; accessors may be
-// called on nothing shorter. Validation touches no more than the header and the
-// framing of the records, and allocates nothing for an uncompressed batch that
-// is stored as it came.
+// Invariants:
 //
-// Only magic 2 is read in full. The message sets of magic 0 and 1 are recognised
-// (Peek) so that old segments on disk can be walked and served as they are;
-// they are refused on produce, as Kafka does since 4.0 (KIP-724).
+//   - No input makes a function panic, read out of bounds, or allocate a size that was read from the input.
+//   - A Batch returned by Read has a complete header and the length stated in that header. Accessors must not be called
+//     on a shorter slice.
+//   - Validation reads only the header and the record framing. It does not allocate for an uncompressed batch that is
+//     stored unchanged.
 //
-// Apache Kafka's counterparts: DefaultRecordBatch, DefaultRecord,
-// MemoryRecordsBuilder, ControlRecordUtils, EndTransactionMarker and LogValidator.
-// KIPs: 98 (format), 82 (headers), 360 and 534 (delete horizon), 467 (record
-// errors), 595, 630, 853 (control records of the metadata log).
+// Only magic 2 is fully supported. [Peek] recognizes message sets with magic 0 and 1, so that old segments can be
+// scanned and served unchanged. Produce requests with those formats are rejected, as in Kafka since 4.0 (KIP-724).
+//
+// The counterparts in Apache Kafka are DefaultRecordBatch, DefaultRecord, MemoryRecordsBuilder, ControlRecordUtils,
+// EndTransactionMarker and LogValidator. The relevant KIPs are 98 (format), 82 (headers), 360 and 534 (delete horizon),
+// 467 (record errors), and 595, 630 and 853 (control records of the metadata log).
 package record

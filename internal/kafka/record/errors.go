@@ -2,16 +2,15 @@ package record
 
 import "fmt"
 
-// NoPosition is the Position of a CorruptError that is not tied to a place.
+// NoPosition is the Position of a CorruptError that does not refer to a specific byte.
 const NoPosition int64 = -1
 
-// CorruptError says that bytes are not a well-formed batch. It is about the
-// bytes alone: validation wraps it into the protocol error the client gets.
+// CorruptError reports that bytes are not a well-formed batch. It has no protocol error code. Validation converts it to
+// the protocol error that the client receives.
 type CorruptError struct {
-	// Reason is a short clause without the position.
+	// Reason is a short description of the problem, without the position.
 	Reason string
-	// Position counts bytes from the start of what was read, NoPosition when
-	// the error is not tied to a place.
+	// Position is the byte position relative to the start of the input, or NoPosition.
 	Position int64
 }
 

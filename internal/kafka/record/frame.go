@@ -1,21 +1,21 @@
 package record
 
-// frame is where the parts of one record lie in a payload.
+// frame holds the positions and lengths of one record's fields within a batch payload.
 type frame struct {
-	size           int32 // Of the record, without its length field.
+	size           int32 // size is the size of the record in bytes, excluding its length field.
 	attributes     int8
 	timestampDelta int64
 	offsetDelta    int32
-	// keyLen and valueLen are -1 for null.
+	// keyLen and valueLen are -1 for a null key or value.
 	keyLen, valueLen int32
 	keyAt, valueAt   int
 	headers          int32
 	headersAt        int
-	// end is where the next record begins.
+	// end is the position of the next record in the payload.
 	end int
 }
 
-// Reasons why a record is malformed.
+// These are the reasons that scan and its callers give for a malformed record.
 const (
 	reasonCut      = "premature end of the records"
 	reasonLength   = "invalid record size"
@@ -24,8 +24,8 @@ const (
 	reasonTrailing = "bytes remain after the last record"
 )
 
-// scan reads the framing of the record that begins at position at of payload.
-// The reason is empty if the record is well formed.
+// scan parses the framing of the record that starts at payload[at]. It returns the reason why the record is malformed,
+// or "" if it is well formed.
 func (f *frame) scan(payload []byte, at int) (reason string) {
 	length, body := readVarint(payload, at)
 	if body < 0 {
@@ -48,7 +48,7 @@ func (f *frame) scan(payload []byte, at int) (reason string) {
 	case f.headers == 0 && f.headersAt == f.end:
 		return ""
 	case f.headers < 0 || int(f.headers) > (f.end-f.headersAt)/2:
-		return reasonHeaders // A header takes two bytes or more.
+		return reasonHeaders // Each header takes at least two bytes, so the header count cannot be correct.
 	}
 	at = f.headersAt
 	for range f.headers {
@@ -68,8 +68,8 @@ func (f *frame) scan(payload []byte, at int) (reason string) {
 	return ""
 }
 
-// record returns the record that was scanned; its headers are appended to
-// headers[:0]. Key, value and header values alias payload.
+// record returns the scanned record and reuses the headers slice for its headers. The key, value and header values
+// alias payload.
 func (f *frame) record(payload []byte, headers []Header) Record {
 	r := Record{
 		Attributes:     f.attributes,
@@ -92,8 +92,8 @@ func (f *frame) record(payload []byte, headers []Header) Record {
 	return r
 }
 
-// nullable slices with bounded capacity, so that appending to a value never
-// writes into its neighbour.
+// nullable returns length bytes of p, or nil if length is negative. It limits the capacity, so that appending to the
+// result cannot overwrite the next field.
 func nullable(p []byte, at int, length int32) []byte {
 	if length < 0 {
 		return nil

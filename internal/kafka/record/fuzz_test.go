@@ -52,7 +52,7 @@ func FuzzRecords(f *testing.F) {
 		if err != nil {
 			return
 		}
-		_, _ = b.ControlRecords() // May be an error, must not panic.
+		_, _ = b.ControlRecords() // ControlRecords may return an error but must not panic.
 		n := int32(0)
 		for r, err := range b.Records(1 << 16) {
 			if err != nil {
@@ -71,8 +71,8 @@ func FuzzRecords(f *testing.F) {
 	})
 }
 
-// What is accepted can be stored: its records read back, and it is accepted
-// again without change.
+// FuzzValidate checks that the records of an accepted batch can be read back, and that validating the stored batch
+// again does not change it.
 func FuzzValidate(f *testing.F) {
 	for c := compress.None; c <= compress.Zstd; c++ {
 		f.Add([]byte(produced(c, 3)), int8(ProducerCodec), false)
@@ -90,7 +90,7 @@ func FuzzValidate(f *testing.F) {
 			Topic: "t-0", Compacted: compacted, TargetCodec: compress.Codec(target),
 			BeforeMaxMs: math.MaxInt64, AfterMaxMs: math.MaxInt64, MaxDecompressed: 1 << 16,
 		}
-		verdict, err := v.Validate(b)
+		result, err := v.Validate(b)
 		if err != nil {
 			var code *kerr.Error
 			if !errors.As(err, &code) {
@@ -98,7 +98,7 @@ func FuzzValidate(f *testing.F) {
 			}
 			return
 		}
-		stored := verdict.Batch
+		stored := result.Batch
 		if err := stored.Check(); err != nil {
 			t.Fatal(err)
 		}
@@ -109,13 +109,13 @@ func FuzzValidate(f *testing.F) {
 			}
 			n++
 		}
-		if n != stored.Count() || n != verdict.Count || stored.NextOffset() != kafka.Offset(n) {
+		if n != stored.Count() || n != result.Count || stored.NextOffset() != kafka.Offset(n) {
 			t.Fatal(n, stored)
 		}
 		before := stored.Clone()
 		again, err := v.Validate(stored)
 		if err != nil || !bytes.Equal(again.Batch, before) {
-			t.Fatal("accepted once, not as it was stored:", err)
+			t.Fatal("the stored batch was rejected or changed by a second validation:", err)
 		}
 	})
 }

@@ -33,29 +33,29 @@ func golden(t testing.TB) map[string][]byte {
 	return batches
 }
 
-// stamped is a record with what its batch adds.
-type stamped struct {
+// absoluteRecord is a record with its absolute offset and timestamp.
+type absoluteRecord struct {
 	Offset    kafka.Offset
 	Timestamp int64
 	Record    Record
 }
 
-func readAll(t testing.TB, b Batch) []stamped {
+func readAll(t testing.TB, b Batch) []absoluteRecord {
 	t.Helper()
-	var all []stamped
+	var all []absoluteRecord
 	for r, err := range b.Records(1 << 20) {
 		if err != nil {
 			t.Fatalf("%v: %v", b, err)
 		}
-		all = append(all, stamped{b.Offset(&r), b.Timestamp(&r), r.Clone()})
+		all = append(all, absoluteRecord{b.Offset(&r), b.Timestamp(&r), r.Clone()})
 	}
 	return all
 }
 
-// goldenRecords are the records in the small golden batches. Only the offsets
-// and timestamps are set by the batch, from 42.
-func goldenRecords() []stamped {
-	return []stamped{
+// goldenRecords returns the records in the small golden batches, whose base offset is 42. The offset and timestamp
+// deltas are not set.
+func goldenRecords() []absoluteRecord {
+	return []absoluteRecord{
 		{42, 1700000000000, Record{Key: []byte("k0"), Value: []byte("v0")}},
 		{43, 1700000000007, Record{Value: []byte("no key")}},
 		{44, 1699999999990, Record{Key: []byte("tombstone")}},
@@ -79,7 +79,7 @@ func goldenBuilder(codec compress.Codec) *Builder {
 	return b
 }
 
-func TestReadWhatKafkaWrote(t *testing.T) {
+func TestReadKafkaGoldenBatches(t *testing.T) {
 	t.Parallel()
 	for name, codec := range map[string]compress.Codec{
 		"none": compress.None, "gzip": compress.Gzip, "snappy": compress.Snappy, "lz4": compress.LZ4, "zstd": compress.Zstd,
@@ -92,7 +92,7 @@ func TestReadWhatKafkaWrote(t *testing.T) {
 		if err := b.Check(); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		type facts struct {
+		type headerFields struct {
 			Base, Last, Next  kafka.Offset
 			Epoch             kafka.LeaderEpoch
 			Codec             compress.Codec
@@ -104,12 +104,12 @@ func TestReadWhatKafkaWrote(t *testing.T) {
 			Type              TimestampType
 			Txn, Control, PID bool
 		}
-		got := facts{
+		got := headerFields{
 			b.BaseOffset(), b.LastOffset(), b.NextOffset(), b.LeaderEpoch(), b.Codec(), b.ProducerID(), b.ProducerEpoch(),
 			b.BaseSequence(), b.LastSequence(), b.Count(), b.BaseTimestamp(), b.MaxTimestamp(), b.TimestampType(),
 			b.IsTransactional(), b.IsControl(), b.HasProducerID(),
 		}
-		want := facts{42, 46, 47, 5, codec, 7, 3, 11, 15, 5, 1700000000000, 1700000000007, CreateTime, true, false, true}
+		want := headerFields{42, 46, 47, 5, codec, 7, 3, 11, 15, 5, 1700000000000, 1700000000007, CreateTime, true, false, true}
 		if got != want {
 			t.Errorf("%s: header\n got %+v\nwant %+v", name, got, want)
 		}
@@ -119,7 +119,7 @@ func TestReadWhatKafkaWrote(t *testing.T) {
 	}
 }
 
-func TestReadLargeBatchesOfKafka(t *testing.T) {
+func TestReadLargeKafkaBatches(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"gzip-large", "snappy-large", "lz4-large", "zstd-large"} {
 		b, _, err := Read(golden(t)[name])
@@ -138,7 +138,7 @@ func TestReadLargeBatchesOfKafka(t *testing.T) {
 	}
 }
 
-func TestBuildWhatKafkaBuilds(t *testing.T) {
+func TestBuilderMatchesKafkaEncoding(t *testing.T) {
 	t.Parallel()
 	if diff := cmp.Diff(golden(t)["none"], []byte(goldenBuilder(compress.None).Build())); diff != "" {
 		t.Errorf("plain batch: %s", diff)
@@ -197,7 +197,7 @@ func TestPeekOldMessages(t *testing.T) {
 	}
 }
 
-func TestControlRecordsOfKafka(t *testing.T) {
+func TestControlRecordsMatchKafkaEncoding(t *testing.T) {
 	t.Parallel()
 	batches := golden(t)
 	control := func(name string, want ControlType) Record {
@@ -207,7 +207,7 @@ func TestControlRecordsOfKafka(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !b.IsControl() {
-			t.Errorf("%s is no control batch", name)
+			t.Errorf("%s is not a control batch", name)
 		}
 		r := readAll(t, b)[0].Record
 		got, err := ParseControlKey(r.Key)

@@ -9,9 +9,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/compress"
 )
 
-// Batches iterates over the batches of b, as Read cuts them off. A batch that
-// is cut off at the end of b ends the iteration with io.ErrUnexpectedEOF; the
-// first error ends it.
+// Batches returns an iterator over the batches in b, as parsed by Read. Iteration stops after the first error. A
+// truncated batch at the end of b yields io.ErrUnexpectedEOF.
 func Batches(b []byte) iter.Seq2[Batch, error] {
 	return func(yield func(Batch, error) bool) {
 		for {
@@ -27,31 +26,30 @@ func Batches(b []byte) iter.Seq2[Batch, error] {
 	}
 }
 
-// maxHeaders bounds those of a record that is decoded: two bytes of a batch make one of forty.
+// maxHeaders limits the number of headers in a decoded record, because a header that takes 2 bytes in a batch takes 40
+// bytes in memory.
 const maxHeaders = 1 << 20
 
-// Records iterates over the records of the batch, decompressing them if need
-// be to no more than maxDecompressed bytes (compress.ErrTooLarge beyond, and for
-// a record with more than 2²⁰ headers). The
-// first error ends the iteration and comes with a zero Record; a malformed
-// record is a *CorruptError.
+// Records returns an iterator over the records of the batch, and decompresses them if necessary. Iteration stops after
+// the first error, which is yielded with a zero Record. The error is a *CorruptError for a malformed record. It wraps
+// compress.ErrTooLarge if the records exceed maxDecompressed bytes or a record has more than 2²⁰ headers.
 //
-// The memory of key, value and headers is valid within the step only: keep
-// Record.Clone. Of an uncompressed batch, key and value (not the slice of
-// headers) alias the batch's own memory. Breaking out of the loop is fine.
+// A record's key, value and headers are valid only during one iteration, so use Record.Clone to retain them. In an
+// uncompressed batch, the key and value alias the batch. The caller may break out of the loop at any time.
 func (b Batch) Records(maxDecompressed int) iter.Seq2[Record, error] {
-	return b.records(Batch.unpack, maxDecompressed)
+	return b.records(Batch.decompress, maxDecompressed)
 }
 
-// RecordsInTurn is Records for work of which clients can cause any amount at a time. It waits at the
-// gate that bounds the memory of decompressed batches, so the body of the loop must not wait.
+// RecordsThrottled is like Records, but first acquires the semaphore that limits the memory used for decompression. Use
+// it for work that clients can trigger with unlimited concurrency. The loop body must not block, because it holds the
+// semaphore.
 func (b Batch) RecordsInTurn(maxDecompressed int) iter.Seq2[Record, error] {
-	return b.records(Batch.unpackGated, maxDecompressed)
+	return b.records(Batch.decompressThrottled, maxDecompressed)
 }
 
-func (b Batch) records(unpack func(Batch, int) ([]byte, *scratch, error), maxDecompressed int) iter.Seq2[Record, error] {
+func (b Batch) records(decompress func(Batch, int) ([]byte, *scratch, error), maxDecompressed int) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
-		payload, scratch, err := unpack(b, maxDecompressed)
+		payload, scratch, err := decompress(b, maxDecompressed)
 		defer scratch.release()
 		if err != nil {
 			yield(Record{}, err)

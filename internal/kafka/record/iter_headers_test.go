@@ -9,7 +9,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/compress"
 )
 
-func TestMillionsOfHeadersAreNotDecoded(t *testing.T) {
+func TestRecordsRejectsTooManyHeaders(t *testing.T) {
 	b := NewBuilder(NewOptions(0))
 	b.Append(0, nil, nil, make([]Header, 1<<20+1)...)
 	for r, err := range b.Build().Records(DefaultMaxDecompressed) {
@@ -19,8 +19,8 @@ func TestMillionsOfHeadersAreNotDecoded(t *testing.T) {
 	}
 }
 
-// One that was stored would keep its partition from being compacted, for ever.
-func TestMillionsOfHeadersAreRefused(t *testing.T) {
+// If a record with too many headers were stored, its partition could never be compacted.
+func TestValidateRejectsTooManyHeaders(t *testing.T) {
 	o := NewOptions(0)
 	o.Codec = compress.Snappy
 	b := NewBuilder(o)

@@ -1,11 +1,13 @@
 package record
 
-// Marks calls visit for each record of a client's batch with what marks its key and its value: the
-// value of the last header of that name, else the key or value itself; nil if the key or value is
-// null. The slices are valid until it returns, and visit must not wait. It reports whether all records were
-// well formed, and allocates nothing for them.
+// VisitSchemaIDSources calls visit for each record in a client's batch with the bytes that identify the schemas of its
+// key and value. Those bytes are the value of the last non-null header named keyHeader or valueHeader, or else the key
+// or value itself. They are nil if the key or value is null.
+//
+// The slices are valid only during the call to visit, which must not block. VisitSchemaIDSources reports whether all
+// records were well formed. It does not allocate per record.
 func (b Batch) Marks(keyHeader, valueHeader string, visit func(index int32, key, value []byte)) bool {
-	payload, scratch, err := b.unpackGated(DefaultMaxDecompressed)
+	payload, scratch, err := b.decompressThrottled(DefaultMaxDecompressed)
 	defer scratch.release()
 	var f frame
 	for i := range b.Count() {

@@ -10,14 +10,15 @@ import (
 	"moldau.dev/moldau/internal/kafka/compress"
 )
 
-// zstdMinVersion is the first version of the Produce API that takes zstd.
+// zstdMinVersion is the first version of the Produce API that allows zstd.
 const zstdMinVersion = 7
 
-// ReadProduce returns the one batch that the records of a partition in a Produce
-// request of that version must consist of. Errors carry the protocol error:
-// INVALID_RECORD (none, several, cut, an old message set), CORRUPT_MESSAGE
-// (nonsense), UNSUPPORTED_COMPRESSION_TYPE (zstd before version 7). Checksum and
-// records are left to Validation.
+// ReadProduce returns the single batch that a partition's records in a Produce request must contain. It does not verify
+// the checksum or the records; see Validation. Its errors carry one of these protocol errors:
+//
+//   - INVALID_RECORD for no batch, several batches, a truncated batch or an old message format
+//   - CORRUPT_MESSAGE for an invalid length or magic byte
+//   - UNSUPPORTED_COMPRESSION_TYPE for zstd before request version 7
 func ReadProduce(records []byte, version int16) (Batch, error) {
 	if len(records) == 0 {
 		return nil, kafka.Errorf(kerr.InvalidRecord,
@@ -26,7 +27,7 @@ func ReadProduce(records []byte, version int16) (Batch, error) {
 	p, err := Peek(records)
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF) || (err == nil && p.Size > len(records)):
-		// CORRUPT_MESSAGE would make the client send the same again.
+		// Return INVALID_RECORD, because the client would retry the same batch after CORRUPT_MESSAGE.
 		return nil, kafka.Errorf(kerr.InvalidRecord, "The record batch is cut off after %d bytes", len(records))
 	case err != nil:
 		return nil, kafka.Errorf(kerr.CorruptMessage, "%v", err)
@@ -40,8 +41,7 @@ func ReadProduce(records []byte, version int16) (Batch, error) {
 			"Produce requests with version %d are not allowed to use ZStandard compression", version)
 	}
 	if p.Size < len(records) {
-		// Differs from Kafka: it drops what follows the batch without a word, unless
-		// that is a whole batch.
+		// Differs from Kafka: Kafka silently drops bytes after the batch, unless they form another complete batch.
 		return nil, kafka.Errorf(kerr.InvalidRecord,
 			"Produce requests with version %d are only allowed to contain exactly one record batch per partition", version)
 	}

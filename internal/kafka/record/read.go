@@ -8,24 +8,24 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Smallest sizes of a batch (or message, before magic 2) with its overhead.
+// These are the minimum sizes in bytes of a message with magic 0 and 1, including LogOverhead.
 const (
 	minSizeV0 = LogOverhead + 14
 	minSizeV1 = LogOverhead + 22
 )
 
-// Peeked is what the first PeekLen bytes of any batch tell, whatever its magic.
+// Peeked holds the fields in the first PeekLen bytes of a batch of any format version.
 type Peeked struct {
-	// Offset is the base offset for magic 2, the last offset for 0 and 1.
+	// Offset is the base offset for magic 2, and the last offset for magic 0 and 1.
 	Offset kafka.Offset
-	// Size is the size in bytes with LogOverhead.
+	// Size is the size of the batch in bytes, including LogOverhead.
 	Size int
-	// Magic is 0, 1 or 2.
+	// Magic is the format version: 0, 1 or 2.
 	Magic int8
 }
 
-// Peek reads the start of a batch or of an old message. It needs PeekLen
-// bytes: io.ErrUnexpectedEOF with fewer, *CorruptError when they make no sense.
+// Peek parses the first PeekLen bytes of a batch or legacy message. It returns io.ErrUnexpectedEOF if header is
+// shorter, and a *CorruptError if the length or magic byte is invalid.
 func Peek(header []byte) (Peeked, error) {
 	if len(header) < PeekLen {
 		return Peeked{}, io.ErrUnexpectedEOF
@@ -52,17 +52,16 @@ func Peek(header []byte) (Peeked, error) {
 	}, nil
 }
 
-// PeekSize returns the size in bytes, with LogOverhead, of the batch that starts
-// with header, of any magic. Errors as Peek's.
+// PeekSize returns the size in bytes, including LogOverhead, of the batch that starts with header. It accepts any
+// format version and returns the same errors as Peek.
 func PeekSize(header []byte) (int, error) {
 	p, err := Peek(header)
 	return p.Size, err
 }
 
-// Read cuts the first batch off b. The batch aliases b; its capacity ends with
-// it. io.ErrUnexpectedEOF when b ends within the batch, io.EOF when b is empty,
-// *CorruptError when length or magic make no sense. The checksum is not
-// verified: see Batch.Check.
+// Read returns the first batch in b and the remaining bytes. The batch aliases b, and its capacity equals its length.
+// Read returns io.EOF if b is empty, io.ErrUnexpectedEOF if b ends inside the batch, and a *CorruptError if the length
+// or magic byte is invalid. It does not verify the checksum; see Batch.Check.
 func Read(b []byte) (batch Batch, rest []byte, err error) {
 	if len(b) == 0 {
 		return nil, nil, io.EOF

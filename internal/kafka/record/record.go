@@ -5,29 +5,29 @@ import (
 	"slices"
 )
 
-// Record is one record of a batch. Offsets and timestamps count from the
-// batch's: see Batch.Offset and Batch.Timestamp.
+// Record is one record of a batch. Its offset and timestamp are relative to the batch. Use Batch.Offset and
+// Batch.Timestamp for the absolute values.
 type Record struct {
-	// Attributes has no bits assigned.
+	// Attributes is unused, because the record format defines no attribute bits.
 	Attributes int8
-	// TimestampDelta counts from the batch's base timestamp, milliseconds.
+	// TimestampDelta is relative to the batch's base timestamp, in milliseconds.
 	TimestampDelta int64
-	// OffsetDelta counts from the batch's base offset.
+	// OffsetDelta is relative to the batch's base offset.
 	OffsetDelta int32
-	// Key and Value are nil for Kafka's null, which is not the empty value.
+	// Key and Value are nil for null, which is distinct from an empty slice.
 	Key, Value []byte
-	// Headers keep their order; keys may repeat.
+	// Headers are in their original order and may have duplicate keys.
 	Headers []Header
 }
 
 // Header is one header of a record.
 type Header struct {
 	Key string
-	// Value is nil for null.
+	// Value is nil if the header's value is null.
 	Value []byte
 }
 
-// Clone returns a copy with memory of its own.
+// Clone returns a deep copy of the record.
 func (r Record) Clone() Record {
 	r.Key, r.Value = bytes.Clone(r.Key), bytes.Clone(r.Value)
 	r.Headers = slices.Clone(r.Headers)

@@ -10,22 +10,21 @@ import (
 	"moldau.dev/moldau/internal/kafka/compress"
 )
 
-// unpack returns the records' bytes: the payload itself, or its decompressed form
-// in scratch memory that the caller releases. An empty batch, which compaction
-// leaves behind, has no payload whatever its codec says.
-func (b Batch) unpack(maxSize int) ([]byte, *scratch, error) {
+// decompress returns the uncompressed records of the batch. For a compressed batch they are in a scratch buffer, which
+// the caller must release. An empty batch, as left by compaction, has no payload regardless of its codec.
+func (b Batch) decompress(maxSize int) ([]byte, *scratch, error) {
 	if b.Codec() == compress.None || b.Count() == 0 {
 		return b.Payload(), nil, nil
 	}
-	return b.unpackInto(scratchPool.Get().(*scratch), maxSize)
+	return b.decompressInto(scratchPool.Get().(*scratch), maxSize)
 }
 
-// unpackInto decompresses the payload into scratch memory, which is the caller's
-// on success only.
-func (b Batch) unpackInto(s *scratch, maxSize int) ([]byte, *scratch, error) {
+// decompressInto decompresses the payload into s. On success the caller must release s. On failure, decompressInto
+// releases it.
+func (b Batch) decompressInto(s *scratch, maxSize int) ([]byte, *scratch, error) {
 	codec := b.Codec()
 	out, err := compress.Decompress(s.buf[:0], codec, b.Payload(), maxSize)
-	s.buf = out // Also when it failed: what has grown for a bomb serves the next one.
+	s.buf = out // Keep the buffer even after an error, so that repeated decompression bombs do not allocate it again.
 	if err != nil {
 		s.release()
 		if errors.Is(err, compress.ErrTooLarge) || errors.Is(err, compress.ErrUnknownCodec) {
@@ -36,23 +35,24 @@ func (b Batch) unpackInto(s *scratch, maxSize int) ([]byte, *scratch, error) {
 	return out, s, nil
 }
 
-// scratch is pooled memory for decompressed records.
+// scratch is a pooled buffer for decompressed records.
 type scratch struct {
 	buf []byte
-	// gate is where the holder came in, nil without a gate.
-	gate gate
-	// large is set for the scratch of the large gate, kept its memory while nobody
-	// holds it.
+	// sem is the semaphore that release must release, or nil.
+	sem semaphore
+	// large is the pool that a large scratch buffer returns to, or nil for a small buffer. kept is a weak reference to
+	// a large buffer's memory while the buffer is idle.
 	large chan *scratch
 	kept  weak.Pointer[[]byte]
 }
 
-// maxPooledScratch keeps one large batch from pinning its memory for ever.
+// maxPooledScratch is the largest buffer capacity that scratchPool retains, so that one large batch does not pin its
+// memory forever.
 const maxPooledScratch = 4 << 20
 
 var scratchPool = sync.Pool{New: func() any { return new(scratch) }}
 
-// release returns the memory back; it may be called on nil.
+// release returns the buffer to its pool. It does nothing if s is nil.
 func (s *scratch) release() {
 	if s == nil {
 		return
@@ -63,38 +63,36 @@ func (s *scratch) release() {
 		s.large <- s
 		return
 	}
-	s.gate.leave()
-	s.gate = nil
+	s.sem.release()
+	s.sem = nil
 	if cap(s.buf) > maxPooledScratch {
 		s.buf = nil
 	}
 	scratchPool.Put(s)
 }
 
-// gate bounds how many batches are validated in decompressed form at a time,
-// and so the memory that clients can claim: a batch may be a thousandth of what
-// it decompresses to. Holders only compute, so nobody waits for long, and more
-// of them than processors would not be faster.
-type gate chan struct{}
+// semaphore limits how many client batches are decompressed concurrently. This bounds the memory that clients can
+// consume, since a batch can expand by a factor of 1,000. Holders do only CPU work, so waits are short, and more
+// holders than CPUs would not increase throughput.
+type semaphore chan struct{}
 
-var smallGate = make(gate, 2*runtime.GOMAXPROCS(0))
+var smallBatchSem = make(semaphore, 2*runtime.GOMAXPROCS(0))
 
-func (g gate) enter() { g <- struct{}{} }
+func (g semaphore) acquire() { g <- struct{}{} }
 
-func (g gate) leave() {
+func (g semaphore) release() {
 	if g != nil {
 		<-g
 	}
 }
 
-// maxLargeUnpackers bounds the memory for large batches on large machines. On
-// small ones half the processors are left to the others, because large batches take long.
-const maxLargeUnpackers = 2
+// maxLargeDecompressions limits the number of large batches that are decompressed concurrently, and so their memory.
+// Machines with few CPUs use a lower limit of half the CPUs, because large batches take a long time.
+const maxLargeDecompressions = 2
 
-// largeScratches is the gate of large batches, and holds their memory: it is used
-// again while large batches come one after the other, and the garbage collector
-// takes it when it runs in between.
-var largeScratches = newLargeScratches(min(max(1, runtime.GOMAXPROCS(0)/2), maxLargeUnpackers))
+// largeScratches is both the semaphore and the buffer pool for large batches. Consecutive large batches reuse a buffer,
+// and the garbage collector frees an idle one.
+var largeScratches = newLargeScratches(min(max(1, runtime.GOMAXPROCS(0)/2), maxLargeDecompressions))
 
 func newLargeScratches(n int) chan *scratch {
 	scratches := make(chan *scratch, n)
@@ -104,18 +102,18 @@ func newLargeScratches(n int) chan *scratch {
 	return scratches
 }
 
-// unpackGated is unpack for batches of clients. Batches that do not fit pooled
-// memory start over behind a narrower gate.
-func (b Batch) unpackGated(maxSize int) ([]byte, *scratch, error) {
+// decompressThrottled is like decompress, but limits concurrency because the batch comes from a client. A batch that
+// exceeds maxPooledScratch is decompressed again under the stricter limit for large batches.
+func (b Batch) decompressThrottled(maxSize int) ([]byte, *scratch, error) {
 	if b.Codec() == compress.None || b.Count() == 0 {
-		return b.unpack(maxSize)
+		return b.decompress(maxSize)
 	}
-	smallGate.enter()
-	payload, s, err := b.unpack(min(maxSize, maxPooledScratch))
+	smallBatchSem.acquire()
+	payload, s, err := b.decompress(min(maxSize, maxPooledScratch))
 	if s == nil {
-		smallGate.leave()
+		smallBatchSem.release()
 	} else {
-		s.gate = smallGate
+		s.sem = smallBatchSem
 	}
 	if !errors.Is(err, compress.ErrTooLarge) || maxSize <= maxPooledScratch {
 		return payload, s, err
@@ -124,5 +122,5 @@ func (b Batch) unpackGated(maxSize int) ([]byte, *scratch, error) {
 	if memory := large.kept.Value(); memory != nil {
 		large.buf = *memory
 	}
-	return b.unpackInto(large, maxSize)
+	return b.decompressInto(large, maxSize)
 }

@@ -12,20 +12,20 @@ import (
 	"moldau.dev/moldau/internal/kafka/compress"
 )
 
-// Origin says who appends, which decides what is trusted.
+// Origin identifies the source of an append, which determines how much of the batch is validated.
 type Origin int8
 
-// The origins of an append.
 const (
-	// Client is a produce request: everything is checked.
+	// Client is the origin of batches in a Produce request, which are fully validated.
 	Client Origin = iota
-	// Coordinator is a group or transaction coordinator of this node: as a
-	// client, but it may write control records and offsets other than 0.
+	// Coordinator is the origin of batches from a group or transaction coordinator on this node. They are validated
+	// like client batches, but may contain control records and a non-zero base offset.
 	Coordinator
-	// RaftLeader is the metadata quorum's leader: checksum and header only.
+	// RaftLeader is the origin of batches from the leader of the metadata quorum. Only their size, checksum and header
+	// are validated.
 	RaftLeader
-	// Replication is a follower copying its leader's log: checksum and header
-	// only, and no bound on the size.
+	// Replication is the origin of batches that a follower fetches from its leader. Only their checksum and header are
+	// validated, and there is no size limit.
 	Replication
 )
 
@@ -45,96 +45,88 @@ func (o Origin) String() string {
 	}
 }
 
-// ProducerCodec as a Validation's TargetCodec keeps the codec of the producer
-// (compression.type=producer).
+// ProducerCodec is the value of Validation.TargetCodec that keeps the producer's codec (compression.type=producer).
 const ProducerCodec compress.Codec = -1
 
-// DefaultMaxDecompressed is the default bound, in bytes, of what one batch may
-// decompress to.
+// DefaultMaxDecompressed is the default limit in bytes for the decompressed size of one batch.
 const DefaultMaxDecompressed = 128 << 20
 
-// MaxStoredDecompressed is that bound for a batch in a log. Compaction gives it another base
-// timestamp, which makes a record of 7 bytes one of up to 16.
+// MaxStoredDecompressed is the limit in bytes for the decompressed size of a batch that is already in a log. It is
+// higher than DefaultMaxDecompressed because compaction can change the base timestamp, which can grow a record from 7
+// to 16 bytes.
 const MaxStoredDecompressed = 3 * DefaultMaxDecompressed
 
-// maxRecordErrors bounds how many complaints one refused batch can cause.
-// Differs from Kafka: there the list is as long as the batch.
+// maxRecordErrors is the maximum number of record errors that are returned for a rejected batch.
+//
+// Differs from Kafka: Kafka returns an error for every invalid record in the batch.
 const maxRecordErrors = 1000
 
-// RecordError is the complaint about one record of a refused batch.
-type RecordError struct { //nolint:revive // Kafka's name.
-	// Index is the record's place in its batch, from 0.
+// RecordError describes why one record in a rejected batch is invalid.
+type RecordError struct { //nolint:revive // The name matches Kafka's RecordError.
+	// Index is the zero-based position of the record in its batch.
 	Index int32
-	// Message is for the client.
+	// Message is the error message that is sent to the client.
 	Message string
 }
 
-// Validation checks batches against a topic's configuration before they are
-// appended. It holds no state and may be used concurrently: fill it once per
-// configuration, copy it and set NowMs per call.
+// Validation checks batches against a topic's configuration before they are appended. It has no mutable state and is
+// safe for concurrent use. Fill it in once per configuration, then copy it and set NowMs for each call.
 type Validation struct {
-	// Topic is the name of the topic partition (kafka.TopicPartition.String),
-	// for messages.
+	// Topic is the topic partition for error messages, as formatted by kafka.TopicPartition.String.
 	Topic string
-	// Compacted topics refuse records without key.
+	// Compacted is true for a compacted topic, which rejects records without a key.
 	Compacted     bool
 	TimestampType TimestampType
-	// BeforeMaxMs and AfterMaxMs bound how far a record's timestamp may lie
-	// before and after NowMs (message.timestamp.before.max.ms, after.max.ms).
+	// BeforeMaxMs and AfterMaxMs limit how far a record's timestamp may be before or after NowMs
+	// (message.timestamp.before.max.ms and message.timestamp.after.max.ms).
 	BeforeMaxMs, AfterMaxMs int64
-	// TargetCodec is the codec to store with, or ProducerCodec. Mind that the
-	// zero value stores everything uncompressed.
+	// TargetCodec is the codec of the stored batch, or ProducerCodec. Note that the zero value stores all batches
+	// uncompressed.
 	TargetCodec compress.Codec
-	// Level is the level of TargetCodec; 0 and compress.DefaultLevel ask for
-	// the codec's default.
+	// Level is the compression level for TargetCodec. Both 0 and compress.DefaultLevel select the codec's default.
 	Level int
-	// MaxMessageBytes bounds the size of a stored batch (max.message.bytes);
-	// 0 means no bound.
+	// MaxMessageBytes limits the size of a stored batch (max.message.bytes). Zero means no limit.
 	MaxMessageBytes int
-	// MaxDecompressed bounds what a batch may decompress to, in bytes; 0 means
-	// DefaultMaxDecompressed.
+	// MaxDecompressed limits the decompressed size of a batch, in bytes. Zero means DefaultMaxDecompressed.
 	MaxDecompressed int
-	// MaxRecord bounds the size of each record in a compressed batch, in bytes once
-	// it is decompressed (max.decompressed.message.bytes); 0 means no bound.
+	// MaxRecord limits the decompressed size of each record in a compressed batch, in bytes
+	// (max.decompressed.message.bytes). Zero means no limit.
 	MaxRecord int
 	// NowMs is the time of the append in milliseconds since the epoch.
 	NowMs  int64
 	Origin Origin
 }
 
-// Verdict is a valid batch and what was learnt of it.
-type Verdict struct {
-	// Batch is what is to be stored: the same memory if it could be kept.
+// ValidationResult holds a validated batch and the statistics collected during validation.
+type ValidationResult struct {
+	// Batch is the batch to store. It aliases the input unless the batch had to be rebuilt.
 	Batch Batch
-	// MaxTimestamp is the largest timestamp, NoTimestamp if no record has one;
-	// NowMs with LogAppendTime.
+	// MaxTimestamp is the largest record timestamp, or NoTimestamp if no record has one. With LogAppendTime, it is
+	// NowMs.
 	MaxTimestamp int64
-	// OffsetOfMaxTimestamp is the offset delta of the first record that has
-	// MaxTimestamp; of the last record with LogAppendTime, and where records
-	// are not looked at (RaftLeader, Replication). Kafka's time index holds the
-	// batch's last offset instead.
+	// OffsetOfMaxTimestamp is the offset delta of the first record that has MaxTimestamp. It is the last offset delta
+	// with LogAppendTime and for the origins RaftLeader and Replication, whose records are not read. Kafka's time index
+	// stores the batch's last offset instead.
 	OffsetOfMaxTimestamp int32
-	// Count is the number of records.
+	// Count is the number of records in the batch.
 	Count int32
-	// RecordErrors is filled only together with an error, with the first 1000
-	// complaints in the records' order.
+	// RecordErrors is set only if Validate returns an error. It holds the first 1,000 record errors in record order.
 	RecordErrors []RecordError
 }
 
-// Validate checks one batch and gives what is to be stored in its place: the
-// batch itself, with the max timestamp and timestamp type corrected in place,
-// or a new one if the codec or the offsets had to change. Base offset and
-// leader epoch are the caller's to set afterwards.
+// Validate checks one batch and returns the batch to store. That is normally the input, with its maximum timestamp and
+// timestamp type corrected in place. It is a new batch if the codec or the offset deltas had to change. The caller must
+// then set the base offset and leader epoch.
 //
-// Errors carry the protocol error: CORRUPT_MESSAGE for a wrong checksum,
-// MESSAGE_TOO_LARGE, UNSUPPORTED_COMPRESSION_TYPE, INVALID_TIMESTAMP, and
-// INVALID_RECORD for everything else. A batch that was refused is not changed.
-func (v *Validation) Validate(b Batch) (Verdict, error) {
+// Errors carry a protocol error: CORRUPT_MESSAGE for a checksum mismatch, MESSAGE_TOO_LARGE,
+// UNSUPPORTED_COMPRESSION_TYPE, INVALID_TIMESTAMP, or INVALID_RECORD for all other problems. A rejected batch is not
+// modified.
+func (v *Validation) Validate(b Batch) (ValidationResult, error) {
 	if err := v.checkIntegrity(b); err != nil {
-		return Verdict{}, err
+		return ValidationResult{}, err
 	}
 	if v.Origin == RaftLeader || v.Origin == Replication {
-		return Verdict{
+		return ValidationResult{
 			Batch:                b,
 			MaxTimestamp:         b.MaxTimestamp(),
 			OffsetOfMaxTimestamp: b.LastOffsetDelta(),
@@ -142,29 +134,28 @@ func (v *Validation) Validate(b Batch) (Verdict, error) {
 		}, nil
 	}
 	if err := v.checkHeader(b); err != nil {
-		return Verdict{}, err
+		return ValidationResult{}, err
 	}
-	payload, scratch, err := b.unpackGated(v.maxDecompressed())
+	payload, scratch, err := b.decompressThrottled(v.maxDecompressed())
 	defer scratch.release()
 	if err != nil {
-		return Verdict{}, v.unpackError(b, err)
+		return ValidationResult{}, v.decompressError(b, err)
 	}
 	c := check{v: v, batch: b, payload: payload, maxTimestamp: NoTimestamp}
 	if err := c.records(); err != nil {
-		return Verdict{RecordErrors: c.errors}, err
+		return ValidationResult{RecordErrors: c.errors}, err
 	}
 	return v.accept(&c)
 }
 
-// checkIntegrity verifies what holds for every origin. A client's base offset
-// and the size come before the checksum, as in Kafka, so that the error is the
-// same for a batch with several faults.
+// checkIntegrity runs the checks that apply to every origin. Like Kafka, it checks a client's base offset and the size
+// before the checksum, so that a batch with several problems gets the same error.
 func (v *Validation) checkIntegrity(b Batch) error {
 	if len(b) < HeaderSize || b.Size() != len(b) {
-		return v.refuse(kerr.CorruptMessage, "Record batch of %d bytes is not whole", len(b))
+		return v.reject(kerr.CorruptMessage, "Record batch of %d bytes is incomplete", len(b))
 	}
 	if b.Magic() != Magic {
-		return v.refuse(kerr.InvalidRecord, "Record batch has magic %d where only %d can be appended", b.Magic(), Magic)
+		return v.reject(kerr.InvalidRecord, "Record batch has magic %d where only %d can be appended", b.Magic(), Magic)
 	}
 	if v.Origin == Client && b.BaseOffset() != 0 {
 		return kafka.Errorf(kerr.InvalidRecord,
@@ -176,46 +167,45 @@ func (v *Validation) checkIntegrity(b Batch) error {
 			v.Topic, len(b), v.MaxMessageBytes)
 	}
 	if crc := b.computeCRC(); crc != b.CRC() {
-		return v.refuse(kerr.CorruptMessage, "Record is corrupt (stored crc = %d, computed crc = %d)", b.CRC(), crc)
+		return v.reject(kerr.CorruptMessage, "Record is corrupt (stored crc = %d, computed crc = %d)", b.CRC(), crc)
 	}
 	if !b.Codec().Valid() {
-		return v.refuse(kerr.UnsupportedCompressionType, "Unknown compression type id %d", b.Codec())
+		return v.reject(kerr.UnsupportedCompressionType, "Unknown compression type id %d", b.Codec())
 	}
 	if v.Origin == Client {
-		return nil // checkHeader knows better words.
+		return nil // For clients, checkHeader checks the header and returns Kafka's error messages.
 	}
 	if err := b.Check(); err != nil {
-		return v.refuse(kerr.CorruptMessage, "%v", err)
+		return v.reject(kerr.CorruptMessage, "%v", err)
 	}
 	return nil
 }
 
-// checkHeader verifies what the header promises, before any record is read.
+// checkHeader validates the header fields before any record is read.
 func (v *Validation) checkHeader(b Batch) error {
 	first, last := b.BaseOffset(), b.LastOffset()
 	switch {
 	case b.LastOffsetDelta() < 0:
-		return v.refuse(kerr.InvalidRecord, "Batch has an invalid offset range: [%d, %d]", first, last)
+		return v.reject(kerr.InvalidRecord, "Batch has an invalid offset range: [%d, %d]", first, last)
 	case b.Count() <= 0:
-		return v.refuse(kerr.InvalidRecord, "Invalid reported count for record batch: %d", b.Count())
+		return v.reject(kerr.InvalidRecord, "Invalid reported count for record batch: %d", b.Count())
 	case int64(b.LastOffsetDelta())+1 != int64(b.Count()):
-		return v.refuse(kerr.InvalidRecord, "Inconsistent batch offset range [%d, %d] and count of records %d", first, last, b.Count())
+		return v.reject(kerr.InvalidRecord, "Inconsistent batch offset range [%d, %d] and count of records %d", first, last, b.Count())
 	}
 	if v.Origin != Client {
 		return nil
 	}
 	switch {
 	case b.IsControl():
-		return v.refuse(kerr.InvalidRecord, "Clients are not allowed to write control records")
+		return v.reject(kerr.InvalidRecord, "Clients are not allowed to write control records")
 	case b.HasProducerID() && b.BaseSequence() < 0:
-		return v.refuse(kerr.InvalidRecord, "Invalid sequence number %d in record batch with producerId %d", b.BaseSequence(), b.ProducerID())
+		return v.reject(kerr.InvalidRecord, "Invalid sequence number %d in record batch with producerId %d", b.BaseSequence(), b.ProducerID())
 	}
 	return nil
 }
 
-// refuse makes the error of a batch; like Kafka's, its message ends in the
-// partition.
-func (v *Validation) refuse(code *kerr.Error, format string, args ...any) error {
+// reject returns a protocol error for a batch. As in Kafka, the message ends with the topic partition.
+func (v *Validation) reject(code *kerr.Error, format string, args ...any) error {
 	return kafka.Errorf(code, "%s in topic partition %s", fmt.Sprintf(format, args...), v.Topic)
 }
 
@@ -226,62 +216,62 @@ func (v *Validation) maxDecompressed() int {
 	return DefaultMaxDecompressed
 }
 
-// unpackError returns the client's error for records that do not decompress.
+// decompressError returns the protocol error for records that cannot be decompressed.
 //
-// Differs from Kafka: it answers UNKNOWN_SERVER_ERROR to undecodable records,
-// and has no bound on what a batch decompresses to. MESSAGE_TOO_LARGE makes
-// producers split the batch.
-func (v *Validation) unpackError(b Batch, err error) error {
+// Differs from Kafka: Kafka responds with UNKNOWN_SERVER_ERROR to undecodable records, and does not limit the
+// decompressed size of a batch. Moldau returns MESSAGE_TOO_LARGE above the limit, which makes producers split the
+// batch.
+func (v *Validation) decompressError(b Batch, err error) error {
 	if errors.Is(err, compress.ErrTooLarge) {
-		return v.refuse(kerr.MessageTooLarge, "Record batch decompresses to more than %d bytes", v.maxDecompressed())
+		return v.reject(kerr.MessageTooLarge, "Record batch decompresses to more than %d bytes", v.maxDecompressed())
 	}
 	var corrupt *CorruptError
 	if errors.As(err, &corrupt) {
-		return v.refuse(kerr.InvalidRecord, "Failed to %s", corrupt.Reason)
+		return v.reject(kerr.InvalidRecord, "Failed to %s", corrupt.Reason)
 	}
-	return v.refuse(kerr.InvalidRecord, "Failed to read %v records: %v", b.Codec(), err)
+	return v.reject(kerr.InvalidRecord, "Failed to read %v records: %v", b.Codec(), err)
 }
 
-// accept brings a valid batch into the form that is stored.
-func (v *Validation) accept(c *check) (Verdict, error) {
-	verdict := Verdict{
+// accept converts a valid batch to the form in which it is stored.
+func (v *Validation) accept(c *check) (ValidationResult, error) {
+	result := ValidationResult{
 		Batch:                c.batch,
 		MaxTimestamp:         c.maxTimestamp,
 		OffsetOfMaxTimestamp: c.indexOfMax,
 		Count:                c.batch.Count(),
 	}
 	if v.TimestampType == LogAppendTime {
-		verdict.MaxTimestamp = v.NowMs
-		verdict.OffsetOfMaxTimestamp = verdict.Count - 1
+		result.MaxTimestamp = v.NowMs
+		result.OffsetOfMaxTimestamp = result.Count - 1
 	}
 	target := v.TargetCodec
 	source := c.batch.Codec()
-	// Control records are compressed only if they came compressed.
+	// An uncompressed control batch is never compressed.
 	if target == ProducerCodec || (source == compress.None && c.batch.IsControl()) {
 		target = source
 	}
 	if target == source && c.dense {
-		c.batch.SetMaxTimestamp(v.TimestampType, verdict.MaxTimestamp)
-		return verdict, nil
+		c.batch.SetMaxTimestamp(v.TimestampType, result.MaxTimestamp)
+		return result, nil
 	}
-	rebuilt, err := v.rebuild(c, target, verdict.MaxTimestamp)
+	rebuilt, err := v.rebuild(c, target, result.MaxTimestamp)
 	if err != nil {
-		return Verdict{}, err
+		return ValidationResult{}, err
 	}
 	if v.MaxMessageBytes > 0 && len(rebuilt) > v.MaxMessageBytes {
-		return Verdict{}, kafka.Errorf(kerr.MessageTooLarge,
+		return ValidationResult{}, kafka.Errorf(kerr.MessageTooLarge,
 			"Message batch size is %d bytes in append to partition %s which exceeds the maximum configured size of %d.",
 			len(rebuilt), v.Topic, v.MaxMessageBytes)
 	}
-	verdict.Batch = rebuilt
-	return verdict, nil
+	result.Batch = rebuilt
+	return result, nil
 }
 
-// rebuild packs the records with another codec, and counts their offset deltas
-// anew if they had gaps: what it returns has memory of its own.
+// rebuild returns a newly allocated batch whose records are compressed with the target codec and have consecutive
+// offset deltas.
 //
-// Differs from Kafka: broken offset deltas are stored there if the batch is
-// uncompressed, and answered with UNKNOWN_SERVER_ERROR if it keeps its codec.
+// Differs from Kafka: Kafka stores invalid offset deltas if the batch is uncompressed, and responds with
+// UNKNOWN_SERVER_ERROR if a compressed batch keeps its codec.
 func (v *Validation) rebuild(c *check, target compress.Codec, maxTimestamp int64) (Batch, error) {
 	records := c.payload
 	if !c.dense {
@@ -290,7 +280,7 @@ func (v *Validation) rebuild(c *check, target compress.Codec, maxTimestamp int64
 	out := make(Batch, HeaderSize, HeaderSize+len(records))
 	out, err := compress.Compress(out, target, levelOf(v.Level), records)
 	if err != nil {
-		return nil, v.refuse(kerr.UnsupportedCompressionType, "%v", err)
+		return nil, v.reject(kerr.UnsupportedCompressionType, "%v", err)
 	}
 	horizon, hasHorizon := c.batch.DeleteHorizon()
 	h := header{
@@ -316,27 +306,27 @@ func (v *Validation) rebuild(c *check, target compress.Codec, maxTimestamp int64
 	return out, nil
 }
 
-// check is one pass over the records of a batch.
+// check holds the state of one validation pass over the records of a batch.
 type check struct {
 	v       *Validation
 	batch   Batch
 	payload []byte
-	// dense says that the offset deltas are 0, 1, 2 and so on.
+	// dense is true if the offset deltas are consecutive and start at 0.
 	dense        bool
 	maxTimestamp int64
 	indexOfMax   int32
-	// errors holds the first complaints, total counts them all.
+	// errors holds the first maxRecordErrors record errors, and total counts all of them.
 	errors       []RecordError
 	total        int
 	badTimestamp bool
 }
 
-// records checks that the payload is exactly as many well-formed records as the
-// header counts, and each of them against the topic's configuration.
+// records checks that the payload consists of exactly the number of well-formed records stated in the header, and
+// validates each record against the topic's configuration.
 //
-// Differs from Kafka: the sizes within a record must fit the record's size in
-// compressed batches too, where Kafka skips over them unchecked, and null has
-// the length -1 only. A record with more than 2²⁰ headers is refused: it could not be compacted.
+// Differs from Kafka: field lengths must fit within the record's size even in compressed batches, where Kafka skips the
+// fields unchecked. Only the length -1 means null. A record with more than 2²⁰ headers is rejected, because it could
+// not be compacted.
 func (c *check) records() error {
 	var (
 		f        frame
@@ -351,10 +341,10 @@ func (c *check) records() error {
 			return c.malformed(reason, i, at)
 		}
 		if f.size > largest {
-			return c.v.refuse(kerr.InvalidRecord, "Invalid record size: %d exceeds the configured maximum record size of %d", f.size, largest)
+			return c.v.reject(kerr.InvalidRecord, "Invalid record size: %d exceeds the configured maximum record size of %d", f.size, largest)
 		}
 		if f.headers > maxHeaders {
-			return c.v.refuse(kerr.InvalidRecord, "Invalid number of record headers: %d exceeds the maximum of %d", f.headers, maxHeaders)
+			return c.v.reject(kerr.InvalidRecord, "Invalid number of record headers: %d exceeds the maximum of %d", f.headers, maxHeaders)
 		}
 		at = f.end
 		if f.offsetDelta != i {
@@ -367,19 +357,19 @@ func (c *check) records() error {
 		if f.keyLen < 0 && c.v.Compacted {
 			c.keyMissing(i)
 		} else if appended || (timestamp != NoTimestamp && c.v.TimestampType == CreateTime && c.v.outOfRange(timestamp)) {
-			c.timestampRefused(i, timestamp, &f)
+			c.rejectTimestamp(i, timestamp, &f)
 		}
 	}
 	if at != len(c.payload) {
 		return c.malformed(reasonTrailing, c.batch.Count(), at)
 	}
 	if c.total > 0 {
-		return c.refusal()
+		return c.batchError()
 	}
 	return nil
 }
 
-// maxRecord bounds the size of the batch's records.
+// maxRecord returns the size limit in bytes for each record of the batch.
 func (v *Validation) maxRecord(b Batch) int32 {
 	if v.MaxRecord > 0 && b.Codec() != compress.None {
 		return int32(min(v.MaxRecord, math.MaxInt32))
@@ -387,14 +377,15 @@ func (v *Validation) maxRecord(b Batch) int32 {
 	return math.MaxInt32
 }
 
-// outOfRange compares as Kafka does, including what wraps around.
+// outOfRange reports whether a timestamp is too far from NowMs. It uses the same arithmetic as Kafka, including integer
+// overflow.
 func (v *Validation) outOfRange(timestamp int64) bool {
 	age := v.NowMs - timestamp
 	return age > v.BeforeMaxMs || -age > v.AfterMaxMs
 }
 
 func (c *check) malformed(reason string, index int32, at int) error {
-	return c.v.refuse(kerr.InvalidRecord, "Record %d of the batch is malformed at byte %d of its records: %s", index, at, reason)
+	return c.v.reject(kerr.InvalidRecord, "Record %d of the batch is malformed at byte %d of its records: %s", index, at, reason)
 }
 
 func (c *check) add(index int32, format string, args ...any) {
@@ -408,12 +399,12 @@ func (c *check) keyMissing(index int32) {
 	c.add(index, "Compacted topic cannot accept message without key in topic partition %s", c.v.Topic)
 }
 
-// timestampRefused complains about a record's timestamp. The type LogAppendTime
-// is the broker's to set.
+// rejectTimestamp adds a record error for a timestamp that is out of range, or for the timestamp type LogAppendTime,
+// which only the broker may set.
 //
-// Differs from Kafka: with message.timestamp.type=CreateTime it lets such a
-// batch pass, and stores a max timestamp that no record has.
-func (c *check) timestampRefused(index int32, timestamp int64, f *frame) {
+// Differs from Kafka: with message.timestamp.type=CreateTime, Kafka accepts a LogAppendTime batch and stores a maximum
+// timestamp that no record has.
+func (c *check) rejectTimestamp(index int32, timestamp int64, f *frame) {
 	c.badTimestamp = true
 	offset := c.batch.BaseOffset() + kafka.Offset(f.offsetDelta)
 	if c.batch.TimestampType() == LogAppendTime {
@@ -426,9 +417,9 @@ func (c *check) timestampRefused(index int32, timestamp int64, f *frame) {
 		timestamp, offset, c.v.NowMs-c.v.BeforeMaxMs, c.v.NowMs+c.v.AfterMaxMs)
 }
 
-// refusal sums up the complaints about records; one about a timestamp decides
-// the code.
-func (c *check) refusal() error {
+// batchError summarizes the record errors as one protocol error. The code is INVALID_TIMESTAMP if any timestamp is
+// invalid, and INVALID_RECORD otherwise.
+func (c *check) batchError() error {
 	if c.badTimestamp {
 		return kafka.Errorf(kerr.InvalidTimestamp, "One or more records have been rejected due to invalid timestamp")
 	}
@@ -441,7 +432,7 @@ func (c *check) refusal() error {
 		c.total, strings.Join(shown, ", "))
 }
 
-// renumbered encodes the records again with dense offset deltas.
+// renumbered re-encodes the records with consecutive offset deltas.
 func (c *check) renumbered() []byte {
 	var (
 		f       frame
@@ -450,7 +441,7 @@ func (c *check) renumbered() []byte {
 		out     = make([]byte, 0, len(c.payload))
 	)
 	for i := range c.batch.Count() {
-		f.scan(c.payload, at) // It was scanned before: the payload is well formed.
+		f.scan(c.payload, at) // The scan cannot fail, because the payload has already been validated.
 		r := f.record(c.payload, headers)
 		if r.Headers != nil {
 			headers = r.Headers

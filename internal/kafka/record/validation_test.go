@@ -42,24 +42,24 @@ func produced(codec compress.Codec, count int) Batch {
 	return b.Build()
 }
 
-// changed returns a batch with other header bytes and a right checksum.
+// changed applies change to a batch and recomputes its checksum.
 func changed(b Batch, change func(b Batch)) Batch {
 	change(b)
 	b.updateCRC()
 	return b
 }
 
-// raw returns an uncompressed batch around these bytes.
+// raw returns a batch whose payload is the given bytes, compressed with codec.
 func raw(codec compress.Codec, count int32, records []byte) Batch {
-	packed, err := compress.Compress(make([]byte, HeaderSize), codec, compress.DefaultLevel, records)
+	compressed, err := compress.Compress(make([]byte, HeaderSize), codec, compress.DefaultLevel, records)
 	if err != nil {
 		panic(err)
 	}
 	o := NewOptions(0)
 	o.Codec = codec
 	h := header{Options: o, lastOffsetDelta: count - 1, baseTimestamp: testNow, maxTimestamp: testNow, count: count}
-	h.write(packed)
-	return packed
+	h.write(compressed)
+	return compressed
 }
 
 func encoded(records ...Record) []byte {
@@ -82,15 +82,15 @@ func TestValidateInPlace(t *testing.T) {
 			want := b.Clone()
 			v := validation()
 			v.TargetCodec = target
-			verdict, err := v.Validate(b)
+			result, err := v.Validate(b)
 			if err != nil {
 				t.Fatalf("%v: %v", codec, err)
 			}
-			if &verdict.Batch[0] != &b[0] || !bytes.Equal(want, b) {
+			if &result.Batch[0] != &b[0] || !bytes.Equal(want, b) {
 				t.Errorf("%v to %v: a valid batch was changed", codec, target)
 			}
-			if verdict.Count != 10 || verdict.MaxTimestamp != testNow-994 || verdict.OffsetOfMaxTimestamp != 6 || verdict.RecordErrors != nil {
-				t.Errorf("%v: %+v", codec, verdict)
+			if result.Count != 10 || result.MaxTimestamp != testNow-994 || result.OffsetOfMaxTimestamp != 6 || result.RecordErrors != nil {
+				t.Errorf("%v: %+v", codec, result)
 			}
 		}
 	}
@@ -100,12 +100,12 @@ func TestValidateCorrectsMaxTimestamp(t *testing.T) {
 	t.Parallel()
 	for _, codec := range []compress.Codec{compress.None, compress.Zstd} {
 		b := changed(produced(codec, 3), func(b Batch) { binary.BigEndian.PutUint64(b[offMaxTimestamp:], 5) })
-		verdict, err := validation().Validate(b)
+		result, err := validation().Validate(b)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if verdict.MaxTimestamp != testNow-998 || b.MaxTimestamp() != testNow-998 || verdict.OffsetOfMaxTimestamp != 2 {
-			t.Errorf("%v: %+v, %v", codec, verdict, b.MaxTimestamp())
+		if result.MaxTimestamp != testNow-998 || b.MaxTimestamp() != testNow-998 || result.OffsetOfMaxTimestamp != 2 {
+			t.Errorf("%v: %+v, %v", codec, result, b.MaxTimestamp())
 		}
 		if err := b.Check(); err != nil {
 			t.Error(err)
@@ -120,9 +120,9 @@ func TestValidateWithoutTimestamps(t *testing.T) {
 	b.Append(NoTimestamp, nil, nil)
 	v := validation()
 	v.BeforeMaxMs = 1000
-	verdict, err := v.Validate(b.Build())
-	if err != nil || verdict.MaxTimestamp != NoTimestamp || verdict.OffsetOfMaxTimestamp != 0 {
-		t.Errorf("%+v, %v", verdict, err)
+	result, err := v.Validate(b.Build())
+	if err != nil || result.MaxTimestamp != NoTimestamp || result.OffsetOfMaxTimestamp != 0 {
+		t.Errorf("%+v, %v", result, err)
 	}
 }
 
@@ -132,12 +132,12 @@ func TestValidateLogAppendTime(t *testing.T) {
 		b := produced(codec, 4)
 		v := validation()
 		v.TimestampType, v.BeforeMaxMs, v.AfterMaxMs = LogAppendTime, 0, 0
-		verdict, err := v.Validate(b)
+		result, err := v.Validate(b)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if verdict.MaxTimestamp != testNow || verdict.OffsetOfMaxTimestamp != 3 || &verdict.Batch[0] != &b[0] {
-			t.Errorf("%v: %+v", codec, verdict)
+		if result.MaxTimestamp != testNow || result.OffsetOfMaxTimestamp != 3 || &result.Batch[0] != &b[0] {
+			t.Errorf("%v: %+v", codec, result)
 		}
 		if b.TimestampType() != LogAppendTime || b.MaxTimestamp() != testNow || b.Check() != nil {
 			t.Errorf("%v: %v", codec, b)
@@ -157,11 +157,11 @@ func TestValidateRecompresses(t *testing.T) {
 			before := b.Clone()
 			v := validation()
 			v.TargetCodec = to
-			verdict, err := v.Validate(b)
+			result, err := v.Validate(b)
 			if err != nil {
 				t.Fatalf("%v to %v: %v", from, to, err)
 			}
-			got := verdict.Batch
+			got := result.Batch
 			if !bytes.Equal(before, b) {
 				t.Errorf("%v to %v: the producer's bytes were changed", from, to)
 			}
@@ -177,7 +177,7 @@ func TestValidateRecompresses(t *testing.T) {
 	}
 }
 
-// Offset deltas with gaps are counted anew.
+// Validate must renumber offset deltas that are not consecutive.
 func TestValidateRepairsOffsetDeltas(t *testing.T) {
 	t.Parallel()
 	for _, codec := range []compress.Codec{compress.None, compress.LZ4} {
@@ -186,34 +186,34 @@ func TestValidateRepairsOffsetDeltas(t *testing.T) {
 			Record{OffsetDelta: 5, Value: []byte("b"), Headers: []Header{{Key: "h"}}, TimestampDelta: 9},
 			Record{OffsetDelta: -1, Attributes: 3},
 		)
-		verdict, err := validation().Validate(raw(codec, 3, records))
+		result, err := validation().Validate(raw(codec, 3, records))
 		if err != nil {
 			t.Fatal(err)
 		}
-		want := []stamped{
+		want := []absoluteRecord{
 			{0, testNow, Record{Key: []byte("a")}},
 			{1, testNow + 9, Record{OffsetDelta: 1, Value: []byte("b"), Headers: []Header{{Key: "h"}}, TimestampDelta: 9}},
 			{2, testNow, Record{OffsetDelta: 2, Attributes: 3}},
 		}
-		if diff := cmp.Diff(want, readAll(t, verdict.Batch)); diff != "" {
+		if diff := cmp.Diff(want, readAll(t, result.Batch)); diff != "" {
 			t.Errorf("%v: %s", codec, diff)
 		}
-		if verdict.Batch.Codec() != codec || verdict.MaxTimestamp != testNow+9 || verdict.OffsetOfMaxTimestamp != 1 || verdict.Batch.Check() != nil {
-			t.Errorf("%v: %+v", codec, verdict)
+		if result.Batch.Codec() != codec || result.MaxTimestamp != testNow+9 || result.OffsetOfMaxTimestamp != 1 || result.Batch.Check() != nil {
+			t.Errorf("%v: %+v", codec, result)
 		}
 	}
 }
 
-func TestValidateRefusesHeaders(t *testing.T) {
+func TestValidateRejectsInvalidBatchHeaders(t *testing.T) {
 	t.Parallel()
 	none := func() Batch { return produced(compress.None, 3) }
 	for name, test := range map[string]struct {
-		batch Batch
-		code  *kerr.Error
-		words string
+		batch       Batch
+		code        *kerr.Error
+		wantMessage string
 	}{
-		"short":           {none()[:40], kerr.CorruptMessage, "whole"},
-		"cut":             {none()[:len(none())-1], kerr.CorruptMessage, "whole"},
+		"short":           {none()[:40], kerr.CorruptMessage, "incomplete"},
+		"cut":             {none()[:len(none())-1], kerr.CorruptMessage, "incomplete"},
 		"old magic":       {changed(none(), func(b Batch) { b[offMagic] = 1 }), kerr.InvalidRecord, "magic 1"},
 		"checksum":        {Batch(append(none()[:len(none())-1], 'x')), kerr.CorruptMessage, "Record is corrupt (stored crc = "},
 		"base offset":     {changed(none(), func(b Batch) { b.SetBaseOffset(1) }), kerr.InvalidRecord, "orders-3 should be 0, but it is 1"},
@@ -230,13 +230,13 @@ func TestValidateRefusesHeaders(t *testing.T) {
 		},
 	} {
 		_, err := validation().Validate(test.batch)
-		if !errors.Is(err, test.code) || !strings.Contains(err.Error(), test.words) {
+		if !errors.Is(err, test.code) || !strings.Contains(err.Error(), test.wantMessage) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
 
-func TestValidateRefusesMalformedRecords(t *testing.T) {
+func TestValidateRejectsMalformedRecords(t *testing.T) {
 	t.Parallel()
 	good := encoded(Record{Key: []byte("k"), Value: []byte("v"), Headers: []Header{{Key: "h", Value: []byte("x")}}})
 	body := func(b ...byte) []byte { return append(appendVarint(nil, int32(len(b))), b...) }
@@ -265,11 +265,11 @@ func TestValidateRefusesMalformedRecords(t *testing.T) {
 		for codec := compress.None; codec <= compress.Zstd; codec++ {
 			b := raw(codec, 1, records)
 			before := b.Clone()
-			if verdict, err := validation().Validate(b); !errors.Is(err, kerr.InvalidRecord) {
-				t.Errorf("%s, %v: %+v, %v", name, codec, verdict, err)
+			if result, err := validation().Validate(b); !errors.Is(err, kerr.InvalidRecord) {
+				t.Errorf("%s, %v: %+v, %v", name, codec, result, err)
 			}
 			if !bytes.Equal(before, b) {
-				t.Errorf("%s: a refused batch was changed", name)
+				t.Errorf("%s: a rejected batch was modified", name)
 			}
 			var corrupt *CorruptError
 			var last error
@@ -283,7 +283,7 @@ func TestValidateRefusesMalformedRecords(t *testing.T) {
 	}
 }
 
-func TestValidateRefusesUndecodable(t *testing.T) {
+func TestValidateRejectsUndecodablePayload(t *testing.T) {
 	t.Parallel()
 	for codec := compress.Gzip; codec <= compress.Zstd; codec++ {
 		b := changed(produced(compress.None, 3), func(b Batch) { b[offAttributes+1] |= byte(codec) })
@@ -309,8 +309,7 @@ func TestValidateBoundsDecompression(t *testing.T) {
 	}
 }
 
-// max.decompressed.message.bytes bounds each record of a compressed batch, and not
-// the batch.
+// max.decompressed.message.bytes limits each record of a compressed batch, not the batch as a whole.
 func TestValidateBoundsDecompressedRecords(t *testing.T) {
 	t.Parallel()
 	for codec := compress.None; codec <= compress.Zstd; codec++ {
@@ -329,8 +328,9 @@ func TestValidateBoundsDecompressedRecords(t *testing.T) {
 	}
 }
 
-// Large batches pass a gate; whoever is refused or done must leave it.
-func TestValidateManyLargeBatches(t *testing.T) {
+// Validate must release the decompression semaphores for both accepted and rejected batches. Otherwise this test
+// deadlocks.
+func TestValidateReleasesDecompressionSemaphores(t *testing.T) {
 	t.Parallel()
 	large := raw(compress.Zstd, 1, encoded(Record{Value: make([]byte, maxPooledScratch+1)}))
 	bomb := raw(compress.Gzip, 1, encoded(Record{Value: make([]byte, 2*maxPooledScratch)}))
@@ -339,7 +339,7 @@ func TestValidateManyLargeBatches(t *testing.T) {
 	v := validation()
 	v.MaxDecompressed = maxPooledScratch + 100
 	var wg sync.WaitGroup
-	for range 2 * cap(smallGate) {
+	for range 2 * cap(smallBatchSem) {
 		wg.Go(func() {
 			for range 3 {
 				if _, err := v.Validate(large.Clone()); err != nil {
@@ -360,7 +360,7 @@ func TestValidateManyLargeBatches(t *testing.T) {
 	wg.Wait()
 }
 
-func TestValidateSize(t *testing.T) {
+func TestValidateEnforcesMaxMessageBytes(t *testing.T) {
 	t.Parallel()
 	b := produced(compress.None, 3)
 	v := validation()
@@ -374,13 +374,13 @@ func TestValidateSize(t *testing.T) {
 	}
 	v.Origin = Replication
 	if _, err := v.Validate(b); err != nil {
-		t.Errorf("followers store what their leader has: %v", err)
+		t.Errorf("a replicated batch must have no size limit: %v", err)
 	}
-	// A batch may outgrow the bound when it is unpacked.
-	packed := raw(compress.Zstd, 1, encoded(Record{Value: make([]byte, 100_000)}))
+	// A batch can exceed the size limit once it is stored uncompressed.
+	compressed := raw(compress.Zstd, 1, encoded(Record{Value: make([]byte, 100_000)}))
 	v = validation()
 	v.MaxMessageBytes, v.TargetCodec = 50_000, compress.None
-	if _, err := v.Validate(packed); !errors.Is(err, kerr.MessageTooLarge) {
+	if _, err := v.Validate(compressed); !errors.Is(err, kerr.MessageTooLarge) {
 		t.Error(err)
 	}
 }
@@ -408,23 +408,23 @@ func TestValidateRecordErrors(t *testing.T) {
 	for codec := compress.None; codec <= compress.Zstd; codec++ {
 		v := validation()
 		v.Compacted, v.BeforeMaxMs, v.AfterMaxMs = true, 5000, 1000
-		verdict, err := v.Validate(batch(codec))
+		result, err := v.Validate(batch(codec))
 		if !errors.Is(err, kerr.InvalidTimestamp) || !strings.Contains(err.Error(), "One or more records have been rejected due to invalid timestamp") {
 			t.Errorf("%v: %v", codec, err)
 		}
 		want := []RecordError{noKey, outOfRange(2, testNow-5001), outOfRange(3, testNow+1001)}
-		if diff := cmp.Diff(want, verdict.RecordErrors); diff != "" {
+		if diff := cmp.Diff(want, result.RecordErrors); diff != "" {
 			t.Errorf("%v: %s", codec, diff)
 		}
 
 		v.TimestampType = LogAppendTime
-		verdict, err = v.Validate(batch(codec))
-		words := "One or more records have been rejected due to 1 record errors in total, and only showing the first three errors at most: " +
+		result, err = v.Validate(batch(codec))
+		wantMessage := "One or more records have been rejected due to 1 record errors in total, and only showing the first three errors at most: " +
 			"[RecordError(batchIndex=1, message='" + noKey.Message + "')]"
-		if !errors.Is(err, kerr.InvalidRecord) || !strings.HasSuffix(err.Error(), words) {
+		if !errors.Is(err, kerr.InvalidRecord) || !strings.HasSuffix(err.Error(), wantMessage) {
 			t.Errorf("%v: %v", codec, err)
 		}
-		if diff := cmp.Diff([]RecordError{noKey}, verdict.RecordErrors); diff != "" {
+		if diff := cmp.Diff([]RecordError{noKey}, result.RecordErrors); diff != "" {
 			t.Errorf("%v: %s", codec, diff)
 		}
 	}
@@ -439,46 +439,46 @@ func TestValidateBoundsRecordErrors(t *testing.T) {
 	}
 	v := validation()
 	v.Compacted = true
-	verdict, err := v.Validate(b.Build())
-	if !strings.Contains(err.Error(), "due to 5000 record errors") || len(verdict.RecordErrors) != maxRecordErrors {
-		t.Errorf("%d errors, %v", len(verdict.RecordErrors), err)
+	result, err := v.Validate(b.Build())
+	if !strings.Contains(err.Error(), "due to 5000 record errors") || len(result.RecordErrors) != maxRecordErrors {
+		t.Errorf("%d errors, %v", len(result.RecordErrors), err)
 	}
 }
 
-func TestValidateRefusesClientsLogAppendTime(t *testing.T) {
+func TestValidateRejectsLogAppendTimeFromClient(t *testing.T) {
 	t.Parallel()
 	for _, topic := range []TimestampType{CreateTime, LogAppendTime} {
 		b := produced(compress.None, 1)
 		b.SetMaxTimestamp(LogAppendTime, 77)
 		v := validation()
 		v.TimestampType = topic
-		verdict, err := v.Validate(b)
+		result, err := v.Validate(b)
 		if !errors.Is(err, kerr.InvalidTimestamp) {
 			t.Errorf("%v: %v", topic, err)
 		}
 		want := []RecordError{{0, "Invalid timestamp type in message DefaultRecord(offset=0, timestamp=77, key=5 bytes, value=20 bytes). " +
 			"Producer should not set timestamp type to LogAppendTime."}}
-		if diff := cmp.Diff(want, verdict.RecordErrors); diff != "" {
+		if diff := cmp.Diff(want, result.RecordErrors); diff != "" {
 			t.Errorf("%v: %s", topic, diff)
 		}
 	}
 }
 
-func TestValidateOrigins(t *testing.T) {
+func TestValidateDependsOnAppendOrigin(t *testing.T) {
 	t.Parallel()
 	marker := NewEndTxnBatch(EndTxnMarker{Commit: true}, testNow, 7, 3)
 	for origin, ok := range map[Origin]bool{Client: false, Coordinator: true, RaftLeader: true, Replication: true} {
 		v := validation()
 		v.Origin, v.TargetCodec = origin, compress.Gzip
-		verdict, err := v.Validate(marker.Clone())
+		result, err := v.Validate(marker.Clone())
 		if (err == nil) != ok {
 			t.Errorf("%v: %v", origin, err)
 		}
-		if ok && !bytes.Equal(verdict.Batch, marker) {
-			t.Errorf("%v: control records came uncompressed and stay so", origin)
+		if ok && !bytes.Equal(result.Batch, marker) {
+			t.Errorf("%v: an uncompressed control batch was modified", origin)
 		}
 	}
-	// What compaction left is replicated as it is.
+	// A compacted batch with offset gaps must be accepted for replication.
 	holes := changed(goldenBuilder(compress.None).Build(), put32(offLastOffsetDelta, 100))
 	for origin, ok := range map[Origin]bool{Coordinator: false, RaftLeader: true, Replication: true} {
 		v := validation()
@@ -507,16 +507,16 @@ func TestReadProduce(t *testing.T) {
 		version int16
 		code    *kerr.Error
 	}{
-		"good":        {good, 3, nil},
-		"zstd":        {zstd, 7, nil},
-		"zstd before": {zstd, 6, kerr.UnsupportedCompressionType},
-		"nothing":     {nil, 9, kerr.InvalidRecord},
-		"two":         {append(good.Clone(), good...), 9, kerr.InvalidRecord},
-		"cut":         {good[:len(good)-1], 9, kerr.InvalidRecord},
-		"cut header":  {good[:10], 9, kerr.InvalidRecord},
-		"magic 0":     {golden(t)["legacy-v0"], 9, kerr.InvalidRecord},
-		"magic 1":     {golden(t)["legacy-v1"], 9, kerr.InvalidRecord},
-		"magic 9":     {changed(good.Clone(), func(b Batch) { b[offMagic] = 9 }), 9, kerr.CorruptMessage},
+		"good":                  {good, 3, nil},
+		"zstd":                  {zstd, 7, nil},
+		"zstd before version 7": {zstd, 6, kerr.UnsupportedCompressionType},
+		"nothing":               {nil, 9, kerr.InvalidRecord},
+		"two":                   {append(good.Clone(), good...), 9, kerr.InvalidRecord},
+		"cut":                   {good[:len(good)-1], 9, kerr.InvalidRecord},
+		"cut header":            {good[:10], 9, kerr.InvalidRecord},
+		"magic 0":               {golden(t)["legacy-v0"], 9, kerr.InvalidRecord},
+		"magic 1":               {golden(t)["legacy-v1"], 9, kerr.InvalidRecord},
+		"magic 9":               {changed(good.Clone(), func(b Batch) { b[offMagic] = 9 }), 9, kerr.CorruptMessage},
 	} {
 		b, err := ReadProduce(test.records, test.version)
 		switch {
@@ -550,8 +550,8 @@ func TestValidateAllocatesNothing(t *testing.T) {
 	}
 }
 
-// Whatever a producer builds is accepted and comes out with the same records.
-func TestValidateProperty(t *testing.T) {
+// Validate must accept any batch that a producer can build, and preserve its records.
+func TestValidatePreservesRandomRecords(t *testing.T) {
 	t.Parallel()
 	codecs := rapid.SampledFrom([]compress.Codec{0, 1, 2, 3, 4})
 	rapid.Check(t, func(rt *rapid.T) {
@@ -564,18 +564,18 @@ func TestValidateProperty(t *testing.T) {
 		v := validation()
 		v.AfterMaxMs = math.MaxInt64
 		v.TargetCodec = codecs.Draw(rt, "target")
-		verdict, err := v.Validate(build(o, records))
+		result, err := v.Validate(build(o, records))
 		if err != nil {
 			rt.Fatal(err)
 		}
-		if err := verdict.Batch.Check(); err != nil || verdict.Batch.Codec() != v.TargetCodec {
-			rt.Fatal(err, verdict.Batch)
+		if err := result.Batch.Check(); err != nil || result.Batch.Codec() != v.TargetCodec {
+			rt.Fatal(err, result.Batch)
 		}
-		if diff := cmp.Diff(records, readAll(t, verdict.Batch), ignoreDeltas); diff != "" {
+		if diff := cmp.Diff(records, readAll(t, result.Batch), ignoreDeltas); diff != "" {
 			rt.Fatal(diff)
 		}
-		if got := records[verdict.OffsetOfMaxTimestamp].Timestamp; got != verdict.MaxTimestamp || got != verdict.Batch.MaxTimestamp() {
-			rt.Fatal(got, verdict.MaxTimestamp)
+		if got := records[result.OffsetOfMaxTimestamp].Timestamp; got != result.MaxTimestamp || got != result.Batch.MaxTimestamp() {
+			rt.Fatal(got, result.MaxTimestamp)
 		}
 	})
 }

@@ -2,12 +2,11 @@ package record
 
 import "math/bits"
 
-// The varints of the record format are zigzag-encoded, at most 5 bytes for 32
-// bits and 10 for 64. The readers below take and give a position in p; a
-// position of -1 means that p was cut or malformed and passes through every
-// reader, so that a chain of reads is checked once, at its end.
+// Varints in the record format are zigzag-encoded and take at most 5 bytes for 32 bits and 10 bytes for 64 bits. Each
+// read function takes a position in p and returns the next position. Position -1 means that p is truncated or
+// malformed. Every read function propagates -1, so a sequence of reads needs only one check at the end.
 //
-// Differs from Kafka: bits beyond the width are refused, where Java drops them.
+// Differs from Kafka: a varint that overflows its type is rejected, whereas Kafka drops the extra bits.
 
 func readVarint(p []byte, at int) (int32, int) {
 	if uint(at) < uint(len(p)) && p[at] < 0x80 {
@@ -55,8 +54,8 @@ func readVarlong(p []byte, at int) (int64, int) {
 	return 0, -1
 }
 
-// readLength reads the length of nullable bytes and gives where they begin and
-// end; a null has length -1 and ends where it begins.
+// readLength reads the length prefix of a nullable byte field and returns the field's start and end positions. For
+// null, the length is -1 and the positions are equal.
 func readLength(p []byte, at int) (length int32, begin, end int) {
 	length, begin = readVarint(p, at)
 	switch {
