@@ -64,7 +64,7 @@ func TestInterruptedAdoptionCanBeRepeated(t *testing.T) {
 		}
 		for keep := range 2 {
 			crashed := faultfs.New(fs.CrashClone(memfs.CrashOptions{KeepPercent: keep * 60, Seed: uint64(n)}))
-			if err := adopt(t, crashed); err != nil && !strings.Contains(err.Error(), "knows the topics") {
+			if err := adopt(t, crashed); err != nil && !strings.Contains(err.Error(), "already describes the topics") {
 				t.Fatalf("operation %d: the adoption cannot be repeated: %v", n, err)
 			}
 			checkRecovery(t, crashed, h)

@@ -111,7 +111,7 @@ func FindAdoption(ctx context.Context, fsys vfs.FS, sources config.Sources, logg
 	}
 	if found.MetadataDir != "" {
 		metadataLog := filepath.Join(b.MetadataDir, kafka.ClusterMetadataTopic+"-0")
-		return nil, fmt.Errorf("%s exists and knows the topics: start the node. If it is damaged, and neither 'moldau log repair %s' nor a backup helps, move it out of the log directory first", metadataLog, metadataLog)
+		return nil, fmt.Errorf("%s exists and already describes the topics: start the node. If it is damaged, and neither 'moldau log repair %s' nor a backup helps, move it out of the log directory first", metadataLog, metadataLog)
 	}
 	return a, a.collectTopics(ctx, found)
 }
@@ -150,9 +150,9 @@ func (a *Adoption) collectTopics(ctx context.Context, found *logdirs.Contents) e
 }
 
 // readDirs summarizes the contents of each partition directory.
-func (a *Adoption) readDirs(ctx context.Context, folders []string) ([]storage.Content, error) {
-	contents := make([]storage.Content, 0, len(folders))
-	for _, path := range folders {
+func (a *Adoption) readDirs(ctx context.Context, paths []string) ([]storage.Content, error) {
+	contents := make([]storage.Content, 0, len(paths))
+	for _, path := range paths {
 		c, err := storage.ReadContent(a.fs, path)
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return nil, fmt.Errorf("read partition directory %s: %w", path, err)

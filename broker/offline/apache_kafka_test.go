@@ -13,15 +13,16 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
-// testdata/kafka was written by Apache Kafka 4.4.0: topics with all codecs, several
-// segments, idempotent producers, transactions, a classic and a consumer group, a
-// SCRAM user. testdata/dump-log.txt is what its kafka-dump-log prints of the files.
+// Apache Kafka 4.4.0 wrote testdata/kafka. It contains topics with all codecs, several segments, idempotent producers,
+// transactions, a classic group, a consumer group and a SCRAM user. testdata/dump-log.txt is the output of
+// kafka-dump-log for those files.
 const (
 	kafkaDir  = "testdata/kafka"
 	kafkaDump = "testdata/dump-log.txt"
 )
 
-func TestDumpSaysWhatKafkaDumpLogSays(t *testing.T) {
+func TestDumpMatchesKafkaDumpLog(t *testing.T) {
+	t.Parallel()
 	want, err := os.ReadFile(kafkaDump)
 	if err != nil {
 		t.Fatal(err)
@@ -38,7 +39,8 @@ func TestDumpSaysWhatKafkaDumpLogSays(t *testing.T) {
 	}
 }
 
-// compareDump compares the lines of kafka-dump-log with our entries of the file.
+// compareDump compares the output of kafka-dump-log with the entries that Dump emits for a file, and returns the number
+// of lines compared.
 func compareDump(t *testing.T, path string, lines []string) int {
 	t.Helper()
 	var got []string
@@ -56,7 +58,7 @@ func compareDump(t *testing.T, path string, lines []string) int {
 		if strings.HasPrefix(line, "Log starting offset") || strings.HasPrefix(line, "Snapshot end offset") || strings.Contains(line, "offset: 0 position: 0") {
 			continue
 		}
-		want = append(want, normal(t, line))
+		want = append(want, normalizeLine(t, line))
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("want -, got +:\n%s", diff)
@@ -64,11 +66,11 @@ func compareDump(t *testing.T, path string, lines []string) int {
 	return len(want)
 }
 
-// normal returns a line of kafka-dump-log with its JSON in one form.
-func normal(t *testing.T, line string) string {
+// normalizeLine converts the JSON in a line of kafka-dump-log output to its canonical form.
+func normalizeLine(t *testing.T, line string) string {
 	line, payload, found := strings.Cut(line, " payload: ")
 	if !found {
-		// A control record of the metadata log.
+		// A line with JSON but no payload describes a control record of the metadata log.
 		before, data, found := strings.Cut(line, " {")
 		if !found {
 			return line
@@ -82,8 +84,8 @@ func normal(t *testing.T, line string) string {
 	return line + " payload: " + canonical(t, payload)
 }
 
-// canonical sorts the fields of JSON. It leaves out those that are null, which only one of the two
-// shows, and what members of classic groups hand to each other, which dump-log looks into.
+// canonical sorts the fields of a JSON object. It removes null fields, which only one of the two tools prints, and the
+// subscriptions and assignments of classic group members, which only kafka-dump-log decodes.
 func canonical(t *testing.T, text string) string {
 	if !strings.HasPrefix(text, "{") {
 		return text
@@ -99,7 +101,7 @@ func canonical(t *testing.T, text string) string {
 	return string(b)
 }
 
-// isDefault reports whether a tagged field has its default, which dump-log leaves out.
+// isDefault reports whether a tagged field has its default value, which kafka-dump-log omits.
 func isDefault(name string, field any) bool {
 	switch name {
 	case "leaderRecoveryState":
@@ -122,7 +124,7 @@ func withoutNull(v any) any {
 			if field == nil || name == "subscription" || name == "assignment" || isDefault(name, field) {
 				delete(v, name)
 			} else if v[name] = withoutNull(field); name == "inControlledShutdown" {
-				v[name] = true // It is a number in changes.
+				v[name] = true // In broker change records, inControlledShutdown is a number rather than a boolean.
 			}
 		}
 	case []any:
@@ -205,7 +207,7 @@ func recordLine(t *testing.T, r *Record) string {
 		}
 		return line + " payload: " + canonical(t, fmt.Sprintf(`{"version":"%d","data":%s}`, *d.Version, d.Data))
 	case d != nil:
-		return line + " payload: " + canonical(t, fmt.Sprintf(`{"type":%q,"version":%d,"data":%s}`, screaming(d.Name), *d.Version, d.Data))
+		return line + " payload: " + canonical(t, fmt.Sprintf(`{"type":%q,"version":%d,"data":%s}`, upperSnakeCase(d.Name), *d.Version, d.Data))
 	}
 	if r.Key != nil {
 		line += " key: " + *r.Key
@@ -216,8 +218,8 @@ func recordLine(t *testing.T, r *Record) string {
 	return line
 }
 
-// screaming gives PARTITION_RECORD for PartitionRecord.
-func screaming(name string) string {
+// upperSnakeCase converts a name such as PartitionRecord to PARTITION_RECORD.
+func upperSnakeCase(name string) string {
 	var b strings.Builder
 	for i, r := range name {
 		if i > 0 && r >= 'A' && r <= 'Z' {
@@ -228,12 +230,13 @@ func screaming(name string) string {
 	return strings.ToUpper(b.String())
 }
 
-// TestVerifyLikesWhatApacheKafkaLeaves copies the directory, since a checkout may lose files that begin
-// with a dot, and adds the marker of a clean shutdown.
-func TestVerifyLikesWhatApacheKafkaLeaves(t *testing.T) {
+// The test first checks for the clean-shutdown marker, because some ways of copying the repository drop files whose
+// names begin with a dot.
+func TestVerifyAcceptsApacheKafkaLogDir(t *testing.T) {
+	t.Parallel()
 	exists, err := vfs.Exists(vfs.Default, filepath.Join(kafkaDir, ".kafka_cleanshutdown"))
 	if err != nil || !exists {
-		t.Fatalf("the marker of a clean shutdown is missing: %v", err)
+		t.Fatalf("the clean-shutdown marker is missing: %v", err)
 	}
 	summary, err := Verify(t.Context(), []string{kafkaDir}, VerifyOptions{}, func(f *Finding) error {
 		t.Error(f)

@@ -1,46 +1,45 @@
 package offline
 
-// Code is a kind of Finding.
+// Code describes one kind of Finding.
 type Code struct {
-	// Name is a stable slug, such as batch-crc.
+	// Name is a stable identifier, such as batch-crc.
 	Name     string
 	Severity Severity
-	// Cause says how it usually comes about, Hint what to do about it.
+	// Cause describes the usual cause of the problem, and Hint describes how to fix it.
 	Cause, Hint string
 }
 
 const (
-	causeDisk     = "The disk, its controller or memory changed bytes, or something other than the broker wrote to the file."
+	causeDisk     = "The disk, its controller or memory corrupted the data, or a program other than the broker wrote to the file."
 	causeCrash    = "The node was killed or lost power while it was writing."
-	causeRemoved  = "A file was removed, renamed or restored by hand, or the disk lost it."
-	causeRecovery = "The node was killed or lost power, or the file was changed by hand."
+	causeRemoved  = "A file was removed, renamed or restored manually, or the disk lost it."
+	causeRecovery = "The node was killed or lost power, or the file was edited manually."
 
-	hintReplica = "Check the disk. With other replicas: stop the node, move this partition's directory away and start; the node copies it again. " +
-		"Without: moldau log repair."
-	hintStart   = "None needed: the next start of the node repairs it."
-	hintRebuild = "Remove the file while the node is stopped; it is built anew from the records."
+	hintReplica = "Check the disk. If the partition has other replicas, stop the node, move the partition directory out of the log directory and restart, so that the node replicates it again. " + "Otherwise run 'moldau log repair'."
+	hintStart   = "No action is needed. The node repairs this at the next startup."
+	hintRebuild = "Remove the file while the node is stopped. The node rebuilds it from the records."
 )
 
-// The kinds of findings about records.
+// These codes describe problems with batches and records.
 var (
 	codeBatchCRC     = &Code{"batch-crc", Error, causeDisk, hintReplica}
 	codeBatchFraming = &Code{"batch-framing", Error, causeDisk, hintReplica}
-	codeBatchHeader  = &Code{"batch-header", Error, "Software wrote a batch that breaks the rules of the format, or bytes changed outside of the checksum.", hintReplica}
-	codeBatchTorn    = &Code{"batch-torn", Error, causeCrash, "After a kill or power failure: none needed, the next start cuts the end off; nothing acknowledged by all in-sync replicas is lost with it unless they all failed. After a clean stop: " + hintReplica}
+	codeBatchHeader  = &Code{"batch-header", Error, "The batch was written with an invalid header, or a field that the checksum does not cover is corrupt.", hintReplica}
+	codeBatchTorn    = &Code{"batch-torn", Error, causeCrash, "After a crash or power failure, no action is needed: the node truncates the incomplete batch at startup. Records acknowledged by all in-sync replicas are lost only if all of those replicas failed. After a clean shutdown: " + hintReplica}
 	codeZeros        = &Code{"zero-bytes", Warning, "The file was preallocated or lost its last writes in a power failure.", hintStart}
-	codeLost         = &Code{"records-unreadable", Error, "The bytes in between belong to no readable batch.", hintReplica}
-	codeRecord       = &Code{"record-corrupt", Error, "A producer or other software built the batch wrongly: its checksum is right.", "Consumers stop here. Delete the records up to and including this offset (moldau topics delete-records), or have the consumers skip it."}
-	codeRecordOffset = &Code{"record-offset", Error, "Software built the batch wrongly: its checksum is right.", "Consumers may see wrong offsets here. Delete the records up to and including this batch, or have the consumers skip it."}
-	codeTimestamp    = &Code{"batch-max-timestamp", Warning, "The producer's software set the largest timestamp wrongly.", "Lookups by time may be off by this batch; nothing else is affected."}
-	codeOldMagic     = &Code{"old-format", Info, "Kafka before 0.11 wrote this batch.", "None needed; its records are not looked into."}
-	codeLargeBatch   = &Code{"batch-not-decoded", Info, "The batch is larger than what is decoded at a time; its checksum was verified.", "None needed."}
-	codeOverlap      = &Code{"offset-order", Error, "Files of different logs were mixed, or software appended wrongly.", hintReplica}
-	codeGap          = &Code{"offset-gap", Error, "A segment's file or a part of it is missing, unless the topic was compacted in the past.", "Look for a missing .log file and for how it was lost. If the topic used to have cleanup.policy=compact, all is well."}
-	codeControl      = &Code{"control-record", Error, "Software wrote a control record that cannot be read.", hintReplica}
-	codeUnreadable   = &Code{"unreadable", Error, "The operating system refused to read the file.", "Check the file's permissions and the disk (dmesg, smartctl)."}
+	codeLost         = &Code{"records-unreadable", Error, "The bytes between two valid batches are not part of any readable batch.", hintReplica}
+	codeRecord       = &Code{"record-corrupt", Error, "The checksum is valid, so a producer or other software built the batch incorrectly.", "Consumers cannot read past this record. Delete the records up to and including this offset (moldau topics delete-records), or make the consumers skip it."}
+	codeRecordOffset = &Code{"record-offset", Error, "The checksum is valid, so the software that wrote the batch built it incorrectly.", "Consumers may see wrong offsets in this batch. Delete the records up to and including the batch, or make the consumers skip it."}
+	codeTimestamp    = &Code{"batch-max-timestamp", Warning, "The producer set the batch's maximum timestamp incorrectly.", "Lookups by timestamp may be inaccurate for this batch. Nothing else is affected."}
+	codeOldMagic     = &Code{"old-format", Info, "A Kafka version before 0.11 wrote this batch.", "No action is needed. The records of the batch are not checked."}
+	codeLargeBatch   = &Code{"batch-not-decoded", Info, "The batch exceeds the size limit for decoding. Only its checksum was verified.", "No action is needed."}
+	codeOverlap      = &Code{"offset-order", Error, "Files from different logs were mixed, or a batch was appended with a wrong offset.", hintReplica}
+	codeGap          = &Code{"offset-gap", Error, "All or part of a segment is missing, unless the topic was compacted in the past.", "Check whether a .log file is missing and how it was lost. If the topic used to have cleanup.policy=compact, no action is needed."}
+	codeControl      = &Code{"control-record", Error, "The software that wrote the batch encoded a control record incorrectly.", hintReplica}
+	codeUnreadable   = &Code{"unreadable", Error, "The operating system returned an error when the file was read.", "Check the file's permissions and the disk (dmesg, smartctl)."}
 )
 
-// The kinds of findings about a segment's other files.
+// These codes describe problems with the indexes, snapshots and other files in a partition directory.
 var (
 	codeIndexMissing  = &Code{"index-missing", Warning, causeRecovery, hintStart}
 	codeIndexOrder    = &Code{"index-order", Error, causeRecovery, hintRebuild}
@@ -48,44 +47,44 @@ var (
 	codeIndexPosition = &Code{"index-position", Error, causeRecovery, hintRebuild}
 	codeIndexOffset   = &Code{"index-offset", Error, causeRecovery, hintRebuild}
 	codeTimeIndex     = &Code{"timeindex-mismatch", Error, causeRecovery, hintRebuild}
-	codeTxnFormat     = &Code{"txnindex-format", Error, causeRecovery, "Consumers that read committed fail here. Remove all .txnindex files from the partition's directory on, and its .kafka_cleanshutdown and recovery point, so that the next start builds them anew."}
-	codeTxnMissing    = &Code{"txnindex-missing-entry", Error, causeRecovery, "Consumers that read committed see aborted records. Remove .kafka_cleanshutdown and the partition's line in recovery-point-offset-checkpoint: the next start builds the index anew."}
-	codeTxnExtra      = &Code{"txnindex-extra-entry", Warning, causeRecovery, "Consumers that read committed may miss records. Remove .kafka_cleanshutdown and the partition's line in recovery-point-offset-checkpoint: the next start builds the index anew."}
-	codeSnapshot      = &Code{"producer-snapshot-corrupt", Warning, causeCrash, "None needed: the next start uses an older one and reads the records since."}
-	codeSnapshotWrong = &Code{"producer-snapshot-mismatch", Error, causeRecovery, "Idempotent producers may be refused or duplicated. Remove the .snapshot file while the node is stopped; the state is replayed from the records."}
+	codeTxnFormat     = &Code{"txnindex-format", Error, causeRecovery, "read_committed consumers fail on this segment. Stop the node and remove the partition's .txnindex files, .kafka_cleanshutdown and the partition's line in recovery-point-offset-checkpoint. The node rebuilds the indexes at startup."}
+	codeTxnMissing    = &Code{"txnindex-missing-entry", Error, causeRecovery, "read_committed consumers see aborted records. Remove .kafka_cleanshutdown and the partition's line in recovery-point-offset-checkpoint. The node rebuilds the index at startup."}
+	codeTxnExtra      = &Code{"txnindex-extra-entry", Warning, causeRecovery, "read_committed consumers may miss records. Remove .kafka_cleanshutdown and the partition's line in recovery-point-offset-checkpoint. The node rebuilds the index at startup."}
+	codeSnapshot      = &Code{"producer-snapshot-corrupt", Warning, causeCrash, "No action is needed. At startup the node loads an older snapshot and replays the records after it."}
+	codeSnapshotWrong = &Code{"producer-snapshot-mismatch", Error, causeRecovery, "Batches from idempotent producers may be rejected or duplicated. Remove the .snapshot file while the node is stopped. The node rebuilds the producer state from the records."}
 	codeSnapshotLate  = &Code{"producer-snapshot-beyond-end", Warning, causeRecovery, hintStart}
-	codeEpochFormat   = &Code{"leader-epoch-corrupt", Warning, causeRecovery, "None needed: the next start builds it anew from the records."}
-	codeEpochWrong    = &Code{"leader-epoch-mismatch", Error, causeRecovery, "Remove leader-epoch-checkpoint while the node is stopped; it is built anew from the records."}
-	codeEpochOrder    = &Code{"leader-epoch-order", Error, "Records of a former leader were not truncated, or files of different replicas were mixed.", hintReplica}
-	codeOrphan        = &Code{"index-without-log", Warning, causeRemoved, "Restore the .log file: the partition is offline until then, or until moldau log repair. An index without entries needs no hint: the next start removes it."}
-	codeUnfinished    = &Code{"compaction-unfinished", Info, causeCrash, "None needed: the next start finishes or undoes it."}
-	codeEmptyFolder   = &Code{"no-segments", Error, causeRemoved, "Restore the directory. If it had records, the partition is offline until then, or until moldau log repair."}
+	codeEpochFormat   = &Code{"leader-epoch-corrupt", Warning, causeRecovery, "No action is needed. The node rebuilds the file from the records at startup."}
+	codeEpochWrong    = &Code{"leader-epoch-mismatch", Error, causeRecovery, "Remove leader-epoch-checkpoint while the node is stopped. The node rebuilds it from the records."}
+	codeEpochOrder    = &Code{"leader-epoch-order", Error, "Records from a former leader were not truncated, or files from different replicas were mixed.", hintReplica}
+	codeOrphan        = &Code{"index-without-log", Warning, causeRemoved, "Restore the .log file or run 'moldau log repair'. The partition is offline until then. If the index is empty, no action is needed, because the node removes it at startup."}
+	codeUnfinished    = &Code{"compaction-unfinished", Info, causeCrash, "No action is needed. The node completes or rolls back the compaction at startup."}
+	codeNoSegments    = &Code{"no-segments", Error, causeRemoved, "Restore the directory or run 'moldau log repair'. If the partition had records, it is offline until then."}
 )
 
-// The kinds of findings about log directories.
+// These codes describe problems with log directories and the cluster metadata.
 var (
-	codeRunning        = &Code{"node-running", Warning, "A running node holds the lock of the log directory.", "Stop the node first: what it writes meanwhile shows as damage."}
-	codeMeta           = &Code{"meta-properties", Error, causeRemoved, "Restore meta.properties from a backup, or write it by hand: version=1, cluster.id, node.id and directory.id as the node's other directories and the cluster's metadata say."}
-	codeMetaDiffer     = &Code{"meta-properties-differ", Error, "Directories of different nodes or clusters were given, or mixed.", "Give the directories of one node; put the foreign one back where it belongs."}
-	codeSameDirectory  = &Code{"directory-id-twice", Error, "A log directory was copied.", "Remove one of the two from log.dirs; a node refuses to start with both."}
-	codeCheckpoint     = &Code{"checkpoint-corrupt", Warning, causeRecovery, "None needed: the next start ignores the file, and recovers more of the logs."}
-	codeHighWatermark  = &Code{"high-watermark-beyond-end", Error, "Records that were committed are gone from the end of the log.", "With other replicas they are fetched again. Without, the records are lost; look for how the log was cut."}
-	codeRecoveryPoint  = &Code{"recovery-point-beyond-end", Error, "Records that were synced to the disk are gone from the end of the log.", "With other replicas they are fetched again. Without, the records are lost; look for how the log was cut."}
-	codeLogStart       = &Code{"log-start-beyond-end", Error, "The log was cut below its start offset, or files were removed.", "The next start begins the log anew at the start offset."}
-	codeCheckpointStay = &Code{"checkpoint-without-log", Info, "The partition was deleted or moved after the checkpoint was written.", "None needed."}
-	codeDuplicate      = &Code{"partition-twice", Error, "The partition lies in two log directories: a directory was copied, or its deletion did not reach the disk.", "Move the stale one away. A node sets it aside by itself if the cluster's metadata tells which it is, and else refuses to start."}
-	codeStray          = &Code{"stray", Warning, "The cluster's metadata does not know this replica: the topic was deleted or the partition moved while the node was down.", "None needed: the next start sets it aside, and takes it back when the metadata knows its topic again. Remove a directory that ends in -stray only if you do not need its records."}
-	codeTopicID        = &Code{"topic-id-mismatch", Error, "The topic was deleted and created again while the node was down, or a directory of another cluster was copied here.", "The next start sets the directory aside as stray. Move it away if you need its records."}
-	codeTopicIDFile    = &Code{"partition-metadata", Warning, causeRecovery, "None needed: the next start takes the topic's id from the cluster's metadata."}
-	codeMissing        = &Code{"partition-missing", Error, causeRemoved + " Or the partition was created just before the node stopped.", "Restore the directory if it had records: the next start makes an empty one."}
-	codeFolderName     = &Code{"folder-unknown", Info, "The directory is not a partition's.", "Remove it if it is not needed: Apache Kafka refuses to start with directories it does not know."}
-	codeNoMetadata     = &Code{"no-metadata-log", Info, "None of the directories holds __cluster_metadata-0.", "Give metadata.log.dir too, so that topic ids and replicas are checked."}
-	codeQuorumState    = &Code{"quorum-state", Error, causeRecovery, "With other controllers: remove the node's metadata log and let it join anew. The only controller: restore the file."}
-	codeMetaSnapshot   = &Code{"metadata-snapshot-corrupt", Error, causeDisk, "If an older snapshot and the log after it are whole, move this one away. With other controllers: move the directory __cluster_metadata-0 away and let the node fetch it again."}
-	codeMetaRecord     = &Code{"metadata-record", Error, "A newer version of the software wrote it, or software wrote it wrongly.", "Use a version that knows the metadata.version of the cluster."}
-	codeMetaReplay     = &Code{"metadata-replay", Error, "Records of the metadata log contradict each other: some are missing.", "With other controllers: move the directory __cluster_metadata-0 away and let the node fetch it again."}
-	codeMetaGap        = &Code{"metadata-gap", Error, causeRemoved, "Restore the missing segment or snapshot. With other controllers: move the directory __cluster_metadata-0 away and let the node fetch it again."}
+	codeRunning         = &Code{"node-running", Warning, "A running node holds the lock on the log directory.", "Stop the node first. Writes that are in progress are reported as damage."}
+	codeMeta            = &Code{"meta-properties", Error, causeRemoved, "Restore meta.properties from a backup, or write it manually with version=1, cluster.id, node.id and directory.id. Take the values from the node's other log directories and the cluster metadata."}
+	codeMetaDiffer      = &Code{"meta-properties-differ", Error, "The directories belong to different nodes or clusters.", "Pass only the directories of one node. If a directory is on the wrong node, move it back."}
+	codeSameDirectory   = &Code{"directory-id-twice", Error, "A log directory was copied.", "Remove one of the two directories from log.dirs. The node does not start with both."}
+	codeCheckpoint      = &Code{"checkpoint-corrupt", Warning, causeRecovery, "No action is needed. At startup the node ignores the file and recovers a larger part of the logs."}
+	codeHighWatermark   = &Code{"high-watermark-beyond-end", Error, "Committed records are missing from the end of the log.", "If the partition has other replicas, the node fetches the records again. Otherwise they are lost. Find out how the log was truncated."}
+	codeRecoveryPoint   = &Code{"recovery-point-beyond-end", Error, "Records that were synced to disk are missing from the end of the log.", "If the partition has other replicas, the node fetches the records again. Otherwise they are lost. Find out how the log was truncated."}
+	codeLogStart        = &Code{"log-start-beyond-end", Error, "The log was truncated below its start offset, or files were removed.", "At startup the node creates an empty log that begins at the log start offset."}
+	codeStaleCheckpoint = &Code{"checkpoint-without-log", Info, "The partition was deleted or moved after the checkpoint was written.", "No action is needed."}
+	codeDuplicate       = &Code{"partition-twice", Error, "The partition is in two log directories, because a directory was copied or its deletion was not synced to disk.", "Move the stale directory out of the log directory. If the cluster metadata identifies the stale one, the node renames it to -stray at startup. Otherwise the node does not start."}
+	codeStray           = &Code{"stray", Warning, "The replica is not in the cluster metadata. The topic was deleted or the partition was reassigned while the node was down.", "No action is needed. The node renames the directory to -stray at startup, and restores it if the topic reappears in the metadata. Remove a -stray directory only if you do not need its records."}
+	codeTopicID         = &Code{"topic-id-mismatch", Error, "The topic was deleted and re-created while the node was down, or the directory was copied from another cluster.", "The node renames the directory to -stray at startup. If you need its records, move it out of the log directory."}
+	codeTopicIDFile     = &Code{"partition-metadata", Warning, causeRecovery, "No action is needed. At startup the node takes the topic ID from the cluster metadata."}
+	codeMissing         = &Code{"partition-missing", Error, causeRemoved + " Alternatively, the partition was created just before the node stopped.", "Restore the directory if it had records. Otherwise the node creates an empty one at startup."}
+	codeUnknownDir      = &Code{"directory-unknown", Info, "The directory is not a partition directory.", "Remove the directory if you do not need it. Apache Kafka does not start if a log directory contains unknown directories."}
+	codeNoMetadata      = &Code{"no-metadata-log", Info, "None of the directories contains __cluster_metadata-0.", "Also pass metadata.log.dir, so that topic IDs and replicas can be checked."}
+	codeQuorumState     = &Code{"quorum-state", Error, causeRecovery, "If there are other controllers, remove this node's metadata log and let the node rejoin the quorum. If this is the only controller, restore the file from a backup."}
+	codeMetaSnapshot    = &Code{"metadata-snapshot-corrupt", Error, causeDisk, "If an older snapshot and the log after it are intact, move this snapshot out of the directory. If there are other controllers, you can instead move __cluster_metadata-0 out of the log directory and let the node fetch it again."}
+	codeMetaRecord      = &Code{"metadata-record", Error, "The record was written by a newer software version, or was encoded incorrectly.", "Use a version of Moldau that supports the cluster's metadata.version."}
+	codeMetaReplay      = &Code{"metadata-replay", Error, "The records in the metadata log are inconsistent, because some are missing.", "If there are other controllers, move __cluster_metadata-0 out of the log directory and let the node fetch it again."}
+	codeMetaGap         = &Code{"metadata-gap", Error, causeRemoved, "Restore the missing segment or snapshot. If there are other controllers, you can instead move __cluster_metadata-0 out of the log directory and let the node fetch it again."}
 )
 
-// The kinds of findings about single small files, when they are dumped.
-var codeFormat = &Code{"file-format", Error, causeRecovery, "Restore the file, or remove it if the node builds it anew: see docs/formats."}
+// codeFormat describes a checkpoint or other small file that Dump cannot parse.
+var codeFormat = &Code{"file-format", Error, causeRecovery, "Restore the file, or remove it if the node can rebuild it. See docs/formats."}

@@ -16,8 +16,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Decode tells what a record of one of the cluster's own topics means, without secrets; nil
-// for other topics. With an error the record is to be shown as it is.
+// Decode decodes a record of an internal topic, such as __consumer_offsets, and redacts credentials. It returns nil for
+// other topics. If it returns an error, the caller should show the raw record.
 func Decode(topic string, key, value []byte) (*Decoded, error) {
 	return decodeRecord(topic, key, value, false)
 }
@@ -46,20 +46,20 @@ func decodeMetadata(value []byte, secrets bool) (*Decoded, error) {
 	return &Decoded{Name: recordName(r), Version: &version, Data: metadataJSON(r, secrets)}, nil
 }
 
-// decodeCoordinator reads a record whose key and value begin with a version; that
-// of the key is the record's type.
+// decodeCoordinator decodes a coordinator record. The key and the value each begin with an int16 version, and the
+// version of the key identifies the record type.
 func decodeCoordinator(types map[int16]recordType, key, value []byte) (*Decoded, error) {
 	if len(key) < 2 {
-		return nil, fmt.Errorf("key of %d bytes", len(key))
+		return nil, fmt.Errorf("the key has only %d bytes", len(key))
 	}
 	kind := int16(binary.BigEndian.Uint16(key))
 	t, ok := types[kind]
 	if !ok || t.key == nil || t.value == nil {
-		return nil, fmt.Errorf("record type %d is unknown to this software", kind)
+		return nil, fmt.Errorf("record type %d is not supported by this version of Moldau", kind)
 	}
 	d := &Decoded{Name: t.key.name, Data: json.RawMessage("null")}
 	var err error
-	// The key's own version is always 0: the number before it is the type.
+	// The key's schema version is always 0, because its version prefix is the record type.
 	if d.Key, err = t.key.decode(0, key[2:]); err != nil {
 		return nil, fmt.Errorf("key of %s: %w", t.key.name, err)
 	}
@@ -67,11 +67,11 @@ func decodeCoordinator(types map[int16]recordType, key, value []byte) (*Decoded,
 		return d, nil
 	}
 	if len(value) < 2 {
-		return nil, fmt.Errorf("value of %s of %d bytes", t.value.name, len(value))
+		return nil, fmt.Errorf("the value of %s has only %d bytes", t.value.name, len(value))
 	}
 	version := int16(binary.BigEndian.Uint16(value))
 	if !t.value.valid.has(version) {
-		return nil, fmt.Errorf("value of %s of version %d; this software knows %d to %d", t.value.name, version, t.value.valid.min, t.value.valid.max)
+		return nil, fmt.Errorf("the value of %s has version %d, but only versions %d to %d are supported", t.value.name, version, t.value.valid.min, t.value.valid.max)
 	}
 	d.Version = &version
 	if d.Data, err = t.value.decode(version, value[2:]); err != nil {
@@ -80,9 +80,9 @@ func decodeCoordinator(types map[int16]recordType, key, value []byte) (*Decoded,
 	return d, nil
 }
 
-var errShort = errors.New("it ends in the middle of a field")
+var errShort = errors.New("the data ends in the middle of a field")
 
-// decode returns the fields as a JSON object.
+// decode decodes an encoded message of the given version into a JSON object.
 func (m *message) decode(version int16, b []byte) (json.RawMessage, error) {
 	d := schemaDecoder{Reader: kbin.Reader{Src: b}, version: version, flexible: m.flexible.has(version)}
 	d.object(m.fields)
@@ -90,12 +90,12 @@ func (m *message) decode(version int16, b []byte) (json.RawMessage, error) {
 	case !d.Ok():
 		return nil, errShort
 	case len(d.Src) > 0:
-		return nil, fmt.Errorf("%d bytes too many", len(d.Src))
+		return nil, fmt.Errorf("%d unexpected trailing bytes", len(d.Src))
 	}
 	return d.out.Bytes(), nil
 }
 
-// schemaDecoder turns the bytes of a message into JSON.
+// schemaDecoder converts an encoded message to JSON, using the message's schema.
 type schemaDecoder struct {
 	kbin.Reader
 	version  int16
@@ -161,7 +161,7 @@ func (d *schemaDecoder) field(f *schemaField) {
 	}
 }
 
-// present reads the mark before a struct that may be null.
+// present reads the presence marker of a nullable struct and reports whether the struct is non-null.
 func (d *schemaDecoder) present(f *schemaField) bool {
 	if f.tag >= 0 {
 		return d.Uvarint() > 0
@@ -237,7 +237,7 @@ func (d *schemaDecoder) primitive(kind string) {
 		}
 	default:
 		d.Src = nil
-		d.Span(1) // Invalidates the reader: the schema names no such type.
+		d.Span(1) // Reading past the end puts the reader in its error state, because the type is unknown.
 	}
 }
 
@@ -247,17 +247,17 @@ func (d *schemaDecoder) number(n int64) {
 
 func (d *schemaDecoder) quote(s string) { d.out.Write(quoted(s)) }
 
-// quoted returns a text as JSON.
+// quoted returns s as a JSON string, without HTML escaping.
 func quoted(s string) []byte {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
-	_ = e.Encode(s) // A string always encodes, into memory.
+	_ = e.Encode(s) // Encoding a string into a buffer cannot fail.
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))
 }
 
-// decodeControl tells what a control record says. Types that are not known give
-// their number.
+// decodeControl returns the type name and the decoded content of a control record. For an unknown type, the name
+// contains the type's number and the content is nil.
 func decodeControl(key, value []byte) (kind string, d *Decoded, err error) {
 	t, err := record.ParseControlKey(key)
 	if err != nil {
@@ -293,7 +293,8 @@ func decodeControl(key, value []byte) (kind string, d *Decoded, err error) {
 	return kind, &Decoded{Name: kind, Data: toJSON(data)}, nil
 }
 
-// The control records whose fields Kafka arranges otherwise than we do.
+// These types are the JSON forms of the control records whose fields are structured differently in Kafka's schemas than
+// in package record.
 type (
 	leaderChangeJSON struct {
 		Version                int16

@@ -1,32 +1,26 @@
-// Package offline reads the files of a node that is stopped: it dumps single
-// files, lists and verifies whole data directories, prints the cluster's metadata, and
-// repairs damaged logs.
+// Package offline reads the files of a stopped node. It dumps single files, lists and verifies log directories, loads
+// the cluster metadata, and repairs damaged logs.
 //
-// Dump decodes one file into entries. List tells what log directories hold.
-// Verify reads every byte of them and reports what is wrong as Findings, each with
-// the file, the position, the cause and the hint. FindRepairs says what can be done for
-// logs that are damaged, and Repair.Apply does it. LoadMetadata builds the metadata
-// from the newest snapshot and the log after it. The files may be Moldau's or
-// Apache Kafka's: the formats are the same (docs/formats).
+// [Dump] decodes one file into entries. [List] returns the partitions in log directories. [Verify] reads every byte of
+// the directories and reports each problem as a [Finding], with the file, position, cause and hint. [FindRepairs] plans
+// the repair of damaged logs, and [Repair.Apply] executes a plan. [LoadMetadata] builds the metadata from the newest
+// snapshot and the log that follows it. The files may have been written by Moldau or by Apache Kafka, which use the
+// same formats (see docs/formats).
 //
-// FindAdoption and Adoption.Apply create a new cluster for partitions whose metadata is lost.
+// [FindAdoption] and [Adoption.Apply] create a new cluster for partitions whose metadata is lost.
 //
 // This package has no compatibility promise. It is exported only because the moldau command needs it, its API uses
 // internal types, and any release may change it.
 //
 // Invariants:
 //
-//   - Nothing is written, created or locked but by Repair.Apply, which keeps a copy of
-//     all that it changes.
-//   - Memory is bounded by the largest batch, not by the directory: see
-//     maxBatchBytes.
-//   - Bytes that make no sense give a Finding, never a panic, and never an
-//     allocation of a size that they claim.
+//   - Only Repair.Apply and the adoption functions write, create or lock files. Repair.Apply keeps a copy of every
+//     segment that it changes.
+//   - Memory use is bounded by the largest batch (see maxBatchBytes), not by the size of the directory.
+//   - Malformed input produces a Finding. It never causes a panic or an allocation of a size read from the input.
 //
-// What a start of the node mends by itself is left to it. It does not read remote
-// storage. The formats themselves belong to
-// record, segment, producerstate, leaderepoch, checkpoint and metadata.
+// The package does not repair damage that the node repairs at startup, and it does not read remote storage. The file
+// formats are implemented in the packages record, segment, producerstate, leaderepoch, checkpoint and metadata.
 //
-// Apache Kafka: DumpLogSegments (kafka-dump-log), MetadataShell
-// (kafka-metadata-shell).
+// The counterparts in Apache Kafka are DumpLogSegments (kafka-dump-log) and MetadataShell (kafka-metadata-shell).
 package offline

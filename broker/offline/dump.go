@@ -16,45 +16,43 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// DumpOptions says what Dump shows. The zero value shows headers of batches.
+// DumpOptions controls the output of Dump. With the zero value, Dump emits only the batch headers of a segment.
 type DumpOptions struct {
-	// Kind is the format; empty takes it from the file's name.
+	// Kind is the file format. If it is empty, the format is inferred from the file name.
 	Kind Kind
-	// Records shows the records of batches too.
+	// Records makes Dump emit the records of each batch in addition to its header.
 	Records bool
-	// Topic decides how records are decoded, such as __consumer_offsets; empty
-	// takes it from the directory's name. A topic that is none of the cluster's own
-	// shows records as they are.
+	// Topic selects how records are decoded, for example __consumer_offsets. If it is empty, the topic is inferred from
+	// the directory name. Records of topics that are not internal are not decoded.
 	Topic string
-	// Secrets shows credentials in the cluster's metadata, which are left out otherwise.
+	// Secrets includes the credentials in the cluster metadata, which are redacted by default.
 	Secrets bool
 }
 
-// maxSmallFile bounds the files that are read as a whole, in bytes.
+// maxSmallFile is the size limit in bytes for files that are read into memory at once.
 const maxSmallFile = 256 << 20
 
-// Dump reads one file and hands what it holds to emit, one by one, beginning with a
-// *File. What makes no sense comes as a *Finding, and the dump goes on behind it
-// where it can. An error is emit's, the context's, or says that the file cannot be
-// read at all.
+// Dump reads one file and calls emit for each entry, starting with a *File. Malformed data is emitted as a *Finding,
+// and the dump continues after it if possible. Dump returns an error if emit fails, the context is canceled, or the
+// file cannot be read at all.
 func Dump(ctx context.Context, path string, o DumpOptions, emit func(Entry) error) error {
 	return dump(ctx, vfs.Default, path, o, emit)
 }
 
-// dumper dumps one file.
+// dumper holds the state of one Dump call.
 type dumper struct {
 	DumpOptions
 	fs   vfs.FS
 	path string
 	emit func(Entry) error
-	err  error // The first of emit.
+	err  error // err is the first error that emit returned.
 }
 
 func dump(ctx context.Context, fsys vfs.FS, path string, o DumpOptions, emit func(Entry) error) error {
 	if o.Kind == "" {
 		kind, ok := KindOf(path)
 		if !ok {
-			return fmt.Errorf("%s: the name tells no type of file; give it with --type", path)
+			return fmt.Errorf("%s: cannot infer the file type from the name; specify it with --type", path)
 		}
 		o.Kind = kind
 	}
@@ -63,7 +61,7 @@ func dump(ctx context.Context, fsys vfs.FS, path string, o DumpOptions, emit fun
 		return err
 	}
 	if info.IsDir() {
-		return fmt.Errorf("%s is a directory: name its files", path)
+		return fmt.Errorf("%s is a directory; specify the files in it", path)
 	}
 	if o.Topic == "" {
 		abs, err := filepath.Abs(path)
@@ -85,7 +83,7 @@ func dump(ctx context.Context, fsys vfs.FS, path string, o DumpOptions, emit fun
 	return d.err
 }
 
-// put emits an entry unless that has failed before.
+// put emits an entry unless an earlier call to emit has failed.
 func (d *dumper) put(e Entry) {
 	if d.err == nil {
 		d.err = d.emit(e)
@@ -94,13 +92,13 @@ func (d *dumper) put(e Entry) {
 
 func (d *dumper) report(f *Finding) { d.put(f) }
 
-// malformed reports that the file is not in its format.
+// malformed emits a finding for a file that cannot be parsed.
 func (d *dumper) malformed(err error) {
 	if corrupt := (*checkpoint.CorruptError)(nil); errors.As(err, &corrupt) {
-		d.report(found(codeFormat, d.path, "%s", corrupt.Reason))
+		d.report(newFinding(codeFormat, d.path, "%s", corrupt.Reason))
 		return
 	}
-	d.report(found(codeFormat, d.path, "%v", err))
+	d.report(newFinding(codeFormat, d.path, "%v", err))
 }
 
 func (d *dumper) content(ctx context.Context) error {
@@ -111,36 +109,36 @@ func (d *dumper) content(ctx context.Context) error {
 		d.Topic = kafka.ClusterMetadataTopic
 		return d.batches(ctx)
 	case KindIndex:
-		return d.fixed(ctx, segment.OffsetIndexEntrySize, d.offsetIndex())
+		return d.fixedWidthEntries(ctx, segment.OffsetIndexEntrySize, d.offsetIndex())
 	case KindTimeIndex:
-		return d.fixed(ctx, segment.TimeIndexEntrySize, d.timeIndex())
+		return d.fixedWidthEntries(ctx, segment.TimeIndexEntrySize, d.timeIndex())
 	case KindTxnIndex:
-		return d.fixed(ctx, producerstate.AbortedTxnSize, d.txnIndex)
+		return d.fixedWidthEntries(ctx, producerstate.AbortedTxnSize, d.txnIndex)
 	default:
 		data, err := readSmall(d.fs, d.path)
 		if err != nil {
 			return err
 		}
-		d.small(data)
+		d.smallFile(data)
 		return nil
 	}
 }
 
-// readSmall reads a file as a whole if it is not too large.
+// readSmall reads an entire file. It fails if the file is larger than maxSmallFile.
 func readSmall(fsys vfs.FS, path string) ([]byte, error) {
 	info, err := fsys.Stat(path)
 	if err != nil {
 		return nil, err
 	}
 	if info.Size() > maxSmallFile {
-		return nil, fmt.Errorf("%s has %d bytes: no such file has more than %d", path, info.Size(), maxSmallFile)
+		return nil, fmt.Errorf("%s has %d bytes, but the limit for this file type is %d", path, info.Size(), maxSmallFile)
 	}
 	return vfs.ReadFile(fsys, path)
 }
 
-// fixed reads entries of that width. The zeros at the end of a preallocated file
-// are none.
-func (d *dumper) fixed(ctx context.Context, width int, each func(position int64, b []byte)) error {
+// fixedWidthEntries calls each for every entry of an index file whose entries are width bytes long. It does not treat
+// the trailing zeros of a preallocated file as entries.
+func (d *dumper) fixedWidthEntries(ctx context.Context, width int, each func(position int64, b []byte)) error {
 	w, err := openWindow(d.fs, d.path)
 	if err != nil {
 		return err
@@ -159,9 +157,9 @@ func (d *dumper) fixed(ctx context.Context, width int, each func(position int64,
 			if err != nil {
 				return err
 			}
-			// The entry of an index may be all zeros only if it is the first.
+			// Only the first entry of an index can validly consist of zeros.
 			if zeros && (position > 0 || w.size > int64(width)) {
-				d.report(found(codeZeros, d.path, "the last %d bytes are zero", w.size-position).at(position))
+				d.report(newFinding(codeZeros, d.path, "the last %d bytes are zero", w.size-position).at(position))
 				return nil
 			}
 			if b, err = w.at(position, width); err != nil {
@@ -169,7 +167,7 @@ func (d *dumper) fixed(ctx context.Context, width int, each func(position int64,
 			}
 		}
 		if len(b) < width {
-			d.report(found(codeIndexSize, d.path, "the last %d bytes are not a whole entry", len(b)).at(position))
+			d.report(newFinding(codeIndexSize, d.path, "the last %d bytes are an incomplete entry", len(b)).at(position))
 			return nil
 		}
 		each(position, b)
@@ -197,18 +195,19 @@ func (d *dumper) offsetIndex() func(int64, []byte) {
 	return func(position int64, b []byte) {
 		e := segment.ParseOffsetIndexEntry(base, b)
 		d.put(&IndexEntry{Type: "offsetIndex", Offset: int64(e.Offset), Position: e.Position})
-		if p := disorder(last, e, base); p != "" {
-			d.report(found(codeIndexOrder, d.path, "%s", p).at(position))
+		if p := offsetOrderProblem(last, e, base); p != "" {
+			d.report(newFinding(codeIndexOrder, d.path, "%s", p).at(position))
 		}
 		last = &e
 	}
 }
 
-// disorder tells what is wrong with an entry after the last one, nil for the first.
-func disorder(last *segment.OffsetIndexEntry, e segment.OffsetIndexEntry, base kafka.Offset) string {
+// offsetOrderProblem describes how the offset index entry e violates the index order, or returns "" if e is valid. last
+// is the previous entry, or nil if e is the first.
+func offsetOrderProblem(last *segment.OffsetIndexEntry, e segment.OffsetIndexEntry, base kafka.Offset) string {
 	switch {
 	case e.Offset < base || e.Position < 0:
-		return fmt.Sprintf("entry with offset %d and position %d, below the segment's base offset %d", e.Offset, e.Position, base)
+		return fmt.Sprintf("an entry has offset %d and position %d, which is before the start of the segment (base offset %d)", e.Offset, e.Position, base)
 	case last != nil && e.Offset <= last.Offset:
 		return fmt.Sprintf("offset %d follows offset %d", e.Offset, last.Offset)
 	case last != nil && e.Position <= last.Position:
@@ -224,17 +223,17 @@ func (d *dumper) timeIndex() func(int64, []byte) {
 	return func(position int64, b []byte) {
 		e := segment.ParseTimeIndexEntry(base, b)
 		d.put(&TimeIndexEntry{Type: "timeIndex", Timestamp: e.Timestamp, Offset: int64(e.Offset)})
-		if p := timeDisorder(last, e, base); p != "" {
-			d.report(found(codeIndexOrder, d.path, "%s", p).at(position))
+		if p := timeOrderProblem(last, e, base); p != "" {
+			d.report(newFinding(codeIndexOrder, d.path, "%s", p).at(position))
 		}
 		last = &e
 	}
 }
 
-func timeDisorder(last *segment.TimestampOffset, e segment.TimestampOffset, base kafka.Offset) string {
+func timeOrderProblem(last *segment.TimestampOffset, e segment.TimestampOffset, base kafka.Offset) string {
 	switch {
 	case e.Offset < base || e.Timestamp < 0:
-		return fmt.Sprintf("entry with timestamp %d and offset %d, where the segment's base offset is %d", e.Timestamp, e.Offset, base)
+		return fmt.Sprintf("an entry has timestamp %d and offset %d, which is invalid in a segment with base offset %d", e.Timestamp, e.Offset, base)
 	case last != nil && e.Timestamp <= last.Timestamp:
 		return fmt.Sprintf("timestamp %d follows timestamp %d", e.Timestamp, last.Timestamp)
 	case last != nil && e.Offset < last.Offset:
@@ -247,7 +246,7 @@ func timeDisorder(last *segment.TimestampOffset, e segment.TimestampOffset, base
 func (d *dumper) txnIndex(position int64, b []byte) {
 	t, err := producerstate.ParseAbortedTxn(b)
 	if err != nil {
-		d.report(found(codeTxnFormat, d.path, "%v", err).at(position))
+		d.report(newFinding(codeTxnFormat, d.path, "%v", err).at(position))
 		return
 	}
 	d.put(&AbortedTxn{
@@ -256,8 +255,8 @@ func (d *dumper) txnIndex(position int64, b []byte) {
 	})
 }
 
-// small decodes a file that was read as a whole.
-func (d *dumper) small(data []byte) {
+// smallFile decodes and emits the content of a file that was read into memory.
+func (d *dumper) smallFile(data []byte) {
 	switch d.Kind {
 	case KindProducerSnapshot:
 		d.producers(data)
@@ -318,7 +317,7 @@ func (d *dumper) small(data []byte) {
 func (d *dumper) producers(data []byte) {
 	entries, err := producerstate.ParseSnapshot(data)
 	if err != nil {
-		d.report(found(codeSnapshot, d.path, "%v", err))
+		d.report(newFinding(codeSnapshot, d.path, "%v", err))
 		return
 	}
 	for _, e := range entries {
@@ -334,7 +333,7 @@ func producerOf(e producerstate.SnapshotEntry) *Producer {
 	}
 }
 
-// parseEpochs reads a leader-epoch-checkpoint as it stands, in whatever order.
+// parseEpochs parses a leader-epoch-checkpoint file without checking the order of its entries.
 func parseEpochs(path string, data []byte) ([]*LeaderEpoch, error) {
 	return checkpoint.ParseEntries(path, data, func(fields []string) (*LeaderEpoch, bool) {
 		if len(fields) != 2 {

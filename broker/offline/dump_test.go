@@ -18,8 +18,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// dump returns the entries of a file after the first, which tells of the file itself.
-func (w *world) dump(path string, o DumpOptions) []Entry {
+// dump returns the entries of a file, without the leading File entry.
+func (w *fixture) dump(path string, o DumpOptions) []Entry {
 	w.t.Helper()
 	var entries []Entry
 	w.must(dump(w.t.Context(), w.fs, path, o, func(e Entry) error {
@@ -32,7 +32,7 @@ func (w *world) dump(path string, o DumpOptions) []Entry {
 	return entries[1:]
 }
 
-// only checks that a file gives entries of one type.
+// only checks that entries is not empty and that every entry has type E, and returns the typed entries.
 func only[E Entry](t *testing.T, entries []Entry) (all []E) {
 	t.Helper()
 	for _, e := range entries {
@@ -52,8 +52,9 @@ func only[E Entry](t *testing.T, entries []Entry) (all []E) {
 	return all
 }
 
-func TestDumpShowsEveryFileOfAFolder(t *testing.T) {
-	w := newWorld(t)
+func TestDumpDecodesEveryFileType(t *testing.T) {
+	t.Parallel()
+	w := newFixture(t)
 	batches := only[*Batch](t, w.dump(w.file(0, ".log"), DumpOptions{}))
 	b := batches[2]
 	if b.BaseOffset != 6 || b.LastOffset != 8 || b.Count != 3 || b.ProducerID != 200 || b.ProducerEpoch != 3 || b.BaseSequence != 0 ||
@@ -75,19 +76,19 @@ func TestDumpShowsEveryFileOfAFolder(t *testing.T) {
 	if e := only[*Producer](t, w.dump(w.file(2, ".snapshot"), DumpOptions{})); len(e) != 10 || e[0].ProducerID != 100 || e[9].CoordinatorEpoch != 2 || e[3].LastOffset >= e[4].LastOffset {
 		t.Errorf("producers %+v", e)
 	}
-	if e := only[*LeaderEpoch](t, w.dump(testFolder+"/"+leaderepoch.File, DumpOptions{})); len(e) != 3 || *e[1] != (LeaderEpoch{"leaderEpoch", 1, 200}) {
+	if e := only[*LeaderEpoch](t, w.dump(testPartitionDir+"/"+leaderepoch.File, DumpOptions{})); len(e) != 3 || *e[1] != (LeaderEpoch{"leaderEpoch", 1, 200}) {
 		t.Errorf("leader epochs %+v", e)
 	}
 	if e := only[*PartitionOffset](t, w.dump(testDir+"/recovery-point-offset-checkpoint", DumpOptions{})); e[0].Topic != "events" || e[0].Offset != 600 {
 		t.Errorf("offsets %+v", e)
 	}
-	if e := only[*PartitionMetadata](t, w.dump(testFolder+"/partition.metadata", DumpOptions{})); e[0].TopicID != testTopicID.String() {
+	if e := only[*PartitionMetadata](t, w.dump(testPartitionDir+"/partition.metadata", DumpOptions{})); e[0].TopicID != testTopicID.String() {
 		t.Errorf("partition.metadata %+v", e)
 	}
 	if e := only[*MetaProperties](t, w.dump(testDir+"/meta.properties", DumpOptions{})); e[0].NodeID != 1 || e[0].ClusterID != "cluster" {
 		t.Errorf("meta.properties %+v", e)
 	}
-	if e := only[*QuorumState](t, w.dump(metaFolder+"/"+quorum.StateFile, DumpOptions{})); e[0].LeaderEpoch != 1 || e[0].VotedID != -1 {
+	if e := only[*QuorumState](t, w.dump(testMetadataDir+"/"+quorum.StateFile, DumpOptions{})); e[0].LeaderEpoch != 1 || e[0].VotedID != -1 {
 		t.Errorf("quorum-state %+v", e)
 	}
 	if e := only[*CleanShutdown](t, w.dump(testDir+"/.kafka_cleanshutdown", DumpOptions{})); e[0].BrokerEpoch != 42 {
@@ -96,7 +97,8 @@ func TestDumpShowsEveryFileOfAFolder(t *testing.T) {
 }
 
 func TestDumpShowsRecords(t *testing.T) {
-	w := newWorld(t)
+	t.Parallel()
+	w := newFixture(t)
 	var records []*Record
 	for _, e := range w.dump(w.file(0, ".log"), DumpOptions{Records: true}) {
 		switch e := e.(type) {
@@ -116,10 +118,11 @@ func TestDumpShowsRecords(t *testing.T) {
 	}
 }
 
-func TestDumpHidesCredentialsUnlessTold(t *testing.T) {
-	w := newWorld(t)
+func TestDumpRedactsCredentialsByDefault(t *testing.T) {
+	t.Parallel()
+	w := newFixture(t)
 	text := func(secrets bool) string {
-		data, err := json.Marshal(w.dump(metaFolder+"/00000000000000000000.log", DumpOptions{Records: true, Secrets: secrets}))
+		data, err := json.Marshal(w.dump(testMetadataDir+"/00000000000000000000.log", DumpOptions{Records: true, Secrets: secrets}))
 		w.must(err)
 		m, err := loadMetadata(t.Context(), w.fs, []string{testDir}, MetadataOptions{Secrets: secrets}, func(f *Finding) { t.Error(f) })
 		w.must(err)
@@ -136,8 +139,9 @@ func TestDumpHidesCredentialsUnlessTold(t *testing.T) {
 }
 
 func TestMetadataIsFoundByPath(t *testing.T) {
-	w := newWorld(t)
-	m, err := loadMetadata(t.Context(), w.fs, []string{metaFolder}, MetadataOptions{}, func(f *Finding) { t.Error(f) })
+	t.Parallel()
+	w := newFixture(t)
+	m, err := loadMetadata(t.Context(), w.fs, []string{testMetadataDir}, MetadataOptions{}, func(f *Finding) { t.Error(f) })
 	w.must(err)
 	for path, want := range map[string]string{
 		"/topics/events/id":                  `"` + testTopicID.String() + `"`,
@@ -164,6 +168,7 @@ func TestMetadataIsFoundByPath(t *testing.T) {
 }
 
 func TestCoordinatorRecordsAreDecoded(t *testing.T) {
+	t.Parallel()
 	group := kmsg.NewGroupMetadataValue()
 	group.Version, group.ProtocolType, group.Generation = 3, "consumer", 7
 	member := kmsg.NewGroupMetadataValueMember()
@@ -194,8 +199,9 @@ func TestCoordinatorRecordsAreDecoded(t *testing.T) {
 	}
 }
 
-// Every type of metadata record must have JSON, with names that Kafka's have too.
-func TestMetadataRecordsAreShown(t *testing.T) {
+// Metadata records must be converted to JSON with Kafka's field names.
+func TestMetadataJSONUsesKafkaFieldNames(t *testing.T) {
+	t.Parallel()
 	r := &metadata.PartitionRecord{ISR: []kafka.NodeID{1}, ELR: []kafka.NodeID{2}}
 	got := string(metadataJSON(r, false))
 	want := `{"partitionId":0,"topicId":"AAAAAAAAAAAAAAAAAAAAAA","replicas":null,"isr":[1],"removingReplicas":null,"addingReplicas":null,"leader":0,` +
@@ -205,7 +211,8 @@ func TestMetadataRecordsAreShown(t *testing.T) {
 	}
 }
 
-func TestKindsAreToldByName(t *testing.T) {
+func TestKindIsInferredFromFileName(t *testing.T) {
+	t.Parallel()
 	for name, want := range map[string]Kind{
 		"a/00000000000000000000.log": KindLog, "00000000000000000000.index.deleted": KindIndex, "00000000000000000000.log.swap": KindLog,
 		"leader-epoch-checkpoint": KindLeaderEpochs, "00000000000000000005-0000000002.checkpoint": KindMetadataSnapshot,
@@ -221,20 +228,19 @@ func TestKindsAreToldByName(t *testing.T) {
 		}
 	}
 	if _, err := ParseKind("exe"); err == nil {
-		t.Error("exe is no type")
+		t.Error("ParseKind accepted the unknown type exe")
 	}
 }
 
-// FuzzDump dumps any bytes as each type of file: whatever they are, the dump ends, with
-// entries that have JSON.
+// FuzzDump dumps arbitrary bytes as each file type. The dump must terminate, and every entry must marshal to JSON.
 func FuzzDump(f *testing.F) {
-	w := newWorld(f)
+	w := newFixture(f)
 	kinds := Kinds()
 	for i, k := range kinds {
 		for _, path := range []string{
 			w.file(0, ".log"), w.file(0, ".index"), w.file(0, ".timeindex"), w.file(0, ".txnindex"), w.file(1, ".snapshot"),
-			metaFolder + "/00000000000000000000.log", metaFolder + "/00000000000000000000-0000000000.checkpoint", testFolder + "/" + leaderepoch.File,
-			testDir + "/recovery-point-offset-checkpoint", testFolder + "/partition.metadata", testDir + "/meta.properties", metaFolder + "/" + quorum.StateFile,
+			testMetadataDir + "/00000000000000000000.log", testMetadataDir + "/00000000000000000000-0000000000.checkpoint", testPartitionDir + "/" + leaderepoch.File,
+			testDir + "/recovery-point-offset-checkpoint", testPartitionDir + "/partition.metadata", testDir + "/meta.properties", testMetadataDir + "/" + quorum.StateFile,
 		} {
 			if kind, _ := KindOf(path); kind == k {
 				data := w.read(path)
@@ -245,7 +251,7 @@ func FuzzDump(f *testing.F) {
 	f.Add(uint8(0), kafka.ConsumerOffsetsTopic, offsetsBatch())
 	f.Fuzz(func(t *testing.T, kind uint8, topic string, data []byte) {
 		fsys := memfs.New()
-		w := &world{t: t, fs: fsys}
+		w := &fixture{t: t, fs: fsys}
 		path := filepath.Join("/", "00000000000000000000.any")
 		w.write(path, data)
 		o := DumpOptions{Kind: kinds[int(kind)%len(kinds)], Topic: topic, Records: true}
@@ -270,16 +276,15 @@ func offsetsBatch() []byte {
 	return b.Build()
 }
 
-// FuzzVerify changes the bytes of one file of a directory: a verification ends without error of
-// its own, and what it finds is complete.
+// FuzzVerify corrupts one file in a log directory. Verify must not return an error, and every finding must have a hint.
 func FuzzVerify(f *testing.F) {
 	f.Add(uint8(0), uint16(100), []byte{1})
 	f.Add(uint8(3), uint16(0), []byte{0xff, 0xff})
 	f.Add(uint8(9), uint16(30), []byte("garbage"))
 	f.Fuzz(func(t *testing.T, file uint8, at uint16, patch []byte) {
-		w := newWorld(t)
+		w := newFixture(t)
 		var files []string
-		for _, dir := range []string{testDir, testFolder, metaFolder} {
+		for _, dir := range []string{testDir, testPartitionDir, testMetadataDir} {
 			entries, err := w.fs.ReadDir(dir)
 			w.must(err)
 			for _, e := range entries {

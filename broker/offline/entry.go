@@ -2,26 +2,25 @@ package offline
 
 import "encoding/json"
 
-// Entry is one thing that a file holds: a pointer to one of the types of this
-// file, or to a Finding. Each has a Type, so that a stream of them can be told
-// apart, and marshals to JSON with Kafka's names.
+// Entry is one item that Dump emits: a *Finding, or a pointer to one of the entry types such as Batch or Record. Each
+// entry has a Type field that identifies it in a JSON stream, and uses Kafka's field names in JSON.
 type Entry interface{ entry() }
 
-// File begins the entries of a file.
+// File is the first entry of a dump and describes the file itself.
 type File struct {
-	Type string `json:"type"` // "file".
+	Type string `json:"type"` // Type is always "file".
 	Path string `json:"path"`
 	Kind Kind   `json:"kind"`
-	Size int64  `json:"size"` // In bytes.
+	Size int64  `json:"size"` // Size is in bytes.
 }
 
-// Batch is the header of a record batch, of any version.
+// Batch is the header of a record batch of any message format version.
 type Batch struct {
-	Type       string `json:"type"` // "batch".
+	Type       string `json:"type"` // Type is always "batch".
 	BaseOffset int64  `json:"baseOffset"`
 	LastOffset int64  `json:"lastOffset"`
 	Count      int32  `json:"count"`
-	// Position and Size are in bytes, the size with offset and length.
+	// Position and Size are in bytes. Size includes the offset and length fields.
 	Position             int64 `json:"position"`
 	Size                 int64 `json:"size"`
 	Magic                int8  `json:"magic"`
@@ -34,7 +33,7 @@ type Batch struct {
 	IsTransactional bool   `json:"isTransactional"`
 	IsControl       bool   `json:"isControl"`
 	TimestampType   string `json:"timestampType"`
-	// Timestamps are in milliseconds since 1970.
+	// BaseTimestamp and MaxTimestamp are in milliseconds since the Unix epoch.
 	BaseTimestamp   int64  `json:"baseTimestamp"`
 	MaxTimestamp    int64  `json:"maxTimestamp"`
 	DeleteHorizonMs *int64 `json:"deleteHorizonMs,omitempty"`
@@ -45,25 +44,25 @@ type Batch struct {
 
 // Record is one record of a batch.
 type Record struct {
-	Type      string `json:"type"` // "record".
+	Type      string `json:"type"` // Type is always "record".
 	Offset    int64  `json:"offset"`
-	Timestamp int64  `json:"timestamp"` // In milliseconds.
+	Timestamp int64  `json:"timestamp"` // Timestamp is in milliseconds since the Unix epoch.
 	// Sequence is -1 for producers that are not idempotent.
 	Sequence int32 `json:"sequence"`
-	// KeySize and ValueSize are in bytes, -1 for null.
+	// KeySize and ValueSize are in bytes, or -1 for a null key or value.
 	KeySize   int `json:"keySize"`
 	ValueSize int `json:"valueSize"`
-	// Key and Value are text as they are, other bytes in base64 if
-	// KeyEncoding or ValueEncoding says so; nil for null.
+	// Key and Value are nil for null. Data that is not valid UTF-8 is base64-encoded, and KeyEncoding or ValueEncoding
+	// is then "base64".
 	Key           *string  `json:"key"`
 	KeyEncoding   string   `json:"keyEncoding,omitempty"`
 	Value         *string  `json:"value"`
 	ValueEncoding string   `json:"valueEncoding,omitempty"`
 	Headers       []Header `json:"headers,omitempty"`
-	// Control is the type of a control record.
+	// Control is the type of a control record, such as COMMIT. It is empty for data records.
 	Control string `json:"control,omitempty"`
-	// Decoded is what the record means, for control records and for those of
-	// the cluster's own topics; then Key and Value are left out.
+	// Decoded is the decoded content of a control record or a record of an internal topic. If it is set, Key and Value
+	// are nil.
 	Decoded *Decoded `json:"decoded,omitempty"`
 }
 
@@ -74,35 +73,34 @@ type Header struct {
 	ValueEncoding string  `json:"valueEncoding,omitempty"`
 }
 
-// Decoded is a record of one of the cluster's own topics.
+// Decoded is the decoded content of a control record or a record of an internal topic.
 type Decoded struct {
-	// Name is Kafka's name of the record, such as PartitionRecord or OffsetCommit.
+	// Name is Kafka's name for the record type, such as PartitionRecord or OffsetCommit.
 	Name string `json:"name"`
-	// Version is that of the value.
+	// Version is the schema version of the record's value.
 	Version *int16 `json:"version,omitempty"`
-	// Key and Data are the fields; Data is null for a tombstone.
+	// Key and Data are the fields of the record's key and value. Data is JSON null for a tombstone.
 	Key  json.RawMessage `json:"key,omitempty"`
 	Data json.RawMessage `json:"data"`
 }
 
-// IndexEntry is one of an .index: the batch with that last offset is at Position.
+// IndexEntry is an entry of an .index file. The batch whose last offset is Offset starts at Position.
 type IndexEntry struct {
-	Type     string `json:"type"` // "offsetIndex".
+	Type     string `json:"type"` // Type is always "offsetIndex".
 	Offset   int64  `json:"offset"`
-	Position int64  `json:"position"` // In bytes.
+	Position int64  `json:"position"` // Position is a byte position in the .log file.
 }
 
-// TimeIndexEntry is one of a .timeindex: no record up to Offset has a later
-// timestamp.
+// TimeIndexEntry is an entry of a .timeindex file. No record up to Offset has a timestamp later than Timestamp.
 type TimeIndexEntry struct {
-	Type      string `json:"type"`      // "timeIndex".
-	Timestamp int64  `json:"timestamp"` // In milliseconds.
+	Type      string `json:"type"`      // Type is always "timeIndex".
+	Timestamp int64  `json:"timestamp"` // Timestamp is in milliseconds since the Unix epoch.
 	Offset    int64  `json:"offset"`
 }
 
-// AbortedTxn is one entry of a .txnindex.
+// AbortedTxn is an entry of a .txnindex file.
 type AbortedTxn struct {
-	Type             string `json:"type"` // "abortedTxn".
+	Type             string `json:"type"` // Type is always "abortedTxn".
 	ProducerID       int64  `json:"producerId"`
 	FirstOffset      int64  `json:"firstOffset"`
 	LastOffset       int64  `json:"lastOffset"`
@@ -111,65 +109,65 @@ type AbortedTxn struct {
 
 // Producer is one entry of a producer snapshot.
 type Producer struct {
-	Type          string `json:"type"` // "producer".
+	Type          string `json:"type"` // Type is always "producer".
 	ProducerID    int64  `json:"producerId"`
 	ProducerEpoch int16  `json:"producerEpoch"`
-	// LastSequence and LastOffset are -1 if the producer wrote nothing in its epoch.
+	// LastSequence and LastOffset are -1 if the producer has not written a batch in its current epoch.
 	LastSequence  int32 `json:"lastSequence"`
 	LastOffset    int64 `json:"lastOffset"`
 	OffsetDelta   int32 `json:"offsetDelta"`
-	LastTimestamp int64 `json:"lastTimestamp"` // In milliseconds.
+	LastTimestamp int64 `json:"lastTimestamp"` // LastTimestamp is in milliseconds since the Unix epoch.
 	// CoordinatorEpoch is -1 before the first transaction marker.
 	CoordinatorEpoch int32 `json:"coordinatorEpoch"`
 	// CurrentTxnFirstOffset is -1 if no transaction is open.
 	CurrentTxnFirstOffset int64 `json:"currentTxnFirstOffset"`
 }
 
-// LeaderEpoch is one line of a leader-epoch-checkpoint.
+// LeaderEpoch is one line of a leader-epoch-checkpoint file.
 type LeaderEpoch struct {
-	Type        string `json:"type"` // "leaderEpoch".
+	Type        string `json:"type"` // Type is always "leaderEpoch".
 	Epoch       int32  `json:"epoch"`
 	StartOffset int64  `json:"startOffset"`
 }
 
-// PartitionOffset is one line of an offset checkpoint.
+// PartitionOffset is one line of an offset checkpoint file.
 type PartitionOffset struct {
-	Type      string `json:"type"` // "partitionOffset".
+	Type      string `json:"type"` // Type is always "partitionOffset".
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	Offset    int64  `json:"offset"`
 }
 
-// PartitionMetadata is a partition.metadata.
+// PartitionMetadata is the content of a partition.metadata file.
 type PartitionMetadata struct {
-	Type    string `json:"type"` // "partitionMetadata".
+	Type    string `json:"type"` // Type is always "partitionMetadata".
 	Version int    `json:"version"`
-	// TopicID is empty in a file that a crash left incomplete.
+	// TopicID is empty if a crash left the file incomplete.
 	TopicID string `json:"topicId"`
 }
 
-// MetaProperties is a meta.properties.
+// MetaProperties is the content of a meta.properties file.
 type MetaProperties struct {
-	Type        string `json:"type"` // "metaProperties".
+	Type        string `json:"type"` // Type is always "metaProperties".
 	Version     int    `json:"version"`
 	ClusterID   string `json:"clusterId"`
 	NodeID      int32  `json:"nodeId"`
 	DirectoryID string `json:"directoryId,omitempty"`
 }
 
-// QuorumState is a quorum-state.
+// QuorumState is the content of a quorum-state file.
 type QuorumState struct {
-	Type             string `json:"type"`     // "quorumState".
-	LeaderID         int32  `json:"leaderId"` // -1 if unknown.
+	Type             string `json:"type"`     // Type is always "quorumState".
+	LeaderID         int32  `json:"leaderId"` // LeaderID is -1 if the leader is unknown.
 	LeaderEpoch      int32  `json:"leaderEpoch"`
-	VotedID          int32  `json:"votedId"` // -1 if for nobody.
+	VotedID          int32  `json:"votedId"` // VotedID is -1 if the node has not voted in this epoch.
 	VotedDirectoryID string `json:"votedDirectoryId,omitempty"`
 }
 
-// CleanShutdown is a .kafka_cleanshutdown.
+// CleanShutdown is the content of a .kafka_cleanshutdown file.
 type CleanShutdown struct {
-	Type string `json:"type"` // "cleanShutdown".
-	// BrokerEpoch is -1 in files that do not tell it.
+	Type string `json:"type"` // Type is always "cleanShutdown".
+	// BrokerEpoch is -1 if the file does not contain a broker epoch.
 	BrokerEpoch int64 `json:"brokerEpoch"`
 }
 

@@ -5,40 +5,40 @@ import (
 	"strings"
 )
 
-// Severity says how bad a Finding is.
+// Severity indicates how serious a Finding is.
 type Severity string
 
-// The severities, the worst first.
+// The severities are listed from most to least serious.
 const (
-	// Error is data that is lost, unreadable or contradicts itself.
+	// Error means that data is lost, unreadable or inconsistent.
 	Error Severity = "error"
-	// Warning is what the next start repairs by itself, or what may be meant so.
+	// Warning means that the node repairs the problem at startup, or that the state may be intentional.
 	Warning Severity = "warning"
-	// Info is worth knowing and no fault.
+	// Info marks an informational finding that is not a problem.
 	Info Severity = "info"
 )
 
-// Finding is one thing that is wrong, or worth knowing, in a data directory.
+// Finding is a problem or an informational note about a log directory.
 type Finding struct {
-	Type     string   `json:"type"` // "finding".
+	Type     string   `json:"type"` // Type is always "finding".
 	Severity Severity `json:"severity"`
-	// Code names the kind of finding and never changes: see Codes.
+	// Code is the stable identifier of the kind of finding. See [Code].
 	Code string `json:"code"`
-	// Partition is topic-partition, empty for the files of a log directory.
+	// Partition has the form topic-partition. It is empty for files directly in a log directory.
 	Partition string `json:"partition,omitempty"`
 	// File is the path of the file or directory.
 	File string `json:"file"`
-	// Position is where in the file, in bytes; nil if it is about all of it.
+	// Position is the byte position in the file, or nil if the finding applies to the entire file.
 	Position *int64 `json:"position,omitempty"`
-	// Offset is that of a record or batch; nil if it is about none.
+	// Offset is the offset of the affected record or batch, or nil if there is none.
 	Offset *int64 `json:"offset,omitempty"`
-	// Problem says what is wrong, Cause how that comes about, Hint what to do.
+	// Problem describes what is wrong, Cause states the usual reason, and Hint describes the fix.
 	Problem string `json:"problem"`
 	Cause   string `json:"cause"`
 	Hint    string `json:"hint"`
 }
 
-// String returns the finding in one line, without cause and hint.
+// String formats the finding as one line, without the cause and hint.
 func (f *Finding) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s %s: %s", f.Severity, f.Code, f.File)
@@ -53,56 +53,55 @@ func (f *Finding) String() string {
 
 func (f *Finding) entry() {}
 
-// at sets the position in bytes.
+// at sets the finding's byte position and returns the finding.
 func (f *Finding) at(position int64) *Finding {
 	f.Position = &position
 	return f
 }
 
-// offset sets the offset of the record or batch.
+// offset sets the offset of the affected record or batch and returns the finding.
 func (f *Finding) offset(offset int64) *Finding {
 	f.Offset = &offset
 	return f
 }
 
-// as sets another severity than the code's own.
-func (f *Finding) as(s Severity) *Finding {
+// withSeverity overrides the default severity of the finding's code and returns the finding.
+func (f *Finding) withSeverity(s Severity) *Finding {
 	f.Severity = s
 	return f
 }
 
-// tail sets the severity of bytes at the end of a file that are no batch. Where the next
-// start cuts them off, as it does with the last segment after an unclean stop, this is
-// no error.
-func (f *Finding) tail(isCut bool) *Finding {
+// withTailSeverity sets the severity of a finding about a torn batch or zeros at the end of a file. The finding is only
+// a warning if the node truncates those bytes at startup, as it does for the last segment after an unclean shutdown.
+func (f *Finding) withTailSeverity(truncatedAtStartup bool) *Finding {
 	switch f.Code {
 	case codeZeros.Name, codeBatchTorn.Name:
-		if isCut {
-			return f.as(Warning)
+		if truncatedAtStartup {
+			return f.withSeverity(Warning)
 		}
-		return f.as(Error)
+		return f.withSeverity(Error)
 	default:
 		return f
 	}
 }
 
-// badChecksum is the finding of a batch that is not valid.
+// badChecksum returns the finding for a batch whose checksum does not match.
 func badChecksum(file string, b *batch) *Finding {
-	return found(codeBatchCRC, file, "the checksum is %d, the bytes have %d", b.stored, b.computed).at(b.position).offset(int64(b.Offset))
+	return newFinding(codeBatchCRC, file, "the stored checksum is %d, but the computed checksum is %d", b.stored, b.computed).at(b.position).offset(int64(b.Offset))
 }
 
-// found builds a finding of that code.
-func found(code *Code, file, format string, args ...any) *Finding {
+// newFinding returns a finding with the given code and a formatted problem description.
+func newFinding(code *Code, file, format string, args ...any) *Finding {
 	return &Finding{
 		Type: "finding", Severity: code.Severity, Code: code.Name, File: file,
 		Problem: fmt.Sprintf(format, args...), Cause: code.Cause, Hint: code.Hint,
 	}
 }
 
-// maxPerKind bounds how many findings of one code are reported for one file.
+// maxPerKind is the maximum number of findings with the same code that are reported for one file.
 const maxPerKind = 20
 
-// reporter hands findings on and holds back those that repeat.
+// reporter forwards the findings of one partition, and drops those that exceed maxPerKind.
 type reporter struct {
 	partition string
 	emit      func(*Finding) error
@@ -114,7 +113,7 @@ func newReporter(partition string, emit func(*Finding) error) *reporter {
 	return &reporter{partition: partition, emit: emit, counts: map[string]int{}}
 }
 
-// report takes a finding.
+// report emits a finding unless its file has reached maxPerKind or an earlier emit has failed.
 func (r *reporter) report(f *Finding) {
 	key := f.Code + " " + f.File
 	if r.counts[key]++; r.counts[key] > maxPerKind || r.err != nil {
@@ -122,7 +121,7 @@ func (r *reporter) report(f *Finding) {
 	}
 	f.Partition = r.partition
 	if r.counts[key] == maxPerKind {
-		f.Problem += fmt.Sprintf(" (and perhaps more: only the first %d of a kind are reported for a file)", maxPerKind)
+		f.Problem += fmt.Sprintf(" (there may be more: only the first %d findings of each kind are reported per file)", maxPerKind)
 	}
 	r.err = r.emit(f)
 }

@@ -17,85 +17,85 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// lockFile is held by a running node.
+// lockFile is the name of the file that a running node locks in each log directory.
 const lockFile = ".lock"
 
-// logDir is a log directory as its files say.
+// logDir is the result of scanning a log directory.
 type logDir struct {
 	path string
 	meta checkpoint.MetaProperties
-	// formatted says that meta was read.
+	// formatted is true if meta.properties was read successfully.
 	formatted bool
-	// clean says that the node was shut down cleanly.
-	clean   bool
-	folders []*folder
-	// single says that the directory was not named, but only a directory in it.
+	// clean is true if the directory has a clean-shutdown marker.
+	clean         bool
+	partitionDirs []*partitionDir
+	// single is true if the caller passed one partition directory rather than the entire log directory.
 	single bool
-	// metaReported says that something is wrong with meta.properties.
+	// metaReported is true if a problem with meta.properties has already been reported.
 	metaReported bool
-	// unknown are directories that are not a partition's.
+	// unknown lists the subdirectories that are not partition directories.
 	unknown []string
-	// offsets are the checkpoints, by file name.
+	// offsets holds the entries of each offset checkpoint, keyed by file name.
 	offsets map[string][]checkpoint.PartitionOffset
 }
 
-// offset looks a partition up in a checkpoint.
+// offset returns a partition's offset in the named checkpoint file, and reports whether the file lists the partition.
 func (d *logDir) offset(file string, tp kafka.TopicPartition) (kafka.Offset, bool) {
 	offset, ok := kafka.Offset(0), false
 	for _, e := range d.offsets[file] {
 		if e.Partition == tp {
-			offset, ok = e.Offset, true // The last one counts.
+			offset, ok = e.Offset, true // If a partition is listed twice, the last entry takes precedence.
 		}
 	}
 	return offset, ok
 }
 
-// directory is the directory of one partition.
-type folder struct {
+// partitionDir is the result of scanning the directory of one partition.
+type partitionDir struct {
 	dir   *logDir
 	path  string
 	tp    kafka.TopicPartition
 	state storage.FolderState
-	// topicID is zero if it is not known.
+	// topicID is zero if the topic ID is unknown.
 	topicID  kafka.UUID
 	segments []*segmentFiles
-	// snapshots are the offsets of the producer snapshots, sorted.
+	// snapshots holds the offsets of the producer snapshots in ascending order.
 	snapshots []kafka.Offset
-	// metadataSnapshots are only in __cluster_metadata-0, the oldest first.
+	// metadataSnapshots lists the metadata snapshots, oldest first. Only __cluster_metadata-0 has any.
 	metadataSnapshots                      []metadataSnapshot
 	epochs, partitionMetadata, quorumState bool
 	unfinished                             bool
 	orphans                                []string
-	size                                   int64 // Of all files, in bytes.
+	size                                   int64 // size is the total size of all files in bytes.
 }
 
-// segmentFiles is what a directory has of one segment.
+// segmentFiles describes which files of one segment exist, and their sizes.
 type segmentFiles struct {
 	base kafka.Offset
-	size int64 // Of the .log, in bytes.
-	// index and the like are sizes in bytes, -1 without the file.
+	size int64 // size is the size of the .log file in bytes.
+	// index, timeIndex and txnIndex are file sizes in bytes, or -1 if the file does not exist.
 	index, timeIndex, txnIndex int64
 	log                        bool
 }
 
-// metadataSnapshot names a snapshot of the cluster's metadata.
+// metadataSnapshot identifies a snapshot file of the cluster metadata.
 type metadataSnapshot struct {
 	name   string
 	offset kafka.Offset
 	epoch  kafka.LeaderEpoch
 }
 
-func (f *folder) isMetadata() bool { return f.tp.Topic == kafka.ClusterMetadataTopic }
+func (f *partitionDir) isMetadata() bool { return f.tp.Topic == kafka.ClusterMetadataTopic }
 
-func (f *folder) file(base kafka.Offset, suffix string) string {
+func (f *partitionDir) file(base kafka.Offset, suffix string) string {
 	return filepath.Join(f.path, segment.FileName(base, suffix))
 }
 
-// checkpointFiles are the offset checkpoints of a log directory.
+// checkpointFiles lists the names of the offset checkpoint files in a log directory.
 var checkpointFiles = []string{checkpoint.RecoveryPointFile, checkpoint.HighWatermarkFile, checkpoint.LogStartOffsetFile, checkpoint.CleanerOffsetFile}
 
-// scanDir reads the names in a log directory and its small files; report gets what is
-// wrong with those. An error says that the directory itself cannot be read.
+// scanDir lists a log directory and parses its meta.properties and checkpoints. It passes problems with those files to
+// report, and returns an error only if the directory itself cannot be read.
 func scanDir(fsys vfs.FS, path string, report func(*Finding)) (*logDir, error) {
 	entries, err := fsys.ReadDir(path)
 	if err != nil {
@@ -114,21 +114,21 @@ func scanDir(fsys vfs.FS, path string, report func(*Finding)) (*logDir, error) {
 				d.unknown = append(d.unknown, filepath.Join(path, name))
 				continue
 			}
-			f, err := scanFolder(fsys, filepath.Join(path, name))
+			f, err := scanPartitionDir(fsys, filepath.Join(path, name))
 			if err != nil {
-				report(found(codeUnreadable, filepath.Join(path, name), "%v", err))
+				report(newFinding(codeUnreadable, filepath.Join(path, name), "%v", err))
 				continue
 			}
 			f.dir, f.tp, f.state = d, tp, state
 			f.readTopicID(fsys, report)
-			d.folders = append(d.folders, f)
+			d.partitionDirs = append(d.partitionDirs, f)
 		}
 	}
-	slices.SortFunc(d.folders, func(a, b *folder) int { return cmp.Or(a.tp.Compare(b.tp), strings.Compare(a.path, b.path)) })
+	slices.SortFunc(d.partitionDirs, func(a, b *partitionDir) int { return cmp.Or(a.tp.Compare(b.tp), strings.Compare(a.path, b.path)) })
 	return d, nil
 }
 
-// noteFile reads one of a directory's small files.
+// noteFile parses the named file if it is one of the log directory's metadata or checkpoint files.
 func (d *logDir) noteFile(fsys vfs.FS, name string, report func(*Finding)) {
 	path := filepath.Join(d.path, name)
 	switch {
@@ -141,7 +141,7 @@ func (d *logDir) noteFile(fsys vfs.FS, name string, report func(*Finding)) {
 		}
 		if err != nil {
 			d.metaReported = true
-			report(found(codeMeta, path, "%v", err))
+			report(newFinding(codeMeta, path, "%v", err))
 			return
 		}
 		d.formatted = true
@@ -151,18 +151,18 @@ func (d *logDir) noteFile(fsys vfs.FS, name string, report func(*Finding)) {
 			d.offsets[name], err = checkpoint.ParseOffsets(path, data)
 		}
 		if err != nil {
-			report(found(codeCheckpoint, path, "%v", err))
+			report(newFinding(codeCheckpoint, path, "%v", err))
 		}
 	}
 }
 
-// scanFolder reads the names in a partition's directory.
-func scanFolder(fsys vfs.FS, path string) (*folder, error) {
+// scanPartitionDir lists a partition directory and groups its files by segment.
+func scanPartitionDir(fsys vfs.FS, path string) (*partitionDir, error) {
 	entries, err := fsys.ReadDir(path)
 	if err != nil {
 		return nil, err
 	}
-	f := &folder{path: path}
+	f := &partitionDir{path: path}
 	segments := map[kafka.Offset]*segmentFiles{}
 	for _, entry := range entries {
 		if entry.IsDir() {
@@ -195,7 +195,7 @@ func scanFolder(fsys vfs.FS, path string) (*folder, error) {
 	return f, nil
 }
 
-func (f *folder) noteFile(name string, size int64, segments map[kafka.Offset]*segmentFiles) {
+func (f *partitionDir) noteFile(name string, size int64, segments map[kafka.Offset]*segmentFiles) {
 	switch name {
 	case leaderepoch.File:
 		f.epochs = true
@@ -239,8 +239,8 @@ func (f *folder) noteFile(name string, size int64, segments map[kafka.Offset]*se
 	segments[base] = s
 }
 
-// readTopicID reads partition.metadata.
-func (f *folder) readTopicID(fsys vfs.FS, report func(*Finding)) {
+// readTopicID reads the topic ID from partition.metadata.
+func (f *partitionDir) readTopicID(fsys vfs.FS, report func(*Finding)) {
 	if f.isMetadata() {
 		f.topicID = kafka.MetadataTopicID
 	}
@@ -254,7 +254,7 @@ func (f *folder) readTopicID(fsys vfs.FS, report func(*Finding)) {
 		m, err = checkpoint.ParsePartitionMetadata(path, data)
 	}
 	if err != nil {
-		finding := found(codeTopicIDFile, path, "%v", err)
+		finding := newFinding(codeTopicIDFile, path, "%v", err)
 		finding.Partition = f.tp.String()
 		report(finding)
 		return

@@ -13,10 +13,10 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// Redacted stands for credentials that are not shown.
+// Redacted is the placeholder that replaces credentials in the output.
 const Redacted = "[hidden]"
 
-// recordName gives Kafka's name of a metadata record.
+// recordName returns Kafka's name for the type of a metadata record.
 func recordName(r metadata.Record) string {
 	name := reflect.TypeOf(r).Elem().Name()
 	if name == "ProducerIDsRecord" {
@@ -25,7 +25,7 @@ func recordName(r metadata.Record) string {
 	return name
 }
 
-// metadataJSON returns the fields of a metadata record with Kafka's names.
+// metadataJSON returns a metadata record as JSON with Kafka's field names.
 func metadataJSON(r metadata.Record, secrets bool) json.RawMessage {
 	if !secrets {
 		r = redacted(r)
@@ -51,15 +51,13 @@ func redacted(r metadata.Record) metadata.Record {
 	return r
 }
 
-// isSecret reports whether a config holds, or may hold, a password: of keys that
-// this software does not know nobody can tell.
+// isSecret reports whether a config key may hold a password. Unknown broker keys are treated as secret.
 func isSecret(t metadata.ResourceType, name string) bool {
 	if t != metadata.ResourceBroker {
 		return false
 	}
 	if rest, ok := strings.CutPrefix(name, "listener.name."); ok {
-		// What follows the listener's name may have the name of a mechanism before
-		// the key's own.
+		// The listener name may be followed by a SASL mechanism name before the actual key.
 		for ok {
 			_, rest, ok = strings.Cut(rest, ".")
 			if k, known := config.BrokerKeys().Lookup(rest); known {
@@ -75,8 +73,7 @@ func isSecret(t metadata.ResourceType, name string) bool {
 	return !ok || k.Sensitive()
 }
 
-// toJSON marshals a struct of ours with the names of its fields in Kafka's
-// spelling, and values in the form of Kafka's messages.
+// toJSON marshals a value to JSON with the field names and value encodings of Kafka's message schemas.
 func toJSON(v any) json.RawMessage {
 	var b bytes.Buffer
 	writeJSON(&b, reflect.ValueOf(v))
@@ -105,7 +102,7 @@ func writeJSON(b *bytes.Buffer, v reflect.Value) {
 		for i := range v.NumField() {
 			f := v.Type().Field(i)
 			if !f.IsExported() || first && f.Name == "Version" && strings.HasSuffix(v.Type().Name(), "Record") {
-				continue // The version of a record stands beside its fields.
+				continue // A record's version is shown separately from its fields.
 			}
 			if isUnsetExtension(f, v.Field(i)) {
 				continue
@@ -135,7 +132,7 @@ func writeJSON(b *bytes.Buffer, v reflect.Value) {
 	case reflect.String:
 		b.Write(quoted(v.String()))
 	default:
-		// Numbers and booleans always marshal, but for infinities.
+		// Marshaling a number or boolean fails only for values such as infinity.
 		data, err := json.Marshal(v.Interface())
 		if err != nil {
 			data = quoted(err.Error())
@@ -149,7 +146,8 @@ func isUnsetExtension(f reflect.StructField, v reflect.Value) bool {
 	return f.Name == "FormerISR" && v.IsNil()
 }
 
-// kafkaName returns the name of a field that Kafka calls otherwise than we do.
+// kafkaName returns Kafka's name for a field, and reports whether that name differs from the Go name by more than
+// capitalization.
 func kafkaName(of, name string) (string, bool) {
 	switch name {
 	case "ELR":
@@ -173,7 +171,7 @@ func kafkaName(of, name string) (string, bool) {
 	return "", false
 }
 
-// fieldName gives Kafka's spelling of a field of a type: topicId for TopicID.
+// fieldName returns Kafka's spelling of a Go field name, such as topicId for TopicID.
 func fieldName(of, name string) string {
 	if other, ok := kafkaName(of, name); ok {
 		return other
@@ -186,7 +184,7 @@ func fieldName(of, name string) string {
 	return string(runes)
 }
 
-// fieldsNode returns a struct as a directory whose leaves are its fields.
+// fieldsNode converts a struct to a directory node that has one leaf per field.
 func fieldsNode(name string, v any) *Node {
 	n := dirNode(name)
 	s := reflect.ValueOf(v).Elem()

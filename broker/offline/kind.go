@@ -16,7 +16,7 @@ import (
 // Kind is the format of a file.
 type Kind string
 
-// The formats that Dump reads; docs/formats describes them.
+// These are the file formats that Dump can read. They are described in docs/formats.
 const (
 	KindLog               Kind = "log"
 	KindIndex             Kind = "index"
@@ -32,7 +32,7 @@ const (
 	KindCleanShutdown     Kind = "clean-shutdown"
 )
 
-// Kinds lists all formats.
+// Kinds returns all file formats that Dump can read.
 func Kinds() []Kind {
 	return []Kind{
 		KindLog, KindIndex, KindTimeIndex, KindTxnIndex, KindProducerSnapshot, KindMetadataSnapshot, KindLeaderEpochs,
@@ -40,7 +40,7 @@ func Kinds() []Kind {
 	}
 }
 
-// ParseKind reads the name of a format.
+// ParseKind returns the Kind with the given name, or an error that lists the valid names.
 func ParseKind(s string) (Kind, error) {
 	if k := Kind(s); slices.Contains(Kinds(), k) {
 		return k, nil
@@ -49,17 +49,17 @@ func ParseKind(s string) (Kind, error) {
 	for _, k := range Kinds() {
 		names = append(names, string(k))
 	}
-	return "", fmt.Errorf("unknown file type %q: it is one of %s", s, strings.Join(names, ", "))
+	return "", fmt.Errorf("unknown file type %q: must be one of %s", s, strings.Join(names, ", "))
 }
 
-// transitSuffixes are what a segment's file may have after its own suffix.
-var transitSuffixes = []string{segment.DeletedSuffix, segment.CleanedSuffix, segment.SwapSuffix, ".tmp", ".part"}
+// temporarySuffixes are appended to a file's regular suffix while the file is being written, replaced or deleted.
+var temporarySuffixes = []string{segment.DeletedSuffix, segment.CleanedSuffix, segment.SwapSuffix, ".tmp", ".part"}
 
-// KindOf tells the format of a file from its name; false for a name that is
-// none of a data directory's.
+// KindOf infers the format of a file from its name. It returns false if the name is not that of a file in a log
+// directory.
 func KindOf(path string) (Kind, bool) {
 	name := filepath.Base(path)
-	for _, suffix := range transitSuffixes {
+	for _, suffix := range temporarySuffixes {
 		name = strings.TrimSuffix(name, suffix)
 	}
 	switch name {

@@ -15,32 +15,30 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Partition is one directory of a log directory.
+// Partition describes one partition directory in a log directory.
 type Partition struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	// State is ok, deleted, stray or future. A directory that the cluster's metadata
-	// does not know is stray too.
+	// State is ok, deleted, stray or future. A replica that is not in the cluster metadata is also reported as stray.
 	State   string `json:"state"`
 	TopicID string `json:"topicId,omitempty"`
-	// Dir is the log directory, Folder the directory's name in it.
+	// Dir is the path of the log directory, and DirName is the name of the partition directory in it.
 	Dir      string `json:"dir"`
-	Folder   string `json:"folder"`
+	DirName  string `json:"dirName"`
 	Segments int    `json:"segments"`
-	// Size is that of all files, in bytes.
+	// Size is the total size of all files in bytes.
 	Size           int64 `json:"size"`
 	LogStartOffset int64 `json:"logStartOffset"`
-	// LogEndOffset is the offset of the next record, a torn batch at the end left out;
-	// -1 if the end of the log is damaged.
+	// LogEndOffset is the offset of the next record, ignoring a torn batch at the end. It is -1 if the end of the log
+	// is corrupt.
 	LogEndOffset int64 `json:"logEndOffset"`
-	// HighWatermark and RecoveryPoint are those of the checkpoints, -1 without.
+	// HighWatermark and RecoveryPoint come from the checkpoint files. They are -1 if there is no entry.
 	HighWatermark int64 `json:"highWatermark"`
 	RecoveryPoint int64 `json:"recoveryPoint"`
 }
 
-// List tells which partitions the log directories of a stopped node hold, by directory and
-// name. It reads the ends of the logs, not all records. What is wrong goes to report,
-// with the severity that Verify gives it.
+// List returns the partitions in the log directories of a stopped node, ordered by directory and name. It reads only
+// the end of each log. It passes problems to report with the same severity as Verify.
 func List(ctx context.Context, dirs []string, report func(*Finding)) ([]Partition, error) {
 	v := &verifier{fs: vfs.Default, isLocked: vfs.Locked, node: kafka.NoNode}
 	return v.list(ctx, dirs, report)
@@ -71,11 +69,11 @@ func (v *verifier) list(ctx context.Context, dirs []string, report func(*Finding
 	}
 	var all []Partition
 	for _, d := range v.dirs {
-		for _, f := range d.folders {
+		for _, f := range d.partitionDirs {
 			if err := ctx.Err(); err != nil {
 				return nil, err
 			}
-			v.checkFolder(f)
+			v.checkPartitionDir(f)
 			p, err := v.describe(f, report)
 			if err != nil {
 				return nil, err
@@ -89,10 +87,10 @@ func (v *verifier) list(ctx context.Context, dirs []string, report func(*Finding
 	return all, nil
 }
 
-func (v *verifier) describe(f *folder, report func(*Finding)) (Partition, error) {
+func (v *verifier) describe(f *partitionDir, report func(*Finding)) (Partition, error) {
 	d := f.dir
 	p := Partition{
-		Topic: f.tp.Topic, Partition: f.tp.Partition, State: string(f.state), Dir: d.path, Folder: filepath.Base(f.path), Segments: len(f.segments),
+		Topic: f.tp.Topic, Partition: f.tp.Partition, State: string(f.state), Dir: d.path, DirName: filepath.Base(f.path), Segments: len(f.segments),
 		Size: f.size, HighWatermark: -1, RecoveryPoint: -1,
 	}
 	if !f.topicID.IsZero() {
@@ -112,7 +110,7 @@ func (v *verifier) describe(f *folder, report func(*Finding)) (Partition, error)
 		p.LogStartOffset = max(p.LogStartOffset, int64(offset))
 	}
 	if f.state == storage.FolderDeleted {
-		report = func(*Finding) {} // The next start removes it, whatever it holds.
+		report = func(*Finding) {} // The node removes a deleted directory at startup, so damage in it does not matter.
 	}
 	lost := false
 	end, err := v.logEnd(f, f.segments[len(f.segments)-1], func(finding *Finding) {
@@ -126,8 +124,8 @@ func (v *verifier) describe(f *folder, report func(*Finding)) (Partition, error)
 	return p, err
 }
 
-// logEnd returns the offset after the last batch of the last segment, or noOffset.
-func (v *verifier) logEnd(f *folder, s *segmentFiles, report func(*Finding)) (kafka.Offset, error) {
+// logEnd returns the offset after the last batch of the last segment, or noOffset if the segment is corrupt.
+func (v *verifier) logEnd(f *partitionDir, s *segmentFiles, report func(*Finding)) (kafka.Offset, error) {
 	path := f.file(s.base, segment.LogSuffix)
 	win, err := openWindow(v.fs, path)
 	if err != nil {
@@ -138,7 +136,7 @@ func (v *verifier) logEnd(f *folder, s *segmentFiles, report func(*Finding)) (ka
 	w := walker{window: win, next: s.base, position: v.lastIndexed(f, s, win), report: func(finding *Finding) {
 		finding.Partition = f.tp.String()
 		damaged = damaged || finding.Code != codeZeros.Name && finding.Code != codeBatchTorn.Name
-		report(finding.tail(!f.dir.clean))
+		report(finding.withTailSeverity(!f.dir.clean))
 	}}
 	err = w.walk(context.Background(), func(b *batch) error {
 		if !b.valid() {
@@ -158,10 +156,9 @@ func (v *verifier) logEnd(f *folder, s *segmentFiles, report func(*Finding)) (ka
 	return w.next, nil
 }
 
-// lastIndexed returns the position of the last whole batch that the index knows, if a batch
-// is there; else the beginning. A torn batch is indexed too, and does not tell where the
-// one before it ends.
-func (v *verifier) lastIndexed(f *folder, s *segmentFiles, log *window) int64 {
+// lastIndexed returns the position of the last complete batch in the offset index, or 0 if the index has no valid
+// entry. It skips an indexed batch that is torn, because that batch does not show where the previous one ends.
+func (v *verifier) lastIndexed(f *partitionDir, s *segmentFiles, log *window) int64 {
 	const width = segment.OffsetIndexEntrySize
 	if s.index < width {
 		return 0
@@ -178,7 +175,7 @@ func (v *verifier) lastIndexed(f *folder, s *segmentFiles, log *window) int64 {
 		}
 		if allZero(b) {
 			if at < win.size-2*windowBytes {
-				return 0 // Most of the file was never used.
+				return 0 // Stop searching an index that is mostly unused preallocated space.
 			}
 			continue
 		}

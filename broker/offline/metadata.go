@@ -14,35 +14,35 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// metadataReader reads the metadata log of a directory.
+// metadataReader reads the metadata log and snapshots in a __cluster_metadata-0 directory.
 type metadataReader struct {
-	fs     vfs.FS
-	folder *folder
-	report func(*Finding)
-	read   func(int64) // Told of bytes read; may be nil.
+	fs           vfs.FS
+	partitionDir *partitionDir
+	report       func(*Finding)
+	read         func(int64) // read, if not nil, is called with the number of bytes read.
 }
 
-// loaded is the metadata at the end of the log.
-type loaded struct {
+// loadedMetadata is the cluster metadata as of the end of the log.
+type loadedMetadata struct {
 	image *metadata.Image
-	// snapshot is the file it began with, empty if it was the empty image.
+	// snapshot is the path of the snapshot that the replay started from, or "" if it started from the empty image.
 	snapshot string
 }
 
-// errBroken ends a walk after the first finding that makes the rest useless.
-var errBroken = errors.New("the metadata cannot be read on")
+// errBroken stops a walk after a finding that makes the rest of the file unusable.
+var errBroken = errors.New("the rest of the metadata cannot be read")
 
-// load builds the image from the newest snapshot that is whole, and the log after it.
-// It returns nil if that is not possible; then a finding was reported.
-func (m *metadataReader) load(ctx context.Context) (*loaded, error) {
-	snapshots := slices.Clone(m.folder.metadataSnapshots)
+// load builds the metadata image from the newest intact snapshot and the log after it. If the metadata is damaged, load
+// reports a finding and returns nil.
+func (m *metadataReader) load(ctx context.Context) (*loadedMetadata, error) {
+	snapshots := slices.Clone(m.partitionDir.metadataSnapshots)
 	slices.Reverse(snapshots)
-	l := &loaded{image: metadata.EmptyImage()}
+	l := &loadedMetadata{image: metadata.EmptyImage()}
 	for _, s := range snapshots {
 		if s.offset == 0 {
-			continue // The bootstrap snapshot: its records are in the log.
+			continue // Skip the bootstrap snapshot, because its records are also in the log.
 		}
-		path := filepath.Join(m.folder.path, s.name)
+		path := filepath.Join(m.partitionDir.path, s.name)
 		image, err := m.snapshot(ctx, path, s)
 		if err != nil && !errors.Is(err, errBroken) {
 			return nil, err
@@ -61,10 +61,10 @@ func (m *metadataReader) load(ctx context.Context) (*loaded, error) {
 	return l, nil
 }
 
-// snapshot reads a snapshot from header to footer.
+// snapshot builds an image from a snapshot file, and checks that the file has a header and a footer.
 func (m *metadataReader) snapshot(ctx context.Context, path string, s metadataSnapshot) (*metadata.Image, error) {
 	bad := func(b *batch, format string, args ...any) error {
-		f := found(codeMetaSnapshot, path, format, args...)
+		f := newFinding(codeMetaSnapshot, path, format, args...)
 		if b != nil {
 			f.at(b.position)
 		}
@@ -100,17 +100,17 @@ func (m *metadataReader) snapshot(ctx context.Context, path string, s metadataSn
 		return nil, err
 	}
 	if !header || !footer {
-		return nil, bad(nil, "the header or footer is missing: the file is not complete")
+		return nil, bad(nil, "the file is incomplete: the header or footer is missing")
 	}
 	return delta.Apply(s.offset-1, s.epoch), nil
 }
 
-// walk walks the good batches of a file. Whatever else there is ends it with errBroken
-// after a finding; torn bytes at the end end it too.
+// walk calls visit for each valid batch in a file. If it encounters a corrupt batch, it reports a finding and returns
+// errBroken. A torn batch at the end of the file is reported and ends the walk without an error.
 func (m *metadataReader) walk(ctx context.Context, path string, from kafka.Offset, visit func(*batch, record.Batch) error) error {
 	win, err := openWindow(m.fs, path)
 	if err != nil {
-		m.report(found(codeUnreadable, path, "%v", err))
+		m.report(newFinding(codeUnreadable, path, "%v", err))
 		return errBroken
 	}
 	defer win.close()
@@ -125,62 +125,62 @@ func (m *metadataReader) walk(ctx context.Context, path string, from kafka.Offse
 			return errBroken
 		}
 		if b.data == nil || b.Magic != record.Magic {
-			m.report(found(codeBatchHeader, path, "a batch of magic %d and %d bytes", b.Magic, b.Size).at(b.position))
+			m.report(newFinding(codeBatchHeader, path, "unsupported batch with magic %d and %d bytes", b.Magic, b.Size).at(b.position))
 			return errBroken
 		}
 		v2 := record.Batch(b.data)
 		if err := v2.Check(); err != nil {
-			m.report(found(codeBatchCRC, path, "%s", reason(err)).at(b.position).offset(int64(b.Offset)))
+			m.report(newFinding(codeBatchCRC, path, "%s", reason(err)).at(b.position).offset(int64(b.Offset)))
 			return errBroken
 		}
 		return visit(b, v2)
 	})
 }
 
-// replay applies the records of a batch.
+// replay applies the metadata records of a batch to delta.
 func (m *metadataReader) replay(delta *metadata.Delta, path string, b *batch, v2 record.Batch) error {
 	for r, err := range v2.Records(maxBatchBytes) {
 		if err != nil {
-			m.report(found(codeRecord, path, "%s", reason(err)).at(b.position).offset(int64(b.Offset)))
+			m.report(newFinding(codeRecord, path, "%s", reason(err)).at(b.position).offset(int64(b.Offset)))
 			return errBroken
 		}
 		offset := int64(v2.Offset(&r))
 		decoded, err := metadata.Decode(r.Value)
 		if err != nil {
-			m.report(found(codeMetaRecord, path, "%v", err).at(b.position).offset(offset))
+			m.report(newFinding(codeMetaRecord, path, "%v", err).at(b.position).offset(offset))
 			return errBroken
 		}
 		if err := delta.Replay(decoded); err != nil {
-			m.report(found(codeMetaReplay, path, "%s: %v", recordName(decoded), err).at(b.position).offset(offset))
+			m.report(newFinding(codeMetaReplay, path, "%s: %v", recordName(decoded), err).at(b.position).offset(offset))
 			return errBroken
 		}
 	}
 	return nil
 }
 
-// log replays the batches after the image.
-func (m *metadataReader) log(ctx context.Context, l *loaded) error {
+// log replays the batches that follow the loaded image, and replaces the image with the result.
+func (m *metadataReader) log(ctx context.Context, l *loadedMetadata) error {
 	start := l.image.Offset() + 1
 	next, epoch := start, l.image.Epoch()
 	delta := metadata.NewDelta(l.image)
-	if n := len(m.folder.segments); n > 0 && m.folder.segments[0].base > start {
-		m.report(found(codeMetaGap, m.folder.path, "the log begins at offset %d, but the newest whole snapshot ends at %d", m.folder.segments[0].base, start))
+	if n := len(m.partitionDir.segments); n > 0 && m.partitionDir.segments[0].base > start {
+		m.report(newFinding(codeMetaGap, m.partitionDir.path, "the log begins at offset %d, but the newest intact snapshot ends at %d", m.partitionDir.segments[0].base, start))
 		return errBroken
 	}
-	for i, s := range m.folder.segments {
-		if i+1 < len(m.folder.segments) && m.folder.segments[i+1].base <= start {
+	for i, s := range m.partitionDir.segments {
+		if i+1 < len(m.partitionDir.segments) && m.partitionDir.segments[i+1].base <= start {
 			continue
 		}
-		path := m.folder.file(s.base, segment.LogSuffix)
+		path := m.partitionDir.file(s.base, segment.LogSuffix)
 		err := m.walk(ctx, path, s.base, func(b *batch, v2 record.Batch) error {
 			switch {
 			case v2.NextOffset() <= start:
 				return nil
 			case v2.BaseOffset() != next && v2.BaseOffset() >= start:
-				m.report(found(codeMetaGap, path, "offset %d follows %d", v2.BaseOffset(), next-1).at(b.position).offset(int64(next)))
+				m.report(newFinding(codeMetaGap, path, "offset %d follows %d", v2.BaseOffset(), next-1).at(b.position).offset(int64(next)))
 				return errBroken
 			case v2.BaseOffset() < start:
-				m.report(found(codeMetaGap, path, "the snapshot at offset %d ends within a batch", start).at(b.position).offset(int64(start)))
+				m.report(newFinding(codeMetaGap, path, "the snapshot at offset %d ends within a batch", start).at(b.position).offset(int64(start)))
 				return errBroken
 			}
 			next, epoch = v2.NextOffset(), v2.LeaderEpoch()
@@ -197,9 +197,9 @@ func (m *metadataReader) log(ctx context.Context, l *loaded) error {
 	return nil
 }
 
-// LoadMetadata reads the cluster's metadata from the log directories of a stopped node: one
-// of them is, or holds, __cluster_metadata-0. What is wrong goes to report. An
-// error says that there is no metadata to be had.
+// LoadMetadata reads the cluster metadata from the log directories of a stopped node. One of dirs must be, or contain,
+// __cluster_metadata-0. LoadMetadata passes problems to report, and returns an error if the metadata is missing or
+// cannot be loaded.
 func LoadMetadata(ctx context.Context, dirs []string, o MetadataOptions, report func(*Finding)) (*Metadata, error) {
 	return loadMetadata(ctx, vfs.Default, dirs, o, report)
 }
@@ -209,7 +209,7 @@ func loadMetadata(ctx context.Context, fsys vfs.FS, dirs []string, o MetadataOpt
 	if err != nil {
 		return nil, err
 	}
-	m := metadataReader{fs: fsys, folder: f, report: func(finding *Finding) {
+	m := metadataReader{fs: fsys, partitionDir: f, report: func(finding *Finding) {
 		finding.Partition = f.tp.String()
 		report(finding)
 	}}
@@ -218,19 +218,19 @@ func loadMetadata(ctx context.Context, fsys vfs.FS, dirs []string, o MetadataOpt
 		return nil, err
 	}
 	if l == nil {
-		return nil, fmt.Errorf("%s: the cluster's metadata cannot be read", f.path)
+		return nil, fmt.Errorf("%s: the cluster metadata cannot be read", f.path)
 	}
 	return newMetadata(l, o), nil
 }
 
-// metadataFolderName is that of the only partition of __cluster_metadata.
-const metadataFolderName = kafka.ClusterMetadataTopic + "-0"
+// metadataDirName is the directory name of the only partition of __cluster_metadata.
+const metadataDirName = kafka.ClusterMetadataTopic + "-0"
 
-func findMetadata(fsys vfs.FS, dirs []string) (*folder, error) {
+func findMetadata(fsys vfs.FS, dirs []string) (*partitionDir, error) {
 	for _, dir := range dirs {
 		path := dir
-		if filepath.Base(filepath.Clean(dir)) != metadataFolderName {
-			path = filepath.Join(dir, metadataFolderName)
+		if filepath.Base(filepath.Clean(dir)) != metadataDirName {
+			path = filepath.Join(dir, metadataDirName)
 		}
 		exists, err := vfs.Exists(fsys, path)
 		if err != nil {
@@ -242,12 +242,12 @@ func findMetadata(fsys vfs.FS, dirs []string) (*folder, error) {
 			}
 			continue
 		}
-		f, err := scanFolder(fsys, path)
+		f, err := scanPartitionDir(fsys, path)
 		if err != nil {
 			return nil, err
 		}
 		f.tp = kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic}
 		return f, nil
 	}
-	return nil, fmt.Errorf("no directory %s in %v: a node that is only a broker has one too, in metadata.log.dir or the first of log.dirs", metadataFolderName, dirs)
+	return nil, fmt.Errorf("no directory %s in %v: every node has one, including broker-only nodes, in metadata.log.dir or the first directory of log.dirs", metadataDirName, dirs)
 }

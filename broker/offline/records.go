@@ -24,29 +24,29 @@ func (d *dumper) batches(ctx context.Context) error {
 		if d.err != nil {
 			return d.err
 		}
-		d.checked(b)
+		d.checkAndEmitRecords(b)
 		return d.err
 	})
 }
 
-// checked reports what is wrong with a batch, and shows its records.
-func (d *dumper) checked(b *batch) {
+// checkAndEmitRecords reports the problems of a batch, and emits its records if DumpOptions.Records is set.
+func (d *dumper) checkAndEmitRecords(b *batch) {
 	switch {
 	case !b.valid():
 		d.report(badChecksum(d.path, b))
 		return
 	case b.Magic != record.Magic:
 		if d.Records {
-			d.report(found(codeOldMagic, d.path, "magic %d", b.Magic).at(b.position).offset(int64(b.Offset)))
+			d.report(newFinding(codeOldMagic, d.path, "magic %d", b.Magic).at(b.position).offset(int64(b.Offset)))
 		}
 		return
 	case b.data == nil:
-		d.report(found(codeLargeBatch, d.path, "%d bytes", b.Size).at(b.position).offset(int64(b.Offset)))
+		d.report(newFinding(codeLargeBatch, d.path, "%d bytes", b.Size).at(b.position).offset(int64(b.Offset)))
 		return
 	}
 	v2 := record.Batch(b.data)
 	if err := v2.Check(); err != nil {
-		d.report(found(codeBatchHeader, d.path, "%s", reason(err)).at(b.position).offset(int64(b.Offset)))
+		d.report(newFinding(codeBatchHeader, d.path, "%s", reason(err)).at(b.position).offset(int64(b.Offset)))
 		return
 	}
 	if !d.Records {
@@ -54,7 +54,7 @@ func (d *dumper) checked(b *batch) {
 	}
 	for r, err := range v2.Records(record.DefaultMaxDecompressed) {
 		if err != nil {
-			d.report(found(codeRecord, d.path, "%s", reason(err)).at(b.position).offset(int64(b.Offset)))
+			d.report(newFinding(codeRecord, d.path, "%s", reason(err)).at(b.position).offset(int64(b.Offset)))
 			return
 		}
 		d.put(d.record(b, v2, &r))
@@ -64,7 +64,7 @@ func (d *dumper) checked(b *batch) {
 	}
 }
 
-// headerOf returns the header of a batch of any version.
+// headerOf converts the header of a batch of any message format version to a Batch entry.
 func headerOf(b *batch) *Batch {
 	e := &Batch{
 		Type: "batch", BaseOffset: int64(b.Offset), LastOffset: int64(b.Offset), Count: 1, Position: b.position, Size: int64(b.Size),
@@ -119,7 +119,7 @@ func (d *dumper) record(b *batch, v2 record.Batch, r *record.Record) *Record {
 		case d.Topic == kafka.ClusterMetadataTopic:
 			code = codeMetaRecord
 		}
-		d.report(found(code, d.path, "%v", err).as(Warning).at(b.position).offset(e.Offset))
+		d.report(newFinding(code, d.path, "%v", err).withSeverity(Warning).at(b.position).offset(e.Offset))
 	}
 	if e.Decoded == nil {
 		e.Key, e.KeyEncoding = text(r.Key)
@@ -135,7 +135,7 @@ func sizeOf(b []byte) int {
 	return len(b)
 }
 
-// text gives bytes as they are if they are text, else in base64; nil for null.
+// text returns b as a string, base64-encoded if it is not valid UTF-8. It returns nil if b is nil.
 func text(b []byte) (s *string, encoding string) {
 	if b == nil {
 		return nil, ""

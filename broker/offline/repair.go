@@ -19,69 +19,68 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// damagedSuffix is that of the copies that a repair leaves beside the files it changes.
-// Neither Moldau nor Apache Kafka looks at them.
+// damagedSuffix is appended to the names of the backup copies that a repair creates. Moldau and Apache Kafka both
+// ignore files with this suffix.
 const damagedSuffix = ".damaged"
 
-// Repair is what can be done for the log of one partition that is damaged: every batch
-// that can be read stays where it is, a single flipped bit is turned back, and in the
-// place of records that are lost comes an empty batch, so that no offset is used again.
+// Repair is the plan for repairing the damaged log of one partition. The repair keeps every readable batch and corrects
+// single-bit errors. It replaces lost records with an empty batch, so that their offsets are not reused.
 type Repair struct {
 	Partition string `json:"partition"`
 	Dir       string `json:"dir"`
-	// Segments are the files that are written anew.
+	// Segments lists the segment files that the repair rewrites.
 	Segments []*SegmentRepair `json:"segments"`
-	// Replicas are the partition's by the node's copy of the metadata; none if that was not found.
+	// Replicas lists the partition's replicas according to the node's copy of the metadata. It is empty if the metadata
+	// was not found.
 	Replicas []kafka.NodeID `json:"replicas,omitempty"`
-	// DespiteReplicas has Apply do without records that other replicas may have.
+	// DespiteReplicas allows Apply to drop records that other replicas may still have.
 	DespiteReplicas bool `json:"-"`
 
 	fs       vfs.FS
 	tp       kafka.TopicPartition
-	orphans  []string // Indexes whose records are lost.
+	orphans  []string // orphans lists the non-empty index files whose .log file is missing.
 	metadata bool
 }
 
-// checkMetadata refuses to do without records of the cluster's metadata: what follows them
-// may rest on them, and the controllers count the batches.
+// checkMetadata returns an error if the repair would drop records from the metadata log. Later records may depend on
+// the lost ones, and the controllers count the batches.
 func (r *Repair) checkMetadata() error {
 	for _, s := range r.Segments {
 		if r.metadata && len(s.Lost) > 0 {
-			return fmt.Errorf("%s: records of the cluster's metadata are lost, from offset %d on, and nothing can take their place: restore %s from a copy; "+
-				"or, if there are other controllers, move it away, remove this one from the quorum and let it join again; "+
-				"or, if there is none, move it away and take the topics into a new cluster with moldau format --adopt", s.File, s.Lost[0].First, r.Dir)
+			return fmt.Errorf("%s: cluster metadata records from offset %d are lost and cannot be replaced: restore %s from a backup. "+"If there are other controllers, you can instead move it out of the log directory, remove this controller from the quorum and let it rejoin. "+"If there are none, you can move it out and adopt the topics into a new cluster with 'moldau format --adopt'", s.File, s.Lost[0].First, r.Dir)
 		}
 	}
 	return nil
 }
 
-// Diverges reports whether the repair would leave this replica without records that others may have.
-// Nobody would notice: it has all offsets, is in sync, and consumers miss them whenever it leads.
+// Diverges reports whether the repair would drop records that other replicas may still have. Such a loss would go
+// undetected, because the replica keeps all offsets and stays in the ISR. Consumers would miss the records whenever
+// this replica is the leader.
 func (r *Repair) Diverges() bool {
 	return len(r.Replicas) > 1 && slices.ContainsFunc(r.Segments, func(s *SegmentRepair) bool { return len(s.Lost) > 0 })
 }
 
-// SegmentRepair is what is done for one segment.
+// SegmentRepair is the plan for repairing one segment.
 type SegmentRepair struct {
 	File string `json:"file"`
-	// Mended counts the batches that become whole again.
-	Mended int `json:"mendedBatches"`
-	// Lost are the offsets whose records are lost.
+	// Corrected is the number of corrupt batches that the repair restores without data loss.
+	Mended int `json:"correctedBatches"`
+	// Lost lists the offset ranges whose records are lost.
 	Lost []OffsetRange `json:"lost"`
-	// Cut is how many bytes go without a known offset.
+	// Cut is the number of trailing bytes that are truncated and whose offsets are unknown.
 	Cut int64 `json:"cutBytes"`
 
 	pieces []piece
-	epoch  kafka.LeaderEpoch // Of the last batch.
+	epoch  kafka.LeaderEpoch // epoch is the leader epoch of the last batch that was read.
 }
 
-// OffsetRange is the offsets from First to Last.
+// OffsetRange is the range of offsets from First to Last, inclusive.
 type OffsetRange struct {
 	First int64 `json:"first"`
 	Last  int64 `json:"last"`
 }
 
-// piece is a part of the new file: bytes of its own, or some of the old one.
+// piece is a part of the repaired file. It is either new bytes or the range [from, to) of the old file.
 type piece struct {
 	bytes    []byte
 	from, to int64
@@ -95,13 +94,13 @@ func (s *SegmentRepair) keep(from, to int64) {
 	s.pieces = append(s.pieces, piece{from: from, to: to})
 }
 
-func (s *SegmentRepair) mend(b record.Batch) {
+func (s *SegmentRepair) addCorrected(b record.Batch) {
 	s.pieces = append(s.pieces, piece{bytes: b})
 	s.Mended++
 }
 
-// lose puts an empty batch in the place of the offsets from first to end, exclusive.
-func (s *SegmentRepair) lose(first, end kafka.Offset) {
+// markLost appends an empty batch that covers the offsets [first, end), and records them as lost.
+func (s *SegmentRepair) markLost(first, end kafka.Offset) {
 	o := record.NewOptions(first)
 	o.LeaderEpoch = s.epoch
 	b := record.NewBuilder(o)
@@ -112,16 +111,15 @@ func (s *SegmentRepair) lose(first, end kafka.Offset) {
 
 func (s *SegmentRepair) changes() bool { return s.Mended > 0 || len(s.Lost) > 0 || s.Cut > 0 }
 
-// FindRepairs reads the logs of a stopped node, or single directories of partitions, and gives
-// what can be done for those that are damaged. It changes nothing. What a start of the
-// node cuts off or builds anew by itself is no damage.
+// FindRepairs reads the log directories or individual partition directories of a stopped node, and returns a repair
+// plan for each damaged log. It changes nothing. It ignores damage that the node truncates or rebuilds at startup.
 func FindRepairs(ctx context.Context, dirs []string) ([]*Repair, error) {
 	return findRepairs(ctx, vfs.Default, dirs)
 }
 
 func findRepairs(ctx context.Context, fsys vfs.FS, dirs []string) ([]*Repair, error) {
 	v := &verifier{
-		fs: fsys, isLocked: func(string) (bool, error) { return false, nil }, // Apply takes the lock.
+		fs: fsys, isLocked: func(string) (bool, error) { return false, nil }, // Skip the lock check here, because Apply takes the lock.
 		emit: func(*Finding) error { return nil }, node: kafka.NoNode,
 	}
 	var all []*Repair
@@ -130,18 +128,18 @@ func findRepairs(ctx context.Context, fsys vfs.FS, dirs []string) ([]*Repair, er
 		if err != nil {
 			return nil, err
 		}
-		if d.single { // Its checkpoints say what must be there.
+		if d.single { // The checkpoints in the parent log directory show which offsets must exist.
 			whole, err := scanDir(v.fs, d.path, v.report)
 			if err != nil {
 				return nil, err
 			}
 			d.clean, d.offsets = whole.clean, whole.offsets
 		}
-		for _, f := range d.folders {
-			if f.state != storage.FolderOK || f.unfinished { // Only after a start can one tell what is missing there.
+		for _, f := range d.partitionDirs {
+			if f.state != storage.FolderOK || f.unfinished { // Missing records cannot be identified in these directories until the node has started.
 				continue
 			}
-			if f.isMetadata() { // It has a recovery point of its own.
+			if f.isMetadata() { // The metadata log keeps its recovery point in its own directory.
 				if f.dir, err = scanDir(v.fs, f.path, v.report); err != nil {
 					return nil, err
 				}
@@ -158,8 +156,8 @@ func findRepairs(ctx context.Context, fsys vfs.FS, dirs []string) ([]*Repair, er
 	return all, findReplicas(ctx, fsys, dirs, all)
 }
 
-// findReplicas fills in Replicas if the metadata is in one of dirs, or beside a damaged directory, and
-// can be read.
+// findReplicas sets Replicas in each repair, provided that readable metadata is in one of dirs or next to a damaged
+// partition directory.
 func findReplicas(ctx context.Context, fsys vfs.FS, dirs []string, all []*Repair) error {
 	if len(all) == 0 {
 		return nil
@@ -167,10 +165,10 @@ func findReplicas(ctx context.Context, fsys vfs.FS, dirs []string, all []*Repair
 	for _, r := range all {
 		dirs = append(slices.Clip(dirs), filepath.Dir(r.Dir))
 	}
-	var l *loaded
+	var l *loadedMetadata
 	if f, err := findMetadata(fsys, dirs); err == nil {
-		m := metadataReader{fs: fsys, folder: f, report: func(*Finding) {}}
-		l, _ = m.load(ctx) // It may be what is to be repaired.
+		m := metadataReader{fs: fsys, partitionDir: f, report: func(*Finding) {}}
+		l, _ = m.load(ctx) // Ignore the error, because the metadata log itself may be the damaged log.
 	}
 	if l == nil {
 		return ctx.Err()
@@ -183,7 +181,7 @@ func findReplicas(ctx context.Context, fsys vfs.FS, dirs []string, all []*Repair
 	return nil
 }
 
-func (f *folder) findRepair(ctx context.Context, fsys vfs.FS) (*Repair, error) {
+func (f *partitionDir) findRepair(ctx context.Context, fsys vfs.FS) (*Repair, error) {
 	r := &Repair{Partition: f.tp.String(), Dir: f.path, fs: fsys, tp: f.tp, Segments: []*SegmentRepair{}, metadata: f.isMetadata()}
 	for _, path := range f.orphans {
 		info, err := fsys.Stat(path)
@@ -200,9 +198,9 @@ func (f *folder) findRepair(ctx context.Context, fsys vfs.FS) (*Repair, error) {
 	}
 	epoch := kafka.NoLeaderEpoch
 	for i, files := range f.segments {
-		due, last := recoveryPoint, i+1 == len(f.segments)
+		expectedOffset, last := recoveryPoint, i+1 == len(f.segments)
 		if !last {
-			due = f.segments[i+1].base
+			expectedOffset = f.segments[i+1].base
 		}
 		s := &segmentRepairer{
 			SegmentRepair: &SegmentRepair{File: f.file(files.base, segment.LogSuffix), Lost: []OffsetRange{}, epoch: epoch},
@@ -213,16 +211,16 @@ func (f *folder) findRepair(ctx context.Context, fsys vfs.FS) (*Repair, error) {
 		}
 		switch {
 		case last && f.isMetadata():
-			s.takeBack(math.MaxInt64) // Nobody compacts it: every leap is wrong.
-		case s.next > due && (!last || f.dir.clean):
-			s.takeBack(due)
+			s.closeOffsetGap(math.MaxInt64) // The metadata log is never compacted, so any offset gap is corruption.
+		case s.next > expectedOffset && (!last || f.dir.clean):
+			s.closeOffsetGap(expectedOffset)
 		}
 		lost := last || s.lost || len(r.orphans) > 0
-		if !lost && s.next < due {
-			lost = f.indexed(fsys, files.base) >= s.next
+		if !lost && s.next < expectedOffset {
+			lost = f.lastTimeIndexOffset(fsys, files.base) >= s.next
 		}
-		if lost && s.next < due {
-			s.lose(s.next, due)
+		if lost && s.next < expectedOffset {
+			s.markLost(s.next, expectedOffset)
 		}
 		if epoch = s.epoch; s.changes() {
 			r.Segments = append(r.Segments, s.SegmentRepair)
@@ -231,8 +229,9 @@ func (f *folder) findRepair(ctx context.Context, fsys vfs.FS) (*Repair, error) {
 	return r, nil
 }
 
-// indexed returns the last offset that the time index of a segment knows.
-func (f *folder) indexed(fsys vfs.FS, base kafka.Offset) kafka.Offset {
+// lastTimeIndexOffset returns the last offset in a segment's time index, or noOffset if the index is empty or
+// unreadable.
+func (f *partitionDir) lastTimeIndexOffset(fsys vfs.FS, base kafka.Offset) kafka.Offset {
 	data, err := vfs.ReadFile(fsys, f.file(base, segment.TimeIndexSuffix))
 	n := len(data) / segment.TimeIndexEntrySize
 	if err != nil || n == 0 {
@@ -241,18 +240,18 @@ func (f *folder) indexed(fsys vfs.FS, base kafka.Offset) kafka.Offset {
 	return segment.ParseTimeIndexEntry(base, data[(n-1)*segment.TimeIndexEntrySize:]).Offset
 }
 
-// segmentRepairer reads a segment and gathers the pieces of the new one.
+// segmentRepairer reads a damaged segment and collects the pieces of the repaired file.
 type segmentRepairer struct {
 	*SegmentRepair
-	next kafka.Offset // Of the next batch.
-	end  int64        // Position after the last batch.
-	lost bool         // Records before the next batch are lost.
-	torn bool         // A start may cut the end off.
-	// leap is the last batch if it begins above due, the offset after the one before; before
-	// is the number of pieces without it.
-	leap   record.Batch
-	due    kafka.Offset
-	before int
+	next kafka.Offset // next is the expected base offset of the next batch.
+	end  int64        // end is the byte position after the last accepted batch.
+	lost bool         // lost is true if records before the next batch are lost.
+	torn bool         // torn is true if the node may truncate the end of this segment at startup.
+	// gapBatch is the last batch if an offset gap precedes it, and nil otherwise. expectedOffset is the base offset
+	// that the batch would have without the gap, and piecesBeforeGap is the number of pieces before it.
+	gapBatch        record.Batch
+	expectedOffset  kafka.Offset
+	piecesBeforeGap int
 }
 
 func (s *segmentRepairer) read(ctx context.Context, fsys vfs.FS) error {
@@ -278,7 +277,7 @@ func (s *segmentRepairer) read(ctx context.Context, fsys vfs.FS) error {
 		if !found {
 			position = w.size
 		}
-		if err := s.unframed(win, position); err != nil {
+		if err := s.repairUnframed(win, position); err != nil {
 			return err
 		}
 		if !found && s.end < w.size {
@@ -288,8 +287,7 @@ func (s *segmentRepairer) read(ctx context.Context, fsys vfs.FS) error {
 	return nil
 }
 
-// finish takes note of bytes at the end of the file that are no batch. Those that the next
-// start cuts off by itself do not count.
+// finish counts the bytes at the end of the file that do not form a batch, unless the node truncates them at startup.
 func (s *segmentRepairer) finish(w *walker, problem *Finding) error {
 	zeros, err := w.zeros(s.end)
 	if torn := zeros || problem != nil && problem.Code == codeBatchTorn.Name; !s.torn || !torn {
@@ -299,19 +297,19 @@ func (s *segmentRepairer) finish(w *walker, problem *Finding) error {
 	return err
 }
 
-// unframed takes the bytes up to position, where the next batch begins: one batch whose
-// length or magic is wrong, or lost records.
-func (s *segmentRepairer) unframed(w *window, position int64) error {
+// repairUnframed handles the bytes before the next valid batch, which starts at position. They are either one batch
+// with a corrupt length or magic byte, which is corrected, or lost records.
+func (s *segmentRepairer) repairUnframed(w *window, position int64) error {
 	if n := position - s.end; n >= record.HeaderSize && n <= maxBatchBytes {
 		b, err := w.at(s.end, int(n))
 		if err != nil {
 			return err
 		}
-		mended := record.Batch(slices.Clone(b))
-		mended.SetFrame()
-		if mended.Check() == nil && mended.BaseOffset() == s.next {
-			s.mend(mended)
-			s.follow(mended, position)
+		reframed := record.Batch(slices.Clone(b))
+		reframed.SetFrame()
+		if reframed.Check() == nil && reframed.BaseOffset() == s.next {
+			s.addCorrected(reframed)
+			s.advancePast(reframed, position)
 			return nil
 		}
 	}
@@ -322,7 +320,8 @@ func (s *segmentRepairer) unframed(w *window, position int64) error {
 	return nil
 }
 
-// batch takes a batch that is framed, and reports whether it is whole or could be mended.
+// batch adds a correctly framed batch to the repaired file. It reports whether the batch is valid or could be
+// corrected.
 func (s *segmentRepairer) batch(b *batch) bool {
 	if b.Magic != record.Magic || b.data == nil {
 		if !b.valid() {
@@ -330,7 +329,7 @@ func (s *segmentRepairer) batch(b *batch) bool {
 		}
 		s.keep(b.position, b.end())
 		if s.next, s.end = b.Offset+1, b.end(); b.Magic == record.Magic {
-			s.follow(b.v2(), b.end())
+			s.advancePast(b.v2(), b.end())
 		}
 		return true
 	}
@@ -345,65 +344,65 @@ func (s *segmentRepairer) batch(b *batch) bool {
 			return false
 		}
 	}
-	if whole.BaseOffset() < s.next && !s.takeBack(whole.BaseOffset()) {
+	if whole.BaseOffset() < s.next && !s.closeOffsetGap(whole.BaseOffset()) {
 		if s.lost || bits.OnesCount64(uint64(whole.BaseOffset()^s.next)) != 1 {
 			return false
 		}
 		whole, changed = whole.Clone(), true
 		whole.SetBaseOffset(s.next)
 	}
-	s.leap = nil
+	s.gapBatch = nil
 	switch {
 	case whole.BaseOffset() == s.next:
 	case s.lost:
-		s.lose(s.next, whole.BaseOffset())
-	default: // Compaction has left a gap, or the offset is wrong: see takeBack.
-		s.leap, s.due, s.before = whole.Clone(), s.next, len(s.pieces)
-		s.pieces = append(s.pieces, piece{}) // Of its own.
+		s.markLost(s.next, whole.BaseOffset())
+	default: // Either compaction left a gap or the base offset is corrupt. See closeOffsetGap.
+		s.gapBatch, s.expectedOffset, s.piecesBeforeGap = whole.Clone(), s.next, len(s.pieces)
+		s.pieces = append(s.pieces, piece{}) // The empty piece keeps this batch from being merged with the previous piece.
 	}
 	s.lost = false
 	if changed {
-		s.mend(whole)
+		s.addCorrected(whole)
 	} else {
 		s.keep(b.position, b.end())
 	}
-	s.follow(whole, b.end())
+	s.advancePast(whole, b.end())
 	return true
 }
 
-// takeBack corrects the base offset of the last batch, which lies outside of its checksum,
-// if that is what keeps offset from being the next: one bit made it leap too far.
-func (s *segmentRepairer) takeBack(offset kafka.Offset) bool {
-	if s.leap == nil || bits.OnesCount64(uint64(s.leap.BaseOffset()^s.due)) != 1 {
+// closeOffsetGap corrects a flipped bit in the base offset of the last batch, which the checksum does not cover. It
+// reports whether the base offset differs from the expected one in a single bit and the corrected batch ends at or
+// before offset.
+func (s *segmentRepairer) closeOffsetGap(offset kafka.Offset) bool {
+	if s.gapBatch == nil || bits.OnesCount64(uint64(s.gapBatch.BaseOffset()^s.expectedOffset)) != 1 {
 		return false
 	}
-	s.leap.SetBaseOffset(s.due)
-	if s.leap.NextOffset() > offset {
+	s.gapBatch.SetBaseOffset(s.expectedOffset)
+	if s.gapBatch.NextOffset() > offset {
 		return false
 	}
-	s.pieces = s.pieces[:s.before]
-	s.mend(s.leap)
-	s.next = s.leap.NextOffset()
+	s.pieces = s.pieces[:s.piecesBeforeGap]
+	s.addCorrected(s.gapBatch)
+	s.next = s.gapBatch.NextOffset()
 	return true
 }
 
-func (s *segmentRepairer) follow(b record.Batch, end int64) {
+func (s *segmentRepairer) advancePast(b record.Batch, end int64) {
 	s.next, s.end, s.epoch = b.NextOffset(), end, b.LeaderEpoch()
 }
 
-// Apply carries out a repair. The node must be stopped. Of each file that it changes or
-// removes a copy stays beside it, with the suffix .damaged.
+// Apply executes the repair. The node must be stopped. Apply keeps a copy of each segment that it rewrites, and of each
+// orphaned index, with the suffix .damaged.
 func (r *Repair) Apply() (err error) {
 	if err := r.checkMetadata(); err != nil {
 		return err
 	}
 	if r.Diverges() && !r.DespiteReplicas {
-		return fmt.Errorf("%s has other replicas, whose records this one would lack for ever: move %s out of its log directory and start the node, "+
-			"which copies the partition again; only if the others have lost them, too, repair it with --despite-replicas", r.Partition, r.Dir)
+		return fmt.Errorf("%s has other replicas, and this repair would permanently drop records that they may have: move %s out of its log directory and start the node, "+"which replicates the partition again. Use --despite-replicas only if the other replicas have also lost the records", r.Partition, r.Dir)
 	}
 	lock, err := r.fs.Lock(filepath.Join(filepath.Dir(r.Dir), lockFile))
 	if errors.Is(err, vfs.ErrLocked) {
-		return fmt.Errorf("a running node uses %s: stop it first", filepath.Dir(r.Dir))
+		return fmt.Errorf("a running node is using %s: stop it first", filepath.Dir(r.Dir))
 	}
 	if err != nil {
 		return err
@@ -425,16 +424,16 @@ func (r *Repair) Apply() (err error) {
 	return r.fs.SyncDir(r.Dir)
 }
 
-// apply writes the new file beside the old one and has it take its place. The indexes go:
-// the next start makes them anew.
+// apply writes the repaired segment to a temporary file and renames it over the old one. It removes the offset and time
+// indexes, which the node rebuilds at startup.
 func (s *SegmentRepair) apply(fsys vfs.FS) error {
 	old, err := fsys.OpenFile(s.File, os.O_RDONLY, 0)
 	switch {
-	case errors.Is(err, fs.ErrNotExist): // There was no segment left.
+	case errors.Is(err, fs.ErrNotExist): // There is nothing to back up if all segments were lost.
 	case err != nil:
 		return err
 	default:
-		defer func() { _ = old.Close() }() // Only read.
+		defer func() { _ = old.Close() }() // The file was only read, so the error does not matter.
 		size, err := old.Size()
 		if err == nil {
 			err = writePieces(fsys, s.File+damagedSuffix, old, []piece{{to: size}})
@@ -456,7 +455,7 @@ func (s *SegmentRepair) apply(fsys vfs.FS) error {
 	return fsys.Rename(temporary, s.File)
 }
 
-// writePieces writes a file durably, but for its name.
+// writePieces writes the pieces to a file and syncs it. The caller must sync the directory.
 func writePieces(fsys vfs.FS, path string, old vfs.File, pieces []piece) error {
 	f, err := fsys.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o644)
 	if err != nil {

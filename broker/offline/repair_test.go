@@ -11,12 +11,13 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// repair repairs everything and gives what was done.
-func (w *world) repair() []*Repair {
+// repair finds and applies all repairs, and returns them.
+func (w *fixture) repair() []*Repair {
 	w.t.Helper()
 	repairs, err := findRepairs(w.t.Context(), w.fs, []string{testDir})
 	w.must(err)
@@ -26,9 +27,9 @@ func (w *world) repair() []*Repair {
 	return repairs
 }
 
-// readEvents opens the repaired log, which must be online and without gaps, and counts its
-// records.
-func (w *world) readEvents() (end kafka.Offset, records int) {
+// readEvents opens the log of the topic events, checks that it is online and has no offset gaps, and returns its end
+// offset and record count.
+func (w *fixture) readEvents() (end kafka.Offset, records int) {
 	w.t.Helper()
 	m := w.storage()
 	l, ok := m.Log(kafka.TopicPartition{Topic: "events"})
@@ -43,13 +44,13 @@ func (w *world) readEvents() (end kafka.Offset, records int) {
 		s.Release()
 		w.must(err)
 		if len(b) == 0 {
-			w.t.Fatalf("nothing at offset %d of %d", next, end)
+			w.t.Fatalf("no batch at offset %d; the log ends at %d", next, end)
 		}
 		for len(b) > 0 {
 			batch, rest, err := record.Read(b)
 			w.must(err)
 			if err := batch.Check(); err != nil || batch.BaseOffset() != next {
-				w.t.Fatalf("offset %d where %d should be: %v", batch.BaseOffset(), next, err)
+				w.t.Fatalf("got base offset %d, want %d: %v", batch.BaseOffset(), next, err)
 			}
 			next, b, records = batch.NextOffset(), rest, records+int(batch.Count())
 		}
@@ -58,32 +59,34 @@ func (w *world) readEvents() (end kafka.Offset, records int) {
 	return end, records
 }
 
-// A flipped bit costs nothing, wherever it is but in a leader epoch, which nothing vouches for.
-func TestRepairTurnsBackAFlippedBit(t *testing.T) {
-	w := newWorld(t)
-	random := rand.New(rand.NewPCG(1, 2))
+// Repair must correct a flipped bit anywhere in a batch without data loss. The exception is the leader epoch, which
+// cannot be validated.
+func TestRepairCorrectsFlippedBit(t *testing.T) {
+	t.Parallel()
+	w := newFixture(t)
+	rng := rand.New(rand.NewPCG(1, 2))
 	segments := len(w.segments())
-	for i := range 200 {
-		path := w.file(random.IntN(segments), segment.LogSuffix)
-		sound := w.read(path)
-		at := random.IntN(len(sound))
+	for i := range testtier.Pick(40, 200) {
+		path := w.file(rng.IntN(segments), segment.LogSuffix)
+		intact := w.read(path)
+		at := rng.IntN(len(intact))
 		if i%2 == 0 {
-			at -= placeInBatch(sound, at) - random.IntN(record.HeaderSize) // Most is in the headers.
+			at -= positionInBatch(intact, at) - rng.IntN(record.HeaderSize) // Half of the cases target the batch header, because it has the most special cases.
 		}
-		damaged := bytes.Clone(sound)
-		damaged[at] ^= 1 << random.IntN(8)
+		damaged := bytes.Clone(intact)
+		damaged[at] ^= 1 << rng.IntN(8)
 		w.write(path, damaged)
 		repairs := w.repair()
-		if now := w.read(path); !bytes.Equal(now, sound) && !isLeaderEpoch(placeInBatch(sound, at)) {
-			t.Errorf("byte %d, %d of its batch: %d bytes instead of %d after %+v", at, placeInBatch(sound, at), len(now), len(sound), repairs)
+		if now := w.read(path); !bytes.Equal(now, intact) && !isLeaderEpoch(positionInBatch(intact, at)) {
+			t.Errorf("byte %d, %d of its batch: %d bytes instead of %d after %+v", at, positionInBatch(intact, at), len(now), len(intact), repairs)
 		}
-		w.write(path, sound)
+		w.write(path, intact)
 	}
 }
 
 func isLeaderEpoch(at int) bool { return at >= 12 && at < 16 }
 
-func placeInBatch(batches []byte, at int) int {
+func positionInBatch(batches []byte, at int) int {
 	for at >= record.Batch(batches).Size() {
 		size := record.Batch(batches).Size()
 		batches, at = batches[size:], at-size
@@ -91,9 +94,10 @@ func placeInBatch(batches []byte, at int) int {
 	return at
 }
 
-// What is lost is replaced by empty batches: the log has all its offsets, and goes on where it did.
-func TestRepairKeepsAllThatCanBeRead(t *testing.T) {
-	w := newWorld(t)
+// Repair must replace lost records with empty batches, so that the log keeps all offsets and its end offset.
+func TestRepairKeepsReadableBatches(t *testing.T) {
+	t.Parallel()
+	w := newFixture(t)
 	wantEnd, all := w.readEvents()
 	last := len(w.segments()) - 1
 	for n := range last + 1 {
@@ -105,7 +109,8 @@ func TestRepairKeepsAllThatCanBeRead(t *testing.T) {
 			"removed": nil,
 		} {
 			t.Run(fmt.Sprintf("%s %d", name, n), func(t *testing.T) {
-				w := newWorld(t)
+				t.Parallel()
+				w := newFixture(t)
 				path := w.file(n, segment.LogSuffix)
 				before := w.read(path)
 				if damage == nil {
@@ -114,10 +119,10 @@ func TestRepairKeepsAllThatCanBeRead(t *testing.T) {
 					w.edit(path, damage)
 				}
 				if len(w.repair()) != 1 {
-					t.Fatal("nothing to repair")
+					t.Fatal("want exactly one repair")
 				}
 				if again := w.repair(); len(again) != 0 {
-					t.Fatalf("again: %+v", again[0])
+					t.Fatalf("a second run found another repair: %+v", again[0])
 				}
 				end, records := w.readEvents()
 				if end != wantEnd || records >= all || records < all-len(before)/50 {
@@ -128,23 +133,24 @@ func TestRepairKeepsAllThatCanBeRead(t *testing.T) {
 	}
 }
 
-func TestRepairLeavesNoHoleInOneOfSeveralReplicas(t *testing.T) {
-	for _, dir := range []string{testDir, testFolder} {
-		w := newWorld(t)
+func TestRepairRejectsDataLossOnReplicatedPartition(t *testing.T) {
+	t.Parallel()
+	for _, dir := range []string{testDir, testPartitionDir} {
+		w := newFixture(t)
 		change := metadata.NewPartitionChange(2, 0, testTopicID)
 		change.Replicas, change.Directories = []kafka.NodeID{1, 2}, []kafka.UUID{testDirectory, {2}}
-		w.edit(metaFolder+"/"+segment.FileName(0, segment.LogSuffix), func(b []byte) []byte { return append(b, metadataBatches(5, change)...) })
+		w.edit(testMetadataDir+"/"+segment.FileName(0, segment.LogSuffix), func(b []byte) []byte { return append(b, metadataBatches(5, change)...) })
 		path := w.file(1, segment.LogSuffix)
 		w.edit(path, func(b []byte) []byte { b[1000] ^= 1; return b })
 		if len(w.repair()) != 1 {
-			t.Fatal("a flipped bit is not turned back")
+			t.Fatal("the flipped bit was not corrected")
 		}
 		w.edit(path, func(b []byte) []byte { clear(b[1000:3000]); return b })
 		damaged := w.read(path)
 		repairs, err := findRepairs(t.Context(), w.fs, []string{dir})
 		w.must(err)
 		if err := repairs[0].Apply(); err == nil || !bytes.Equal(w.read(path), damaged) {
-			t.Fatalf("in %s records are given up that another replica has: %v", dir, err)
+			t.Fatalf("repair of %s dropped records that another replica has: %v", dir, err)
 		}
 		repairs[0].DespiteReplicas = true
 		w.must(repairs[0].Apply())
@@ -152,21 +158,22 @@ func TestRepairLeavesNoHoleInOneOfSeveralReplicas(t *testing.T) {
 	}
 }
 
-// A flipped bit in the cluster's metadata is turned back; records that are lost are not
-// replaced, since others rest on them.
-func TestRepairOfMetadata(t *testing.T) {
-	w := newWorld(t)
-	path := metaFolder + "/" + segment.FileName(0, segment.LogSuffix)
-	sound := w.read(path)
-	for at := 0; at < len(sound); at += 3 {
-		if isLeaderEpoch(placeInBatch(sound, at)) {
+// Repair must correct a flipped bit in the metadata log. It must fail if metadata records are lost, because later
+// records depend on them.
+func TestRepairOfMetadataLogNeverDropsRecords(t *testing.T) {
+	t.Parallel()
+	w := newFixture(t)
+	path := testMetadataDir + "/" + segment.FileName(0, segment.LogSuffix)
+	intact := w.read(path)
+	for at := 0; at < len(intact); at += testtier.Pick(11, 3) {
+		if isLeaderEpoch(positionInBatch(intact, at)) {
 			continue
 		}
-		damaged := bytes.Clone(sound)
+		damaged := bytes.Clone(intact)
 		damaged[at] ^= 1 << (at % 8)
 		w.write(path, damaged)
-		if repairs := w.repair(); !bytes.Equal(w.read(path), sound) {
-			t.Fatalf("byte %d of %d, %d of its batch, is not mended: %+v", at, len(sound), placeInBatch(sound, at), repairs)
+		if repairs := w.repair(); !bytes.Equal(w.read(path), intact) {
+			t.Fatalf("byte %d of %d (byte %d of its batch) was not corrected: %+v", at, len(intact), positionInBatch(intact, at), repairs)
 		}
 	}
 	w.edit(path, func(b []byte) []byte { clear(b[100:400]); return b })
@@ -174,23 +181,24 @@ func TestRepairOfMetadata(t *testing.T) {
 	repairs, err := findRepairs(t.Context(), w.fs, []string{testDir})
 	w.must(err)
 	if len(repairs) != 1 || repairs[0].Apply() == nil || !bytes.Equal(w.read(path), damaged) {
-		t.Errorf("lost metadata: %+v", repairs)
+		t.Errorf("want one repair that fails without changing the log, got %+v", repairs)
 	}
 }
 
-// The node names the directory of a damaged partition for the repair: it can be given even when
-// all of its segments are lost.
-func TestRepairTakesAFolderWithoutSegments(t *testing.T) {
-	w := newWorld(t)
-	folder := testFolder
-	entries, err := w.fs.ReadDir(folder)
+// The node's error message tells the operator to repair the partition directory, so repair must accept that directory
+// even if all of its segments are lost.
+func TestRepairAcceptsPartitionDirWithoutSegments(t *testing.T) {
+	t.Parallel()
+	w := newFixture(t)
+	partitionDir := testPartitionDir
+	entries, err := w.fs.ReadDir(partitionDir)
 	w.must(err)
 	for _, e := range entries {
 		if filepath.Ext(e.Name()) == segment.LogSuffix {
-			w.must(w.fs.Remove(filepath.Join(folder, e.Name())))
+			w.must(w.fs.Remove(filepath.Join(partitionDir, e.Name())))
 		}
 	}
-	for _, dir := range []string{testDir, folder} {
+	for _, dir := range []string{testDir, partitionDir} {
 		repairs, err := findRepairs(t.Context(), w.fs, []string{dir})
 		if err != nil || len(repairs) != 1 {
 			t.Errorf("%s: %+v, %v", dir, repairs, err)

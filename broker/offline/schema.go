@@ -9,45 +9,45 @@ import (
 	"sync"
 )
 
-// coordinatorRecords describes the records of the cluster's own topics.
+// coordinatorRecords holds the schemas of the records in the coordinators' internal topics.
 //
 //go:embed coordinator_records.txt
 var coordinatorRecords string
 
-// versions is a range of versions, both ends included; none if max < min.
+// versions is an inclusive range of versions. It is empty if max < min.
 type versions struct{ min, max int16 }
 
 func (v versions) has(version int16) bool { return version >= v.min && version <= v.max }
 
-// schemaField is one field of a record.
+// schemaField describes one field in a record schema.
 type schemaField struct {
 	name string
-	// kind is a primitive type, or empty for a struct with fields.
+	// kind is the name of a primitive type, or "" for a nested struct.
 	kind     string
 	array    bool
 	versions versions
 	null     versions
-	tag      int // -1 if it is not tagged.
+	tag      int // tag is -1 for a field that is not a tagged field.
 	fields   []*schemaField
 }
 
-// message is the key or the value of a kind of record.
+// message is the schema of the key or value of one record type.
 type message struct {
 	name            string
 	valid, flexible versions
 	fields          []*schemaField
 }
 
-// recordType is a kind of record: its number is the version of its key.
+// recordType holds the key and value schemas of a record type. The version prefix of a key identifies the type.
 type recordType struct{ key, value *message }
 
 var loadSchema = sync.OnceValues(func() (map[string]map[int16]recordType, error) { return parseSchema(coordinatorRecords) })
 
-// parseSchema reads the text of coordinator_records.txt.
+// parseSchema parses the content of coordinator_records.txt into record types, keyed by topic and type number.
 func parseSchema(text string) (map[string]map[int16]recordType, error) {
 	topics := map[string]map[int16]recordType{}
 	var topic map[int16]recordType
-	var open []*[]*schemaField // By depth.
+	var open []*[]*schemaField // open holds the field list that is being filled at each indentation depth.
 	for number, line := range strings.Split(text, "\n") {
 		words := strings.Fields(line)
 		if len(words) == 0 || words[0] == "#" {
@@ -127,7 +127,7 @@ func parseField(words []string) (*schemaField, error) {
 	return f, nil
 }
 
-// parseVersions reads n, n-m, n+ or none.
+// parseVersions parses a version range of the form "n", "n-m", "n+" or "none".
 func parseVersions(s string) (versions, error) {
 	if s == "none" {
 		return versions{max: -1}, nil

@@ -10,34 +10,34 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 )
 
-// MetadataOptions says what LoadMetadata shows.
+// MetadataOptions controls the output of LoadMetadata.
 type MetadataOptions struct {
-	// Secrets shows credentials, which are hidden otherwise.
+	// Secrets includes credentials, which are redacted by default.
 	Secrets bool
 }
 
-// Metadata is the cluster's metadata at the end of the log.
+// Metadata is the cluster metadata as of the end of the metadata log.
 type Metadata struct {
-	// Offset and Epoch are those of the last record.
+	// Offset and Epoch are the offset and leader epoch of the last record that was applied.
 	Offset int64
 	Epoch  int32
-	// Snapshot is the file that the rest of the log was applied to; empty if the log
-	// was read from its beginning.
+	// Snapshot is the path of the snapshot that the replay started from. It is empty if the log was replayed from the
+	// beginning.
 	Snapshot string
-	// Root is the tree of it all.
+	// Root is the root of the metadata tree.
 	Root *Node
 }
 
-// Node is a directory with children, or a leaf with a value.
+// Node is a node of the metadata tree: either a directory with children or a leaf with a value.
 type Node struct {
 	Name string
-	// Value is a leaf's; nil for a directory.
+	// Value is the JSON value of a leaf. It is nil for a directory.
 	Value json.RawMessage
-	// Children are in order: numbers by value, names by letter.
+	// Children are sorted numerically if their names are numbers, and alphabetically otherwise.
 	Children []*Node
 }
 
-// MarshalJSON gives directories as objects.
+// MarshalJSON encodes a leaf as its value and a directory as a JSON object.
 func (n *Node) MarshalJSON() ([]byte, error) {
 	if n.Value != nil {
 		return n.Value, nil
@@ -58,12 +58,12 @@ func (n *Node) MarshalJSON() ([]byte, error) {
 	return append(b, '}'), nil
 }
 
-// Get returns the node at a path such as /topics/events/partitions/0; the root for an
-// empty one. The error tells how far the path leads.
+// Get returns the node at a path such as /topics/events/partitions/0, or n itself for an empty path. The error names
+// the first path element that does not exist.
 func (n *Node) Get(path string) (*Node, error) {
 	at := ""
 	for rest := strings.Trim(path, "/"); rest != ""; {
-		// Names may hold slashes: the longest that fits counts.
+		// Names may contain slashes, so choose the child with the longest matching name.
 		var next *Node
 		for _, c := range n.Children {
 			if c.Name == rest || strings.HasPrefix(rest, c.Name+"/") {
@@ -89,7 +89,7 @@ func leaf(name string, value any) *Node { return &Node{Name: name, Value: toJSON
 
 func (n *Node) add(c *Node) { n.Children = append(n.Children, c) }
 
-func newMetadata(l *loaded, o MetadataOptions) *Metadata {
+func newMetadata(l *loadedMetadata, o MetadataOptions) *Metadata {
 	im := l.image
 	return &Metadata{
 		Offset: int64(im.Offset()), Epoch: int32(im.Epoch()), Snapshot: l.snapshot,

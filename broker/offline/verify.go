@@ -16,24 +16,24 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// maxVerifiers bounds how many partitions are read at a time.
+// maxVerifiers is the maximum number of partitions that are verified concurrently.
 const maxVerifiers = 4
 
-// VerifyOptions says how Verify reports. The zero value is useful.
+// VerifyOptions controls the progress reporting of Verify. The zero value is valid.
 type VerifyOptions struct {
-	// Progress is called now and then, from several goroutines; may be nil.
+	// Progress, if not nil, is called periodically, possibly from several goroutines at once.
 	Progress func(Progress)
 }
 
-// Progress says how far a verification has come.
+// Progress describes how much of a verification is complete.
 type Progress struct {
-	// Bytes of TotalBytes have been read; the total is that of the .log files.
+	// Bytes is the number of bytes read so far, and TotalBytes is the total size of the .log files.
 	Bytes, TotalBytes int64
-	// Partitions of TotalPartitions are done.
+	// Partitions is the number of partitions verified so far, out of TotalPartitions.
 	Partitions, TotalPartitions int
 }
 
-// Summary says what was verified.
+// Summary counts the verified items and the findings of each severity.
 type Summary struct {
 	Dirs       int   `json:"dirs"`
 	Partitions int   `json:"partitions"`
@@ -53,23 +53,23 @@ type verifier struct {
 	isLocked func(path string) (bool, error)
 
 	dirs  []*logDir
-	image *metadata.Image // nil if it is not known.
-	node  kafka.NodeID    // NoNode if it is not known.
+	image *metadata.Image // image is nil if the cluster metadata is unavailable.
+	node  kafka.NodeID    // node is kafka.NoNode if the node ID is unknown.
 
 	segments, batches, records, bytes atomic.Int64
 	total                             Progress
 	done                              atomic.Int64
 
-	mu      sync.Mutex // Guards the fields below; held while emit runs.
+	mu      sync.Mutex // mu guards the fields below and is held while emit runs.
 	emit    func(*Finding) error
 	summary Summary
-	err     error // The first of emit.
+	err     error // err is the first error that emit returned.
 }
 
-// Verify reads all log directories of a stopped node, or single directories of
-// partitions, and hands what is wrong to emit, which is never called twice at a time. Findings of a partition come
-// together, partitions in any order. It ends with the first error of emit or the
-// context; other errors say that a directory cannot be read.
+// Verify checks the log directories or individual partition directories of a stopped node, and calls emit for each
+// finding. Calls to emit are never concurrent. The findings of one partition are emitted together, and partitions are
+// in no particular order. Verify returns an error if emit fails, the context is canceled, or a directory cannot be
+// read.
 func Verify(ctx context.Context, dirs []string, o VerifyOptions, emit func(*Finding) error) (*Summary, error) {
 	v := &verifier{fs: vfs.Default, progress: o.Progress, isLocked: vfs.Locked, emit: emit, node: kafka.NoNode}
 	return v.verify(ctx, dirs)
@@ -88,14 +88,14 @@ func (v *verifier) verify(ctx context.Context, dirs []string) (*Summary, error) 
 	if err := v.loadMetadata(ctx); err != nil {
 		return nil, err
 	}
-	v.checkFolders()
+	v.checkPartitionDirs()
 	err := v.partitions(ctx)
 	v.summary.Segments, v.summary.Batches = v.segments.Load(), v.batches.Load()
 	v.summary.Records, v.summary.Bytes = v.records.Load(), v.bytes.Load()
 	return &v.summary, errors.Join(err, v.err)
 }
 
-// report takes a finding and counts it.
+// report counts and emits one finding.
 func (v *verifier) report(f *Finding) { v.reportAll([]*Finding{f}) }
 
 func (v *verifier) reportAll(findings []*Finding) {
@@ -122,19 +122,19 @@ func (v *verifier) failed() error {
 	return v.err
 }
 
-// scan reads the names in one directory, which may be a partition's own directory.
+// scan lists dir, which is either a log directory or a single partition directory.
 func (v *verifier) scan(dir string) (*logDir, error) {
 	abs, err := filepath.Abs(dir)
 	if err != nil {
 		abs = dir
 	}
 	if tp, state, ok := storage.ParseFolderName(filepath.Base(abs)); ok {
-		f, err := scanFolder(v.fs, dir)
+		f, err := scanPartitionDir(v.fs, dir)
 		if err != nil {
 			return nil, err
 		}
-		if len(f.segments) > 0 || f.partitionMetadata { // All segments may be lost.
-			d := &logDir{path: filepath.Dir(dir), folders: []*folder{f}, single: true}
+		if len(f.segments) > 0 || f.partitionMetadata { // A partition directory may have lost all of its segments.
+			d := &logDir{path: filepath.Dir(dir), partitionDirs: []*partitionDir{f}, single: true}
 			f.dir, f.tp, f.state = d, tp, state
 			f.readTopicID(v.fs, v.report)
 			return d, nil
@@ -144,20 +144,20 @@ func (v *verifier) scan(dir string) (*logDir, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(d.folders) == 0 && !d.formatted {
-		return nil, fmt.Errorf("%s is no log directory: it holds neither meta.properties nor directories of partitions", dir)
+	if len(d.partitionDirs) == 0 && !d.formatted {
+		return nil, fmt.Errorf("%s is not a log directory: it contains neither meta.properties nor partition directories", dir)
 	}
 	locked, err := v.isLocked(filepath.Join(dir, lockFile))
 	if err != nil {
-		v.report(found(codeUnreadable, filepath.Join(dir, lockFile), "%v", err).as(Warning))
+		v.report(newFinding(codeUnreadable, filepath.Join(dir, lockFile), "%v", err).withSeverity(Warning))
 	}
 	if locked {
-		v.report(found(codeRunning, dir, "a running node uses the directory"))
+		v.report(newFinding(codeRunning, dir, "a running node is using the directory"))
 	}
 	return d, nil
 }
 
-// checkOwners compares the directories' meta.properties.
+// checkOwners checks that the log directories belong to the same node and cluster and have distinct directory IDs.
 func (v *verifier) checkOwners() {
 	var first *logDir
 	ids := map[kafka.UUID]*logDir{}
@@ -167,12 +167,12 @@ func (v *verifier) checkOwners() {
 		}
 		if !d.formatted {
 			if !d.metaReported {
-				v.report(found(codeMeta, d.path, "meta.properties is missing"))
+				v.report(newFinding(codeMeta, d.path, "meta.properties is missing"))
 			}
 			continue
 		}
 		if other := ids[d.meta.DirectoryID]; other != nil && !d.meta.DirectoryID.IsZero() {
-			v.report(found(codeSameDirectory, d.path, "directory id %v is that of %s too", d.meta.DirectoryID, other.path))
+			v.report(newFinding(codeSameDirectory, d.path, "directory ID %v is also used by %s", d.meta.DirectoryID, other.path))
 		}
 		ids[d.meta.DirectoryID] = d
 		if first == nil {
@@ -180,23 +180,23 @@ func (v *verifier) checkOwners() {
 			continue
 		}
 		if d.meta.NodeID != first.meta.NodeID || d.meta.ClusterID != first.meta.ClusterID {
-			v.report(found(codeMetaDiffer, d.path, "node %d of cluster %s, but %s is of node %d of cluster %s",
+			v.report(newFinding(codeMetaDiffer, d.path, "the directory belongs to node %d of cluster %s, but %s belongs to node %d of cluster %s",
 				d.meta.NodeID, d.meta.ClusterID, first.path, first.meta.NodeID, first.meta.ClusterID))
 		}
 	}
 }
 
-// loadMetadata reads the cluster's metadata, if a directory holds it.
+// loadMetadata loads the cluster metadata if one of the directories contains it.
 func (v *verifier) loadMetadata(ctx context.Context) error {
 	for _, d := range v.dirs {
-		for _, f := range d.folders {
+		for _, f := range d.partitionDirs {
 			if !f.isMetadata() || f.state != storage.FolderOK {
 				continue
 			}
 			v.checkQuorumState(f)
 			r := newReporter(f.tp.String(), func(f *Finding) error { v.report(f); return nil })
-			m := metadataReader{fs: v.fs, folder: f, report: func(f *Finding) {
-				// What else is wrong is found when the partition's files are read.
+			m := metadataReader{fs: v.fs, partitionDir: f, report: func(f *Finding) {
+				// Other findings are reported later, when the metadata partition is verified like any other.
 				if strings.HasPrefix(f.Code, "metadata-") {
 					r.report(f)
 				}
@@ -212,16 +212,16 @@ func (v *verifier) loadMetadata(ctx context.Context) error {
 		}
 	}
 	if len(v.dirs) > 0 && !v.dirs[0].single {
-		v.report(found(codeNoMetadata, v.dirs[0].path, "topic ids and replicas are not checked"))
+		v.report(newFinding(codeNoMetadata, v.dirs[0].path, "topic IDs and replicas are not checked"))
 	}
 	return nil
 }
 
-// partitions verifies all partitions, some at a time.
+// partitions verifies all partitions, up to maxVerifiers at a time.
 func (v *verifier) partitions(ctx context.Context) error {
-	var all []*folder
+	var all []*partitionDir
 	for _, d := range v.dirs {
-		for _, f := range d.folders {
+		for _, f := range d.partitionDirs {
 			if f.state == storage.FolderDeleted {
 				continue
 			}
@@ -232,7 +232,7 @@ func (v *verifier) partitions(ctx context.Context) error {
 		}
 	}
 	v.summary.Partitions, v.total.TotalPartitions = len(all), len(all)
-	jobs := make(chan *folder)
+	jobs := make(chan *partitionDir)
 	errs := make(chan error, maxVerifiers)
 	workers := min(maxVerifiers, runtime.GOMAXPROCS(0))
 	for range workers {
@@ -257,7 +257,7 @@ func (v *verifier) partitions(ctx context.Context) error {
 	return errors.Join(err, ctx.Err())
 }
 
-func (v *verifier) partition(ctx context.Context, f *folder) error {
+func (v *verifier) partition(ctx context.Context, f *partitionDir) error {
 	var findings []*Finding
 	r := newReporter(f.tp.String(), func(f *Finding) error {
 		findings = append(findings, f)
@@ -271,7 +271,7 @@ func (v *verifier) partition(ctx context.Context, f *folder) error {
 	return err
 }
 
-// advance takes note of bytes that were read.
+// advance adds n to the number of bytes read and reports the progress.
 func (v *verifier) advance(n int64) {
 	bytes := v.bytes.Add(n)
 	if v.progress != nil {

@@ -9,30 +9,29 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// checkFolders compares the directories with each other, with the checkpoints and with
-// the cluster's metadata.
-func (v *verifier) checkFolders() {
-	seen := map[kafka.TopicPartition]*folder{}
+// checkPartitionDirs compares the partition directories with each other, the checkpoints and the cluster metadata.
+func (v *verifier) checkPartitionDirs() {
+	seen := map[kafka.TopicPartition]*partitionDir{}
 	for _, d := range v.dirs {
 		for _, path := range d.unknown {
-			v.report(found(codeFolderName, path, "the directory is not called as a partition's"))
+			v.report(newFinding(codeUnknownDir, path, "the name is not that of a partition directory"))
 		}
 		inDir := map[kafka.TopicPartition]bool{}
-		for _, f := range d.folders {
-			v.checkFolder(f)
+		for _, f := range d.partitionDirs {
+			v.checkPartitionDir(f)
 			if f.state != storage.FolderOK {
 				continue
 			}
 			inDir[f.tp] = true
 			if other := seen[f.tp]; other != nil {
-				v.reportOf(f, found(codeDuplicate, f.path, "the partition is in %s too", other.path))
+				v.reportOf(f, newFinding(codeDuplicate, f.path, "the partition is also in %s", other.path))
 			}
 			seen[f.tp] = f
 		}
 		for _, name := range checkpointFiles {
 			for _, e := range d.offsets[name] {
 				if !inDir[e.Partition] {
-					v.report(found(codeCheckpointStay, filepath.Join(d.path, name), "%v has offset %d, but no directory", e.Partition, e.Offset))
+					v.report(newFinding(codeStaleCheckpoint, filepath.Join(d.path, name), "%v has offset %d, but no directory", e.Partition, e.Offset))
 				}
 			}
 		}
@@ -40,41 +39,40 @@ func (v *verifier) checkFolders() {
 	v.checkMissing(seen)
 }
 
-func (v *verifier) reportOf(f *folder, finding *Finding) {
+func (v *verifier) reportOf(f *partitionDir, finding *Finding) {
 	finding.Partition = f.tp.String()
 	v.report(finding)
 }
 
-// checkFolder compares one directory with the cluster's metadata.
-func (v *verifier) checkFolder(f *folder) {
+// checkPartitionDir compares one partition directory with the cluster metadata.
+func (v *verifier) checkPartitionDir(f *partitionDir) {
 	switch {
 	case f.state == storage.FolderStray:
-		v.reportOf(f, found(codeStray, f.path, "the directory was set aside as stray, with %d bytes", f.size))
+		v.reportOf(f, newFinding(codeStray, f.path, "the directory was renamed to -stray and holds %d bytes", f.size))
 		return
 	case f.state != storage.FolderOK || f.isMetadata() || v.image == nil:
 		return
 	}
 	topic := v.image.Topic(f.tp.Topic)
 	if topic == nil {
-		v.reportOf(f, found(codeStray, f.path, "the cluster has no topic %s", f.tp.Topic))
+		v.reportOf(f, newFinding(codeStray, f.path, "the cluster has no topic %s", f.tp.Topic))
 		return
 	}
 	p := topic.Partition(f.tp.Partition)
 	switch {
 	case !f.topicID.IsZero() && topic.ID != f.topicID:
-		v.reportOf(f, found(codeTopicID, f.path, "the directory belongs to topic id %v, but the cluster's topic %s has %v", f.topicID, topic.Name, topic.ID))
+		v.reportOf(f, newFinding(codeTopicID, f.path, "the directory has topic ID %v, but topic %s has ID %v in the cluster metadata", f.topicID, topic.Name, topic.ID))
 	case p == nil:
-		v.reportOf(f, found(codeStray, f.path, "topic %s has %d partitions", topic.Name, topic.NumPartitions()))
+		v.reportOf(f, newFinding(codeStray, f.path, "topic %s has %d partitions", topic.Name, topic.NumPartitions()))
 	case v.node != kafka.NoNode && !p.HasReplica(v.node):
-		v.reportOf(f, found(codeStray, f.path, "node %d is no replica of the partition: those are %v", v.node, p.Replicas))
+		v.reportOf(f, newFinding(codeStray, f.path, "node %d is not among the partition's replicas %v", v.node, p.Replicas))
 	case f.topicID.IsZero() && !f.dir.single:
-		v.reportOf(f, found(codeTopicIDFile, filepath.Join(f.path, checkpoint.PartitionMetadataFile), "the topic's id is missing"))
+		v.reportOf(f, newFinding(codeTopicIDFile, filepath.Join(f.path, checkpoint.PartitionMetadataFile), "the topic ID is missing"))
 	}
 }
 
-// checkMissing looks for partitions that the cluster's metadata places in one of the
-// directories, and that are not there.
-func (v *verifier) checkMissing(seen map[kafka.TopicPartition]*folder) {
+// checkMissing reports partitions that are not in the log directory to which the cluster metadata assigns them.
+func (v *verifier) checkMissing(seen map[kafka.TopicPartition]*partitionDir) {
 	if v.image == nil || v.node == kafka.NoNode {
 		return
 	}
@@ -95,22 +93,22 @@ func (v *verifier) checkMissing(seen map[kafka.TopicPartition]*folder) {
 			path := filepath.Join(d.path, tp.String())
 			switch f := seen[tp]; {
 			case f == nil:
-				finding := found(codeMissing, path, "the cluster's metadata places the partition in this directory")
+				finding := newFinding(codeMissing, path, "the cluster metadata assigns the partition to this log directory")
 				finding.Partition = tp.String()
 				v.report(finding)
 			case f.dir != d:
-				v.reportOf(f, found(codeMissing, f.path, "the cluster's metadata places the partition in %s", d.path).as(Warning))
+				v.reportOf(f, newFinding(codeMissing, f.path, "the cluster metadata assigns the partition to %s", d.path).withSeverity(Warning))
 			}
 		}
 	}
 }
 
-// checkQuorumState reads raft's vote.
-func (v *verifier) checkQuorumState(f *folder) {
+// checkQuorumState checks that the quorum-state file, which stores the Raft vote, exists and can be parsed.
+func (v *verifier) checkQuorumState(f *partitionDir) {
 	path := filepath.Join(f.path, quorum.StateFile)
 	if !f.quorumState {
 		if len(f.segments) > 0 {
-			v.reportOf(f, found(codeQuorumState, path, "the file is missing").as(Warning))
+			v.reportOf(f, newFinding(codeQuorumState, path, "the file is missing").withSeverity(Warning))
 		}
 		return
 	}
@@ -119,6 +117,6 @@ func (v *verifier) checkQuorumState(f *folder) {
 		_, err = quorum.ParseState(data)
 	}
 	if err != nil {
-		v.reportOf(f, found(codeQuorumState, path, "%v", err))
+		v.reportOf(f, newFinding(codeQuorumState, path, "%v", err))
 	}
 }

@@ -6,18 +6,18 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// indexedFrom is the size of a segment, in bytes, from which on it has index files: the
-// default of index.interval.bytes.
-const indexedFrom = 4096
+// minIndexedSize is the segment size in bytes above which index files must exist. It is the default of
+// index.interval.bytes.
+const minIndexedSize = 4096
 
-// indexCursor reads an index file along with its .log file, whose order it has.
+// indexCursor reads an index file in step with the batches of its .log file.
 type indexCursor struct {
 	*window
 	path  string
 	width int
-	// at is the position of the entry that is next.
+	// at is the byte position of the next entry in the index file.
 	at int64
-	// broken says that the file makes no sense from here on.
+	// broken is true if the rest of the index file is unusable.
 	broken     bool
 	lastOffset *segment.OffsetIndexEntry
 	lastTime   *segment.TimestampOffset
@@ -30,21 +30,21 @@ func (s *segmentCheck) openIndexes() {
 }
 
 func (s *segmentCheck) openIndex(suffix string, width int, size int64) indexCursor {
-	x := indexCursor{path: s.partitionCheck.folder.file(s.base, suffix), width: width, broken: true}
+	x := indexCursor{path: s.partitionCheck.partitionDir.file(s.base, suffix), width: width, broken: true}
 	if size < 0 {
-		if s.size > indexedFrom && !s.unsure {
-			s.report(found(codeIndexMissing, x.path, "the file is missing"))
+		if s.size > minIndexedSize && !s.needsRecovery {
+			s.report(newFinding(codeIndexMissing, x.path, "the file is missing"))
 		}
 		return x
 	}
 	win, err := openWindow(s.v.fs, x.path)
 	if err != nil {
-		s.report(found(codeUnreadable, x.path, "%v", err))
+		s.report(newFinding(codeUnreadable, x.path, "%v", err))
 		return x
 	}
 	x.window, x.broken = win, false
 	if rest := win.size % int64(width); rest != 0 {
-		s.report(found(codeIndexSize, x.path, "%d bytes are not a whole number of entries of %d", win.size, width).at(win.size - rest))
+		s.report(newFinding(codeIndexSize, x.path, "the size of %d bytes is not a multiple of the entry size %d", win.size, width).at(win.size - rest))
 	}
 	return x
 }
@@ -57,62 +57,63 @@ func (s *segmentCheck) close() {
 	}
 }
 
-// peek returns the bytes of the next entry; false at the end. What was preallocated and not used
-// is no entry.
+// peek returns the bytes of the next index entry, or false at the end of the index. Unused preallocated space counts as
+// the end.
 func (x *indexCursor) peek(s *segmentCheck) ([]byte, bool) {
 	if x.broken || x.at+int64(x.width) > x.window.size {
 		return nil, false
 	}
 	b, err := x.window.at(x.at, x.width)
 	if err != nil {
-		return nil, x.fail(s, found(codeUnreadable, x.path, "%v", err))
+		return nil, x.fail(s, newFinding(codeUnreadable, x.path, "%v", err))
 	}
 	if !allZero(b) {
 		return b, true
 	}
 	zeros, err := x.zeros(x.at)
 	if err != nil {
-		return nil, x.fail(s, found(codeUnreadable, x.path, "%v", err))
+		return nil, x.fail(s, newFinding(codeUnreadable, x.path, "%v", err))
 	}
 	if zeros && (x.at > 0 || x.window.size > int64(x.width)) {
-		f := found(codeZeros, x.path, "the last %d bytes are zero", x.window.size-x.at).at(x.at)
-		// Apache Kafka leaves the indexes of the metadata log as they are when it stops.
-		if x.broken = true; !s.unsure && !s.isMetadata() {
+		f := newFinding(codeZeros, x.path, "the last %d bytes are zero", x.window.size-x.at).at(x.at)
+		// Apache Kafka does not trim the indexes of the metadata log at shutdown, so zeros are normal there.
+		if x.broken = true; !s.needsRecovery && !s.isMetadata() {
 			s.report(f)
 		}
 		return nil, false
 	}
 	b, err = x.window.at(x.at, x.width)
 	if err != nil {
-		return nil, x.fail(s, found(codeUnreadable, x.path, "%v", err))
+		return nil, x.fail(s, newFinding(codeUnreadable, x.path, "%v", err))
 	}
 	return b, true
 }
 
-// fail reports what makes the rest of the file useless.
+// fail reports a finding, marks the rest of the index as unusable, and returns false.
 func (x *indexCursor) fail(s *segmentCheck, f *Finding) bool {
 	x.broken = true
 	s.reportIndex(f)
 	return false
 }
 
-// reportIndex takes a finding about an index; the next start repairs one that may be torn.
+// reportIndex reports a finding about an index. It downgrades an error to a warning if the node rebuilds the index at
+// startup.
 func (s *segmentCheck) reportIndex(f *Finding) {
-	if s.unsure && f.Severity == Error {
-		f.as(Warning).Hint = hintStart
+	if s.needsRecovery && f.Severity == Error {
+		f.withSeverity(Warning).Hint = hintStart
 	}
 	s.report(f)
 }
 
-// offsetEntry returns the next entry of an .index.
+// offsetEntry returns the next entry of an .index file without advancing the cursor.
 func (x *indexCursor) offsetEntry(s *segmentCheck) (segment.OffsetIndexEntry, bool) {
 	b, ok := x.peek(s)
 	if !ok {
 		return segment.OffsetIndexEntry{}, false
 	}
 	e := segment.ParseOffsetIndexEntry(s.base, b)
-	if p := disorder(x.lastOffset, e, s.base); p != "" {
-		return e, x.fail(s, found(codeIndexOrder, x.path, "%s", p).at(x.at))
+	if p := offsetOrderProblem(x.lastOffset, e, s.base); p != "" {
+		return e, x.fail(s, newFinding(codeIndexOrder, x.path, "%s", p).at(x.at))
 	}
 	return e, true
 }
@@ -123,14 +124,14 @@ func (x *indexCursor) timeEntry(s *segmentCheck) (segment.TimestampOffset, bool)
 		return segment.TimestampOffset{}, false
 	}
 	e := segment.ParseTimeIndexEntry(s.base, b)
-	if p := timeDisorder(x.lastTime, e, s.base); p != "" {
-		return e, x.fail(s, found(codeIndexOrder, x.path, "%s", p).at(x.at))
+	if p := timeOrderProblem(x.lastTime, e, s.base); p != "" {
+		return e, x.fail(s, newFinding(codeIndexOrder, x.path, "%s", p).at(x.at))
 	}
 	return e, true
 }
 
-// position checks the entries up to the position of a batch.
-func (x *indexCursor) position(s *segmentCheck, b *batch) {
+// checkUpToPosition checks the offset index entries up to the byte position of a batch.
+func (x *indexCursor) checkUpToPosition(s *segmentCheck, b *batch) {
 	for {
 		e, ok := x.offsetEntry(s)
 		if !ok || e.Position > b.position {
@@ -138,12 +139,12 @@ func (x *indexCursor) position(s *segmentCheck, b *batch) {
 		}
 		switch {
 		case e.Position < b.position && e.Position < s.lostFrom:
-			s.reportIndex(found(codeIndexPosition, x.path, "the entry names byte %d, where no batch begins", e.Position).at(x.at).offset(int64(e.Offset)))
+			s.reportIndex(newFinding(codeIndexPosition, x.path, "the entry points to byte %d, which is not the start of a batch", e.Position).at(x.at).offset(int64(e.Offset)))
 		case e.Position == b.position && b.Magic == record.Magic && b.valid() && b.v2().LastOffset() != e.Offset:
-			f := found(codeIndexOffset, x.path, "the entry says offset %d, but the batch at byte %d has offsets %d to %d",
+			f := newFinding(codeIndexOffset, x.path, "the entry has offset %d, but the batch at byte %d has offsets %d to %d",
 				e.Offset, e.Position, b.v2().BaseOffset(), b.v2().LastOffset()).at(x.at).offset(int64(e.Offset))
 			if e.Offset >= b.v2().BaseOffset() {
-				f.as(Warning) // Lookups still find the batch.
+				f.withSeverity(Warning) // An offset inside the batch is only a warning, because lookups still find the batch.
 			}
 			s.reportIndex(f)
 		}
@@ -152,8 +153,8 @@ func (x *indexCursor) position(s *segmentCheck, b *batch) {
 	}
 }
 
-// offset checks the entries up to the last offset of a batch.
-func (x *indexCursor) offset(s *segmentCheck, v2 record.Batch) {
+// checkUpToOffset checks the time index entries up to the last offset of a batch.
+func (x *indexCursor) checkUpToOffset(s *segmentCheck, v2 record.Batch) {
 	for {
 		e, ok := x.timeEntry(s)
 		if !ok || e.Offset > v2.LastOffset() {
@@ -172,19 +173,19 @@ func (x *indexCursor) checkTime(s *segmentCheck, e segment.TimestampOffset, v2 r
 		return
 	case e.Offset < v2.BaseOffset():
 		if s.retention == retentionDelete {
-			f = found(codeTimeIndex, x.path, "the entry names offset %d, which is in no batch", e.Offset)
+			f = newFinding(codeTimeIndex, x.path, "the entry has offset %d, which is not in any batch", e.Offset)
 		}
 	case s.maxTimestamp > e.Timestamp:
-		f = found(codeTimeIndex, x.path, "the entry says that no record up to offset %d is later than %d, but one has %d", e.Offset, e.Timestamp, s.maxTimestamp)
+		f = newFinding(codeTimeIndex, x.path, "the entry for offset %d has maximum timestamp %d, but an earlier record has timestamp %d", e.Offset, e.Timestamp, s.maxTimestamp)
 	case v2.MaxTimestamp() != e.Timestamp:
-		f = found(codeTimeIndex, x.path, "the entry says timestamp %d, but the batch of offset %d has %d", e.Timestamp, e.Offset, v2.MaxTimestamp())
+		f = newFinding(codeTimeIndex, x.path, "the entry has timestamp %d, but the batch at offset %d has timestamp %d", e.Timestamp, e.Offset, v2.MaxTimestamp())
 	}
 	if f != nil {
 		s.reportIndex(f.at(x.at).offset(int64(e.Offset)))
 	}
 }
 
-// finish checks the entries beyond the last batch, which ends at end.
+// finish checks the index entries that remain after the last batch, which ends at the byte position end.
 func (x *indexCursor) finish(s *segmentCheck, end int64) {
 	if x.broken || s.damaged {
 		return
@@ -194,20 +195,20 @@ func (x *indexCursor) finish(s *segmentCheck, end int64) {
 		switch {
 		case !ok || e.Position >= s.lostFrom:
 		case e.Position < end:
-			s.reportIndex(found(codeIndexPosition, x.path, "the entry names byte %d, where no batch begins", e.Position).at(x.at).offset(int64(e.Offset)))
+			s.reportIndex(newFinding(codeIndexPosition, x.path, "the entry points to byte %d, which is not the start of a batch", e.Position).at(x.at).offset(int64(e.Offset)))
 		default:
-			s.reportIndex(found(codeIndexPosition, x.path, "the entry names byte %d, but the records end at %d", e.Position, end).at(x.at).offset(int64(e.Offset)))
+			s.reportIndex(newFinding(codeIndexPosition, x.path, "the entry points to byte %d, but the records end at byte %d", e.Position, end).at(x.at).offset(int64(e.Offset)))
 		}
 		return
 	}
 	if e, ok := x.timeEntry(s); ok && s.lostFrom > end {
-		s.reportIndex(found(codeTimeIndex, x.path, "the entry names offset %d, but the segment ends at %d", e.Offset, s.next-1).at(x.at).offset(int64(e.Offset)))
+		s.reportIndex(newFinding(codeTimeIndex, x.path, "the entry has offset %d, but the segment ends at offset %d", e.Offset, s.next-1).at(x.at).offset(int64(e.Offset)))
 	}
 }
 
-// checkTxnIndex compares the .txnindex with the transactions that the records abort.
+// checkTxnIndex compares the .txnindex file with the abort markers in the segment.
 func (s *segmentCheck) checkTxnIndex() {
-	path := s.partitionCheck.folder.file(s.base, segment.TxnIndexSuffix)
+	path := s.partitionCheck.partitionDir.file(s.base, segment.TxnIndexSuffix)
 	entries, ok := s.readTxnIndex(path)
 	if !ok || s.lost {
 		return
@@ -221,17 +222,17 @@ func (s *segmentCheck) checkTxnIndex() {
 		expected[want.LastOffset] = true
 		got, ok := inFile[want.LastOffset]
 		if !ok || got.ProducerID != want.ProducerID || got.FirstOffset > want.FirstOffset {
-			s.reportIndex(found(codeTxnMissing, path, "the transaction of producer %d from offset %d, aborted at %d, is not in it", want.ProducerID, want.FirstOffset, want.LastOffset).
+			s.reportIndex(newFinding(codeTxnMissing, path, "the index has no entry for the transaction of producer %d that began at offset %d and was aborted at offset %d", want.ProducerID, want.FirstOffset, want.LastOffset).
 				offset(want.LastOffset))
 		}
 	}
 	for i, e := range entries {
-		if s.unsure && kafka.Offset(e.LastOffset) >= s.next {
-			continue // Its marker was lost in the crash: the next start forgets it.
+		if s.needsRecovery && kafka.Offset(e.LastOffset) >= s.next {
+			continue // The abort marker was lost in the crash, and the node drops the index entry at startup.
 		}
-		// A transaction that began before the first record is not seen, nor one that compaction removed.
+		// The replay cannot see a transaction that began before the first record or that compaction removed.
 		if !expected[e.LastOffset] && kafka.Offset(e.FirstOffset) >= s.first && s.retention != retentionCompact && !s.gaps {
-			s.reportIndex(found(codeTxnExtra, path, "no transaction of producer %d was aborted at offset %d", e.ProducerID, e.LastOffset).
+			s.reportIndex(newFinding(codeTxnExtra, path, "no transaction of producer %d was aborted at offset %d", e.ProducerID, e.LastOffset).
 				at(int64(i) * txnEntrySize).offset(e.LastOffset))
 		}
 	}

@@ -17,10 +17,10 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// noOffset is no offset, and stands for one that is not known yet.
+// noOffset represents an unknown offset.
 const noOffset kafka.Offset = -1
 
-// retention says whether a log may have gaps.
+// retention is a topic's cleanup policy, which determines whether its log may have offset gaps.
 type retention int
 
 const (
@@ -29,42 +29,43 @@ const (
 	retentionCompact
 )
 
-// partitionCheck reads all files of one partition and compares them.
+// partitionCheck reads all files of one partition and checks them against each other.
 type partitionCheck struct {
-	*folder
+	*partitionDir
 	v         *verifier
 	report    func(*Finding)
 	retention retention
-	// recoveryPoint is 0 if it is not known: then nothing is known to be on disk.
+	// recoveryPoint and logStart come from the checkpoints and are 0 if unknown. A recovery point of 0 means that no
+	// record is known to be synced.
 	recoveryPoint, logStart kafka.Offset
 
-	// first is the first offset in the files, next the one after the last batch; noOffset
-	// before the first one.
+	// first is the base offset of the first segment, and next is the offset after the last batch read. Both are
+	// noOffset until the first segment is opened.
 	first, next kafka.Offset
-	// lost says that records could not be read: what is computed from all of them is not known.
+	// lost is true if some records could not be read. Checks that depend on all records are then skipped.
 	lost bool
-	// gaps says that offsets were skipped.
+	// gaps is true if the log has offset gaps.
 	gaps      bool
 	lastEpoch kafka.LeaderEpoch
 	epochs    []*LeaderEpoch
-	// epochsRead says that the file of the epochs is there and whole.
+	// epochsRead is true if leader-epoch-checkpoint exists and is valid.
 	epochsRead bool
 	producers  producerCheck
 }
 
-func newPartitionCheck(v *verifier, f *folder, report func(*Finding)) *partitionCheck {
-	c := &partitionCheck{folder: f, v: v, report: report, first: noOffset, next: noOffset, lastEpoch: kafka.NoLeaderEpoch}
+func newPartitionCheck(v *verifier, f *partitionDir, report func(*Finding)) *partitionCheck {
+	c := &partitionCheck{partitionDir: f, v: v, report: report, first: noOffset, next: noOffset, lastEpoch: kafka.NoLeaderEpoch}
 	c.recoveryPoint, _ = f.dir.offset(checkpoint.RecoveryPointFile, f.tp)
 	c.logStart, _ = f.dir.offset(checkpoint.LogStartOffsetFile, f.tp)
 	c.retention = v.retentionOf(f.tp.Topic)
 	if cleaned, _ := f.dir.offset(checkpoint.CleanerOffsetFile, f.tp); cleaned > 0 || f.unfinished {
-		c.retention = retentionCompact // By the broker's default, or in the past.
+		c.retention = retentionCompact // The topic is compacted because of the broker's default policy, or was compacted in the past.
 	}
 	c.producers.init(c)
 	return c
 }
 
-// retentionOf reports whether a topic is compacted.
+// retentionOf returns the cleanup policy of a topic, or retentionUnknown if the metadata is unavailable.
 func (v *verifier) retentionOf(topic string) retention {
 	switch topic {
 	case kafka.ConsumerOffsetsTopic, kafka.TransactionStateTopic:
@@ -83,14 +84,14 @@ func (v *verifier) retentionOf(topic string) retention {
 
 func (c *partitionCheck) run(ctx context.Context) error {
 	if c.unfinished {
-		c.report(found(codeUnfinished, c.path, "there are .cleaned or .swap files"))
-		c.lost = true // Some records may be in those alone.
+		c.report(newFinding(codeUnfinished, c.path, "there are .cleaned or .swap files"))
+		c.lost = true // Some records may exist only in the .cleaned or .swap files.
 	}
 	for _, path := range c.orphans {
-		c.report(found(codeOrphan, path, "there is no .log file of the same name"))
+		c.report(newFinding(codeOrphan, path, "there is no .log file of the same name"))
 	}
 	if len(c.segments) == 0 && !c.isMetadata() {
-		c.report(found(codeEmptyFolder, c.path, "the directory has no .log file"))
+		c.report(newFinding(codeNoSegments, c.path, "the directory has no .log file"))
 		return nil
 	}
 	c.readEpochs()
@@ -104,14 +105,14 @@ func (c *partitionCheck) run(ctx context.Context) error {
 	return nil
 }
 
-// unsure reports whether the files of the i-th segment may be behind or torn, since the
-// node did not stop cleanly, or within a swap: the next start looks at them.
-func (c *partitionCheck) unsure(i int) bool {
+// needsRecovery reports whether the files of the i-th segment may be stale or torn because of an unclean shutdown or an
+// interrupted compaction. The node recovers such a segment at startup.
+func (c *partitionCheck) needsRecovery(i int) bool {
 	return c.unfinished || !c.dir.clean && (i+1 == len(c.segments) || c.segments[i+1].base >= c.recoveryPoint)
 }
 
 func (c *partitionCheck) readEpochs() {
-	if !c.folder.epochs {
+	if !c.partitionDir.epochs {
 		return
 	}
 	path := filepath.Join(c.path, leaderepoch.File)
@@ -120,13 +121,13 @@ func (c *partitionCheck) readEpochs() {
 		c.epochs, err = parseEpochs(path, data)
 	}
 	if err != nil {
-		c.report(found(codeEpochFormat, path, "%v", err))
+		c.report(newFinding(codeEpochFormat, path, "%v", err))
 		return
 	}
 	c.epochsRead = true
 	for i, e := range c.epochs {
 		if i > 0 && (e.Epoch <= c.epochs[i-1].Epoch || e.StartOffset <= c.epochs[i-1].StartOffset) {
-			c.report(found(codeEpochWrong, path, "epoch %d from offset %d follows epoch %d from offset %d",
+			c.report(newFinding(codeEpochWrong, path, "epoch %d from offset %d follows epoch %d from offset %d",
 				e.Epoch, e.StartOffset, c.epochs[i-1].Epoch, c.epochs[i-1].StartOffset))
 			c.epochsRead = false
 			return
@@ -134,13 +135,13 @@ func (c *partitionCheck) readEpochs() {
 	}
 }
 
-// segment reads one segment and its indexes.
+// segment checks the i-th segment and its indexes.
 func (c *partitionCheck) segment(ctx context.Context, i int) error {
 	s := c.segments[i]
 	path := c.file(s.base, segment.LogSuffix)
 	win, err := openWindow(c.v.fs, path)
 	if err != nil {
-		c.report(found(codeUnreadable, path, "%v", err))
+		c.report(newFinding(codeUnreadable, path, "%v", err))
 		c.lost = true
 		return nil
 	}
@@ -148,13 +149,13 @@ func (c *partitionCheck) segment(ctx context.Context, i int) error {
 	win.read = c.v.advance
 	c.v.segments.Add(1)
 	if c.next != noOffset {
-		c.follows(path, 0, s.base)
+		c.checkContiguous(path, 0, s.base)
 	}
 	if c.first == noOffset {
 		c.first = s.base
 	}
 	c.next = max(c.next, s.base)
-	sc := segmentCheck{partitionCheck: c, segmentFiles: s, file: path, unsure: c.unsure(i), last: i+1 == len(c.segments), lostFrom: math.MaxInt64}
+	sc := segmentCheck{partitionCheck: c, segmentFiles: s, file: path, needsRecovery: c.needsRecovery(i), last: i+1 == len(c.segments), lostFrom: math.MaxInt64}
 	defer sc.close()
 	sc.openIndexes()
 	w := walker{window: win, next: c.next, report: sc.reportBytes}
@@ -166,41 +167,41 @@ func (c *partitionCheck) segment(ctx context.Context, i int) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		c.report(found(codeUnreadable, path, "%v", err).at(w.position))
-		sc.lose(w.position)
+		c.report(newFinding(codeUnreadable, path, "%v", err).at(w.position))
+		sc.markUnreadable(w.position)
 	}
 	sc.finish(w.position)
 	return nil
 }
 
-// follows checks that a batch, or a segment, begins where the last one ended.
-func (c *partitionCheck) follows(path string, position int64, base kafka.Offset) {
+// checkContiguous checks that a batch or segment begins at the offset where the previous one ended.
+func (c *partitionCheck) checkContiguous(path string, position int64, base kafka.Offset) {
 	switch {
 	case base < c.next:
-		c.report(found(codeOverlap, path, "offset %d follows offset %d", base, c.next-1).at(position).offset(int64(base)))
+		c.report(newFinding(codeOverlap, path, "offset %d follows offset %d", base, c.next-1).at(position).offset(int64(base)))
 		c.lost = true
 	case base > c.next:
 		c.gaps = true
 		if c.retention == retentionCompact || c.lost {
 			return
 		}
-		f := found(codeGap, path, "offsets %d to %d are missing", c.next, base-1).at(position).offset(int64(c.next))
+		f := newFinding(codeGap, path, "offsets %d to %d are missing", c.next, base-1).at(position).offset(int64(c.next))
 		if c.retention == retentionUnknown {
-			f.as(Warning)
+			f.withSeverity(Warning)
 		}
 		c.report(f)
 		c.lost = true
 	}
 }
 
-// checkEpoch compares a batch's leader epoch with those before and with the checkpoint.
-func (c *partitionCheck) checkEpoch(path string, b *batch, v2 record.Batch, unsure bool) {
+// checkEpoch compares a batch's leader epoch with the epochs of earlier batches and with leader-epoch-checkpoint.
+func (c *partitionCheck) checkEpoch(path string, b *batch, v2 record.Batch, needsRecovery bool) {
 	epoch := v2.LeaderEpoch()
 	if epoch < 0 {
 		return
 	}
 	if epoch < c.lastEpoch {
-		c.report(found(codeEpochOrder, path, "leader epoch %d follows %d", epoch, c.lastEpoch).at(b.position).offset(int64(b.Offset)))
+		c.report(newFinding(codeEpochOrder, path, "leader epoch %d follows %d", epoch, c.lastEpoch).at(b.position).offset(int64(b.Offset)))
 		return
 	}
 	if epoch == c.lastEpoch || v2.BaseOffset() < c.logStart {
@@ -215,31 +216,31 @@ func (c *partitionCheck) checkEpoch(path string, b *batch, v2 record.Batch, unsu
 		}
 	}
 	switch {
-	case !c.epochsRead && c.folder.epochs, known == epoch:
+	case !c.epochsRead && c.partitionDir.epochs, known == epoch:
 		return
 	case known == kafka.NoLeaderEpoch && c.isMetadata():
-		return // What a snapshot contains may have been forgotten.
-	case unsure && known < epoch:
-		return // The file may lag behind: the next start completes it.
+		return // Epochs that a metadata snapshot covers may have been removed from the checkpoint.
+	case needsRecovery && known < epoch:
+		return // The checkpoint may lag behind the log after a crash. The node completes it at startup.
 	}
-	f := found(codeEpochWrong, file, "the batch at offset %d has leader epoch %d, but the file does not know that epoch there", v2.BaseOffset(), epoch)
+	f := newFinding(codeEpochWrong, file, "the batch at offset %d has leader epoch %d, but the file has no epoch for that offset", v2.BaseOffset(), epoch)
 	if known != kafka.NoLeaderEpoch {
-		f = found(codeEpochWrong, file, "the batch at offset %d has leader epoch %d, but the file says %d from offset %d on", v2.BaseOffset(), epoch, known, start)
+		f = newFinding(codeEpochWrong, file, "the batch at offset %d has leader epoch %d, but the file has epoch %d starting at offset %d", v2.BaseOffset(), epoch, known, start)
 	}
-	if unsure {
-		f.as(Warning).Hint = hintStart
+	if needsRecovery {
+		f.withSeverity(Warning).Hint = hintStart
 	}
 	c.report(f.offset(int64(v2.BaseOffset())))
 }
 
-// checkEnd compares the log's end with the checkpoints.
+// checkEnd compares the log end offset with the checkpoints.
 func (c *partitionCheck) checkEnd() {
 	end := max(c.next, 0)
 	for _, e := range c.epochs {
 		if c.epochsRead && kafka.Offset(e.StartOffset) > end && !c.lost {
-			f := found(codeEpochWrong, filepath.Join(c.path, leaderepoch.File), "epoch %d begins at offset %d, but the log ends at %d", e.Epoch, e.StartOffset, end)
+			f := newFinding(codeEpochWrong, filepath.Join(c.path, leaderepoch.File), "epoch %d begins at offset %d, but the log ends at %d", e.Epoch, e.StartOffset, end)
 			if !c.dir.clean {
-				f.as(Warning).Hint = hintStart
+				f.withSeverity(Warning).Hint = hintStart
 			}
 			c.report(f)
 		}
@@ -249,9 +250,9 @@ func (c *partitionCheck) checkEnd() {
 	}
 }
 
-// checkCheckpoints looks for offsets in the directory's checkpoints beyond the log's end.
-// They are of the directory in service, not of one set aside.
-func (f *folder) checkCheckpoints(end kafka.Offset, report func(*Finding)) {
+// checkCheckpoints reports checkpointed offsets that are beyond the log end offset. It skips stray, deleted and future
+// directories, because the checkpoints describe only the live replica.
+func (f *partitionDir) checkCheckpoints(end kafka.Offset, report func(*Finding)) {
 	if f.state != storage.FolderOK {
 		return
 	}
@@ -262,39 +263,39 @@ func (f *folder) checkCheckpoints(end kafka.Offset, report func(*Finding)) {
 		{checkpoint.HighWatermarkFile, codeHighWatermark}, {checkpoint.RecoveryPointFile, codeRecoveryPoint}, {checkpoint.LogStartOffsetFile, codeLogStart},
 	} {
 		if offset, ok := f.dir.offset(c.file, f.tp); ok && offset > end {
-			report(found(c.code, filepath.Join(f.dir.path, c.file), "the file says %d, but the log ends at %d", offset, end).offset(int64(offset)))
+			report(newFinding(c.code, filepath.Join(f.dir.path, c.file), "the checkpoint has offset %d, but the log ends at %d", offset, end).offset(int64(offset)))
 		}
 	}
 }
 
-// segmentCheck compares the files of one segment.
+// segmentCheck checks the files of one segment against each other.
 type segmentCheck struct {
 	*partitionCheck
 	*segmentFiles
-	file         string
-	unsure, last bool
-	offsets      indexCursor
-	times        indexCursor
-	// maxTimestamp is the largest so far, and oldFormat says that it was said once that there is one.
+	file                string
+	needsRecovery, last bool
+	offsets             indexCursor
+	times               indexCursor
+	// maxTimestamp is the largest timestamp seen so far. oldFormat is true once a batch in an old message format has
+	// been reported.
 	maxTimestamp int64
 	oldFormat    bool
-	// lostFrom is the position from which on bytes could not be read until the next
-	// batch; the largest int64 if all could.
+	// lostFrom is the byte position where the current unreadable range starts, or math.MaxInt64 if there is none.
 	lostFrom int64
-	// damaged says that the largest timestamp so far is not known.
+	// damaged is true if maxTimestamp is unreliable because a batch could not be decoded.
 	damaged bool
 	aborted []AbortedTxn
 }
 
-// lose takes note of bytes that cannot be read.
-func (s *segmentCheck) lose(position int64) {
+// markUnreadable records that the bytes from position on cannot be read.
+func (s *segmentCheck) markUnreadable(position int64) {
 	s.lostFrom = min(s.lostFrom, position)
 	s.lost, s.damaged = true, true
 }
 
-// reportBytes takes what the walk finds.
+// reportBytes handles the walker's findings about bytes that do not form a batch.
 func (s *segmentCheck) reportBytes(f *Finding) {
-	tail := s.unsure && s.last
+	tail := s.needsRecovery && s.last
 	switch f.Code {
 	case codeZeros.Name:
 		s.lostFrom = min(s.lostFrom, *f.Position)
@@ -302,15 +303,15 @@ func (s *segmentCheck) reportBytes(f *Finding) {
 		s.lostFrom = min(s.lostFrom, *f.Position)
 		s.lost = s.lost || !tail
 	default:
-		s.lose(*f.Position)
+		s.markUnreadable(*f.Position)
 	}
-	s.report(f.tail(tail))
+	s.report(f.withTailSeverity(tail))
 }
 
-// batch checks one batch that is framed.
+// batch checks one batch whose length and magic byte are valid.
 func (s *segmentCheck) batch(b *batch) {
 	s.v.batches.Add(1)
-	s.offsets.position(s, b)
+	s.offsets.checkUpToPosition(s, b)
 	s.lostFrom = math.MaxInt64
 	if !b.valid() {
 		s.report(badChecksum(s.file, b))
@@ -319,7 +320,7 @@ func (s *segmentCheck) batch(b *batch) {
 	}
 	if b.Magic != record.Magic {
 		if !s.oldFormat {
-			s.report(found(codeOldMagic, s.file, "magic %d", b.Magic).at(b.position).offset(int64(b.Offset)))
+			s.report(newFinding(codeOldMagic, s.file, "magic %d", b.Magic).at(b.position).offset(int64(b.Offset)))
 		}
 		s.oldFormat, s.damaged = true, true
 		s.next = b.Offset + 1
@@ -329,26 +330,26 @@ func (s *segmentCheck) batch(b *batch) {
 	if b.data != nil {
 		v2 = record.Batch(b.data)
 		if err := v2.Check(); err != nil {
-			s.report(found(codeBatchHeader, s.file, "%s", reason(err)).at(b.position).offset(int64(b.Offset)))
+			s.report(newFinding(codeBatchHeader, s.file, "%s", reason(err)).at(b.position).offset(int64(b.Offset)))
 			s.lost, s.damaged = true, true
 			return
 		}
 	}
-	s.follows(s.file, b.position, v2.BaseOffset())
+	s.checkContiguous(s.file, b.position, v2.BaseOffset())
 	if v2.LastOffset()-s.base > math.MaxInt32 {
-		s.report(found(codeOverlap, s.file, "offset %d is too far from the segment's base offset", v2.LastOffset()).at(b.position).offset(int64(b.Offset)))
+		s.report(newFinding(codeOverlap, s.file, "offset %d is too far from the segment's base offset", v2.LastOffset()).at(b.position).offset(int64(b.Offset)))
 	}
-	s.checkEpoch(s.file, b, v2, s.unsure)
-	s.producers.before(v2.BaseOffset())
+	s.checkEpoch(s.file, b, v2, s.needsRecovery)
+	s.producers.compareUpTo(v2.BaseOffset())
 	s.next = v2.NextOffset()
 	if b.data == nil {
-		s.report(found(codeLargeBatch, s.file, "%d bytes", b.Size).at(b.position).offset(int64(b.Offset)))
+		s.report(newFinding(codeLargeBatch, s.file, "%d bytes", b.Size).at(b.position).offset(int64(b.Offset)))
 		s.lost = s.lost || v2.IsControl()
 	} else {
 		s.records(b, v2)
 		s.producers.replay(s, v2)
 	}
-	s.times.offset(s, v2)
+	s.times.checkUpToOffset(s, v2)
 	s.maxTimestamp = max(s.maxTimestamp, v2.MaxTimestamp())
 }
 
@@ -362,17 +363,17 @@ func (s *segmentCheck) records(b *batch, v2 record.Batch) {
 	for r, err := range v2.Records(record.DefaultMaxDecompressed) {
 		switch {
 		case errors.Is(err, compress.ErrTooLarge):
-			s.report(at(found(codeLargeBatch, s.file, "its records have more than %d bytes", record.DefaultMaxDecompressed), &r))
+			s.report(at(newFinding(codeLargeBatch, s.file, "the records decompress to more than %d bytes", record.DefaultMaxDecompressed), &r))
 			return
 		case err != nil:
-			s.report(found(codeRecord, s.file, "%s", reason(err)).at(b.position).offset(int64(b.Offset)))
+			s.report(newFinding(codeRecord, s.file, "%s", reason(err)).at(b.position).offset(int64(b.Offset)))
 			return
 		case r.OffsetDelta <= last || r.OffsetDelta > v2.LastOffsetDelta():
-			s.report(at(found(codeRecordOffset, s.file, "offset %d in a batch of offsets %d to %d, after offset %d",
+			s.report(at(newFinding(codeRecordOffset, s.file, "offset %d in a batch of offsets %d to %d, after offset %d",
 				v2.Offset(&r), v2.BaseOffset(), v2.LastOffset(), v2.BaseOffset()+kafka.Offset(last)), &r))
 			return
 		case dense && r.OffsetDelta != last+1 && s.retention == retentionDelete:
-			s.report(at(found(codeRecordOffset, s.file, "offset %d follows offset %d within a batch", v2.Offset(&r), v2.BaseOffset()+kafka.Offset(last)), &r).as(Warning))
+			s.report(at(newFinding(codeRecordOffset, s.file, "offset %d follows offset %d within a batch", v2.Offset(&r), v2.BaseOffset()+kafka.Offset(last)), &r).withSeverity(Warning))
 			dense = false
 		}
 		last, largest = r.OffsetDelta, max(largest, v2.Timestamp(&r))
@@ -381,34 +382,34 @@ func (s *segmentCheck) records(b *batch, v2 record.Batch) {
 	}
 	s.v.records.Add(count)
 	if dense && s.retention == retentionDelete && last != v2.LastOffsetDelta() {
-		s.report(found(codeRecordOffset, s.file, "the batch ends at offset %d, its last record has %d", v2.LastOffset(), v2.BaseOffset()+kafka.Offset(last)).
-			at(b.position).offset(int64(b.Offset)).as(Warning))
+		s.report(newFinding(codeRecordOffset, s.file, "the batch ends at offset %d, but its last record has offset %d", v2.LastOffset(), v2.BaseOffset()+kafka.Offset(last)).
+			at(b.position).offset(int64(b.Offset)).withSeverity(Warning))
 	}
 	if count > 0 && largest != v2.MaxTimestamp() && (largest > v2.MaxTimestamp() || dense) {
-		s.report(found(codeTimestamp, s.file, "the batch says %d, its records have %d", v2.MaxTimestamp(), largest).at(b.position).offset(int64(b.Offset)))
+		s.report(newFinding(codeTimestamp, s.file, "the batch header has maximum timestamp %d, but the records have %d", v2.MaxTimestamp(), largest).at(b.position).offset(int64(b.Offset)))
 	}
 }
 
-// decode looks into control records and those of the cluster's own topics.
+// decode checks that control records and records of internal topics can be decoded.
 func (s *segmentCheck) decode(b *batch, v2 record.Batch, r *record.Record) {
 	switch {
 	case v2.IsControl():
 		if _, _, err := decodeControl(r.Key, r.Value); err != nil {
-			s.report(found(codeControl, s.file, "%s", reason(err)).at(b.position).offset(int64(v2.Offset(r))))
+			s.report(newFinding(codeControl, s.file, "%s", reason(err)).at(b.position).offset(int64(v2.Offset(r))))
 		}
-	case !s.isMetadata(): // The metadata was decoded when it was loaded.
+	case !s.isMetadata(): // Metadata records were already decoded when the metadata was loaded.
 		if _, err := decodeRecord(s.tp.Topic, r.Key, r.Value, false); err != nil {
-			s.report(found(codeRecord, s.file, "%v", err).at(b.position).offset(int64(v2.Offset(r))).as(Warning))
+			s.report(newFinding(codeRecord, s.file, "%v", err).at(b.position).offset(int64(v2.Offset(r))).withSeverity(Warning))
 		}
 	}
 }
 
-// finish checks what is left when the whole file was read up to end.
+// finish runs the remaining index checks after the .log file has been read up to the byte position end.
 func (s *segmentCheck) finish(end int64) {
 	s.offsets.finish(s, end)
 	s.times.finish(s, end)
 	s.checkTxnIndex()
 }
 
-// missing reports whether an error says that there is no such file.
-func missing(err error) bool { return errors.Is(err, fs.ErrNotExist) }
+// isNotExist reports whether err means that a file does not exist.
+func isNotExist(err error) bool { return errors.Is(err, fs.ErrNotExist) }

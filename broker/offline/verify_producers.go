@@ -11,32 +11,33 @@ import (
 
 const txnEntrySize = producerstate.AbortedTxnSize
 
-// producerCheck replays the producers of a partition and compares the snapshots.
+// producerCheck rebuilds a partition's producer state from its batches and compares it with the producer snapshots.
 type producerCheck struct {
 	c     *partitionCheck
 	state *producerstate.Manager
-	// snapshots are those that were not compared yet.
+	// snapshots holds the offsets of the snapshots that have not been compared yet.
 	snapshots []kafka.Offset
 }
 
 func (p *producerCheck) init(c *partitionCheck) {
-	p.c, p.state, p.snapshots = c, producerstate.New(c.tp, nil), c.folder.snapshots
+	p.c, p.state, p.snapshots = c, producerstate.New(c.tp, nil), c.partitionDir.snapshots
 }
 
-// before compares the snapshots of the state before the batch at that offset.
-func (p *producerCheck) before(offset kafka.Offset) {
+// compareUpTo compares each snapshot at or below offset with the replayed state. Call it before replaying the batch at
+// offset.
+func (p *producerCheck) compareUpTo(offset kafka.Offset) {
 	for len(p.snapshots) > 0 && p.snapshots[0] <= offset {
 		p.compare(p.snapshots[0])
 		p.snapshots = p.snapshots[1:]
 	}
 }
 
-// finish compares the snapshots at the log's end.
+// finish compares the snapshots at the log end offset, and reports snapshots beyond it.
 func (p *producerCheck) finish() {
-	p.before(max(p.c.next, 0))
+	p.compareUpTo(max(p.c.next, 0))
 	for _, offset := range p.snapshots {
 		if !p.c.lost {
-			p.c.report(found(codeSnapshotLate, p.path(offset), "the log ends at %d", p.c.next).offset(int64(offset)))
+			p.c.report(newFinding(codeSnapshotLate, p.path(offset), "the log ends at %d", p.c.next).offset(int64(offset)))
 		}
 	}
 }
@@ -45,11 +46,11 @@ func (p *producerCheck) path(offset kafka.Offset) string {
 	return filepath.Join(p.c.path, producerstate.SnapshotFileName(offset))
 }
 
-// replay takes note of a batch.
+// replay applies a batch to the producer state, and records the transaction that the batch aborts, if any.
 func (p *producerCheck) replay(s *segmentCheck, v2 record.Batch) {
 	completed, err := p.state.Replay(v2)
 	if err != nil {
-		s.lost = true // The control record was reported.
+		s.lost = true // The invalid control record has already been reported.
 		return
 	}
 	if completed != nil && completed.Aborted {
@@ -60,17 +61,17 @@ func (p *producerCheck) replay(s *segmentCheck, v2 record.Batch) {
 	}
 }
 
-// compare compares a snapshot with what was replayed up to it.
+// compare compares the snapshot at offset with the producer state replayed up to that offset.
 func (p *producerCheck) compare(offset kafka.Offset) {
 	path := p.path(offset)
 	data, err := readSmall(p.c.v.fs, path)
 	if err != nil {
-		p.c.report(found(codeUnreadable, path, "%v", err))
+		p.c.report(newFinding(codeUnreadable, path, "%v", err))
 		return
 	}
 	entries, err := producerstate.ParseSnapshot(data)
 	if err != nil {
-		p.c.report(found(codeSnapshot, path, "%v", err))
+		p.c.report(newFinding(codeSnapshot, path, "%v", err))
 		return
 	}
 	if p.c.lost || offset <= p.c.first {
@@ -82,54 +83,55 @@ func (p *producerCheck) compare(offset kafka.Offset) {
 	}
 	for i, e := range entries {
 		if i+1 < len(entries) && entries[i+1].ProducerID == e.ProducerID {
-			continue // An earlier batch, which the last entry goes on from.
+			continue // Only a producer's last entry is compared. Its earlier entries describe older batches.
 		}
 		r, ok := replayed[e.ProducerID]
 		delete(replayed, e.ProducerID)
 		if difference := p.difference(offset, e, r, ok); difference != "" {
-			p.c.report(found(codeSnapshotWrong, path, "producer %d: %s", e.ProducerID, difference))
+			p.c.report(newFinding(codeSnapshotWrong, path, "producer %d: %s", e.ProducerID, difference))
 		}
 	}
 	for id, r := range replayed {
-		// One that is only missing may have expired.
+		// A producer without an open transaction may be missing from the snapshot because it expired.
 		if r.CurrentTxnFirstOffset >= 0 {
-			p.c.report(found(codeSnapshotWrong, path, "producer %d is missing, whose transaction began at offset %d", id, r.CurrentTxnFirstOffset))
+			p.c.report(newFinding(codeSnapshotWrong, path, "producer %d is missing, but has an open transaction that began at offset %d", id, r.CurrentTxnFirstOffset))
 		}
 	}
 }
 
-// difference tells what a snapshot says of a producer and the records do not.
+// difference describes how a producer's snapshot entry e differs from its replayed entry r, or returns "" if they are
+// consistent.
 func (p *producerCheck) difference(offset kafka.Offset, e, r producerstate.SnapshotEntry, replayed bool) string {
 	unknown := p.c.gaps || p.c.retention == retentionCompact
 	switch {
 	case e.LastOffset >= offset || e.CurrentTxnFirstOffset >= offset:
-		return fmt.Sprintf("last offset %d and transaction from %d, in a snapshot of what is below %d", e.LastOffset, e.CurrentTxnFirstOffset, offset)
+		return fmt.Sprintf("last offset %d and transaction start %d are not both below the snapshot's offset %d", e.LastOffset, e.CurrentTxnFirstOffset, offset)
 	case !replayed && e.LastOffset >= p.c.first && !unknown:
-		return fmt.Sprintf("its last batch is said to end at offset %d, but the log has none of it", e.LastOffset)
+		return fmt.Sprintf("the snapshot has last offset %d, but the log has no batch from this producer", e.LastOffset)
 	case !replayed || unknown:
 		return ""
 	case e.ProducerEpoch != r.ProducerEpoch:
-		return fmt.Sprintf("epoch %d, the log has %d", e.ProducerEpoch, r.ProducerEpoch)
+		return fmt.Sprintf("the snapshot has epoch %d, but the log has %d", e.ProducerEpoch, r.ProducerEpoch)
 	case e.LastOffset != r.LastOffset && (r.LastOffset >= 0 || e.LastOffset >= p.c.first):
-		return fmt.Sprintf("last offset %d, the log has %d", e.LastOffset, r.LastOffset)
+		return fmt.Sprintf("the snapshot has last offset %d, but the log has %d", e.LastOffset, r.LastOffset)
 	case e.LastSequence != r.LastSequence && r.LastOffset >= 0:
-		return fmt.Sprintf("last sequence %d, the log has %d", e.LastSequence, r.LastSequence)
+		return fmt.Sprintf("the snapshot has last sequence %d, but the log has %d", e.LastSequence, r.LastSequence)
 	case e.CurrentTxnFirstOffset != r.CurrentTxnFirstOffset && (e.CurrentTxnFirstOffset < 0 || e.CurrentTxnFirstOffset >= max(p.c.first, p.c.logStart)):
-		return fmt.Sprintf("transaction from offset %d, the log has %d (-1 is none)", e.CurrentTxnFirstOffset, r.CurrentTxnFirstOffset)
+		return fmt.Sprintf("the snapshot has an open transaction from offset %d, but the log has %d (-1 means none)", e.CurrentTxnFirstOffset, r.CurrentTxnFirstOffset)
 	default:
 		return ""
 	}
 }
 
-// readTxnIndex reads a .txnindex whole; false if it makes no sense. A segment without
-// aborted transactions has no file.
+// readTxnIndex reads all entries of a .txnindex file, and returns false if the file is unreadable or malformed. A
+// missing file is valid, because a segment without aborted transactions has none.
 func (s *segmentCheck) readTxnIndex(path string) ([]AbortedTxn, bool) {
 	data, err := readSmall(s.v.fs, path)
-	if missing(err) {
+	if isNotExist(err) {
 		return nil, true
 	}
 	if err != nil {
-		s.report(found(codeUnreadable, path, "%v", err))
+		s.report(newFinding(codeUnreadable, path, "%v", err))
 		return nil, false
 	}
 	var entries []AbortedTxn
@@ -140,12 +142,12 @@ func (s *segmentCheck) readTxnIndex(path string) ([]AbortedTxn, bool) {
 		case err != nil:
 			problem = err.Error()
 		case t.FirstOffset > t.LastOffset:
-			problem = fmt.Sprintf("a transaction from offset %d to %d", t.FirstOffset, t.LastOffset)
+			problem = fmt.Sprintf("a transaction begins at offset %d, after its last offset %d", t.FirstOffset, t.LastOffset)
 		case len(entries) > 0 && int64(t.LastOffset) <= entries[len(entries)-1].LastOffset:
 			problem = fmt.Sprintf("offset %d follows offset %d", t.LastOffset, entries[len(entries)-1].LastOffset)
 		}
 		if problem != "" {
-			s.reportIndex(found(codeTxnFormat, path, "%s", problem).at(int64(position)))
+			s.reportIndex(newFinding(codeTxnFormat, path, "%s", problem).at(int64(position)))
 			return nil, false
 		}
 		entries = append(entries, AbortedTxn{

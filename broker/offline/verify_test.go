@@ -18,8 +18,9 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-func TestVerifyFindsNothingInWhatANodeLeaves(t *testing.T) {
-	w := newWorld(t)
+func TestVerifyAcceptsCleanLogDir(t *testing.T) {
+	t.Parallel()
+	w := newFixture(t)
 	findings, s := w.verify()
 	for _, f := range findings {
 		t.Error(f)
@@ -27,8 +28,8 @@ func TestVerifyFindsNothingInWhatANodeLeaves(t *testing.T) {
 	if s.Partitions != 2 || s.Records < 600 || s.Batches < 200 || s.Bytes < 100_000 || s.Segments < 4 {
 		t.Errorf("too little was read: %+v", s)
 	}
-	if findings, _ := w.verify(testFolder); len(findings) > 0 {
-		t.Errorf("the directory alone: %v", findings)
+	if findings, _ := w.verify(testPartitionDir); len(findings) > 0 {
+		t.Errorf("got findings for the partition directory alone: %v", findings)
 	}
 }
 
@@ -45,7 +46,7 @@ func nthBatch(b []byte, n int) int {
 	return position
 }
 
-// rebuilt replaces a batch by a changed copy with a right checksum, of the same size.
+// rebuilt modifies the batch at position in place and recomputes its checksum.
 func rebuilt(b []byte, position int, change func(batch record.Batch)) []byte {
 	size, err := record.PeekSize(b[position:])
 	if err != nil {
@@ -54,50 +55,49 @@ func rebuilt(b []byte, position int, change func(batch record.Batch)) []byte {
 	batch := record.Batch(b[position : position+size])
 	change(batch)
 	t, max := batch.TimestampType(), batch.MaxTimestamp()
-	batch.SetMaxTimestamp(t, max+1) // Computes the checksum.
+	batch.SetMaxTimestamp(t, max+1) // Changing the timestamp and changing it back recomputes the checksum.
 	batch.SetMaxTimestamp(t, max)
 	return b
 }
 
-// damages change one thing in a directory, and tell what must be found: codes with the
-// severity, the file and, unless it is 0, the position.
+// damages lists ways to damage a log directory, each with the severities and codes of the expected findings.
 var damages = []struct {
 	name string
-	do   func(w *world)
+	do   func(w *fixture)
 	want []string
 }{
-	{"a bit of a value", func(w *world) {
+	{"a flipped bit in a value", func(w *fixture) {
 		w.edit(w.file(1, ".log"), func(b []byte) []byte { b[nthBatch(b, 3)+100] ^= 4; return b })
 	}, []string{"error batch-crc"}},
-	{"the length of a batch", func(w *world) {
+	{"a batch length beyond the end of the file", func(w *fixture) {
 		w.edit(w.file(1, ".log"), func(b []byte) []byte { b[nthBatch(b, 3)+8] = 0x70; return b })
 	}, []string{"error batch-torn", "error records-unreadable"}},
-	{"an impossible length", func(w *world) {
+	{"an impossible length", func(w *fixture) {
 		w.edit(w.file(1, ".log"), func(b []byte) []byte { b[nthBatch(b, 3)+8] = 0xff; return b })
 	}, []string{"error batch-framing", "error records-unreadable"}},
-	{"the magic byte", func(w *world) {
+	{"an invalid magic byte", func(w *fixture) {
 		w.edit(w.file(1, ".log"), func(b []byte) []byte { b[nthBatch(b, 3)+16] = 9; return b })
 	}, []string{"error batch-framing", "error records-unreadable"}},
-	{"a hole of zeros", func(w *world) {
+	{"a hole of zeros", func(w *fixture) {
 		w.edit(w.file(1, ".log"), func(b []byte) []byte { clear(b[nthBatch(b, 3) : nthBatch(b, 5)+20]); return b })
 	}, []string{"error batch-framing", "error records-unreadable"}},
-	{"zeros at the end of a segment", func(w *world) {
+	{"zeros at the end of a segment", func(w *fixture) {
 		w.edit(w.file(1, ".log"), func(b []byte) []byte { return append(b, make([]byte, 100)...) })
 	}, []string{"error zero-bytes"}},
-	{"the end of the last segment cut off", func(w *world) {
+	{"the end of the last segment cut off", func(w *fixture) {
 		n := len(w.segments()) - 1
 		w.edit(w.file(n, ".log"), func(b []byte) []byte { return b[:len(b)-7] })
 	}, []string{"error batch-torn"}},
-	{"the end of the last segment cut off in a crash", func(w *world) {
+	{"the end of the last segment cut off in a crash", func(w *fixture) {
 		n := len(w.segments()) - 1
 		w.edit(w.file(n, ".log"), func(b []byte) []byte { return b[:len(b)-7] })
 		w.unclean()
-		w.must(w.fs.Remove(testFolder + "/00000000000000000600.snapshot"))
+		w.must(w.fs.Remove(testPartitionDir + "/00000000000000000600.snapshot"))
 		for _, name := range []string{checkpoint.HighWatermarkFile, checkpoint.RecoveryPointFile} {
 			w.write(testDir+"/"+name, []byte("0\n1\nevents 0 590\n"))
 		}
 	}, []string{"warning batch-torn"}},
-	{"records synced before are gone", func(w *world) {
+	{"missing records below the recovery point", func(w *fixture) {
 		n := len(w.segments()) - 1
 		w.edit(w.file(n, ".log"), func(b []byte) []byte { return b[:nthBatch(b, 2)] })
 		for _, suffix := range []string{".index", ".timeindex", ".txnindex"} {
@@ -105,83 +105,83 @@ var damages = []struct {
 		}
 		w.edit(testDir+"/"+checkpoint.HighWatermarkFile, func([]byte) []byte { return []byte("0\n1\nevents 0 10\n") })
 	}, []string{"error recovery-point-beyond-end", "warning producer-snapshot-beyond-end"}},
-	{"a record's structure", func(w *world) {
+	{"a malformed record", func(w *fixture) {
 		w.edit(w.file(1, ".log"), func(b []byte) []byte {
 			return rebuilt(b, nthBatch(b, 3), func(batch record.Batch) { batch[61] = 0x03 })
 		})
 	}, []string{"error record-corrupt"}},
-	{"a record's offset", func(w *world) {
+	{"a record offset outside its batch", func(w *fixture) {
 		w.edit(w.file(1, ".log"), func(b []byte) []byte {
 			return rebuilt(b, nthBatch(b, 3), func(batch record.Batch) {
 				at := bytes.Index(batch[61:], []byte("key")) + 61
-				batch[at-2] = 40 // Zigzag of 20.
+				batch[at-2] = 40 // 40 is the zigzag encoding of the offset delta 20.
 			})
 		})
 	}, []string{"error record-offset"}},
-	{"the largest timestamp", func(w *world) {
+	{"a wrong maximum timestamp", func(w *fixture) {
 		w.edit(w.file(1, ".log"), func(b []byte) []byte {
 			return rebuilt(b, nthBatch(b, 3), func(batch record.Batch) { batch.SetMaxTimestamp(record.CreateTime, batch.MaxTimestamp()-1) })
 		})
 	}, []string{"warning batch-max-timestamp", "error timeindex-mismatch"}},
-	{"a missing segment", func(w *world) {
+	{"a missing segment", func(w *fixture) {
 		for _, suffix := range []string{".log", ".index", ".timeindex", ".txnindex"} {
-			w.must(vfs.RemoveIfExists(w.fs, w.file2(1, suffix)))
+			w.must(vfs.RemoveIfExists(w.fs, w.fileAfterRemoval(1, suffix)))
 		}
 	}, []string{"error offset-gap"}},
-	{"a gap where the cleaner has been, whatever the topic's policy is now", func(w *world) {
+	{"a gap in a log that was compacted in the past", func(w *fixture) {
 		for _, suffix := range []string{".log", ".index", ".timeindex", ".txnindex"} {
-			w.must(vfs.RemoveIfExists(w.fs, w.file2(1, suffix)))
+			w.must(vfs.RemoveIfExists(w.fs, w.fileAfterRemoval(1, suffix)))
 		}
 		w.write(testDir+"/"+checkpoint.CleanerOffsetFile, []byte("0\n1\nevents 0 600\n"))
 	}, nil},
-	{"a batch twice", func(w *world) {
+	{"a duplicate batch", func(w *fixture) {
 		w.edit(w.file(1, ".log"), func(b []byte) []byte {
 			at, end := nthBatch(b, 3), nthBatch(b, 4)
 			return slices.Concat(b[:end], b[at:end], b[end:])
 		})
 		w.must(w.fs.Remove(w.file(1, ".index")))
 	}, []string{"error offset-order", "warning index-missing"}},
-	{"an epoch that falls", func(w *world) {
+	{"a decreasing leader epoch", func(w *fixture) {
 		n := len(w.segments()) - 1
 		w.edit(w.file(n, ".log"), func(b []byte) []byte {
 			record.Batch(b[nthBatch(b, 1):]).SetLeaderEpoch(0)
 			return b
 		})
 	}, []string{"error leader-epoch-order"}},
-	{"an index that is missing", func(w *world) {
+	{"an index that is missing", func(w *fixture) {
 		w.must(w.fs.Remove(w.file(1, ".index")))
 	}, []string{"warning index-missing"}},
-	{"an index without its log", func(w *world) {
-		w.write(testFolder+"/00000000000000099999.index", []byte("12345678"))
+	{"an index without its log", func(w *fixture) {
+		w.write(testPartitionDir+"/00000000000000099999.index", []byte("12345678"))
 	}, []string{"warning index-without-log"}},
-	{"an index entry's position", func(w *world) {
+	{"a wrong position in an index entry", func(w *fixture) {
 		w.edit(w.file(1, ".index"), func(b []byte) []byte { b[15]++; return b })
 	}, []string{"error index-position"}},
-	{"an index entry's offset", func(w *world) {
+	{"a wrong offset in an index entry", func(w *fixture) {
 		w.edit(w.file(1, ".index"), func(b []byte) []byte { b[11]--; return b })
 	}, []string{"error index-offset"}},
-	{"index entries in disorder", func(w *world) {
+	{"index entries out of order", func(w *fixture) {
 		w.edit(w.file(1, ".index"), func(b []byte) []byte { return slices.Concat(b[:8], b[16:24], b[8:16], b[24:]) })
 	}, []string{"error index-order"}},
-	{"an index beyond the end", func(w *world) {
+	{"an index beyond the end", func(w *fixture) {
 		w.edit(w.file(1, ".index"), func(b []byte) []byte { return append(b, 0, 0, 0x10, 0, 0, 1, 0, 0) })
 	}, []string{"error index-position"}},
-	{"half an index entry", func(w *world) {
+	{"half an index entry", func(w *fixture) {
 		w.edit(w.file(1, ".index"), func(b []byte) []byte { return b[:len(b)-3] })
 	}, []string{"warning index-size"}},
-	{"an index filled with zeros", func(w *world) {
+	{"an index filled with zeros", func(w *fixture) {
 		w.edit(w.file(1, ".index"), func(b []byte) []byte { return append(b, make([]byte, 800)...) })
 	}, []string{"warning zero-bytes"}},
-	{"a timestamp of the time index", func(w *world) {
+	{"a wrong timestamp in the time index", func(w *fixture) {
 		w.edit(w.file(1, ".timeindex"), func(b []byte) []byte { b[19]++; return b })
 	}, []string{"error timeindex-mismatch"}},
-	{"a time index in disorder", func(w *world) {
+	{"time index entries out of order", func(w *fixture) {
 		w.edit(w.file(1, ".timeindex"), func(b []byte) []byte { b[12] = 0x80; return b })
 	}, []string{"error index-order"}},
-	{"a transaction index without its file", func(w *world) {
+	{"a missing transaction index", func(w *fixture) {
 		w.must(w.fs.Remove(w.file(0, ".txnindex")))
 	}, []string{"error txnindex-missing-entry"}},
-	{"a transaction that was not aborted", func(w *world) {
+	{"a transaction that was not aborted", func(w *fixture) {
 		w.edit(w.file(0, ".txnindex"), func(b []byte) []byte {
 			extra := slices.Clone(b[:34])
 			binary.BigEndian.PutUint64(extra[10:], 1)
@@ -189,96 +189,96 @@ var damages = []struct {
 			return append(extra, b...)
 		})
 	}, []string{"warning txnindex-extra-entry"}},
-	{"a transaction index of another version", func(w *world) {
+	{"a transaction index of another version", func(w *fixture) {
 		w.edit(w.file(0, ".txnindex"), func(b []byte) []byte { b[1] = 7; return b })
 	}, []string{"error txnindex-format"}},
-	{"a torn producer snapshot", func(w *world) {
+	{"a torn producer snapshot", func(w *fixture) {
 		w.edit(w.file(1, ".snapshot"), func(b []byte) []byte { return b[:len(b)-5] })
 	}, []string{"warning producer-snapshot-corrupt"}},
-	{"the producer snapshot of another place", func(w *world) {
+	{"a producer snapshot from another offset", func(w *fixture) {
 		w.write(w.file(1, ".snapshot"), w.read(w.file(2, ".snapshot")))
 	}, []string{"error producer-snapshot-mismatch"}},
-	{"leader epochs that are no text", func(w *world) {
-		w.write(testFolder+"/"+leaderepoch.File, []byte("garbage"))
+	{"a malformed leader epoch checkpoint", func(w *fixture) {
+		w.write(testPartitionDir+"/"+leaderepoch.File, []byte("garbage"))
 	}, []string{"warning leader-epoch-corrupt"}},
-	{"a leader epoch's start", func(w *world) {
-		w.edit(testFolder+"/"+leaderepoch.File, func(b []byte) []byte {
+	{"a wrong start offset of a leader epoch", func(w *fixture) {
+		w.edit(testPartitionDir+"/"+leaderepoch.File, func(b []byte) []byte {
 			lines := strings.Split(string(b), "\n")
 			lines[3] = lines[3] + "1"
 			return []byte(strings.Join(lines, "\n"))
 		})
 	}, []string{"error leader-epoch-mismatch"}},
-	{"leader epochs that are missing", func(w *world) {
-		w.must(w.fs.Remove(testFolder + "/" + leaderepoch.File))
+	{"a missing leader epoch checkpoint", func(w *fixture) {
+		w.must(w.fs.Remove(testPartitionDir + "/" + leaderepoch.File))
 	}, []string{"error leader-epoch-mismatch"}},
-	{"a directory without files", func(w *world) {
-		w.must(w.fs.RemoveAll(testFolder))
-		w.must(w.fs.MkdirAll(testFolder, 0o755))
-		w.must(checkpoint.WritePartitionMetadata(w.fs, testFolder, checkpoint.PartitionMetadata{TopicID: testTopicID}))
+	{"a directory without files", func(w *fixture) {
+		w.must(w.fs.RemoveAll(testPartitionDir))
+		w.must(w.fs.MkdirAll(testPartitionDir, 0o755))
+		w.must(checkpoint.WritePartitionMetadata(w.fs, testPartitionDir, checkpoint.PartitionMetadata{TopicID: testTopicID}))
 	}, []string{"error no-segments"}},
-	{"a directory that is missing", func(w *world) {
-		w.must(w.fs.RemoveAll(testFolder))
+	{"a directory that is missing", func(w *fixture) {
+		w.must(w.fs.RemoveAll(testPartitionDir))
 	}, []string{"error partition-missing"}},
-	{"a topic id", func(w *world) {
-		w.must(checkpoint.WritePartitionMetadata(w.fs, testFolder, checkpoint.PartitionMetadata{TopicID: kafka.UUID{15: 99}}))
+	{"a wrong topic ID", func(w *fixture) {
+		w.must(checkpoint.WritePartitionMetadata(w.fs, testPartitionDir, checkpoint.PartitionMetadata{TopicID: kafka.UUID{15: 99}}))
 	}, []string{"error topic-id-mismatch"}},
-	{"a topic id that is no id", func(w *world) {
-		w.write(testFolder+"/partition.metadata", []byte("version: 0\ntopic_id: x y\n"))
+	{"a malformed topic ID", func(w *fixture) {
+		w.write(testPartitionDir+"/partition.metadata", []byte("version: 0\ntopic_id: x y\n"))
 	}, []string{"warning partition-metadata", "warning partition-metadata"}},
-	{"a partition that nobody knows", func(w *world) {
-		w.copyFolder(testFolder, "/data/unknown-0")
+	{"a partition that is not in the metadata", func(w *fixture) {
+		w.copyDir(testPartitionDir, "/data/unknown-0")
 	}, []string{"warning stray"}},
-	{"meta.properties that is missing", func(w *world) {
+	{"meta.properties that is missing", func(w *fixture) {
 		w.must(w.fs.Remove(testDir + "/meta.properties"))
 	}, []string{"error meta-properties"}},
-	{"meta.properties without node id", func(w *world) {
+	{"meta.properties without node id", func(w *fixture) {
 		w.write(testDir+"/meta.properties", []byte("version=1\ncluster.id=x\n"))
 	}, []string{"error meta-properties"}},
-	{"a checkpoint that is no text", func(w *world) {
+	{"a malformed offset checkpoint", func(w *fixture) {
 		w.write(testDir+"/"+checkpoint.HighWatermarkFile, []byte("0\n7\n"))
 	}, []string{"warning checkpoint-corrupt"}},
-	{"a high watermark beyond the end", func(w *world) {
+	{"a high watermark beyond the end", func(w *fixture) {
 		w.write(testDir+"/"+checkpoint.HighWatermarkFile, []byte("0\n1\nevents 0 999999\n"))
 	}, []string{"error high-watermark-beyond-end"}},
-	{"a log start beyond the end", func(w *world) {
+	{"a log start beyond the end", func(w *fixture) {
 		w.write(testDir+"/"+checkpoint.LogStartOffsetFile, []byte("0\n1\nevents 0 999999\n"))
 	}, []string{"error log-start-beyond-end"}},
-	{"a vote that is no JSON", func(w *world) {
-		w.write(metaFolder+"/"+quorum.StateFile, []byte("{"))
+	{"a malformed quorum-state file", func(w *fixture) {
+		w.write(testMetadataDir+"/"+quorum.StateFile, []byte("{"))
 	}, []string{"error quorum-state"}},
-	{"a metadata record of the future", func(w *world) {
-		w.edit(metaFolder+"/00000000000000000000.log", func(b []byte) []byte {
+	{"a metadata record of an unknown type", func(w *fixture) {
+		w.edit(testMetadataDir+"/00000000000000000000.log", func(b []byte) []byte {
 			next := record.NewBuilder(record.Options{BaseOffset: 5, LeaderEpoch: 1, ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1})
 			next.Append(1000, nil, []byte{1, 99, 0})
 			return append(b, next.Build()...)
 		})
 	}, []string{"error metadata-record"}},
-	{"a partition of no topic", func(w *world) {
-		w.edit(metaFolder+"/00000000000000000000.log", func(b []byte) []byte {
+	{"a partition record for an unknown topic", func(w *fixture) {
+		w.edit(testMetadataDir+"/00000000000000000000.log", func(b []byte) []byte {
 			return append(b, metadataBatches(5, &metadata.PartitionRecord{Version: 2, TopicID: kafka.UUID{3: 3}})...)
 		})
 	}, []string{"error metadata-replay"}},
-	{"a torn metadata snapshot", func(w *world) {
-		w.edit(metaFolder+"/00000000000000000000-0000000000.checkpoint", func(b []byte) []byte { return b[:len(b)/2] })
-		w.must(w.fs.Rename(metaFolder+"/00000000000000000000-0000000000.checkpoint", metaFolder+"/00000000000000000003-0000000001.checkpoint"))
+	{"a torn metadata snapshot", func(w *fixture) {
+		w.edit(testMetadataDir+"/00000000000000000000-0000000000.checkpoint", func(b []byte) []byte { return b[:len(b)/2] })
+		w.must(w.fs.Rename(testMetadataDir+"/00000000000000000000-0000000000.checkpoint", testMetadataDir+"/00000000000000000003-0000000001.checkpoint"))
 	}, []string{"error metadata-snapshot-corrupt"}},
-	{"the beginning of the metadata log", func(w *world) {
-		w.must(w.fs.Rename(metaFolder+"/00000000000000000000.log", metaFolder+"/00000000000000000004.log"))
+	{"a gap at the start of the metadata log", func(w *fixture) {
+		w.must(w.fs.Rename(testMetadataDir+"/00000000000000000000.log", testMetadataDir+"/00000000000000000004.log"))
 	}, []string{"error metadata-gap", "error offset-order"}},
 }
 
-// file2 is file, but for a segment whose files are being removed.
-func (w *world) file2(n int, suffix string) string {
+// fileAfterRemoval is like file, but also finds the indexes of segment 1 after its .log file has been removed.
+func (w *fixture) fileAfterRemoval(n int, suffix string) string {
 	const second = 1
 	if n == second && suffix != ".log" {
-		return filepath.Join(testFolder, fmt.Sprintf("%020d%s", w.removed(), suffix))
+		return filepath.Join(testPartitionDir, fmt.Sprintf("%020d%s", w.removedSegmentBase(), suffix))
 	}
 	return w.file(n, suffix)
 }
 
-// removed returns the base offset of the segment whose .log is gone.
-func (w *world) removed() int64 {
-	f, err := scanFolder(w.fs, testFolder)
+// removedSegmentBase returns the base offset of the segment whose .log file is missing, or -1.
+func (w *fixture) removedSegmentBase() int64 {
+	f, err := scanPartitionDir(w.fs, testPartitionDir)
 	w.must(err)
 	for _, orphan := range f.orphans {
 		var base int64
@@ -289,9 +289,9 @@ func (w *world) removed() int64 {
 	return -1
 }
 
-func (w *world) unclean() { w.must(w.fs.Remove(testDir + "/" + checkpoint.CleanShutdownFile)) }
+func (w *fixture) unclean() { w.must(w.fs.Remove(testDir + "/" + checkpoint.CleanShutdownFile)) }
 
-func (w *world) copyFolder(from, to string) {
+func (w *fixture) copyDir(from, to string) {
 	w.t.Helper()
 	w.must(w.fs.MkdirAll(to, 0o755))
 	entries, err := w.fs.ReadDir(from)
@@ -301,8 +301,8 @@ func (w *world) copyFolder(from, to string) {
 	}
 }
 
-// told returns the severity and code of each finding, without what is only worth knowing.
-func told(findings []*Finding) (codes []string) {
+// findingCodes returns the severity and code of each finding that is not informational.
+func findingCodes(findings []*Finding) (codes []string) {
 	for _, f := range findings {
 		if f.Severity != Info {
 			codes = append(codes, string(f.Severity)+" "+f.Code)
@@ -311,13 +311,15 @@ func told(findings []*Finding) (codes []string) {
 	return codes
 }
 
-func TestVerifyFindsWhatIsDamaged(t *testing.T) {
+func TestVerifyDetectsDamage(t *testing.T) {
+	t.Parallel()
 	for _, d := range damages {
 		t.Run(d.name, func(t *testing.T) {
-			w := newWorld(t)
+			t.Parallel()
+			w := newFixture(t)
 			d.do(w)
 			findings, _ := w.verify()
-			got := told(findings)
+			got := findingCodes(findings)
 			for _, f := range findings {
 				if f.Severity == Info {
 					continue

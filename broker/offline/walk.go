@@ -15,26 +15,26 @@ import (
 )
 
 const (
-	// windowBytes is how much of a file is read at once.
+	// windowBytes is the size of the read buffer in bytes.
 	windowBytes = 1 << 20
-	// maxBatchBytes bounds the batches that are held in memory and decoded. Of
-	// larger ones only the checksum is verified, piece by piece.
+	// maxBatchBytes is the size limit for batches that are loaded into memory and decoded. For a larger batch, only the
+	// checksum is verified, in chunks.
 	maxBatchBytes = 128 << 20
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// window reads a file through one buffer.
+// window provides buffered random access to a file.
 type window struct {
 	file  vfs.File
 	size  int64
 	buf   []byte
-	start int64 // Position of buf[0].
-	// read is told how many bytes were read, for the progress; may be nil.
+	start int64 // start is the file position of buf[0].
+	// read, if not nil, is called with the number of bytes read, for progress reporting.
 	read func(n int64)
 }
 
-// openWindow opens a file; close must follow.
+// openWindow opens a file for reading. The caller must close the window.
 func openWindow(fsys vfs.FS, path string) (*window, error) {
 	f, err := fsys.OpenFile(path, os.O_RDONLY, 0)
 	if err != nil {
@@ -47,10 +47,9 @@ func openWindow(fsys vfs.FS, path string) (*window, error) {
 	return &window{file: f, size: size}, nil
 }
 
-func (w *window) close() { _ = w.file.Close() } // Only read.
+func (w *window) close() { _ = w.file.Close() } // The file was only read, so the error does not matter.
 
-// at returns the n bytes from position on, or fewer where the file ends; they are
-// valid until the next call.
+// at returns n bytes starting at position, or fewer at the end of the file. The slice is valid until the next call.
 func (w *window) at(position int64, n int) ([]byte, error) {
 	n = int(max(0, min(int64(n), w.size-position)))
 	if position >= w.start && position+int64(n) <= w.start+int64(len(w.buf)) {
@@ -68,14 +67,14 @@ func (w *window) at(position int64, n int) ([]byte, error) {
 	}
 	if got < want {
 		if err == nil || errors.Is(err, io.EOF) {
-			err = io.ErrUnexpectedEOF // The file became shorter.
+			err = io.ErrUnexpectedEOF // The file has shrunk since it was opened.
 		}
 		return nil, fmt.Errorf("read %s at byte %d: %w", w.file.Name(), position+int64(got), err)
 	}
 	return w.buf[:n], nil
 }
 
-// zeros reports whether only zero bytes follow position.
+// zeros reports whether all bytes from position to the end of the file are zero.
 func (w *window) zeros(position int64) (bool, error) {
 	for position < w.size {
 		b, err := w.at(position, windowBytes)
@@ -92,37 +91,37 @@ func (w *window) zeros(position int64) (bool, error) {
 	return true, nil
 }
 
-// batch is one framed batch of a file, whole or not.
+// batch is a batch in a file whose length and magic byte are plausible. Its checksum may be wrong.
 type batch struct {
 	record.Peeked
 	position int64
-	// header has the first bytes, HeaderSize of them for magic 2.
+	// header holds the first bytes of the batch, which are the full header for magic 2.
 	header []byte
-	// data is the whole batch; nil for one larger than maxBatchBytes. The memory is
-	// valid until the walk goes on.
+	// data is the entire batch, or nil if the batch is larger than maxBatchBytes. The slice is valid until the walker
+	// reads again.
 	data []byte
-	// stored and computed are the checksums.
+	// stored is the checksum in the batch header, and computed is the checksum of the actual bytes.
 	stored, computed uint32
 }
 
 func (b *batch) valid() bool { return b.stored == b.computed }
 
-// end is the position after the batch.
+// end returns the byte position after the batch.
 func (b *batch) end() int64 { return b.position + int64(b.Size) }
 
-// v2 returns the header as a batch of magic 2.
+// v2 returns the header as a record.Batch. It is valid only for magic 2.
 func (b *batch) v2() record.Batch { return record.Batch(b.header) }
 
-// walker walks the batches of a .log file or a snapshot, and goes on behind bytes that are none.
+// walker iterates over the batches of a .log file or metadata snapshot, and skips corrupt ranges.
 type walker struct {
 	*window
 	position int64
-	next     kafka.Offset // The offset that the next batch has at least.
+	next     kafka.Offset // next is the lowest base offset that the next batch may have.
 	report   func(*Finding)
 }
 
-// walk hands every framed batch of the file to visit. What is no batch is reported, and the
-// walk goes on at the next batch with a right checksum, if there is one.
+// walk calls visit for every batch in the file. It reports bytes that do not form a batch, and continues at the next
+// batch with a valid checksum.
 func (w *walker) walk(ctx context.Context, visit func(*batch) error) error {
 	for w.position < w.size {
 		if err := ctx.Err(); err != nil {
@@ -150,7 +149,7 @@ func (w *walker) walk(ctx context.Context, visit func(*batch) error) error {
 	return nil
 }
 
-// read frames the batch at the position; a problem says that there is none.
+// read returns the batch at the current position, or a finding if no complete batch starts there.
 func (w *walker) read() (*batch, *Finding, error) {
 	name := w.file.Name()
 	head, err := w.at(w.position, record.HeaderSize)
@@ -160,18 +159,19 @@ func (w *walker) read() (*batch, *Finding, error) {
 	p, err := record.Peek(head)
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		return nil, found(codeBatchTorn, name, "the last %d bytes are the beginning of a batch", w.size-w.position).at(w.position), nil
+		return nil, newFinding(codeBatchTorn, name, "the last %d bytes are an incomplete batch header", w.size-w.position).at(w.position), nil
 	case err != nil:
-		return nil, found(codeBatchFraming, name, "no batch begins here: %s", reason(err)).at(w.position), nil
+		return nil, newFinding(codeBatchFraming, name, "no batch begins here: %s", reason(err)).at(w.position), nil
 	case int64(p.Size) > w.size-w.position:
-		return nil, found(codeBatchTorn, name, "a batch of %d bytes is cut off after %d", p.Size, w.size-w.position).
+		return nil, newFinding(codeBatchTorn, name, "a batch of %d bytes is truncated after %d bytes", p.Size, w.size-w.position).
 			at(w.position).offset(int64(p.Offset)), nil
 	}
 	b := &batch{Peeked: p, position: w.position, header: append([]byte(nil), head[:min(len(head), p.Size)]...)}
 	return b, nil, w.checksum(b)
 }
 
-// reason gives what a record.CorruptError says without the position, which counts from the batch.
+// reason returns the message of err. For a record.CorruptError it omits the position, which is relative to the batch
+// rather than the file.
 func reason(err error) string {
 	if corrupt := (*record.CorruptError)(nil); errors.As(err, &corrupt) {
 		return corrupt.Reason
@@ -179,13 +179,13 @@ func reason(err error) string {
 	return err.Error()
 }
 
-// Where the checksums lie, and what they cover.
+// These are the byte positions of the checksum and of the first byte that it covers, for magic 2 and for older formats.
 const (
 	crcAtV2, crcFromV2   = 17, 21
 	crcAtOld, crcFromOld = 12, 16
 )
 
-// checksum computes the batch's checksum and keeps its bytes if they are not too many.
+// checksum computes the checksum of a batch, and sets b.data if the batch is at most maxBatchBytes long.
 func (w *walker) checksum(b *batch) error {
 	table, at, from := castagnoli, crcAtV2, crcFromV2
 	if b.Magic != record.Magic {
@@ -211,14 +211,14 @@ func (w *walker) checksum(b *batch) error {
 	return nil
 }
 
-// resume reports what is no batch and looks for the next one.
+// resume reports a corrupt range and moves to the next valid batch. It returns done if there is no such batch.
 func (w *walker) resume(ctx context.Context, problem *Finding) (done bool, err error) {
 	zeros, err := w.zeros(w.position)
 	if err != nil {
 		return true, err
 	}
 	if zeros {
-		w.report(found(codeZeros, w.file.Name(), "the last %d bytes are zero", w.size-w.position).at(w.position))
+		w.report(newFinding(codeZeros, w.file.Name(), "the last %d bytes are zero", w.size-w.position).at(w.position))
 		return true, nil
 	}
 	w.report(problem)
@@ -230,14 +230,14 @@ func (w *walker) resume(ctx context.Context, problem *Finding) (done bool, err e
 	if err != nil {
 		return true, err
 	}
-	w.report(found(codeLost, w.file.Name(), "%d bytes are unreadable; the next batch is at byte %d and begins with offset %d",
+	w.report(newFinding(codeLost, w.file.Name(), "%d bytes are unreadable; the next batch is at byte %d and begins with offset %d",
 		position-w.position, position, record.Batch(head).BaseOffset()).at(w.position).offset(int64(w.next)))
 	w.position = position
 	return false, nil
 }
 
-// search looks behind the position for a batch of magic 2 with a right checksum whose
-// offset follows. It gives up when checksums of false alarms cost too much.
+// search scans forward from the current position for a magic 2 batch with a valid checksum and a plausible offset. It
+// stops early if checksumming false candidates exceeds a work budget.
 func (w *walker) search(ctx context.Context) (position int64, ok bool, err error) {
 	budget := 4*(w.size-w.position) + 16*windowBytes
 	for at := w.position + 1; at+record.HeaderSize <= w.size; {
@@ -250,7 +250,7 @@ func (w *walker) search(ctx context.Context) (position int64, ok bool, err error
 		}
 		i := 0
 		for ; i+record.HeaderSize <= len(piece); i++ {
-			if size := w.plausible(piece[i:], w.size-at-int64(i)); size > 0 {
+			if size := w.plausibleBatchSize(piece[i:], w.size-at-int64(i)); size > 0 {
 				if budget -= int64(size); budget < 0 {
 					return 0, false, nil
 				}
@@ -271,8 +271,9 @@ func (w *walker) search(ctx context.Context) (position int64, ok bool, err error
 	return 0, false, nil
 }
 
-// plausible returns the size of the batch that may begin with b; 0 if none does.
-func (w *walker) plausible(b []byte, rest int64) int {
+// plausibleBatchSize returns the size of the batch that starts at b[0], or 0 if the bytes cannot be the header of a
+// later batch.
+func (w *walker) plausibleBatchSize(b []byte, rest int64) int {
 	const magicAt = 16
 	if b[magicAt] != record.Magic {
 		return 0

@@ -24,9 +24,9 @@ import (
 )
 
 const (
-	testDir    = "/data"
-	testFolder = "/data/events-0"
-	metaFolder = "/data/__cluster_metadata-0"
+	testDir          = "/data"
+	testPartitionDir = "/data/events-0"
+	testMetadataDir  = "/data/__cluster_metadata-0"
 )
 
 var (
@@ -34,18 +34,17 @@ var (
 	testDirectory = kafka.UUID{0: 9, 15: 9}
 )
 
-// world is a data directory in memory that a node has left after a clean stop:
-// topic events with several segments, idempotent and transactional producers,
-// committed and aborted transactions, and the cluster's metadata.
-type world struct {
+// fixture is an in-memory log directory after a clean shutdown. It contains the cluster metadata and the topic events,
+// which has several segments, idempotent and transactional producers, and committed and aborted transactions.
+type fixture struct {
 	t  testing.TB
 	fs vfs.FS
 }
 
-func newWorld(t testing.TB) *world {
+func newFixture(t testing.TB) *fixture {
 	t.Helper()
-	w := &world{t: t, fs: memfs.New()}
-	w.must(w.fs.MkdirAll(metaFolder, 0o755))
+	w := &fixture{t: t, fs: memfs.New()}
+	w.must(w.fs.MkdirAll(testMetadataDir, 0o755))
 	w.must(checkpoint.WriteMetaProperties(w.fs, testDir, checkpoint.MetaProperties{
 		Version: 1, ClusterID: "cluster", NodeID: 1, DirectoryID: testDirectory,
 	}, time.UnixMilli(0)))
@@ -54,15 +53,15 @@ func newWorld(t testing.TB) *world {
 	return w
 }
 
-func (w *world) must(err error) {
+func (w *fixture) must(err error) {
 	w.t.Helper()
 	if err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-// writeMetadata writes a snapshot that contains the topic and a log that goes on after it.
-func (w *world) writeMetadata() {
+// writeMetadata writes a bootstrap snapshot and a metadata log that registers the broker and creates the topic.
+func (w *fixture) writeMetadata() {
 	w.t.Helper()
 	w.must(quorum.Format(w.fs, testDir, quorum.FormatOptions{Records: []metadata.Record{
 		&metadata.FeatureLevelRecord{Name: metadata.FeatureMetadataVersion, Level: int16(metadata.NewestMetadataVersion)},
@@ -78,14 +77,14 @@ func (w *world) writeMetadata() {
 		&metadata.ConfigRecord{ResourceType: metadata.ResourceBroker, ResourceName: "1", Name: "ssl.key.password", Value: pointer("hush")},
 	}
 	log := metadataBatches(0, records...)
-	w.write(metaFolder+"/00000000000000000000.log", log)
-	w.write(metaFolder+"/"+leaderepoch.File, []byte("0\n1\n1 0\n"))
-	w.write(metaFolder+"/"+quorum.StateFile, []byte(`{"leaderId":1,"leaderEpoch":1,"votedId":-1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}`))
+	w.write(testMetadataDir+"/00000000000000000000.log", log)
+	w.write(testMetadataDir+"/"+leaderepoch.File, []byte("0\n1\n1 0\n"))
+	w.write(testMetadataDir+"/"+quorum.StateFile, []byte(`{"leaderId":1,"leaderEpoch":1,"votedId":-1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}`))
 }
 
 func pointer(s string) *string { return &s }
 
-// metadataBatches returns a batch for each record.
+// metadataBatches encodes each metadata record as its own batch, starting at offset base.
 func metadataBatches(base kafka.Offset, records ...metadata.Record) []byte {
 	var all []byte
 	for _, r := range records {
@@ -99,7 +98,7 @@ func metadataBatches(base kafka.Offset, records ...metadata.Record) []byte {
 	return all
 }
 
-func (w *world) storage() *storage.Manager {
+func (w *fixture) storage() *storage.Manager {
 	w.t.Helper()
 	topic := &config.Topic{
 		SegmentBytes: 20_000, SegmentMs: math.MaxInt64 / 2, SegmentIndexBytes: 10 << 20, IndexIntervalBytes: 1000,
@@ -114,7 +113,7 @@ func (w *world) storage() *storage.Manager {
 	return m
 }
 
-func (w *world) writeEvents() {
+func (w *fixture) writeEvents() {
 	w.t.Helper()
 	m := w.storage()
 	l, err := m.Create(kafka.TopicPartition{Topic: "events"}, testTopicID, testDirectory)
@@ -151,22 +150,22 @@ func (w *world) writeEvents() {
 	w.must(m.Close(context.Background(), 42))
 }
 
-func (w *world) write(path string, data []byte) {
+func (w *fixture) write(path string, data []byte) {
 	w.t.Helper()
 	w.must(vfs.WriteFile(w.fs, path, data))
 }
 
-func (w *world) read(path string) []byte {
+func (w *fixture) read(path string) []byte {
 	w.t.Helper()
 	data, err := vfs.ReadFile(w.fs, path)
 	w.must(err)
 	return data
 }
 
-// segments returns the base offsets of the segments of events.
-func (w *world) segments() []kafka.Offset {
+// segments returns the base offsets of the segments of the topic events.
+func (w *fixture) segments() []kafka.Offset {
 	w.t.Helper()
-	f, err := scanFolder(w.fs, testFolder)
+	f, err := scanPartitionDir(w.fs, testPartitionDir)
 	w.must(err)
 	var bases []kafka.Offset
 	for _, s := range f.segments {
@@ -178,19 +177,19 @@ func (w *world) segments() []kafka.Offset {
 	return bases
 }
 
-// file names a file of the n-th segment of events.
-func (w *world) file(n int, suffix string) string {
-	return filepath.Join(testFolder, fmt.Sprintf("%020d%s", w.segments()[n], suffix))
+// file returns the path of a file of the n-th segment of the topic events.
+func (w *fixture) file(n int, suffix string) string {
+	return filepath.Join(testPartitionDir, fmt.Sprintf("%020d%s", w.segments()[n], suffix))
 }
 
-// edit changes the content of a file.
-func (w *world) edit(path string, change func(b []byte) []byte) {
+// edit replaces the content of a file with the result of change.
+func (w *fixture) edit(path string, change func(b []byte) []byte) {
 	w.t.Helper()
 	w.write(path, change(w.read(path)))
 }
 
-// verify returns the findings, without those that are only worth knowing.
-func (w *world) verify(dirs ...string) (findings []*Finding, s *Summary) {
+// verify verifies dirs, or the entire log directory by default, and returns the findings and the summary.
+func (w *fixture) verify(dirs ...string) (findings []*Finding, s *Summary) {
 	w.t.Helper()
 	if len(dirs) == 0 {
 		dirs = []string{testDir}

@@ -1,9 +1,7 @@
-// Package logfiles is the command moldau log: it reads the files of a stopped node.
-// dump decodes single files, verify checks whole log directories, list says what they
-// hold, and metadata prints what the cluster's metadata log says.
+// Package logfiles implements the command "moldau log", which inspects and repairs the files of a stopped node. Its
+// subcommands are dump, list, verify, metadata and repair. Only repair writes to the log directories.
 //
-// The work is done by package broker/offline; this package prints. Nothing is ever
-// written to the directories.
+// Package broker/offline does the work, and this package formats the output.
 //
-// In Apache Kafka: DumpLogSegments, MetadataShell.
+// The counterparts in Apache Kafka are DumpLogSegments and MetadataShell.
 package logfiles

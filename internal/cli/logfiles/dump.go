@@ -17,17 +17,18 @@ func newDump(env *cmdline.Env) *cobra.Command {
 	var kind string
 	cmd := &cobra.Command{
 		Use:   "dump FILE...",
-		Short: "Print what is in files of a data directory",
-		Long: `Print what is in files of a data directory: segments (.log), their indexes (.index,
-.timeindex, .txnindex), producer snapshots (.snapshot), snapshots of the
-cluster's metadata (.checkpoint), leader-epoch-checkpoint, the offset checkpoints,
+		Short: "Print the contents of files in a log directory",
+		Long: `Print the contents of files in a log directory: segments (.log), their indexes
+(.index, .timeindex, .txnindex), producer snapshots (.snapshot), cluster metadata
+snapshots (.checkpoint), leader-epoch-checkpoint, the offset checkpoints,
 partition.metadata, meta.properties, quorum-state and .kafka_cleanshutdown.
 
-Of segments the batches are shown, with --records the records too. Records of
-the cluster's own topics are decoded: __cluster_metadata, __consumer_offsets,
-__transaction_state and __share_group_state, as the directory's name says.
+For a segment, the command prints the batch headers. With --records it also prints
+the records. Records of the internal topics __cluster_metadata, __consumer_offsets,
+__transaction_state and __share_group_state are decoded. The topic is inferred from
+the directory name.
 
-What makes no sense is reported where it is found, and the exit code is 1.`,
+Corrupt data is reported at its position, and the exit code is then 1.`,
 		Example: `  moldau log dump data/events-0/00000000000000000000.log
   moldau log dump -r -o jsonl data/__consumer_offsets-*/*.log | jq .decoded
   moldau log dump data/recovery-point-offset-checkpoint`,
@@ -35,12 +36,12 @@ What makes no sense is reported where it is found, and the exit code is 1.`,
 	}
 	output := cmdline.NewOutput(env, cmd, cmdline.FormatTable, cmdline.FormatJSON, cmdline.FormatJSONL)
 	flags := cmd.Flags()
-	flags.BoolVarP(&o.Records, "records", "r", false, "print the records, not only the batches")
-	flags.StringVarP(&kind, "type", "t", "", "`type` of the files, if their names do not tell: "+strings.Join(kindNames(), ", "))
-	flags.StringVar(&o.Topic, "topic", "", "decode records as those of this `topic`, if the directory's name does not tell; \"-\" decodes none")
-	flags.BoolVar(&o.Secrets, "secrets", false, "show passwords and credentials of the cluster's metadata")
+	flags.BoolVarP(&o.Records, "records", "r", false, "print the records as well as the batch headers")
+	flags.StringVarP(&kind, "type", "t", "", "file `type`, if it cannot be inferred from the file name: "+strings.Join(kindNames(), ", "))
+	flags.StringVar(&o.Topic, "topic", "", "decode records as records of this `topic` instead of inferring it from the directory name; \"-\" disables decoding")
+	flags.BoolVar(&o.Secrets, "secrets", false, "show the passwords and credentials in the cluster metadata")
 	cmdline.OnlyWith(cmd, "records", "topic", "secrets")
-	// The flag was added above.
+	// Registration fails only for an unknown flag, and --type is defined above.
 	_ = cmd.RegisterFlagCompletionFunc("type", cobra.FixedCompletions(kindNames(), cobra.ShellCompDirectiveNoFileComp))
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if kind != "" {
@@ -85,7 +86,7 @@ func runDump(cmd *cobra.Command, env *cmdline.Env, output *cmdline.Output, o off
 	return nil
 }
 
-// printer prints entries one by one.
+// printer writes dump entries to standard output as they arrive.
 type printer struct {
 	env    *cmdline.Env
 	format cmdline.Format
@@ -137,7 +138,7 @@ func (p *printer) close() error {
 	return p.env.Printf("\n]")
 }
 
-// entryText returns an entry in one line, with the names of its JSON fields.
+// entryText formats an entry as one line, labeled with its JSON field names.
 func entryText(env *cmdline.Env, e offline.Entry) string {
 	switch e := e.(type) {
 	case *offline.File:
@@ -173,7 +174,7 @@ func entryText(env *cmdline.Env, e offline.Entry) string {
 	}
 }
 
-// fieldsText returns the fields of a struct that keep holds for, as name: value.
+// fieldsText formats the fields of a struct as "name: value" pairs. It omits fields for which keep returns false.
 func fieldsText(e any, keep func(name string) bool) string {
 	var b strings.Builder
 	v := reflect.ValueOf(e).Elem()
@@ -191,7 +192,7 @@ func fieldsText(e any, keep func(name string) bool) string {
 	return b.String()
 }
 
-// valueText returns a value as it is where it is one word, else as JSON.
+// valueText formats a value as JSON, except that a single word is not quoted.
 func valueText(v any) string {
 	switch v := v.(type) {
 	case string:

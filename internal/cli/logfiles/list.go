@@ -12,17 +12,17 @@ func newList(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list DIR...",
 		Short: "List the partitions in log directories",
-		Long: `List the partitions in a stopped node's log directories: their state, size,
-segments and offsets. The state is ok, deleted (to be removed by the next start),
-stray (nobody's: the cluster's metadata does not know it), or future (on its way
-to this directory). An end offset of -1 says that the end of the log is damaged.
+		Long: `List the partitions in a stopped node's log directories, with their state, size,
+segments and offsets. The state is ok, deleted (removed at the next startup), stray
+(not in the cluster metadata), or future (being moved to this log directory). An end
+offset of -1 means that the end of the log is corrupt.
 
-Damage at the ends of the logs is reported on standard error, with the same
-severity as by 'moldau log verify', which reads the rest too. The exit code is 1
-if there is an error. Warnings are repaired by the next start.`,
+Damage at the end of a log is reported on standard error, with the same severity as
+in 'moldau log verify', which checks the entire log. The exit code is 1 if there is
+an error. The node repairs the causes of warnings at the next startup.`,
 		Example:           "  moldau log list /data1 /data2",
 		Args:              cmdline.Args(1, cmdline.Many),
-		ValidArgsFunction: directories,
+		ValidArgsFunction: completeDirs,
 	}
 	output := cmdline.NewOutput(env, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

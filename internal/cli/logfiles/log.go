@@ -10,18 +10,18 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-// New returns the command log with its children.
+// New returns the "log" command with its subcommands.
 func New(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "log",
 		Short: "Read and repair the files of a stopped node",
-		Long: `Read the files of a stopped node, of Moldau or of Apache Kafka. Damage is reported with
-its cause and hint. Only repair writes anything, after a question.`,
+		Long: `Read the files of a stopped Moldau or Apache Kafka node. Damage is reported with its
+cause and a hint. Only 'moldau log repair' changes files, and it asks for confirmation.`,
 		Example: `  moldau log list /var/lib/moldau                      # partitions, offsets, sizes
-  moldau log verify /data1 /data2                      # every byte of all log directories
-  moldau log dump --records /data1/events-0/*.log      # what is in a segment
-  moldau log metadata /data1 /topics/events            # the cluster's metadata
-  moldau log repair /data1                             # bring damaged partitions back`,
+  moldau log verify /data1 /data2                      # check all log directories
+  moldau log dump --records /data1/events-0/*.log      # print a segment's records
+  moldau log metadata /data1 /topics/events            # print cluster metadata
+  moldau log repair /data1                             # repair damaged partitions`,
 		Args: cmdline.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -29,12 +29,12 @@ its cause and hint. Only repair writes anything, after a question.`,
 	return cmd
 }
 
-// directories completes the names of directories.
-func directories(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+// completeDirs is a shell completion function that completes directory names.
+func completeDirs(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 	return nil, cobra.ShellCompDirectiveFilterDirs
 }
 
-// findingText returns a finding for a person: what, where, why and what to do.
+// findingText formats a finding for the terminal, with its location, problem, cause and hint.
 func findingText(env *cmdline.Env, f *offline.Finding) string {
 	severity := string(f.Severity)
 	switch f.Severity {
@@ -57,7 +57,7 @@ func findingText(env *cmdline.Env, f *offline.Finding) string {
 	return b.String()
 }
 
-// noteFinding tells of a finding on standard error, beside a result.
+// noteFinding prints a finding to standard error, so that it does not mix with the command's result.
 func noteFinding(env *cmdline.Env, f *offline.Finding) {
 	env.Notef("%s: %s\n  cause: %s\n  hint:  %s", f.Severity, strings.TrimPrefix(f.String(), string(f.Severity)+" "), f.Cause, f.Hint)
 }

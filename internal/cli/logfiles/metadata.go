@@ -14,11 +14,11 @@ func newMetadata(env *cmdline.Env) *cobra.Command {
 	var o offline.MetadataOptions
 	cmd := &cobra.Command{
 		Use:   "metadata DIR [PATH]",
-		Short: "Print the cluster's metadata",
-		Long: `Print the cluster's metadata as the metadata log of a stopped node has it: features,
-brokers, controllers, topics, configs, quotas, producer ids, ACLs, SCRAM users and
-delegation tokens. DIR is the log directory with __cluster_metadata-0, or that directory. PATH
-prints a part of it. Records at the very end may not be committed.`,
+		Short: "Print the cluster metadata",
+		Long: `Print the cluster metadata from the metadata log of a stopped node: features, brokers,
+controllers, topics, configs, quotas, producer IDs, ACLs, SCRAM users and delegation
+tokens. DIR is __cluster_metadata-0 or the log directory that contains it. PATH selects
+a subtree. The last records in the log may not be committed.`,
 		Example: `  moldau log metadata /data
   moldau log metadata /data /topics/events/partitions/0/isr
   moldau log metadata -o json /data /configs/TOPIC`,
@@ -44,7 +44,7 @@ prints a part of it. Records at the very end may not be committed.`,
 		node := m.Root
 		if len(args) == 2 {
 			if node, err = m.Root.Get(args[1]); err != nil {
-				return cmdline.WithHint(err, "'moldau log metadata %s' prints all of it", args[0])
+				return cmdline.WithHint(err, "'moldau log metadata %s' prints the entire tree", args[0])
 			}
 		}
 		if err := output.Write(node, func() error { return printTree(env, node, 0) }); err != nil {
@@ -59,8 +59,7 @@ prints a part of it. Records at the very end may not be committed.`,
 	return cmd
 }
 
-// printTree prints a node: a leaf as its value, the children of a directory each on its
-// line, indented.
+// printTree prints the value of a leaf, or the children of a directory node on separate indented lines.
 func printTree(env *cmdline.Env, n *offline.Node, depth int) error {
 	if n.Value != nil {
 		return env.Printf("%s", leafText(n))
@@ -83,7 +82,7 @@ func printTree(env *cmdline.Env, n *offline.Node, depth int) error {
 	return nil
 }
 
-// leafText returns a value as JSON, but a plain word without quotes.
+// leafText returns a leaf's value as JSON, but omits the quotes around a string that needs no escaping.
 func leafText(n *offline.Node) string {
 	text := string(n.Value)
 	if word := strings.Trim(text, `"`); len(word)+2 == len(text) && fmt.Sprintf("%q", word) == text {

@@ -16,29 +16,30 @@ func newRepair(env *cmdline.Env) *cobra.Command {
 	var dryRun, despiteReplicas bool
 	cmd := &cobra.Command{
 		Use:   "repair DIR...",
-		Short: "Bring damaged partitions of a stopped node back",
-		Long: `Bring back partitions that are offline because their logs are damaged. The node must
-be stopped. Give its log directories, or the directories of single partitions.
+		Short: "Repair damaged partitions of a stopped node",
+		Long: `Repair partitions that are offline because their logs are damaged. The node must be
+stopped. Pass its log directories or individual partition directories.
 
-Every batch that can be read stays. A single bit that was flipped is turned back. In
-the place of records that are lost comes an empty batch, so that their offsets are not
-used again. Of each file that is changed a copy stays beside it, ending in .damaged:
-remove it when nobody misses anything.
+The repair keeps every readable batch and corrects single-bit errors. It replaces lost
+records with an empty batch, so that their offsets are not reused. It keeps a copy of
+each changed file with the suffix .damaged. Remove the copies after you have checked
+the result.
 
-The cluster's metadata are mended only if no record is lost.
+The cluster metadata log is repaired only if no record is lost.
 
-With other replicas there is a better way: move the partition's directory away and start
-the node, which copies the partition again. A repair that loses records of such a
-partition is refused, since this replica alone would lack them. The metadata tell which
-these are: of several log directories give also the one with __cluster_metadata-0.`,
+If the partition has other replicas, it is better to move the partition directory out
+of the log directory and start the node, which replicates the partition again. A repair
+that would drop records of a replicated partition is rejected, because the replicas
+would diverge. This check needs the cluster metadata, so if the node has several log
+directories, also pass the one that contains __cluster_metadata-0.`,
 		Example: `  moldau log repair --dry-run /var/lib/moldau
   moldau log repair /var/lib/moldau/events-0`,
 		Args:              cmdline.Args(1, cmdline.Many),
-		ValidArgsFunction: directories,
+		ValidArgsFunction: completeDirs,
 	}
 	output := cmdline.NewOutput(env, cmd)
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show what would be done, and do nothing")
-	cmd.Flags().BoolVar(&despiteReplicas, "despite-replicas", false, "do without lost records also where other replicas may have them")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show the planned repairs without applying them")
+	cmd.Flags().BoolVar(&despiteReplicas, "despite-replicas", false, "drop lost records even if other replicas may still have them")
 	confirm := cmdline.NewConfirmation(env, cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		repairs, err := offline.FindRepairs(cmd.Context(), args)
@@ -51,7 +52,7 @@ these are: of several log directories give also the one with __cluster_metadata-
 		if err := output.Write(repairs, func() error { return printRepairs(env, repairs) }); err != nil || dryRun || len(repairs) == 0 {
 			return err
 		}
-		if err := confirm.Ask(cmd.Context(), "Repair %s? Copies of the files stay, ending in .damaged.", human.Count(len(repairs), "partition")); err != nil {
+		if err := confirm.Ask(cmd.Context(), "Repair %s? The original files are kept with the suffix .damaged.", human.Count(len(repairs), "partition")); err != nil {
 			return err
 		}
 		for _, r := range repairs {
@@ -68,7 +69,7 @@ these are: of several log directories give also the one with __cluster_metadata-
 
 func printRepairs(env *cmdline.Env, repairs []*offline.Repair) error {
 	if len(repairs) == 0 {
-		return env.Printf("%s", env.Good("nothing is damaged that a start would not mend"))
+		return env.Printf("%s", env.Good("no damage found that needs an offline repair"))
 	}
 	for _, r := range repairs {
 		if err := env.Printf("%s in %s", r.Partition, r.Dir); err != nil {
@@ -80,7 +81,7 @@ func printRepairs(env *cmdline.Env, repairs []*offline.Repair) error {
 			}
 		}
 		if r.Diverges() {
-			if err := env.Printf("  %s", env.Warn("other replicas may have these records: move the directory away instead")); err != nil {
+			if err := env.Printf("  %s", env.Warn("other replicas may have these records: move the directory out of the log directory instead")); err != nil {
 				return err
 			}
 		}
@@ -91,13 +92,13 @@ func printRepairs(env *cmdline.Env, repairs []*offline.Repair) error {
 func repairText(env *cmdline.Env, s *offline.SegmentRepair) string {
 	var parts []string
 	if s.Mended > 0 {
-		parts = append(parts, env.Good(human.Count(s.Mended, "batch")+" mended"))
+		parts = append(parts, env.Good(human.Count(s.Mended, "batch")+" corrected"))
 	}
 	for _, lost := range s.Lost {
-		parts = append(parts, env.Bad(fmt.Sprintf("the records of offsets %d to %d are lost", lost.First, lost.Last)))
+		parts = append(parts, env.Bad(fmt.Sprintf("the records at offsets %d to %d are lost", lost.First, lost.Last)))
 	}
 	if s.Cut > 0 {
-		parts = append(parts, env.Bad(fmt.Sprintf("%d bytes that are no records are cut off", s.Cut)))
+		parts = append(parts, env.Bad(fmt.Sprintf("%d trailing bytes that are not valid records are truncated", s.Cut)))
 	}
 	return strings.Join(parts, ", ")
 }

@@ -14,17 +14,17 @@ import (
 
 func TestMain(m *testing.M) { clitest.Main(m) }
 
-// TestScripts runs the scripts of testdata/script, each with a copy of the directory that
-// Apache Kafka wrote as data. They may say:
+// TestScripts runs the scripts in testdata/script. Each script gets a directory named data, which is a copy of a log
+// directory that Apache Kafka wrote. The scripts can use two extra commands:
 //
-//	flip FILE POSITION    turn a bit of the byte
-//	cut FILE N            leave the last N bytes out
+//	flip FILE POSITION   flip the lowest bit of the byte at POSITION
+//	cut FILE N           remove the last N bytes
 func TestScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata/script", RequireUniqueNames: true, UpdateScripts: os.Getenv("UPDATE_SCRIPTS") != "",
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("MOLDAU_TEST_UNMASKED", "1")
-			return copyFolder("../../../broker/offline/testdata/kafka", filepath.Join(env.WorkDir, "data"))
+			return copyDir("../../../broker/offline/testdata/kafka", filepath.Join(env.WorkDir, "data"))
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"flip": edit("flip FILE POSITION", flip), "cut": edit("cut FILE N", cut),
@@ -32,7 +32,7 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-func copyFolder(from, to string) error {
+func copyDir(from, to string) error {
 	return filepath.WalkDir(from, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -52,7 +52,7 @@ func copyFolder(from, to string) error {
 	})
 }
 
-// edit is a command that changes a file by a number.
+// edit returns a script command that takes a file and a number, and rewrites the file with change.
 func edit(usage string, change func(data []byte, n int) []byte) func(*testscript.TestScript, bool, []string) {
 	return func(ts *testscript.TestScript, neg bool, args []string) {
 		if neg || len(args) != 2 {

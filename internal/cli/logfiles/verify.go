@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-// verifyResult is the JSON of the command.
+// verifyResult is the JSON output of "moldau log verify".
 type verifyResult struct {
 	Findings []*offline.Finding `json:"findings"`
 	Summary  *offline.Summary   `json:"summary"`
@@ -21,24 +21,27 @@ func newVerify(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify DIR...",
 		Short: "Check every byte of log directories",
-		Long: `Check every byte of a stopped node's log directories. Give all of log.dirs and
-metadata.log.dir, so that they can be compared; or single directories of partitions.
+		Long: `Check every byte of a stopped node's log directories. Pass all directories in log.dirs
+and metadata.log.dir, so that they can be compared, or pass individual partition
+directories.
 
-Checked are: the checksum, structure and records of every batch; that offsets
-have no gaps and leader epochs do not fall; that every entry of the indexes is what
-the records say; producer snapshots and aborted transactions against a replay of
-the records; leader epochs; checkpoints against what is there; topic ids and
-replicas against the cluster's metadata; directories that are there twice, or belong
-to nobody; and that the metadata can be read from its snapshot to its end.
+The command checks that:
+  - every batch has a valid checksum, header and records
+  - offsets have no gaps, and leader epochs do not decrease
+  - indexes, producer snapshots and checkpoints match the records
+  - topic IDs and replicas match the cluster metadata
+  - there are no duplicate or stray partition directories
+  - the cluster metadata can be replayed from its snapshot to the end of its log
 
-The exit code is 1 if there is an error. Warnings are repaired by the next start.`,
+The exit code is 1 if there is an error. The node repairs the causes of warnings at the
+next startup.`,
 		Example: `  moldau log verify /data1 /data2
   moldau log verify -o json /data | jq '.findings[] | select(.severity=="error")'`,
 		Args:              cmdline.Args(1, cmdline.Many),
-		ValidArgsFunction: directories,
+		ValidArgsFunction: completeDirs,
 	}
 	output := cmdline.NewOutput(env, cmd)
-	cmd.Flags().BoolVarP(&quiet, "quiet", "q", false, "leave out what is only worth knowing")
+	cmd.Flags().BoolVarP(&quiet, "quiet", "q", false, "omit informational findings")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		progress := env.NewProgress()
 		result := verifyResult{Findings: []*offline.Finding{}}
@@ -72,16 +75,16 @@ The exit code is 1 if there is an error. Warnings are repaired by the next start
 }
 
 func summaryText(env *cmdline.Env, s *offline.Summary) string {
-	verdict := env.Good("all is well")
+	status := env.Good("no problems found")
 	switch {
 	case s.Errors > 0:
-		verdict = env.Bad(human.Count(s.Errors, "error"))
+		status = env.Bad(human.Count(s.Errors, "error"))
 	case s.Warnings > 0:
-		verdict = env.Warn("no errors")
+		status = env.Warn("no errors")
 	}
 	if s.Warnings > 0 {
-		verdict += ", " + env.Warn(human.Count(s.Warnings, "warning"))
+		status += ", " + env.Warn(human.Count(s.Warnings, "warning"))
 	}
-	return fmt.Sprintf("%s: %s, %s, %d batches, %s, %s", verdict, human.Count(s.Partitions, "partition"), human.Count(s.Segments, "segment"),
+	return fmt.Sprintf("%s: %s, %s, %d batches, %s, %s", status, human.Count(s.Partitions, "partition"), human.Count(s.Segments, "segment"),
 		s.Batches, human.Count(s.Records, "record"), human.Bytes(s.Bytes))
 }
