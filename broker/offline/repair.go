@@ -337,7 +337,7 @@ func (s *segmentRepairer) batch(b *batch) bool {
 	changed := whole.Check() != nil
 	if changed {
 		whole = whole.Clone()
-		if !whole.Mend() && !s.lost {
+		if !whole.CorrectSingleBitError() && !s.lost {
 			whole.SetBaseOffset(s.next)
 		}
 		if whole.Check() != nil {

@@ -2,30 +2,35 @@ package record
 
 import "math/bits"
 
-// Mend turns back the one bit of a batch that was flipped on the disk, in place, and
-// reports whether that makes it whole. The checksum says which bit it is: no two of a batch
-// change it in the same way. Base offset and leader epoch lie outside of it.
-func (b Batch) Mend() bool {
+// CorrectSingleBitError corrects one flipped bit in place, and reports whether the batch is then valid. It can correct
+// any bit in the checksum or in the bytes that the checksum covers, which excludes the base offset, length, leader
+// epoch and magic byte.
+//
+// CRC-32C is linear, so the XOR of the stored and computed checksums (the syndrome) depends only on which bit was
+// flipped. Each bit of a batch has a different syndrome.
+//
+// "moldau log repair" depends on this to recover a metadata log, from which it must not drop any batch.
+func (b Batch) CorrectSingleBitError() bool {
 	if len(b) < HeaderSize || b.Magic() != Magic {
 		return false
 	}
-	difference := b.computeCRC() ^ b.CRC()
-	if bits.OnesCount32(difference) == 1 { // In the checksum itself.
+	syndrome := b.computeCRC() ^ b.CRC()
+	if bits.OnesCount32(syndrome) == 1 { // A syndrome with one bit set means that the stored checksum itself has the flipped bit.
 		b.updateCRC()
 		return b.Check() == nil
 	}
-	// What a bit of the last byte changes, and then of each one before it.
-	var change [8]uint32
-	for bit := range change {
-		change[bit] = castagnoli[1<<bit]
+	// bitSyndromes holds the syndromes of the 8 bits of one byte. The loop starts at the last byte and moves backward.
+	var bitSyndromes [8]uint32
+	for bit := range bitSyndromes {
+		bitSyndromes[bit] = castagnoli[1<<bit]
 	}
-	for at := len(b) - 1; at >= offAttributes && difference != 0; at-- {
-		for bit, c := range change {
-			if c == difference {
+	for at := len(b) - 1; at >= offAttributes && syndrome != 0; at-- {
+		for bit, c := range bitSyndromes {
+			if c == syndrome {
 				b[at] ^= 1 << bit
 				return b.Check() == nil
 			}
-			change[bit] = castagnoli[byte(c)] ^ c>>8
+			bitSyndromes[bit] = castagnoli[byte(c)] ^ c>>8
 		}
 	}
 	return false
