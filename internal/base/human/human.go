@@ -75,6 +75,8 @@ func Count[N ~int | ~int32 | ~int64](n N, noun string) string {
 	plural := noun + "s"
 	if stem, ok := strings.CutSuffix(noun, "y"); ok {
 		plural = stem + "ies"
+	} else if strings.HasSuffix(noun, "tch") {
+		plural = noun + "es"
 	}
 	return fmt.Sprintf("%d %s", n, plural)
 }

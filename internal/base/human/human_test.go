@@ -29,7 +29,8 @@ func TestDuration(t *testing.T) {
 
 func TestCount(t *testing.T) {
 	for want, got := range map[string]string{
-		"1 topic": Count(1, "topic"), "0 topics": Count(0, "topic"), "2 entries": Count(2, "entry"), "1 entry": Count(int64(1), "entry"),
+		"2 batches": Count(2, "batch"),
+		"1 topic":   Count(1, "topic"), "0 topics": Count(0, "topic"), "2 entries": Count(2, "entry"), "1 entry": Count(int64(1), "entry"),
 	} {
 		if got != want {
 			t.Errorf("got %q, want %q", got, want)
