@@ -6,6 +6,7 @@ import (
 	"math"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -41,16 +42,33 @@ type fixture struct {
 	fs vfs.FS
 }
 
+// template is the file system that all fixtures are copied from. It is built once, because writing the log is slow.
+var template struct {
+	mu sync.Mutex
+	fs *memfs.FS
+}
+
 func newFixture(t testing.TB) *fixture {
 	t.Helper()
-	w := &fixture{t: t, fs: memfs.New()}
+	template.mu.Lock()
+	defer template.mu.Unlock()
+	if template.fs == nil {
+		template.fs = buildTemplate(t)
+	}
+	return &fixture{t: t, fs: template.fs.CrashClone(memfs.CrashOptions{KeepPercent: 100})}
+}
+
+func buildTemplate(t testing.TB) *memfs.FS {
+	t.Helper()
+	fsys := memfs.New()
+	w := &fixture{t: t, fs: fsys}
 	w.must(w.fs.MkdirAll(testMetadataDir, 0o755))
 	w.must(checkpoint.WriteMetaProperties(w.fs, testDir, checkpoint.MetaProperties{
 		Version: 1, ClusterID: "cluster", NodeID: 1, DirectoryID: testDirectory,
 	}, time.UnixMilli(0)))
 	w.writeMetadata()
 	w.writeEvents()
-	return w
+	return fsys
 }
 
 func (w *fixture) must(err error) {

@@ -57,7 +57,7 @@ func (w *window) at(position int64, n int) ([]byte, error) {
 	}
 	want := int(min(int64(max(n, windowBytes)), w.size-position))
 	if cap(w.buf) < want || cap(w.buf) > 4*windowBytes && want <= windowBytes {
-		w.buf = make([]byte, max(want, windowBytes))
+		w.buf = make([]byte, max(want, int(min(windowBytes, w.size))))
 	}
 	w.start, w.buf = position, w.buf[:want]
 	got, err := w.file.ReadAt(w.buf, position)
