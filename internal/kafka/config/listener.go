@@ -166,7 +166,7 @@ func checkPorts(listeners []Listener, list []string) error {
 	return nil
 }
 
-// parseProtocolMap reads listener.security.protocol.map.
+// parseProtocolMap parses the value of listener.security.protocol.map.
 func parseProtocolMap(raw string) (map[string]SecurityProtocol, error) {
 	const name = "listener.security.protocol.map"
 	m, err := parseCSVMap(name, raw)
@@ -187,7 +187,7 @@ func parseProtocolMap(raw string) (map[string]SecurityProtocol, error) {
 	return protocols, nil
 }
 
-// parseCSVMap reads "key:value,key:value"; the last colon separates, so that
+// parseCSVMap parses "key:value,key:value". It splits at the last colon, so that
 // keys may be IPv6 addresses.
 func parseCSVMap(name, raw string) (map[string]string, error) {
 	m := map[string]string{}

@@ -324,7 +324,7 @@ func (l *loader) setAt(name string) string {
 // reportConflicts records errors about conflicting values. Each error has Kafka's message, the values with their
 // origins, and a hint.
 func (l *loader) reportConflicts(errs []error) {
-	var wrong []string
+	var conflicting []string
 	for _, err := range errs {
 		e := (*Error)(nil)
 		if !errors.As(err, &e) {
@@ -334,7 +334,7 @@ func (l *loader) reportConflicts(errs []error) {
 		if slices.ContainsFunc(e.Keys, func(key string) bool { return l.invalidKeys[key] }) {
 			continue
 		}
-		wrong = append(wrong, e.Keys...)
+		conflicting = append(conflicting, e.Keys...)
 		var settings []string
 		for _, key := range e.Keys {
 			if value := l.valueOf(key); value != "" {
@@ -343,7 +343,7 @@ func (l *loader) reportConflicts(errs []error) {
 		}
 		l.fail(fmt.Errorf("%s (%s). %s", strings.TrimSuffix(err.Error(), "."), cmp.Or(strings.Join(settings, ", "), "not set"), e.Hint))
 	}
-	for _, key := range wrong {
+	for _, key := range conflicting {
 		l.invalidKeys[key] = true
 	}
 }

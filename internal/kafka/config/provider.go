@@ -134,7 +134,7 @@ func within(path string, allowed []string) bool {
 	})
 }
 
-// fileProvider reads keys of properties files: ${file:/path:key}.
+// fileProvider returns a provider that resolves ${file:/path:key} to a value in a properties file.
 func (l *loader) fileProvider(allowed []string) provider {
 	return func(path, key string) (string, bool, error) {
 		if path == "" || !within(path, allowed) {
@@ -158,7 +158,7 @@ func (l *loader) fileProvider(allowed []string) provider {
 	}
 }
 
-// directoryProvider reads whole files: ${directory:/path:file}.
+// directoryProvider returns a provider that resolves ${directory:/path:file} to the content of a file.
 func (l *loader) directoryProvider(allowed []string) provider {
 	return func(path, key string) (string, bool, error) {
 		if path == "" || !within(path, allowed) || key == "" || key == ".." || strings.ContainsAny(key, `/\`) {

@@ -24,7 +24,7 @@ var hostCharacters = regexp.MustCompile(`^[0-9a-zA-Z\-%._:]*$`)
 
 var hostPort = regexp.MustCompile(`^(?:[0-9a-zA-Z\-%._]*://)?\[?([0-9a-zA-Z\-%._:]*)\]?:([0-9]+)$`)
 
-// ParseHostPort reads "host:port" or "[IPv6]:port".
+// ParseHostPort parses "host:port" or "[IPv6]:port".
 func ParseHostPort(s string) (host string, port int, ok bool) {
 	m := hostPort.FindStringSubmatch(s)
 	if m == nil {

@@ -222,7 +222,7 @@ const (
 	ResetByDuration
 )
 
-// ParseOffsetReset reads share.auto.offset.reset: "latest", "earliest" or
+// ParseOffsetReset parses share.auto.offset.reset, which is "latest", "earliest" or
 // "by_duration:" with an ISO 8601 duration.
 func ParseOffsetReset(s string) (OffsetReset, time.Duration, error) {
 	switch s {
