@@ -102,9 +102,9 @@ func TestFailedTLSHandshakesAreLoggedWithHint(t *testing.T) {
 	}{
 		"no certificate":                 {a.client(""), "certificate required", "give the client an ssl.keystore.location"},
 		"expired certificate":            {a.client(a.store("alice", -time.Hour)), "expired certificate", "CN=alice, issued by CN=ca, is not valid at this time: renew it"},
-		"untrusted CA":                   {a.client(untrusted.store("alice", time.Hour)), "unknown certificate authority", "add its authority to ssl.truststore.location"},
+		"untrusted CA":                   {a.client(untrusted.store("alice", time.Hour)), "unknown certificate authority", "add its CA to ssl.truststore.location"},
 		"no principal mapping rule":      {a.client(a.store("bob", time.Hour)), "", "applies to CN=bob: add a rule"},
-		"client does not trust the node": {untrusted.client(""), "unknown authority", "needs the authority in its ssl.truststore.location"},
+		"client does not trust the node": {untrusted.client(""), "unknown authority", "needs the CA in its ssl.truststore.location"},
 		"TLS 1.1":                        {old, "protocol version", "ssl.enabled.protocols"},
 		"plaintext":                      {nil, "\x15\x03\x03\x00\x02\x02\x50", "security.protocol=SSL"},
 	} {

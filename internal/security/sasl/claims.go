@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// claims are the header or the payload of a JSON Web Token (RFC 7519). What is not of the type that
-// is asked for counts as missing.
+// claims holds the header or the payload of a JSON Web Token (RFC 7519). The accessors treat a member of the wrong type
+// as missing.
 type claims map[string]any
 
 func parseClaims(text []byte) claims {
@@ -22,14 +22,14 @@ func parseClaims(text []byte) claims {
 	return c
 }
 
-// splitToken reads a token without checking it. What cannot be read has no claims.
+// splitToken parses a JSON Web Token without verifying it. A malformed header or payload is returned as nil.
 func splitToken(token string) (header, payload claims, signature string) {
 	parts := strings.SplitN(token, ".", 3)
 	if len(parts) < 3 {
 		return nil, nil, ""
 	}
 	decode := func(part string) claims {
-		text, _ := decodeBase64(part) // A part of it is no JSON.
+		text, _ := decodeBase64(part) // A partly decoded text fails to parse as JSON below.
 		return parseClaims(text)
 	}
 	return decode(parts[0]), decode(parts[1]), parts[2]
@@ -57,7 +57,7 @@ func decodeBase64(text string) ([]byte, error) {
 	}, text))
 }
 
-// bytes decodes a required member in Base64.
+// bytes decodes a required Base64 member of the JSON object.
 func (c claims) bytes(name string) ([]byte, error) {
 	value, err := decodeBase64(c.text(name))
 	if err != nil {
@@ -81,7 +81,7 @@ func (c claims) text(name string) string {
 	return text
 }
 
-// list also takes a single text.
+// list returns the strings of an array claim. A single string is treated as an array with one element.
 func (c claims) list(name string) []string {
 	values, ok := c[name].([]any)
 	if !ok {
@@ -97,7 +97,7 @@ func (c claims) list(name string) []string {
 }
 
 func (c claims) time(name string) time.Time {
-	const latest = 1 << 37 // In the year 6325.
+	const latest = 1 << 37 // This Unix time is in the year 6325.
 	seconds, ok := c[name].(float64)
 	if !ok {
 		return time.Time{}

@@ -18,11 +18,11 @@ import (
 	"moldau.dev/moldau/internal/security/scram"
 )
 
-// Client logs in by one mechanism. It is safe for concurrent use.
+// Client authenticates with one SASL mechanism. It is safe for concurrent use.
 type Client = franz.Mechanism
 
-// OpenClient reads the files that the options name; tokens and tickets are asked for when they are
-// needed. The error says which setting to change.
+// OpenClient creates a Client and reads the files that the options name. Tokens and tickets are fetched later, on first
+// use. An error names the setting to change.
 func OpenClient(o Options) (Client, error) {
 	entry, err := o.entry()
 	if err != nil {
@@ -46,7 +46,7 @@ func OpenClient(o Options) (Client, error) {
 	return auth.AsSha512Mechanism(), nil
 }
 
-// Failing returns a client whose every login ends with that error.
+// Failing returns a Client that fails every login with err.
 func Failing(mechanism string, err error) Client { return failing{mechanism, err} }
 
 type failing struct {
@@ -60,25 +60,25 @@ func (f failing) Authenticate(context.Context, string) (franz.Session, []byte, e
 	return nil, nil, f.err
 }
 
-// ErrLogin is in the chain of every error that Login returns.
+// ErrLogin is wrapped by every error that Login returns.
 var ErrLogin = errors.New("log in")
 
-// Ask sends a request, in its version or an older one, and waits for the response.
+// RoundTrip sends a request, in the request's version or an older one, and waits for the response.
 type Ask func(kmsg.Request) (kmsg.Response, error)
 
-// Login logs in over a connection to address, for the first time or again (KIP-368), and gives how
-// long that holds: 0 is without end. A refusal has its kerr code in the error's chain.
-func Login(ctx context.Context, client Client, address string, ask Ask) (lifetime time.Duration, err error) {
+// Login authenticates or re-authenticates (KIP-368) a connection to address. It returns the session lifetime, where 0
+// means unlimited. If the broker rejects the login, the error wraps the broker's kerr code.
+func Login(ctx context.Context, client Client, address string, roundTrip Ask) (lifetime time.Duration, err error) {
 	session, message, err := client.Authenticate(ctx, address)
 	if err == nil {
-		err = handshake(client.Name(), ask)
+		err = handshake(client.Name(), roundTrip)
 	}
 	for done := false; err == nil && (!done || len(message) > 0); {
-		var answer []byte
-		if answer, lifetime, err = authenticate(message, ask); err != nil || done {
+		var resp []byte
+		if resp, lifetime, err = authenticate(message, roundTrip); err != nil || done {
 			break
 		}
-		done, message, err = session.Challenge(answer)
+		done, message, err = session.Challenge(resp)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("%w with %s: %w", ErrLogin, client.Name(), err)
@@ -86,23 +86,23 @@ func Login(ctx context.Context, client Client, address string, ask Ask) (lifetim
 	return lifetime, nil
 }
 
-func handshake(mechanism string, ask Ask) error {
-	answer, err := ask(&kmsg.SASLHandshakeRequest{Version: 1, Mechanism: mechanism})
+func handshake(mechanism string, roundTrip Ask) error {
+	raw, err := roundTrip(&kmsg.SASLHandshakeRequest{Version: 1, Mechanism: mechanism})
 	if err != nil {
 		return err
 	}
-	if resp := answer.(*kmsg.SASLHandshakeResponse); resp.ErrorCode != 0 {
+	if resp := raw.(*kmsg.SASLHandshakeResponse); resp.ErrorCode != 0 {
 		return kafka.Errorf(kerr.TypedErrorForCode(resp.ErrorCode), "the listener offers %v", resp.SupportedMechanisms)
 	}
 	return nil
 }
 
-func authenticate(message []byte, ask Ask) ([]byte, time.Duration, error) {
-	answer, err := ask(&kmsg.SASLAuthenticateRequest{Version: 2, SASLAuthBytes: message})
+func authenticate(message []byte, roundTrip Ask) ([]byte, time.Duration, error) {
+	raw, err := roundTrip(&kmsg.SASLAuthenticateRequest{Version: 2, SASLAuthBytes: message})
 	if err != nil {
 		return nil, 0, err
 	}
-	resp := answer.(*kmsg.SASLAuthenticateResponse)
+	resp := raw.(*kmsg.SASLAuthenticateResponse)
 	if resp.ErrorCode != 0 && resp.ErrorMessage != nil {
 		return nil, 0, kafka.Errorf(kerr.TypedErrorForCode(resp.ErrorCode), "%s", *resp.ErrorMessage)
 	}
@@ -110,7 +110,7 @@ func authenticate(message []byte, ask Ask) ([]byte, time.Duration, error) {
 	return resp.SASLAuthBytes, lifetime, kerr.ErrorForCode(resp.ErrorCode)
 }
 
-// challenge is a franz.Session.
-type challenge func(answer []byte) (done bool, message []byte, err error)
+// challenge adapts a function to the franz.Session interface.
+type challenge func(resp []byte) (done bool, message []byte, err error)
 
-func (c challenge) Challenge(answer []byte) (bool, []byte, error) { return c(answer) }
+func (c challenge) Challenge(resp []byte) (bool, []byte, error) { return c(resp) }

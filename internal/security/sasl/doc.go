@@ -1,18 +1,20 @@
-// Package sasl is both sides of the mechanisms by which Kafka's clients and nodes log in: PLAIN
-// (RFC 4616), SCRAM-SHA-256 and -512 (RFC 5802) with delegation tokens (KIP-48), OAUTHBEARER
-// (RFC 7628; KIP-255, KIP-768, KIP-1139) and GSSAPI (RFC 4752).
+// Package sasl implements the client and server sides of Kafka's SASL mechanisms: PLAIN (RFC 4616), SCRAM-SHA-256 and
+// SCRAM-SHA-512 (RFC 5802) with delegation tokens (KIP-48), OAUTHBEARER (RFC 7628; KIP-255, KIP-768, KIP-1139) and
+// GSSAPI (RFC 4752).
 //
-// Options are Kafka's settings for one mechanism, with its JAAS entry. OpenServer makes a Server
-// of them, whose Exchange with a client ends in an Identity or a Refusal; OpenClient makes a Client,
-// which is franz-go's, and which Login takes through a connection of any other kind.
+// Options holds Kafka's settings for one mechanism, including its JAAS entry. OpenServer creates a Server, whose
+// Exchange with a client ends in an Identity or a Rejection. OpenClient creates a Client, which is a franz-go
+// mechanism. Login runs a Client over a connection that franz-go does not manage.
 //
-// What always holds: neither what a client is told, nor when, says whether a user exists. No
-// error holds a password, a key or a token. Clients cannot make the process flood an identity
-// provider, and while that or the KDC is away, keys, tokens and
-// tickets are used for as long as they hold.
+// Invariants:
+//   - Neither the content nor the timing of a response reveals whether a user exists.
+//   - No error contains a password, a key or a token.
+//   - Clients cannot make the process flood an identity provider with requests.
+//   - While the identity provider or the KDC is unavailable, cached keys, tokens and tickets are used until they
+//     expire.
 //
-// It knows no connections: broker/internal/security/authn has the order of requests. There are no security
-// layers and no channel binding, as in Apache Kafka.
+// The package does not handle connections. broker/internal/security/authn enforces the order of requests. As in Apache
+// Kafka, security layers and channel binding are not supported.
 //
 // In Apache Kafka: org.apache.kafka.common.security.{plain,scram,oauthbearer,kerberos}, JaasContext.
 package sasl

@@ -15,19 +15,18 @@ import (
 )
 
 const (
-	// endpointTimeout stands for sasl.login.connect.timeout.ms and sasl.login.read.timeout.ms where
-	// they are not set.
+	// endpointTimeout is the default for sasl.login.connect.timeout.ms and sasl.login.read.timeout.ms.
 	endpointTimeout  = 10 * time.Second
 	maxResponseBytes = 1 << 20
 )
 
-// endpoint is where an identity provider has keys or tokens: a URL of HTTP, or of a file.
+// endpoint is an HTTP or file URL that provides an identity provider's keys or tokens.
 type endpoint struct {
 	url    *url.URL
-	client *http.Client // Nil for a file.
+	client *http.Client // client is nil for a file URL.
 }
 
-// openEndpoint takes TLS settings from the options ssl.* of the JAAS entry.
+// openEndpoint returns the endpoint for a URL. It takes the TLS settings from the ssl.* options of the JAAS entry.
 func openEndpoint(address string, o *Options, entry map[string]string) (*endpoint, error) {
 	u, err := url.Parse(address)
 	if err != nil || u.Scheme != "https" && u.Scheme != "http" && u.Scheme != "file" {
@@ -48,7 +47,7 @@ func openEndpoint(address string, o *Options, entry map[string]string) (*endpoin
 		transport.TLSClientConfig = stores.ClientOf(u.Hostname())
 	}
 	e.client = &http.Client{Transport: transport, Timeout: connect + read, CheckRedirect: func(req *http.Request, via []*http.Request) error {
-		if req.URL.Scheme != u.Scheme || via[0].Method != http.MethodGet || len(via) > 5 { // Keys stay under TLS, secrets where they were sent.
+		if req.URL.Scheme != u.Scheme || via[0].Method != http.MethodGet || len(via) > 5 { // A redirect must not downgrade from TLS or forward credentials to another URL.
 			return http.ErrUseLastResponse
 		}
 		return nil
@@ -65,7 +64,7 @@ func (e *endpoint) get() ([]byte, error) {
 	return e.do(&http.Request{Method: http.MethodGet, URL: e.url, Header: http.Header{}})
 }
 
-// post sends a form, as the user if there is one.
+// post submits a form and returns the response body. It uses basic authentication if user is not empty.
 func (e *endpoint) post(form url.Values, user, password string) ([]byte, error) {
 	body := form.Encode()
 	req := &http.Request{
@@ -84,12 +83,12 @@ func (e *endpoint) do(req *http.Request) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = resp.Body.Close() }() // Only read.
+	defer func() { _ = resp.Body.Close() }()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes+1))
 	if resp.StatusCode/100 != 2 {
-		problem := parseClaims(body) // RFC 6749, 5.2.
-		cause := strings.Fields(resp.Status + " " + problem.text("error") + " " + problem.text("error_description"))
-		return nil, fmt.Errorf("%s responds with %.400s", e, strings.Join(cause, " "))
+		errorBody := parseClaims(body) // RFC 6749, section 5.2, defines the error response.
+		cause := strings.Fields(resp.Status + " " + errorBody.text("error") + " " + errorBody.text("error_description"))
+		return nil, fmt.Errorf("%s responded with %.400s", e, strings.Join(cause, " "))
 	}
 	if len(body) > maxResponseBytes {
 		return nil, fmt.Errorf("the response of %s has more than %d bytes", e, maxResponseBytes)

@@ -16,20 +16,21 @@ import (
 	"github.com/jcmturner/gokrb5/v8/types"
 )
 
-// A login with GSSAPI (RFC 4752, RFC 4121):
+// A GSSAPI login (RFC 4752, RFC 4121) exchanges these messages:
 //
-//	client                                    server
+//	client                                   server
 //	AP-REQ: ticket and authenticator   ──►
-//	                                   ◄──    AP-REP      only if the client
-//	(empty)                            ──►                asks for it
-//	                                   ◄──    signed: the security layers on offer
-//	signed: the one it chooses         ──►
+//	                                   ◄──   AP-REP (only with mutual authentication)
+//	empty (only after AP-REP)          ──►
+//	                                   ◄──   signed offer of security layers
+//	signed choice of a security layer  ──►
 const (
-	// gssRequest and gssReply begin the tokens with AP-REQ and AP-REP: Kerberos 5, and the kind.
+	// gssRequest and gssReply are the prefixes of the AP-REQ and AP-REP tokens. Each consists of the Kerberos 5 OID and
+	// the token type.
 	gssKerberos = "\x06\x09\x2a\x86\x48\x86\xf7\x12\x01\x02\x02"
 	gssRequest  = gssKerberos + "\x01\x00"
 	gssReply    = gssKerberos + "\x02\x00"
-	// noLayer is the only security layer: what follows the login is not wrapped.
+	// noLayer selects "no security layer", the only supported choice. Traffic after the login is not wrapped.
 	noLayer = 1
 )
 
@@ -45,7 +46,7 @@ func openGSSToken(kind string, token []byte) (message []byte, ok bool) {
 	return bytes.CutPrefix(outer.Bytes, []byte(kind))
 }
 
-// gssSide is who signs, as the flags of a token say it.
+// gssSide identifies the sender of a GSSAPI token. Its value is the one used in the token's flags.
 type gssSide byte
 
 const (
@@ -60,17 +61,17 @@ func (s gssSide) usage() uint32 {
 	return keyusage.GSSAPI_INITIATOR_SEAL
 }
 
-// gssContext is what both sides know after AP-REQ.
+// gssContext is the state that client and server share after the AP-REQ message.
 type gssContext struct {
 	key      types.EncryptionKey
 	sequence uint32
 }
 
-// sign makes the message that offers, or chooses, no security layer.
+// sign returns the signed message that offers (server) or chooses (client) "no security layer".
 func (c *gssContext) sign(from gssSide) ([]byte, error) {
 	etype, err := crypto.GetEtype(c.key.KeyType)
 	if err != nil || c.key.KeyType == etypeID.RC4_HMAC || c.key.KeyType == etypeID.DES3_CBC_SHA1_KD {
-		return nil, fmt.Errorf("the session key is of encryption type %d, and only AES is taken (RFC 8429)", c.key.KeyType)
+		return nil, fmt.Errorf("the session key has encryption type %d, but only AES is supported (RFC 8429)", c.key.KeyType)
 	}
 	token := gssapi.WrapToken{Flags: byte(from), EC: uint16(etype.GetHMACBitLength() / 8), SndSeqNum: uint64(c.sequence), Payload: []byte{noLayer, 0, 0, 0}}
 	if err := token.SetCheckSum(c.key, from.usage()); err != nil {
@@ -79,32 +80,33 @@ func (c *gssContext) sign(from gssSide) ([]byte, error) {
 	return token.Marshal()
 }
 
-// verify checks what the other side has made with sign. An authorization id in it is ignored, as in
-// Apache Kafka.
+// verify checks the peer's signed security layer message. As in Apache Kafka, an authorization ID in the message is
+// ignored.
 func (c *gssContext) verify(from gssSide, message []byte) error {
-	if len(message) > gssapi.HdrLen { // Windows rotates what follows the header.
+	if len(message) > gssapi.HdrLen { // Windows rotates the bytes after the token header, so undo the rotation.
 		header, body := message[:gssapi.HdrLen], message[gssapi.HdrLen:]
-		by := int(binary.BigEndian.Uint16(header[6:])) % len(body)
-		message = slices.Concat(header, body[by:], body[:by])
+		rotation := int(binary.BigEndian.Uint16(header[6:])) % len(body)
+		message = slices.Concat(header, body[rotation:], body[:rotation])
 	}
 	var token gssapi.WrapToken
 	if err := token.Unmarshal(message, from == acceptor); err != nil {
 		return err
 	}
-	if ok, _ := token.Verify(c.key, from.usage()); !ok { // Its error has the right signature.
+	if ok, _ := token.Verify(c.key, from.usage()); !ok { // Discard gokrb5's error because it contains the correct signature.
 		return errors.New("the message is not signed with the ticket's session key")
 	}
 	if len(token.Payload) < 4 || token.Payload[0]&noLayer == 0 {
-		return errors.New("the other side wants a security layer, which Kafka does not have")
+		return errors.New("the peer requires a SASL security layer, which Kafka does not support")
 	}
 	return nil
 }
 
-// contained runs code of gokrb5, which indexes what it reads without looking at its size.
-func contained(run func() error) (err error) {
+// catchPanic calls run and converts a panic into an error. gokrb5 panics on some malformed input because it does not
+// check lengths.
+func catchPanic(run func() error) (err error) {
 	defer func() {
 		if recover() != nil {
-			err = errors.New("malformed data of Kerberos")
+			err = errors.New("malformed Kerberos data")
 		}
 	}()
 	return run()

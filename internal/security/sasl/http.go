@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Authorization returns the credentials of a client as that header of HTTP; empty for Kerberos, which
-// has no such form. It may wait for a token.
+// Authorization returns a client's credentials as the value of an HTTP Authorization header. The value is empty for
+// Kerberos, which has no such form. The call may block while an OAuth token is fetched.
 func Authorization(ctx context.Context, o Options) (string, error) {
 	entry, err := o.entry()
 	switch {
@@ -21,7 +21,7 @@ func Authorization(ctx context.Context, o Options) (string, error) {
 		return "", err
 	}
 	_, message, err := client.Authenticate(ctx, "")
-	_, header, _ := strings.Cut(string(message), "\x01auth=") // RFC 7628 has taken it from HTTP.
+	_, header, _ := strings.Cut(string(message), "\x01auth=") // The auth field of RFC 7628 has the format of the HTTP header.
 	header, _, _ = strings.Cut(header, "\x01")
 	return header, err
 }

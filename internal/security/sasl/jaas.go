@@ -7,18 +7,18 @@ import (
 	"strings"
 )
 
-// jaasEntry is one login module with its options:
+// jaasEntry is one JAAS login module with its options. The grammar is:
 //
-//	file    = { name "{" { entry } "}" ";" }
-//	entry   = module ( "required" | "requisite" | "sufficient" | "optional" ) { name "=" value } ";"
+//	file  = { name "{" { entry } "}" ";" }
+//	entry = module ( "required" | "requisite" | "sufficient" | "optional" ) { name "=" value } ";"
 //
-// Names and values are words, or stand in quotes with the escapes of Java. Comments are Java's too.
+// Names and values are bare words or quoted strings with Java escapes. Comments use Java syntax.
 type jaasEntry struct {
 	module  string
 	options map[string]string
 }
 
-// parseJAASConfig reads a value of sasl.jaas.config.
+// parseJAASConfig parses a value of sasl.jaas.config.
 func parseJAASConfig(text string) (jaasEntry, error) {
 	p := jaasParser{rest: text}
 	entry := p.entry()
@@ -28,7 +28,7 @@ func parseJAASConfig(text string) (jaasEntry, error) {
 	return entry, p.err
 }
 
-// parseJAASFile returns the entries by their sections. The error begins with the number of the line.
+// parseJAASFile returns the entries of a JAAS file by section name. An error begins with the line number.
 func parseJAASFile(text string) (map[string][]jaasEntry, error) {
 	p := jaasParser{rest: text}
 	sections := map[string][]jaasEntry{}
@@ -46,7 +46,8 @@ func parseJAASFile(text string) (map[string][]jaasEntry, error) {
 	return sections, nil
 }
 
-// jaasParser stops at its first error, which never quotes the text: any word may be a password.
+// jaasParser parses JAAS syntax and stops at the first error. Errors never quote the input, because any word may be a
+// password.
 type jaasParser struct {
 	rest string
 	err  error
@@ -66,15 +67,15 @@ func (p *jaasParser) entry() jaasEntry {
 	return e
 }
 
-func (p *jaasParser) fail(why string) {
+func (p *jaasParser) fail(message string) {
 	if p.err == nil {
-		p.err = errors.New(why)
+		p.err = errors.New(message)
 	}
 }
 
 const jaasSpace = " \t\r\n\f"
 
-// more skips spaces and comments, and reports whether something follows.
+// more skips white space and comments, and reports whether any input remains.
 func (p *jaasParser) more() bool {
 	for p.err == nil {
 		switch p.rest = strings.TrimLeft(p.rest, jaasSpace); {
@@ -89,22 +90,22 @@ func (p *jaasParser) more() bool {
 	return false
 }
 
-func (p *jaasParser) take(sign string) (taken bool) {
+func (p *jaasParser) take(symbol string) (taken bool) {
 	if p.more() {
-		p.rest, taken = strings.CutPrefix(p.rest, sign)
+		p.rest, taken = strings.CutPrefix(p.rest, symbol)
 	}
 	return taken
 }
 
-func (p *jaasParser) expect(sign, otherwise string) {
-	if !p.take(sign) {
-		p.fail(otherwise)
+func (p *jaasParser) expect(symbol, errorMessage string) {
+	if !p.take(symbol) {
+		p.fail(errorMessage)
 	}
 }
 
-func (p *jaasParser) word(otherwise string) string {
+func (p *jaasParser) word(errorMessage string) string {
 	if !p.more() || strings.ContainsAny(p.rest[:1], "=;{}") {
-		p.fail(otherwise)
+		p.fail(errorMessage)
 		return ""
 	}
 	if p.rest[0] == '"' || p.rest[0] == '\'' {
@@ -118,7 +119,7 @@ func (p *jaasParser) word(otherwise string) string {
 	return word
 }
 
-// quoted reads a text in quotes as java.io.StreamTokenizer does.
+// quoted parses a quoted string in the same way as java.io.StreamTokenizer.
 func (p *jaasParser) quoted() string {
 	var text strings.Builder
 	for quote, rest := p.rest[0], p.rest[1:]; rest != "" && rest[0] != '\n'; {
@@ -137,7 +138,8 @@ func (p *jaasParser) quoted() string {
 	return ""
 }
 
-// unescape reads a backslash and what belongs to it.
+// unescape decodes the backslash escape at the start of s. It returns the decoded text and the number of bytes
+// consumed.
 func unescape(s string) (piece string, size int) {
 	if i := strings.IndexByte("abfnrtv", s[1]); i >= 0 {
 		return "\a\b\f\n\r\t\v"[i : i+1], 2

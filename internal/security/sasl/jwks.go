@@ -25,7 +25,8 @@ type webKey struct {
 	id string
 	// material is an *rsa.PublicKey, an *ecdsa.PublicKey, an ed25519.PublicKey or the []byte of a shared secret.
 	material any
-	// err says why the key cannot verify signatures. Such a key is kept in order to explain a failed login.
+	// err is the reason why the key cannot verify signatures. An unusable key is kept in order to explain a failed
+	// login.
 	err error
 }
 
@@ -111,12 +112,12 @@ func parseECKey(members claims) (*ecdsa.PublicKey, error) {
 	if max(x.BitLen(), y.BitLen()) > 8*size {
 		return nil, fmt.Errorf("its coordinates are too large for %s", name)
 	}
-	const uncompressed = 4 // The first byte of a point in SEC 1, 2.3.3.
+	const uncompressed = 4 // This is the first byte of an uncompressed point (SEC 1, section 2.3.3).
 	point := slices.Concat([]byte{uncompressed}, x.FillBytes(make([]byte, size)), y.FillBytes(make([]byte, size)))
 	return ecdsa.ParseUncompressedPublicKey(curve, point)
 }
 
-// algorithm is a signature algorithm: the type of key that it needs, such as RS for RS256, and its hash.
+// algorithm is a JWT signature algorithm. family determines the key type, for example RS for RS256.
 type algorithm struct {
 	family string
 	hash   crypto.Hash

@@ -38,7 +38,7 @@ func alicesClaims() []byte {
 	}))
 }
 
-// signWith uses go-jose, which is independent of the code under test.
+// signWith returns a token signed by go-jose, which is independent of the code under test.
 func signWith(alg jose.SignatureAlgorithm, key any) string {
 	signer := must(jose.NewSigner(jose.SigningKey{Algorithm: alg, Key: jose.JSONWebKey{Key: key, KeyID: "k"}}, nil))
 	return must(must(signer.Sign(alicesClaims())).CompactSerialize())
@@ -51,7 +51,7 @@ func signRS256(header string, payload []byte, encode func([]byte) string) string
 	return text + "." + encode(must(rsa.SignPKCS1v15(nil, rsaKey(), crypto.SHA256, digest[:])))
 }
 
-// keySet returns a set with one key, whose members are replaced by changes.
+// keySet returns a JSON Web Key Set with one key. The entries of changes override the key's members.
 func keySet(public any, changes claims) []byte {
 	members := parseClaims(must(jose.JSONWebKey{Key: public, KeyID: "k"}.MarshalJSON()))
 	maps.Copy(members, changes)
@@ -80,24 +80,24 @@ func keyCases() map[string]keyCase {
 		"padded token":           withToken(signRS256(header, alicesClaims(), base64.URLEncoding.EncodeToString), ok),
 		"token without kid":      withToken(signRS256(`{"alg":"RS256"}`, alicesClaims(), rawURL), ok),
 
-		"damaged modulus":    withRSA(claims{"n": "!"}, "member n is not Base64"),
-		"missing exponent":   withRSA(claims{"e": ""}, "member e is missing"),
-		"large exponent":     withRSA(claims{"e": "AQAAAAE"}, "exponent has 33 bits"),
-		"short modulus":      withRSA(claims{"n": rawURL(modulus[192:])}, "bit keys are insecure"),
-		"encryption key":     withRSA(claims{"use": "enc"}, `its use is "enc"`),
-		"unknown key type":   withRSA(claims{"kty": "AKP"}, `key type "AKP"`),
-		"Ed448":              withRSA(claims{"kty": "OKP", "crv": "Ed448"}, `curve "Ed448"`),
-		"secp256k1":          withRSA(claims{"kty": "EC", "crv": "secp256k1"}, `curve "secp256k1"`),
-		"another kid":        withRSA(claims{"kid": "other"}, `no key has the kid "k"`),
-		"opaque token":       withToken("2YotnFZFEjr1zCsicMWpAA", "opaque or encrypted"),
-		"payload is no JSON": withToken(signRS256(header, []byte("text"), rawURL), "not a JSON object"),
-		"unknown algorithm":  withToken(signRS256(`{"alg":"ES256K"}`, alicesClaims(), rawURL), `algorithm "ES256K"`),
-		"critical header":    withToken(signRS256(`{"alg":"RS256","crit":["x"]}`, alicesClaims(), rawURL), "[x]"),
+		"damaged modulus":     withRSA(claims{"n": "!"}, "member n is not Base64"),
+		"missing exponent":    withRSA(claims{"e": ""}, "member e is missing"),
+		"large exponent":      withRSA(claims{"e": "AQAAAAE"}, "exponent has 33 bits"),
+		"short modulus":       withRSA(claims{"n": rawURL(modulus[192:])}, "bit keys are insecure"),
+		"encryption key":      withRSA(claims{"use": "enc"}, `its use is "enc"`),
+		"unknown key type":    withRSA(claims{"kty": "AKP"}, `key type "AKP"`),
+		"Ed448":               withRSA(claims{"kty": "OKP", "crv": "Ed448"}, `curve "Ed448"`),
+		"secp256k1":           withRSA(claims{"kty": "EC", "crv": "secp256k1"}, `curve "secp256k1"`),
+		"another kid":         withRSA(claims{"kid": "other"}, `no key has the kid "k"`),
+		"opaque token":        withToken("2YotnFZFEjr1zCsicMWpAA", "opaque or encrypted"),
+		"payload is not JSON": withToken(signRS256(header, []byte("text"), rawURL), "not a JSON object"),
+		"unknown algorithm":   withToken(signRS256(`{"alg":"ES256K"}`, alicesClaims(), rawURL), `algorithm "ES256K"`),
+		"critical header":     withToken(signRS256(`{"alg":"RS256","crit":["x"]}`, alicesClaims(), rawURL), "[x]"),
 		"public key as a secret": withToken(
 			signWith(jose.HS256, must(x509.MarshalPKIXPublicKey(public))), "does not fit the token's algorithm"),
 		"key set is HTML": {[]byte("<html>"), token, "invalid character '<'"},
 	}
-	for short := false; !short; { // One key in 256 has a first coordinate with a leading zero.
+	for short := false; !short; { // One EC key in 256 has an x coordinate with a leading zero byte.
 		key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 		point := must(key.PublicKey.Bytes())
 		if short = point[1] == 0; short {
@@ -111,17 +111,17 @@ func keyCases() map[string]keyCase {
 	return cases
 }
 
-// jose4j 0.9.6 accepts all the keys and tokens that are accepted here.
-func TestKeysAndTokensAreAcceptedOrExplained(t *testing.T) {
+// Every key and token that this test expects to be accepted is also accepted by jose4j 0.9.6, which Kafka uses.
+func TestKeyAndTokenEncodingsAreAcceptedOrRejectedWithReason(t *testing.T) {
 	for name, test := range keyCases() {
 		t.Run(name, func(t *testing.T) {
-			expectBearer(t, oauthServerOf("file:"+write(t, test.keys)), test.token, test.want)
+			expectBearer(t, oauthServerOf("file:"+writeTempFile(t, test.keys)), test.token, test.want)
 		})
 	}
 }
 
-// A token is accepted exactly if its signature is intact and the key set has the key that signed it.
-func TestEveryAlgorithmWithEveryKey(t *testing.T) {
+// A token is accepted if and only if its signature is intact and the key set contains the signing key.
+func TestSignatureVerificationForEveryAlgorithmAndKeyType(t *testing.T) {
 	ec := func(curve elliptic.Curve) any { return must(ecdsa.GenerateKey(curve, rand.Reader)) }
 	keys := []struct {
 		private    any
@@ -139,7 +139,7 @@ func TestEveryAlgorithmWithEveryKey(t *testing.T) {
 		if signer, ok := public.(crypto.Signer); ok {
 			public = signer.Public()
 		}
-		server := oauthServerOf("file:" + write(t, keySet(public, nil)))
+		server := oauthServerOf("file:" + writeTempFile(t, keySet(public, nil)))
 		for j, signing := range keys {
 			for _, alg := range signing.algorithms {
 				token := signWith(alg, signing.private)
@@ -156,7 +156,7 @@ func TestEveryAlgorithmWithEveryKey(t *testing.T) {
 	}
 }
 
-func TestProblemsOfTheProviderAreReported(t *testing.T) {
+func TestKeySetFetchErrorsAreReported(t *testing.T) {
 	secret := []byte(strings.Repeat("secret..", 4))
 	for want, response := range map[string][]byte{
 		"accepted only from a file": keySet(secret, nil),
@@ -170,11 +170,11 @@ func TestProblemsOfTheProviderAreReported(t *testing.T) {
 	}
 	bubble.Test(t, func(t *testing.T) {
 		old := sasltest.New(t)
-		file := write(t, old.Keys())
+		file := writeTempFile(t, old.Keys())
 		server := oauthServerOf("file:" + file)
 		expectBearer(t, server, old.Token("a", nil), "User:a")
 		os.Remove(file)
-		time.Sleep(fetchPause)
+		time.Sleep(minFetchInterval)
 		expectBearer(t, server, sasltest.New(t).Token("a", nil), "the last fetch failed")
 	})
 }

@@ -21,16 +21,16 @@ func readKeytab(file string) (*keytab.Keytab, error) {
 		return nil, fmt.Errorf("keyTab: %w", err)
 	}
 	keys := keytab.New()
-	if contained(func() error { return keys.Unmarshal(data) }) != nil { // Its errors quote the keys.
-		return nil, fmt.Errorf("%s is no keytab: ktadd of kadmin writes one", file)
+	if catchPanic(func() error { return keys.Unmarshal(data) }) != nil { // Discard gokrb5's error because it quotes the keys.
+		return nil, fmt.Errorf("%s is not a keytab: create one with the ktadd command of kadmin", file)
 	}
 	return keys, nil
 }
 
 func readKrb5Conf(file string) (conf *krbconfig.Config, err error) {
-	text, err := readIncluding(file, 4)
+	text, err := readWithIncludes(file, 4)
 	if err == nil {
-		err = contained(func() (err error) {
+		err = catchPanic(func() (err error) {
 			conf, err = krbconfig.NewFromString(text)
 			return err
 		})
@@ -41,9 +41,9 @@ func readKrb5Conf(file string) (conf *krbconfig.Config, err error) {
 	return conf, nil
 }
 
-// readIncluding returns a krb5.conf with the files that it includes, so many levels deep. Sections of
-// the same name become one, which gokrb5 needs.
-func readIncluding(file string, depth int) (string, error) {
+// readWithIncludes returns the text of a krb5.conf with includes resolved up to the given depth. It merges sections of
+// the same name, as gokrb5 requires.
+func readWithIncludes(file string, depth int) (string, error) {
 	sections := map[string]string{}
 	if err := readSections(file, depth, sections); err != nil {
 		return "", err
@@ -66,14 +66,14 @@ func readSections(file string, depth int, sections map[string]string) error {
 	for line := range strings.Lines(string(text)) {
 		switch words := strings.Fields(line); {
 		case len(words) == 0, strings.ContainsAny(words[0][:1], "#;"):
-		case strings.HasPrefix(words[0], "dns_canonicalize_hostname"): // It is not done, and gokrb5 does not know all values.
+		case strings.HasPrefix(words[0], "dns_canonicalize_hostname"): // Skip this setting. Host names are never canonicalized, and gokrb5 rejects some valid values.
 		case words[0][0] == '[':
 			section = words[0]
 		case len(words) == 2 && words[0] == "include" && depth > 0:
 			err = errors.Join(err, readSections(words[1], depth-1, sections))
 		case len(words) == 2 && words[0] == "includedir" && depth > 0:
-			files, unreadable := os.ReadDir(words[1])
-			err = errors.Join(err, unreadable)
+			files, readErr := os.ReadDir(words[1])
+			err = errors.Join(err, readErr)
 			for _, f := range files {
 				if !f.IsDir() && (!strings.ContainsAny(f.Name(), ".~#") || strings.HasSuffix(f.Name(), ".conf")) {
 					err = errors.Join(err, readSections(filepath.Join(words[1], f.Name()), depth-1, sections))
@@ -86,18 +86,18 @@ func readSections(file string, depth int, sections map[string]string) error {
 	return err
 }
 
-// nameRule is one of sasl.kerberos.principal.to.local.rules:
+// nameRule is one rule of sasl.kerberos.principal.to.local.rules:
 //
 //	RULE:[components:format](match)s/from/to/g/L
 //
-// The zero value is DEFAULT.
+// The zero value is the rule DEFAULT.
 type nameRule struct {
 	components  int
 	format      string
 	match, from *regexp.Regexp
 	to          string
-	everywhere  bool
-	letters     string // L, U or nothing.
+	replaceAll  bool
+	letterCase  string // letterCase is "L" for lower case, "U" for upper case, or empty.
 }
 
 func parseNameRules(texts []string) ([]nameRule, error) {
@@ -111,7 +111,7 @@ func parseNameRules(texts []string) ([]nameRule, error) {
 		if m == nil {
 			return nil, fmt.Errorf("%q is neither DEFAULT nor of the form RULE:[1:$1@$0](.*@EXAMPLE.COM)s/@.*//", text)
 		}
-		r := nameRule{components: int(m[1][0] - '0'), format: m[2], to: goReplacement(m[6]), everywhere: m[7] != "", letters: m[8]}
+		r := nameRule{components: int(m[1][0] - '0'), format: m[2], to: goReplacement(m[6]), replaceAll: m[7] != "", letterCase: m[8]}
 		var err error
 		if m[3] != "" {
 			r.match, err = saferegexp.WholeJava(m[3])
@@ -129,7 +129,8 @@ func parseNameRules(texts []string) ([]nameRule, error) {
 	return rules, nil
 }
 
-// goReplacement translates Java's: there $1x is the first group and an x, and a backslash escapes.
+// goReplacement converts a regexp replacement string from Java to Go syntax. In Java, $1x means group 1 followed by x,
+// and a backslash escapes the next character.
 func goReplacement(java string) string {
 	return regexp.MustCompile(`\\.|\$\d`).ReplaceAllStringFunc(java, func(s string) string {
 		if s[0] == '$' {
@@ -139,7 +140,8 @@ func goReplacement(java string) string {
 	})
 }
 
-// localName returns the user that the first rule that applies makes of a principal.
+// localName maps a Kerberos principal to a user name with the first matching rule. It reports whether the result is a
+// valid name.
 func localName(rules []nameRule, components []string, realm, defaultRealm string) (string, bool) {
 	if len(components) == 0 || len(components) > 2 || strings.ContainsAny(strings.Join(components, ""), "/@") {
 		return "", false
@@ -164,14 +166,14 @@ func (r *nameRule) apply(components []string, realm string) (string, bool) {
 	switch {
 	case len(components) != r.components, r.match != nil && !r.match.MatchString(name):
 		return "", false
-	case r.everywhere:
+	case r.replaceAll:
 		name = r.from.ReplaceAllString(name, r.to)
 	case r.from != nil:
 		if at := r.from.FindStringSubmatchIndex(name); at != nil {
 			name = name[:at[0]] + string(r.from.ExpandString(nil, r.to, name, at)) + name[at[1]:]
 		}
 	}
-	switch r.letters {
+	switch r.letterCase {
 	case "L":
 		name = strings.ToLower(name)
 	case "U":

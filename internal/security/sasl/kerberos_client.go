@@ -23,15 +23,16 @@ import (
 	franz "github.com/twmb/franz-go/pkg/sasl"
 )
 
-// kerberosClient gets tickets with a keytab, or else with what kinit has left in a cache.
+// kerberosClient is the GSSAPI client. It obtains tickets with a keytab if one is configured, and otherwise with the
+// ticket cache that kinit writes.
 type kerberosClient struct {
 	options                           *Options
 	conf                              *krbconfig.Config
 	service, principal, keytab, cache string
-	tickets                           sync.Map // Of *renewer[ticket], by the hosts of the nodes.
+	tickets                           sync.Map // tickets maps a node's host name to its *renewer[ticket].
 }
 
-// ticket is one with what its client has to know.
+// ticket is a Kerberos ticket with its session key and client principal.
 type ticket struct {
 	messages.Ticket
 	key         types.EncryptionKey
@@ -50,7 +51,7 @@ func openKerberosClient(o *Options, entry map[string]string) (Client, error) {
 	}
 	switch {
 	case c.service == "":
-		return nil, errors.New("GSSAPI needs the first part of the nodes' principals: set sasl.kerberos.service.name, mostly to kafka")
+		return nil, errors.New("GSSAPI needs the service name of the nodes' principals: set sasl.kerberos.service.name, usually to kafka")
 	case c.keytab != "" && c.principal == "":
 		return nil, o.missing("a principal", `useKeyTab=true keyTab="..." principal="NAME@REALM"`)
 	}
@@ -68,7 +69,7 @@ func (c *kerberosClient) Authenticate(ctx context.Context, address string) (fran
 	}
 	host = strings.ToLower(host)
 	tickets, _ := c.tickets.LoadOrStore(host, &renewer[ticket]{retry: c.options.Retry, fetch: func() (l lease[ticket], err error) {
-		err = contained(func() error {
+		err = catchPanic(func() error {
 			l, err = c.fetch(host)
 			return err
 		})
@@ -78,12 +79,12 @@ func (c *kerberosClient) Authenticate(ctx context.Context, address string) (fran
 	if err != nil {
 		return nil, nil, fmt.Errorf("get a ticket for %s/%s: %w", c.service, host, err)
 	}
-	return t.present()
+	return t.startLogin()
 }
 
-// present begins a login. It asks for no AP-REP: the signed offer shows as well that the server has
-// the key.
-func (t *ticket) present() (franz.Session, []byte, error) {
+// startLogin returns the session and the first message of a GSSAPI login. It does not request an AP-REP, because the
+// signed security layer offer already proves that the server has the key.
+func (t *ticket) startLogin() (franz.Session, []byte, error) {
 	auth, err := types.NewAuthenticator(t.clientRealm, t.client)
 	if err != nil {
 		return nil, nil, err
@@ -91,8 +92,8 @@ func (t *ticket) present() (franz.Session, []byte, error) {
 	if err := auth.GenerateSeqNumberAndSubKey(t.key.KeyType, len(t.key.KeyValue)); err != nil {
 		return nil, nil, err
 	}
-	auth.SeqNumber &= 1<<30 - 1 // Some take it for signed.
-	noBinding := [20]byte{16}   // RFC 4121, 4.1.1.
+	auth.SeqNumber &= 1<<30 - 1 // Some Kerberos implementations treat the sequence number as signed.
+	noBinding := [20]byte{16}   // This is an empty channel binding (RFC 4121, section 4.1.1).
 	auth.Cksum = types.Checksum{CksumType: chksumtype.GSSAPI, Checksum: binary.LittleEndian.AppendUint32(noBinding[:], gssapi.ContextFlagInteg)}
 	req, err := messages.NewAPReq(t.Ticket, t.key, auth)
 	if err != nil {
@@ -109,27 +110,27 @@ func (t *ticket) present() (franz.Session, []byte, error) {
 	}), gssToken(gssRequest, message), err
 }
 
-// fetch asks the KDC for a ticket for the node on that host, which may be of another realm.
+// fetch requests a service ticket for the node on host from the KDC. The host may belong to another realm.
 func (c *kerberosClient) fetch(host string) (lease[ticket], error) {
 	login := c.loginByKeytab
 	if c.keytab == "" {
 		login = c.loginByCache
 	}
-	client, granting, err := login()
+	client, tgt, err := login()
 	if err != nil {
 		return lease[ticket]{}, err
 	}
 	defer client.Destroy()
-	realm := cmp.Or(c.conf.ResolveRealm(host), granting.clientRealm)
-	if realm != granting.clientRealm {
-		_, reply, err := client.TGSREQGenerateAndExchange(grantingService(realm), granting.clientRealm, granting.Ticket, granting.key, false)
+	realm := cmp.Or(c.conf.ResolveRealm(host), tgt.clientRealm)
+	if realm != tgt.clientRealm {
+		_, reply, err := client.TGSREQGenerateAndExchange(grantingService(realm), tgt.clientRealm, tgt.Ticket, tgt.key, false)
 		if err != nil {
 			return lease[ticket]{}, err
 		}
-		granting = ticketOf(&reply.KDCRepFields)
+		tgt = ticketOf(&reply.KDCRepFields)
 	}
 	service := types.NewPrincipalName(nametype.KRB_NT_PRINCIPAL, c.service+"/"+host)
-	_, reply, err := client.TGSREQGenerateAndExchange(service, realm, granting.Ticket, granting.key, false)
+	_, reply, err := client.TGSREQGenerateAndExchange(service, realm, tgt.Ticket, tgt.key, false)
 	return leaseUntil(ticketOf(&reply.KDCRepFields), reply.DecryptedEncPart.EndTime, c.options.Kerberos.RenewWindowFactor), err
 }
 
@@ -144,7 +145,7 @@ func (c *kerberosClient) loginByKeytab() (*krbclient.Client, ticket, error) {
 	}
 	name, realm := types.ParseSPNString(c.principal)
 	realm = cmp.Or(realm, c.conf.LibDefaults.DefaultRealm)
-	client := krbclient.NewWithKeytab(name.PrincipalNameString(), realm, keys, c.conf, krbclient.DisablePAFXFAST(true)) // Active Directory has none.
+	client := krbclient.NewWithKeytab(name.PrincipalNameString(), realm, keys, c.conf, krbclient.DisablePAFXFAST(true)) // Active Directory does not support PA-FX-FAST.
 	req, err := messages.NewASReqForTGT(realm, c.conf, name)
 	if err != nil {
 		return nil, ticket{}, err

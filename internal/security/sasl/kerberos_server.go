@@ -24,11 +24,12 @@ import (
 	"github.com/jcmturner/gokrb5/v8/types"
 )
 
-// kerberosServer takes tickets. It never asks the KDC.
+// kerberosServer verifies Kerberos tickets with a keytab. It never contacts the KDC.
 type kerberosServer struct {
-	// keytab is read for each login, so that keys can change under way.
+	// keytab is the path of the keytab. The file is read for each login, so keys can be rotated without a restart.
 	keytab string
-	// principal is whom tickets have to be for; nil is anybody in the keytab.
+	// principal is the service principal that tickets must be issued for. If it is nil, any principal in the keytab is
+	// accepted.
 	principal    *types.PrincipalName
 	defaultRealm string
 	rules        []nameRule
@@ -62,63 +63,64 @@ func openKerberosServer(o *Options, entry map[string]string) (Server, error) {
 			return s, nil
 		}
 	}
-	return nil, fmt.Errorf("%s has no key of %s: klist -k shows whose it has", s.keytab, entry["principal"])
+	return nil, fmt.Errorf("%s has no key for %s: list its principals with klist -k", s.keytab, entry["principal"])
 }
 
 func (s *kerberosServer) Begin(client netip.Addr) Exchange {
-	var in *admission
+	var accepted *acceptedTicket
 	return func(_ context.Context, message []byte) Step {
-		if in == nil {
-			var refusal *Refusal
-			if in, refusal = s.admit(message, client); refusal != nil {
-				return Step{Refusal: refusal}
+		if accepted == nil {
+			var rejection *Refusal
+			if accepted, rejection = s.accept(message, client); rejection != nil {
+				return Step{Refusal: rejection}
 			}
 		}
-		if len(in.answers) > 0 {
-			answer := in.answers[0]
-			in.answers = in.answers[1:]
-			return Step{Answer: answer}
+		if len(accepted.responses) > 0 {
+			resp := accepted.responses[0]
+			accepted.responses = accepted.responses[1:]
+			return Step{Answer: resp}
 		}
-		if err := in.verify(initiator, message); err != nil {
-			return Step{Refusal: &Refusal{User: in.user, Reason: err.Error(), Hint: "have the client ask for authentication only (qop auth); SASL_SSL encrypts"}}
+		if err := accepted.verify(initiator, message); err != nil {
+			return Step{Refusal: &Refusal{User: accepted.user, Reason: err.Error(), Hint: "configure the client for authentication only (qop auth), and use SASL_SSL for encryption"}}
 		}
-		return Step{Identity: identityOf(in.user)}
+		return Step{Identity: identityOf(accepted.user)}
 	}
 }
 
-// admission is a ticket that has been taken, and what is left to say to its client.
-type admission struct {
+// acceptedTicket is the state of a login whose ticket has been verified. responses holds the messages that are still to
+// be sent to the client.
+type acceptedTicket struct {
 	gssContext
-	user    string
-	answers [][]byte
+	user      string
+	responses [][]byte
 }
 
-func (s *kerberosServer) admit(token []byte, client netip.Addr) (*admission, *Refusal) {
+func (s *kerberosServer) accept(token []byte, client netip.Addr) (*acceptedTicket, *Refusal) {
 	var req messages.APReq
 	message, ok := openGSSToken(gssRequest, token)
-	if !ok || contained(func() error { return req.Unmarshal(message) }) != nil {
+	if !ok || catchPanic(func() error { return req.Unmarshal(message) }) != nil {
 		return nil, malformed(GSSAPI).Refusal
 	}
-	if err := contained(func() error { return s.verify(&req, client) }); err != nil {
+	if err := catchPanic(func() error { return s.verify(&req, client) }); err != nil {
 		return nil, &Refusal{
-			Reason: fmt.Sprintf("the ticket for %.200s@%.100s is not taken: %.500v", req.Ticket.SName.PrincipalNameString(), req.Ticket.Realm, err),
-			Hint:   "see that this is the node's principal, that " + s.keytab + " has its newest key (kvno, klist -k), and that the clocks agree; then kinit again",
+			Reason: fmt.Sprintf("the ticket for %.200s@%.100s was rejected: %.500v", req.Ticket.SName.PrincipalNameString(), req.Ticket.Realm, err),
+			Hint:   "check that this is the node's principal, that " + s.keytab + " has its newest key (kvno, klist -k), and that the clocks are synchronized; then run kinit again",
 		}
 	}
-	// The name is the ticket's: the realm in the authenticator is whatever the client likes.
+	// Take the principal from the ticket, because the client can put any realm into the authenticator.
 	ticket := &req.Ticket.DecryptedEncPart
 	principal := ticket.CName.PrincipalNameString() + "@" + ticket.CRealm
 	if !s.seen.add(req.EncryptedAuthenticator.Cipher, 2*s.skew) {
-		return nil, &Refusal{User: principal, Reason: "the login is a replay of an earlier one", Hint: "find out who listens on the network, and use SASL_SSL"}
+		return nil, &Refusal{User: principal, Reason: "the login is a replay of an earlier one", Hint: "check the network for eavesdropping, and use SASL_SSL"}
 	}
-	in := &admission{gssContext: gssContext{ticket.Key, uint32(req.Authenticator.SeqNumber)}}
-	if in.user, ok = localName(s.rules, ticket.CName.NameString, ticket.CRealm, s.defaultRealm); !ok {
-		return nil, &Refusal{User: principal, Reason: "no rule makes a name without / and @ of the principal", Hint: "add one to sasl.kerberos.principal.to.local.rules"}
+	accepted := &acceptedTicket{gssContext: gssContext{ticket.Key, uint32(req.Authenticator.SeqNumber)}}
+	if accepted.user, ok = localName(s.rules, ticket.CName.NameString, ticket.CRealm, s.defaultRealm); !ok {
+		return nil, &Refusal{User: principal, Reason: "no rule maps the principal to a name without / and @", Hint: "add a rule to sasl.kerberos.principal.to.local.rules"}
 	}
-	if err := contained(func() error { return in.answer(&req) }); err != nil {
-		return nil, &Refusal{User: principal, Reason: err.Error(), Hint: "give the principals AES keys, and permit those in the client's krb5.conf"}
+	if err := catchPanic(func() error { return accepted.prepareResponses(&req) }); err != nil {
+		return nil, &Refusal{User: principal, Reason: err.Error(), Hint: "give the principals AES keys, and permit AES in the client's krb5.conf"}
 	}
-	return in, nil
+	return accepted, nil
 }
 
 func (s *kerberosServer) verify(req *messages.APReq, client netip.Addr) error {
@@ -127,20 +129,20 @@ func (s *kerberosServer) verify(req *messages.APReq, client netip.Addr) error {
 		return err
 	}
 	if ok, err := req.Verify(keys, s.skew, types.HostAddressFromNetIP(client.AsSlice()), s.principal); !ok {
-		return cmp.Or(err, errors.New("it does not hold"))
+		return cmp.Or(err, errors.New("the ticket is invalid"))
 	}
 	return nil
 }
 
-// answer makes AP-REP if the client wants it, and the offer.
-func (in *admission) answer(req *messages.APReq) error {
+// prepareResponses queues an AP-REP if the client requested mutual authentication, and then the security layer offer.
+func (accepted *acceptedTicket) prepareResponses(req *messages.APReq) error {
 	auth := &req.Authenticator
 	if req.APOptions.At(flags.APOptionMutualRequired) == 1 {
-		part, err := asn1.Marshal(messages.EncAPRepPart{CTime: auth.CTime, Cusec: auth.Cusec, SequenceNumber: int64(in.sequence)})
+		part, err := asn1.Marshal(messages.EncAPRepPart{CTime: auth.CTime, Cusec: auth.Cusec, SequenceNumber: int64(accepted.sequence)})
 		if err != nil {
 			return err
 		}
-		sealed, err := crypto.GetEncryptedData(asn1tools.AddASNAppTag(part, asnAppTag.EncAPRepPart), in.key, keyusage.AP_REP_ENCPART, 0)
+		sealed, err := crypto.GetEncryptedData(asn1tools.AddASNAppTag(part, asnAppTag.EncAPRepPart), accepted.key, keyusage.AP_REP_ENCPART, 0)
 		if err != nil {
 			return err
 		}
@@ -148,29 +150,29 @@ func (in *admission) answer(req *messages.APReq) error {
 		if err != nil {
 			return err
 		}
-		in.answers = append(in.answers, gssToken(gssReply, asn1tools.AddASNAppTag(reply, asnAppTag.APREP)))
+		accepted.responses = append(accepted.responses, gssToken(gssReply, asn1tools.AddASNAppTag(reply, asnAppTag.APREP)))
 	}
 	if len(auth.SubKey.KeyValue) > 0 {
-		in.key = auth.SubKey
+		accepted.key = auth.SubKey
 	}
-	offer, err := in.sign(acceptor)
-	in.answers = append(in.answers, offer)
+	offer, err := accepted.sign(acceptor)
+	accepted.responses = append(accepted.responses, offer)
 	return err
 }
 
-// maxReplays bounds each half of Replays. Only real tickets count: with more than 400 of them in a
-// second, for minutes, the oldest are forgotten early.
+// maxReplays limits the entries in each generation of a ReplayCache. Only valid tickets are recorded. If more than 400
+// arrive per second for several minutes, the oldest entries are evicted early.
 const maxReplays = 1 << 18
 
-// Replays remembers authenticators for as long as they would be taken (RFC 4120, 3.2.3). The zero
-// value has none. It is safe for concurrent use.
+// ReplayCache remembers Kerberos authenticators for as long as they are valid, in order to detect replays (RFC 4120,
+// section 3.2.3). The zero value is an empty cache. It is safe for concurrent use.
 type Replays struct {
-	mu           sync.Mutex // Guards the fields below.
+	mu           sync.Mutex // mu guards the fields below.
 	newer, older map[[16]byte]bool
-	since        time.Time // Of newer.
+	since        time.Time // since is the creation time of the newer generation.
 }
 
-// add reports whether the authenticator is new.
+// add records an authenticator and reports whether it was not in the cache before.
 func (r *Replays) add(authenticator []byte, keep time.Duration) bool {
 	sum := sha256.Sum256(authenticator)
 	key := [16]byte(sum[:])

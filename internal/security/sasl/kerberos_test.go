@@ -16,7 +16,7 @@ import (
 	"github.com/jcmturner/gokrb5/v8/types"
 )
 
-// realm makes tickets as the KDC of EXAMPLE would. test/e2e/sasl has a real one.
+// realm is a fake KDC that issues tickets for the realm EXAMPLE. The tests in test/e2e/sasl use a real KDC.
 type realm struct {
 	t     testing.TB
 	keys  *keytab.Keytab
@@ -32,43 +32,43 @@ func newRealm(t testing.TB, etype int32) *realm {
 }
 
 func (r *realm) server() Server {
-	return must(OpenServer(options(GSSAPI, `principal="kafka/node@EXAMPLE" keyTab="`+write(r.t, must(r.keys.Marshal()))+`"`), nil))
+	return must(OpenServer(options(GSSAPI, `principal="kafka/node@EXAMPLE" keyTab="`+writeTempFile(r.t, must(r.keys.Marshal()))+`"`), nil))
 }
 
-func (r *realm) ticket(client, service string, left time.Duration) *ticket {
+func (r *realm) ticket(client, service string, validity time.Duration) *ticket {
 	name, realm := types.ParseSPNString(client)
-	begin, end := time.Now().UTC().Add(-2*time.Hour), time.Now().UTC().Add(left)
+	begin, end := time.Now().UTC().Add(-2*time.Hour), time.Now().UTC().Add(validity)
 	sealed, key, err := messages.NewTicket(name, realm, types.NewPrincipalName(1, service), "EXAMPLE", types.NewKrbFlags(), r.keys, r.etype, 1, begin, begin, end, end)
 	return must(&ticket{sealed, key, name, realm}, err)
 }
 
 func (t *ticket) logIn(server Server) (string, [][]byte) {
-	session, message, err := t.present()
-	return converse(server, session, message, err)
+	session, message, err := t.startLogin()
+	return runExchange(server, session, message, err)
 }
 
-func TestTickets(t *testing.T) {
+func TestKerberosTicketValidation(t *testing.T) {
 	r := newRealm(t, etypeID.AES256_CTS_HMAC_SHA1_96)
 	server := r.server()
-	foreign, renamed := r.ticket("alice@OTHER", "kafka/node", time.Hour), r.ticket("alice@EXAMPLE", "kafka/node", time.Hour)
-	foreign.clientRealm, renamed.client = "EXAMPLE", types.NewPrincipalName(1, "admin")
+	otherRealm, renamed := r.ticket("alice@OTHER", "kafka/node", time.Hour), r.ticket("alice@EXAMPLE", "kafka/node", time.Hour)
+	otherRealm.clientRealm, renamed.client = "EXAMPLE", types.NewPrincipalName(1, "admin")
 	short := r.ticket("alice@EXAMPLE", "kafka/node", time.Hour)
 	short.EncPart.Cipher = []byte{1}
 	for want, ticket := range map[string]*ticket{
 		"User:alice":                     r.ticket("alice/laptop@EXAMPLE", "kafka/node", time.Hour),
 		"has expired":                    r.ticket("alice@EXAMPLE", "kafka/node", -time.Hour),
-		"http/node@EXAMPLE is not taken": r.ticket("alice@EXAMPLE", "http/node", time.Hour),
+		"http/node@EXAMPLE was rejected": r.ticket("alice@EXAMPLE", "http/node", time.Hour),
 		"error decrypting":               newRealm(t, r.etype).ticket("alice@EXAMPLE", "kafka/node", time.Hour),
-		"no rule":                        foreign,
+		"no rule":                        otherRealm,
 		"does not match":                 renamed,
 		"malformed":                      short,
 	} {
-		got, said := ticket.logIn(server)
+		got, sent := ticket.logIn(server)
 		if !strings.Contains(got, want) {
-			t.Errorf("%q, want %q", got, want)
+			t.Errorf("got %q, want %q", got, want)
 		}
-		if server.Begin(netip.Addr{})(t.Context(), said[0]).Refusal == nil {
-			t.Errorf("%s: a replay is taken", want)
+		if server.Begin(netip.Addr{})(t.Context(), sent[0]).Refusal == nil {
+			t.Errorf("%s: a replayed login was accepted", want)
 		}
 	}
 	weak := newRealm(t, etypeID.RC4_HMAC)
@@ -77,40 +77,40 @@ func TestTickets(t *testing.T) {
 	}
 }
 
-func TestALoginIsNotReplayedAtAnotherListener(t *testing.T) {
+func TestKerberosReplayAtAnotherListenerIsRejected(t *testing.T) {
 	r := newRealm(t, etypeID.AES256_CTS_HMAC_SHA1_96)
-	o := options(GSSAPI, `principal="kafka/node@EXAMPLE" keyTab="`+write(t, must(r.keys.Marshal()))+`"`)
+	o := options(GSSAPI, `principal="kafka/node@EXAMPLE" keyTab="`+writeTempFile(t, must(r.keys.Marshal()))+`"`)
 	o.Replays = new(Replays)
-	_, said := r.ticket("alice@EXAMPLE", "kafka/node", time.Hour).logIn(must(OpenServer(o, nil)))
+	_, sent := r.ticket("alice@EXAMPLE", "kafka/node", time.Hour).logIn(must(OpenServer(o, nil)))
 	again := must(OpenServer(o, nil)).Begin(netip.Addr{})
-	if again(t.Context(), said[0]).Refusal == nil {
-		t.Errorf("who has listened is %s", again(t.Context(), said[1]).outcome())
+	if again(t.Context(), sent[0]).Refusal == nil {
+		t.Errorf("a login replayed at another listener was not rejected: %s", again(t.Context(), sent[1]).outcome())
 	}
 }
 
-func TestTheLastMessageOfGSSAPI(t *testing.T) {
+func TestGSSAPISecurityLayerChoiceIsVerified(t *testing.T) {
 	r := newRealm(t, etypeID.AES128_CTS_HMAC_SHA1_96)
 	for want, change := range map[string]func(offer, choice []byte) []byte{
 		"acceptor flag": func(offer, _ []byte) []byte { return offer },
 		"not signed":    func(_, choice []byte) []byte { return append(choice, 0) },
 		"shorter":       func(_, _ []byte) []byte { return nil },
-		"User:alice": func(_, choice []byte) []byte { // As from Windows.
+		"User:alice": func(_, choice []byte) []byte { // Rotate the token as Windows does.
 			choice[7] = 12
 			return slices.Concat(choice[:16], choice[20:], choice[16:20])
 		},
 	} {
-		session, message, err := r.ticket("alice@EXAMPLE", "kafka/node", time.Hour).present()
-		got, _ := converse(r.server(), challenge(func(offer []byte) (bool, []byte, error) {
+		session, message, err := r.ticket("alice@EXAMPLE", "kafka/node", time.Hour).startLogin()
+		got, _ := runExchange(r.server(), challenge(func(offer []byte) (bool, []byte, error) {
 			done, choice, err := session.Challenge(offer)
 			return done, change(offer, choice), err
 		}), message, err)
 		if !strings.Contains(got, want) {
-			t.Errorf("%q, want %q", got, want)
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }
 
-func TestNameRules(t *testing.T) {
+func TestKerberosPrincipalToLocalRules(t *testing.T) {
 	rules := must(parseNameRules([]string{
 		"RULE:[1:$1@$0](.*@AD)s/@.*///L", `RULE:[2:$1](App\..*)s/App\.(.*)/$1_x/g`, "RULE:[2:$2](aa)s/a/b/U", "RULE:[1:$1@$0](.*@RAW)", "DEFAULT",
 	}))
@@ -119,16 +119,16 @@ func TestNameRules(t *testing.T) {
 	} {
 		name, realm := types.ParseSPNString(principal)
 		if got, ok := localName(rules, name.NameString, realm, "HOME"); ok != (want != "") || ok && got != want {
-			t.Errorf("%s is %q, %v; want %q", principal, got, ok, want)
+			t.Errorf("%s: got %q, %v; want %q", principal, got, ok, want)
 		}
 	}
 }
 
-func TestKrb5ConfIncludes(t *testing.T) {
-	included := write(t, []byte("[libdefaults]\n default_realm = A\n[realms]\n A = {\n kdc = a:88\n }"))
+func TestKrb5ConfIncludesAreMerged(t *testing.T) {
+	included := writeTempFile(t, []byte("[libdefaults]\n default_realm = A\n[realms]\n A = {\n kdc = a:88\n }"))
 	must(0, os.WriteFile(included+".bak", []byte("[libdefaults]\n default_realm = OLD\n"), 0o600))
-	conf := must(readKrb5Conf(write(t, []byte("includedir "+filepath.Dir(included)+"\n[libdefaults]\n dns_canonicalize_hostname = fallback\n[realms]\n B = {\n kdc = b\n }\n"))))
+	conf := must(readKrb5Conf(writeTempFile(t, []byte("includedir "+filepath.Dir(included)+"\n[libdefaults]\n dns_canonicalize_hostname = fallback\n[realms]\n B = {\n kdc = b\n }\n"))))
 	if conf.LibDefaults.DefaultRealm != "A" || len(conf.Realms) != 2 {
-		t.Errorf("%s, %+v", conf.LibDefaults.DefaultRealm, conf.Realms)
+		t.Errorf("got default realm %s and realms %+v, want A and two realms", conf.LibDefaults.DefaultRealm, conf.Realms)
 	}
 }

@@ -6,52 +6,54 @@ import (
 	"sync"
 	"time"
 
+	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
 const (
-	// fetchPause is at least between a fetch that succeeds and the next.
-	fetchPause = time.Second
-	// patience is how long a login waits for something new while the old still holds.
-	patience = time.Second
+	// minFetchInterval is the minimum time between a successful fetch and the next fetch.
+	minFetchInterval = time.Second
+	// renewalWait is how long a login waits for a renewal while the cached value is still valid.
+	renewalWait = time.Second
 )
 
-// lease is something that another service gives for a time: keys, a token, a ticket.
+// lease is a value with a limited lifetime from an external service, such as a key set, a token or a ticket.
 type lease[T any] struct {
 	value      T
 	renew, end time.Time
 }
 
-// leaseUntil is to be renewed after that part of its time.
+// leaseUntil returns a lease that expires at end. It is due for renewal after the fraction factor of its lifetime.
 func leaseUntil[T any](value T, end time.Time, factor float64) lease[T] {
 	return lease[T]{value, time.Now().Add(time.Duration(float64(time.Until(end)) * factor)), end}
 }
 
-// renewer fetches a lease when it is asked for one that is due, once for all who ask.
+// renewer caches a lease and renews it on demand. Concurrent callers share one fetch.
 type renewer[T any] struct {
-	// fetch ends by itself within seconds. It outlives who has caused it, so that a service that is
-	// slower than the timeout of a request is of use nevertheless.
+	// fetch obtains a new lease and must return within seconds. It keeps running after the caller of get has timed out,
+	// so that a service that is slower than the request timeout still works.
 	fetch func() (lease[T], error)
 	retry config.Backoff
 
-	mu        sync.Mutex // Guards the fields below; nobody waits while holding it.
-	held      lease[T]
-	err       error // Of the last fetch.
-	pause     time.Duration
+	mu        sync.Mutex // mu guards the fields below. It is never held while blocking.
+	current   lease[T]
+	err       error // err is the result of the latest fetch.
+	failures  backoff.Counter
 	notBefore time.Time
-	fetched   chan struct{} // Closed at the end of the fetch under way; nil without one.
+	fetched   chan struct{} // fetched is closed when the running fetch ends. It is nil if no fetch is running.
 }
 
-// get returns a value that holds. One that is not enough is renewed early; enough may be nil.
-func (r *renewer[T]) get(ctx context.Context, enough func(T) bool) (value T, err error) {
-	if fetched, usable := r.renewIfDue(enough); fetched != nil {
-		var impatient <-chan time.Time
+// get returns an unexpired value, and renews the lease if it is due. If sufficient is not nil and returns false for the
+// cached value, the lease is renewed early.
+func (r *renewer[T]) get(ctx context.Context, sufficient func(T) bool) (value T, err error) {
+	if fetched, usable := r.renewIfDue(sufficient); fetched != nil {
+		var timeout <-chan time.Time
 		if usable {
-			impatient = time.After(patience)
+			timeout = time.After(renewalWait)
 		}
 		select {
 		case <-fetched:
-		case <-impatient:
+		case <-timeout:
 		case <-ctx.Done():
 			return value, ctx.Err()
 		}
@@ -59,12 +61,12 @@ func (r *renewer[T]) get(ctx context.Context, enough func(T) bool) (value T, err
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
-	case time.Now().Before(r.held.end):
-		return r.held.value, nil
+	case time.Now().Before(r.current.end):
+		return r.current.value, nil
 	case r.err != nil:
 		return value, r.err
 	}
-	return value, errors.New("the newest token or ticket has expired already: renew it, or set this machine's clock")
+	return value, errors.New("the newest token or ticket has already expired: renew it, or correct this machine's clock")
 }
 
 // lastError returns the error of the latest fetch. get hides that error while the previous value is still valid.
@@ -74,12 +76,12 @@ func (r *renewer[T]) lastError() error {
 	return r.err
 }
 
-func (r *renewer[T]) renewIfDue(enough func(T) bool) (fetched <-chan struct{}, usable bool) {
+func (r *renewer[T]) renewIfDue(sufficient func(T) bool) (fetched <-chan struct{}, usable bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
-	usable = now.Before(r.held.end) && (enough == nil || enough(r.held.value))
-	if usable && now.Before(r.held.renew) {
+	usable = now.Before(r.current.end) && (sufficient == nil || sufficient(r.current.value))
+	if usable && now.Before(r.current.renew) {
 		return nil, true
 	}
 	if r.fetched == nil && !now.Before(r.notBefore) {
@@ -87,7 +89,7 @@ func (r *renewer[T]) renewIfDue(enough func(T) bool) (fetched <-chan struct{}, u
 		go r.renew()
 	}
 	if usable && r.err != nil {
-		return nil, true // The service is away: not every login has to find that out.
+		return nil, true // The last fetch failed, so do not make every login wait for the retry.
 	}
 	return r.fetched, usable
 }
@@ -97,10 +99,12 @@ func (r *renewer[T]) renew() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.err = err; err == nil {
-		r.held, r.pause, r.notBefore = next, 0, time.Now().Add(fetchPause)
+		r.current = next
+		r.failures.Reset()
+		r.notBefore = time.Now().Add(minFetchInterval)
 	} else {
-		r.pause = min(max(2*r.pause, r.retry.First), r.retry.Max)
-		r.notBefore = time.Now().Add(r.pause)
+		delay := r.failures.Next(backoff.Policy{Min: r.retry.First, Max: r.retry.Max})
+		r.notBefore = time.Now().Add(delay)
 	}
 	close(r.fetched)
 	r.fetched = nil

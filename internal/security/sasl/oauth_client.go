@@ -29,7 +29,7 @@ type oauthClient struct {
 	extensions map[string]string
 }
 
-// opaqueLifetime is how long a token is used that does not tell its end.
+// opaqueLifetime is how long a token without a readable expiry time is used.
 const opaqueLifetime = time.Minute
 
 func openOAuthClient(o *Options, entry map[string]string) (Client, error) {
@@ -55,25 +55,25 @@ func (*oauthClient) Name() string { return OAuthBearer }
 func (c *oauthClient) Authenticate(ctx context.Context, address string) (franz.Session, []byte, error) {
 	token, err := c.tokens.get(ctx, nil)
 	if err != nil {
-		// Not wrapped: what the provider's connection says is not about the broker's.
-		return nil, nil, errors.New("get a token by sasl.oauthbearer.token.endpoint.url: " + err.Error())
+		// Do not wrap the error. Callers would mistake a network error of the identity provider for one of the broker.
+		return nil, nil, errors.New("get a token from sasl.oauthbearer.token.endpoint.url: " + err.Error())
 	}
 	_, message, err := oauth.Auth{Token: token, Extensions: c.extensions}.AsMechanism().Authenticate(ctx, address)
-	return challenge(func(answer []byte) (bool, []byte, error) {
-		if len(answer) > 0 {
-			return false, nil, kafka.Errorf(kerr.SaslAuthenticationFailed, "%s", answer)
+	return challenge(func(resp []byte) (bool, []byte, error) {
+		if len(resp) > 0 {
+			return false, nil, kafka.Errorf(kerr.SaslAuthenticationFailed, "%s", resp)
 		}
 		return true, nil, nil
 	}), message, err
 }
 
-// openRetriever returns the way to new tokens.
+// openRetriever returns a function that obtains a new OAuth token from the configured source.
 func openRetriever(o *Options, entry map[string]string) (func() (string, error), error) {
 	const key = "sasl.oauthbearer.token.endpoint.url"
 	if o.OAuth.TokenURL == "" {
 		options := prefixed(entry, "unsecuredLogin")
 		if len(options) == 0 {
-			return nil, fmt.Errorf("OAUTHBEARER needs tokens: set %s to the token_endpoint of the identity provider, or to a file: that has one", o.key(key))
+			return nil, fmt.Errorf("OAUTHBEARER needs tokens: set %s to the token_endpoint of the identity provider, or to a file: URL that contains a token", o.key(key))
 		}
 		_, err := unsecuredToken(options)
 		return func() (string, error) { return unsecuredToken(options) }, err
@@ -90,7 +90,7 @@ func openRetriever(o *Options, entry map[string]string) (func() (string, error),
 	}
 	g := grant{OAuth: o.OAuth, from: from, bearer: strings.HasSuffix(o.Classes["sasl.oauthbearer.jwt.retriever.class"], ".JwtBearerJwtRetriever")}
 	g.ClientID, g.ClientSecret, g.Scope = cmp.Or(g.ClientID, entry["clientId"]), cmp.Or(g.ClientSecret, entry["clientSecret"]), cmp.Or(g.Scope, entry["scope"])
-	if g.asserts() {
+	if g.usesAssertion() {
 		_, err = assertion(g.Assertion)
 	} else if g.ClientID == "" || g.ClientSecret == "" {
 		err = fmt.Errorf("OAUTHBEARER needs an account at the identity provider: set %s and .secret", o.key("sasl.oauthbearer.client.credentials.client.id"))
@@ -98,15 +98,15 @@ func openRetriever(o *Options, entry map[string]string) (func() (string, error),
 	return g.token, err
 }
 
-// grant asks for tokens with a secret (RFC 6749, 4.4), or with an assertion (RFC 7523) that stands
-// for the secret or, with bearer, for the whole grant.
+// grant requests OAuth tokens with a client secret (RFC 6749, section 4.4) or with a JWT assertion (RFC 7523). The
+// assertion replaces the secret or, if bearer is set, is itself the authorization grant.
 type grant struct {
 	config.OAuth
 	from   *endpoint
 	bearer bool
 }
 
-func (g *grant) asserts() bool { return g.bearer || g.Assertion.File+g.Assertion.Issuer != "" }
+func (g *grant) usesAssertion() bool { return g.bearer || g.Assertion.File+g.Assertion.Issuer != "" }
 
 func (g *grant) token() (string, error) {
 	form, user := url.Values{"grant_type": {"client_credentials"}}, g.ClientID
@@ -116,7 +116,7 @@ func (g *grant) token() (string, error) {
 		}
 	}
 	set("scope", g.Scope)
-	if g.asserts() {
+	if g.usesAssertion() {
 		signed, err := assertion(g.Assertion)
 		if err != nil {
 			return "", err
@@ -134,14 +134,15 @@ func (g *grant) token() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	answer := parseClaims(body)
-	if token := cmp.Or(answer.text("access_token"), answer.text("id_token")); token != "" {
+	resp := parseClaims(body)
+	if token := cmp.Or(resp.text("access_token"), resp.text("id_token")); token != "" {
 		return token, nil
 	}
-	return "", fmt.Errorf("%s answers without an access_token", g.from)
+	return "", fmt.Errorf("the response of %s has no access_token", g.from)
 }
 
-// assertion reads one, or signs one. The files are read each time: they are renewed under way.
+// assertion reads a JWT assertion from a file or signs a new one. It reads the files on each call because they may be
+// rotated.
 func assertion(a config.Assertion) (string, error) {
 	if a.File != "" {
 		text, err := readFile(a.File)
@@ -157,9 +158,9 @@ func assertion(a config.Assertion) (string, error) {
 			return "", fmt.Errorf("sasl.oauthbearer.assertion.template.file: %w", err)
 		}
 	}
-	text, unreadable := readFile(a.KeyFile)
+	text, readErr := readFile(a.KeyFile)
 	key, err := ssl.ParsePrivateKey(text, a.Passphrase)
-	if err = cmp.Or(unreadable, err); err != nil {
+	if err = cmp.Or(readErr, err); err != nil {
 		return "", fmt.Errorf("sasl.oauthbearer.assertion.private.key.file: %w", err)
 	}
 	delete(template.Header, "alg")
@@ -167,7 +168,7 @@ func assertion(a config.Assertion) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("sasl.oauthbearer.assertion.algorithm=%s does not fit the key: %w", a.Algorithm, err)
 	}
-	payload, _ := json.Marshal(assertionClaims(a, template.Payload)) // Texts, numbers, and what was JSON.
+	payload, _ := json.Marshal(assertionClaims(a, template.Payload)) // Marshal cannot fail on strings, numbers and decoded JSON.
 	signed, err := signer.Sign(payload)
 	if err != nil {
 		return "", err
@@ -186,7 +187,7 @@ func assertionClaims(a config.Assertion, template claims) claims {
 	return c
 }
 
-// unsecuredToken makes a token without a signature from the options unsecuredLogin* (KIP-255).
+// unsecuredToken creates an unsigned token from the unsecuredLogin* JAAS options (KIP-255).
 func unsecuredToken(options map[string]string) (string, error) {
 	seconds, err := strconv.ParseInt(cmp.Or(options["LifetimeSeconds"], "3600"), 10, 32)
 	if err != nil {
@@ -199,7 +200,7 @@ func unsecuredToken(options map[string]string) (string, error) {
 			c[name] = value
 		case kind == "Number":
 			c[name] = json.Number(value)
-		case kind == "List" && value != "": // It begins with its separator.
+		case kind == "List" && value != "": // The first character of a list claim is its separator.
 			c[name] = strings.Split(value[1:], value[:1])
 		}
 	}

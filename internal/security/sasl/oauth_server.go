@@ -14,20 +14,21 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// oauthServer checks JSON Web Tokens.
+// oauthServer is the OAUTHBEARER server. It validates JSON Web Tokens.
 type oauthServer struct {
 	config.OAuth
-	// keys are nil if tokens are not signed.
+	// keys caches the identity provider's keys. It is nil if the server accepts unsigned tokens.
 	keys *renewer[[]webKey]
-	// scopes are what unsigned tokens must have in their scopeClaim.
+	// scopes lists the scopes that an unsigned token must have in the claim named scopeClaim.
 	scopes     []string
 	scopeClaim string
 }
 
-// openOAuthServer wants signed tokens if anything in the settings speaks of them.
+// openOAuthServer creates the OAUTHBEARER server. The server requires signed tokens if any setting relates to signed
+// tokens.
 //
-// Differs from Kafka: sasl.oauthbearer.jwks.endpoint.url is enough to have signatures checked. There
-// it is ignored without sasl.server.callback.handler.class, and anybody can log in as anybody.
+// Differs from Kafka: setting sasl.oauthbearer.jwks.endpoint.url is enough to enable signature checks. Kafka ignores it
+// without sasl.server.callback.handler.class, and any client can then log in as any user.
 func openOAuthServer(o *Options, entry map[string]string) (Server, error) {
 	s := &oauthServer{OAuth: o.OAuth}
 	const jwks = "sasl.oauthbearer.jwks.endpoint.url"
@@ -39,9 +40,9 @@ func openOAuthServer(o *Options, entry map[string]string) (Server, error) {
 	case s.JWKSURL == "":
 		return nil, fmt.Errorf("OAUTHBEARER needs the keys of the identity provider: set %s to its jwks_uri", o.key(jwks))
 	case len(s.Audiences) == 0 && !s.AnyAudience:
-		return nil, fmt.Errorf("tokens for any other service would be taken: set %s, or sasl.oauthbearer.allow.unverified.audience=true", o.key("sasl.oauthbearer.expected.audience"))
+		return nil, fmt.Errorf("tokens for any other service would be accepted: set %s, or sasl.oauthbearer.allow.unverified.audience=true", o.key("sasl.oauthbearer.expected.audience"))
 	case s.Issuer == "" && !s.AnyIssuer:
-		return nil, fmt.Errorf("tokens of any issuer with these keys would be taken: set %s, or sasl.oauthbearer.allow.unverified.issuer=true", o.key("sasl.oauthbearer.expected.issuer"))
+		return nil, fmt.Errorf("tokens of any issuer with these keys would be accepted: set %s, or sasl.oauthbearer.allow.unverified.issuer=true", o.key("sasl.oauthbearer.expected.issuer"))
 	}
 	from, err := openEndpoint(s.JWKSURL, o, entry)
 	if err != nil {
@@ -65,7 +66,7 @@ func newUnsecuredServer(options map[string]string) (Server, error) {
 	}, nil
 }
 
-// Unsecured tells that a server takes tokens without a signature, so that anybody can be anybody.
+// Unsecured reports whether a server accepts unsigned tokens, which lets any client log in as any user.
 func Unsecured(server Server) bool {
 	s, ok := server.(*oauthServer)
 	return ok && s.keys == nil
@@ -73,31 +74,33 @@ func Unsecured(server Server) bool {
 
 func (s *oauthServer) Begin(netip.Addr) Exchange {
 	return func(ctx context.Context, message []byte) Step {
-		as, token, ok := parseBearerMessage(string(message))
+		authzID, token, ok := parseBearerMessage(string(message))
 		if !ok {
 			return malformed(OAuthBearer)
 		}
 		step := s.check(ctx, token)
-		if step.Identity == nil || as == "" || step.Identity.Principal == identityOf(as).Principal {
+		if step.Identity == nil || authzID == "" || step.Identity.Principal == identityOf(authzID).Principal {
 			return step
 		}
 		_, user, _ := strings.Cut(step.Identity.Principal, ":")
 		step = impersonation(user)
-		step.Refusal.Message = fmt.Sprintf("Authentication failed: Client requested an authorization id (%.256s) that is different from the token's principal name (%.256s)", as, user)
+		step.Refusal.Message = fmt.Sprintf("Authentication failed: Client requested an authorization id (%.256s) that is different from the token's principal name (%.256s)", authzID, user)
 		return step
 	}
 }
 
-// parseBearerMessage reads n,[a=user],^Aauth=Bearer token^A[name=value^A ...]^A.
-func parseBearerMessage(message string) (as, token string, ok bool) {
+// parseBearerMessage parses the client's first OAUTHBEARER message, which has this form (^A is the byte 1):
+//
+//	n,[a=user],^Aauth=Bearer token^A[name=value^A ...]^A
+func parseBearerMessage(message string) (authzID, token string, ok bool) {
 	header := strings.SplitN(message, ",", 3)
 	if len(header) < 3 || header[0] != "n" {
 		return "", "", false
 	}
-	as, named := strings.CutPrefix(header[1], "a=")
+	authzID, named := strings.CutPrefix(header[1], "a=")
 	pairs, begins := strings.CutPrefix(header[2], "\x01")
 	pairs, ends := strings.CutSuffix(pairs, "\x01\x01")
-	if !named && as != "" || !begins || !ends {
+	if !named && authzID != "" || !begins || !ends {
 		return "", "", false
 	}
 	for pair := range strings.SplitSeq(pairs, "\x01") {
@@ -113,67 +116,69 @@ func parseBearerMessage(message string) (as, token string, ok bool) {
 			token = strings.TrimLeft(rest, " ")
 		}
 	}
-	return strings.NewReplacer("=2C", ",", "=3D", "=").Replace(as), token, token != ""
+	return strings.NewReplacer("=2C", ",", "=3D", "=").Replace(authzID), token, token != ""
 }
 
 func (s *oauthServer) check(ctx context.Context, token string) Step {
-	claims, refusal := s.open(ctx, token)
+	claims, rejection := s.verifyToken(ctx, token)
 	user := claims.text(s.SubjectClaim)
-	if refusal == nil {
-		refusal = s.checkClaims(claims, time.Now())
+	if rejection == nil {
+		rejection = s.checkClaims(claims, time.Now())
 	}
-	if refusal != nil {
-		refusal.User, refusal.Message = user, cmp.Or(refusal.Message, `{"status":"invalid_token"}`)
-		return Step{Answer: []byte(refusal.Message), Refusal: refusal}
+	if rejection != nil {
+		rejection.User, rejection.Message = user, cmp.Or(rejection.Message, `{"status":"invalid_token"}`)
+		return Step{Answer: []byte(rejection.Message), Refusal: rejection}
 	}
-	who := identityOf(user)
-	who.Expires = claims.time("exp")
-	return Step{Answer: []byte{}, Identity: who}
+	identity := identityOf(user)
+	identity.Expires = claims.time("exp")
+	return Step{Answer: []byte{}, Identity: identity}
 }
 
-// maxTokenBytes bounds the JSON that a stranger has decoded. HTTP servers take far less.
+// maxTokenBytes limits the token size, because tokens are decoded before the client is authenticated. Typical HTTP
+// servers have a much lower limit.
 const maxTokenBytes = 128 << 10
 
-// open returns the claims of a token that is signed as it has to be.
-func (s *oauthServer) open(ctx context.Context, token string) (claims, *Refusal) {
+// verifyToken checks a token's format and signature, and returns its claims.
+func (s *oauthServer) verifyToken(ctx context.Context, token string) (claims, *Refusal) {
 	if len(token) > maxTokenBytes {
-		return nil, &Refusal{Reason: fmt.Sprintf("the token has more than %d bytes", maxTokenBytes), Hint: "have the identity provider put fewer claims into it"}
+		return nil, &Refusal{Reason: fmt.Sprintf("the token has more than %d bytes", maxTokenBytes), Hint: "configure the identity provider to put fewer claims into the token"}
 	}
 	header, payload, signature := splitToken(token)
 	if Unsecured(s) {
 		if header.text("alg") != "none" || signature != "" {
-			return nil, &Refusal{Reason: "the listener takes only JSON Web Tokens without a signature", Hint: "set sasl.oauthbearer.jwks.endpoint.url to take signed ones"}
+			return nil, &Refusal{Reason: "the listener accepts only unsigned JSON Web Tokens", Hint: "set sasl.oauthbearer.jwks.endpoint.url to accept signed tokens"}
 		}
 		return payload, nil
 	}
-	refuse := func(format string, args ...any) (claims, *Refusal) {
+	reject := func(format string, args ...any) (claims, *Refusal) {
 		return nil, &Refusal{
 			Reason: fmt.Sprintf(format, args...),
-			Hint:   "have the client get a signed JSON Web Token: sasl.oauthbearer.token.endpoint.url",
+			Hint:   "configure the client to get a signed JSON Web Token from sasl.oauthbearer.token.endpoint.url",
 		}
 	}
 	alg, supported := parseAlgorithm(header.text("alg"))
 	decoded, err := decodeBase64(signature)
 	switch parts := strings.Count(token, ".") + 1; {
 	case parts != 3:
-		return refuse("the token has %d parts instead of 3, so it is opaque or encrypted", parts)
+		return reject("the token has %d parts instead of 3, so it is opaque or encrypted", parts)
 	case header == nil || payload == nil:
-		return refuse("the token's header or payload is not a JSON object in Base64")
+		return reject("the token's header or payload is not a JSON object in Base64")
 	case err != nil:
-		return refuse("the token's signature is not Base64")
+		return reject("the token's signature is not Base64")
 	case !supported:
-		return refuse("the token's signature algorithm %.20q is not supported", header.text("alg"))
+		return reject("the token's signature algorithm %.20q is not supported", header.text("alg"))
 	case header["crit"] != nil:
-		return refuse("the token's header requires the unsupported extensions %.100s", fmt.Sprint(header["crit"]))
+		return reject("the token's header requires the unsupported extensions %.100s", fmt.Sprint(header["crit"]))
 	}
 	signed := token[:strings.LastIndexByte(token, '.')]
-	if refusal := s.verify(ctx, header.text("kid"), alg, []byte(signed), decoded); refusal != nil {
-		return nil, refusal
+	if rejection := s.verify(ctx, header.text("kid"), alg, []byte(signed), decoded); rejection != nil {
+		return nil, rejection
 	}
 	return payload, nil
 }
 
-// verify checks a signature with the provider's keys of that ID, or with all keys if the ID is empty.
+// verify checks a signature against the identity provider's keys with the given key ID, or against all keys if keyID is
+// empty.
 func (s *oauthServer) verify(ctx context.Context, keyID string, alg algorithm, text, signature []byte) *Refusal {
 	named := func(key webKey) bool { return keyID == "" || key.id == keyID }
 	keys, err := s.keys.get(ctx, func(keys []webKey) bool {
@@ -182,7 +187,7 @@ func (s *oauthServer) verify(ctx context.Context, keyID string, alg algorithm, t
 	if err != nil {
 		return &Refusal{
 			Reason: "the keys of the identity provider cannot be fetched: " + err.Error(),
-			Hint:   "see that this node reaches sasl.oauthbearer.jwks.endpoint.url",
+			Hint:   "check that this node can reach sasl.oauthbearer.jwks.endpoint.url",
 		}
 	}
 	var causes []string
@@ -210,28 +215,28 @@ func (s *oauthServer) verify(ctx context.Context, keyID string, alg algorithm, t
 
 func (s *oauthServer) checkClaims(c claims, now time.Time) *Refusal {
 	const clocks = "compare the clocks of this node and the identity provider"
-	refuse := func(hint, format string, args ...any) *Refusal {
+	reject := func(hint, format string, args ...any) *Refusal {
 		return &Refusal{Reason: fmt.Sprintf(format, args...), Hint: hint}
 	}
 	scopes := strings.Fields(strings.Join(c.list(s.scopeClaim), " "))
 	switch latest := now.Add(s.ClockSkew); {
 	case c.text(s.SubjectClaim) == "":
-		return refuse("name the claim that has the user in sasl.oauthbearer.sub.claim.name",
+		return reject("set sasl.oauthbearer.sub.claim.name to the claim that contains the user name",
 			"the token has no claim %q whose value is a string", s.SubjectClaim)
 	case c.time("exp").IsZero(), c.time("iat").IsZero() && !Unsecured(s):
-		return refuse("have the identity provider set both", "the token lacks a numeric claim exp or iat")
+		return reject("configure the identity provider to set both claims", "the token is missing a numeric claim exp or iat")
 	case !now.Add(-s.ClockSkew).Before(c.time("exp")):
-		return refuse("have the client get a new one; if it has, "+clocks, "the token has expired at %s", c.time("exp").Format(time.RFC3339))
+		return reject("let the client get a new token; if the token is new, "+clocks, "the token has expired at %s", c.time("exp").Format(time.RFC3339))
 	case c.time("nbf").After(latest), c.time("iat").After(latest) && Unsecured(s):
-		return refuse(clocks, "the token does not hold yet")
+		return reject(clocks, "the token is not valid yet")
 	case s.Issuer != "" && c["iss"] != s.Issuer:
-		return refuse("correct sasl.oauthbearer.expected.issuer, or where the client gets tokens", "the token's issuer is %q, not %q", c.text("iss"), s.Issuer)
+		return reject("correct sasl.oauthbearer.expected.issuer, or the client's token endpoint", "the token's issuer is %q, not %q", c.text("iss"), s.Issuer)
 	case len(s.Audiences) > 0 && !slices.ContainsFunc(c.list("aud"), func(a string) bool { return slices.Contains(s.Audiences, a) }):
-		return refuse("correct sasl.oauthbearer.expected.audience, or the client's scope", "the token is for %q, not for one of %q", c.list("aud"), s.Audiences)
+		return reject("correct sasl.oauthbearer.expected.audience, or the client's scope", "the token is for %q, not for one of %q", c.list("aud"), s.Audiences)
 	case slices.ContainsFunc(s.scopes, func(scope string) bool { return !slices.Contains(scopes, scope) }):
-		refusal := refuse("add them to the client's token", "the token lacks some of the scopes %q", s.scopes)
-		refusal.Message = fmt.Sprintf(`{"status":"insufficient_scope", "scope":"[%s]"}`, strings.Join(s.scopes, ", "))
-		return refusal
+		rejection := reject("add them to the client's token", "the token is missing some of the scopes %q", s.scopes)
+		rejection.Message = fmt.Sprintf(`{"status":"insufficient_scope", "scope":"[%s]"}`, strings.Join(s.scopes, ", "))
+		return rejection
 	}
 	return nil
 }

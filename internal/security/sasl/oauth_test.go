@@ -33,14 +33,14 @@ func expectBearer(t *testing.T, server Server, token, want string) {
 	t.Helper()
 	got := server.Begin(netip.Addr{})(t.Context(), []byte("n,,\x01auth=Bearer "+token+"\x01\x01")).outcome()
 	if !strings.Contains(got, want) || strings.Contains(got, token) {
-		t.Errorf("%q, want %q", got, want)
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
-func TestSignedTokens(t *testing.T) {
+func TestSignedTokenClaimValidation(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p, now := sasltest.New(t), time.Now().Unix()
-		server := oauthServerOf("file:" + write(t, p.Keys()))
+		server := oauthServerOf("file:" + writeTempFile(t, p.Keys()))
 		for _, test := range []struct {
 			claim string
 			value any
@@ -55,8 +55,8 @@ func TestSignedTokens(t *testing.T) {
 			{"exp", now - 29, "User:alice"},
 			{"exp", now - 30, "expired"},
 			{"exp", -1e300, "expired"},
-			{"exp", nil, "lacks"},
-			{"iat", nil, "lacks"},
+			{"exp", nil, "is missing"},
+			{"iat", nil, "is missing"},
 			{"nbf", now + 30, "User:alice"},
 			{"nbf", now + 31, "yet"},
 		} {
@@ -64,34 +64,34 @@ func TestSignedTokens(t *testing.T) {
 		}
 		alice, admin := strings.Split(p.Token("alice", nil), "."), strings.Split(p.Token("admin", nil), ".")
 		expectBearer(t, server, alice[0]+"."+admin[1]+"."+alice[2], "not signed by")
-		// Downgrades: to no signature, and to one whose secret is the public key.
+		// Try two downgrade attacks: an unsigned token, and an HMAC signature that uses the public key as its secret.
 		expectBearer(t, server, "eyJhbGciOiJub25lIn0."+admin[1]+".", `algorithm "none"`)
 		signer := must(jose.NewSigner(jose.SigningKey{Algorithm: jose.HS256, Key: p.Keys()}, nil))
 		expectBearer(t, server, must(must(signer.Sign([]byte("{}"))).CompactSerialize()), "does not fit")
 	})
 }
 
-func TestKeysChange(t *testing.T) {
+func TestOAuthKeyRotation(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		old, next := sasltest.New(t), sasltest.New(t)
-		file := write(t, old.Keys())
+		file := writeTempFile(t, old.Keys())
 		server := oauthServerOf("file://" + file)
 		expectBearer(t, server, old.Token("a", nil), "User:a")
 		os.WriteFile(file, next.Keys(), 0o600)
-		expectBearer(t, server, next.Token("a", nil), "not signed by") // Not each unknown key is asked for.
-		time.Sleep(fetchPause)
+		expectBearer(t, server, next.Token("a", nil), "not signed by") // Fetches of the key set are rate-limited, even for an unknown key.
+		time.Sleep(minFetchInterval)
 		expectBearer(t, server, next.Token("a", nil), "User:a")
 		expectBearer(t, server, old.Token("a", nil), "not signed by")
 		os.WriteFile(file, old.Keys(), 0o600)
 		time.Sleep(time.Hour)
-		expectBearer(t, server, next.Token("a", nil), "not signed by") // It was withdrawn.
+		expectBearer(t, server, next.Token("a", nil), "not signed by") // The identity provider has removed this key.
 		os.Remove(file)
 		time.Sleep(time.Hour)
 		expectBearer(t, server, old.Token("a", nil), "User:a")
 	})
 }
 
-func TestALeaseOutlastsItsService(t *testing.T) {
+func TestCachedLeaseIsUsedDuringServiceOutage(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var fetches atomic.Int32
 		r := renewer[int32]{retry: config.Backoff{First: time.Minute, Max: time.Minute}, fetch: func() (lease[int32], error) {
@@ -99,24 +99,24 @@ func TestALeaseOutlastsItsService(t *testing.T) {
 				return leaseUntil(n, time.Now().Add(100*time.Second), 0.8), nil
 			}
 			time.Sleep(10 * time.Second)
-			return lease[int32]{}, errors.New("away")
+			return lease[int32]{}, errors.New("unavailable")
 		}}
 		began := time.Now()
 		for _, step := range []struct{ at, value, took int32 }{{0, 1, 0}, {79, 1, 0}, {80, 1, 1}, {95, 1, 0}, {100, 0, 0}, {150, 3, 0}} {
 			at := began.Add(time.Duration(step.at) * time.Second)
 			time.Sleep(time.Until(at))
 			if got, err := r.get(t.Context(), nil); got != step.value || (err == nil) != (got > 0) || time.Since(at) != time.Duration(step.took)*time.Second {
-				t.Errorf("at %d: %d, %v after %v", step.at, got, err, time.Since(at))
+				t.Errorf("at %d s: got %d, %v after %v", step.at, got, err, time.Since(at))
 			}
 		}
 	})
 }
 
-func TestWaysToAToken(t *testing.T) {
+func TestOAuthClientTokenSources(t *testing.T) {
 	p, key := sasltest.Start(t), must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 	encrypted := httptest.NewTLSServer(p)
 	defer encrypted.Close()
-	trust := write(t, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: encrypted.Certificate().Raw}))
+	trust := writeTempFile(t, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: encrypted.Certificate().Raw}))
 	asserted := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		signed := must(jose.ParseSignedCompact(r.FormValue("assertion")+r.FormValue("client_assertion"), []jose.SignatureAlgorithm{jose.ES256}))
 		c := parseClaims(must(signed.Verify(key.Public())))
@@ -126,8 +126,8 @@ func TestWaysToAToken(t *testing.T) {
 	const from, account, prefix = "sasl.oauthbearer.token.endpoint.url=", "clientSecret=" + sasltest.Secret + " clientId=", "sasl.oauthbearer.assertion."
 	asserting := []string{
 		from + asserted.URL, prefix + "algorithm=es256", prefix + "claim.iss=a",
-		prefix + "private.key.file=" + write(t, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(key))})),
-		prefix + "template.file=" + write(t, []byte(`{"payload":{"more":"b"},"header":{"kid":"c"}}`)),
+		prefix + "private.key.file=" + writeTempFile(t, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(key))})),
+		prefix + "template.file=" + writeTempFile(t, []byte(`{"payload":{"more":"b"},"header":{"kid":"c"}}`)),
 	}
 	server := oauthServerOf(p.URL + "/keys")
 	for want, o := range map[string]Options{
@@ -135,28 +135,28 @@ func TestWaysToAToken(t *testing.T) {
 		"User:trusting":                   options(OAuthBearer, account+`trusting ssl.truststore.location="`+trust+`"`, from+encrypted.URL),
 		"certificate":                     options(OAuthBearer, account+"wary", from+encrypted.URL),
 		"401 Unauthorized invalid_client": options(OAuthBearer, "clientId=a clientSecret=wrong", from+p.URL),
-		"expired already":                 options(OAuthBearer, account+"expired", from+p.URL),
-		"User:filed":                      options(OAuthBearer, "", from+"file:"+write(t, []byte(p.Token("filed", nil)+"\n"))),
+		"already expired":                 options(OAuthBearer, account+"expired", from+p.URL),
+		"User:filed":                      options(OAuthBearer, "", from+"file:"+writeTempFile(t, []byte(p.Token("filed", nil)+"\n"))),
 		"User:abc client_credentials":     options(OAuthBearer, "", asserting...),
 		"User:abc urn:ietf:params:oauth":  options(OAuthBearer, "", append(asserting, "sasl.oauthbearer.jwt.retriever.class="+kafkaClasses+"oauthbearer.JwtBearerJwtRetriever")...),
 	} {
 		client := must(OpenClient(o))
 		if got, _ := logIn(server, client); !strings.Contains(got, want) {
-			t.Errorf("%q, want %q", got, want)
+			t.Errorf("got %q, want %q", got, want)
 		}
-		asked := p.Asked.Load()
-		if logIn(server, client); strings.HasPrefix(want, "User:") && p.Asked.Load() != asked {
-			t.Errorf("%s: the provider is asked for each login", want)
+		requests := p.Asked.Load()
+		if logIn(server, client); strings.HasPrefix(want, "User:") && p.Asked.Load() != requests {
+			t.Errorf("%s: the client fetched a new token for the second login", want)
 		}
 	}
 }
 
-func TestUnsecuredTokens(t *testing.T) {
+func TestUnsecuredTokenNeedsRequiredScopes(t *testing.T) {
 	server := must(OpenServer(options(OAuthBearer, `unsecuredValidatorRequiredScope="a b"`), nil))
 	for scopes, want := range map[string]string{"|a|b": "User:alice", "|a": "scopes"} {
 		client := must(OpenClient(options(OAuthBearer, "unsecuredLoginStringClaim_sub=alice unsecuredLoginListClaim_scope="+scopes)))
 		if got, _ := logIn(server, client); !strings.Contains(got, want) || !Unsecured(server) {
-			t.Errorf("%q, want %q", got, want)
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }

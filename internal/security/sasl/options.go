@@ -11,28 +11,28 @@ import (
 	"moldau.dev/moldau/internal/security/scram"
 )
 
-// The names of the mechanisms beside those of SCRAM.
+// Names of the SASL mechanisms other than SCRAM, which package scram defines.
 const (
 	Plain       = "PLAIN"
 	OAuthBearer = "OAUTHBEARER"
 	GSSAPI      = "GSSAPI"
 )
 
-// Mechanisms names all that there are, for messages.
+// Mechanisms lists all supported mechanisms, for use in messages.
 const Mechanisms = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER or GSSAPI"
 
-// Options are the settings of one mechanism, on either side.
+// Options holds the settings of one SASL mechanism, for a client or a server.
 type Options struct {
 	config.SASL
 	Mechanism string
-	// Listener is the one of a node whose settings these are; empty for a client's.
+	// Listener is the name of the listener that the settings apply to. It is empty for a client.
 	Listener string
-	// Replays is shared by the servers of a node, so that a login with GSSAPI that was overheard at one
-	// listener does not open another. With nil a server has its own.
+	// ReplayCache is shared by all servers of a node, so that a GSSAPI login captured at one listener cannot be
+	// replayed at another. If it is nil, the server uses a private cache.
 	Replays *Replays
 }
 
-// key returns the name under which a setting is to be written, for messages.
+// key returns the full name of a setting, including any listener prefix, for use in messages.
 func (o *Options) key(name string) string {
 	if o.Listener == "" {
 		return name
@@ -40,17 +40,17 @@ func (o *Options) key(name string) string {
 	return config.SASLPrefix(o.Listener, o.Mechanism) + name
 }
 
-// The login modules of the mechanisms.
+// Class names of the JAAS login modules.
 const (
 	kafkaClasses   = "org.apache.kafka.common.security."
 	plainModule    = kafkaClasses + "plain.PlainLoginModule"
 	oauthModule    = kafkaClasses + "oauthbearer.OAuthBearerLoginModule"
 	kerberosModule = "com.sun.security.auth.module.Krb5LoginModule"
-	// SCRAMModule begins the JAAS entries of SCRAM.
+	// SCRAMModule is the class name of the JAAS login module for SCRAM.
 	SCRAMModule = kafkaClasses + "scram.ScramLoginModule"
 )
 
-// module returns the mechanism's login module; it is empty if there is no such mechanism.
+// module returns the class name of the mechanism's login module, or "" if the mechanism is unknown.
 func (o *Options) module() string {
 	if _, ok := scram.Parse(o.Mechanism); ok {
 		return SCRAMModule
@@ -58,20 +58,20 @@ func (o *Options) module() string {
 	return map[string]string{Plain: plainModule, OAuthBearer: oauthModule, GSSAPI: kerberosModule}[o.Mechanism]
 }
 
-// missing is the error of a JAAS entry that lacks options such as these.
-func (o *Options) missing(what, options string) error {
-	return fmt.Errorf("%s needs %s: set %s=%s required %s", o.Mechanism, what, o.key("sasl.jaas.config"), o.module(), options+";")
+// missing returns the error for an incomplete JAAS entry. The message shows an example entry with the given options.
+func (o *Options) missing(requirement, options string) error {
+	return fmt.Errorf("%s needs %s: set %s=%s required %s", o.Mechanism, requirement, o.key("sasl.jaas.config"), o.module(), options+";")
 }
 
-// entry checks that the settings need no code of Java, and gives the options of the mechanism's
-// JAAS entry; nil if there is none.
+// entry returns the options of the mechanism's JAAS entry, or nil if there is no entry. It returns an error if the
+// settings require a custom Java class.
 func (o *Options) entry() (map[string]string, error) {
 	if o.module() == "" {
 		return nil, fmt.Errorf("there is no SASL mechanism %q: want %s", o.Mechanism, Mechanisms)
 	}
 	for _, key := range slices.Sorted(maps.Keys(o.Classes)) {
 		if class := o.Classes[key]; class != "" && !strings.HasPrefix(class, kafkaClasses) {
-			return nil, fmt.Errorf("%s=%s: classes of Java cannot run here. Remove it if what Apache Kafka does by itself is enough", o.key(key), class)
+			return nil, fmt.Errorf("%s=%s: Java classes are not supported. Remove the setting if Apache Kafka's default behavior is sufficient", o.key(key), class)
 		}
 	}
 	entries, err := o.entries()
@@ -84,8 +84,8 @@ func (o *Options) entry() (map[string]string, error) {
 		case e.module == o.module():
 			options = e.options
 		case o.Listener != "" && !slices.Contains([]string{plainModule, SCRAMModule, oauthModule, kerberosModule}, e.module):
-			return nil, fmt.Errorf("the login module %s is a class of Java that cannot run here: that of %s is %s", e.module, o.Mechanism, o.module())
-		case options == nil && e.options["username"] != "": // Java takes them from any module.
+			return nil, fmt.Errorf("the login module %s is a Java class that is not supported: the module for %s is %s", e.module, o.Mechanism, o.module())
+		case options == nil && e.options["username"] != "": // Kafka's Java code takes the user name and password from any login module.
 			options = map[string]string{"username": e.options["username"], "password": e.options["password"]}
 		}
 	}
@@ -98,7 +98,8 @@ func (o *Options) Username() string {
 	return entry["username"]
 }
 
-// entries gives sasl.jaas.config, or else the section of the JAAS file.
+// entries returns the entry in sasl.jaas.config if that is set, and otherwise the entries in the applicable section of
+// the JAAS file.
 func (o *Options) entries() ([]jaasEntry, error) {
 	if o.JAASConfig != "" {
 		entry, err := parseJAASConfig(o.JAASConfig)
@@ -127,7 +128,7 @@ func (o *Options) entries() ([]jaasEntry, error) {
 	return sections["KafkaServer"], nil
 }
 
-// prefixed returns the options whose names begin so, by the rest of their names.
+// prefixed returns the options whose names start with prefix, with the prefix removed.
 func prefixed(options map[string]string, prefix string) map[string]string {
 	found := map[string]string{}
 	for name, value := range options {
@@ -138,5 +139,6 @@ func prefixed(options map[string]string, prefix string) map[string]string {
 	return found
 }
 
-// readFile reads a file that the configuration names, which is no part of a data directory.
+// readFile reads a file named in the configuration. Such files are outside the data directories, so the OS file system
+// is used directly.
 func readFile(name string) ([]byte, error) { return os.ReadFile(name) }

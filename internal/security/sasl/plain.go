@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// plainServer knows the users of its JAAS entry. It has their names and passwords as digests, which
-// take the same time to compare whatever they are of.
+// plainServer authenticates the users listed in its JAAS entry. It stores names and passwords as SHA-256 digests, so
+// that the time of a comparison does not depend on the input.
 type plainServer struct {
 	passwords map[[sha256.Size]byte][sha256.Size]byte
 	key       string
@@ -18,7 +18,7 @@ type plainServer struct {
 
 func newPlainServer(o *Options, entry map[string]string) (Server, error) {
 	if entry == nil {
-		return nil, o.missing("its users", `user_alice="..."`)
+		return nil, o.missing("a list of users", `user_alice="..."`)
 	}
 	s := &plainServer{passwords: map[[sha256.Size]byte][sha256.Size]byte{}, key: o.key("sasl.jaas.config")}
 	if o.JAASConfig == "" {
@@ -38,9 +38,9 @@ func (s *plainServer) Begin(netip.Addr) Exchange {
 			step.Refusal.Message = fmt.Sprintf("Invalid SASL/PLAIN response: expected 3 tokens, got %d", len(parts))
 			return step
 		}
-		as, user := parts[0], parts[1]
+		authzID, user := parts[0], parts[1]
 		step := s.check(user, parts[2])
-		if step.Identity != nil && as != "" && as != user {
+		if step.Identity != nil && authzID != "" && authzID != user {
 			return impersonation(user)
 		}
 		return step
@@ -50,18 +50,18 @@ func (s *plainServer) Begin(netip.Addr) Exchange {
 func (s *plainServer) check(user, password string) Step {
 	want, known := s.passwords[sha256.Sum256([]byte(user))]
 	got := sha256.Sum256([]byte(password))
-	refuse := func(message, reason, hint string) Step {
+	reject := func(message, reason, hint string) Step {
 		return Step{Refusal: &Refusal{Message: "Authentication failed: " + message, User: user, Reason: reason, Hint: hint}}
 	}
-	switch right := hmac.Equal(want[:], got[:]); {
+	switch correct := hmac.Equal(want[:], got[:]); {
 	case user == "":
-		return refuse("username not specified", "the client names no user", "set its username")
+		return reject("username not specified", "the client sent no user name", "set the client's username")
 	case password == "":
-		return refuse("password not specified", "the client has no password", "set its password")
+		return reject("password not specified", "the client sent no password", "set the client's password")
 	case !known:
-		return refuse("Invalid username or password", "there is no such user", `correct the client's username, or add user_NAME="..." to `+s.key)
-	case !right:
-		return refuse("Invalid username or password", "the password is wrong", "give the client the one in "+s.key)
+		return reject("Invalid username or password", "there is no such user", `correct the client's username, or add user_NAME="..." to `+s.key)
+	case !correct:
+		return reject("Invalid username or password", "the password is wrong", "give the client the password from "+s.key)
 	}
 	return Step{Answer: []byte{}, Identity: identityOf(user)}
 }

@@ -25,7 +25,8 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// options are those of the listener L, with these options in the JAAS entry, and settings as key=value.
+// options returns Options for the listener L. entry holds the options of the JAAS entry, and each setting has the form
+// key=value.
 func options(mechanism, entry string, settings ...string) Options {
 	o := Options{Mechanism: mechanism, Listener: "L"}
 	properties := map[string]string{"moldau.sasl.kerberos.conf": os.DevNull}
@@ -40,7 +41,7 @@ func options(mechanism, entry string, settings ...string) Options {
 	return o
 }
 
-func write(t testing.TB, content []byte) string {
+func writeTempFile(t testing.TB, content []byte) string {
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, content, 0o600); err != nil {
 		t.Fatal(err)
@@ -48,33 +49,34 @@ func write(t testing.TB, content []byte) string {
 	return file
 }
 
-// cluster has users with the password "secret", and two tokens of bob with the password "hmac".
-type cluster struct {
+// fakeUsers implements Users. Its users have the password "secret". It also has two delegation tokens, owned by bob,
+// with the password "hmac".
+type fakeUsers struct {
 	credential scram.Credential
 	controller bool
 	secret     []byte
 }
 
-func clusterOf(m scram.Mechanism, salt []byte) cluster {
-	return cluster{credential: must(m.Derive("secret", salt, 5000)), secret: scram.NewSalt()}
+func newFakeUsers(m scram.Mechanism, salt []byte) fakeUsers {
+	return fakeUsers{credential: must(m.Derive("secret", salt, 5000)), secret: scram.NewSalt()}
 }
 
-func (c cluster) Secret() []byte                                         { return c.secret }
-func (c cluster) NeedsQuorum() bool                                      { return c.controller }
-func (c cluster) AnyCredential(scram.Mechanism) (scram.Credential, bool) { return c.credential, true }
+func (c fakeUsers) Secret() []byte                                         { return c.secret }
+func (c fakeUsers) NeedsQuorum() bool                                      { return c.controller }
+func (c fakeUsers) AnyCredential(scram.Mechanism) (scram.Credential, bool) { return c.credential, true }
 
-func (c cluster) Credential(_ scram.Mechanism, user string) (scram.Credential, bool) {
+func (c fakeUsers) Credential(_ scram.Mechanism, user string) (scram.Credential, bool) {
 	return c.credential, user == "alice" || user == "CN=a,O=b"
 }
 
-func (cluster) Token(id string) (string, *Identity) {
+func (fakeUsers) Token(id string) (string, *Identity) {
 	if left, ok := map[string]time.Duration{"fresh": time.Hour, "stale": -time.Second}[id]; ok {
 		return "hmac", &Identity{Principal: "User:bob", Expires: time.Now().Add(left), TokenID: id}
 	}
 	return "", nil
 }
 
-// outcome is the principal, or why there is none.
+// outcome returns the authenticated principal, or the reason why the login was rejected.
 func (s Step) outcome() string {
 	if s.Identity != nil {
 		return s.Identity.Principal
@@ -82,25 +84,25 @@ func (s Step) outcome() string {
 	return s.Refusal.Error()
 }
 
-// converse returns the outcome, and the client's messages.
-func converse(server Server, session franz.Session, message []byte, err error) (outcome string, said [][]byte) {
+// runExchange runs a SASL exchange to its end. It returns the outcome and the messages that the client sent.
+func runExchange(server Server, session franz.Session, message []byte, err error) (outcome string, sent [][]byte) {
 	for exchange := server.Begin(netip.IPv6Loopback()); err == nil; {
-		said = append(said, message)
+		sent = append(sent, message)
 		step := exchange(context.Background(), message)
 		if step.Refusal != nil || step.Identity != nil {
-			return step.outcome(), said
+			return step.outcome(), sent
 		}
 		_, message, err = session.Challenge(step.Answer)
 	}
-	return err.Error(), said
+	return err.Error(), sent
 }
 
-func logIn(server Server, client Client) (outcome string, said [][]byte) {
+func logIn(server Server, client Client) (outcome string, sent [][]byte) {
 	session, message, err := client.Authenticate(context.Background(), "node:9092")
-	return converse(server, session, message, err)
+	return runExchange(server, session, message, err)
 }
 
-func TestSCRAM(t *testing.T) {
+func TestSCRAMLogin(t *testing.T) {
 	for _, m := range scram.Mechanisms() {
 		for _, test := range []struct {
 			controller  bool
@@ -109,7 +111,7 @@ func TestSCRAM(t *testing.T) {
 			{false, "username=alice password=secret", "User:alice"},
 			{false, `username="CN=a,O=b" password=secret`, "User:CN=a,O=b"},
 			{false, "username=alice password=wrong", "the password is wrong"},
-			{false, "username=nobody password=secret", "no such user"},
+			{false, "username=unknown password=secret", "no such user"},
 			{false, "username=fresh password=hmac tokenauth=true", "User:bob"},
 			{false, "username=fresh password=hmac", "no such user"},
 			{false, "username=fresh password=wrong tokenauth=true", "token is wrong"},
@@ -120,59 +122,59 @@ func TestSCRAM(t *testing.T) {
 			{true, "username=other password=its", "User:other"},
 			{true, "username=node password=its", "the password is wrong"},
 		} {
-			users := clusterOf(m, scram.NewSalt())
+			users := newFakeUsers(m, scram.NewSalt())
 			users.controller = test.controller
 			server := must(OpenServer(options(m.String(), "username=node password=own user_other=its"), users))
-			got, said := logIn(server, must(OpenClient(options(m.String(), test.entry))))
-			if !strings.Contains(got, test.want) || len(said) != 2 {
-				t.Fatalf("%v, %s: %q after %d messages, want %q after 2", m, test.entry, got, len(said), test.want)
+			got, sent := logIn(server, must(OpenClient(options(m.String(), test.entry))))
+			if !strings.Contains(got, test.want) || len(sent) != 2 {
+				t.Fatalf("%v, %s: got %q after %d messages, want %q after 2", m, test.entry, got, len(sent), test.want)
 			}
 			again := server.Begin(netip.Addr{})
-			if again(t.Context(), said[0]); again(t.Context(), said[1]).Refusal == nil {
-				t.Errorf("%v, %s: a replay is taken", m, test.entry)
+			if again(t.Context(), sent[0]); again(t.Context(), sent[1]).Refusal == nil {
+				t.Errorf("%v, %s: a replayed login was accepted", m, test.entry)
 			}
 		}
 	}
 }
 
-func TestUnknownUsersLookLikeTheOthers(t *testing.T) {
+func TestSCRAMChallengeDoesNotRevealUnknownUsers(t *testing.T) {
 	for salt, form := range map[string]string{"1jk7i6a6z55nrubvsfmo0hr0ab": `^.{32,36},i=5000$`, strings.Repeat("\xff", 48): `^.{64},i=5000$`} {
-		users := clusterOf(scram.SHA256, []byte(salt))
-		challenge := func(user string) string { // Each time of another node.
+		users := newFakeUsers(scram.SHA256, []byte(salt))
+		challenge := func(user string) string { // Each call uses a new server to simulate another node.
 			step := must(OpenServer(options("SCRAM-SHA-256", ""), users)).Begin(netip.Addr{})(t.Context(), []byte("n,,n="+user+",r=x"))
 			_, salt, _ := strings.Cut(string(step.Answer), ",s=")
 			if !regexp.MustCompile(form).MatchString(salt) {
-				t.Errorf("%s gets %q", user, step.Answer)
+				t.Errorf("user %s: the challenge %q has an unexpected format", user, step.Answer)
 			}
 			return salt
 		}
 		if x := challenge("x"); x != challenge("x") || x == challenge("y") || x == challenge("alice") {
-			t.Error("a name has no salt of its own that stays")
+			t.Error("want a distinct salt for each user name that is the same on all nodes")
 		}
 	}
 }
 
-func TestMadeUpSaltsTellNothing(t *testing.T) {
-	saltOf := func(users cluster, message string) string {
+func TestSCRAMDecoySaltsAreUnpredictable(t *testing.T) {
+	saltOf := func(users fakeUsers, message string) string {
 		step := must(OpenServer(options("SCRAM-SHA-256", ""), users)).Begin(netip.Addr{})(t.Context(), []byte(message))
 		return strings.Split(string(step.Answer), ",")[1]
 	}
-	const nobody = "n,,n=nobody,r=x"
-	users := clusterOf(scram.SHA256, scram.NewSalt())
-	told := saltOf(users, nobody)
-	if told == saltOf(users, nobody+",tokenauth=true") {
-		t.Error("a name that has the same salt as a token's id is known to be no user")
+	const unknownUser = "n,,n=unknown,r=x"
+	users := newFakeUsers(scram.SHA256, scram.NewSalt())
+	decoySalt := saltOf(users, unknownUser)
+	if decoySalt == saltOf(users, unknownUser+",tokenauth=true") {
+		t.Error("an unknown user has the same salt as a token with that ID, which reveals that the user does not exist")
 	}
-	if told == saltOf(clusterOf(scram.SHA256, users.credential.Salt), nobody) {
-		t.Error("a stranger finds out at home whether a guess at a password is right")
+	if decoySalt == saltOf(newFakeUsers(scram.SHA256, users.credential.Salt), unknownUser) {
+		t.Error("the decoy salt does not depend on the cluster secret, which allows offline password guessing")
 	}
 	users.secret = nil
-	if one, another := saltOf(users, nobody), saltOf(users, nobody); one == another {
-		t.Error("without a secret anybody can work out the salt")
+	if one, another := saltOf(users, unknownUser), saltOf(users, unknownUser); one == another {
+		t.Error("the decoy salt is predictable when the cluster has no secret")
 	}
 }
 
-func TestJAASConfig(t *testing.T) {
+func TestParseJAASConfig(t *testing.T) {
 	e, err := parseJAASConfig("a.B$C /* why */ REQUIRED\n user_a-b = \"x \\\"y\\\\;//\\101\\t\" 'user_a@b'='ü' on=true empty=\"\"; // end")
 	want := map[string]string{"user_a-b": "x \"y\\;//A\t", "user_a@b": "ü", "on": "true", "empty": ""}
 	if diff := cmp.Diff(want, e.options); err != nil || e.module != "a.B$C" || diff != "" {
@@ -180,8 +182,8 @@ func TestJAASConfig(t *testing.T) {
 	}
 }
 
-func TestJAASFile(t *testing.T) {
-	file := write(t, []byte(`// Of a real cluster.
+func TestJAASFileSectionSelection(t *testing.T) {
+	file := writeTempFile(t, []byte(`// Of a real cluster.
 		KafkaServer { `+SCRAMModule+` required username=scram; `+plainModule+` required username=plain; };
 		inner.KafkaServer { `+plainModule+` required username=inner; };
 		KafkaClient { `+plainModule+` required username=client; };
@@ -191,12 +193,12 @@ func TestJAASFile(t *testing.T) {
 		"scram": {settings, "SCRAM-SHA-512", "L", nil}, "plain": {settings, Plain, "L", nil}, "inner": {settings, Plain, "INNER", nil}, "client": {settings, "SCRAM-SHA-256", "", nil},
 	} {
 		if entry, err := o.entry(); err != nil || entry["username"] != want {
-			t.Errorf("%v, %v, want %s", entry, err, want)
+			t.Errorf("got %v, %v; want username %s", entry, err, want)
 		}
 	}
 }
 
-func TestWrongSettingsAreToldWithoutSecrets(t *testing.T) {
+func TestInvalidSettingsAreReportedWithoutSecrets(t *testing.T) {
 	const jaas, keys = "sasl.jaas.config=" + plainModule, "sasl.oauthbearer.jwks.endpoint.url=https://example.invalid"
 	for want, o := range map[string]Options{
 		"want PLAIN": options("NTLM", ""),
@@ -206,7 +208,7 @@ func TestWrongSettingsAreToldWithoutSecrets(t *testing.T) {
 		"not followed by required":   options(Plain, "", jaas+` hush;`),
 		"no value":                   options(Plain, `user_a=a hush`),
 		"not closed":                 options(Plain, `user_a="hush`),
-		"file:3: a semicolon":        options(Plain, "", "moldau.sasl.jaas.file="+write(t, []byte("A {\nb required c=hush;\n}"))),
+		"file:3: a semicolon":        options(Plain, "", "moldau.sasl.jaas.file="+writeTempFile(t, []byte("A {\nb required c=hush;\n}"))),
 		"login module com.Ldap":      options(Plain, "", "sasl.jaas.config=com.Ldap required a=hush;"),
 		"handler.class=com.Ldap":     options(Plain, "user_a=hush", "sasl.server.callback.handler.class=com.Ldap"),
 		"needs the keys":             options(OAuthBearer, ""),
@@ -215,30 +217,30 @@ func TestWrongSettingsAreToldWithoutSecrets(t *testing.T) {
 		"expected.audience":          options(OAuthBearer, " ", keys),
 		"expected.issuer":            options(OAuthBearer, " ", keys, "sasl.oauthbearer.expected.audience=a"),
 		"in sasl.enabled.mechanisms": options(GSSAPI, ""),
-		"is no keytab":               options(GSSAPI, `principal=a keyTab="`+write(t, []byte("\x05\x02\x00\x00\x01\x00hush"))+`"`),
+		"is not a keytab":            options(GSSAPI, `principal=a keyTab="`+writeTempFile(t, []byte("\x05\x02\x00\x00\x01\x00hush"))+`"`),
 	} {
-		if _, err := OpenServer(o, cluster{}); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hush") {
-			t.Errorf("%v, want %q", err, want)
+		if _, err := OpenServer(o, fakeUsers{}); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hush") {
+			t.Errorf("got %v, want an error with %q and without the password", err, want)
 		}
 	}
 }
 
-// FuzzMessages sends two messages to every mechanism, and reads one as settings. The seeds are logins
-// with credentials that the servers do not have, so that nobody may get in.
+// FuzzMessages sends two messages to every mechanism, and also parses the second as a JAAS file and as a name rule. The
+// seeds use credentials that the servers do not accept, so no login may succeed.
 func FuzzMessages(f *testing.F) {
 	provider := sasltest.New(f)
 	servers := []Server{
 		must(OpenServer(options(Plain, "user_alice="+string(scram.NewSalt())), nil)),
-		must(OpenServer(options("SCRAM-SHA-512", ""), clusterOf(scram.SHA512, scram.NewSalt()))),
-		oauthServerOf("file:" + write(f, provider.Keys())),
+		must(OpenServer(options("SCRAM-SHA-512", ""), newFakeUsers(scram.SHA512, scram.NewSalt()))),
+		oauthServerOf("file:" + writeTempFile(f, provider.Keys())),
 		newRealm(f, 18).server(),
 	}
 	f.Add([]byte("\x00alice\x00secret"), []byte(`A { b required c="d\101" /* */ e=f; };`))
 	f.Add([]byte("n,,n=alice,r=x,tokenauth=true"), []byte("c=biws,r=x,p=AAAA"))
 	f.Add([]byte("n,a=alice,\x01auth=Bearer "+provider.Token("alice", map[string]any{"exp": 1})+"\x01a=b\x01\x01"), []byte("RULE:[1:$1@$0](.*)s/@(.*)/$1/g/L"))
 	other := newRealm(f, 18)
-	_, said := other.ticket("alice@EXAMPLE", "kafka/node", time.Hour).logIn(other.server())
-	f.Add(said[0], said[1])
+	_, sent := other.ticket("alice@EXAMPLE", "kafka/node", time.Hour).logIn(other.server())
+	f.Add(sent[0], sent[1])
 	admitted := gssContext{key: other.ticket("alice@EXAMPLE", "kafka/node", time.Hour).key}
 	f.Fuzz(func(t *testing.T, first, second []byte) {
 		for _, server := range servers {
@@ -252,7 +254,7 @@ func FuzzMessages(f *testing.F) {
 			}
 		}
 		if admitted.verify(initiator, second) == nil {
-			t.Error("a signature is taken")
+			t.Error("an invalid signature was accepted")
 		}
 		parseJAASFile(string(second))
 		rules, _ := parseNameRules([]string{string(second)})

@@ -15,38 +15,39 @@ import (
 	"moldau.dev/moldau/internal/security/scram"
 )
 
-// Users is what the cluster knows of those who log in with SCRAM. Its methods are called from many
-// goroutines, and do not wait.
+// Users provides the cluster's SCRAM credentials and delegation tokens. Its methods must be safe for concurrent use and
+// must not block.
 type Users interface {
-	// Credential gives that of a user.
+	// Credential returns a user's credential and reports whether it exists.
 	Credential(m scram.Mechanism, user string) (scram.Credential, bool)
-	// AnyCredential gives that of some user, the same on all nodes.
+	// AnyCredential returns the credential of an arbitrary user. All nodes must choose the same user.
 	AnyCredential(m scram.Mechanism) (scram.Credential, bool)
-	// Secret gives bytes that no stranger can guess, that are the same on all nodes and seldom change;
-	// nil while there are none. They must not follow from a password: anybody could try guesses at
-	// that against the salts that are made of them.
+	// Secret returns unguessable bytes that are the same on all nodes and rarely change, or nil if there are none yet.
+	// Decoy salts are derived from the secret. It must not be derived from a password, because the salts would then
+	// allow an offline attack on that password.
 	Secret() []byte
-	// Token returns the password and the owner of a delegation token; nil if there is none.
+	// Token returns the password and the owner of a delegation token. The owner is nil if the token does not exist.
 	Token(id string) (password string, owner *Identity)
-	// NeedsQuorum tells that the server is that of a controller, which knows nobody until the other
-	// controllers have logged in.
+	// NeedsQuorum reports whether the server belongs to a controller. A controller has no credentials from the metadata
+	// log until the other controllers have logged in.
 	NeedsQuorum() bool
 }
 
 type scramServer struct {
 	mechanism scram.Mechanism
 	users     Users
-	// configured go before users, and are in the JAAS entry of that key.
+	// configured holds the credentials from the JAAS entry, which take precedence over users. key is the name of the
+	// entry's setting.
 	configured map[string]scram.Credential
 	key        string
-	// model is random. Decoys are made of it while the cluster has no users, or no secret.
+	// model is a random credential. Decoys are derived from it while the cluster has no users or no secret.
 	model scram.Credential
 }
 
-// newSCRAMServer needs no JAAS entry.
+// newSCRAMServer creates a SCRAM server. The JAAS entry is optional.
 //
-// Differs from Kafka: controllers can log in at each other with SCRAM (KAFKA-15513), since their
-// listeners also know the users of their JAAS entry: its username, and each user_NAME.
+// Differs from Kafka: controllers can authenticate to each other with SCRAM (KAFKA-15513), because their listeners also
+// accept the users in their JAAS entry (username and each user_NAME).
 func newSCRAMServer(o *Options, entry map[string]string, users Users) (Server, error) {
 	m, _ := scram.Parse(o.Mechanism)
 	s := &scramServer{
@@ -70,21 +71,23 @@ func newSCRAMServer(o *Options, entry map[string]string, users Users) (Server, e
 	return s, nil
 }
 
-// account is whom a client claims to be.
+// account is the user or delegation token that a client claims to be.
 type account struct {
 	scram.Credential
-	// identity is what the right password gives, nil if none does; refusal is what any other gives.
-	identity *Identity
-	refusal  Refusal
+	// identity is the result for the correct password, or nil if the login cannot succeed. rejection is the result of a
+	// failed login.
+	identity  *Identity
+	rejection Refusal
 }
 
-// maxSCRAMBytes bounds a message, of which the first is kept until the second comes.
+// maxSCRAMBytes limits the size of a SCRAM message, because the first message is kept in memory until the second
+// arrives.
 const maxSCRAMBytes = 8 << 10
 
 func (s *scramServer) Begin(netip.Addr) Exchange {
 	var claimed *account
 	find := s.user
-	server, _ := xdg.HashGeneratorFcn(s.mechanism.Hash).NewServer(func(name string) (xdg.StoredCredentials, error) { // It has no errors.
+	server, _ := xdg.HashGeneratorFcn(s.mechanism.Hash).NewServer(func(name string) (xdg.StoredCredentials, error) { // NewServer never fails.
 		claimed = find(name)
 		return xdg.StoredCredentials{
 			KeyFactors: xdg.KeyFactors{Salt: string(claimed.Salt), Iters: int(claimed.Iterations)}, StoredKey: claimed.StoredKey, ServerKey: claimed.ServerKey,
@@ -99,27 +102,28 @@ func (s *scramServer) Begin(netip.Addr) Exchange {
 		if first && slices.Contains(strings.Split(strings.ToLower(string(message)), ","), "tokenauth=true") {
 			find = s.token
 		}
-		answer, err := conversation.Step(string(message)) // Its errors quote the message.
-		switch as, user := conversation.AuthzID(), conversation.Username(); {
+		resp, err := conversation.Step(string(message)) // Do not log this error, because it quotes the client's message.
+		switch authzID, user := conversation.AuthzID(), conversation.Username(); {
 		case conversation.Valid() && claimed.identity != nil:
-			return Step{Answer: []byte(answer), Identity: claimed.identity}
-		case conversation.Valid(), answer == xdg.ErrInvalidProof:
-			return Step{Refusal: &claimed.refusal}
-		case !first && answer == xdg.ErrOtherError:
+			return Step{Answer: []byte(resp), Identity: claimed.identity}
+		case conversation.Valid(), resp == xdg.ErrInvalidProof:
+			return Step{Refusal: &claimed.rejection}
+		case !first && resp == xdg.ErrOtherError:
 			return Step{Refusal: &Refusal{
-				User: user, Reason: "the client's proof is not for the nonce that it was given",
-				Hint: "upgrade it: librdkafka before 2.6.1 has this fault, which Apache Kafka refuses too since 4.0",
+				User: user, Reason: "the client's proof does not use the nonce that the server sent",
+				Hint: "upgrade the client: librdkafka before 2.6.1 has this bug, and Apache Kafka also rejects it since 4.0",
 			}}
 		case err != nil:
 			return malformed(s.mechanism.String())
-		case as != "" && as != user:
+		case authzID != "" && authzID != user:
 			return impersonation(user)
 		}
-		return Step{Answer: []byte(answer)}
+		return Step{Answer: []byte(resp)}
 	}
 }
 
-// user does the same work whether there is one or not.
+// user returns the account for a user name. It does the same work for known and unknown users, so that timing does not
+// reveal which users exist.
 func (s *scramServer) user(name string) *account {
 	decoy := s.decoy(name)
 	credential, known := s.users.Credential(s.mechanism, name)
@@ -127,36 +131,37 @@ func (s *scramServer) user(name string) *account {
 	if s.users.NeedsQuorum() {
 		set += `; for a controller, with user_NAME="..." in ` + s.key
 	}
-	who := identityOf(name)
+	identity := identityOf(name)
 	if configured, ok := s.configured[name]; ok {
 		credential, known = configured, true
 	} else {
-		who.StoredKey = credential.StoredKey
+		identity.StoredKey = credential.StoredKey
 	}
-	a := &account{credential, who, Refusal{
+	a := &account{credential, identity, Refusal{
 		User: name, Reason: "the password is wrong", Hint: "correct the client's username and password, or set a password with " + set,
 	}}
 	if !known {
-		a.Credential, a.identity, a.refusal.Reason = decoy, nil, "there is no such user, or not for this mechanism"
+		a.Credential, a.identity, a.rejection.Reason = decoy, nil, "there is no such user, or not for this mechanism"
 	}
 	return a
 }
 
-// token may take longer if there is one: nobody guesses ids.
+// token returns the account for a delegation token. It may take longer for an existing token, which is safe because
+// token IDs cannot be guessed.
 //
-// Differs from Kafka: a delegation token that has expired is refused. There it logs in until it is
-// swept away, and the connection is closed at its first request.
+// Differs from Kafka: an expired delegation token is rejected. Kafka accepts the login until the token is purged, and
+// closes the connection at its first request.
 func (s *scramServer) token(id string) *account {
-	a := &account{Credential: s.model, refusal: Refusal{User: id, Hint: "get a new one with moldau tokens create"}}
-	a.Salt = scram.NewSalt() // Not the decoy of that name, by which to tell whether a user's salt is one.
+	a := &account{Credential: s.model, rejection: Refusal{User: id, Hint: "create a new token with moldau tokens create"}}
+	a.Salt = scram.NewSalt() // Use a random salt. Returning the decoy salt for this name would let a client detect unknown users by comparing salts.
 	switch password, owner := s.users.Token(id); {
 	case owner == nil:
-		a.refusal.Reason = "there is no such delegation token, or this node has no delegation.token.secret.key"
+		a.rejection.Reason = "there is no such delegation token, or this node has no delegation.token.secret.key"
 	case time.Now().After(owner.Expires):
-		a.refusal.Reason = fmt.Sprintf("the delegation token has expired at %s", owner.Expires.UTC().Format(time.RFC3339))
+		a.rejection.Reason = fmt.Sprintf("the delegation token has expired at %s", owner.Expires.UTC().Format(time.RFC3339))
 	default:
-		a.refusal.Reason = "the password of the delegation token is wrong"
-		a.refusal.Hint = "it is the token's HMAC in base64, and all nodes need the same delegation.token.secret.key"
+		a.rejection.Reason = "the password of the delegation token is wrong"
+		a.rejection.Hint = "the password is the token's HMAC in base64, and all nodes need the same delegation.token.secret.key"
 		if credential, err := s.mechanism.Derive(password, a.Salt, scram.MinIterations); err == nil {
 			a.Credential, a.identity = credential, owner
 		}
@@ -164,11 +169,11 @@ func (s *scramServer) token(id string) *account {
 	return a
 }
 
-// decoy makes up a credential that looks like those of the cluster, and is the same whenever and
-// wherever the name is tried.
+// decoy returns a fake credential for an unknown user. It resembles the cluster's real credentials, and is the same for
+// a given name on every attempt and on every node.
 //
-// Differs from Kafka: with SCRAM an unknown user is refused at the second message, as a wrong
-// password is. There it is at the first, which tells who exists.
+// Differs from Kafka: SCRAM rejects an unknown user at the second message, like a wrong password. Kafka rejects it at
+// the first message, which reveals which users exist.
 func (s *scramServer) decoy(name string) scram.Credential {
 	model, ok := s.users.AnyCredential(s.mechanism)
 	if !ok {

@@ -7,30 +7,30 @@ import (
 	"time"
 )
 
-// Server checks the logins of one mechanism. It is safe for concurrent use.
+// Server authenticates clients with one SASL mechanism. It is safe for concurrent use.
 type Server interface {
-	// Begin starts the login of a client at that address.
+	// Begin starts the login of the client with the given address.
 	Begin(client netip.Addr) Exchange
 }
 
-// Exchange takes the messages of one client, which it does not keep, until a Step has an Identity
-// or a Refusal. It may wait for an identity provider until ctx ends.
+// Exchange processes the next message of one client's login. Call it until it returns a Step with an Identity or a
+// Rejection. It does not retain message. It may block on an identity provider until ctx is done.
 type Exchange func(ctx context.Context, message []byte) Step
 
-// Step is what follows from a client's message.
+// Step is the result of processing one SASL message from a client.
 type Step struct {
-	// Answer is for the client; nil is none, which is not an empty one. Beside a Refusal it is to be
-	// sent first, and whatever the client says then is refused (RFC 7628, 3.2.3).
+	// Response is the message for the client. Nil means no message, which differs from an empty message. If Rejection
+	// is also set, send Response first and then reject the client's next message (RFC 7628, section 3.2.3).
 	Answer   []byte
 	Identity *Identity
 	Refusal  *Refusal
 }
 
-// Identity is who has logged in.
+// Identity describes an authenticated client.
 type Identity struct {
-	// Principal is such as User:alice.
+	// Principal is the Kafka principal, for example User:alice.
 	Principal string
-	// Expires is the end of what the client has shown; zero if it has none.
+	// Expires is the expiry time of the client's credential. It is zero if the credential does not expire.
 	Expires time.Time
 	// TokenID is set after a login with a delegation token, whose owner is Principal.
 	TokenID string
@@ -40,25 +40,26 @@ type Identity struct {
 
 func identityOf(user string) *Identity { return &Identity{Principal: "User:" + user} }
 
-// Refusal is why a login has failed. Only Message is for the client.
+// Rejection describes a failed login. Only Message may be sent to the client.
 type Refusal struct {
-	// Message is Apache Kafka's; empty stands for its general one about invalid credentials.
+	// Message is the error text that Apache Kafka sends. If it is empty, Kafka's generic message about invalid
+	// credentials applies.
 	Message string
-	// User is who the client claims to be, as far as that is known. It may be of any size.
+	// User is the user name that the client claimed, if known. Its length is not limited.
 	User         string
 	Reason, Hint string
 }
 
 func (r *Refusal) Error() string { return r.Reason + ": " + r.Hint }
 
-// malformed refuses a message that is none of the mechanism.
+// malformed returns the rejection for a message that is not valid for the mechanism.
 func malformed(mechanism string) Step {
 	return Step{Refusal: &Refusal{
-		Reason: fmt.Sprintf("the message is not one of %s", mechanism), Hint: "see that the client's sasl.jaas.config fits its sasl.mechanism",
+		Reason: fmt.Sprintf("the message is not a valid message of %s", mechanism), Hint: "check that the client's sasl.jaas.config matches its sasl.mechanism",
 	}}
 }
 
-// impersonation refuses a client that wants to act as another.
+// impersonation returns the rejection for a client that requests the authorization ID of another user.
 func impersonation(user string) Step {
 	return Step{Refusal: &Refusal{
 		Message: "Authentication failed: Client requested an authorization id that is different from username",
@@ -66,8 +67,8 @@ func impersonation(user string) Step {
 	}}
 }
 
-// OpenServer reads the files that the options name, and asks nobody over the network. The error
-// says which setting to change.
+// OpenServer creates a Server and reads the files that the options name. It does not use the network. An error names
+// the setting to change.
 func OpenServer(o Options, users Users) (Server, error) {
 	entry, err := o.entry()
 	if err != nil {

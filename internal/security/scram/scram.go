@@ -1,7 +1,7 @@
-// Package scram is what is stored of the passwords of SCRAM (RFC 5802, KIP-554), and the passwords
-// that delegation tokens are (KIP-48). The logins are in package sasl.
+// Package scram derives stored SCRAM credentials from passwords (RFC 5802, KIP-554), and computes the passwords of
+// delegation tokens (KIP-48). Package sasl implements the login exchange.
 //
-// As in Apache Kafka a password is its bytes: there is no SASLprep.
+// As in Apache Kafka, passwords are used as raw bytes, without SASLprep normalization.
 //
 // In Apache Kafka: ScramMechanism, ScramFormatter, ScramCredential.
 package scram
@@ -17,25 +17,25 @@ import (
 	"math/big"
 )
 
-// Mechanism has the numbers of the wire and of the metadata.
+// Mechanism identifies a SCRAM mechanism by the number used in the wire protocol and in metadata records.
 type Mechanism int8
 
-// The mechanisms.
+// The supported SCRAM mechanisms.
 const (
 	SHA256 Mechanism = 1
 	SHA512 Mechanism = 2
 )
 
-// The bounds of Credential.Iterations.
+// The inclusive bounds of Credential.Iterations.
 const (
 	MinIterations = 4096
 	MaxIterations = 16384
 )
 
-// Mechanisms returns all that there are.
+// Mechanisms returns all supported SCRAM mechanisms.
 func Mechanisms() []Mechanism { return []Mechanism{SHA256, SHA512} }
 
-// Parse finds a mechanism by its name, such as SCRAM-SHA-512.
+// Parse returns the mechanism with the given name, such as SCRAM-SHA-512, and reports whether it exists.
 func Parse(name string) (Mechanism, bool) {
 	for _, m := range Mechanisms() {
 		if m.String() == name {
@@ -45,7 +45,7 @@ func Parse(name string) (Mechanism, bool) {
 	return 0, false
 }
 
-// Known reports whether there is such a mechanism.
+// Known reports whether m is a supported mechanism.
 func (m Mechanism) Known() bool { return m == SHA256 || m == SHA512 }
 
 func (m Mechanism) String() string {
@@ -58,7 +58,7 @@ func (m Mechanism) String() string {
 	return "UNKNOWN"
 }
 
-// Hash returns a new hash of a mechanism that is known.
+// Hash returns a new instance of the mechanism's hash function. The mechanism must be supported.
 func (m Mechanism) Hash() hash.Hash {
 	if m == SHA256 {
 		return sha256.New()
@@ -66,33 +66,33 @@ func (m Mechanism) Hash() hash.Hash {
 	return sha512.New()
 }
 
-// HMAC signs a text.
+// HMAC returns the HMAC of text, computed with the mechanism's hash function.
 func (m Mechanism) HMAC(key []byte, text string) []byte {
 	mac := hmac.New(m.Hash, key)
 	mac.Write([]byte(text))
 	return mac.Sum(nil)
 }
 
-// SaltedPassword is what AlterUserScramCredentials has of a password. It takes milliseconds, and
-// fails only for salts that FIPS 140 forbids, where that is enforced.
+// SaltedPassword returns the salted password that an AlterUserScramCredentials request carries. The computation takes
+// milliseconds. It fails only if FIPS 140 is enforced and forbids the salt.
 func (m Mechanism) SaltedPassword(password string, salt []byte, iterations int32) ([]byte, error) {
 	return pbkdf2.Key(m.Hash, password, salt, int(iterations), m.Hash().Size())
 }
 
-// Credential is what a server knows of a password. It is not enough to log in with.
+// Credential is the data that a server stores to verify a password. It is not sufficient to log in.
 type Credential struct {
 	Salt, StoredKey, ServerKey []byte
 	Iterations                 int32
 }
 
-// Credential gives what is stored of a salted password. It keeps salt.
+// Credential returns the credential to store for a salted password. The result retains salt.
 func (m Mechanism) Credential(saltedPassword, salt []byte, iterations int32) Credential {
 	stored := m.Hash()
 	stored.Write(m.HMAC(saltedPassword, "Client Key"))
 	return Credential{Salt: salt, StoredKey: stored.Sum(nil), ServerKey: m.HMAC(saltedPassword, "Server Key"), Iterations: iterations}
 }
 
-// Derive is SaltedPassword and Credential in one.
+// Derive returns the credential to store for a password. It combines SaltedPassword and Credential.
 func (m Mechanism) Derive(password string, salt []byte, iterations int32) (Credential, error) {
 	salted, err := m.SaltedPassword(password, salt, iterations)
 	if err != nil {
@@ -104,18 +104,18 @@ func (m Mechanism) Derive(password string, salt []byte, iterations int32) (Crede
 // NewSalt returns a random salt.
 func NewSalt() []byte {
 	var random [17]byte
-	_, _ = rand.Read(random[:]) // It never fails.
+	_, _ = rand.Read(random[:]) // rand.Read never fails.
 	return SaltOf(random)
 }
 
-// SaltOf returns a salt that looks like those of Kafka's tools: 130 bits in base 36.
+// SaltOf formats random bytes like the salts of Kafka's tools, which are 130-bit numbers in base 36.
 func SaltOf(random [17]byte) []byte {
 	random[0] &= 3
 	return new(big.Int).SetBytes(random[:]).Append(nil, 36)
 }
 
-// TokenHMAC is the secret of the delegation token with that id.
+// TokenHMAC returns the HMAC of a delegation token, which is the token's secret.
 func TokenHMAC(secretKey, tokenID string) []byte { return SHA512.HMAC([]byte(secretKey), tokenID) }
 
-// TokenPassword is what a client logs in with that has the token of this HMAC.
+// TokenPassword returns the SCRAM password of the delegation token with the given HMAC.
 func TokenPassword(hmac []byte) string { return base64.StdEncoding.EncodeToString(hmac) }

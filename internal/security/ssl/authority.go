@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// clockSkew is for how long before it is made a certificate is valid.
+// clockSkew is how far the validity of a new certificate is backdated, to tolerate clock differences.
 const clockSkew = time.Hour
 
 // Identity is a certificate with its private key.
@@ -22,21 +22,21 @@ type Identity struct {
 	key         any
 }
 
-// PEM returns a key store: the key, not encrypted, and the certificate.
+// PEM returns a PEM key store with the unencrypted private key and the certificate.
 func (i *Identity) PEM() []byte {
-	der, _ := x509.MarshalPKCS8PrivateKey(i.key) // It was made, or parsed, as a kind that x509 knows.
+	der, _ := x509.MarshalPKCS8PrivateKey(i.key) // Marshaling cannot fail, because the key has a type that x509 supports.
 	return append(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), i.CertificatePEM()...)
 }
 
-// CertificatePEM returns the certificate alone: of an Authority, a trust store.
+// CertificatePEM returns the certificate without its key. For a CA, the result can be used as a trust store.
 func (i *Identity) CertificatePEM() []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: i.Certificate.Raw})
 }
 
-// Authority issues certificates. All keys that it makes are ECDSA on P-256.
+// CA is a certificate authority. All keys that it generates are ECDSA keys on the curve P-256.
 type Authority struct{ *Identity }
 
-// NewAuthority makes an authority with that common name, valid from now on for so long.
+// NewCA creates a self-signed CA with the given common name. Its certificate expires after validity.
 func NewAuthority(name string, validity time.Duration) (*Authority, error) {
 	identity, err := sign(&x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, IsCA: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
@@ -47,7 +47,7 @@ func NewAuthority(name string, validity time.Duration) (*Authority, error) {
 	return &Authority{identity}, nil
 }
 
-// ParseAuthority reads what Authority.PEM has given.
+// ParseCA parses a CA's key and certificate in the format that CA.PEM returns.
 func ParseAuthority(text []byte) (*Authority, error) {
 	s, err := decodeStore(text, passwords{wantKeys: true})
 	if err != nil {
@@ -58,22 +58,22 @@ func ParseAuthority(text []byte) (*Authority, error) {
 		return nil, err
 	}
 	if !own[0].Leaf.IsCA {
-		return nil, errors.New("its certificate is not that of an authority")
+		return nil, errors.New("its certificate is not a CA certificate")
 	}
 	return &Authority{&Identity{own[0].Leaf, own[0].PrivateKey}}, nil
 }
 
-// Subject is whom a certificate is for.
+// Subject describes the holder of a certificate.
 type Subject struct {
-	// Name is the common name: the principal is User:CN=Name.
+	// Name is the common name. The resulting principal is User:CN=Name.
 	Name string
-	// Hosts are the names and addresses of a node. Without any the certificate is good only for
-	// a client.
+	// Hosts lists the host names and IP addresses of a node. If it is empty, the certificate is valid only for client
+	// authentication.
 	Hosts []string
 }
 
-// Issue makes a key and its certificate, valid from now on for so long, but no longer than
-// the authority. With a negative validity it has expired.
+// Issue generates a key and a certificate for it. The certificate expires after validity, but no later than the CA's
+// certificate. A negative validity produces an expired certificate.
 func (a *Authority) Issue(s Subject, validity time.Duration) (*Identity, error) {
 	c := &x509.Certificate{
 		Subject: pkix.Name{CommonName: s.Name}, KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
@@ -91,7 +91,8 @@ func (a *Authority) Issue(s Subject, validity time.Duration) (*Identity, error) 
 	return sign(c, min(validity, time.Until(a.Certificate.NotAfter)), a.Identity)
 }
 
-// sign returns the certificate a new key, with which it signs itself if there is no issuer.
+// sign generates a key and signs a certificate for it from the template c. If issuer is nil, the certificate is
+// self-signed.
 func sign(c *x509.Certificate, validity time.Duration, issuer *Identity) (*Identity, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -104,7 +105,7 @@ func sign(c *x509.Certificate, validity time.Duration, issuer *Identity) (*Ident
 	c.NotBefore, c.NotAfter, c.BasicConstraintsValid = now.Add(min(validity, 0)-clockSkew), now.Add(validity), true
 	der, err := x509.CreateCertificate(rand.Reader, c, issuer.Certificate, key.Public(), issuer.key)
 	if err != nil {
-		return nil, fmt.Errorf("make a certificate for %s: %w", c.Subject.CommonName, err)
+		return nil, fmt.Errorf("create a certificate for %s: %w", c.Subject.CommonName, err)
 	}
 	signed, err := x509.ParseCertificate(der)
 	return &Identity{signed, key}, err

@@ -11,26 +11,26 @@ import (
 	"time"
 )
 
-// Context is what the ssl.* keys of one listener or client said when they were loaded. It is
-// safe for concurrent use.
+// Context is an immutable snapshot of the ssl.* settings and stores of one listener or client. It is safe for
+// concurrent use.
 type Context struct {
 	own     []tls.Certificate
 	trusted []*x509.Certificate
-	roots   *x509.CertPool // nil for the authorities of this machine.
-	offer   offer
+	roots   *x509.CertPool // roots is nil if the system's CAs are used.
+	policy  policy
 	rules   rules
 	files   files
-	// server is shared by all connections. It has the keys of session tickets: so no session
-	// outlives the trust store that it began under.
+	// server is shared by all connections. It holds the session ticket keys, so a TLS session cannot be resumed after
+	// the trust store has been reloaded.
 	server *tls.Config
 }
 
-// Load reads the stores that the keys name. get gives the value of a key such as
-// ssl.keystore.location, empty if it is not set. Both stores may be missing: without a trust
-// store the authorities of this machine count. An error names the key to change.
+// Load reads the key store and the trust store that the settings name. get returns the value of a setting such as
+// ssl.keystore.location, or "" if it is not set. Both stores are optional. Without a trust store, the system's CAs are
+// trusted. An error names the setting to change.
 //
-// Differs from Kafka: the format of a store is told from its content, whatever ssl.keystore.type
-// and ssl.truststore.type say, and keys in PEM may also be PKCS#1 or SEC 1.
+// Differs from Kafka: the format of a store is detected from its content, regardless of ssl.keystore.type and
+// ssl.truststore.type. PEM keys may also be in PKCS#1 or SEC 1 format.
 func Load(get func(key string) string) (*Context, error) {
 	c := &Context{files: files{}}
 	var err error
@@ -43,14 +43,14 @@ func Load(get func(key string) string) (*Context, error) {
 	if len(c.trusted) > 0 {
 		c.roots = poolOf(c.trusted)
 	}
-	if c.offer, err = parseOffer(get("ssl.enabled.protocols"), get("ssl.cipher.suites")); err != nil {
+	if c.policy, err = parsePolicy(get("ssl.enabled.protocols"), get("ssl.cipher.suites")); err != nil {
 		return nil, err
 	}
 	if c.rules, err = parseRules(get("ssl.principal.mapping.rules")); err != nil {
 		return nil, fmt.Errorf("ssl.principal.mapping.rules: %w", err)
 	}
 	c.server = c.config()
-	c.server.ClientCAs, c.server.GetConfigForClient = c.roots, c.offer.narrow
+	c.server.ClientCAs, c.server.GetConfigForClient = c.roots, c.policy.filterSuites
 	switch auth := get("ssl.client.auth"); strings.ToLower(auth) {
 	case "required":
 		c.server.ClientAuth = tls.RequireAndVerifyClientCert
@@ -65,14 +65,14 @@ func Load(get func(key string) string) (*Context, error) {
 
 func (c *Context) config() *tls.Config {
 	return &tls.Config{
-		Certificates: c.own, RootCAs: c.roots, VerifyConnection: c.offer.check,
-		MinVersion: c.offer.oldest, MaxVersion: c.offer.newest, CipherSuites: c.offer.suites,
-		DynamicRecordSizingDisabled: true, // Nobody acts on the beginning of a response.
+		Certificates: c.own, RootCAs: c.roots, VerifyConnection: c.policy.check,
+		MinVersion: c.policy.minVersion, MaxVersion: c.policy.maxVersion, CipherSuites: c.policy.suites,
+		DynamicRecordSizingDisabled: true, // Small TLS records do not help, because Kafka clients wait for the whole response.
 	}
 }
 
-// Anonymous returns the context of a client that shows no certificate, and that trusts, beside
-// those whom c trusts, c's own certificates and their authorities.
+// Anonymous returns a context for a client that presents no certificate. It trusts the certificate chains in c's key
+// store in addition to everything that c trusts.
 func (c *Context) Anonymous() *Context {
 	a := *c
 	if a.own = nil; c.roots != nil {
@@ -89,22 +89,21 @@ func (c *Context) Anonymous() *Context {
 // Server returns a configuration for accepting connections, which the caller may change.
 func (c *Context) Server() *tls.Config { return c.server.Clone() }
 
-// Accept returns the server's side of a connection, before its handshake.
+// Accept wraps an accepted connection as a TLS server connection. It does not perform the handshake.
 func (c *Context) Accept(conn net.Conn) *tls.Conn {
-	return tls.Server(&narrowed{Conn: conn}, c.server)
+	return tls.Server(&restoringConn{Conn: conn}, c.server)
 }
 
-// Client returns a configuration for those who set ServerName themselves, as net/http does.
+// Client returns a client configuration for callers that set ServerName themselves, as net/http does.
 func (c *Context) Client() *tls.Config { return c.config() }
 
-// ClientOf returns the configuration for connecting to a host, which the server's certificate has to
-// name.
+// ClientOf returns the configuration for connecting to host. The server's certificate must be valid for that host.
 func (c *Context) ClientOf(host string) *tls.Config {
 	return c.client(host, func(leaf *x509.Certificate) error { return CheckHost(leaf, host) })
 }
 
-// CheckHost returns an x509.HostnameError unless the certificate names the host. As in Java, its
-// common name counts if it has no alternative DNS name.
+// CheckHost returns an x509.HostnameError unless the certificate is valid for host. As in Java, the common name is used
+// if the certificate has no DNS subject alternative name.
 func CheckHost(certificate *x509.Certificate, host string) error {
 	named := *certificate
 	if len(named.DNSNames) == 0 {
@@ -113,8 +112,8 @@ func CheckHost(certificate *x509.Certificate, host string) error {
 	return named.VerifyHostname(host)
 }
 
-// ClientOfAnyName is ClientOf for an empty ssl.endpoint.identification.algorithm: every
-// certificate of a trusted authority will do.
+// ClientOfAnyName is like ClientOf but accepts any certificate from a trusted CA, regardless of host name. It
+// implements an empty ssl.endpoint.identification.algorithm.
 func (c *Context) ClientOfAnyName(host string) *tls.Config {
 	return c.client(host, func(*x509.Certificate) error { return nil })
 }
@@ -122,7 +121,7 @@ func (c *Context) ClientOfAnyName(host string) *tls.Config {
 func (c *Context) client(host string, identify func(leaf *x509.Certificate) error) *tls.Config {
 	config := c.config()
 	config.ServerName = host
-	config.InsecureSkipVerify = true // VerifyConnection does it instead.
+	config.InsecureSkipVerify = true // VerifyConnection verifies the certificate instead.
 	config.VerifyConnection = func(state tls.ConnectionState) error {
 		chain := state.PeerCertificates
 		err := c.verify(chain, x509.ExtKeyUsageServerAuth)
@@ -132,7 +131,7 @@ func (c *Context) client(host string, identify func(leaf *x509.Certificate) erro
 		if err != nil {
 			return &tls.CertificateVerificationError{UnverifiedCertificates: chain, Err: err}
 		}
-		return c.offer.check(state)
+		return c.policy.check(state)
 	}
 	return config
 }
@@ -164,9 +163,9 @@ func poolOf(certificates []*x509.Certificate) *x509.CertPool {
 	return pool
 }
 
-// Principal returns the user of a connection that was accepted: User: and what
-// ssl.principal.mapping.rules make of the name in its certificate, User:ANONYMOUS without one.
-// It is an error if no rule applies.
+// Principal returns the principal of an accepted connection. It is "User:" followed by the certificate's subject as
+// mapped by ssl.principal.mapping.rules, or User:ANONYMOUS if the client sent no certificate. Principal returns an
+// error if no rule matches.
 func (c *Context) Principal(state tls.ConnectionState) (string, error) {
 	if len(state.PeerCertificates) == 0 {
 		return "User:ANONYMOUS", nil
@@ -178,32 +177,32 @@ func (c *Context) Principal(state tls.ConnectionState) (string, error) {
 	return "User:" + name, nil
 }
 
-// Own returns the certificates of the key store, each key's before those of its authorities.
+// Own returns the certificates of the key store. Each leaf certificate is followed by its CA certificates.
 func (c *Context) Own() (all []*x509.Certificate) {
 	for _, own := range c.own {
-		all = append(all, parsed(own)...)
+		all = append(all, parseChain(own)...)
 	}
 	return all
 }
 
-func parsed(own tls.Certificate) []*x509.Certificate {
-	chain, _ := x509.ParseCertificates(slices.Concat(own.Certificate...)) // They have been parsed before.
+func parseChain(own tls.Certificate) []*x509.Certificate {
+	chain, _ := x509.ParseCertificates(slices.Concat(own.Certificate...)) // Load has already parsed these certificates successfully.
 	return chain
 }
 
 // Trusted returns the certificates of the trust store, which the caller must not change.
 func (c *Context) Trusted() []*x509.Certificate { return c.trusted }
 
-// Stale reads the files of the stores, and reports whether one is not what it was.
+// Stale rereads the store files and reports whether any of them has changed or become unreadable since Load.
 func (c *Context) Stale() bool { return c.files.changed() }
 
-// CheckMutual says why two nodes that both have this context would refuse each other, host
-// names aside; nil if they would not.
+// CheckMutual returns an error if two nodes that both use this context would reject each other's certificates. It does
+// not check host names.
 func (c *Context) CheckMutual() error {
 	for _, own := range c.own {
-		err := c.verify(parsed(own), x509.ExtKeyUsageServerAuth)
+		err := c.verify(parseChain(own), x509.ExtKeyUsageServerAuth)
 		if err == nil && c.server.ClientAuth != tls.NoClientCert {
-			err = c.verify(parsed(own), x509.ExtKeyUsageClientAuth)
+			err = c.verify(parseChain(own), x509.ExtKeyUsageClientAuth)
 		}
 		if err != nil {
 			return fmt.Errorf("the trust store does not accept the key store's %s: %w", Name(own.Leaf.RawSubject), err)
@@ -212,15 +211,15 @@ func (c *Context) CheckMutual() error {
 	return nil
 }
 
-// Changes says how a renewed certificate may differ from the one before (KIP-978).
+// Changes specifies how a renewed certificate may differ from its predecessor (KIP-978).
 type Changes struct {
-	Name             bool // ssl.allow.dn.changes
-	AlternativeNames bool // ssl.allow.san.changes
+	Name             bool // Name is the value of ssl.allow.dn.changes.
+	AlternativeNames bool // AlternativeNames is the value of ssl.allow.san.changes.
 }
 
-// CheckRenewal says why next must not take the place of c while clients rely on it; nil if it may.
+// CheckRenewal returns an error if next cannot safely replace c on a running listener.
 //
-// Differs from Kafka: a new certificate that has expired, or is not valid yet, is refused.
+// Differs from Kafka: a new certificate that has expired or is not valid yet is rejected.
 func (c *Context) CheckRenewal(next *Context, allowed Changes, now time.Time) error {
 	if len(c.own) > 0 && len(next.own) == 0 {
 		return errors.New("the key store cannot be removed while it is in use")
@@ -231,12 +230,12 @@ func (c *Context) CheckRenewal(next *Context, allowed Changes, now time.Time) er
 	for i := range min(len(c.own), len(next.own)) {
 		old, renewed := c.own[i].Leaf, next.own[i].Leaf
 		lost := slices.DeleteFunc(Hosts(old), func(host string) bool { return slices.Contains(Hosts(renewed), host) })
-		switch was, is := Name(old.RawSubject), Name(renewed.RawSubject); {
+		switch oldName, newName := Name(old.RawSubject), Name(renewed.RawSubject); {
 		case old.Equal(renewed):
-		case !strings.EqualFold(was, is) && !allowed.Name:
-			return fmt.Errorf("the Keystore DistinguishedName does not match: existing=%s, new=%s; restart the node, or start it with ssl.allow.dn.changes=true", was, is)
+		case !strings.EqualFold(oldName, newName) && !allowed.Name:
+			return fmt.Errorf("the Keystore DistinguishedName does not match: existing=%s, new=%s; restart the node, or start it with ssl.allow.dn.changes=true", oldName, newName)
 		case len(lost) > 0 && !allowed.AlternativeNames:
-			return fmt.Errorf("the Keystore SubjectAltNames do not match: the new certificate lacks %s; restart the node, or start it with ssl.allow.san.changes=true", strings.Join(lost, ", "))
+			return fmt.Errorf("the Keystore SubjectAltNames do not match: the new certificate is missing %s; restart the node, or start it with ssl.allow.san.changes=true", strings.Join(lost, ", "))
 		case now.Before(renewed.NotBefore) || now.After(renewed.NotAfter):
 			return fmt.Errorf("the new certificate is valid only from %s to %s", renewed.NotBefore.Format(time.RFC3339), renewed.NotAfter.Format(time.RFC3339))
 		}

@@ -1,16 +1,15 @@
-// Package ssl makes configurations of crypto/tls from Kafka's ssl.* keys, for nodes, their HTTP
-// servers and the command line alike.
+// Package ssl builds crypto/tls configurations from Kafka's ssl.* settings. Nodes, their HTTP servers and the command
+// line all use it.
 //
-// Load reads key store and trust store (PEM, PKCS12 or JKS) into a Context, which never changes:
-// a renewed certificate is a new Context. An Authority issues certificates, and Hint says what
-// to do about a handshake that has failed.
+// Load reads a key store and a trust store (PEM, PKCS12 or JKS) into an immutable Context. A renewed certificate needs
+// a new Context. A CA issues certificates, and Hint suggests how to fix a failed handshake.
 //
-// What always holds:
-//   - nothing older than TLS 1.2 is spoken, and no cipher suite outside ssl.cipher.suites;
-//   - a certificate's name is written as Java writes it, so that ACLs carry over;
-//   - no error holds a password or a key.
+// Invariants:
+//   - Connections never use a version before TLS 1.2, or a cipher suite outside ssl.cipher.suites.
+//   - Distinguished names are formatted as in Java, so that existing ACLs keep working.
+//   - No error contains a password or a key.
 //
-// It does not look at revocation lists, and knows no hardware tokens.
+// Certificate revocation lists and hardware tokens are not supported.
 //
 // In Apache Kafka: SslFactory, DefaultSslEngineFactory, SslPrincipalMapper. KIPs: 226, 371, 651, 978.
 package ssl

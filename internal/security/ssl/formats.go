@@ -17,15 +17,15 @@ import (
 
 var errPassword = errors.New("the password is wrong, or the file is damaged")
 
-// passwords open a store.
+// passwords holds the passwords that are needed to decode a key store or trust store.
 type passwords struct {
 	store, key string
-	wantKeys   bool // Else private keys are passed over.
+	wantKeys   bool // If wantKeys is false, private keys are skipped.
 }
 
 func decodeStore(data []byte, p passwords) (s store, err error) {
 	defer func() {
-		if recover() != nil { // The libraries take the lengths in a file on trust.
+		if recover() != nil { // The decoding libraries panic on invalid length fields.
 			err = errors.New("it is damaged")
 		}
 	}()
@@ -36,7 +36,7 @@ func decodeStore(data []byte, p passwords) (s store, err error) {
 		return s, errors.New("it is a JCEKS store: convert it with keytool -importkeystore -deststoretype PKCS12")
 	case bytes.Contains(data, []byte("-----BEGIN ")):
 		return decodePEM(string(data), p)
-	case bytes.HasPrefix(data, []byte{0x30}): // A SEQUENCE of ASN.1.
+	case bytes.HasPrefix(data, []byte{0x30}): // 0x30 is the tag of an ASN.1 SEQUENCE.
 		if _, err := x509.ParseCertificate(data); err == nil {
 			return s, errors.New("it is a certificate in DER, not a store: convert it with openssl x509 -inform DER")
 		}
@@ -46,32 +46,31 @@ func decodeStore(data []byte, p passwords) (s store, err error) {
 	}
 }
 
-// ParsePrivateKey returns the first private key of a text in PEM. The password is for one that is
-// encrypted.
+// ParsePrivateKey returns the first private key in PEM text. The password is used only if the key is encrypted.
 func ParsePrivateKey(text []byte, password string) (any, error) {
 	s, err := decodeStore(text, passwords{store: password, key: password, wantKeys: true})
 	if err != nil {
 		return nil, err
 	}
 	if len(s.keys) == 0 {
-		return nil, errors.New("it holds no private key")
+		return nil, errors.New("it contains no private key")
 	}
 	return s.keys[0], nil
 }
 
-// decodePEM does without encoding/pem, which wants the ends of lines: in a properties file they
-// have mostly become spaces, or nothing.
+// decodePEM decodes a PEM store. It cannot use encoding/pem, which requires line breaks. In a properties file, line
+// breaks are usually replaced by spaces or removed.
 func decodePEM(text string, p passwords) (s store, err error) {
 	blocks := regexp.MustCompile(`(?s)-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END `).FindAllStringSubmatch(text, -1)
 	if len(blocks) != strings.Count(text, "-----BEGIN ") {
-		return s, errors.New("a block of PEM has no end")
+		return s, errors.New("a PEM block has no END line")
 	}
 	for _, block := range blocks {
 		kind := block[1]
 		der, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(strings.ReplaceAll(block[2], `\n`, "")), ""))
 		switch isKey := strings.HasSuffix(kind, "PRIVATE KEY") && p.wantKeys; {
 		case isKey && strings.Contains(block[2], "DEK-Info"):
-			err = errors.New("it is encrypted in the old way of OpenSSL: " + convertKey)
+			err = errors.New("it uses OpenSSL's legacy PEM encryption: " + convertKeyHint)
 		case isKey && err == nil:
 			err = s.addKey(kind, der, p.key)
 		case kind == "CERTIFICATE" && err == nil:
@@ -86,7 +85,7 @@ func decodePEM(text string, p passwords) (s store, err error) {
 	return s, nil
 }
 
-const convertKey = "convert it with openssl pkcs8 -topk8 -v2 aes-256-cbc"
+const convertKeyHint = "convert it with openssl pkcs8 -topk8 -v2 aes-256-cbc"
 
 func (s *store) addKey(kind string, der []byte, password string) (err error) {
 	var key any
@@ -113,7 +112,7 @@ func decryptKey(der []byte, password string) (any, error) {
 	}
 	key, err := pkcs8.ParsePKCS8PrivateKey(der, []byte(password))
 	if err != nil {
-		return nil, fmt.Errorf("it cannot be decrypted: check ssl.key.password, or %s (%w)", convertKey, err)
+		return nil, fmt.Errorf("it cannot be decrypted: check ssl.key.password, or %s (%w)", convertKeyHint, err)
 	}
 	return key, nil
 }
@@ -128,7 +127,7 @@ func decodePKCS12(data []byte, p passwords) (store, error) {
 	switch {
 	case err == nil:
 		s := store{keys: []any{key}, certificates: append([]*x509.Certificate{first}, others...)}
-		for _, raw := range s.chain(first)[1:] { // One that is also trusted is there twice.
+		for _, raw := range s.chain(first)[1:] { // A CA certificate that is also trusted appears twice, so remove only one copy.
 			i := slices.IndexFunc(s.certificates, func(c *x509.Certificate) bool { return bytes.Equal(c.Raw, raw) })
 			s.issuers = append(s.issuers, s.certificates[i])
 			s.certificates = slices.Delete(s.certificates, i, i+1)
@@ -149,11 +148,11 @@ func decodeJKS(data []byte, p passwords) (s store, err error) {
 	case err == nil:
 	case !strings.Contains(err.Error(), "invalid digest"):
 		return s, err
-	case p.store != "": // Without a password Java does not check the digest either.
+	case p.store != "": // Like Java, ignore the JKS digest if no password is set.
 		return s, errPassword
 	}
 	for _, alias := range jks.Aliases() {
-		if trusted, notTrusted := jks.GetTrustedCertificateEntry(alias); notTrusted == nil {
+		if trusted, lookupErr := jks.GetTrustedCertificateEntry(alias); lookupErr == nil {
 			s.certificates, err = appendCertificate(s.certificates, trusted.Certificate.Content)
 		} else {
 			err = s.addKeyEntry(jks, alias, p)

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// attributeSET is a relative distinguished name. encoding/asn1 reads the end of the type's name.
+// attributeSET is a relative distinguished name. The suffix SET makes encoding/asn1 decode the type as an ASN.1 SET.
 type attributeSET []attribute
 
 type attribute struct {
@@ -15,15 +15,15 @@ type attribute struct {
 	Value asn1.RawValue
 }
 
-// keywords are the attributes that RFC 2253 has names for. Java writes all others, e-mail
-// addresses too, as numbers.
+// keywords maps attribute OIDs to their names in RFC 2253. Java prints all other attributes, including email addresses,
+// as numeric OIDs.
 var keywords = map[string]string{
 	"2.5.4.3": "CN", "2.5.4.6": "C", "2.5.4.7": "L", "2.5.4.8": "ST", "2.5.4.9": "STREET", "2.5.4.10": "O", "2.5.4.11": "OU",
 	"0.9.2342.19200300.100.1.25": "DC", "0.9.2342.19200300.100.1.1": "UID",
 }
 
-// Name writes a certificate's RawSubject or RawIssuer as Java's X500Principal.getName does: by
-// RFC 2253, the last attribute first. pkix.Name.String has an order of its own.
+// Name formats a certificate's RawSubject or RawIssuer like Java's X500Principal.getName, which follows RFC 2253 and
+// puts the last attribute first. pkix.Name.String uses a different order.
 func Name(raw []byte) string {
 	var sets []attributeSET
 	if _, err := asn1.Unmarshal(raw, &sets); err != nil {

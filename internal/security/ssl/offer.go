@@ -9,17 +9,17 @@ import (
 	"strings"
 )
 
-// offer is the versions of TLS and the cipher suites that one side agrees to.
-type offer struct {
-	oldest, newest uint16
-	suites         []uint16 // nil for Go's choice.
+// policy holds the TLS versions and cipher suites that one side of a connection allows.
+type policy struct {
+	minVersion, maxVersion uint16
+	suites                 []uint16 // suites is nil if Go's default cipher suites are used.
 }
 
-// parseOffer passes over what is obsolete or not in Go, as long as something is left: lists in
-// old configurations name much that Java has switched off too.
-func parseOffer(protocols, suites string) (o offer, err error) {
+// parsePolicy parses ssl.enabled.protocols and ssl.cipher.suites. It skips entries that are obsolete or that Go does
+// not implement, as long as a usable entry remains. Old configurations often list entries that Java has also disabled.
+func parsePolicy(protocols, suites string) (p policy, err error) {
 	var versions []uint16
-	for _, name := range list(cmp.Or(protocols, "TLSv1.2,TLSv1.3")) {
+	for _, name := range splitList(cmp.Or(protocols, "TLSv1.2,TLSv1.3")) {
 		switch name {
 		case "TLSv1.2":
 			versions = append(versions, tls.VersionTLS12)
@@ -27,64 +27,65 @@ func parseOffer(protocols, suites string) (o offer, err error) {
 			versions = append(versions, tls.VersionTLS13)
 		case "TLSv1.1", "TLSv1", "SSLv3", "SSLv2Hello":
 		default:
-			return o, fmt.Errorf("ssl.enabled.protocols names %s: want TLSv1.2, TLSv1.3 or both", name)
+			return p, fmt.Errorf("ssl.enabled.protocols names %s: want TLSv1.2, TLSv1.3 or both", name)
 		}
 	}
 	if len(versions) == 0 {
-		return o, fmt.Errorf("ssl.enabled.protocols=%s names nothing that is safe: want TLSv1.2, TLSv1.3 or both", protocols)
+		return p, fmt.Errorf("ssl.enabled.protocols=%s contains no secure version: want TLSv1.2, TLSv1.3 or both", protocols)
 	}
-	if names := list(suites); len(names) > 0 {
+	if names := splitList(suites); len(names) > 0 {
 		var served []uint16
 		for _, s := range slices.Concat(tls.CipherSuites(), tls.InsecureCipherSuites()) {
 			if slices.Contains(names, s.Name) && !strings.Contains(s.Name, "RC4") && !strings.Contains(s.Name, "3DES") {
-				o.suites, served = append(o.suites, s.ID), append(served, s.SupportedVersions...)
+				p.suites, served = append(p.suites, s.ID), append(served, s.SupportedVersions...)
 			}
 		}
 		if versions = slices.DeleteFunc(versions, func(v uint16) bool { return !slices.Contains(served, v) }); len(versions) == 0 {
-			return o, fmt.Errorf("ssl.cipher.suites=%s names none that is there for ssl.enabled.protocols: "+
-				"add TLS_AES_256_GCM_SHA384 for TLSv1.3, or TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384 for TLSv1.2, or their like", suites)
+			return p, fmt.Errorf("ssl.cipher.suites=%s contains no supported suite for ssl.enabled.protocols: "+
+				"add a suite such as TLS_AES_256_GCM_SHA384 for TLSv1.3, or TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384 for TLSv1.2", suites)
 		}
 	}
-	o.oldest, o.newest = slices.Min(versions), slices.Max(versions)
-	return o, nil
+	p.minVersion, p.maxVersion = slices.Min(versions), slices.Max(versions)
+	return p, nil
 }
 
-func list(text string) []string { return strings.Fields(strings.ReplaceAll(text, ",", " ")) }
+func splitList(text string) []string { return strings.Fields(strings.ReplaceAll(text, ",", " ")) }
 
-func (o offer) allows(suite uint16) bool { return o.suites == nil || slices.Contains(o.suites, suite) }
+func (p policy) allows(suite uint16) bool { return p.suites == nil || slices.Contains(p.suites, suite) }
 
-// check has the last word on the cipher suite, since crypto/tls has no setting for those of TLS 1.3.
-func (o offer) check(state tls.ConnectionState) error {
-	if !o.allows(state.CipherSuite) {
+// check returns an error if the negotiated cipher suite is not allowed. It is needed because crypto/tls cannot be
+// configured to restrict TLS 1.3 suites.
+func (p policy) check(state tls.ConnectionState) error {
+	if !p.allows(state.CipherSuite) {
 		return fmt.Errorf("the cipher suite %s is not among ssl.cipher.suites", tls.CipherSuiteName(state.CipherSuite))
 	}
 	return nil
 }
 
-// narrow has a server choose a suite of TLS 1.3 that check will pass, by hiding the others in
-// the list that it chooses from. The transcript is of the bytes that came, and stays true. Should
-// a later Go hand out a copy of the list, handshakes fail at check, and so does a test.
-func (o offer) narrow(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-	if conn, ok := hello.Conn.(*narrowed); ok {
+// filterSuites makes the server choose an allowed TLS 1.3 cipher suite, by overwriting the other suites in the parsed
+// ClientHello. The handshake transcript uses the received bytes and is not affected. If a later Go version passes a
+// copy of the list, handshakes will fail in check, and a test will detect that.
+func (p policy) filterSuites(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+	if conn, ok := hello.Conn.(*restoringConn); ok {
 		conn.suites, conn.sent = hello.CipherSuites, slices.Clone(hello.CipherSuites)
 	}
 	for i, suite := range hello.CipherSuites {
-		if suite>>8 == tls.TLS_AES_128_GCM_SHA256>>8 && !o.allows(suite) {
-			hello.CipherSuites[i] = 0 // TLS_NULL_WITH_NULL_NULL, which nobody chooses.
+		if suite>>8 == tls.TLS_AES_128_GCM_SHA256>>8 && !p.allows(suite) {
+			hello.CipherSuites[i] = 0 // 0 is TLS_NULL_WITH_NULL_NULL, which is never selected.
 		}
 	}
 	return nil, nil
 }
 
-// narrowed undoes offer.narrow when the server has chosen: after a HelloRetryRequest the list is
-// compared with that of the second ClientHello.
-type narrowed struct {
+// restoringConn undoes policy.filterSuites at the server's first write, when the cipher suite has been chosen. This is
+// needed because, after a HelloRetryRequest, crypto/tls compares the suite list with that of the second ClientHello.
+type restoringConn struct {
 	net.Conn
 	suites, sent []uint16
 }
 
 // Write implements net.Conn.
-func (n *narrowed) Write(b []byte) (int, error) {
+func (n *restoringConn) Write(b []byte) (int, error) {
 	if n.sent != nil {
 		copy(n.suites, n.sent)
 		n.suites, n.sent = nil, nil

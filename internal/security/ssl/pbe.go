@@ -12,9 +12,9 @@ import (
 	"unicode/utf16"
 )
 
-// decryptTripleDES opens a key of PKCS#8 under pbeWithSHAAnd3-KeyTripleDES-CBC (RFC 7292). It is what
-// encrypted PEM keys of Kafka's users have, since Java 17 reads no newer scheme there, and no
-// library offers it outside of a PKCS12 file.
+// decryptTripleDES decrypts a PKCS#8 key that uses pbeWithSHAAnd3-KeyTripleDES-CBC (RFC 7292). Encrypted PEM keys for
+// Kafka commonly use this scheme because Java 17 supports no newer one for PEM. No Go library offers it outside of
+// PKCS12 files.
 func decryptTripleDES(der []byte, password string) (key any, ok bool) {
 	var info struct {
 		Algorithm struct {
@@ -37,14 +37,14 @@ func decryptTripleDES(der []byte, password string) (key any, ok bool) {
 		secret = binary.BigEndian.AppendUint16(secret, unit)
 	}
 	const forKey, forIV = 1, 2
-	block, _ := des.NewTripleDESCipher(derive(forKey, secret, p.Salt, p.Iterations, 3*des.BlockSize)) // The size is right.
+	block, _ := des.NewTripleDESCipher(derive(forKey, secret, p.Salt, p.Iterations, 3*des.BlockSize)) // The key size is correct, so NewTripleDESCipher cannot fail.
 	plain := make([]byte, len(info.Data))
 	cipher.NewCBCDecrypter(block, derive(forIV, secret, p.Salt, p.Iterations, des.BlockSize)).CryptBlocks(plain, info.Data)
-	key, err = x509.ParsePKCS8PrivateKey(plain) // It does not look at the padding behind the key.
+	key, err = x509.ParsePKCS8PrivateKey(plain) // The parser ignores the padding after the key.
 	return key, err == nil
 }
 
-// derive is the function of RFC 7292, appendix B.2, with SHA-1.
+// derive implements the key derivation function of RFC 7292, appendix B.2, with SHA-1.
 func derive(purpose byte, secret, salt []byte, iterations, size int) (out []byte) {
 	const v = sha1.BlockSize
 	blocks := func(b []byte) []byte { return bytes.Repeat(b, v)[:(len(b)+v-1)/v*v] }

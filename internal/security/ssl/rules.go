@@ -12,17 +12,18 @@ import (
 
 var errNoRule = errors.New("no rule of ssl.principal.mapping.rules applies")
 
-// rules are ssl.principal.mapping.rules: the first that applies to a name counts.
+// rules is the parsed value of ssl.principal.mapping.rules. The first rule that matches a name is used.
 type rules []rule
 
-// rule is RULE:pattern/replacement/ with L or U behind it, or, the zero value, DEFAULT.
+// rule is one principal mapping rule of the form RULE:pattern/replacement/, optionally followed by L or U. The zero
+// value is the rule DEFAULT.
 type rule struct {
 	pattern, whole *regexp.Regexp
-	template       string // As regexp.Expand wants it.
-	// matchesEnd says that the pattern matches the nothing at the end of a name. Java replaces
-	// that too, and Go does not if another match ends there.
+	template       string // template is the replacement in the syntax of regexp.Expand.
+	// matchesEnd is true if the pattern matches the empty string at the end of a name. Java replaces that empty match
+	// too, but Go skips it if the previous match ends there.
 	matchesEnd bool
-	letters    string
+	letterCase string
 }
 
 func parseRules(text string) (all rules, err error) {
@@ -33,7 +34,7 @@ func parseRules(text string) (all rules, err error) {
 	for text != "" {
 		m := form.FindStringSubmatch(text)
 		if m == nil {
-			return nil, fmt.Errorf("invalid rule `%s`: want DEFAULT or RULE:pattern/replacement/, with L or U behind it for small or capital letters", text)
+			return nil, fmt.Errorf("invalid rule `%s`: want DEFAULT or RULE:pattern/replacement/, optionally followed by L for lower case or U for upper case", text)
 		}
 		var r rule
 		if m[1] == "" {
@@ -46,7 +47,7 @@ func parseRules(text string) (all rules, err error) {
 	return all, nil
 }
 
-func newRule(expression, replacement, letters string) (r rule, err error) {
+func newRule(expression, replacement, letterCase string) (r rule, err error) {
 	if expression, err = saferegexp.ToRE2(expression); err != nil {
 		return r, err
 	}
@@ -56,13 +57,14 @@ func newRule(expression, replacement, letters string) (r rule, err error) {
 	if r.whole, err = regexp.Compile(`\A(?:` + expression + `)\z`); err != nil {
 		return r, err
 	}
-	r.template, r.letters = template(replacement, r.pattern.NumSubexp()), letters
+	r.template, r.letterCase = template(replacement, r.pattern.NumSubexp()), letterCase
 	r.matchesEnd, err = regexp.MatchString(`\A.(?:`+expression+`)\z`, "x")
 	return r, err
 }
 
-// template translates a replacement of Java's, where \ quotes, and $ takes as many digits as
-// name a group. What names none stands for itself.
+// template converts a regexp replacement string from Java to Go syntax. In Java, a backslash escapes the next
+// character, and $ consumes the longest run of digits that is a valid group number. A $ without a valid group number is
+// kept as literal text.
 func template(replacement string, groups int) string {
 	return regexp.MustCompile(`\\.|\$\{\w+\}|\$\d*`).ReplaceAllStringFunc(replacement, func(s string) string {
 		switch {
@@ -99,7 +101,7 @@ func (r rule) replace(name string) string {
 			user += r.pattern.ReplaceAllString("", r.template)
 		}
 	}
-	switch r.letters {
+	switch r.letterCase {
 	case "L":
 		return strings.ToLower(user)
 	case "U":

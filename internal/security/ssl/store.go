@@ -15,22 +15,22 @@ import (
 	"strings"
 )
 
-// maxStoreBytes bounds a store, whose path an administrator may send over the network. The
-// authorities of a whole system take a twentieth of it.
+// maxStoreBytes limits the size of a store file, because an administrator can set the path remotely. A typical system
+// CA bundle is about a twentieth of this size.
 const maxStoreBytes = 4 << 20
 
-// files are the digests of the files that were read, by their paths.
+// files maps the path of each store file that was read to its SHA-256 digest.
 type files map[string][sha256.Size]byte
 
 func (f files) read(path string) ([]byte, error) {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
-		return nil, errors.New("it is no regular file")
+		return nil, errors.New("it is not a regular file")
 	}
 	file, err := os.Open(path)
 	if err != nil {
-		return nil, errors.Unwrap(err) // Without the path.
+		return nil, errors.Unwrap(err) // Strip the path, which the caller adds to the error.
 	}
-	defer func() { _ = file.Close() }() // It was only read.
+	defer func() { _ = file.Close() }()
 	data, err := io.ReadAll(io.LimitReader(file, maxStoreBytes+1))
 	if len(data) > maxStoreBytes {
 		return nil, fmt.Errorf("it has more than %d bytes", maxStoreBytes)
@@ -41,17 +41,17 @@ func (f files) read(path string) ([]byte, error) {
 
 func (f files) changed() bool {
 	now := files{}
-	for path, was := range f {
-		if _, err := now.read(path); err != nil || now[path] != was {
+	for path, digest := range f {
+		if _, err := now.read(path); err != nil || now[path] != digest {
 			return true
 		}
 	}
 	return false
 }
 
-// open decodes the store whose keys begin with prefix: the text, or else the file. where names it
-// for errors, and is empty if there is none.
-func (f files) open(get func(string) string, prefix, text string, p passwords) (s store, where string, err error) {
+// open decodes the store whose settings start with prefix, from inline PEM text or from its file. source describes the
+// store for error messages, and is empty if no store is configured.
+func (f files) open(get func(string) string, prefix, text string, p passwords) (s store, source string, err error) {
 	path, data := get(prefix+".location"), []byte(text)
 	switch kind := get(prefix + ".type"); {
 	case !slices.Contains([]string{"", "JKS", "PKCS12", "PEM"}, strings.ToUpper(kind)):
@@ -59,26 +59,26 @@ func (f files) open(get func(string) string, prefix, text string, p passwords) (
 	case path == "" && text == "":
 		return s, "", nil
 	case path == "":
-		where = "the PEM text of " + prefix
+		source = "the PEM text of " + prefix
 	case text != "":
 		return s, prefix + ".location=" + path, errors.New("the store is also given as PEM text: remove one of the two")
 	default:
-		where = prefix + ".location=" + path
+		source = prefix + ".location=" + path
 		if data, err = f.read(path); err != nil {
-			return s, where, err
+			return s, source, err
 		}
 	}
 	if s, err = decodeStore(data, p); errors.Is(err, errPassword) {
 		err = fmt.Errorf("%w: check %s.password", err, prefix)
 	}
-	return s, where, err
+	return s, source, err
 }
 
 func (f files) keyStore(get func(string) string) ([]tls.Certificate, error) {
 	password := get("ssl.keystore.password")
-	s, where, err := f.open(get, "ssl.keystore", get("ssl.keystore.key")+get("ssl.keystore.certificate.chain"),
+	s, source, err := f.open(get, "ssl.keystore", get("ssl.keystore.key")+get("ssl.keystore.certificate.chain"),
 		passwords{store: password, key: cmp.Or(get("ssl.key.password"), password), wantKeys: true})
-	if where == "" {
+	if source == "" {
 		return nil, nil
 	}
 	var own []tls.Certificate
@@ -86,24 +86,24 @@ func (f files) keyStore(get func(string) string) ([]tls.Certificate, error) {
 		own, err = s.identities()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("load SSL keystore, %s: %w", where, err)
+		return nil, fmt.Errorf("load SSL keystore, %s: %w", source, err)
 	}
 	return own, nil
 }
 
 func (f files) trustStore(get func(string) string) ([]*x509.Certificate, error) {
-	s, where, err := f.open(get, "ssl.truststore", get("ssl.truststore.certificates"), passwords{store: get("ssl.truststore.password")})
-	if err == nil && where != "" && len(s.certificates) == 0 {
-		err = errors.New("it holds no certificate")
+	s, source, err := f.open(get, "ssl.truststore", get("ssl.truststore.certificates"), passwords{store: get("ssl.truststore.password")})
+	if err == nil && source != "" && len(s.certificates) == 0 {
+		err = errors.New("it contains no certificate")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("load SSL truststore, %s: %w", where, err)
+		return nil, fmt.Errorf("load SSL truststore, %s: %w", source, err)
 	}
 	return s.certificates, nil
 }
 
-// ReadCertificates returns the certificates of a key store or trust store in any of the formats.
-// Only PKCS12 needs the password.
+// ReadCertificates returns the certificates of a key store or trust store in any supported format. Only PKCS12 needs
+// the password.
 func ReadCertificates(path, password string) ([]*x509.Certificate, error) {
 	data, err := files{}.read(path)
 	var s store
@@ -116,25 +116,25 @@ func ReadCertificates(path, password string) ([]*x509.Certificate, error) {
 	return slices.Concat(s.certificates, s.issuers), nil
 }
 
-// store is what a key store or a trust store holds, in any order.
+// store holds the contents of a key store or trust store, in no particular order.
 type store struct {
 	keys         []any
 	certificates []*x509.Certificate
-	// issuers are known to be there only for the chain of a key. They are not trusted.
+	// issuers holds CA certificates that are in the store only to complete a key's chain. They are not trusted.
 	issuers []*x509.Certificate
 }
 
-// identities returns each key with its chain.
+// identities returns each private key with its certificate chain.
 func (s store) identities() (all []tls.Certificate, err error) {
 	if len(s.keys) == 0 {
-		return nil, errors.New("it holds no private key: a key store has the key and its certificate")
+		return nil, errors.New("it contains no private key: a key store must contain a key and its certificate")
 	}
 	for _, key := range s.keys {
 		signer, ok := key.(crypto.Signer)
 		if !ok {
 			return nil, fmt.Errorf("a key of type %T cannot sign: want RSA, ECDSA or Ed25519", key)
 		}
-		public := signer.Public().(interface{ Equal(crypto.PublicKey) bool }) // All of the standard library are.
+		public := signer.Public().(interface{ Equal(crypto.PublicKey) bool }) // All public key types of the standard library have an Equal method.
 		i := slices.IndexFunc(s.certificates, func(c *x509.Certificate) bool { return public.Equal(c.PublicKey) })
 		if i < 0 {
 			return nil, errors.New("none of its certificates belongs to its private key")
@@ -144,7 +144,7 @@ func (s store) identities() (all []tls.Certificate, err error) {
 	return all, nil
 }
 
-// chain returns a certificate and, as far as the store has them, its authorities, in order.
+// chain returns the given certificate followed by its issuers, as far as the store contains them.
 func (s store) chain(last *x509.Certificate) (chain [][]byte) {
 	for rest := slices.Concat(s.issuers, s.certificates); ; {
 		chain = append(chain, last.Raw)

@@ -1,4 +1,4 @@
-// Package sasltest is an identity provider for tests of OAUTHBEARER.
+// Package sasltest provides a fake OAuth identity provider for OAUTHBEARER tests.
 package sasltest
 
 import (
@@ -16,24 +16,25 @@ import (
 	"github.com/go-jose/go-jose/v4"
 )
 
-// What tokens say, and the secret of every client.
+// The issuer and audience of the provider's tokens, and the secret that all clients share.
 const (
 	Issuer   = "https://issuer.example"
 	Audience = "kafka"
 	Secret   = "client-secret"
 )
 
-// Provider has its keys at URL/keys, and at URL/token gives tokens for an hour to whoever knows Secret.
+// Provider is a fake identity provider. It serves its key set at URL/keys. At URL/token, it issues tokens that are
+// valid for one hour to any client that presents Secret.
 type Provider struct {
 	URL string
-	// Asked counts the requests.
+	// Requests counts the HTTP requests that the provider has received.
 	Asked atomic.Int32
 
 	t   testing.TB
 	key jose.JSONWebKey
 }
 
-// Start serves on loopback until the test ends.
+// Start returns a new provider that serves HTTP on the loopback interface until the test ends.
 func Start(t testing.TB) *Provider {
 	p := New(t)
 	server := httptest.NewServer(p)
@@ -42,7 +43,7 @@ func Start(t testing.TB) *Provider {
 	return p
 }
 
-// New returns a provider with a key of its own, and without a URL.
+// New returns a provider with a new signing key. The provider does not listen, so its URL is empty.
 func New(t testing.TB) *Provider {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -54,32 +55,34 @@ func New(t testing.TB) *Provider {
 func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p.Asked.Add(1)
 	w.Header().Set("Content-Type", "application/json")
-	answer := p.Keys()
+	body := p.Keys()
 	switch user, secret, _ := r.BasicAuth(); {
 	case r.URL.Path == "/keys":
 	case secret != Secret || r.PostFormValue("grant_type") != "client_credentials":
 		w.WriteHeader(http.StatusUnauthorized)
-		answer = []byte(`{"error":"invalid_client"}`)
+		body = []byte(`{"error":"invalid_client"}`)
 	default:
-		answer = p.marshal(map[string]any{"token_type": "Bearer", "access_token": p.Token(user, Flaws(user))})
+		body = p.marshal(map[string]any{"token_type": "Bearer", "access_token": p.Token(user, Flaws(user))})
 	}
-	_, _ = w.Write(answer) // The client tells.
+	_, _ = w.Write(body) // The client detects a failed write.
 }
 
-// Flaws are the claims that spoil the tokens of the clients "expired" and "elsewhere".
+// InvalidClaims returns the claims that make the tokens of the clients "expired" and "elsewhere" invalid. It returns
+// nil for other clients.
 func Flaws(client string) map[string]any {
 	return map[string]map[string]any{"expired": {"iat": 1e9, "exp": 1e9 + 1}, "elsewhere": {"aud": "other"}}[client]
 }
 
-// Keys is the JSON Web Key Set, in which one key is of a kind that nobody knows.
+// Keys returns the provider's JSON Web Key Set. The set includes one key of an unknown type, which servers must
+// tolerate.
 func (p *Provider) Keys() []byte {
 	return p.marshal(map[string]any{"keys": []any{map[string]string{"kty": "future"}, p.key.Public()}})
 }
 
-// Token returns a good one, but for the claims that are said to be otherwise.
-func (p *Provider) Token(user string, otherwise map[string]any) string {
+// Token returns a signed token for user. The token is valid unless overrides replaces some of its claims.
+func (p *Provider) Token(user string, overrides map[string]any) string {
 	claims := map[string]any{"sub": user, "iss": Issuer, "aud": Audience, "iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix()}
-	maps.Copy(claims, otherwise)
+	maps.Copy(claims, overrides)
 	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: p.key}, nil)
 	p.check(err)
 	signed, err := signer.Sign(p.marshal(claims))

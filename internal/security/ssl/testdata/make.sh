@@ -1,5 +1,5 @@
 #!/bin/sh
-# Makes the stores of this folder with OpenSSL 3 and Java's keytool. Their key protects nothing.
+# Creates the stores in this directory with OpenSSL 3 and Java's keytool. The keys are for tests only.
 set -e
 rm -f ./*.jks ./*.p12
 openssl req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.pem -subj /CN=ca -days 36500
