@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// binding is an ACL as v3 names its parts.
+// binding is an ACL binding in the JSON format of API v3.
 type binding struct {
 	ResourceType kmsg.ACLResourceType        `json:"resource_type"`
 	ResourceName string                      `json:"resource_name"`
@@ -30,7 +30,9 @@ func (b binding) query() url.Values {
 	}
 }
 
-func (c *call) aclURL(b binding) string { return c.url(place{"acls"}) + "?" + b.query().Encode() }
+func (c *call) aclURL(b binding) string {
+	return c.url(resourcePath{"acls"}) + "?" + b.query().Encode()
+}
 
 func (c *call) acl(b binding) object {
 	acl := object{"kind": "KafkaAcl", "cluster_id": c.clusterID, "metadata": object{"self": c.aclURL(b)}}
@@ -40,14 +42,15 @@ func (c *call) acl(b binding) object {
 	return acl
 }
 
-// aclFilter reads the query. Who deletes has to say ANY where that is meant.
+// aclFilter parses an ACL filter from the query parameters. Missing enum parameters default to ANY, except in a DELETE
+// request, which must specify them.
 func (c *call) aclFilter() (f kmsg.DeleteACLsRequestFilter, err error) {
 	q := c.parameters()
 	for name, field := range map[string]encoding.TextUnmarshaler{
 		"resource_type": &f.ResourceType, "pattern_type": &f.ResourcePatternType, "operation": &f.Operation, "permission": &f.PermissionType,
 	} {
 		if q.Get(name) == "" && c.r.Method == http.MethodDelete {
-			q.check(name, errors.New("it is missing; ANY stands for all"))
+			q.check(name, errors.New("it is missing; use ANY to match all values"))
 		}
 		q.check(name, field.UnmarshalText([]byte(cmp.Or(q.Get(name), "ANY"))))
 	}
@@ -77,7 +80,7 @@ func (c *call) acls() (found []object, err error) {
 			found = append(found, c.acl(binding{r.ResourceType, r.ResourceName, r.ResourcePatternType, a.Principal, a.Host, a.Operation, a.PermissionType}))
 		}
 	}
-	return found, c.onCluster(refusal(resp.ErrorCode, resp.ErrorMessage), kmsg.ACLOperationDescribe)
+	return found, c.explainClusterError(responseError(resp.ErrorCode, resp.ErrorMessage), kmsg.ACLOperationDescribe)
 }
 
 func (c *call) createACL() (any, error) {
@@ -85,7 +88,7 @@ func (c *call) createACL() (any, error) {
 	if err := service.ReadJSON(c.r, &b); err != nil {
 		return nil, err
 	}
-	if err := c.bind([]binding{b}); err != nil {
+	if err := c.createBindings([]binding{b}); err != nil {
 		return nil, err
 	}
 	c.w.Header().Set("Location", c.aclURL(b))
@@ -98,15 +101,15 @@ func (c *call) createACLs() (any, error) {
 	if err := service.ReadJSON(c.r, &body); err != nil {
 		return nil, err
 	}
-	return nil, c.bind(body.Data)
+	return nil, c.createBindings(body.Data)
 }
 
-func (c *call) bind(bindings []binding) error {
+func (c *call) createBindings(bindings []binding) error {
 	var req kmsg.CreateACLsRequest
 	for _, b := range bindings {
 		if b.ResourceType <= kmsg.ACLResourceTypeAny || b.PatternType <= kmsg.ACLResourcePatternTypeMatch || b.Operation <= kmsg.ACLOperationAny ||
 			b.Permission <= kmsg.ACLPermissionTypeAny || b.Host == "" {
-			return service.Errorf(http.StatusBadRequest, "An ACL has resource_type, resource_name, pattern_type, principal, host, operation and permission, none of them ANY or MATCH")
+			return service.Errorf(http.StatusBadRequest, "An ACL needs resource_type, resource_name, pattern_type, principal, host, operation and permission, and none of them may be ANY or MATCH")
 		}
 		req.Creations = append(req.Creations, kmsg.CreateACLsRequestCreation{
 			ResourceType: b.ResourceType, ResourceName: b.ResourceName, ResourcePatternType: b.PatternType,
@@ -118,9 +121,9 @@ func (c *call) bind(bindings []binding) error {
 		return err
 	}
 	for _, result := range resp.Results {
-		err = cmp.Or(err, refusal(result.ErrorCode, result.ErrorMessage))
+		err = cmp.Or(err, responseError(result.ErrorCode, result.ErrorMessage))
 	}
-	return c.onCluster(err, kmsg.ACLOperationAlter)
+	return c.explainClusterError(err, kmsg.ACLOperationAlter)
 }
 
 func (c *call) deleteACLs() (any, error) {
@@ -134,11 +137,11 @@ func (c *call) deleteACLs() (any, error) {
 	}
 	deleted := []object{}
 	for _, result := range resp.Results {
-		err = cmp.Or(err, refusal(result.ErrorCode, result.ErrorMessage))
+		err = cmp.Or(err, responseError(result.ErrorCode, result.ErrorMessage))
 		for _, a := range result.MatchingACLs {
-			err = cmp.Or(err, refusal(a.ErrorCode, a.ErrorMessage))
+			err = cmp.Or(err, responseError(a.ErrorCode, a.ErrorMessage))
 			deleted = append(deleted, c.acl(binding{a.ResourceType, a.ResourceName, a.ResourcePatternType, a.Principal, a.Host, a.Operation, a.PermissionType}))
 		}
 	}
-	return object{"data": deleted}, c.onCluster(err, kmsg.ACLOperationAlter)
+	return object{"data": deleted}, c.explainClusterError(err, kmsg.ACLOperationAlter)
 }

@@ -12,13 +12,13 @@ func (c *call) clusters() ([]object, error) {
 		return nil, err
 	}
 	return []object{c.resource("KafkaCluster", nil, object{
-		"controller": c.relatedBroker(cluster.ControllerID), "acls": c.related(place{"acls"}), "brokers": c.related(place{"brokers"}),
-		"broker_configs": c.related(place{"broker-configs"}), "consumer_groups": c.related(place{"consumer-groups"}), "topics": c.related(place{"topics"}),
-		"partition_reassignments": c.related(place{"topics", "-", "partitions", "-", "reassignment"}),
+		"controller": c.relatedBroker(cluster.ControllerID), "acls": c.related(resourcePath{"acls"}), "brokers": c.related(resourcePath{"brokers"}),
+		"broker_configs": c.related(resourcePath{"broker-configs"}), "consumer_groups": c.related(resourcePath{"consumer-groups"}), "topics": c.related(resourcePath{"topics"}),
+		"partition_reassignments": c.related(resourcePath{"topics", "-", "partitions", "-", "reassignment"}),
 	})}, nil
 }
 
-// selectedBrokers gives at least one.
+// selectedBrokers returns the brokers that the request path selects, or a 404 error if there are none.
 func (c *call) selectedBrokers() ([]kmsg.MetadataResponseBroker, error) {
 	cluster, err := c.clusterMetadata()
 	if err != nil {
@@ -33,11 +33,11 @@ func (c *call) selectedBrokers() ([]kmsg.MetadataResponseBroker, error) {
 
 func (c *call) brokers() ([]object, error) {
 	brokers, err := c.selectedBrokers()
-	return each(brokers, func(b kmsg.MetadataResponseBroker) object {
-		at := place{"brokers", b.NodeID}
+	return mapSlice(brokers, func(b kmsg.MetadataResponseBroker) object {
+		at := resourcePath{"brokers", b.NodeID}
 		return c.resource("KafkaBroker", at, object{
 			"broker_id": b.NodeID, "host": b.Host, "port": b.Port, "rack": b.Rack,
-			"configs": c.related(at.and("configs")), "partition_replicas": c.related(at.and("partition-replicas")),
+			"configs": c.related(at.join("configs")), "partition_replicas": c.related(at.join("partition-replicas")),
 		})
 	}), err
 }
@@ -51,22 +51,22 @@ func (c *call) partitions() (found []object, err error) {
 		if !c.selects("partition", p.Partition) {
 			continue
 		}
-		at := place{"topics", *t.Topic, "partitions", p.Partition}
+		at := resourcePath{"topics", *t.Topic, "partitions", p.Partition}
 		var leader object
 		if p.Leader >= 0 {
-			leader = c.related(at.and("replicas", p.Leader))
+			leader = c.related(at.join("replicas", p.Leader))
 		}
 		found = append(found, c.resource("KafkaPartition", at, object{
 			"topic_name": t.Topic, "partition_id": p.Partition, "leader": leader,
-			"replicas": c.related(at.and("replicas")), "reassignment": c.related(at.and("reassignment")),
+			"replicas": c.related(at.join("replicas")), "reassignment": c.related(at.join("reassignment")),
 		}))
 	}
 	return found, nil
 }
 
 func (c *call) offsets() (any, error) {
-	id, start, end, err := c.ends()
-	return c.resource("KafkaPartitionWithOffsets", place{"topics", id.Topic, "partitions", id.Partition, "offset"}, object{
+	id, start, end, err := c.offsetRange()
+	return c.resource("KafkaPartitionWithOffsets", resourcePath{"topics", id.Topic, "partitions", id.Partition, "offset"}, object{
 		"topic_name": id.Topic, "partition_id": id.Partition, "earliest_offset": start, "latest_offset": end,
 	}), err
 }
@@ -77,7 +77,7 @@ func (c *call) replicas() (found []object, err error) {
 		for _, p := range t.Partitions {
 			for _, broker := range p.Replicas {
 				if c.selects("partition", p.Partition) && c.selects("broker", broker) {
-					found = append(found, c.resource("KafkaReplica", place{"topics", *t.Topic, "partitions", p.Partition, "replicas", broker}, object{
+					found = append(found, c.resource("KafkaReplica", resourcePath{"topics", *t.Topic, "partitions", p.Partition, "replicas", broker}, object{
 						"topic_name": t.Topic, "partition_id": p.Partition, "broker_id": broker, "broker": c.relatedBroker(broker),
 						"is_leader": broker == p.Leader, "is_in_sync": slices.Contains(p.ISR, broker),
 					}))
@@ -97,9 +97,9 @@ func (c *call) replicas() (found []object, err error) {
 
 func (c *call) reassignment() (any, error) {
 	if c.r.PathValue("partition") == "-" {
-		return list("KafkaReassignment", (*call).reassignments)(c)
+		return listHandler("KafkaReassignment", (*call).reassignments)(c)
 	}
-	return one((*call).reassignments)(c)
+	return itemHandler((*call).reassignments)(c)
 }
 
 func (c *call) reassignments() (found []object, err error) {
@@ -109,13 +109,13 @@ func (c *call) reassignments() (found []object, err error) {
 	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			if at := (place{"topics", t.Topic, "partitions", p.Partition}); c.selects("topic", t.Topic) && c.selects("partition", p.Partition) {
-				found = append(found, c.resource("KafkaReassignment", at.and("reassignment"), object{
-					"topic_name": t.Topic, "partition_id": p.Partition, "replicas": c.related(at.and("replicas")),
+			if at := (resourcePath{"topics", t.Topic, "partitions", p.Partition}); c.selects("topic", t.Topic) && c.selects("partition", p.Partition) {
+				found = append(found, c.resource("KafkaReassignment", at.join("reassignment"), object{
+					"topic_name": t.Topic, "partition_id": p.Partition, "replicas": c.related(at.join("replicas")),
 					"adding_replicas": append([]int32{}, p.AddingReplicas...), "removing_replicas": append([]int32{}, p.RemovingReplicas...),
 				}))
 			}
 		}
 	}
-	return found, c.onCluster(refusal(resp.ErrorCode, resp.ErrorMessage), kmsg.ACLOperationDescribe)
+	return found, c.explainClusterError(responseError(resp.ErrorCode, resp.ErrorMessage), kmsg.ACLOperationDescribe)
 }

@@ -12,11 +12,12 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// configScope is whose configurations a path is about: a topic's, a broker's, or the defaults of all brokers.
+// configScope identifies the configs that a route serves: a topic's, a broker's, or the cluster-wide broker defaults.
 type configScope struct {
 	kind     string
 	resource kmsg.ConfigResourceType
-	// wildcard is the one of the path that names the resource; empty for the defaults.
+	// wildcard is the name of the path wildcard that identifies the resource. It is empty for the cluster-wide
+	// defaults.
 	wildcard string
 }
 
@@ -30,24 +31,24 @@ func (s configScope) names(c *call) ([]string, error) {
 	switch name := c.r.PathValue(s.wildcard); {
 	case s.wildcard == "broker":
 		brokers, err := c.selectedBrokers()
-		return each(brokers, func(b kmsg.MetadataResponseBroker) string { return fmt.Sprint(b.NodeID) }), err
+		return mapSlice(brokers, func(b kmsg.MetadataResponseBroker) string { return fmt.Sprint(b.NodeID) }), err
 	case name == "-":
-		return c.ordinaryTopics()
+		return c.nonInternalTopics()
 	default:
 		return []string{name}, nil
 	}
 }
 
-func (c *call) onConfigs(err error, name string, op kmsg.ACLOperation) error {
-	return c.onCluster(c.onTopic(err, name, op), op)
+func (c *call) explainConfigError(err error, name string, op kmsg.ACLOperation) error {
+	return c.explainClusterError(c.explainTopicError(err, name, op), op)
 }
 
 func (c *call) describeConfigs(resource kmsg.ConfigResourceType, names []string) ([]admin.ConfigListing, error) {
-	listings, err := c.operations().ListConfigs(c.ctx, each(names, func(name string) admin.ConfigResource {
+	listings, err := c.operations().ListConfigs(c.ctx, mapSlice(names, func(name string) admin.ConfigResource {
 		return admin.ConfigResource{Type: resource, Name: name}
 	}))
 	for _, l := range listings {
-		err = cmp.Or(err, c.onConfigs(brokerError(l.Err), l.Resource.Name, kmsg.ACLOperationDescribeConfigs))
+		err = cmp.Or(err, c.explainConfigError(brokerError(l.Err), l.Resource.Name, kmsg.ACLOperationDescribeConfigs))
 	}
 	return listings, err
 }
@@ -66,18 +67,18 @@ func (s configScope) configs(c *call) (found []object, err error) {
 			fields := object{
 				"name": config.Key, "value": config.Value, "source": config.SourceCode.String(), "is_default": config.SourceCode == kmsg.ConfigSourceDefaultConfig,
 				"is_read_only": config.ReadOnly, "is_sensitive": config.Sensitive,
-				"synonyms": each(config.Synonyms, func(s admin.ConfigSynonym) object {
+				"synonyms": mapSlice(config.Synonyms, func(s admin.ConfigSynonym) object {
 					return object{"name": s.Key, "value": s.Value, "source": s.SourceCode.String()}
 				}),
 			}
-			at := place{s.wildcard + "s", r.Resource.Name, "configs", config.Key}
+			at := resourcePath{s.wildcard + "s", r.Resource.Name, "configs", config.Key}
 			switch s.wildcard {
 			case "topic":
 				fields["topic_name"] = r.Resource.Name
 			case "broker":
 				fields["broker_id"] = json.Number(r.Resource.Name)
 			default:
-				fields["config_type"], at = "BROKER", place{"broker-configs", config.Key}
+				fields["config_type"], at = "BROKER", resourcePath{"broker-configs", config.Key}
 			}
 			found = append(found, c.resource(s.kind, at, fields))
 		}
@@ -118,10 +119,10 @@ func (s configScope) alter(c *call, changes configChanges) error {
 	for _, change := range changes.Data {
 		op, err := kmsg.ParseIncrementalAlterConfigOp(cmp.Or(change.Operation, "SET"))
 		if err != nil {
-			return service.Errorf(http.StatusBadRequest, "The operation on %s is SET or DELETE, not %s", change.Name, change.Operation)
+			return service.Errorf(http.StatusBadRequest, "The operation on %s must be SET or DELETE, not %s", change.Name, change.Operation)
 		}
 		req.Changes = append(req.Changes, admin.ConfigChange{Key: change.Name, Op: op, Value: change.Value})
 	}
 	_, err := c.operations().AlterConfigs(c.ctx, req)
-	return c.onConfigs(brokerError(err), resource.Name, kmsg.ACLOperationAlterConfigs)
+	return c.explainConfigError(brokerError(err), resource.Name, kmsg.ACLOperationAlterConfigs)
 }

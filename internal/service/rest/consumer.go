@@ -20,8 +20,8 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// consumer is an instance of v2: a member of its group, if it has subscribed, and a position in
-// each of its partitions. It holds no records; each poll reads from the positions.
+// consumer is a v2 consumer instance. It has a position in each assigned partition and, while subscribed, is a member
+// of its group. It buffers no records, so each poll fetches from the positions.
 type consumer struct {
 	proxy                   *proxy
 	name                    consumerName
@@ -30,47 +30,50 @@ type consumer struct {
 	autoCommit, uncommitted bool
 	minBytes, waitMs        int
 
-	// turns takes from a request the channel that it closes when it has finished.
-	turns chan (<-chan struct{})
-	done  chan struct{}
-	// slot is the instance's unit of consumers.slots. revoked is closed when another client has taken it.
+	// requests serializes the requests to the instance. A request gains exclusive access by sending a channel, and
+	// closes that channel when it has finished.
+	requests chan (<-chan struct{})
+	done     chan struct{}
+	// slot is the instance's share of consumers.slots. revoked is closed when the slot is given to another client.
 	slot    *fair.Lease
 	revoked chan struct{}
 
-	// owner is the user at the address of the latest request, and conn is that user's connection. To change them, hold
-	// both the turn and mu. To read them, hold either.
+	// owner is the user at the address of the latest request, and conn is that user's connection. Changing them
+	// requires both exclusive access (see requests) and mu. Reading them requires either.
 	owner *service.Identity
 	conn  *browse.Conn
 
-	// These belong to whoever has the turn.
-	member  *kgo.Client        // Nil unless subscribed.
-	quit    context.CancelFunc // Ends what member is doing.
-	deleted bool
-	// subscriber is the owner that created member. It is held because member cannot connect after it has ended.
+	// The following fields may be used only with exclusive access to the instance (see requests).
+	member       *kgo.Client        // member is nil unless the instance is subscribed.
+	cancelMember context.CancelFunc // cancelMember cancels the pending operations of member.
+	deleted      bool
+	// subscriber is the identity that created member. The instance holds a reference to it, because member cannot
+	// connect after the identity has been released.
 	subscriber *service.Identity
 
-	mu sync.Mutex // Guards the fields below, which rebalances change at any time.
-	// positions has the assigned partitions.
+	mu sync.Mutex // mu guards the fields below, which a rebalance can change at any time.
+	// positions has an entry for each assigned partition.
 	positions positions
-	// revision counts the changes of the assignment.
+	// revision is incremented whenever the assignment changes.
 	revision int
-	// dirty says that positions have moved since they were committed.
+	// dirty is true if the positions have changed since the last commit.
 	dirty bool
 }
 
-// positions are the next offsets to read, or unknown.
+// positions maps each partition to the next offset to read, or to unknownOffset.
 type positions = map[kafka.TopicPartition]int64
 
-const unknown = -1
+const unknownOffset = -1
 
-// leaveTimeout bounds the last commit and the farewell to the group.
+// leaveTimeout is the timeout for the final offset commit and for leaving the group.
 const leaveTimeout = 5 * time.Second
 
-// run gives out turns until the instance is deleted, idle for too long, or its owner is gone.
+// run admits one request at a time to the instance. It shuts the instance down when the instance is deleted, times out
+// or is evicted, or when its owner's login ends.
 func (k *consumer) run() {
 	for !k.deleted {
 		select {
-		case finished := <-k.turns:
+		case finished := <-k.requests:
 			<-finished
 			continue
 		case <-time.After(k.proxy.host.Config.ConsumerInstanceTimeout):
@@ -86,13 +89,13 @@ func (k *consumer) run() {
 	k.owner.Release()
 }
 
-// followCaller moves the instance to the address of a request. The cluster then checks host ACLs against that address
-// and writes it to the audit trail. An instance cannot simply be bound to one address, because the address of a client
+// followCaller moves the instance to the client address of a request. The cluster then checks host ACLs against that
+// address and writes it to the audit trail. An instance cannot be bound to one address, because the address of a client
 // behind a pool of proxies changes between requests.
 //
-// Some requests, such as a seek, change the instance without asking the cluster. The new address must therefore be
-// allowed to read everything that the instance reads. The group membership keeps the address that subscribed, since
-// a new member would cause a rebalance.
+// Some requests, such as a seek, change the instance without contacting the cluster. The new address must therefore be
+// allowed to read everything that the instance reads. The group membership keeps the address that subscribed, since a
+// new member would cause a rebalance.
 func (k *consumer) followCaller(c *call) error {
 	if c.id.Addr == k.owner.Addr {
 		return nil
@@ -103,7 +106,7 @@ func (k *consumer) followCaller(c *call) error {
 		}
 	}
 	assigned, _ := k.snapshot()
-	topics := each(sorted(assigned), func(id kafka.TopicPartition) string { return id.Topic })
+	topics := mapSlice(sortedPartitions(assigned), func(id kafka.TopicPartition) string { return id.Topic })
 	for _, topic := range slices.Compact(topics) {
 		if err := c.id.Authorize(c.ctx, kmsg.ACLResourceTypeTopic, topic, kmsg.ACLOperationRead); err != nil {
 			return err
@@ -135,19 +138,20 @@ func (k *consumer) delete(c *call) (any, error) {
 func (k *consumer) unsubscribe(c *call) (any, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, leaveTimeout)
 	defer cancel()
-	_ = k.commitDue(ctx, k.member) // As in Kafka's consumer: then the records come again.
+	_ = k.maybeAutoCommit(ctx, k.member) // As in Kafka's consumer, a failed auto-commit only causes records to be redelivered.
 	k.leave()
 	return nil, nil
 }
 
-// leave returns all partitions up, and commits nothing: the last answer may not have arrived.
+// leave drops all assigned partitions and leaves the group. It does not commit, because the client may not have
+// received the last poll response.
 func (k *consumer) leave() {
 	k.reassign(func(p positions) { clear(p) })
 	if k.member != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 		defer cancel()
-		_ = k.member.LeaveGroupContext(ctx) // Else its session ends.
-		k.quit()
+		_ = k.member.LeaveGroupContext(ctx) // If leaving fails, the coordinator removes the member after the session timeout.
+		k.cancelMember()
 		k.member.Close()
 		k.subscriber.Release()
 		k.member, k.subscriber = nil, nil
@@ -171,8 +175,8 @@ func (k *consumer) snapshot() (positions, int) {
 	return maps.Clone(k.positions), k.revision
 }
 
-// move sets positions, unless the assignment has changed since a snapshot.
-func (k *consumer) move(revision int, to positions) bool {
+// setPositions updates the positions and returns true, unless the assignment has changed since the given revision.
+func (k *consumer) setPositions(revision int, to positions) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if revision != k.revision {
@@ -185,7 +189,7 @@ func (k *consumer) move(revision int, to positions) bool {
 	return true
 }
 
-var errOneWay = service.Errorf(40903, "Illegal state: a consumer has topics, a topic_pattern or assigned partitions, only one of them. DELETE its subscription to change the way")
+var errMixedSubscription = service.Errorf(40903, "Illegal state: topics, topic_pattern and assigned partitions are mutually exclusive. DELETE the consumer's subscription before you switch between them")
 
 func (k *consumer) subscribe(c *call) (any, error) {
 	var body struct {
@@ -196,7 +200,7 @@ func (k *consumer) subscribe(c *call) (any, error) {
 		return nil, err
 	}
 	if assigned, _ := k.snapshot(); len(body.Topics) > 0 && body.Pattern != "" || k.member == nil && len(assigned) > 0 {
-		return nil, errOneWay
+		return nil, errMixedSubscription
 	}
 	opts := []kgo.Opt{kgo.ConsumeTopics(body.Topics...)}
 	if body.Pattern != "" {
@@ -205,7 +209,7 @@ func (k *consumer) subscribe(c *call) (any, error) {
 			err = serde.CheckPattern(whole.String())
 		}
 		if err != nil {
-			return nil, service.Errorf(http.StatusUnprocessableEntity, "topic_pattern is wrong: %v", err)
+			return nil, service.Errorf(http.StatusUnprocessableEntity, "topic_pattern is invalid: %v", err)
 		}
 		opts = []kgo.Opt{kgo.ConsumeTopics(whole.String()), kgo.ConsumeRegex()}
 	}
@@ -218,7 +222,7 @@ func (k *consumer) subscribe(c *call) (any, error) {
 	if len(body.Topics) == 0 && body.Pattern == "" {
 		return nil, err
 	}
-	if k.member, err = k.owner.NewClient(append(opts, k.membership()...)...); err != nil {
+	if k.member, err = k.owner.NewClient(append(opts, k.memberOptions()...)...); err != nil {
 		return nil, err
 	}
 	k.subscriber = k.owner
@@ -226,9 +230,9 @@ func (k *consumer) subscribe(c *call) (any, error) {
 	return nil, nil
 }
 
-// membership are the options of a client that takes part in the group and fetches nothing.
-func (k *consumer) membership() []kgo.Opt {
-	follow := func(change func(positions, kafka.TopicPartition)) func(context.Context, *kgo.Client, map[string][]int32) {
+// memberOptions returns the options for a Kafka client that takes part in the group but fetches no records.
+func (k *consumer) memberOptions() []kgo.Opt {
+	callback := func(change func(positions, kafka.TopicPartition)) func(context.Context, *kgo.Client, map[string][]int32) {
 		return func(_ context.Context, _ *kgo.Client, topics map[string][]int32) {
 			k.reassign(func(p positions) {
 				for topic, numbers := range topics {
@@ -239,21 +243,21 @@ func (k *consumer) membership() []kgo.Opt {
 			})
 		}
 	}
-	lose := follow(func(p positions, id kafka.TopicPartition) { delete(p, id) })
+	onLost := callback(func(p positions, id kafka.TopicPartition) { delete(p, id) })
 	var ctx context.Context
-	ctx, k.quit = context.WithCancel(context.Background())
+	ctx, k.cancelMember = context.WithCancel(context.Background())
 	return []kgo.Opt{
 		kgo.WithContext(ctx), kgo.ConsumerGroup(k.name.group), kgo.Balancers(kgo.RangeBalancer(), kgo.RoundRobinBalancer()), kgo.DisableAutoCommit(),
 		kgo.HeartbeatInterval(time.Second), kgo.MetadataMinAge(time.Second), kgo.MetadataMaxAge(15 * time.Second),
 		kgo.AdjustFetchOffsetsFn(func(context.Context, map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
 			return nil, nil
 		}),
-		kgo.OnPartitionsAssigned(follow(func(p positions, id kafka.TopicPartition) { p[id] = unknown })),
-		kgo.OnPartitionsLost(lose),
+		kgo.OnPartitionsAssigned(callback(func(p positions, id kafka.TopicPartition) { p[id] = unknownOffset })),
+		kgo.OnPartitionsLost(onLost),
 		kgo.OnPartitionsRevoked(func(ctx context.Context, member *kgo.Client, topics map[string][]int32) {
-			k.reassign(func(positions) {}) // A poll that is under way gives nothing out.
-			_ = k.commitDue(ctx, member)   // As in unsubscribe.
-			lose(ctx, member, topics)
+			k.reassign(func(positions) {})     // Bump the revision so that a poll in progress delivers no records.
+			_ = k.maybeAutoCommit(ctx, member) // A failed auto-commit only causes records to be redelivered.
+			onLost(ctx, member, topics)
 		}),
 	}
 }
@@ -267,7 +271,7 @@ func (k *consumer) subscription(*call) (any, error) {
 	return object{"topics": topics}, nil
 }
 
-// namedPartition is a partition in the JSON of v2.
+// namedPartition is a topic partition in the JSON format of API v2.
 type namedPartition struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
@@ -276,10 +280,10 @@ type namedPartition struct {
 func (c *call) readPartitions() ([]kafka.TopicPartition, error) {
 	var body struct{ Partitions bounded[namedPartition] }
 	err := service.ReadJSON(c.r, &body)
-	return each(body.Partitions, func(p namedPartition) kafka.TopicPartition { return kafka.TopicPartition(p) }), err
+	return mapSlice(body.Partitions, func(p namedPartition) kafka.TopicPartition { return kafka.TopicPartition(p) }), err
 }
 
-func sorted(p positions) []kafka.TopicPartition {
+func sortedPartitions(p positions) []kafka.TopicPartition {
 	return slices.SortedFunc(maps.Keys(p), func(a, b kafka.TopicPartition) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
@@ -288,9 +292,9 @@ func sorted(p positions) []kafka.TopicPartition {
 func (k *consumer) assign(c *call) (any, error) {
 	ids, err := c.readPartitions()
 	if err != nil || k.member != nil {
-		return nil, cmp.Or(err, errOneWay)
+		return nil, cmp.Or(err, errMixedSubscription)
 	}
-	_ = k.commitDue(c.ctx, nil) // As in unsubscribe.
+	_ = k.maybeAutoCommit(c.ctx, nil) // A failed auto-commit only causes records to be redelivered.
 	k.reassign(func(p positions) {
 		old := maps.Clone(p)
 		clear(p)
@@ -298,7 +302,7 @@ func (k *consumer) assign(c *call) (any, error) {
 			if offset, kept := old[id]; kept {
 				p[id] = offset
 			} else {
-				p[id] = unknown
+				p[id] = unknownOffset
 			}
 		}
 	})
@@ -307,5 +311,5 @@ func (k *consumer) assign(c *call) (any, error) {
 
 func (k *consumer) assignment(*call) (any, error) {
 	assigned, _ := k.snapshot()
-	return object{"partitions": each(sorted(assigned), func(id kafka.TopicPartition) namedPartition { return namedPartition(id) })}, nil
+	return object{"partitions": mapSlice(sortedPartitions(assigned), func(id kafka.TopicPartition) namedPartition { return namedPartition(id) })}, nil
 }

@@ -48,7 +48,7 @@ func (k *consumer) seek(c *call) (any, error) {
 		Offsets    bounded[namedOffset]
 		Timestamps bounded[struct {
 			namedPartition
-			Timestamp instant
+			Timestamp jsonTime
 		}]
 	}
 	if err := service.ReadJSON(c.r, &body); err != nil {
@@ -57,7 +57,7 @@ func (k *consumer) seek(c *call) (any, error) {
 	to := positions{}
 	for _, o := range body.Offsets {
 		if to[kafka.TopicPartition(o.namedPartition)] = o.Offset; o.Offset < 0 {
-			return nil, service.Errorf(http.StatusUnprocessableEntity, "An offset is not negative: for the ends there are positions/beginning and positions/end")
+			return nil, service.Errorf(http.StatusUnprocessableEntity, "An offset must not be negative. To seek to the beginning or end, use positions/beginning or positions/end")
 		}
 	}
 	for _, t := range body.Timestamps {
@@ -67,7 +67,7 @@ func (k *consumer) seek(c *call) (any, error) {
 		}
 		maps.Copy(to, found)
 	}
-	return nil, k.seekWithin(sorted(to), func() (positions, error) { return to, nil })
+	return nil, k.seekWithin(sortedPartitions(to), func() (positions, error) { return to, nil })
 }
 
 func (k *consumer) seekToBeginning(c *call) (any, error) { return nil, k.seekTo(c, browse.Position{}) }
@@ -76,7 +76,7 @@ func (k *consumer) seekToEnd(c *call) (any, error)       { return nil, k.seekTo(
 func (k *consumer) seekTo(c *call, at browse.Position) error {
 	ids, err := c.readPartitions()
 	if assigned, _ := k.snapshot(); len(ids) == 0 {
-		ids = sorted(assigned)
+		ids = sortedPartitions(assigned)
 	}
 	if err != nil || len(ids) == 0 {
 		return err
@@ -84,41 +84,43 @@ func (k *consumer) seekTo(c *call, at browse.Position) error {
 	return k.seekWithin(ids, func() (positions, error) { return k.resolve(c.ctx, at, ids) })
 }
 
-// seekWithin moves to the positions that find gives, if all of the partitions are assigned.
+// seekWithin seeks to the positions that find returns. It fails unless all partitions in ids are assigned to the
+// instance.
 func (k *consumer) seekWithin(ids []kafka.TopicPartition, find func() (positions, error)) error {
 	assigned, revision := k.snapshot()
 	for _, id := range ids {
 		if _, ok := assigned[id]; !ok {
-			return service.Errorf(40903, "Illegal state: no current assignment for partition %v. Assign it, or poll until the group has", id)
+			return service.Errorf(40903, "Illegal state: no current assignment for partition %v. Assign it, or poll until the group assigns it", id)
 		}
 	}
 	to, err := find()
-	if err == nil && !k.move(revision, to) {
-		return service.Errorf(40903, "Illegal state: the group has rebalanced. Look at the assignments, and seek again")
+	if err == nil && !k.setPositions(revision, to) {
+		return service.Errorf(40903, "Illegal state: the group has rebalanced. Check the assignments, and seek again")
 	}
 	return err
 }
 
-// findPositions fills in those that are unknown: what is committed, else by auto.offset.reset.
+// findPositions replaces each unknown position with the committed offset or, if there is none, with the offset that
+// auto.offset.reset selects.
 func (k *consumer) findPositions(ctx context.Context, all positions) error {
-	var open []kafka.TopicPartition
+	var unresolved []kafka.TopicPartition
 	for id, offset := range all {
-		if offset == unknown {
-			open = append(open, id)
+		if offset == unknownOffset {
+			unresolved = append(unresolved, id)
 		}
 	}
-	committed, err := k.committed(ctx, open)
+	committed, err := k.committed(ctx, unresolved)
 	for _, o := range committed {
 		all[kafka.TopicPartition(o.namedPartition)] = o.Offset
 	}
-	if open = slices.DeleteFunc(open, func(id kafka.TopicPartition) bool { return all[id] != unknown }); err != nil || len(open) == 0 {
+	if unresolved = slices.DeleteFunc(unresolved, func(id kafka.TopicPartition) bool { return all[id] != unknownOffset }); err != nil || len(unresolved) == 0 {
 		return err
 	}
 	at, err := browse.ParsePosition(k.reset, time.Time{})
 	if err != nil {
-		return service.Errorf(40903, "Illegal state: the group has no offset for %v, and auto.offset.reset is none. Seek to one", open[0])
+		return service.Errorf(40903, "Illegal state: the group has no offset for %v, and auto.offset.reset is none. Seek to an offset first", unresolved[0])
 	}
-	found, err := k.resolve(ctx, at, open)
+	found, err := k.resolve(ctx, at, unresolved)
 	maps.Copy(all, found)
 	return err
 }
@@ -146,14 +148,15 @@ func (k *consumer) committedOffsets(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if assigned, _ := k.snapshot(); len(ids) == 0 { // Many clients cannot send a GET with a body.
-		ids = sorted(assigned)
+	if assigned, _ := k.snapshot(); len(ids) == 0 { // Default to the assigned partitions, because many HTTP clients cannot send a GET with a body.
+		ids = sortedPartitions(assigned)
 	}
 	offsets, err := k.committed(c.ctx, ids)
 	return object{"offsets": offsets}, err
 }
 
-// commitOffsets takes the offsets of records that are done, and so commits the next ones.
+// commitOffsets handles a commit request. The request contains the offsets of the last processed records, so each
+// offset is incremented before the commit. A request without offsets commits the current positions.
 func (k *consumer) commitOffsets(c *call) (any, error) {
 	var body struct{ Offsets bounded[namedOffset] }
 	if err := service.ReadJSON(c.r, &body); err != nil {
@@ -163,23 +166,23 @@ func (k *consumer) commitOffsets(c *call) (any, error) {
 		body.Offsets[i].Offset++
 	}
 	if body.Offsets == nil {
-		body.Offsets = k.reached()
+		body.Offsets = k.currentOffsets()
 	}
 	return []object{}, k.commit(c.ctx, k.member, body.Offsets)
 }
 
-func (k *consumer) reached() (offsets []namedOffset) {
+func (k *consumer) currentOffsets() (offsets []namedOffset) {
 	all, _ := k.snapshot()
-	for _, id := range sorted(all) {
-		if all[id] != unknown {
+	for _, id := range sortedPartitions(all) {
+		if all[id] != unknownOffset {
 			offsets = append(offsets, namedOffset{namedPartition: namedPartition(id), Offset: all[id]})
 		}
 	}
 	return offsets
 }
 
-// commitDue is auto.commit.enable.
-func (k *consumer) commitDue(ctx context.Context, member *kgo.Client) error {
+// maybeAutoCommit commits the current positions if auto.commit.enable is set and they have changed.
+func (k *consumer) maybeAutoCommit(ctx context.Context, member *kgo.Client) error {
 	setDirty := func(dirty bool) bool {
 		k.mu.Lock()
 		defer k.mu.Unlock()
@@ -189,14 +192,14 @@ func (k *consumer) commitDue(ctx context.Context, member *kgo.Client) error {
 	if !k.autoCommit || !setDirty(false) {
 		return nil
 	}
-	err := k.commit(ctx, member, k.reached())
+	err := k.commit(ctx, member, k.currentOffsets())
 	if err != nil {
 		setDirty(true)
 	}
 	return err
 }
 
-// commit commits as a member, or with nil as nobody.
+// commit commits offsets as the given group member, or without a member ID if member is nil.
 func (k *consumer) commit(ctx context.Context, member *kgo.Client, offsets []namedOffset) error {
 	if len(offsets) == 0 {
 		return nil
@@ -213,7 +216,7 @@ func (k *consumer) commit(ctx context.Context, member *kgo.Client, offsets []nam
 		p.Partition, p.Offset, p.Metadata = o.Partition, o.Offset, &o.Metadata
 		topic.Partitions = append(topic.Partitions, p)
 	}
-	k.mu.Lock() // A rebalance commits without the turn.
+	k.mu.Lock() // The lock is needed because a rebalance commits concurrently with requests.
 	owner, conn := k.owner, k.conn
 	k.mu.Unlock()
 	resp, err := req.RequestWith(ctx, conn.Client)
@@ -225,7 +228,7 @@ func (k *consumer) commit(ctx context.Context, member *kgo.Client, offsets []nam
 			switch code := kerr.TypedErrorForCode(p.ErrorCode); code {
 			case nil:
 			case kerr.RebalanceInProgress, kerr.IllegalGeneration, kerr.UnknownMemberID:
-				return service.Errorf(40903, "Illegal state: the group has rebalanced, or has members and this instance is none. Poll, and commit again (%s)", code.Message)
+				return service.Errorf(40903, "Illegal state: the group has rebalanced, or has active members and this instance is not one of them. Poll, and commit again (%s)", code.Message)
 			default:
 				return owner.Explain(code, kmsg.ACLResourceTypeTopic, t.Topic, kmsg.ACLOperationRead)
 			}

@@ -19,25 +19,25 @@ import (
 )
 
 const (
-	// pollSize bounds the answer of a poll, in bytes, but for its first record.
-	pollSize = 2 << 20
-	// pollTime bounds its wait.
-	pollTime = 20 * time.Second
+	// maxPollBytes limits the size of a poll response. The first record may exceed the limit.
+	maxPollBytes = 2 << 20
+	// maxPollWait limits how long a poll waits for records.
+	maxPollWait = 20 * time.Second
 )
 
-// poll answers with the records that are there, after it has waited for fetch.min.bytes of them.
+// poll responds with the available records, after waiting until fetch.min.bytes have arrived or the timeout expires.
 func (k *consumer) poll(c *call) (any, error) {
-	if accepted := c.accepted(); !slices.Contains(accepted, k.format) && !slices.Contains(accepted, "") {
-		return nil, service.Errorf(40601, "The consumer instance has another format than Accept asks for: send Accept: %s", mediaOf(k.format))
+	if accepted := c.acceptedFormats(); !slices.Contains(accepted, k.format) && !slices.Contains(accepted, "") {
+		return nil, service.Errorf(40601, "The format of the consumer instance does not match the Accept header: send Accept: %s", mediaOf(k.format))
 	}
 	q := c.parameters()
-	deadline := time.Now().Add(min(time.Duration(q.number("timeout", k.waitMs))*time.Millisecond, pollTime))
-	maxBytes := min(cmp.Or(q.number("max_bytes", 0), pollSize), pollSize)
+	deadline := time.Now().Add(min(time.Duration(q.number("timeout", k.waitMs))*time.Millisecond, maxPollWait))
+	maxBytes := min(cmp.Or(q.number("max_bytes", 0), maxPollBytes), maxPollBytes)
 	if q.err != nil {
 		return nil, q.err
 	}
-	// A commit that a rebalance has overtaken is no reason not to read on.
-	if err := k.commitDue(c.ctx, k.member); err != nil && service.AsError(err).Code != 40903 {
+	// Keep reading if the auto-commit failed only because of a rebalance (error 40903).
+	if err := k.maybeAutoCommit(c.ctx, k.member); err != nil && service.AsError(err).Code != 40903 {
 		return nil, err
 	}
 	c.w.Header().Set("Content-Type", mediaOf(k.format))
@@ -46,38 +46,38 @@ func (k *consumer) poll(c *call) (any, error) {
 		if k.member == nil && len(from) == 0 {
 			return nil, service.Errorf(40903, "Illegal state: the consumer has no topics or partitions. POST its subscription or assignments first")
 		}
-		if err := cmp.Or(k.refusal(), k.findPositions(c.ctx, from)); err != nil {
+		if err := cmp.Or(k.fatalGroupError(), k.findPositions(c.ctx, from)); err != nil {
 			return nil, err
 		}
-		if len(from) > 0 && k.move(revision, from) {
+		if len(from) > 0 && k.setPositions(revision, from) {
 			if sent, err := k.deliver(c, from, revision, deadline, maxBytes); sent || err != nil {
 				return written{}, err
 			}
 		}
-		if time.Now().After(deadline) || pause.For(c.ctx, retryPause) != nil {
+		if time.Now().After(deadline) || pause.For(c.ctx, retryDelay) != nil {
 			return []object{}, nil
 		}
 	}
 }
 
-// refusal returns the error with which the group keeps the member out.
-func (k *consumer) refusal() error {
+// fatalGroupError returns the error that permanently prevents the member from joining its group, or nil.
+func (k *consumer) fatalGroupError() error {
 	if k.member == nil {
 		return nil
 	}
-	var immediately context.Context // The client's way to say so.
-	for _, e := range k.member.PollFetches(immediately).Errors() {
-		for _, final := range []error{kerr.GroupAuthorizationFailed, kerr.InconsistentGroupProtocol, kerr.GroupMaxSizeReached, kerr.InvalidGroupID, kerr.InvalidSessionTimeout} {
-			if errors.Is(e.Err, final) {
-				return final
+	var noWait context.Context // A nil context makes PollFetches return without waiting.
+	for _, e := range k.member.PollFetches(noWait).Errors() {
+		for _, fatal := range []error{kerr.GroupAuthorizationFailed, kerr.InconsistentGroupProtocol, kerr.GroupMaxSizeReached, kerr.InvalidGroupID, kerr.InvalidSessionTimeout} {
+			if errors.Is(e.Err, fatal) {
+				return fatal
 			}
 		}
 	}
 	return nil
 }
 
-// deliver reads and sends records, unless the assignment changes meanwhile. The reader stays open
-// until they are sent: so its bounds hold for them.
+// deliver fetches records and writes them to the response, unless the assignment changes meanwhile. The reader stays
+// open until the records are written, so that they count against the reader's limits.
 func (k *consumer) deliver(c *call, from positions, revision int, deadline time.Time, maxBytes int) (sent bool, err error) {
 	reader, err := k.conn.Open(c.ctx, browse.Query{Offsets: from, Follow: true, Uncommitted: k.uncommitted, Render: k.renderer(c)})
 	if err != nil {
@@ -99,21 +99,21 @@ func (k *consumer) deliver(c *call, from positions, revision int, deadline time.
 				break
 			}
 		}
-		record, err := reader.Next(max(0, min(time.Until(deadline), progressEvery)))
+		record, err := reader.Next(max(0, min(time.Until(deadline), progressInterval)))
 		if err != nil && (records == nil || c.ctx.Err() != nil) {
 			return false, err
 		} else if err != nil {
-			break // The next poll meets it first.
+			break // Deliver the records read so far. The next poll will report the error.
 		} else if record != nil {
 			records = append(append(records, ','), record...)
 		}
 	}
-	if !k.move(revision, reader.Offsets()) || records == nil {
+	if !k.setPositions(revision, reader.Offsets()) || records == nil {
 		return false, nil
 	}
 	records[0] = '['
 	if _, err := service.NewStream(c.w).Write(append(records, ']')); err != nil {
-		k.move(revision, from)
+		k.setPositions(revision, from)
 	}
 	return true, nil
 }
@@ -139,20 +139,21 @@ func (k *consumer) renderer(c *call) func(*kgo.Record) ([]byte, error) {
 		if r.Topic != topic {
 			topic, view.Mask = r.Topic, serde.MaskOf(c.host.Config, k.name.principal, r.Topic)
 		}
-		shown := view.Show(r)
-		value, ok := k.embed(shown.Value)
+		decoded := view.Show(r)
+		value, ok := k.embed(decoded.Value)
 		if !ok {
 			return nil, service.Errorf(42207, "Offset %d of %s-%d: value deserialization error for format %s. Seek past it, or read it as binary. %s",
-				r.Offset, r.Topic, r.Partition, strings.ToLower(string(k.format)), shown.Value.Problem)
+				r.Offset, r.Topic, r.Partition, strings.ToLower(string(k.format)), decoded.Value.Problem)
 		}
-		key, _ := k.embed(shown.Key) // Keys are often plain text beside values with a schema.
-		return serde.Marshal(polledRecord{r.Topic, key, value, r.Partition, r.Offset, r.Timestamp.UnixMilli(), each(shown.Headers, func(h kgo.RecordHeader) polledHeader {
+		key, _ := k.embed(decoded.Key) // Ignore a format mismatch in the key, because topics often combine plain text keys with schema-encoded values.
+		return serde.Marshal(polledRecord{r.Topic, key, value, r.Partition, r.Offset, r.Timestamp.UnixMilli(), mapSlice(decoded.Headers, func(h kgo.RecordHeader) polledHeader {
 			return polledHeader(h)
 		})}), nil
 	}
 }
 
-// embed gives data in the consumer's format; if it has another, in Base64.
+// embed returns a key or value in the consumer's format, and reports whether the data has that format. Data in another
+// format is returned as bytes, which JSON encodes as Base64.
 func (k *consumer) embed(d *serde.Data) (_ any, fits bool) {
 	switch {
 	case d == nil:

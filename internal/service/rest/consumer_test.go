@@ -21,14 +21,14 @@ const (
 	poll     = "GET " + instance + "/records?timeout=20000"
 )
 
-func TestConsumerWorksThroughAnyNode(t *testing.T) {
+func TestConsumerInstanceIsReachableThroughAnyNode(t *testing.T) {
 	t.Parallel()
 	nodes := start(t, 3, "log.retention.ms=-1")
-	a, b, c := at(t, nodes[0].REST), at(t, nodes[1].REST), at(t, nodes[2].Console+"/rest")
-	a.create("t", 1)
+	a, b, c := clientAt(t, nodes[0].REST), clientAt(t, nodes[1].REST), clientAt(t, nodes[2].Console+"/rest")
+	a.createTopic("t", 1)
 	awaitTopic(t, nodes)
-	a.sending("binary").want(`POST /topics/t {"records":[{"value":"MA==","timestamp":4000,"headers":[{"key":"h","value":"eA=="}]},{"value":"MQ==","timestamp":5000},{"value":"ew=="},{"value":"Mw=="}]}`, 200)
-	a.sending("binary").want(`POST /topics/t {"records":[{"value":"MA==","partition":"7"}]}`, 404)
+	a.withFormat("binary").want(`POST /topics/t {"records":[{"value":"MA==","timestamp":4000,"headers":[{"key":"h","value":"eA=="}]},{"value":"MQ==","timestamp":5000},{"value":"ew=="},{"value":"Mw=="}]}`, 200)
+	a.withFormat("binary").want(`POST /topics/t {"records":[{"value":"MA==","partition":"7"}]}`, 404)
 	create := `POST /consumers/g {"name":"i","format":"json","auto.offset.reset":"earliest"}`
 	b.want(create, 200, b.base+instance)
 	a.want(create, 409, "40902")
@@ -37,11 +37,11 @@ func TestConsumerWorksThroughAnyNode(t *testing.T) {
 	a.with("Accept", "application/vnd.kafka.avro.v2+json").want(poll, 406, "40601")
 	a.await(poll, 200, `[{"topic":"t","key":null,"value":0,"partition":0,"offset":0,"timestamp":4000,"headers":[{"key":"h","value":"eA=="}]},`, `"offset":1`, `!"offset":3`)
 	c.want("GET "+instance+"/subscription", 200, `["t"]`)
-	c.want("GET "+instance+"/offsets", 200, `"offsets":[]`) // Nothing is committed until the client comes again.
+	c.want("GET "+instance+"/offsets", 200, `"offsets":[]`) // Auto-commit happens only at the next poll.
 	c.want(poll, 422, "Offset 2 of t-0")
 	c.want("GET "+instance+"/offsets", 200, `"offset":2`)
 	b.want("POST "+instance+`/positions {"offsets":[{"topic":"t","partition":"0","offset":"3"}]}`, 204)
-	b.want("HEAD "+instance+"/records", 405) // It would lose them.
+	b.want("HEAD "+instance+"/records", 405) // A HEAD request would discard the polled records.
 	a.want(poll, 200, `"value":3`)
 	a.want("POST "+instance+`/offsets {"offsets":[{"topic":"t","partition":0,"offset":0,"metadata":"m"}]}`, 200)
 	a.want("GET "+instance+`/offsets {"partitions":[{"topic":"t","partition":0}]}`, 200, `"offset":1,"metadata":"m"`)
@@ -58,10 +58,10 @@ func TestConsumerWorksThroughAnyNode(t *testing.T) {
 	a.want(poll, 404, "Create it again")
 }
 
-func TestConsumersShareAndHandOver(t *testing.T) {
+func TestConsumerInstancesRebalanceAndResumeAtCommittedOffsets(t *testing.T) {
 	t.Parallel()
-	u := at(t, start(t, 1)[0].REST).sending("json")
-	u.create("t", 2)
+	u := clientAt(t, start(t, 1)[0].REST).withFormat("json")
+	u.createTopic("t", 2)
 	const other, send = "/consumers/g/instances/j", `POST /topics/t {"records":[{"value":1,"partition":0},{"value":1,"partition":1}]}`
 	u.want(send, 200)
 	u.want(`POST /consumers/g {"name":"i","auto.offset.reset":"earliest"}`, 200)
@@ -77,16 +77,16 @@ func TestConsumersShareAndHandOver(t *testing.T) {
 
 func TestIdleConsumerIsClosed(t *testing.T) {
 	t.Parallel()
-	u := at(t, start(t, 1, "moldau.rest.consumer.instance.timeout.ms=50")[0].REST)
+	u := clientAt(t, start(t, 1, "moldau.rest.consumer.instance.timeout.ms=50")[0].REST)
 	u.want(`POST /consumers/g {"format":"xml"}`, 422, "42204")
 	u.want(`POST /consumers/g {"name":"i"}`, 200)
 	u.await("GET "+instance, 404)
 }
 
-func TestOneClientCannotKeepAllConsumerInstances(t *testing.T) {
+func TestOneClientCannotMonopolizeConsumerInstances(t *testing.T) {
 	t.Parallel()
 	node := start(t, 1, "moldau.http.kafka.listener=PLAINTEXT")[0]
-	greedy, other := from(t, node, "10.0.0.1"), from(t, node, "10.0.0.2")
+	greedy, other := clientFrom(t, node, "10.0.0.1"), clientFrom(t, node, "10.0.0.2")
 	greedy.want(`POST /consumers/g {"name":"i"}`, 200)
 	greedy.want(`POST /consumers/g {"name":"unused"}`, 200)
 	for range maxConsumers - 2 {
@@ -97,17 +97,18 @@ func TestOneClientCannotKeepAllConsumerInstances(t *testing.T) {
 	other.want("POST /consumers/g {}", 200)
 	greedy.await("GET /consumers/g/instances/unused", 404, "limit for consumer instances")
 	greedy.want("GET "+instance+"/assignments", 200)
-	at(t, node.Console).want("GET /metrics", 200,
+	clientAt(t, node.Console).want("GET /metrics", 200,
 		`moldau_http_rejections_total{resource="consumer instances",action="rejected"} 1`,
 		`moldau_http_rejections_total{resource="consumer instances",action="revoked"} 1`)
 }
 
-// A group member connects with the client options of the address that subscribed. They expire with their identity.
-func TestMemberKeepsItsIdentityWhenTheCallerMoves(t *testing.T) {
+// A group member connects with the client options of the address that subscribed. Those options stop working when that
+// address's identity expires, so the instance must keep the identity alive.
+func TestGroupMemberKeepsItsIdentityWhenClientAddressChanges(t *testing.T) {
 	t.Parallel()
 	node := start(t, 1)[0]
-	at(t, node.REST).create("t", 1)
-	var lifetimes sync.Map // From an address to the context of its latest identity.
+	clientAt(t, node.REST).createTopic("t", 1)
+	var lifetimes sync.Map // lifetimes maps each client address to the context of its latest identity.
 	seed := []kgo.Opt{kgo.SeedBrokers(node.Kafka)}
 	host := service.NewHost(service.Options{
 		Config:   config.HTTP{MaxRequestBytes: 1 << 20, ConsumerInstanceTimeout: time.Hour},
@@ -121,7 +122,9 @@ func TestMemberKeepsItsIdentityWhenTheCallerMoves(t *testing.T) {
 	server := &service.Server{MaxConnections: 100, Logger: slog.New(slog.DiscardHandler)}
 	defer server.Close()
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { host.Serve(service.REST, w, r) })
-	caller := func(address string) user { return at(t, "http://"+servicetest.Listen(t, server, handler, address)) }
+	caller := func(address string) testClient {
+		return clientAt(t, "http://"+servicetest.Listen(t, server, handler, address))
+	}
 	lifetime := func(address string) context.Context {
 		ctx, _ := lifetimes.Load(address)
 		return ctx.(context.Context)

@@ -19,10 +19,12 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// maxConsumers bounds the instances of a node, and those of others that it remembers.
+// maxConsumers limits the number of consumer instances on a node, and the number of cached locations of instances on
+// other nodes.
 const maxConsumers = 1024
 
-// consumerName names an instance. Each user has their own names, so nobody can take or guess another's.
+// consumerName identifies a consumer instance. It includes the principal, so one user cannot occupy or access the
+// instance names of another.
 type consumerName struct{ principal, group, instance string }
 
 func (n consumerName) path() string {
@@ -34,47 +36,47 @@ func (n consumerName) notFound() error {
 		"stopped, or its node reached the limit for consumer instances. Create it again", n.instance)
 }
 
-// consumers are the instances of this node.
+// consumers is the set of consumer instances on this node.
 type consumers struct {
 	running sync.WaitGroup
 	slots   *fair.Pool
 
-	mu   sync.Mutex // Guards the fields below.
-	here map[consumerName]*consumer
-	// elsewhere has the broker at which an instance was last found.
-	elsewhere map[consumerName]int32
+	mu    sync.Mutex // mu guards the fields below.
+	local map[consumerName]*consumer
+	// remote caches the ID of the broker on which each remote instance was last found.
+	remote map[consumerName]int32
 }
 
 func (cs *consumers) get(name consumerName) *consumer {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	return cs.here[name]
+	return cs.local[name]
 }
 
-var errConsumerExists = service.Errorf(40902, "The group has a consumer instance of this name already: delete that, or choose another name")
+var errConsumerExists = service.Errorf(40902, "The group already has a consumer instance with this name: delete that instance, or choose another name")
 
 func (cs *consumers) add(k *consumer) error {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	if cs.here[k.name] != nil {
+	if cs.local[k.name] != nil {
 		return errConsumerExists
 	}
 	var err error
 	if k.slot, err = cs.slots.TryAcquire(k.owner.FairClient(func(error) { close(k.revoked) }), 1); err != nil {
 		return err
 	}
-	if cs.here == nil {
-		cs.here = map[consumerName]*consumer{}
+	if cs.local == nil {
+		cs.local = map[consumerName]*consumer{}
 	}
-	cs.here[k.name] = k
+	cs.local[k.name] = k
 	return nil
 }
 
 func (cs *consumers) remove(k *consumer) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	if cs.here[k.name] == k {
-		delete(cs.here, k.name)
+	if cs.local[k.name] == k {
+		delete(cs.local, k.name)
 	}
 	k.slot.Release()
 }
@@ -101,7 +103,7 @@ func (c *call) createConsumer() (any, error) {
 		"isolation.level": {body.Isolation},
 	}}
 	k := &consumer{
-		proxy: c.proxy, owner: c.id, name: c.consumerName(), turns: make(chan (<-chan struct{})), done: make(chan struct{}),
+		proxy: c.proxy, owner: c.id, name: c.consumerName(), requests: make(chan (<-chan struct{})), done: make(chan struct{}),
 		reset: q.choice("auto.offset.reset", "latest", "earliest", "none"), autoCommit: q.choice("auto.commit.enable", "true", "false") == "true",
 		minBytes: q.number("fetch.min.bytes", 1), waitMs: q.number("consumer.request.timeout.ms", 1000),
 		uncommitted: q.choice("isolation.level", "read_uncommitted", "read_committed") == "read_uncommitted",
@@ -116,20 +118,21 @@ func (c *call) createConsumer() (any, error) {
 	}
 	k.name.instance = cmp.Or(body.ID, body.Name, "rest-consumer-"+strings.ToLower(rand.Text()))
 	if len(k.name.instance)+len(k.name.group) > 1000 {
-		return nil, service.Errorf(42204, "The names of group and instance have more than 1,000 bytes: choose shorter ones")
+		return nil, service.Errorf(42204, "The group name and instance name together exceed 1,000 bytes: choose shorter names")
 	}
-	// An instance takes a share of a limited pool and may evict the instance of another user.
+	// Authorize first, because an instance uses a slot of a limited pool and may evict the instance of another user.
 	if err := c.id.Authorize(c.ctx, kmsg.ACLResourceTypeGroup, k.name.group, kmsg.ACLOperationRead); err != nil {
 		return nil, err
 	}
 	if err := c.consumers.add(k); err != nil {
 		return nil, err
 	}
-	// Each node takes the name before it asks the others: of two at once, not both succeed. One that
-	// does not answer is taken for dead, or a client could not replace an instance that it has lost.
+	// Each node registers the name locally before it queries the other nodes, so two concurrent requests for one name
+	// cannot both succeed. A node that does not respond is assumed to be down. Otherwise a client could not replace an
+	// instance that was on a failed node.
 	var err error
 	if body.ID+body.Name != "" {
-		if _, missing := c.locate(k.name); missing == nil {
+		if _, locateErr := c.locate(k.name); locateErr == nil {
 			err = errConsumerExists
 		}
 	}
@@ -150,7 +153,8 @@ func (c *call) consumerAddress(name consumerName) object {
 	return object{"instance_id": name.instance, "base_uri": service.BaseURL(c.r) + name.path()}
 }
 
-// describeConsumer does not wait for the instance's turn: it is how the nodes ask each other.
+// describeConsumer returns the ID and URL of a consumer instance. Nodes use this endpoint to locate instances, so it
+// does not wait for the instance's other requests.
 func (c *call) describeConsumer() (_ any, err error) {
 	if c.consumers.get(c.consumerName()) == nil {
 		_, err = c.locate(c.consumerName())
@@ -158,9 +162,10 @@ func (c *call) describeConsumer() (_ any, err error) {
 	return c.consumerAddress(c.consumerName()), err
 }
 
-// atConsumer serves a request at its instance, one after the other, on whichever node that is.
-func atConsumer(serve func(*consumer, *call) (any, error)) func(*call) (any, error) {
-	return func(c *call) (answer any, err error) {
+// onInstance returns a handler that runs serve on the consumer instance named in the path, one request at a time. If
+// the instance is on another node, the handler forwards the request there.
+func onInstance(serve func(*consumer, *call) (any, error)) func(*call) (any, error) {
+	return func(c *call) (resp any, err error) {
 		name := c.consumerName()
 		k := c.consumers.get(name)
 		if k == nil {
@@ -173,13 +178,13 @@ func atConsumer(serve func(*consumer, *call) (any, error)) func(*call) (any, err
 		finished := make(chan struct{})
 		defer close(finished)
 		select {
-		case k.turns <- finished:
+		case k.requests <- finished:
 			if err := k.followCaller(c); err != nil {
 				return nil, err
 			}
 			k.slot.Renew()
-			answer, err = serve(k, c)
-			return answer, c.onGroup(err, kmsg.ACLOperationRead)
+			resp, err = serve(k, c)
+			return resp, c.explainGroupError(err, kmsg.ACLOperationRead)
 		case <-k.done:
 			return nil, name.notFound()
 		case <-c.ctx.Done():
@@ -188,49 +193,49 @@ func atConsumer(serve func(*consumer, *call) (any, error)) func(*call) (any, err
 	}
 }
 
-// locate finds the other broker that has an instance.
+// locate returns the ID of the other broker that hosts a consumer instance.
 func (c *call) locate(name consumerName) (int32, error) {
 	if c.host.Node == nil || c.id.Forwarded {
 		return 0, name.notFound()
 	}
 	cs := &c.consumers
 	cs.mu.Lock()
-	node, known := cs.elsewhere[name]
-	delete(cs.elsewhere, name)
+	node, known := cs.remote[name]
+	delete(cs.remote, name)
 	cs.mu.Unlock()
 	var err error
 	if known {
-		_, err = c.askFor(name, []int32{node})
+		_, err = c.queryNodes(name, []int32{node})
 	}
 	if !known || err != nil {
-		node, err = c.askFor(name, slices.DeleteFunc(c.host.Node.Brokers(), func(id int32) bool { return id == c.host.Node.ID }))
+		node, err = c.queryNodes(name, slices.DeleteFunc(c.host.Node.Brokers(), func(id int32) bool { return id == c.host.Node.ID }))
 	}
 	if err != nil {
 		return 0, err
 	}
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	if cs.elsewhere == nil || len(cs.elsewhere) >= maxConsumers {
-		cs.elsewhere = map[consumerName]int32{}
+	if cs.remote == nil || len(cs.remote) >= maxConsumers {
+		cs.remote = map[consumerName]int32{}
 	}
-	cs.elsewhere[name] = node
+	cs.remote[name] = node
 	return node, nil
 }
 
-func (c *call) askFor(name consumerName, nodes []int32) (int32, error) {
+func (c *call) queryNodes(name consumerName, nodes []int32) (int32, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, 10*time.Second)
 	defer cancel()
 	found := make(chan int32, len(nodes))
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, node := range nodes {
-		asking.Go(func() {
-			if answer, err := c.host.Call(ctx, c.id, node, service.REST, http.MethodGet, name.path(), nil); err == nil && answer.Status == http.StatusOK {
+		wg.Go(func() {
+			if resp, err := c.host.Call(ctx, c.id, node, service.REST, http.MethodGet, name.path(), nil); err == nil && resp.Status == http.StatusOK {
 				found <- node
 				cancel()
 			}
 		})
 	}
-	if asking.Wait(); len(found) == 0 {
+	if wg.Wait(); len(found) == 0 {
 		return 0, name.notFound()
 	}
 	return <-found, nil

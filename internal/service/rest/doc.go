@@ -1,13 +1,16 @@
-// Package rest is Kafka over HTTP: the APIs v2 and v3 of Confluent's REST proxy, and a way to read
-// records that keeps no state. docs/compat/rest.md lists every endpoint.
+// Package rest provides Kafka over HTTP. It implements the v2 and v3 APIs of Confluent's REST proxy, and adds a
+// stateless endpoint for reading records. docs/compat/rest.md lists every endpoint.
 //
-// routes is the table of them; each is a method of call, which is one request with the identity of
-// its sender. The only state is that of v2's consumer instances. One lives on the node that made it,
-// and the others find it there.
+// The function routes returns the endpoint table. Each handler receives a call, which holds one request and the
+// identity of its sender. The only state is that of v2 consumer instances. An instance exists on the node that created
+// it, and other nodes forward its requests there.
 //
-// What always holds: every request to the cluster is made as the user; no record leaves but through
-// a serde.View with the user's mask; nothing is fetched that nobody waits for; an instance serves
-// only the principal that made it, and commits by itself only what an earlier request has given out.
+// Invariants:
+//   - Every request to the cluster is made as the calling user.
+//   - Every record that is returned passes through a serde.View with the user's field mask.
+//   - Records are fetched only while a client is waiting for them.
+//   - A consumer instance serves only the principal that created it.
+//   - Auto-commit covers only records that an earlier request has delivered.
 //
-// Login, CORS and the bounds on requests are package web's. At Confluent: kafka-rest.
+// Package service handles authentication, CORS and request limits. At Confluent: kafka-rest.
 package rest

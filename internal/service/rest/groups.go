@@ -16,13 +16,13 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// describeGroups returns the group of the path, or all that consume if it has none.
+// describeGroups describes the group named in the request path, or all consuming groups if the path names none.
 func (c *call) describeGroups() ([]*client.Group, error) {
-	turn, err := c.describing.Acquire(c.ctx, 1)
+	lease, err := c.describing.Acquire(c.ctx, 1)
 	if err != nil {
 		return nil, err
 	}
-	defer turn.Release()
+	defer lease.Release()
 	name := c.r.PathValue("group")
 	groups, err := c.findGroups(name)
 	groups = slices.DeleteFunc(groups, func(g *client.Group) bool {
@@ -34,12 +34,13 @@ func (c *call) describeGroups() ([]*client.Group, error) {
 	if shards, ok := errors.AsType[*kadm.ShardErrors](err); ok {
 		err = shards.Errs[0].Err
 	}
-	return groups, c.onGroup(err, kmsg.ACLOperationDescribe)
+	return groups, c.explainGroupError(err, kmsg.ACLOperationDescribe)
 }
 
 func (c *call) findGroups(name string) (groups []*client.Group, err error) {
 	if name != "" {
-		// This tells a missing right from a missing group, and needs only its coordinator.
+		// Describe the group directly first. That distinguishes a missing permission from a missing group, and needs
+		// only the group's coordinator.
 		g := &client.Group{Group: name, Type: client.ClassicGroup, State: "Dead"}
 		if err := client.DescribeGroups(c.ctx, c.id.Client(), g); err != nil || g.State != "Dead" {
 			return []*client.Group{g}, err
@@ -56,13 +57,13 @@ func (c *call) findGroups(name string) (groups []*client.Group, err error) {
 
 func (c *call) groups() ([]object, error) {
 	groups, err := c.describeGroups()
-	return each(groups, func(g *client.Group) object {
-		at := place{"consumer-groups", g.Group}
+	return mapSlice(groups, func(g *client.Group) object {
+		at := resourcePath{"consumer-groups", g.Group}
 		return c.resource("KafkaConsumerGroup", at, object{
 			"consumer_group_id": g.Group, "is_simple": g.ProtocolType == "", "partition_assignor": g.Assignor,
 			"state": strings.ToUpper(strings.NewReplacer("Rebalance", "_Rebalance", "Ready", "_Ready").Replace(g.State)), "type": strings.ToUpper(g.Type),
 			"is_mixed_consumer_group": slices.ContainsFunc(g.Members, func(m client.Member) bool { return m.Classic }),
-			"coordinator":             c.relatedBroker(g.Coordinator), "consumers": c.related(at.and("consumers")), "lag_summary": c.related(at.and("lag-summary")),
+			"coordinator":             c.relatedBroker(g.Coordinator), "consumers": c.related(at.join("consumers")), "lag_summary": c.related(at.join("lag-summary")),
 		})
 	}), err
 }
@@ -75,21 +76,21 @@ func (c *call) selectedMembers() ([]client.Member, error) {
 	return slices.DeleteFunc(groups[0].Members, func(m client.Member) bool { return !c.selects("consumer", m.MemberID) }), nil
 }
 
-// ofGroup makes a resource below the group of the path.
-func (c *call) ofGroup(kind string, below place, fields object) object {
+// groupResource returns a v3 resource that belongs to the group named in the request path.
+func (c *call) groupResource(kind string, subpath resourcePath, fields object) object {
 	fields["consumer_group_id"] = c.r.PathValue("group")
-	return c.resource(kind, c.inGroup(below...), fields)
+	return c.resource(kind, c.groupPath(subpath...), fields)
 }
 
-func (c *call) inGroup(below ...any) place {
-	return place{"consumer-groups", c.r.PathValue("group")}.and(below...)
+func (c *call) groupPath(subpath ...any) resourcePath {
+	return resourcePath{"consumer-groups", c.r.PathValue("group")}.join(subpath...)
 }
 
 func (c *call) members() ([]object, error) {
 	members, err := c.selectedMembers()
-	return each(members, func(m client.Member) object {
-		return c.ofGroup("KafkaConsumer", place{"consumers", m.MemberID}, object{
-			"consumer_id": m.MemberID, "instance_id": m.InstanceID, "client_id": m.ClientID, "assignments": c.related(c.inGroup("consumers", m.MemberID, "assignments")),
+	return mapSlice(members, func(m client.Member) object {
+		return c.groupResource("KafkaConsumer", resourcePath{"consumers", m.MemberID}, object{
+			"consumer_id": m.MemberID, "instance_id": m.InstanceID, "client_id": m.ClientID, "assignments": c.related(c.groupPath("consumers", m.MemberID, "assignments")),
 		})
 	}), err
 }
@@ -102,9 +103,9 @@ func (c *call) assignments() (found []object, err error) {
 	for _, topic := range slices.Sorted(maps.Keys(members[0].Assigned)) {
 		for _, p := range members[0].Assigned[topic] {
 			if c.selects("topic", topic) && c.selects("partition", p) {
-				found = append(found, c.ofGroup("KafkaConsumerAssignment", place{"consumers", members[0].MemberID, "assignments", topic, "partitions", p}, object{
+				found = append(found, c.groupResource("KafkaConsumerAssignment", resourcePath{"consumers", members[0].MemberID, "assignments", topic, "partitions", p}, object{
 					"consumer_id": members[0].MemberID, "topic_name": topic, "partition_id": p,
-					"partition": c.related(place{"topics", topic, "partitions", p}), "lag": c.related(c.inGroup("lags", topic, "partitions", p)),
+					"partition": c.related(resourcePath{"topics", topic, "partitions", p}), "lag": c.related(c.groupPath("lags", topic, "partitions", p)),
 				}))
 			}
 		}
@@ -112,14 +113,15 @@ func (c *call) assignments() (found []object, err error) {
 	return found, nil
 }
 
-// partitionLag is how far a group is behind in a partition. Member is zero if nobody has it.
+// partitionLag is a group's lag in one partition. Member is the zero value if the partition is not assigned.
 type partitionLag struct {
 	kadm.Offset
 	End, Lag int64
 	Member   client.Member
 }
 
-// selectedLags are those of partitions in which the group has begun, the largest first.
+// selectedLags returns the group's lag for each partition that the path selects and for which the group has an offset.
+// The largest lag comes first.
 func (c *call) selectedLags() (found []partitionLag, err error) {
 	groups, err := c.describeGroups()
 	if err != nil {
@@ -136,7 +138,7 @@ func (c *call) selectedLags() (found []partitionLag, err error) {
 		if !c.selects("topic", o.Topic) || !c.selects("partition", o.Partition) {
 			continue
 		}
-		err = cmp.Or(err, o.Err) // Else a sum without it would pass for the whole.
+		err = cmp.Or(err, o.Err) // Report the partition's error. Otherwise an incomplete total lag would look complete.
 		end, listed := ends.Lookup(o.Topic, o.Partition)
 		if lag, ok := progress.Lag(o.Topic, o.Partition, end.Offset); ok && listed {
 			l := partitionLag{Offset: o.Offset, End: end.Offset, Lag: lag}
@@ -165,8 +167,8 @@ func ownersOf(g *client.Group) map[kafka.TopicPartition]*client.Member {
 
 func (c *call) lags() ([]object, error) {
 	lags, err := c.selectedLags()
-	return each(lags, func(l partitionLag) object {
-		return c.ofGroup("KafkaConsumerLag", place{"lags", l.Topic, "partitions", l.Partition}, object{
+	return mapSlice(lags, func(l partitionLag) object {
+		return c.groupResource("KafkaConsumerLag", resourcePath{"lags", l.Topic, "partitions", l.Partition}, object{
 			"topic_name": l.Topic, "partition_id": l.Partition, "current_offset": l.At, "log_end_offset": l.End, "lag": l.Lag,
 			"consumer_id": l.Member.MemberID, "instance_id": l.Member.InstanceID, "client_id": l.Member.ClientID,
 		})
@@ -176,16 +178,16 @@ func (c *call) lags() ([]object, error) {
 func (c *call) lagSummary() (any, error) {
 	lags, err := c.selectedLags()
 	if len(lags) == 0 {
-		return nil, cmp.Or(err, service.Errorf(http.StatusNotFound, "Group %s has committed no offsets yet, and so has no lag", c.r.PathValue("group")))
+		return nil, cmp.Or(err, service.Errorf(http.StatusNotFound, "Group %s has not committed any offsets yet, so it has no lag", c.r.PathValue("group")))
 	}
 	worst, total := lags[0], int64(0)
 	for _, lag := range lags {
 		total += lag.Lag
 	}
-	return c.ofGroup("KafkaConsumerGroupLagSummary", place{"lag-summary"}, object{
+	return c.groupResource("KafkaConsumerGroupLagSummary", resourcePath{"lag-summary"}, object{
 		"total_lag": total, "max_lag": worst.Lag, "max_lag_topic_name": worst.Topic, "max_lag_partition_id": worst.Partition,
 		"max_lag_consumer_id": worst.Member.MemberID, "max_lag_instance_id": worst.Member.InstanceID, "max_lag_client_id": worst.Member.ClientID,
-		"max_lag_consumer":  c.related(c.inGroup("consumers", worst.Member.MemberID)),
-		"max_lag_partition": c.related(place{"topics", worst.Topic, "partitions", worst.Partition}),
+		"max_lag_consumer":  c.related(c.groupPath("consumers", worst.Member.MemberID)),
+		"max_lag_partition": c.related(resourcePath{"topics", worst.Topic, "partitions", worst.Partition}),
 	}), err
 }

@@ -6,11 +6,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-func TestGroupsOfEveryType(t *testing.T) {
+func TestGroupEndpointsCoverConsumerAndShareGroups(t *testing.T) {
 	t.Parallel()
 	node := start(t, 1, "group.share.min.heartbeat.interval.ms=100", "group.share.heartbeat.interval.ms=100")[0]
-	u := at(t, node.REST)
-	u.create("t", 1)
+	u := clientAt(t, node.REST)
+	u.createTopic("t", 1)
 	for name, opts := range map[string][]kgo.Opt{
 		"CONSUMER": {kgo.ConsumerGroup("CONSUMER"), kgo.ServerSideBalancer()}, "SHARE": {kgo.ShareGroup("SHARE")},
 	} {
@@ -21,9 +21,9 @@ func TestGroupsOfEveryType(t *testing.T) {
 		defer member.Close()
 		group := "GET " + v3 + "/consumer-groups/" + name
 		u.await(group, 200, `"state":"STABLE"`, `"type":"`+name)
-		// A share group begins at the end, whenever it first fetches.
+		// A share group starts at the log end when it first fetches, so keep producing until a record arrives.
 		for member.PollFetches(nil).Empty() { //nolint:staticcheck // Without a context it does not wait.
-			u.sending("json").want(`POST /topics/t {"records":[{"value":1}]}`, 200)
+			u.withFormat("json").want(`POST /topics/t {"records":[{"value":1}]}`, 200)
 		}
 		if name == "CONSUMER" {
 			member.CommitUncommittedOffsets(t.Context())

@@ -10,21 +10,22 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// plainMedia is the media type of v2 where there are no records.
+// plainMedia is the v2 media type for bodies that contain no records.
 const plainMedia = "application/vnd.kafka.v2+json"
 
-// mediaOf is the media type of v2 with records of a format.
+// mediaOf returns the v2 media type for records in the given format.
 func mediaOf(format serde.Type) string {
 	return "application/vnd.kafka." + strings.ToLower(string(format)) + ".v2+json"
 }
 
-// parseFormat reads the name of an embedded format of v2.
+// parseFormat parses the name of a v2 embedded format and reports whether it is supported.
 func parseFormat(name string) (serde.Type, bool) {
 	format := serde.Type(strings.ToUpper(name))
 	return format, format == serde.Binary || format == serde.JSON || format.HasSchema()
 }
 
-// formatOf reads a media type of v2, or of v1 before it. The format is empty if it names none.
+// formatOf returns the embedded format of a v1 or v2 media type, and reports whether the media type is supported. The
+// format is empty for a generic type such as application/json.
 func formatOf(media string) (serde.Type, bool) {
 	media, _, _ = strings.Cut(strings.ToLower(media), ";")
 	media = strings.TrimSpace(media)
@@ -39,8 +40,8 @@ func formatOf(media string) (serde.Type, bool) {
 	return parseFormat(rest[1:])
 }
 
-// accepted returns the formats of those media types of Accept that are known.
-func (c *call) accepted() (formats []serde.Type) {
+// acceptedFormats returns the formats of the supported media types in the Accept header.
+func (c *call) acceptedFormats() (formats []serde.Type) {
 	for media := range strings.SplitSeq(strings.Join(c.r.Header.Values("Accept"), ","), ",") {
 		if format, ok := formatOf(media); ok {
 			formats = append(formats, format)
@@ -50,8 +51,8 @@ func (c *call) accepted() (formats []serde.Type) {
 }
 
 func (c *call) negotiate() error {
-	if len(c.accepted()) == 0 {
-		return service.Errorf(http.StatusNotAcceptable, "Accept names nothing that is served here: ask for %s", plainMedia)
+	if len(c.acceptedFormats()) == 0 {
+		return service.Errorf(http.StatusNotAcceptable, "The Accept header contains no supported media type: use %s", plainMedia)
 	}
 	if c.r.Header.Get("Accept") != "application/json" {
 		c.w.Header().Set("Content-Type", plainMedia)
@@ -59,12 +60,12 @@ func (c *call) negotiate() error {
 	return nil
 }
 
-// sentFormat returns the format of the records in the request.
-func (c *call) sentFormat() (serde.Type, error) {
+// requestFormat returns the format of the records in the request body, based on the Content-Type header.
+func (c *call) requestFormat() (serde.Type, error) {
 	media := c.r.Header.Get("Content-Type")
 	format, ok := formatOf(media)
 	if !ok && media != "application/octet-stream" {
-		return "", service.Errorf(http.StatusUnsupportedMediaType, "Content-Type %s names no format: send %s, or the same with binary, avro, protobuf or jsonschema", media, mediaOf(serde.JSON))
+		return "", service.Errorf(http.StatusUnsupportedMediaType, "Content-Type %s is not supported: send %s, or the same with binary, avro, protobuf or jsonschema", media, mediaOf(serde.JSON))
 	}
 	return cmp.Or(format, serde.Binary), nil
 }

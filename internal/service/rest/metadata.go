@@ -24,13 +24,14 @@ type (
 	partitionMetadata = kmsg.MetadataResponseTopicPartition
 )
 
-// metadata asks the cluster, and no cache, and sorts the answer.
+// metadata sends a Metadata request, bypassing the client's cache, and returns the response with brokers, topics and
+// partitions sorted.
 func (c *call) metadata(req kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
 	resp, err := req.RequestWith(c.ctx, c.id.Client())
 	if err != nil {
 		return nil, err
 	}
-	sorted := *resp // The client keeps parts of it.
+	sorted := *resp // Sort a copy, because the Kafka client retains parts of the response.
 	sorted.Brokers = slices.SortedFunc(slices.Values(resp.Brokers), func(a, b kmsg.MetadataResponseBroker) int { return cmp.Compare(a.NodeID, b.NodeID) })
 	sorted.Topics = slices.SortedFunc(slices.Values(resp.Topics), func(a, b topicMetadata) int { return cmp.Compare(*a.Topic, *b.Topic) })
 	for i, t := range sorted.Topics {
@@ -43,13 +44,13 @@ func (c *call) clusterMetadata() (*kmsg.MetadataResponse, error) {
 	return c.metadata(kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{}})
 }
 
-// topicsMetadata returns the topic of the path, or all if it has none.
+// topicsMetadata returns the metadata of the topic named in the request path, or of all topics if the path names none.
 func (c *call) topicsMetadata(req kmsg.MetadataRequest, op kmsg.ACLOperation) ([]topicMetadata, error) {
 	name := c.r.PathValue("topic")
 	if name != "" {
 		req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
 	}
-	// A topic that this request creates, or the last one has at another broker, takes a moment.
+	// Retry briefly, because the metadata of a newly created topic takes time to reach all brokers.
 	for attempt := 1; ; attempt++ {
 		resp, err := c.metadata(req)
 		if err != nil {
@@ -61,18 +62,18 @@ func (c *call) topicsMetadata(req kmsg.MetadataRequest, op kmsg.ACLOperation) ([
 		if err = kerr.UnknownTopicOrPartition; len(resp.Topics) == 1 {
 			err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
 		}
-		if kerr.IsRetriable(err) && (attempt < 4 || req.AllowAutoTopicCreation && attempt < 40) && pause.For(c.ctx, retryPause) == nil {
+		if kerr.IsRetriable(err) && (attempt < 4 || req.AllowAutoTopicCreation && attempt < 40) && pause.For(c.ctx, retryDelay) == nil {
 			continue
 		}
 		if errors.Is(err, kerr.UnknownTopicOrPartition) {
 			return nil, service.Errorf(c.byVersion(40401, 40403), "Topic %s not found. To create it, run: %s",
 				name, c.id.Suggest("moldau topics create "+acl.Quote(name)))
 		}
-		return resp.Topics, c.onTopic(err, name, op)
+		return resp.Topics, c.explainTopicError(err, name, op)
 	}
 }
 
-// byVersion returns the code of an error that the two APIs tell differently.
+// byVersion returns the error code v2 or v3, depending on the API version of the request.
 func (c *call) byVersion(v2, v3 int) int {
 	if strings.HasPrefix(c.r.URL.Path, "/v3/") {
 		return v3
@@ -80,8 +81,8 @@ func (c *call) byVersion(v2, v3 int) int {
 	return v2
 }
 
-// retryPause is the time before something is asked again.
-const retryPause = 50 * time.Millisecond
+// retryDelay is the delay before a metadata request or an empty poll is retried.
+const retryDelay = 50 * time.Millisecond
 
 func (c *call) topicMetadata() (*topicMetadata, error) {
 	topics, err := c.topicsMetadata(kmsg.MetadataRequest{}, kmsg.ACLOperationDescribe)
@@ -91,11 +92,11 @@ func (c *call) topicMetadata() (*topicMetadata, error) {
 	return &topics[0], nil
 }
 
-// partitionOf returns the partition of the path.
+// partitionOf returns the metadata of the partition named in the request path.
 func (c *call) partitionOf(t *topicMetadata) (*partitionMetadata, error) {
 	number, err := strconv.ParseInt(c.r.PathValue("partition"), 10, 32)
 	if err != nil {
-		return nil, service.Errorf(http.StatusNotFound, "A partition is a number, not %q", c.r.PathValue("partition"))
+		return nil, service.Errorf(http.StatusNotFound, "The partition must be a number, not %q", c.r.PathValue("partition"))
 	}
 	if err := checkPartition(t, int32(number)); err != nil {
 		return nil, err
@@ -105,7 +106,7 @@ func (c *call) partitionOf(t *topicMetadata) (*partitionMetadata, error) {
 
 func checkPartition(t *topicMetadata, number int32) error {
 	if number < 0 || int(number) >= len(t.Partitions) {
-		return service.Errorf(40402, "Partition %d not found: %s has 0 to %d", number, *t.Topic, len(t.Partitions)-1)
+		return service.Errorf(40402, "Partition %d not found: topic %s has partitions 0 to %d", number, *t.Topic, len(t.Partitions)-1)
 	}
 	return nil
 }
@@ -118,8 +119,8 @@ func (c *call) partitionMetadata() (*partitionMetadata, error) {
 	return c.partitionOf(t)
 }
 
-// ends gives where the partition of the path starts and ends.
-func (c *call) ends() (id kafka.TopicPartition, start, end int64, err error) {
+// offsetRange returns the start and end offsets of the partition named in the request path.
+func (c *call) offsetRange() (id kafka.TopicPartition, start, end int64, err error) {
 	p, err := c.partitionMetadata()
 	if err != nil {
 		return id, 0, 0, err
@@ -134,8 +135,8 @@ func (c *call) ends() (id kafka.TopicPartition, start, end int64, err error) {
 	return id, starts[id], ends[id], err
 }
 
-// each maps a list, to one that is not null in JSON.
-func each[T, U any](list []T, fn func(T) U) []U {
+// mapSlice applies fn to each element of list. The result is never nil, so JSON encodes it as an array and not as null.
+func mapSlice[T, U any](list []T, fn func(T) U) []U {
 	out := make([]U, len(list))
 	for i, element := range list {
 		out[i] = fn(element)

@@ -18,7 +18,7 @@ func (c *call) operations() *admin.Client {
 // API reports. It returns other errors unchanged.
 func brokerError(err error) error {
 	if rejected, ok := errors.AsType[*client.KafkaError](err); ok {
-		return refusal(rejected.Code.Code, &rejected.BrokerMessage)
+		return responseError(rejected.Code.Code, &rejected.BrokerMessage)
 	}
 	return err
 }

@@ -17,76 +17,77 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// entry is a record that is produced by v3.
-type entry struct {
+// v3Record is a record in the body of a v3 produce request.
+type v3Record struct {
 	envelope
-	Partition *int32     `json:"partition_id"`
-	Key       *entryPart `json:"key"`
-	Value     *entryPart `json:"value"`
+	Partition *int32  `json:"partition_id"`
+	Key       *v3Part `json:"key"`
+	Value     *v3Part `json:"value"`
 }
 
-type entryPart struct {
-	schemaChoice
+type v3Part struct {
+	encodingSpec
 	Data json.RawMessage `json:"data"`
-	// These two come with what has been read here, and is sent again.
+	// Truncated and Masked are present if a client sends back a record that it got from the read endpoint.
 	Truncated bool `json:"truncated"`
 	Masked    bool `json:"masked"`
 }
 
-// produceStream answers each JSON object of the request with a report, while more may come. Those
-// that have arrived together are sent together.
+// produceStream handles a streaming v3 produce request. It writes a delivery report for each JSON object in the request
+// body while the client may still be sending. Records that arrive together are produced together.
 func (c *call) produceStream() (any, error) {
 	p, err := c.newProducer()
 	if err != nil {
 		return nil, err
 	}
 	control := http.NewResponseController(c.w)
-	_ = control.EnableFullDuplex() // HTTP/2 has it anyway.
+	_ = control.EnableFullDuplex() // Ignore the error, because HTTP/2 is always full duplex.
 	c.w.Header().Set("Content-Type", "application/json")
 	out, body := service.NewStream(c.w), c.host.NewBody(c.r)
 	defer body.Release()
-	for in, begun := json.NewDecoder(body), false; ; begun = true {
-		_ = control.SetReadDeadline(time.Now().Add(2 * service.Timeout)) // Not every writer has one.
+	for in, started := json.NewDecoder(body), false; ; started = true {
+		_ = control.SetReadDeadline(time.Now().Add(2 * service.Timeout)) // Not every ResponseWriter supports deadlines.
 		if c.r.Context().Err() != nil {
 			return written{}, nil
 		}
-		entries, err := arrived(in)
-		if !begun && len(entries) == 0 {
+		entries, err := readAvailable(in)
+		if !started && len(entries) == 0 {
 			c.w.Header().Set("Connection", "close")
 			return nil, service.JSONError(err)
 		}
-		// A stream has no deadline as a whole, so each group of records gets the time of one request.
+		// A stream has no overall deadline, so each group of records gets the timeout of one request.
 		ctx, cancel := context.WithTimeout(c.r.Context(), service.Timeout)
 		c.ctx = ctx
 		reports := p.deliver(entries)
 		cancel()
 		if err != nil && !errors.Is(err, io.EOF) {
-			reports = append(reports, failure(service.JSONError(err)))
+			reports = append(reports, errorReport(service.JSONError(err)))
 		}
 		for _, report := range reports {
-			_, _ = out.Write(append(serde.Marshal(report), "\r\n"...)) // Flush tells.
+			_, _ = out.Write(append(serde.Marshal(report), "\r\n"...)) // Flush reports any write error.
 		}
 		if out.Flush() != nil || err != nil {
 			return written{}, nil
 		}
-		// A decoder keeps the memory of its largest record.
-		ahead, _ := io.ReadAll(in.Buffered()) // It is in memory.
+		// Replace the JSON decoder, because it retains a buffer as large as its largest record.
+		buffered, _ := io.ReadAll(in.Buffered()) // Reading from an in-memory buffer cannot fail.
 		body.Release()
-		body.Unread(ahead)
+		body.Unread(buffered)
 		in = json.NewDecoder(body)
 	}
 }
 
-// arrived waits for one object, and goes on while the next has begun to come.
-func arrived(in *json.Decoder) (entries []json.RawMessage, err error) {
+// readAvailable blocks until it has decoded one JSON object. It then decodes further objects while their first bytes
+// are already buffered, up to 1,000 objects or 32 KiB.
+func readAvailable(in *json.Decoder) (entries []json.RawMessage, err error) {
 	for len(entries) < 1000 && in.InputOffset() < 32<<10 {
 		var raw json.RawMessage
 		if err := in.Decode(&raw); err != nil {
 			return entries, err
 		}
 		entries = append(entries, raw)
-		var ahead [16]byte
-		if n, _ := in.Buffered().Read(ahead[:]); len(bytes.TrimSpace(ahead[:n])) == 0 {
+		var buffered [16]byte
+		if n, _ := in.Buffered().Read(buffered[:]); len(bytes.TrimSpace(buffered[:n])) == 0 {
 			break
 		}
 	}
@@ -99,14 +100,14 @@ func (c *call) produceBatch() (any, error) {
 		return nil, err
 	}
 	distinct := map[string]bool{}
-	ids := each(body.Entries, func(raw json.RawMessage) string {
+	ids := mapSlice(body.Entries, func(raw json.RawMessage) string {
 		var named struct{ ID string }
-		_ = jackson.Unmarshal(raw, &named) // Then it has none.
+		_ = jackson.Unmarshal(raw, &named) // A malformed entry has no ID and is rejected below.
 		distinct[named.ID] = true
 		return named.ID
 	})
 	if len(ids) == 0 || len(distinct) < len(ids) || distinct[""] {
-		return nil, service.Errorf(42208, `A batch has entries, each with an id of its own: {"entries":[{"id":"1","value":…}]}`)
+		return nil, service.Errorf(42208, `A batch must contain entries, each with a unique id: {"entries":[{"id":"1","value":…}]}`)
 	}
 	p, err := c.newProducer()
 	if err != nil {
@@ -125,32 +126,32 @@ func (c *call) produceBatch() (any, error) {
 	return object{"successes": successes, "failures": failures}, nil
 }
 
-func failure(err error) object {
+func errorReport(err error) object {
 	e := service.AsError(err)
 	return object{"error_code": e.Code, "message": e.Message}
 }
 
-// deliver sends those entries of which records can be made, and reports on each.
+// deliver produces the valid entries and returns a delivery report for every entry.
 func (p *producer) deliver(entries []json.RawMessage) []object {
 	var records []*kgo.Record
 	var indexes []int
 	reports, asText := make([]object, len(entries)), p.parameters().flag("text")
 	for i, raw := range entries {
 		reports[i] = object{"error_code": http.StatusOK, "cluster_id": p.clusterID, "topic_name": p.topic.Topic}
-		var e entry
-		wrong := service.JSONError(jackson.Unmarshal(raw, &e))
-		if wrong == nil && e.Key == nil && e.Value == nil && !bytes.Contains(raw, []byte("null")) && e.Headers == nil {
-			wrong = service.Errorf(http.StatusBadRequest, `A record has a key, a value or headers: {"value":{"type":"JSON","data":…}}`)
+		var e v3Record
+		invalid := service.JSONError(jackson.Unmarshal(raw, &e))
+		if invalid == nil && e.Key == nil && e.Value == nil && !bytes.Contains(raw, []byte("null")) && e.Headers == nil {
+			invalid = service.Errorf(http.StatusBadRequest, `A record must have a key, a value or headers: {"value":{"type":"JSON","data":…}}`)
 		}
 		r, err := p.record(e.envelope, e.Partition)
-		if err = cmp.Or(wrong, err); err == nil {
-			r.Key, err = p.part("key", e.Key, asText, reports[i])
+		if err = cmp.Or(invalid, err); err == nil {
+			r.Key, err = p.encodePart("key", e.Key, asText, reports[i])
 		}
 		if err == nil {
-			r.Value, err = p.part("value", e.Value, asText, reports[i])
+			r.Value, err = p.encodePart("value", e.Value, asText, reports[i])
 		}
 		if err != nil {
-			reports[i] = failure(err)
+			reports[i] = errorReport(err)
 			continue
 		}
 		records, indexes = append(records, r), append(indexes, i)
@@ -159,22 +160,22 @@ func (p *producer) deliver(entries []json.RawMessage) []object {
 		if r, report := records[i], reports[indexes[i]]; err == nil {
 			report["partition_id"], report["offset"], report["timestamp"] = r.Partition, r.Offset, formatTime(r.Timestamp)
 		} else {
-			reports[indexes[i]] = failure(err)
+			reports[indexes[i]] = errorReport(err)
 		}
 	}
 	return reports
 }
 
-// part makes a key or value, and notes in the report what it has become.
-func (p *producer) part(name string, part *entryPart, asText bool, report object) ([]byte, error) {
+// encodePart encodes a key or value, and adds its type, size and schema to the delivery report.
+func (p *producer) encodePart(name string, part *v3Part, asText bool, report object) ([]byte, error) {
 	if part == nil || isNull(part.Data) {
 		return nil, nil
 	}
 	if part.Truncated || part.Masked {
-		return nil, service.Errorf(42206, "The %s was read with parts cut off or masked, and would not be the same: read all of it, or leave out truncated and masked", name)
+		return nil, service.Errorf(42206, "The %s was truncated or masked when it was read, so it differs from the original: read it in full, or remove the fields truncated and masked", name)
 	}
 	part.part = name
-	e, err := p.choose(part.schemaChoice)
+	e, err := p.resolveEncoding(part.encodingSpec)
 	if err != nil {
 		return nil, err
 	}
@@ -183,9 +184,9 @@ func (p *producer) part(name string, part *entryPart, asText bool, report object
 		part.Data = []byte(text)
 	}
 	b, err := p.encode(e, part.Data)
-	told := object{"type": e.kind, "size": len(b)}
-	if report[name] = told; e.schema != nil {
-		told["subject"], told["schema_id"], told["schema_version"] = e.version.Subject, e.version.ID, e.version.Version
+	details := object{"type": e.kind, "size": len(b)}
+	if report[name] = details; e.schema != nil {
+		details["subject"], details["schema_id"], details["schema_version"] = e.version.Subject, e.version.ID, e.version.Version
 	}
 	return b, err
 }

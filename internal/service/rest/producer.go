@@ -25,23 +25,25 @@ import (
 )
 
 const (
-	// maxRecords bounds those of one request that is no stream.
+	// maxRecords limits the number of records in a non-streaming request.
 	maxRecords = 100_000
-	// maxHeaders bounds theirs together.
+	// maxHeaders limits the total number of headers in the records of one request.
 	maxHeaders = 5 * maxRecords
-	// batchSize is about the largest record, in bytes, that fits a batch of the user's shared client.
+	// batchSize is the approximate size in bytes of the largest record that fits into a batch of the user's shared
+	// producer.
 	batchSize = 999_000
 )
 
-// producer makes and sends the records of one request, to the topic of its path.
+// producer encodes the records of one request and sends them to the topic named in the request path.
 type producer struct {
 	*call
 	topic     *topicMetadata
 	registry  *serde.Schemas
-	encodings map[schemaChoice]*partEncoding
-	// made is the bytes of keys and values that have not been sent yet, and headers the number of theirs.
-	made    int64
-	headers int
+	encodings map[encodingSpec]*partEncoding
+	// pendingBytes counts the encoded key and value bytes that have not been sent yet. pendingHeaders counts the
+	// headers of those records.
+	pendingBytes   int64
+	pendingHeaders int
 }
 
 func (c *call) newProducer() (*producer, error) {
@@ -49,20 +51,20 @@ func (c *call) newProducer() (*producer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &producer{call: c, topic: &topics[0], registry: c.schemas(c.r.Context(), c.id), encodings: map[schemaChoice]*partEncoding{}}, nil
+	return &producer{call: c, topic: &topics[0], registry: c.schemas(c.r.Context(), c.id), encodings: map[encodingSpec]*partEncoding{}}, nil
 }
 
-// envelope is what records of both versions have beside key, value and partition.
+// envelope holds the record fields that have the same format in API v2 and v3.
 type envelope struct {
-	// Headers are decoded record by record, and counted.
+	// Headers is decoded one record at a time, so that maxHeaders can be enforced early.
 	Headers   json.RawMessage `json:"headers"`
-	Timestamp instant         `json:"timestamp"`
+	Timestamp jsonTime        `json:"timestamp"`
 }
 
-// instant is a time of RFC 3339, or milliseconds since 1970.
-type instant struct{ time.Time }
+// jsonTime is a time that JSON represents as an RFC 3339 string or as Unix milliseconds.
+type jsonTime struct{ time.Time }
 
-func (t *instant) UnmarshalJSON(b []byte) error {
+func (t *jsonTime) UnmarshalJSON(b []byte) error {
 	if ms, err := strconv.ParseInt(string(b), 10, 64); err == nil {
 		t.Time = time.UnixMilli(ms)
 		return nil
@@ -75,15 +77,15 @@ func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05
 func (p *producer) record(e envelope, partition *int32) (*kgo.Record, error) {
 	r := &kgo.Record{Topic: *p.topic.Topic, Partition: client.AnyPartition, Timestamp: e.Timestamp.Time}
 	var headers bounded[struct {
-		Name, Key string // Confluent's word, and that of Strimzi's bridge.
+		Name, Key string // Confluent's proxy uses the field "name", and Strimzi's bridge uses "key".
 		Value     []byte
 	}]
-	if e.Headers != nil && p.headers <= maxHeaders {
+	if e.Headers != nil && p.pendingHeaders <= maxHeaders {
 		if err := json.Unmarshal(e.Headers, &headers); err != nil {
 			return nil, service.JSONError(err)
 		}
 	}
-	if p.headers += len(headers); p.headers > maxHeaders {
+	if p.pendingHeaders += len(headers); p.pendingHeaders > maxHeaders {
 		return nil, service.Errorf(http.StatusRequestEntityTooLarge, "The records have more than %d headers: send fewer at once", maxHeaders)
 	}
 	for _, h := range headers {
@@ -96,8 +98,8 @@ func (p *producer) record(e envelope, partition *int32) (*kgo.Record, error) {
 	return r, checkPartition(p.topic, *partition)
 }
 
-// schemaChoice is how a request says in which way a key or value is written.
-type schemaChoice struct {
+// encodingSpec holds the request fields that select the encoding and schema of a key or value.
+type encodingSpec struct {
 	Type     serde.Type `json:"type"`
 	Subject  string     `json:"subject"`
 	Strategy string     `json:"subject_name_strategy"`
@@ -108,7 +110,7 @@ type schemaChoice struct {
 	part string
 }
 
-// partEncoding is what has come of a schemaChoice.
+// partEncoding is the encoding and schema that an encodingSpec resolves to.
 type partEncoding struct {
 	part    string
 	kind    serde.Type
@@ -116,37 +118,37 @@ type partEncoding struct {
 	version serde.Version
 }
 
-func (p *producer) choose(choice schemaChoice) (*partEncoding, error) {
-	e := &partEncoding{part: choice.part, kind: serde.Type(strings.ToUpper(string(choice.Type)))}
+func (p *producer) resolveEncoding(spec encodingSpec) (*partEncoding, error) {
+	e := &partEncoding{part: spec.part, kind: serde.Type(strings.ToUpper(string(spec.Type)))}
 	switch plain := slices.Contains([]serde.Type{serde.Binary, serde.String, serde.JSON}, e.kind); {
-	case plain && choice == schemaChoice{Type: choice.Type, part: choice.part}:
+	case plain && spec == encodingSpec{Type: spec.Type, part: spec.part}:
 		return e, nil
-	case !e.kind.HasSchema() && (e.kind != "" || choice.Text != ""):
-		return nil, service.Errorf(http.StatusBadRequest, "The type of the %s is BINARY, STRING or JSON, or with a schema AVRO, PROTOBUF or JSONSCHEMA", e.part)
-	case p.encodings[choice] != nil:
-		return p.encodings[choice], nil
+	case !e.kind.HasSchema() && (e.kind != "" || spec.Text != ""):
+		return nil, service.Errorf(http.StatusBadRequest, "The type of the %s must be BINARY, STRING or JSON without a schema, or AVRO, PROTOBUF or JSONSCHEMA with a schema", e.part)
+	case p.encodings[spec] != nil:
+		return p.encodings[spec], nil
 	}
-	if err := p.findSchema(e, choice); err != nil {
+	if err := p.findSchema(e, spec); err != nil {
 		if status := service.AsError(err).Status(); status == http.StatusNotFound || status == http.StatusUnprocessableEntity {
 			return nil, service.Errorf(42205, "Invalid schema of the %s: %v", e.part, err)
 		}
 		return nil, err
 	}
-	e.kind = e.schema.Type() // An id knows better than a media type.
+	e.kind = e.schema.Type() // The type of the registered schema takes precedence over the type in the request.
 	if len(p.encodings) >= 16 {
 		clear(p.encodings)
 	}
-	p.encodings[choice] = e
+	p.encodings[spec] = e
 	return e, nil
 }
 
-func (p *producer) findSchema(e *partEncoding, choice schemaChoice) (err error) {
-	subject, id := cmp.Or(choice.Subject, *p.topic.Topic+"-"+e.part), choice.ID
+func (p *producer) findSchema(e *partEncoding, spec encodingSpec) (err error) {
+	subject, id := cmp.Or(spec.Subject, *p.topic.Topic+"-"+e.part), spec.ID
 	if id != 0 {
 		e.schema, err = p.registry.ByID(schema.ID{Number: id}, subject)
-	} else if choice.Text != "" {
-		if late := p.compute(func() { e.schema, err = p.registry.Parse(e.kind, choice.Text) }); late != nil {
-			return late
+	} else if spec.Text != "" {
+		if timeoutErr := p.compute(func() { e.schema, err = p.registry.Parse(e.kind, spec.Text) }); timeoutErr != nil {
+			return timeoutErr
 		}
 		if err != nil {
 			err = service.Errorf(http.StatusUnprocessableEntity, "%v", err)
@@ -155,16 +157,16 @@ func (p *producer) findSchema(e *partEncoding, choice schemaChoice) (err error) 
 	switch {
 	case err != nil:
 		return err
-	case choice.Strategy == "" || choice.Strategy == "TOPIC_NAME" || choice.Subject != "":
-	case choice.Strategy == "RECORD_NAME" && e.schema != nil:
+	case spec.Strategy == "" || spec.Strategy == "TOPIC_NAME" || spec.Subject != "":
+	case spec.Strategy == "RECORD_NAME" && e.schema != nil:
 		subject = e.schema.Name()
-	case choice.Strategy == "TOPIC_RECORD_NAME" && e.schema != nil:
+	case spec.Strategy == "TOPIC_RECORD_NAME" && e.schema != nil:
 		subject = *p.topic.Topic + "-" + e.schema.Name()
 	default:
-		return service.Errorf(http.StatusBadRequest, "subject_name_strategy is TOPIC_NAME, or with schema or schema_id also RECORD_NAME or TOPIC_RECORD_NAME")
+		return service.Errorf(http.StatusBadRequest, "subject_name_strategy must be TOPIC_NAME or, if schema or schema_id is set, RECORD_NAME or TOPIC_RECORD_NAME")
 	}
 	if e.schema == nil {
-		if e.version, err = p.registry.Version(subject, cmp.Or(choice.Version, -1)); err == nil {
+		if e.version, err = p.registry.Version(subject, cmp.Or(spec.Version, -1)); err == nil {
 			e.schema, err = p.registry.ByID(schema.ID{Number: e.version.ID}, subject)
 		}
 		return err
@@ -175,20 +177,21 @@ func (p *producer) findSchema(e *partEncoding, choice schemaChoice) (err error) 
 		} else if err != nil {
 			return err
 		}
-		// To have registered it is proof enough, also for somebody who may not read the subject.
+		// Ignore a failed version lookup. The registration succeeded, and the user may not be allowed to read the
+		// subject.
 		e.version, _ = p.registry.VersionOf(subject, id)
 		e.version.Subject, e.version.ID = subject, id
 		return nil
 	}
 	if e.version, err = p.registry.VersionOf(subject, id); err == nil && e.version.ID == 0 {
-		return service.Errorf(http.StatusNotFound, "%d is no version of the subject %s; register it there", id, subject)
+		return service.Errorf(http.StatusNotFound, "schema %d is not a version of the subject %s; register it under that subject", id, subject)
 	}
 	return err
 }
 
 func isNull(data json.RawMessage) bool { return len(data) == 0 || string(data) == "null" }
 
-// encode returns the bytes of a key or value that is not null.
+// encode returns the serialized form of a non-null key or value.
 func (p *producer) encode(e *partEncoding, data json.RawMessage) (b []byte, err error) {
 	switch e.kind {
 	case serde.JSON:
@@ -200,28 +203,28 @@ func (p *producer) encode(e *partEncoding, data json.RawMessage) (b []byte, err 
 			b, err = base64.RawStdEncoding.DecodeString(strings.TrimRight(text, "="))
 		}
 	default:
-		if late := p.compute(func() { b, err = e.schema.Encode(e.version.ID, data) }); late != nil {
-			return nil, late
+		if timeoutErr := p.compute(func() { b, err = e.schema.Encode(e.version.ID, data) }); timeoutErr != nil {
+			return nil, timeoutErr
 		}
 		if err != nil {
-			return nil, service.Errorf(p.byVersion(42203, http.StatusBadRequest), "The %s does not fit schema %d: %v", e.part, e.version.ID, err)
+			return nil, service.Errorf(p.byVersion(42203, http.StatusBadRequest), "The %s does not match schema %d: %v", e.part, e.version.ID, err)
 		}
 	}
 	if err != nil {
-		return nil, service.Errorf(http.StatusBadRequest, "The %s is not of the type %s (STRING is a string of JSON, BINARY one with Base64): %v", e.part, e.kind, err)
+		return nil, service.Errorf(http.StatusBadRequest, "The %s is not of type %s (STRING needs a JSON string, and BINARY a Base64 string): %v", e.part, e.kind, err)
 	}
-	if p.made += int64(len(b)); p.made > 2*p.host.Config.MaxRequestBytes { // The defaults of a schema add to it.
+	if p.pendingBytes += int64(len(b)); p.pendingBytes > 2*p.host.Config.MaxRequestBytes { // Default values in a schema can make the encoded data larger than the request.
 		return nil, &http.MaxBytesError{Limit: p.host.Config.MaxRequestBytes}
 	}
 	return b, p.r.Context().Err()
 }
 
-// send produces records in order, and gives the error of each. Those without one have their
-// partition, offset and timestamp then; the others are not to be touched.
+// send produces the records in order and returns one error per record. A successful record has its partition, offset
+// and timestamp set. The caller must not access a failed record, which the client may still be using.
 func (p *producer) send(records []*kgo.Record) []error {
-	ctx, cancel := context.WithTimeout(p.r.Context(), patience)
+	ctx, cancel := context.WithTimeout(p.r.Context(), requestTimeout)
 	defer cancel()
-	p.made, p.headers = 0, 0
+	p.pendingBytes, p.pendingHeaders = 0, 0
 	var errs []error
 	if slices.ContainsFunc(records, func(r *kgo.Record) bool { return sizeOf(r) > batchSize }) {
 		errs = p.sendLarge(ctx, records)
@@ -232,18 +235,18 @@ func (p *producer) send(records []*kgo.Record) []error {
 		done(cmp.Or(errs...))
 	}
 	for i, err := range errs {
-		if errors.Is(err, kerr.ClusterAuthorizationFailed) { // Who may write to no topic gets no producer id.
+		if errors.Is(err, kerr.ClusterAuthorizationFailed) { // A user who may not write to any topic is denied a producer ID with this error.
 			err = kerr.TopicAuthorizationFailed
 		}
-		if sentence := p.id.Refusals.Sentence(records[i], p.topic.TopicID, err); sentence != "" {
-			err = fmt.Errorf("%w Of its batch the broker says: %s", err, sentence)
+		if message := p.id.Refusals.Sentence(records[i], p.topic.TopicID, err); message != "" {
+			err = fmt.Errorf("%w The broker reported for the record's batch: %s", err, message)
 		}
-		errs[i] = p.onTopic(err, *p.topic.Topic, kmsg.ACLOperationWrite)
+		errs[i] = p.explainTopicError(err, *p.topic.Topic, kmsg.ACLOperationWrite)
 	}
 	return errs
 }
 
-// sendLarge makes a batch of each record: the topic's max.message.bytes is for batches.
+// sendLarge sends each record in a separate batch, because the topic's max.message.bytes applies to whole batches.
 func (p *producer) sendLarge(ctx context.Context, records []*kgo.Record) []error {
 	size := int32(min(2*p.host.Config.MaxRequestBytes+batchSize, 1<<30))
 	large, err := p.id.NewClient(kgo.ProducerBatchMaxBytes(size), kgo.BrokerMaxWriteBytes(size))
@@ -251,7 +254,7 @@ func (p *producer) sendLarge(ctx context.Context, records []*kgo.Record) []error
 		return slices.Repeat([]error{err}, len(records))
 	}
 	defer large.Close()
-	return each(records, func(r *kgo.Record) error { return produce(ctx, large, []*kgo.Record{r})[0] })
+	return mapSlice(records, func(r *kgo.Record) error { return produce(ctx, large, []*kgo.Record{r})[0] })
 }
 
 func sizeOf(r *kgo.Record) int {
@@ -262,23 +265,24 @@ func sizeOf(r *kgo.Record) int {
 	return size
 }
 
-// produce returns when ctx ends, which an idempotent producer with a request under way does not.
-func produce(ctx context.Context, by *kgo.Client, records []*kgo.Record) []error {
-	late := service.Errorf(50003, "The cluster has not responded in time, and may or may not have the record: %s",
+// produce sends the records and returns one error per record. It returns as soon as ctx is done, although an idempotent
+// producer keeps waiting for requests in flight.
+func produce(ctx context.Context, kafkaClient *kgo.Client, records []*kgo.Record) []error {
+	timeoutErr := service.Errorf(50003, "The cluster did not respond in time, so the record may or may not have been written: %s",
 		service.HealthHint)
-	errs := slices.Repeat([]error{late}, len(records))
+	errs := slices.Repeat([]error{timeoutErr}, len(records))
 	outcomes := make(chan func(), len(records))
 	for i, r := range records {
 		if ctx.Err() != nil {
 			break
 		}
-		r.Context = context.Background() // Its end would fail the records of other requests behind it.
-		by.Produce(ctx, r, func(_ *kgo.Record, err error) { outcomes <- func() { errs[i] = err } })
+		r.Context = context.Background() // Canceling the record's context would also fail the queued records of other requests.
+		kafkaClient.Produce(ctx, r, func(_ *kgo.Record, err error) { outcomes <- func() { errs[i] = err } })
 	}
 	for range records {
 		select {
-		case note := <-outcomes:
-			note()
+		case setResult := <-outcomes:
+			setResult()
 		case <-ctx.Done():
 			return errs
 		}
@@ -286,13 +290,14 @@ func produce(ctx context.Context, by *kgo.Client, records []*kgo.Record) []error
 	return errs
 }
 
-// bounded is a list of at most maxRecords: three bytes of JSON make a record of hundreds.
+// bounded is a JSON list with at most maxRecords elements. The limit is needed because three bytes of JSON can decode
+// to a record that uses hundreds of bytes.
 type bounded[T any] []T
 
 func (l *bounded[T]) UnmarshalJSON(b []byte) error {
 	var count []struct{}
 	if err := json.Unmarshal(b, &count); err != nil {
-		return service.Errorf(http.StatusBadRequest, "Records and headers are lists of objects")
+		return service.Errorf(http.StatusBadRequest, "Records and headers must be lists of objects")
 	}
 	if len(count) > maxRecords {
 		return service.Errorf(http.StatusRequestEntityTooLarge, "A list has more than %d elements: send fewer at once", maxRecords)

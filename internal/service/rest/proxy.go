@@ -20,14 +20,15 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// patience bounds a request that is no stream, so that its error is still in time.
-const patience = service.Timeout * 5 / 6
+// requestTimeout limits a non-streaming request. It is shorter than service.Timeout so that there is time to send the
+// error response.
+const requestTimeout = service.Timeout * 5 / 6
 
-// maxPlainBody bounds in bytes a body without records: decoded it is thirty times as large, and each
-// consumer instance keeps one.
+// maxPlainBody limits the size in bytes of a request body that contains no records. A decoded body can be thirty times
+// as large, and each consumer instance retains one.
 const maxPlainBody = 256 << 10
 
-// maxDescribing limits the requests that describe groups at once.
+// maxDescribing limits the number of concurrent requests that describe groups.
 const maxDescribing = 16
 
 // proxy is the REST proxy of a process.
@@ -38,11 +39,11 @@ type proxy struct {
 	parsed    serde.Cache
 	encoders  *fair.Pool
 	consumers consumers
-	// describing limits concurrent descriptions of groups. A group's members decide how much memory that takes.
+	// describing limits concurrent group descriptions, whose memory use is controlled by the groups' members.
 	describing *fair.Pool
 }
 
-// Open makes the REST proxy of a host.
+// Open creates the REST proxy for a host.
 func Open(host *service.Host) (service.Handler, error) {
 	p := &proxy{host: host, browser: browse.New(host.Config.ReadBytesPerSecond)}
 	p.encoders = fair.NewPool(fair.Limit{Name: "record encodings", Size: int64(max(1, runtime.GOMAXPROCS(0)/4))})
@@ -57,84 +58,85 @@ func Open(host *service.Host) (service.Handler, error) {
 	for path, allowed := range methods {
 		p.mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Allow", strings.Join(allowed, ", "))
-			service.WriteError(w, service.Errorf(http.StatusMethodNotAllowed, "This path takes %s, not %s", strings.Join(allowed, ", "), r.Method))
+			service.WriteError(w, service.Errorf(http.StatusMethodNotAllowed, "This path supports %s, not %s", strings.Join(allowed, ", "), r.Method))
 		})
 	}
 	p.mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
-		service.WriteError(w, service.Errorf(http.StatusNotFound, "The REST proxy has no such path: begin at /topics or /v3/clusters"))
+		service.WriteError(w, service.Errorf(http.StatusNotFound, "The REST proxy has no such path: start at /topics or /v3/clusters"))
 	})
 	return p, nil
 }
 
-// Close waits for the consumer instances, which end with the host's context.
+// Close waits for all consumer instances to shut down. They do so when the host's context is canceled.
 func (p *proxy) Close() { p.consumers.running.Wait() }
 
 func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	// Confluent's overlooks slashes that are too many, and inside its broker it is under /kafka.
+	// Like Confluent's proxy, ignore redundant slashes. Also accept the prefix /kafka, which Confluent uses when the
+	// proxy is embedded in the broker.
 	path := "/" + strings.Join(strings.FieldsFunc(r.URL.EscapedPath(), func(c rune) bool { return c == '/' }), "/")
 	if strings.HasPrefix(path, "/kafka/v3/") {
 		path = strings.TrimPrefix(path, "/kafka")
 	}
 	r.URL = &url.URL{RawPath: path, RawQuery: r.URL.RawQuery}
-	r.URL.Path, _ = url.PathUnescape(path) // It has been escaped.
+	r.URL.Path, _ = url.PathUnescape(path) // EscapedPath returned a valid encoding, so unescaping cannot fail.
 	p.mux.ServeHTTP(w, r)
 }
 
-// call is one request.
+// call holds the state of one HTTP request.
 type call struct {
 	*proxy
 	w  http.ResponseWriter
 	r  *http.Request
 	id *service.Identity
-	// ctx ends after patience; streams use that of r.
+	// ctx expires after requestTimeout. Streaming handlers use r.Context() instead.
 	ctx       context.Context
 	clusterID string
-	// status is that of an answer with a body.
+	// status is the HTTP status for a successful response that has a body.
 	status int
 }
 
 // object is a JSON object.
 type object = map[string]any
 
-// written is the answer of a handler that has sent its own.
+// written is the result of a handler that has already written its response.
 type written struct{}
 
 func (p *proxy) serve(route route, w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), patience)
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	c := &call{proxy: p, w: w, r: r, id: service.Who(r), ctx: ctx, status: http.StatusOK}
-	var answer any
+	var resp any
 	err := c.admit(route)
 	if err == nil {
-		answer, err = route.serve(c)
+		resp, err = route.serve(c)
 	}
-	switch _, sent := answer.(written); {
+	switch _, sent := resp.(written); {
 	case err != nil:
 		service.WriteError(w, c.explain(err))
-	case answer == nil:
+	case resp == nil:
 		w.WriteHeader(http.StatusNoContent)
 	case !sent:
-		service.WriteJSON(w, c.status, answer)
+		service.WriteJSON(w, c.status, resp)
 	}
 }
 
 func (c *call) admit(route route) (err error) {
-	ofInstance := c.r.PathValue("instance") != ""
-	if c.id.Forwarded && !ofInstance {
+	forInstance := c.r.PathValue("instance") != ""
+	if c.id.Forwarded && !forInstance {
 		return service.Errorf(http.StatusBadRequest, "Only requests for consumer instances are relayed")
 	}
-	// A poll moves an instance on, and commits.
-	if err := c.host.Writable(); err != nil && (ofInstance || !strings.HasPrefix(route.pattern, http.MethodGet)) {
+	// In read-only mode, also reject GET requests to consumer instances, because a poll advances and commits offsets.
+	if err := c.host.Writable(); err != nil && (forInstance || !strings.HasPrefix(route.pattern, http.MethodGet)) {
 		return err
 	}
-	if ofInstance && c.r.Method == http.MethodHead {
-		return service.Errorf(http.StatusMethodNotAllowed, "A consumer instance takes no HEAD, which would lose its records: use GET")
+	if forInstance && c.r.Method == http.MethodHead {
+		return service.Errorf(http.StatusMethodNotAllowed, "A consumer instance does not support HEAD, which would discard records: use GET")
 	}
 	if c.r.ContentLength > maxPlainBody && !route.produces() {
-		return service.Errorf(http.StatusRequestEntityTooLarge, "A request without records has at most %d bytes: send less at once", maxPlainBody)
+		return service.Errorf(http.StatusRequestEntityTooLarge, "A request without records is limited to %d bytes: send less at once", maxPlainBody)
 	}
 	// The cluster checks this permission too, but only after filters and schemas have been compiled and records have
-	// been encoded. A search by key may be served from the index without asking the cluster at all.
+	// been encoded. A search by key may be served from the index without contacting the cluster at all.
 	if op, ok := route.recordOperation(); ok {
 		if err := c.id.Authorize(c.ctx, kmsg.ACLResourceTypeTopic, c.r.PathValue("topic"), op); err != nil {
 			return err
@@ -147,70 +149,71 @@ func (c *call) admit(route route) (err error) {
 		return err
 	}
 	if named := c.r.PathValue("cluster"); named != "" && named != "-" && named != c.clusterID {
-		return service.Errorf(http.StatusNotFound, "Cluster %s cannot be found: this is %s, for which - stands as well", named, c.clusterID)
+		return service.Errorf(http.StatusNotFound, "Cluster %s cannot be found: the ID of this cluster is %s, and - can be used in its place", named, c.clusterID)
 	}
 	return nil
 }
 
-// compute runs work whose cost depends on a client's schema or filter, on the proxy's share of the CPUs. It returns an
-// error, and does not run work, if the client has left or the request's time is up.
+// compute runs work on the proxy's share of the CPUs. Use it for work whose cost depends on a client's schema or
+// filter. It returns an error without running work if the client has disconnected or the request has timed out.
 func (c *call) compute(work func()) error {
-	turn, err := c.encoders.Acquire(c.ctx, 1)
+	lease, err := c.encoders.Acquire(c.ctx, 1)
 	if err != nil {
 		return err
 	}
-	defer turn.Release()
+	defer lease.Release()
 	work()
 	return nil
 }
 
-// explain returns the errors of reading their codes.
+// explain converts an error into an HTTP error. It also assigns status codes and hints to errors from reading records.
 func (c *call) explain(err error) *service.Error {
 	switch read, isRead := errors.AsType[*browse.PartitionError](err); {
 	case errors.Is(err, browse.ErrCursor), errors.Is(err, serde.ErrBudget):
 		err = service.Errorf(http.StatusBadRequest, "%v", err)
 	case isRead:
-		err = c.onTopic(err, read.Topic, kmsg.ACLOperationRead)
+		err = c.explainTopicError(err, read.Topic, kmsg.ACLOperationRead)
 	}
 	return service.AsError(service.Cause(c.r.Context(), err))
 }
 
-func (c *call) onTopic(err error, topic string, op kmsg.ACLOperation) error {
+func (c *call) explainTopicError(err error, topic string, op kmsg.ACLOperation) error {
 	return c.id.Explain(err, kmsg.ACLResourceTypeTopic, topic, op)
 }
 
-func (c *call) onGroup(err error, op kmsg.ACLOperation) error {
+func (c *call) explainGroupError(err error, op kmsg.ACLOperation) error {
 	return c.id.Explain(err, kmsg.ACLResourceTypeGroup, c.r.PathValue("group"), op)
 }
 
-func (c *call) onCluster(err error, op kmsg.ACLOperation) error {
+func (c *call) explainClusterError(err error, op kmsg.ACLOperation) error {
 	return c.id.Explain(err, kmsg.ACLResourceTypeCluster, service.ClusterName, op)
 }
 
 func (c *call) admin() *kadm.Client { return kadm.NewClient(c.id.Client()) }
 
-// schemas is the registry as a user sees it.
+// schemas returns a schema registry client that acts as the given user.
 func (p *proxy) schemas(ctx context.Context, id *service.Identity) *serde.Schemas {
 	return serde.NewSchemas(ctx, &p.parsed, func(ctx context.Context, method, target string, body []byte, out any) error {
-		ctx, cancel := context.WithTimeout(ctx, patience)
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
-		answer, err := p.host.Call(ctx, id, service.Here, service.Registry, method, target, body)
+		resp, err := p.host.Call(ctx, id, service.Here, service.Registry, method, target, body)
 		if err != nil {
 			return err
 		}
-		return answer.Decode(out)
+		return resp.Decode(out)
 	})
 }
 
-// refusal is the error of a response's code, with the broker's own words if it has any.
-func refusal(code int16, message *string) error {
+// responseError returns the error for a Kafka error code, with the broker's message if there is one. It returns nil for
+// code 0.
+func responseError(code int16, message *string) error {
 	if code != 0 && message != nil && *message != "" {
 		return kafka.Errorf(kerr.TypedErrorForCode(code), "%s", *message)
 	}
 	return kerr.ErrorForCode(code)
 }
 
-// parameters reads a query. Its first error stays.
+// parameters parses query parameters and records the first error in err.
 type parameters struct {
 	url.Values
 	err error
@@ -219,7 +222,7 @@ type parameters struct {
 func (c *call) parameters() *parameters {
 	var p parameters
 	var err error
-	if p.Values, err = url.ParseQuery(c.r.URL.RawQuery); err != nil { // A filter that is overlooked would let all pass.
+	if p.Values, err = url.ParseQuery(c.r.URL.RawQuery); err != nil { // Reject a malformed query, because a silently dropped filter would match everything.
 		p.err = service.Errorf(http.StatusBadRequest, "The query is not percent-encoded: %v", err)
 	}
 	return &p
@@ -227,23 +230,23 @@ func (c *call) parameters() *parameters {
 
 func (p *parameters) check(name string, err error) {
 	if err != nil && p.err == nil {
-		p.err = service.Errorf(http.StatusBadRequest, "The parameter %s is wrong: %v", name, err)
+		p.err = service.Errorf(http.StatusBadRequest, "The parameter %s is invalid: %v", name, err)
 	}
 }
 
-// number gives otherwise for a parameter that is absent or negative.
-func (p *parameters) number(name string, otherwise int) int {
+// number returns an integer parameter, or fallback if the parameter is absent or negative.
+func (p *parameters) number(name string, fallback int) int {
 	n, err := strconv.Atoi(p.Get(name))
 	if err != nil && p.Get(name) != "" {
 		p.check(name, errors.New("want a whole number"))
 	}
 	if err != nil || n < 0 {
-		return otherwise
+		return fallback
 	}
 	return min(n, 1<<31-1)
 }
 
-// choice returns one of the choices, by default the first.
+// choice returns the element of choices that a parameter matches, ignoring case. The first element is the default.
 func (p *parameters) choice(name string, choices ...string) string {
 	for _, choice := range choices {
 		if p.Get(name) == "" || strings.EqualFold(p.Get(name), choice) {

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/service"
 	"moldau.dev/moldau/internal/service/registry"
 	"moldau.dev/moldau/internal/service/servicetest"
@@ -24,32 +25,37 @@ import (
 
 const v3 = "/v3/clusters/-"
 
+func TestMain(m *testing.M) {
+	testtier.RaiseParallelism()
+	m.Run()
+}
+
 func start(t *testing.T, n int, settings ...string) []*servicetest.Node {
 	t.Helper()
 	return servicetest.Start(t, service.Services{registry.Definition(), Definition()}, n, settings...)
 }
 
-// user sends requests to one port.
-type user struct {
+// testClient sends HTTP requests to one base URL.
+type testClient struct {
 	t      *testing.T
 	base   string
-	header []string // Names and values.
+	header []string // header holds alternating header names and values.
 	client *http.Client
 }
 
-func at(t *testing.T, base string) user { return user{t: t, base: base} }
+func clientAt(t *testing.T, base string) testClient { return testClient{t: t, base: base} }
 
-func (u user) with(header ...string) user {
+func (u testClient) with(header ...string) testClient {
 	u.header = append(header, u.header...)
 	return u
 }
 
-func (u user) sending(format string) user {
+func (u testClient) withFormat(format string) testClient {
 	return u.with("Content-Type", "application/vnd.kafka."+format+".v2+json")
 }
 
-// open sends "METHOD /path body".
-func (u user) open(request string) *http.Response {
+// open sends a request of the form "METHOD /path body" and returns the response.
+func (u testClient) open(request string) *http.Response {
 	u.t.Helper()
 	parts := append(strings.SplitN(request, " ", 3), "")
 	r, err := http.NewRequestWithContext(u.t.Context(), parts[0], u.base+parts[1], strings.NewReader(parts[2]))
@@ -67,28 +73,29 @@ func (u user) open(request string) *http.Response {
 	return resp
 }
 
-// try tells what is wrong with an answer, which is to have the parts in order, but none that begins with !.
-func (u user) try(request string, status int, parts ...string) (string, error) {
+// try sends a request and returns the response body. It returns an error unless the response has the given status and
+// contains the parts in order. A part that starts with "!" must not occur in the body.
+func (u testClient) try(request string, status int, parts ...string) (string, error) {
 	u.t.Helper()
 	resp := u.open(request)
 	defer resp.Body.Close()
 	b, err := io.ReadAll(resp.Body)
-	body, right := string(b), err == nil && resp.StatusCode == status
+	body, ok := string(b), err == nil && resp.StatusCode == status
 	rest := body
 	for _, part := range parts {
 		found := !strings.Contains(body, part[1:])
 		if part[0] != '!' {
 			_, rest, found = strings.Cut(rest, part)
 		}
-		right = right && found
+		ok = ok && found
 	}
-	if !right {
+	if !ok {
 		return body, errors.Join(err, fmt.Errorf("%.300s\n got %d %.1500s\nwant %d %s", request, resp.StatusCode, body, status, parts))
 	}
 	return body, nil
 }
 
-func (u user) want(request string, status int, parts ...string) string {
+func (u testClient) want(request string, status int, parts ...string) string {
 	u.t.Helper()
 	body, err := u.try(request, status, parts...)
 	if err != nil {
@@ -97,8 +104,8 @@ func (u user) want(request string, status int, parts ...string) string {
 	return body
 }
 
-// await repeats a request until it has the answer.
-func (u user) await(request string, status int, parts ...string) {
+// await repeats a request until the response has the expected status and parts.
+func (u testClient) await(request string, status int, parts ...string) {
 	u.t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
 		if _, err := u.try(request, status, parts...); err == nil {
@@ -109,12 +116,12 @@ func (u user) await(request string, status int, parts ...string) {
 	}
 }
 
-func (u user) create(topic string, partitions int) {
+func (u testClient) createTopic(topic string, partitions int) {
 	u.t.Helper()
 	u.want(fmt.Sprintf(`POST %s/topics {"topic_name":%q,"partitions_count":%d}`, v3, topic, partitions), 201)
 }
 
-// awaitTopic waits until each of the nodes knows the topic t. Their proxies ask whichever they like.
+// awaitTopic waits until every node has the metadata of topic t. This is needed because a proxy may query any broker.
 func awaitTopic(t *testing.T, nodes []*servicetest.Node) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -140,7 +147,7 @@ func field(document, name string) string {
 	return fmt.Sprint(fields[name])
 }
 
-func TestEveryEndpointIsOnThePage(t *testing.T) {
+func TestEveryEndpointIsDocumented(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/compat/rest.md")
 	if err != nil {
 		t.Fatal(err)
@@ -149,15 +156,15 @@ func TestEveryEndpointIsOnThePage(t *testing.T) {
 	for _, route := range routes() {
 		method, path, _ := strings.Cut(short.Replace(route.pattern), " ")
 		if !regexp.MustCompile(`(?m)^\|[A-Z, ]*` + method + `[^|]*` + regexp.QuoteMeta("`"+path+"`")).Match(page) {
-			t.Errorf("%s %s is missing", method, path)
+			t.Errorf("%s %s is missing from docs/compat/rest.md", method, path)
 		}
 	}
 }
 
-func TestAdministration(t *testing.T) {
+func TestTopicAndConfigAdminEndpoints(t *testing.T) {
 	t.Parallel()
 	node := start(t, 1)[0]
-	u := at(t, node.REST)
+	u := clientAt(t, node.REST)
 	u.want("GET /kafka/v3/clusters/", 200, `"resource_name":"crn:///kafka=`+node.ClusterID()+`"`, "KafkaClusterList")
 	u.want("GET /v3/clusters/other", 404)
 	u.want("PUT /topics", 405, `"error_code":405`)
@@ -182,15 +189,15 @@ func TestAdministration(t *testing.T) {
 	}
 	u.want("PUT "+v3+`/topics/t/configs/retention.ms {"value":"soon"}`, 400, "soon")
 	u.want("GET "+v3+"/topics/-/configs", 200, `"topic_name":"t"`)
-	at(t, node.Console).with("X-Forwarded-Proto", "https", "X-Forwarded-Host", "h", "X-Forwarded-Prefix", "/p").want("GET /rest"+v3, 200, `"https://h/p/rest/v3/clusters/`)
+	clientAt(t, node.Console).with("X-Forwarded-Proto", "https", "X-Forwarded-Host", "h", "X-Forwarded-Prefix", "/p").want("GET /rest"+v3, 200, `"https://h/p/rest/v3/clusters/`)
 	u.want("DELETE "+v3+"/topics/t", 204)
 	u.want("GET /topics", 200, "[]")
 }
 
-func TestEveryLinkLeadsSomewhere(t *testing.T) {
+func TestEveryResourceLinkResolves(t *testing.T) {
 	t.Parallel()
-	u := at(t, start(t, 1, authorizer, "super.users=User:ANONYMOUS")[0].REST)
-	u.sending("json").want(`POST /topics/t {"records":[{"value":1},{"value":2},{"value":3}]}`, 200)
+	u := clientAt(t, start(t, 1, authorizer, "super.users=User:ANONYMOUS")[0].REST)
+	u.withFormat("json").want(`POST /topics/t {"records":[{"value":1},{"value":2},{"value":3}]}`, 200)
 	u.want(`POST /consumers/a%2Fb {"name":"i","auto.offset.reset":"earliest"}`, 200)
 	u.want(`POST /consumers/a%2Fb/instances/i/subscription {"topics":["t"]}`, 204)
 	u.await("GET /consumers/a%2Fb/instances/i/records?max_bytes=1", 200, `"offset":0`)
@@ -207,14 +214,14 @@ func TestEveryLinkLeadsSomewhere(t *testing.T) {
 		}
 	}
 	if len(seen) < 25 {
-		t.Errorf("only %d links", len(seen))
+		t.Errorf("got %d links, want at least 25", len(seen))
 	}
 }
 
-func TestNoRouteLetsOneClientLockOthersOut(t *testing.T) {
+func TestOneClientCannotStarveOthersOnAnyRoute(t *testing.T) {
 	t.Parallel()
 	node := start(t, 1)[0]
-	at(t, node.REST).create("t", 1)
+	clientAt(t, node.REST).createTopic("t", 1)
 	patterns := []string{
 		"GET " + records + "?format=sse", "GET " + records + "?format=ndjson&follow=true", "POST " + records,
 	}

@@ -21,13 +21,14 @@ import (
 )
 
 const (
-	// A stream tells its progress at most every progressEvery, and at least every heartbeat, for proxies.
-	progressEvery, heartbeat = 500 * time.Millisecond, 15 * time.Second
-	// pageTime is how long one page of JSON may search.
-	pageTime = 10 * time.Second
+	// An event stream reports its progress at most once per progressInterval. It does so at least once per
+	// heartbeatInterval, so that HTTP proxies keep the connection open.
+	progressInterval, heartbeatInterval = 500 * time.Millisecond, 15 * time.Second
+	// maxPageTime limits how long a read may scan for records to fill one JSON page.
+	maxPageTime = 10 * time.Second
 )
 
-// readFormat is the frame around records.
+// readFormat is the response format of the read endpoint: a JSON page, NDJSON or server-sent events.
 type readFormat string
 
 const (
@@ -40,21 +41,21 @@ func (f readFormat) media() string {
 	return map[readFormat]string{asPage: "application/json", asLines: "application/x-ndjson", asEvents: "text/event-stream"}[f]
 }
 
-// reading is one read without state.
-type reading struct {
+// readRequest is one request to the stateless read endpoint.
+type readRequest struct {
 	*call
 	query  browse.Query
 	format readFormat
-	// wait is how long to wait at the end for a first record; an endless read has none.
-	wait    time.Duration
-	endless bool
+	// wait is how long to wait at the end of the topic for a first record. It does not apply if follow is set.
+	wait   time.Duration
+	follow bool
 
-	reader *browse.Reader
-	out    *service.Stream // Nil until the status is sent.
-	given  int
+	reader    *browse.Reader
+	out       *service.Stream // out is nil until the response status has been sent.
+	delivered int
 }
 
-// progress is how far a read has come.
+// progress reports the position of a read to the client.
 type progress struct {
 	Cursor    browse.Cursor `json:"cursor"`
 	End       bool          `json:"end"`
@@ -64,7 +65,7 @@ type progress struct {
 }
 
 func (c *call) read() (any, error) {
-	r := &reading{call: c}
+	r := &readRequest{call: c}
 	if err := r.parse(c.parameters()); err != nil {
 		return nil, err
 	}
@@ -91,18 +92,18 @@ func (c *call) connect() (*browse.Conn, error) {
 	return c.browser.Connect(c.id.NewClient)
 }
 
-func (r *reading) parse(q *parameters) (err error) {
+func (r *readRequest) parse(q *parameters) (err error) {
 	r.format = readFormat(q.choice("format", string(asPage), string(asLines), string(asEvents)))
 	for _, f := range []readFormat{asLines, asEvents} {
 		if q.Get("format") == "" && strings.Contains(r.r.Header.Get("Accept"), f.media()) {
 			r.format = f
 		}
 	}
-	r.endless = r.format != asPage && q.flag("follow") || r.format == asEvents && q.Get("follow") == ""
-	r.wait = min(time.Duration(q.number("wait", 0))*time.Millisecond, patience)
+	r.follow = r.format != asPage && q.flag("follow") || r.format == asEvents && q.Get("follow") == ""
+	r.wait = min(time.Duration(q.number("wait", 0))*time.Millisecond, requestTimeout)
 	r.query = browse.Query{
 		Topic: r.r.PathValue("topic"), Cursor: browse.Cursor(cmp.Or(r.r.Header.Get("Last-Event-ID"), q.Get("cursor"))),
-		Follow: r.endless || r.wait > 0, Limit: q.number("limit", 0),
+		Follow: r.follow || r.wait > 0, Limit: q.number("limit", 0),
 		Uncommitted: q.choice("isolation_level", "read_committed", "read_uncommitted") == "read_uncommitted",
 	}
 	if r.format == asPage {
@@ -123,7 +124,7 @@ func (r *reading) parse(q *parameters) (err error) {
 	}
 	view := r.view(r.query.Topic)
 	if r.query.Key != nil && view.Mask["key"] != nil {
-		return masked(r.query.Topic)
+		return maskedError(r.query.Topic)
 	}
 	r.query.Render, err = r.newRenderer(q, view)
 	return cmp.Or(err, q.err)
@@ -133,8 +134,8 @@ func (c *call) view(topic string) serde.View {
 	return serde.View{Schemas: c.schemas(c.r.Context(), c.id), Mask: serde.MaskOf(c.host.Config, c.id.Principal, topic)}
 }
 
-func masked(topic string) error {
-	return service.Errorf(40306, "This would tell what is masked in %s: it is for those in moldau.http.unmasked.users", topic)
+func maskedError(topic string) error {
+	return service.Errorf(40306, "This request would reveal masked fields of %s: only users in moldau.http.unmasked.users may make it", topic)
 }
 
 func (c *call) newRenderer(q *parameters, view serde.View) (func(*kgo.Record) ([]byte, error), error) {
@@ -146,49 +147,49 @@ func (c *call) newRenderer(q *parameters, view serde.View) (func(*kgo.Record) ([
 		}
 		q.check("filter", invalid)
 	}
-	style := style{maxBytes: cmp.Or(q.number("max_bytes", 0), math.MaxInt), asText: q.flag("text")}
-	shown := view
-	shown.Raw = q.choice("type", "AUTO", string(serde.Binary)) == string(serde.Binary)
+	style := formatter{maxBytes: cmp.Or(q.number("max_bytes", 0), math.MaxInt), asText: q.flag("text")}
+	outputView := view
+	outputView.Raw = q.choice("type", "AUTO", string(serde.Binary)) == string(serde.Binary)
 	return func(r *kgo.Record) ([]byte, error) {
 		if filter != nil {
 			if matches, err := filter.Matches(c.r.Context(), view.Show(r)); !matches {
 				return nil, err
 			}
 		}
-		return serde.Marshal(style.record(shown.Show(r))), nil
+		return serde.Marshal(style.record(outputView.Show(r))), nil
 	}, nil
 }
 
-func (r *reading) run() error {
-	began := time.Now()
-	var told progress
-	var toldAt time.Time
+func (r *readRequest) run() error {
+	start := time.Now()
+	var reported progress
+	var reportedAt time.Time
 	for {
-		patience := progressEvery
+		timeout := progressInterval
 		if _, ready := r.reader.Ready(); !ready {
-			left, atEnd := time.Until(began.Add(r.wait)), r.reader.Remaining() == 0
-			if !r.endless && atEnd && (r.given > 0 || left <= 0) {
+			left, atEnd := time.Until(start.Add(r.wait)), r.reader.Remaining() == 0
+			if !r.follow && atEnd && (r.delivered > 0 || left <= 0) {
 				return nil
 			}
-			if !r.endless && atEnd {
-				patience = min(patience, left)
+			if !r.follow && atEnd {
+				timeout = min(timeout, left)
 			}
-			if since := time.Since(toldAt); r.format == asEvents && since >= progressEvery && (r.progress() != told || since >= heartbeat) {
-				told, toldAt = r.progress(), time.Now()
-				r.event("progress", told)
+			if since := time.Since(reportedAt); r.format == asEvents && since >= progressInterval && (r.progress() != reported || since >= heartbeatInterval) {
+				reported, reportedAt = r.progress(), time.Now()
+				r.event("progress", reported)
 			}
 			if r.format != asPage {
 				if err := r.stream().Flush(); err != nil {
 					return err
 				}
-			} else if time.Since(began) > max(pageTime, r.wait) {
+			} else if time.Since(start) > max(maxPageTime, r.wait) {
 				return nil
 			}
-			if r.endless && atEnd {
+			if r.follow && atEnd {
 				time.Sleep(liveLinger)
 			}
 		}
-		record, err := r.reader.Next(patience)
+		record, err := r.reader.Next(timeout)
 		if record != nil {
 			err = r.record(record)
 		} else if errors.Is(err, io.EOF) {
@@ -200,15 +201,17 @@ func (r *reading) run() error {
 	}
 }
 
-// liveLinger lets records gather for half a frame of a screen: a fetch and a packet for each cost broker and browser more than the records do.
+// liveLinger is how long a live tail waits for records to accumulate, about half a display frame. One fetch and one
+// packet per record would cost the broker and the browser more than the records themselves.
 const liveLinger = 8 * time.Millisecond
 
-func (r *reading) progress() progress {
+func (r *readRequest) progress() progress {
 	return progress{Cursor: r.reader.Cursor(), End: r.reader.Remaining() == 0, Scanned: r.reader.Scanned(), Remaining: r.reader.Remaining()}
 }
 
-// stream sends the status when it is first called. Errors of writing stay, so that only some need a look.
-func (r *reading) stream() *service.Stream {
+// stream returns the response stream, and starts the response on the first call. Write errors are sticky, so callers
+// need not check every write.
+func (r *readRequest) stream() *service.Stream {
 	if r.out == nil {
 		r.w.Header().Set("Content-Type", r.format.media())
 		r.w.Header().Set("Cache-Control", "no-store")
@@ -222,28 +225,30 @@ func (r *reading) stream() *service.Stream {
 	return r.out
 }
 
-func (r *reading) printf(format string, args ...any) { _, _ = fmt.Fprintf(r.stream(), format, args...) }
+func (r *readRequest) printf(format string, args ...any) {
+	_, _ = fmt.Fprintf(r.stream(), format, args...)
+}
 
-func (r *reading) event(name string, p progress) {
+func (r *readRequest) event(name string, p progress) {
 	r.printf("event: %s\nid: %s\ndata: %s\n\n", name, p.Cursor, serde.Marshal(p))
 }
 
-func (r *reading) record(record []byte) error {
-	switch r.given++; {
+func (r *readRequest) record(record []byte) error {
+	switch r.delivered++; {
 	case r.format == asEvents:
 		r.printf("id: %s\ndata: ", r.reader.Cursor())
 		defer r.printf("\n\n")
-	case r.format == asLines: // Every line can be the last that arrives.
+	case r.format == asLines: // Add the cursor to every line, because the connection can break after any line.
 		record = record[:len(record)-1]
 		defer r.printf(",\"cursor\":%q}\n", r.reader.Cursor())
-	case r.given > 1:
+	case r.delivered > 1:
 		r.printf(",")
 	}
 	_, err := r.stream().Write(record)
 	return err
 }
 
-func (r *reading) finish(err error) {
+func (r *readRequest) finish(err error) {
 	p, name := r.progress(), "end"
 	if err != nil {
 		p.Error, name = r.explain(err), "failure"
@@ -252,7 +257,7 @@ func (r *reading) finish(err error) {
 	case asPage:
 		r.printf("],%s\n", serde.Marshal(p)[1:])
 	case asEvents:
-		if p.Error == nil || p.Status() != http.StatusServiceUnavailable { // Else a browser comes again by itself.
+		if p.Error == nil || p.Status() != http.StatusServiceUnavailable { // Send no final event after a 503 error, so that the browser reconnects automatically.
 			r.event(name, p)
 		}
 	case asLines:
@@ -266,9 +271,9 @@ func (r *reading) finish(err error) {
 func (c *call) compare() (any, error) {
 	q := c.parameters()
 	left, right, limit := c.r.PathValue("topic"), q.Get("with"), min(q.number("limit", 100), 1000)
-	style := style{maxBytes: math.MaxInt, asText: q.flag("text")}
+	style := formatter{maxBytes: math.MaxInt, asText: q.flag("text")}
 	if right == "" {
-		q.check("with", errors.New("it has to name the other topic"))
+		q.check("with", errors.New("it must name the topic to compare with"))
 	}
 	for _, topic := range []string{left, right} {
 		if err := cmp.Or(q.err, c.id.Authorize(c.ctx, kmsg.ACLResourceTypeTopic, topic, kmsg.ACLOperationDescribeConfigs)); err != nil {
@@ -278,7 +283,7 @@ func (c *call) compare() (any, error) {
 			return nil, err
 		}
 		if mask := c.view(topic).Mask; mask["key"] != nil || mask["value"] != nil {
-			return nil, masked(topic)
+			return nil, maskedError(topic)
 		}
 	}
 	conn, err := c.connect()
@@ -293,13 +298,13 @@ func (c *call) compare() (any, error) {
 	}
 	view := c.view(left)
 	c.w.Header().Set("Content-Type", "application/json")
-	_, _ = out.Write(serde.Marshal(object{ // Whoever asked is gone otherwise.
+	_, _ = out.Write(serde.Marshal(object{ // A write error means that the client has disconnected.
 		"configs": found.Settings, "equal": found.Equal, "only_left": found.OnlyLeft, "only_right": found.OnlyRight, "changed": found.Changed,
 		"keyless_left": found.Keyless[0], "keyless_right": found.Keyless[1],
-		"differences": each(found.Differences, func(d browse.Difference) object {
+		"differences": mapSlice(found.Differences, func(d browse.Difference) object {
 			return object{
 				"kind": strings.ReplaceAll(d.Kind(), " ", "_"), "key": style.data(view.Show(&kgo.Record{Topic: left, Key: d.Key}).Key),
-				"left": style.place(d.Left), "right": style.place(d.Right),
+				"left": style.position(d.Left), "right": style.position(d.Right),
 			}
 		}),
 	}))

@@ -12,15 +12,17 @@ import (
 
 const records = v3 + "/topics/t/records"
 
-func TestRecordsBothWays(t *testing.T) {
+func TestProduceAndReadRecords(t *testing.T) {
 	t.Parallel()
-	u := at(t, start(t, 1, "log.retention.ms=-1")[0].REST)
-	u.create("t", 2)
-	u.want("POST "+records+` {"partition_id":1,"timestamp":"2020-01-01T00:00:01Z","headers":[{"name":"a","value":"eA=="},{"name":"n","value":null}],
+	u := clientAt(t, start(t, 1, "log.retention.ms=-1")[0].REST)
+	u.createTopic("t", 2)
+	u.want("POST "+records+` {"partition_id":1,"timestamp":"2020-01-01T00:00:01Z",
+		"headers":[{"name":"a","value":"eA=="},{"name":"n","value":null}],
 		"key":{"type":"STRING","data":"k"},"value":{"type":"JSON","data":{"id":9007199254740993}}}
-		{"partition_id":7,"value":null} {"partition_id":1,"timestamp":"2020-01-01T00:00:03Z","key":{"type":"BINARY","data":""}} {"broken`,
+		{"partition_id":7,"value":null}
+		{"partition_id":1,"timestamp":"2020-01-01T00:00:03Z","key":{"type":"BINARY","data":""}} {"broken`,
 		200, `"error_code":200`, `"offset":0`, "40402", `"offset":1`, `"error_code":400`)
-	u.sending("binary").want(`POST /topics/t/partitions/0 {"records":[{"value":"/w==","timestamp":1577836802000,"headers":[{"key":"b","value":""}]}]}`, 200,
+	u.withFormat("binary").want(`POST /topics/t/partitions/0 {"records":[{"value":"/w==","timestamp":1577836802000,"headers":[{"key":"b","value":""}]}]}`, 200,
 		`"offsets":[{"partition":0,"offset":0,"error_code":null,"error":null}]`)
 	u.want("GET "+records, 200,
 		`{"partition_id":1,"offset":0,"timestamp":"2020-01-01T00:00:01.000Z","headers":[{"name":"a","value":"eA==","text":"x"},{"name":"n","value":null}]`, `"data":{"id":9007199254740993}`,
@@ -35,7 +37,7 @@ func TestRecordsBothWays(t *testing.T) {
 			got += rest[:1]
 		}
 		if got != seconds {
-			t.Errorf("%s gives the records %q, want %q", query, got, seconds)
+			t.Errorf("%s: got records %q, want %q", query, got, seconds)
 		}
 	}
 	for _, query := range []string{"from=x", "cursor=AAAAAAAA", "filter=(", "filter=a;b", "limit=x", "format=xml"} {
@@ -44,7 +46,7 @@ func TestRecordsBothWays(t *testing.T) {
 	u.want("GET "+records+"?partition=2", 404)
 	u.want("GET "+records+"?text=true&max_bytes=6&limit=1", 200, `"offset":"0"`, `"data":"{\"id\":","size":23,"truncated":true`)
 
-	u.create("copy", 2)
+	u.createTopic("copy", 2)
 	u.want("POST "+v3+"/topics/copy/records "+u.want("GET "+records+"?format=ndjson&type=BINARY", 200), 200, "!message")
 	u.want("GET "+v3+"/topics/t/compare?with=copy", 200, `"changed":0,"configs":[],"differences":[],"equal":1,"keyless_left":1`)
 	u.want("POST "+v3+`/topics/copy/records:batch {"entries":[{"id":"a","key":{"type":"STRING","data":"k"},"value":{"type":"JSON","data":1}},{"id":"b","value":{"type":"X","data":1}}]}`,
@@ -52,15 +54,15 @@ func TestRecordsBothWays(t *testing.T) {
 	u.want("GET "+v3+"/topics/t/compare?with=copy", 200, `"data":"k"`, `"kind":"changed"`)
 }
 
-func TestProducerFollowsItsTopic(t *testing.T) {
+func TestProducerHandlesTopicChanges(t *testing.T) {
 	t.Parallel()
-	u := at(t, start(t, 1)[0].REST).sending("json")
+	u := clientAt(t, start(t, 1)[0].REST).withFormat("json")
 	u.want(`POST /topics/t {"records":[{"value":1}]}`, 200, `"offset":0`)
 	u.want("PATCH "+v3+`/topics/t {"partitions_count":2}`, 200)
 	u.want(`POST /topics/t {"records":[{"value":1,"partition":1}]}`, 200, `"partition":1,"offset":0`)
 	cursor := field(u.want("GET "+records, 200), "cursor")
 	u.want("DELETE "+v3+"/topics/t", 204)
-	u.create("t", 1)
+	u.createTopic("t", 1)
 	u.want(`POST /topics/t {"records":[{"value":1}]}`, 200, `"offset":0`)
 	u.want("GET "+records+"?cursor="+cursor, 400, "created anew")
 
@@ -71,20 +73,20 @@ func TestProducerFollowsItsTopic(t *testing.T) {
 	u.want("GET "+records+"?max_bytes=3&format=ndjson", 200, `"data":"\"xx","size":5242882,"truncated":true`)
 }
 
-func TestBodiesHaveABound(t *testing.T) {
+func TestRequestBodySizeIsLimited(t *testing.T) {
 	t.Parallel()
-	u := at(t, start(t, 1, "moldau.http.max.request.bytes=100000")[0].REST)
+	u := clientAt(t, start(t, 1, "moldau.http.max.request.bytes=100000")[0].REST)
 	record := func(size int) string { return `{"value":{"type":"STRING","data":"` + strings.Repeat("x", size) + `"}}` }
-	for _, path := range []string{"/topics/t", "/topics/%2Fv3%2Fclusters%2Frecords"} { // The second only looks like a stream.
+	for _, path := range []string{"/topics/t", "/topics/%2Fv3%2Fclusters%2Frecords"} { // The second path resembles the streaming endpoint but must not be treated as one.
 		u.want("POST "+path+" "+record(100_000), 413, "moldau.http.max.request.bytes")
 	}
 	u.want("POST "+records+" "+strings.Repeat(record(90_000), 10)+strings.Repeat(record(10), 3000)+record(200_000), 200, `"offset":3009`, `"error_code":413`)
 }
 
-func TestSmallRequestsTakeLittleMemory(t *testing.T) {
+func TestMemoryAmplifyingRequestsAreRejected(t *testing.T) {
 	t.Parallel()
-	u := at(t, start(t, 1)[0].REST)
-	u.with("X-Forwarded-Prefix", strings.Repeat("p", 2000)).want("GET "+v3, 431) // Each link repeats it.
+	u := clientAt(t, start(t, 1)[0].REST)
+	u.with("X-Forwarded-Prefix", strings.Repeat("p", 2000)).want("GET "+v3, 431) // The prefix is limited because every link in the response repeats it.
 	u.want(`POST /consumers/g {"name":"i"}`, 200)
 	u.want("POST "+instance+`/subscription {"topic_pattern":"(abcdefgh){999}"}`, 422, "repetitions")
 	u.want("POST "+instance+`/assignments {"partitions":[{"topic":"`+strings.Repeat("t", 300_000)+`"}]}`, 413)
@@ -92,10 +94,10 @@ func TestSmallRequestsTakeLittleMemory(t *testing.T) {
 	u.want(`POST /topics/t {"records":[`+strings.Repeat(headers+",", 5)+headers+"]}", 413, "headers")
 }
 
-func TestStreamsResumeAtAnotherNode(t *testing.T) {
+func TestEventStreamResumesAtAnotherNode(t *testing.T) {
 	t.Parallel()
 	nodes := start(t, 2)
-	at(t, nodes[0].REST).create("t", 4)
+	clientAt(t, nodes[0].REST).createTopic("t", 4)
 	awaitTopic(t, nodes)
 	in, out := io.Pipe()
 	defer out.Close()
@@ -108,17 +110,17 @@ func TestStreamsResumeAtAnotherNode(t *testing.T) {
 	defer reports.Body.Close()
 	id := ""
 	for n := 0; n < 8; n += 2 {
-		events := at(t, nodes[n/2%2].REST).with("Accept", "text/event-stream", "Last-Event-ID", id).open("GET " + records)
+		events := clientAt(t, nodes[n/2%2].REST).with("Accept", "text/event-stream", "Last-Event-ID", id).open("GET " + records)
 		lines := bufio.NewScanner(events.Body)
-		for next := n; next < n+2; { // One that is there, or about to be, and one that comes live.
+		for next := n; next < n+2; { // Read two records: one that was produced before the stream opened and one that is produced while it is open.
 			if !lines.Scan() {
-				t.Fatalf("the stream ends before r%d", next)
+				t.Fatalf("the stream ended before r%d", next)
 			}
 			if value, ok := strings.CutPrefix(lines.Text(), "id: "); ok {
 				id = value
 			} else if strings.Contains(lines.Text(), "partition_id") {
 				if !strings.Contains(lines.Text(), fmt.Sprintf(`"r%d"`, next)) {
-					t.Fatalf("want r%d: %s", next, lines.Text())
+					t.Fatalf("want r%d, got %s", next, lines.Text())
 				}
 				next++
 				send(next)
@@ -128,10 +130,10 @@ func TestStreamsResumeAtAnotherNode(t *testing.T) {
 	}
 }
 
-func TestMasksHoldOnEveryWayOut(t *testing.T) {
+func TestFieldMasksApplyToEveryReadEndpoint(t *testing.T) {
 	t.Parallel()
-	u := at(t, start(t, 1, "moldau.http.masked.fields=t*:value.card,t:key,t:headers.token")[0].REST)
-	u.sending("json").want(`POST /topics/t {"records":[{"key":"secret","value":{"n":1,"card":"secret"},"headers":[{"key":"token","value":"c2VjcmV0"}]},{"value":"secret"}]}`, 200)
+	u := clientAt(t, start(t, 1, "moldau.http.masked.fields=t*:value.card,t:key,t:headers.token")[0].REST)
+	u.withFormat("json").want(`POST /topics/t {"records":[{"key":"secret","value":{"n":1,"card":"secret"},"headers":[{"key":"token","value":"c2VjcmV0"}]},{"value":"secret"}]}`, 200)
 	for _, query := range []string{"", "type=BINARY", "format=ndjson&text=true", "format=sse&follow=false"} {
 		u.want("GET "+records+"?"+query, 200, `"masked":true`, "!secret", "!c2VjcmV0", "!BINARY")
 	}

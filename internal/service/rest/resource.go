@@ -10,12 +10,13 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// place is the path of a resource of v3 below its cluster: collections and names, in turns.
-type place []any
+// resourcePath is the path of a v3 resource relative to its cluster. Its segments alternate between collection names
+// and IDs.
+type resourcePath []any
 
-func (p place) and(more ...any) place { return slices.Concat(p, more) }
+func (p resourcePath) join(more ...any) resourcePath { return slices.Concat(p, more) }
 
-func (c *call) url(p place) string {
+func (c *call) url(p resourcePath) string {
 	link := service.BaseURL(c.r) + "/v3/clusters/" + c.clusterID
 	for _, segment := range p {
 		link += "/" + url.PathEscape(fmt.Sprint(segment))
@@ -23,18 +24,18 @@ func (c *call) url(p place) string {
 	return link
 }
 
-func (c *call) related(p place) object { return object{"related": c.url(p)} }
+func (c *call) related(p resourcePath) object { return object{"related": c.url(p)} }
 
-// relatedBroker is null for none.
+// relatedBroker returns a link to a broker. It returns nil, which JSON encodes as null, for a negative broker ID.
 func (c *call) relatedBroker(id int32) object {
 	if id < 0 {
 		return nil
 	}
-	return c.related(place{"brokers", id})
+	return c.related(resourcePath{"brokers", id})
 }
 
-// resource adds to fields what all resources have.
-func (c *call) resource(kind string, p place, fields object) object {
+// resource adds the fields that all v3 resources have (kind, cluster_id and metadata) to fields and returns it.
+func (c *call) resource(kind string, p resourcePath, fields object) object {
 	name := "crn:///kafka=" + c.clusterID
 	for pair := range slices.Chunk(p, 2) {
 		if name += "/" + strings.TrimSuffix(fmt.Sprint(pair[0]), "s"); len(pair) == 2 {
@@ -45,14 +46,14 @@ func (c *call) resource(kind string, p place, fields object) object {
 	return fields
 }
 
-// selects reports whether the path has that value for a name, or leaves it open.
+// selects reports whether the path wildcard with the given name equals value, is "-" or is absent.
 func (c *call) selects(name string, value any) bool {
 	named := c.r.PathValue(name)
 	return named == "" || named == "-" || named == fmt.Sprint(value)
 }
 
-// list serves the resources that the path selects.
-func list(kind string, find func(*call) ([]object, error)) func(*call) (any, error) {
+// listHandler returns a handler that responds with the list of resources that find returns.
+func listHandler(kind string, find func(*call) ([]object, error)) func(*call) (any, error) {
 	return func(c *call) (any, error) {
 		found, err := find(c)
 		return object{
@@ -61,8 +62,8 @@ func list(kind string, find func(*call) ([]object, error)) func(*call) (any, err
 	}
 }
 
-// one serves the resource that the path names.
-func one(find func(*call) ([]object, error)) func(*call) (any, error) {
+// itemHandler returns a handler that responds with the only resource that find returns, or with 404.
+func itemHandler(find func(*call) ([]object, error)) func(*call) (any, error) {
 	return func(c *call) (any, error) {
 		found, err := find(c)
 		if err != nil {
@@ -76,5 +77,5 @@ func one(find func(*call) ([]object, error)) func(*call) (any, error) {
 }
 
 func (c *call) notFound() error {
-	return service.Errorf(http.StatusNotFound, "There is no %s: the list above it tells what there is", c.r.URL.Path)
+	return service.Errorf(http.StatusNotFound, "%s was not found: request the parent collection to list the existing resources", c.r.URL.Path)
 }

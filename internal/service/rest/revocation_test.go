@@ -23,6 +23,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	franzscram "github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/kafka/protocol"
 	"moldau.dev/moldau/internal/security/sasl"
 	"moldau.dev/moldau/internal/security/sasl/sasltest"
@@ -61,16 +62,16 @@ func startWithCredentials(t *testing.T) *securedNode {
 	n.root, _ = kgo.NewClient(kgo.SeedBrokers(n.Kafka), kgo.ProducerLinger(0),
 		kgo.SASL(plain.Auth{User: "root", Pass: "secret"}.AsMechanism()))
 	t.Cleanup(n.root.Close)
-	at(t, n.REST).as("root").create("t", 1)
+	clientAt(t, n.REST).as("root").createTopic("t", 1)
 	return n
 }
 
-// holder is a client that has one credential.
-type holder struct {
+// credentialHolder is a test client that has one credential.
+type credentialHolder struct {
 	*securedNode
 	t    *testing.T
 	name string
-	// mechanism is the one of the user's SCRAM credential.
+	// mechanism is the mechanism of the user's SCRAM credential.
 	mechanism kadm.ScramMechanism
 	login     sasl.Client
 	// authorization is the credential as an HTTP header, and tokenHMAC is set for a delegation token.
@@ -87,15 +88,15 @@ func scramLogin(m kadm.ScramMechanism, auth franzscram.Auth) sasl.Client {
 	return auth.AsSha512Mechanism()
 }
 
-func (n *securedNode) withPassword(t *testing.T, m kadm.ScramMechanism) *holder {
-	h := &holder{securedNode: n, t: t, name: rand.Text(), mechanism: m}
+func (n *securedNode) withPassword(t *testing.T, m kadm.ScramMechanism) *credentialHolder {
+	h := &credentialHolder{securedNode: n, t: t, name: rand.Text(), mechanism: m}
 	h.setPassword(m, "secret")
 	h.login = scramLogin(m, franzscram.Auth{User: h.name, Pass: "secret"})
 	h.authorization = "Basic " + base64.StdEncoding.EncodeToString([]byte(h.name+":secret"))
 	return h
 }
 
-func (n *securedNode) withDelegationToken(t *testing.T, m kadm.ScramMechanism) *holder {
+func (n *securedNode) withDelegationToken(t *testing.T, m kadm.ScramMechanism) *credentialHolder {
 	h := n.withPassword(t, m)
 	resp, err := h.connect(h.login)(kmsg.NewPtrCreateDelegationTokenRequest())
 	if err != nil {
@@ -107,49 +108,49 @@ func (n *securedNode) withDelegationToken(t *testing.T, m kadm.ScramMechanism) *
 	return h
 }
 
-func (n *securedNode) withBearerToken(t *testing.T, expires time.Time) *holder {
-	h := &holder{securedNode: n, t: t, name: rand.Text()}
+func (n *securedNode) withBearerToken(t *testing.T, expires time.Time) *credentialHolder {
+	h := &credentialHolder{securedNode: n, t: t, name: rand.Text()}
 	token := n.provider.Token(h.name, map[string]any{"exp": float64(expires.UnixMilli()) / 1000})
 	h.login, h.authorization = oauth.Auth{Token: token}.AsMechanism(), "Bearer "+token
 	return h
 }
 
-func (h *holder) alter(deletions []kadm.DeleteSCRAM, upsertions ...kadm.UpsertSCRAM) {
+func (h *credentialHolder) alter(deletions []kadm.DeleteSCRAM, upsertions ...kadm.UpsertSCRAM) {
 	results, err := kadm.NewClient(h.root).AlterUserSCRAMs(h.t.Context(), deletions, upsertions)
 	if err != nil || !results.Ok() {
 		h.t.Fatal(results, err)
 	}
 }
 
-func (h *holder) setPassword(m kadm.ScramMechanism, password string) {
+func (h *credentialHolder) setPassword(m kadm.ScramMechanism, password string) {
 	h.alter(nil, kadm.UpsertSCRAM{User: h.name, Mechanism: m, Iterations: 4096, Password: password})
 }
 
-func (h *holder) deletePassword(m kadm.ScramMechanism) {
+func (h *credentialHolder) deletePassword(m kadm.ScramMechanism) {
 	h.alter([]kadm.DeleteSCRAM{{User: h.name, Mechanism: m}})
 }
 
-func (h *holder) otherMechanism() kadm.ScramMechanism {
+func (h *credentialHolder) otherMechanism() kadm.ScramMechanism {
 	return kadm.ScramSha256 + kadm.ScramSha512 - h.mechanism
 }
 
-func (h *holder) expireToken(as sasl.Client, periodMs int64) {
+func (h *credentialHolder) expireToken(as sasl.Client, periodMs int64) {
 	resp, err := h.connect(as)(&kmsg.ExpireDelegationTokenRequest{HMAC: h.tokenHMAC, ExpiryPeriodMillis: periodMs})
 	if err != nil || resp.(*kmsg.ExpireDelegationTokenResponse).ErrorCode != 0 {
 		h.t.Fatalf("expire the token: %+v, %v", resp, err)
 	}
 }
 
-// connect opens one connection, which unlike that of a client is never replaced. After a failed login, every request
-// returns the login's error.
-func (h *holder) connect(login sasl.Client) sasl.Ask {
+// connect opens a single Kafka connection that never reconnects. After a failed login, every request returns the
+// login's error.
+func (h *credentialHolder) connect(login sasl.Client) sasl.Ask {
 	conn, err := net.Dial("tcp", h.Kafka)
 	if err != nil {
 		h.t.Fatal(err)
 	}
 	h.t.Cleanup(func() { conn.Close() })
-	ask := func(req kmsg.Request) (kmsg.Response, error) {
-		req.SetVersion(1) // Every API in this test has that version.
+	roundTrip := func(req kmsg.Request) (kmsg.Response, error) {
+		req.SetVersion(1) // Every API in this test supports version 1.
 		conn.Write(kmsg.NewRequestFormatter().AppendRequest(nil, req, 1))
 		var size uint32
 		if err := binary.Read(conn, binary.BigEndian, &size); err != nil {
@@ -160,14 +161,14 @@ func (h *holder) connect(login sasl.Client) sasl.Ask {
 		_, err := protocol.DecodeResponse(resp, frame)
 		return resp, err
 	}
-	if _, err := sasl.Login(h.t.Context(), login, h.Kafka, ask); err != nil {
+	if _, err := sasl.Login(h.t.Context(), login, h.Kafka, roundTrip); err != nil {
 		return func(kmsg.Request) (kmsg.Response, error) { return nil, err }
 	}
-	return ask
+	return roundTrip
 }
 
 // accepted reports whether an HTTP request succeeds. The only other allowed outcome is 401.
-func accepted(u user, request string) bool {
+func accepted(u testClient, request string) bool {
 	resp := u.open(request)
 	defer resp.Body.Close()
 	body, _ := io.ReadAll(resp.Body)
@@ -177,10 +178,12 @@ func accepted(u user, request string) bool {
 	return resp.StatusCode == http.StatusOK
 }
 
-func (h *holder) overHTTP() user { return at(h.t, h.REST).with("Authorization", h.authorization) }
+func (h *credentialHolder) overHTTP() testClient {
+	return clientAt(h.t, h.REST).with("Authorization", h.authorization)
+}
 
-func (h *holder) consoleSession() user {
-	browser := at(h.t, h.Console)
+func (h *credentialHolder) consoleSession() testClient {
+	browser := clientAt(h.t, h.Console)
 	browser.client = &http.Client{}
 	browser.client.Jar, _ = cookiejar.New(nil)
 	login := `POST /session {"user":"` + h.name + `","password":"secret"}`
@@ -188,8 +191,8 @@ func (h *holder) consoleSession() user {
 	return browser
 }
 
-// follow opens an endless read, and returns a probe that reports whether a new record arrives.
-func (h *holder) follow(u user, prefix string) func() bool {
+// follow starts a streaming read, and returns a probe that reports whether a new record arrives on it.
+func (h *credentialHolder) follow(u testClient, prefix string) func() bool {
 	resp := u.open("GET " + prefix + v3 + "/topics/t/records?format=ndjson&follow=true")
 	h.t.Cleanup(func() { resp.Body.Close() })
 	lines := bufio.NewScanner(resp.Body)
@@ -208,169 +211,174 @@ func (h *holder) follow(u user, prefix string) func() bool {
 	}
 }
 
-// wayIn is one way to use a credential. open starts to use it, and returns a probe that reports whether it still works.
-type wayIn struct {
+// accessPath is one use of a credential, such as an open connection or a console session. open starts using the
+// credential, and returns a probe that reports whether the access still works.
+type accessPath struct {
 	name string
-	open func(h *holder) (works func() bool)
-	// background is set if the way is ended shortly after the revocation has been acknowledged, instead of before.
+	open func(h *credentialHolder) (works func() bool)
+	// background is set if access ends shortly after the revocation is acknowledged, instead of before.
 	background bool
 }
 
-func requestWay(name string, req func() kmsg.Request) wayIn {
-	return wayIn{name: name, open: func(h *holder) func() bool {
-		ask := h.connect(h.login)
+func requestPath(name string, req func() kmsg.Request) accessPath {
+	return accessPath{name: name, open: func(h *credentialHolder) func() bool {
+		roundTrip := h.connect(h.login)
 		return func() bool {
-			_, err := ask(req())
+			_, err := roundTrip(req())
 			return err == nil
 		}
 	}}
 }
 
 var (
-	openConnection = requestWay("open connection", func() kmsg.Request { return &kmsg.MetadataRequest{} })
-	tokenCreation  = requestWay("token creation", func() kmsg.Request { return &kmsg.CreateDelegationTokenRequest{} })
-	newConnection  = wayIn{name: "new connection", open: func(h *holder) func() bool {
+	openConnection = requestPath("open connection", func() kmsg.Request { return &kmsg.MetadataRequest{} })
+	tokenCreation  = requestPath("token creation", func() kmsg.Request { return &kmsg.CreateDelegationTokenRequest{} })
+	newConnection  = accessPath{name: "new connection", open: func(h *credentialHolder) func() bool {
 		return func() bool { return openConnection.open(h)() }
 	}}
-	consoleSession = wayIn{name: "console session", open: func(h *holder) func() bool {
+	consoleSession = accessPath{name: "console session", open: func(h *credentialHolder) func() bool {
 		browser := h.consoleSession()
 		return func() bool { return accepted(browser, "GET /rest/topics") }
 	}}
-	httpWays = []wayIn{
-		{name: "stream", background: true, open: func(h *holder) func() bool { return h.follow(h.overHTTP(), "") }},
-		{name: "consumer instance", background: true, open: func(h *holder) func() bool {
-			accepted(h.overHTTP().sending("json"), `POST /consumers/g {"name":"i"}`)
+	httpPaths = []accessPath{
+		{name: "stream", background: true, open: func(h *credentialHolder) func() bool { return h.follow(h.overHTTP(), "") }},
+		{name: "consumer instance", background: true, open: func(h *credentialHolder) func() bool {
+			accepted(h.overHTTP().withFormat("json"), `POST /consumers/g {"name":"i"}`)
 			return func() bool { return h.proxy.Load().consumers.get(consumerName{"User:" + h.name, "g", "i"}) != nil }
 		}},
-		{name: "cached login", open: func(h *holder) func() bool {
+		{name: "cached login", open: func(h *credentialHolder) func() bool {
 			return func() bool { return accepted(h.overHTTP(), "GET /topics") }
 		}},
-		{name: "pooled producer", open: func(h *holder) func() bool {
-			producer := h.overHTTP().sending("json")
+		{name: "pooled producer", open: func(h *credentialHolder) func() bool {
+			producer := h.overHTTP().withFormat("json")
 			return func() bool { return accepted(producer, `POST /topics/t {"records":[{"value":1}]}`) }
 		}},
 	}
 )
 
-// openWays returns the probes of the ways, and the names of the ways that do not work.
-func (h *holder) openWays(ways []wayIn) (probes []func() bool, broken []string) {
-	for _, way := range ways {
-		works := way.open(h)
+// openPaths opens the access paths. It returns their probes and the names of the paths that do not work.
+func (h *credentialHolder) openPaths(paths []accessPath) (probes []func() bool, broken []string) {
+	for _, path := range paths {
+		works := path.open(h)
 		if probes = append(probes, works); !works() {
-			broken = append(broken, way.name)
+			broken = append(broken, path.name)
 		}
 	}
 	return probes, broken
 }
 
-// awaitEnd waits for less than the 30 s after which the host would verify a login anyway.
-func awaitEnd(t *testing.T, way string, works func() bool) {
+// awaitRevoked waits until an access path stops working. Its timeout is below the 30 s after which the host would
+// verify the login again anyway.
+func awaitRevoked(t *testing.T, path string, works func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); works(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Errorf("%s: still works", way)
+			t.Errorf("%s: still works", path)
 			return
 		}
 	}
 }
 
-// credentialChange is something that an administrator or owner does to a credential.
+// credentialChange is an operation that an administrator or the owner performs on a credential.
 type credentialChange struct {
 	name  string
-	apply func(h *holder)
-	// harmless is set if every way must keep working. Otherwise only the way named by spares keeps working.
+	apply func(h *credentialHolder)
+	// harmless is set if every access path must keep working. Otherwise only the path named by exempt keeps working.
 	harmless bool
-	spares   string
+	exempt   string
 	// delayed is set if the change takes effect some time after it has been acknowledged.
 	delayed bool
 }
 
-func (c credentialChange) check(h *holder, ways []wayIn) {
-	probes, broken := h.openWays(ways)
+func (c credentialChange) check(h *credentialHolder, paths []accessPath) {
+	probes, broken := h.openPaths(paths)
 	if broken != nil {
 		h.t.Fatalf("%q do not work before the change", broken)
 	}
 	c.apply(h)
 	for _, background := range []bool{false, true} {
-		for i, way := range ways {
-			switch want := c.harmless || c.spares == way.name; {
-			case way.background != background:
-			case !want && (way.background || c.delayed):
-				awaitEnd(h.t, way.name, probes[i])
+		for i, path := range paths {
+			switch want := c.harmless || c.exempt == path.name; {
+			case path.background != background:
+			case !want && (path.background || c.delayed):
+				awaitRevoked(h.t, path.name, probes[i])
 			case probes[i]() != want:
-				h.t.Errorf("%s: works is %v, want %v", way.name, !want, want)
+				h.t.Errorf("%s: works is %v, want %v", path.name, !want, want)
 			}
 		}
 	}
 }
 
 var (
-	deleteUser     = func(h *holder) { h.deletePassword(h.mechanism) }
-	changePassword = func(h *holder) { h.setPassword(h.mechanism, "new") }
-	recreateUser   = func(h *holder) {
+	deleteUser     = func(h *credentialHolder) { h.deletePassword(h.mechanism) }
+	changePassword = func(h *credentialHolder) { h.setPassword(h.mechanism, "new") }
+	recreateUser   = func(h *credentialHolder) {
 		deleteUser(h)
 		changePassword(h)
 	}
-	deleteOtherMechanism = func(h *holder) {
+	deleteOtherMechanism = func(h *credentialHolder) {
 		h.setPassword(h.otherMechanism(), "other")
 		h.deletePassword(h.otherMechanism())
 	}
 )
 
-// TestRevocation tries every kind of credential with every way to revoke it and every way to use it. PLAIN users
-// change only with a restart, and Kerberos tickets cannot be revoked. Package broker tests client certificates.
-func TestRevocation(t *testing.T) {
+// TestRevokedCredentialsLoseAccess combines every kind of credential with every revocation method and every access
+// path. PLAIN users change only with a restart, and Kerberos tickets cannot be revoked. Package broker tests client
+// certificates.
+func TestRevokedCredentialsLoseAccess(t *testing.T) {
 	t.Parallel()
 	n := startWithCredentials(t)
 	root := plain.Auth{User: "root", Pass: "secret"}.AsMechanism()
-	for _, m := range []kadm.ScramMechanism{kadm.ScramSha256, kadm.ScramSha512} {
-		ways := slices.Concat([]wayIn{openConnection, newConnection, tokenCreation, consoleSession}, httpWays)
+	mechanisms := []kadm.ScramMechanism{kadm.ScramSha256, kadm.ScramSha512}
+	for _, m := range testtier.Pick(mechanisms[:1], mechanisms) {
+		paths := slices.Concat([]accessPath{openConnection, newConnection, tokenCreation, consoleSession}, httpPaths)
 		for _, change := range []credentialChange{
 			{name: "user deleted", apply: deleteUser},
 			{name: "user deleted and created again", apply: recreateUser},
-			{name: "password changed", apply: changePassword, spares: openConnection.name},
+			{name: "password changed", apply: changePassword, exempt: openConnection.name},
 			{name: "other mechanism deleted", apply: deleteOtherMechanism, harmless: true},
 		} {
 			t.Run(fmt.Sprint(m, " password/", change.name), func(t *testing.T) {
-				change.check(n.withPassword(t, m), ways)
+				change.check(n.withPassword(t, m), paths)
 			})
 		}
 		t.Run(fmt.Sprint(m, " password/same password set again"), func(t *testing.T) {
-			change := credentialChange{apply: func(h *holder) { h.setPassword(m, "secret") }, harmless: true}
-			// The broker cannot tell this from a new password, so a client must reconnect to create a token.
-			change.check(n.withPassword(t, m), slices.DeleteFunc(slices.Clone(ways), func(way wayIn) bool {
-				return way.name == tokenCreation.name
+			change := credentialChange{apply: func(h *credentialHolder) { h.setPassword(m, "secret") }, harmless: true}
+			// The broker cannot distinguish setting the same password from setting a new one, so a client must
+			// reconnect to create a token.
+			change.check(n.withPassword(t, m), slices.DeleteFunc(slices.Clone(paths), func(path accessPath) bool {
+				return path.name == tokenCreation.name
 			}))
 		})
 		for _, change := range []credentialChange{
-			{name: "removed by the owner", apply: func(h *holder) { h.expireToken(h.ownerLogin, -1) }},
-			{name: "removed by a super user", apply: func(h *holder) { h.expireToken(root, -1) }},
-			{name: "expired now", apply: func(h *holder) { h.expireToken(h.ownerLogin, 0) }, delayed: true},
-			{name: "expired soon by a super user", apply: func(h *holder) { h.expireToken(root, 50) }, delayed: true},
+			{name: "removed by the owner", apply: func(h *credentialHolder) { h.expireToken(h.ownerLogin, -1) }},
+			{name: "removed by a super user", apply: func(h *credentialHolder) { h.expireToken(root, -1) }},
+			{name: "expired now", apply: func(h *credentialHolder) { h.expireToken(h.ownerLogin, 0) }, delayed: true},
+			{name: "expired soon by a super user", apply: func(h *credentialHolder) { h.expireToken(root, 50) }, delayed: true},
 			{name: "owner deleted", apply: deleteUser},
 			{name: "owner deleted and created again", apply: recreateUser},
-			{name: "shortened", apply: func(h *holder) { h.expireToken(h.ownerLogin, 3_600_000) }, harmless: true},
+			{name: "shortened", apply: func(h *credentialHolder) { h.expireToken(h.ownerLogin, 3_600_000) }, harmless: true},
 			{name: "owner's password changed", apply: changePassword, harmless: true},
 			{name: "owner's other mechanism deleted", apply: deleteOtherMechanism, harmless: true},
 		} {
 			t.Run(fmt.Sprint(m, " delegation token/", change.name), func(t *testing.T) {
-				change.check(n.withDelegationToken(t, m), []wayIn{openConnection, newConnection})
+				change.check(n.withDelegationToken(t, m), []accessPath{openConnection, newConnection})
 			})
 		}
 	}
 	t.Run("bearer token/expires while in use", func(t *testing.T) {
-		ways := slices.Concat([]wayIn{openConnection, newConnection, tokenCreation}, httpWays)
+		paths := slices.Concat([]accessPath{openConnection, newConnection, tokenCreation}, httpPaths)
 		for lifetime := 300 * time.Millisecond; ; lifetime *= 2 {
 			expires := time.Now().Add(lifetime)
-			probes, broken := n.withBearerToken(t, expires).openWays(ways)
+			probes, broken := n.withBearerToken(t, expires).openPaths(paths)
 			if time.Now().After(expires) {
-				continue // The machine is too busy for this lifetime.
+				continue // The token expired during setup on a busy machine, so retry with a longer lifetime.
 			}
 			if broken != nil {
 				t.Fatalf("%q do not work before the expiry", broken)
 			}
-			for i, way := range slices.Backward(ways) {
-				awaitEnd(t, way.name, probes[i])
+			for i, path := range slices.Backward(paths) {
+				awaitRevoked(t, path.name, probes[i])
 			}
 			return
 		}
@@ -387,10 +395,10 @@ func TestRevocation(t *testing.T) {
 				t.Fatal("the stream does not work before the logout")
 			}
 			browser.want("DELETE /session", 200)
-			awaitEnd(t, fmt.Sprintf("stream with Authorization %q", ignored), works)
+			awaitRevoked(t, fmt.Sprintf("stream with Authorization %q", ignored), works)
 		}
 	})
-	t.Run("console session/does not return with its user", func(t *testing.T) {
+	t.Run("console session/stays invalid after the user is recreated", func(t *testing.T) {
 		h := n.withPassword(t, kadm.ScramSha512)
 		browser := h.consoleSession()
 		deleteUser(h)

@@ -17,25 +17,25 @@ import (
 
 const authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 
-func (u user) as(name string) user {
+func (u testClient) as(name string) testClient {
 	return u.with("Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(name+":secret")))
 }
 
-func (u user) allow(principal, operation, kind, name, host string) {
+func (u testClient) allow(principal, operation, kind, name, host string) {
 	u.t.Helper()
 	u.want(fmt.Sprintf(`POST %s/acls {"principal":%q,"operation":%q,"resource_type":%q,"resource_name":%q,"host":%q,"pattern_type":"LITERAL","permission":"ALLOW"}`,
 		v3, principal, operation, kind, name, host), 201)
 }
 
-// from is a user whose requests come to a node from another address.
-func from(t *testing.T, node *servicetest.Node, address string) user {
+// clientFrom returns a client whose requests appear to come from the given IP address.
+func clientFrom(t *testing.T, node *servicetest.Node, address string) testClient {
 	handler := node.Handler()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.RemoteAddr = address + ":1"
 		handler.ServeHTTP(w, r)
 	}))
 	t.Cleanup(server.Close)
-	return at(t, server.URL+"/rest")
+	return clientAt(t, server.URL+"/rest")
 }
 
 // startSecured starts n nodes with an authorizer, the super user root, and the users alice and bob, who have no ACLs.
@@ -54,9 +54,9 @@ func startSecured(t *testing.T, n int, settings ...string) []*servicetest.Node {
 // A request that is both unauthorized and malformed must get 403. Any other status shows that it was parsed first.
 func TestRecordRoutesAuthorizeBeforeParsing(t *testing.T) {
 	t.Parallel()
-	u := at(t, startSecured(t, 1)[0].REST)
+	u := clientAt(t, startSecured(t, 1)[0].REST)
 	root, alice := u.as("root"), u.as("alice")
-	root.create("t", 1)
+	root.createTopic("t", 1)
 	root.allow("User:alice", "DESCRIBE", "TOPIC", "t", "*")
 	root.allow("User:alice", "DESCRIBE_CONFIGS", "TOPIC", "t", "*")
 	alice.await("GET "+v3+"/topics/t/configs", 200)
@@ -68,9 +68,9 @@ func TestRecordRoutesAuthorizeBeforeParsing(t *testing.T) {
 	}
 }
 
-func TestUserWhoMayNotReadTheGroupEvictsNoConsumerInstance(t *testing.T) {
+func TestUnauthorizedUserCannotEvictConsumerInstances(t *testing.T) {
 	t.Parallel()
-	u := at(t, startSecured(t, 1)[0].REST)
+	u := clientAt(t, startSecured(t, 1)[0].REST)
 	root, alice := u.as("root"), u.as("alice")
 	root.want(`POST /consumers/g {"name":"i"}`, 200)
 	for range maxConsumers - 1 {
@@ -80,27 +80,27 @@ func TestUserWhoMayNotReadTheGroupEvictsNoConsumerInstance(t *testing.T) {
 	root.want("GET "+instance+"/subscription", 200)
 }
 
-func TestUsersActAsThemselves(t *testing.T) {
+func TestRequestsAreAuthorizedWithCallersACLs(t *testing.T) {
 	t.Parallel()
 	nodes := startSecured(t, 2)
-	nobody := at(t, nodes[0].REST).sending("json")
-	root, alice := nobody.as("root"), nobody.as("alice")
-	nobody.want("GET /topics", 401, "40101")
-	nobody.as("eve").want("GET /topics", 401)
+	anonymous := clientAt(t, nodes[0].REST).withFormat("json")
+	root, alice := anonymous.as("root"), anonymous.as("alice")
+	anonymous.want("GET /topics", 401, "40101")
+	anonymous.as("eve").want("GET /topics", 401)
 	root.want("POST "+v3+`/topics {"topic_name":"t","replicas_assignments":{"0":[1],"1":[2]}}`, 201)
-	root.await("GET /topics/t/partitions/1/offsets", 200) // Broker 2 has it.
+	root.await("GET /topics/t/partitions/1/offsets", 200) // Wait until broker 2 has created its partition.
 	const send = `POST /topics/t {"records":[{"value":1,"partition":0},{"value":1,"partition":1}]}`
 	root.want(send, 200)
-	root.want("GET "+records+"?key=k", 200) // From now on the index answers.
+	root.want("GET "+records+"?key=k", 200) // This read builds the key index, which serves later key searches.
 	alice.want("GET /topics", 200, "[]")
-	refused := map[string]string{
+	denied := map[string]string{
 		send: "write --topic t", "GET " + records + "?key=k": "read --topic t", "DELETE " + v3 + "/topics/t": "delete --topic t",
 		"GET " + v3 + "/topics/t/configs": "describe-configs --topic t", "GET " + v3 + "/acls": "describe --cluster",
 		"POST " + v3 + `/topics {"topic_name":"u"}`: "create --topic u", "GET " + v3 + "/consumer-groups/g/lags": "describe --group g",
 		"PUT " + v3 + `/broker-configs/log.retention.ms {"value":1}`: "alter-configs --cluster", "GET " + v3 + "/topics/t/compare?with=t": "describe-configs --topic t",
 	}
 	for range 2 {
-		for request, acl := range refused {
+		for request, acl := range denied {
 			alice.want(request, 403, "40301", "moldau acls allow User:alice "+acl)
 		}
 		root.allow("User:alice", "DESCRIBE", "TOPIC", "t", "*")
@@ -113,56 +113,57 @@ func TestUsersActAsThemselves(t *testing.T) {
 	root.want("DELETE "+v3+"/acls?principal=User:alice&resource_type=GROUP&pattern_type=ANY"+
 		"&operation=ANY&permission=ANY", 200)
 	for _, node := range nodes {
-		at(t, node.REST).as("alice").await("GET "+v3+"/consumer-groups/g/lags", 403)
+		clientAt(t, node.REST).as("alice").await("GET "+v3+"/consumer-groups/g/lags", 403)
 	}
-	at(t, nodes[1].REST).as("alice").await("POST "+instance+`/subscription {"topics":["t"]}`, 204)
+	clientAt(t, nodes[1].REST).as("alice").await("POST "+instance+`/subscription {"topics":["t"]}`, 204)
 	alice.await(poll, 403, "read --group g")
-	at(t, nodes[1].REST).as("root").want(poll, 404)
+	clientAt(t, nodes[1].REST).as("root").want(poll, 404)
 
-	// Rules for hosts are about where the user is, at every broker.
+	// Every broker evaluates host ACLs against the address of the HTTP client.
 	root.allow("User:bob", "READ", "TOPIC", "t", "10.1.2.3")
 	root.allow("User:bob", "WRITE", "TOPIC", "t", "127.0.0.1")
-	nobody.as("bob").await(send, 200, `!"offset":null`)
-	far := from(t, nodes[0], "10.1.2.3").as("bob").sending("json")
-	far.await("GET "+records+"?partition=1", 200, `"partition_id":1`)
-	far.want(send, 403, `!"error":null`)
+	anonymous.as("bob").await(send, 200, `!"offset":null`)
+	remote := clientFrom(t, nodes[0], "10.1.2.3").as("bob").withFormat("json")
+	remote.await("GET "+records+"?partition=1", 200, `"partition_id":1`)
+	remote.want(send, 403, `!"error":null`)
 
-	// They also hold for a consumer instance that was created from another address, at its node and at any other.
+	// Host ACLs also apply to a consumer instance that was created from another address, whichever node receives the
+	// request.
 	root.allow("User:bob", "READ", "GROUP", "g", "*")
 	const assign = "POST " + instance + `/assignments {"partitions":[{"topic":"t","partition":0}]}`
-	far.await(`POST /consumers/g {"name":"i","format":"json","auto.offset.reset":"earliest"}`, 200)
+	remote.await(`POST /consumers/g {"name":"i","format":"json","auto.offset.reset":"earliest"}`, 200)
 	for _, node := range nodes {
-		near := at(t, node.REST).as("bob")
-		far.want("DELETE "+instance+"/subscription", 204)
-		near.want(assign, 204)
-		near.await(poll, 403, "read --topic t")
-		far.want("POST "+instance+"/positions/beginning", 204)
-		near.want("POST "+instance+"/positions/end", 403, "read --topic t")
-		near.want(poll, 403, "read --topic t")
-		far.await(poll, 200, `"value":1`)
+		local := clientAt(t, node.REST).as("bob")
+		remote.want("DELETE "+instance+"/subscription", 204)
+		local.want(assign, 204)
+		local.await(poll, 403, "read --topic t")
+		remote.want("POST "+instance+"/positions/beginning", 204)
+		local.want("POST "+instance+"/positions/end", 403, "read --topic t")
+		local.want(poll, 403, "read --topic t")
+		remote.await(poll, 200, `"value":1`)
 	}
 
 	root.want("DELETE "+v3+"/acls?principal=User:bob", 400)
 	root.want("DELETE "+v3+"/acls?principal=User:bob&resource_type=ANY&pattern_type=ANY&operation=READ&permission=ANY", 200, "10.1.2.3", "!WRITE")
-	far.await("GET "+records, 403)
+	remote.await("GET "+records, 403)
 }
 
-func TestNobodyVouchesForThemselves(t *testing.T) {
+func TestForgedClientAddressIsRejected(t *testing.T) {
 	t.Parallel()
 	for _, node := range start(t, 2) {
 		forged := kgo.SoftwareNameAndVersion(service.Software, "for-1-"+strings.Repeat("0", 32))
 		client, _ := kgo.NewClient(kgo.SeedBrokers(node.Kafka), forged)
 		if client.Ping(t.Context()) == nil {
-			t.Error("a forged voucher is taken")
+			t.Error("a forged client address token was accepted")
 		}
 		client.Close()
-		from(t, node, "10.1.2.3").want("GET /topics", 403, "accepts only local connections")
+		clientFrom(t, node, "10.1.2.3").want("GET /topics", 403, "accepts only local connections")
 	}
 }
 
-func TestReadOnlyRefusesEveryChange(t *testing.T) {
+func TestReadOnlyModeRejectsEveryChange(t *testing.T) {
 	t.Parallel()
-	u := at(t, start(t, 1, "moldau.http.read.only=true")[0].REST)
+	u := clientAt(t, start(t, 1, "moldau.http.read.only=true")[0].REST)
 	for _, route := range routes() {
 		request := regexp.MustCompile(`\{\w+\}`).ReplaceAllString(strings.NewReplacer("{$}", "", "{cluster}", "-").Replace(route.pattern), "1")
 		if !strings.HasPrefix(request, "GET") || strings.Contains(request, "/instances/") {
@@ -173,21 +174,21 @@ func TestReadOnlyRefusesEveryChange(t *testing.T) {
 	u.want("GET /topics", 200, "[]")
 }
 
-func TestForeignPagesCanDoNothing(t *testing.T) {
+func TestCrossOriginAndDNSRebindingRequestsAreRejected(t *testing.T) {
 	t.Parallel()
-	u := at(t, start(t, 1, "moldau.http.allowed.hosts=*.example.com", "moldau.http.allowed.origins=https://shop.test")[0].REST)
+	u := clientAt(t, start(t, 1, "moldau.http.allowed.hosts=*.example.com", "moldau.http.allowed.origins=https://shop.test")[0].REST)
 	for attack, header := range map[string][]string{
-		"a form":                          {"Origin", "https://evil.test", "Sec-Fetch-Site", "cross-site", "Content-Type", "text/plain"},
-		"a form, over plain HTTP":         {"Origin", "http://evil.test"},
-		"a sandbox":                       {"Origin", "null"},
-		"an image":                        {"Sec-Fetch-Site", "cross-site"},
-		"an image, over plain HTTP":       {"Referer", "http://evil.test/"},
-		"another port":                    {"Origin", "http://127.0.0.1:3", "Sec-Fetch-Site", "same-site"},
-		"rebinding":                       {"Host", "evil.test", "Origin", "http://evil.test"},
-		"rebinding, a GET":                {"Host", "evil.test", "User-Agent", "Mozilla/5.0"},
-		"rebinding, another User-Agent":   {"Host", "evil.test", "Accept-Language", ""},
-		"rebinding, a name like a known":  {"Host", "a.example.com.evil.test", "User-Agent", "Mozilla/5.0"},
-		"rebinding, as if behind a proxy": {"Host", "evil.test", "X-Forwarded-Host", "localhost", "User-Agent", "Mozilla/5.0"},
+		"form":                              {"Origin", "https://evil.test", "Sec-Fetch-Site", "cross-site", "Content-Type", "text/plain"},
+		"form over plain HTTP":              {"Origin", "http://evil.test"},
+		"sandboxed frame":                   {"Origin", "null"},
+		"image":                             {"Sec-Fetch-Site", "cross-site"},
+		"image over plain HTTP":             {"Referer", "http://evil.test/"},
+		"another port":                      {"Origin", "http://127.0.0.1:3", "Sec-Fetch-Site", "same-site"},
+		"rebinding":                         {"Host", "evil.test", "Origin", "http://evil.test"},
+		"rebinding with GET":                {"Host", "evil.test", "User-Agent", "Mozilla/5.0"},
+		"rebinding with another User-Agent": {"Host", "evil.test", "Accept-Language", ""},
+		"rebinding with an allowed host as prefix": {"Host", "a.example.com.evil.test", "User-Agent", "Mozilla/5.0"},
+		"rebinding with X-Forwarded-Host":          {"Host", "evil.test", "X-Forwarded-Host", "localhost", "User-Agent", "Mozilla/5.0"},
 	} {
 		for _, request := range []string{"POST " + v3 + `/topics {"topic_name":"t"}`, "GET /topics", "OPTIONS /topics"} {
 			if _, err := u.with(header...).try(request, 403, "moldau.http.allowed."); err != nil {
@@ -201,7 +202,7 @@ func TestForeignPagesCanDoNothing(t *testing.T) {
 	for request, status := range map[string]int{"OPTIONS /topics": 204, "POST /": 200} {
 		resp := u.with("Origin", "https://shop.test", "Sec-Fetch-Site", "cross-site").open(request)
 		if resp.Body.Close(); resp.StatusCode != status || resp.Header.Get("Access-Control-Allow-Origin") != "https://shop.test" {
-			t.Errorf("%s of an allowed origin: %+v", request, resp)
+			t.Errorf("%s from an allowed origin: got %+v", request, resp)
 		}
 	}
 }

@@ -6,13 +6,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// route is one endpoint. A nil answer is 204.
+// route is one endpoint. If serve returns a nil result and no error, the response status is 204.
 type route struct {
 	pattern string
 	serve   func(*call) (any, error)
 }
 
-// produces reports whether its body has records.
+// produces reports whether the route's request body may contain records.
 func (r route) produces() bool {
 	return strings.HasPrefix(r.pattern, "POST /topics/") || strings.Contains(r.pattern, "{topic}/records")
 }
@@ -50,35 +50,35 @@ func routes() []route {
 
 		{"POST /consumers/{group}", (*call).createConsumer},
 		{"GET " + instance, (*call).describeConsumer},
-		{"DELETE " + instance, atConsumer((*consumer).delete)},
-		{"POST " + instance + "/subscription", atConsumer((*consumer).subscribe)},
-		{"GET " + instance + "/subscription", atConsumer((*consumer).subscription)},
-		{"DELETE " + instance + "/subscription", atConsumer((*consumer).unsubscribe)},
-		{"POST " + instance + "/assignments", atConsumer((*consumer).assign)},
-		{"GET " + instance + "/assignments", atConsumer((*consumer).assignment)},
-		{"POST " + instance + "/positions", atConsumer((*consumer).seek)},
-		{"POST " + instance + "/positions/beginning", atConsumer((*consumer).seekToBeginning)},
-		{"POST " + instance + "/positions/end", atConsumer((*consumer).seekToEnd)},
-		{"POST " + instance + "/offsets", atConsumer((*consumer).commitOffsets)},
-		{"GET " + instance + "/offsets", atConsumer((*consumer).committedOffsets)},
-		{"GET " + instance + "/records", atConsumer((*consumer).poll)},
+		{"DELETE " + instance, onInstance((*consumer).delete)},
+		{"POST " + instance + "/subscription", onInstance((*consumer).subscribe)},
+		{"GET " + instance + "/subscription", onInstance((*consumer).subscription)},
+		{"DELETE " + instance + "/subscription", onInstance((*consumer).unsubscribe)},
+		{"POST " + instance + "/assignments", onInstance((*consumer).assign)},
+		{"GET " + instance + "/assignments", onInstance((*consumer).assignment)},
+		{"POST " + instance + "/positions", onInstance((*consumer).seek)},
+		{"POST " + instance + "/positions/beginning", onInstance((*consumer).seekToBeginning)},
+		{"POST " + instance + "/positions/end", onInstance((*consumer).seekToEnd)},
+		{"POST " + instance + "/offsets", onInstance((*consumer).commitOffsets)},
+		{"GET " + instance + "/offsets", onInstance((*consumer).committedOffsets)},
+		{"GET " + instance + "/records", onInstance((*consumer).poll)},
 
-		{"GET /v3/clusters", list("KafkaCluster", (*call).clusters)},
-		{"GET " + cluster, one((*call).clusters)},
-		{"GET " + cluster + "/brokers", list("KafkaBroker", (*call).brokers)},
-		{"GET " + broker, one((*call).brokers)},
-		{"GET " + broker + "/partition-replicas", list("KafkaReplica", (*call).replicas)},
+		{"GET /v3/clusters", listHandler("KafkaCluster", (*call).clusters)},
+		{"GET " + cluster, itemHandler((*call).clusters)},
+		{"GET " + cluster + "/brokers", listHandler("KafkaBroker", (*call).brokers)},
+		{"GET " + broker, itemHandler((*call).brokers)},
+		{"GET " + broker + "/partition-replicas", listHandler("KafkaReplica", (*call).replicas)},
 
-		{"GET " + cluster + "/topics", list("KafkaTopic", (*call).topics)},
+		{"GET " + cluster + "/topics", listHandler("KafkaTopic", (*call).topics)},
 		{"POST " + cluster + "/topics", (*call).createTopic},
-		{"GET " + topic, one((*call).topics)},
+		{"GET " + topic, itemHandler((*call).topics)},
 		{"PATCH " + topic, (*call).addPartitions},
 		{"DELETE " + topic, (*call).deleteTopic},
-		{"GET " + topic + "/partitions", list("KafkaPartition", (*call).partitions)},
-		{"GET " + partition, one((*call).partitions)},
+		{"GET " + topic + "/partitions", listHandler("KafkaPartition", (*call).partitions)},
+		{"GET " + partition, itemHandler((*call).partitions)},
 		{"GET " + partition + "/offset", (*call).offsets},
-		{"GET " + partition + "/replicas", list("KafkaReplica", (*call).replicas)},
-		{"GET " + partition + "/replicas/{broker}", one((*call).replicas)},
+		{"GET " + partition + "/replicas", listHandler("KafkaReplica", (*call).replicas)},
+		{"GET " + partition + "/replicas/{broker}", itemHandler((*call).replicas)},
 		{"GET " + partition + "/reassignment", (*call).reassignment},
 
 		{"POST " + topic + "/records", (*call).produceStream},
@@ -86,17 +86,17 @@ func routes() []route {
 		{"GET " + topic + "/records", (*call).read},
 		{"GET " + topic + "/compare", (*call).compare},
 
-		{"GET " + cluster + "/consumer-groups", list("KafkaConsumerGroup", (*call).groups)},
-		{"GET " + group, one((*call).groups)},
-		{"GET " + group + "/consumers", list("KafkaConsumer", (*call).members)},
-		{"GET " + group + "/consumers/{consumer}", one((*call).members)},
-		{"GET " + group + "/consumers/{consumer}/assignments", list("KafkaConsumerAssignment", (*call).assignments)},
-		{"GET " + group + "/consumers/{consumer}/assignments/{topic}/partitions/{partition}", one((*call).assignments)},
-		{"GET " + group + "/lags", list("KafkaConsumerLag", (*call).lags)},
-		{"GET " + group + "/lags/{topic}/partitions/{partition}", one((*call).lags)},
+		{"GET " + cluster + "/consumer-groups", listHandler("KafkaConsumerGroup", (*call).groups)},
+		{"GET " + group, itemHandler((*call).groups)},
+		{"GET " + group + "/consumers", listHandler("KafkaConsumer", (*call).members)},
+		{"GET " + group + "/consumers/{consumer}", itemHandler((*call).members)},
+		{"GET " + group + "/consumers/{consumer}/assignments", listHandler("KafkaConsumerAssignment", (*call).assignments)},
+		{"GET " + group + "/consumers/{consumer}/assignments/{topic}/partitions/{partition}", itemHandler((*call).assignments)},
+		{"GET " + group + "/lags", listHandler("KafkaConsumerLag", (*call).lags)},
+		{"GET " + group + "/lags/{topic}/partitions/{partition}", itemHandler((*call).lags)},
 		{"GET " + group + "/lag-summary", (*call).lagSummary},
 
-		{"GET " + cluster + "/acls", list("KafkaAcl", (*call).acls)},
+		{"GET " + cluster + "/acls", listHandler("KafkaAcl", (*call).acls)},
 		{"POST " + cluster + "/acls", (*call).createACL},
 		{"POST " + cluster + "/acls:batch", (*call).createACLs},
 		{"DELETE " + cluster + "/acls", (*call).deleteACLs},
@@ -107,9 +107,9 @@ func routes() []route {
 		topic + "/configs":          {"KafkaTopicConfig", kmsg.ConfigResourceTypeTopic, "topic"},
 	} {
 		all = append(all, []route{
-			{"GET " + path, list(s.kind, s.configs)},
+			{"GET " + path, listHandler(s.kind, s.configs)},
 			{"POST " + path + ":alter", s.alterMany},
-			{"GET " + path + "/{name}", one(s.configs)},
+			{"GET " + path + "/{name}", itemHandler(s.configs)},
 			{"PUT " + path + "/{name}", s.alterOne},
 			{"DELETE " + path + "/{name}", s.alterOne},
 		}...)

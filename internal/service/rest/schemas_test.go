@@ -10,16 +10,16 @@ import (
 	"moldau.dev/moldau/internal/schema"
 )
 
-func TestRecordsWithSchemas(t *testing.T) {
+func TestProduceAndConsumeWithSchemas(t *testing.T) {
 	t.Parallel()
 	node := start(t, 1, "moldau.http.masked.fields=masked:value.who.name")[0]
-	u, schemas := at(t, node.REST), at(t, node.Registry).with("Content-Type", "application/json")
+	u, schemas := clientAt(t, node.REST), clientAt(t, node.Registry).with("Content-Type", "application/json")
 	for format, text := range map[string]string{
 		"avro":       `{"type":"record","name":"R","fields":[{"name":"n","type":"int"}]}`,
 		"protobuf":   `syntax="proto3"; message R { int32 n = 1; }`,
 		"jsonschema": `{"title":"R","properties":{"n":{"type":"integer"}}}`,
 	} {
-		u, send, path, consumer := u.sending(format), "POST /topics/"+format, v3+"/topics/"+format+"/records", "/consumers/"+format
+		u, send, path, consumer := u.withFormat(format), "POST /topics/"+format, v3+"/topics/"+format+"/records", "/consumers/"+format
 		u.want(send+` {"records":[{"value":{"n":1}}]}`, 422, "42202")
 		u.want(send+` {"value_schema":"{","records":[{"value":{"n":1}}]}`, 422, "42205")
 		id := field(u.want(send+fmt.Sprintf(` {"value_schema":%q,"records":[{"value":{"n":1}}]}`, text), 200), "value_schema_id")
@@ -32,8 +32,8 @@ func TestRecordsWithSchemas(t *testing.T) {
 		u.want("POST "+consumer+`/instances/i/assignments {"partitions":[{"topic":"`+format+`","partition":0}]}`, 204)
 		u.want("GET "+consumer+"/instances/i/records?timeout=20000", 200, `{"n":1}`, `{"n":2}`, `{"n":2}`, `{"n":3}`, `!"n":9`)
 	}
-	u.sending("avro").want(`POST /topics/avro {"value_schema":"\"int\"","records":[{"value":1}]}`, 408, "40801")
-	u.sending("binary").want(`POST /topics/avro {"records":[{"value":"AAAAAGMA"}]}`, 200)
+	u.withFormat("avro").want(`POST /topics/avro {"value_schema":"\"int\"","records":[{"value":1}]}`, 408, "40801")
+	u.withFormat("binary").want(`POST /topics/avro {"records":[{"value":"AAAAAGMA"}]}`, 200)
 	u.want("GET "+v3+"/topics/avro/records?from=-1", 200, `"type":"BINARY"`, "schema 99")
 
 	schemas.want(fmt.Sprintf(`POST /subjects/who/versions {"schema":%q}`, `{"type":"record","name":"Who","fields":[{"name":"name","type":"string"}]}`), 200)
@@ -43,10 +43,10 @@ func TestRecordsWithSchemas(t *testing.T) {
 	u.want("GET "+v3+"/topics/masked/records?type=BINARY", 200, `"data":{"who":{"name":"***"}}`)
 }
 
-func TestSchemasDoNotLeadAroundMasks(t *testing.T) {
+func TestSchemaWithSameIDCannotBypassMask(t *testing.T) {
 	t.Parallel()
 	node := start(t, 1, "moldau.http.masked.fields=t:value.card")[0]
-	u, schemas := at(t, node.REST), at(t, node.Registry)
+	u, schemas := clientAt(t, node.REST), clientAt(t, node.Registry)
 	with := func(field string) string {
 		return `{"type":"record","name":"R","fields":[{"name":"` + field + `","type":"string"}]}`
 	}
@@ -56,10 +56,10 @@ func TestSchemasDoNotLeadAroundMasks(t *testing.T) {
 	u.want("GET "+records, 200, `"masked":true`, "!secret")
 }
 
-func TestWhatARegistryHoldsIsDecoded(t *testing.T) {
+func TestUnvalidatedSchemaInContextIsDecoded(t *testing.T) {
 	t.Parallel()
 	node := start(t, 1)[0]
-	u, schemas := at(t, node.REST), at(t, node.Registry)
+	u, schemas := clientAt(t, node.REST), clientAt(t, node.Registry)
 	schemas.want(`PUT /config/:.c: {"validateNewSchemas":false}`, 200)
 	for subject, symbol := range map[string]string{"e": "OTHER", ":.c:e": "OWN"} {
 		schemas.want(fmt.Sprintf(`POST /subjects/%s/versions {"schema":%q}`, subject, `{"type":"enum","name":"E","symbols":["`+symbol+`"]}`), 200)
@@ -70,16 +70,16 @@ func TestWhatARegistryHoldsIsDecoded(t *testing.T) {
 	u.want("GET "+records, 200, `{"old-name":"OWN"}`)
 }
 
-func TestARefusedRecordHasTheBrokersWords(t *testing.T) {
+func TestRejectedRecordIncludesBrokerMessage(t *testing.T) {
 	t.Parallel()
-	u := at(t, start(t, 1)[0].REST)
+	u := clientAt(t, start(t, 1)[0].REST)
 	u.want("POST "+v3+`/topics {"topic_name":"t","configs":[{"name":"confluent.value.schema.validation","value":true}]}`, 201)
 	u.want("POST "+records+` {"value":{"type":"STRING","data":"x"}}`, 200, "its value has no schema id")
 }
 
-// In each case, a user who may read and write the masked topic registers a schema with the ID of the record, in which
-// the masked field has another name.
-func TestNoContextRemovesAMask(t *testing.T) {
+// In each case, a user who may read and write the masked topic registers a schema in another context. That schema has
+// the same ID as the record's schema, but gives the masked field another name.
+func TestSchemaContextCannotBypassMask(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct{ original, forged string }{
 		"a context that sorts first":          {":.prod:t-value", ":.a:t-value"},
@@ -92,9 +92,9 @@ func TestNoContextRemovesAMask(t *testing.T) {
 			register := func(user, subject, field string) {
 				text := `{"type":"record","name":"R","fields":[{"name":"` + field + `","type":"string"}]}`
 				request := fmt.Sprintf(`POST /subjects/%s/versions {"schema":%q}`, subject, text)
-				at(t, node.Registry).as(user).await(request, 200, `{"id":1}`)
+				clientAt(t, node.Registry).as(user).await(request, 200, `{"id":1}`)
 			}
-			root, alice := at(t, node.REST).as("root"), at(t, node.REST).as("alice")
+			root, alice := clientAt(t, node.REST).as("root"), clientAt(t, node.REST).as("alice")
 			root.allow("User:alice", "READ", "TOPIC", "t", "*")
 			root.allow("User:alice", "WRITE", "TOPIC", "t", "*")
 			register("root", test.original, "card")
@@ -111,11 +111,12 @@ func TestNoContextRemovesAMask(t *testing.T) {
 	}
 }
 
-// Two schemas with the same text and references have the same GUID, but each resolves them in its own context.
-func TestNoReferenceRemovesAMask(t *testing.T) {
+// Two schemas with the same text and references have the same GUID, but each resolves the references in its own schema
+// context.
+func TestSchemaReferenceCannotBypassMask(t *testing.T) {
 	t.Parallel()
 	node := start(t, 1, "moldau.http.masked.fields=t:value.card")[0]
-	u, schemas := at(t, node.REST), at(t, node.Registry).with("Confluent-Accept-Unknown-Properties", "true")
+	u, schemas := clientAt(t, node.REST), clientAt(t, node.Registry).with("Confluent-Accept-Unknown-Properties", "true")
 	register := func(context, name string) (guid string) {
 		text := `{"type":"record","name":"R","fields":[{"name":"` + name + `","type":"string"}]}`
 		schemas.want(fmt.Sprintf(`POST /subjects/:%s:r/versions {"schema":%q}`, context, text), 200)

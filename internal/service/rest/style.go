@@ -12,32 +12,32 @@ import (
 	"moldau.dev/moldau/internal/schema/serde"
 )
 
-// style is how v3 writes a record that is read: in the form in which it takes one to be produced.
-type style struct {
-	// maxBytes bounds the key, the value, and all headers together.
+// formatter renders records for the v3 read endpoint, in the same JSON format that the produce endpoint accepts.
+type formatter struct {
+	// maxBytes is the truncation limit. It applies separately to the key, to the value and to the total of all headers.
 	maxBytes int
-	// asText has documents and offsets in strings, for JavaScript, which rounds above 2⁵³.
+	// asText renders JSON documents and offsets as strings, because JavaScript rounds integers above 2⁵³.
 	asText bool
 }
 
-type shownRecord struct {
-	Partition        int32         `json:"partition_id"`
-	Offset           any           `json:"offset"`
-	Timestamp        string        `json:"timestamp"`
-	Headers          []shownHeader `json:"headers"`
-	HeadersTruncated bool          `json:"headers_truncated,omitempty"`
-	HeadersMasked    bool          `json:"headers_masked,omitempty"`
-	Key              *shownData    `json:"key"`
-	Value            *shownData    `json:"value"`
+type recordJSON struct {
+	Partition        int32        `json:"partition_id"`
+	Offset           any          `json:"offset"`
+	Timestamp        string       `json:"timestamp"`
+	Headers          []headerJSON `json:"headers"`
+	HeadersTruncated bool         `json:"headers_truncated,omitempty"`
+	HeadersMasked    bool         `json:"headers_masked,omitempty"`
+	Key              *dataJSON    `json:"key"`
+	Value            *dataJSON    `json:"value"`
 }
 
-type shownHeader struct {
+type headerJSON struct {
 	Name  string  `json:"name"`
 	Value []byte  `json:"value"`
 	Text  *string `json:"text,omitempty"`
 }
 
-type shownData struct {
+type dataJSON struct {
 	Type       serde.Type `json:"type"`
 	Data       any        `json:"data"`
 	Size       int        `json:"size"`
@@ -48,55 +48,55 @@ type shownData struct {
 	Problem    string     `json:"problem,omitempty"`
 }
 
-func (s style) record(r serde.Record) shownRecord {
+func (f formatter) record(r serde.Record) recordJSON {
 	fitting := 0
-	for room := s.maxBytes; fitting < min(len(r.Headers), maxRecords); fitting++ {
+	for room := f.maxBytes; fitting < min(len(r.Headers), maxRecords); fitting++ {
 		if room -= 1 + len(r.Headers[fitting].Key) + len(r.Headers[fitting].Value); room < 0 {
 			break
 		}
 	}
-	return shownRecord{
-		Partition: r.Partition, Offset: s.offset(r.Offset), Timestamp: formatTime(r.Timestamp), Key: s.data(r.Key), Value: s.data(r.Value),
+	return recordJSON{
+		Partition: r.Partition, Offset: f.offset(r.Offset), Timestamp: formatTime(r.Timestamp), Key: f.data(r.Key), Value: f.data(r.Value),
 		HeadersMasked:    r.HeadersMasked,
-		HeadersTruncated: fitting < len(r.Headers), Headers: each(r.Headers[:fitting], func(h kgo.RecordHeader) shownHeader {
-			shown := shownHeader{Name: h.Key, Value: h.Value}
+		HeadersTruncated: fitting < len(r.Headers), Headers: mapSlice(r.Headers[:fitting], func(h kgo.RecordHeader) headerJSON {
+			out := headerJSON{Name: h.Key, Value: h.Value}
 			if h.Value != nil && serde.IsText(h.Value) {
-				shown.Text = new(string(h.Value))
+				out.Text = new(string(h.Value))
 			}
-			return shown
+			return out
 		}),
 	}
 }
 
-func (s style) offset(offset int64) any {
-	if s.asText {
+func (f formatter) offset(offset int64) any {
+	if f.asText {
 		return strconv.FormatInt(offset, 10)
 	}
 	return offset
 }
 
-func (s style) place(p *browse.Place) object {
+func (f formatter) position(p *browse.Place) object {
 	if p == nil {
 		return nil
 	}
-	return object{"partition_id": p.Partition, "offset": s.offset(p.Offset)}
+	return object{"partition_id": p.Partition, "offset": f.offset(p.Offset)}
 }
 
-func (s style) data(d *serde.Data) *shownData {
+func (f formatter) data(d *serde.Data) *dataJSON {
 	if d == nil {
 		return nil
 	}
-	shown := &shownData{Type: d.Type, Size: d.Size, SchemaID: d.Schema.Number, Truncated: len(d.Bytes) > s.maxBytes, Masked: d.Masked, Problem: d.Problem}
+	out := &dataJSON{Type: d.Type, Size: d.Size, SchemaID: d.Schema.Number, Truncated: len(d.Bytes) > f.maxBytes, Masked: d.Masked, Problem: d.Problem}
 	if d.Schema.GUID != (schema.GUID{}) {
-		shown.SchemaGUID = d.Schema.GUID.String()
+		out.SchemaGUID = d.Schema.GUID.String()
 	}
-	switch b := d.Bytes[:min(len(d.Bytes), s.maxBytes)]; {
+	switch b := d.Bytes[:min(len(d.Bytes), f.maxBytes)]; {
 	case d.Type == serde.Binary:
-		shown.Data = b
-	case d.IsJSON() && !s.asText && !shown.Truncated:
-		shown.Data = json.RawMessage(b)
+		out.Data = b
+	case d.IsJSON() && !f.asText && !out.Truncated:
+		out.Data = json.RawMessage(b)
 	default:
-		shown.Data = strings.ToValidUTF8(string(b), "")
+		out.Data = strings.ToValidUTF8(string(b), "")
 	}
-	return shown
+	return out
 }

@@ -6,24 +6,24 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// This file has what v2 tells of the cluster.
+// This file implements the cluster metadata endpoints of API v2.
 
 func (c *call) brokerIDs() (any, error) {
 	cluster, err := c.clusterMetadata()
 	if err != nil {
 		return nil, err
 	}
-	return object{"brokers": each(cluster.Brokers, func(b kmsg.MetadataResponseBroker) int32 { return b.NodeID })}, nil
+	return object{"brokers": mapSlice(cluster.Brokers, func(b kmsg.MetadataResponseBroker) int32 { return b.NodeID })}, nil
 }
 
-func (c *call) topicNames() (any, error) { return c.ordinaryTopics() }
+func (c *call) topicNames() (any, error) { return c.nonInternalTopics() }
 
-func (c *call) ordinaryTopics() ([]string, error) {
+func (c *call) nonInternalTopics() ([]string, error) {
 	all, err := c.metadata(kmsg.MetadataRequest{})
 	if err != nil {
 		return nil, err
 	}
-	return each(slices.DeleteFunc(all.Topics, func(t topicMetadata) bool { return t.IsInternal }), func(t topicMetadata) string { return *t.Topic }), nil
+	return mapSlice(slices.DeleteFunc(all.Topics, func(t topicMetadata) bool { return t.IsInternal }), func(t topicMetadata) string { return *t.Topic }), nil
 }
 
 func (c *call) topicSummary() (any, error) {
@@ -38,7 +38,7 @@ func (c *call) topicSummary() (any, error) {
 			configs[config.Key] = config.Value
 		}
 	}
-	return object{"name": t.Topic, "configs": configs, "partitions": each(t.Partitions, summarize)}, err
+	return object{"name": t.Topic, "configs": configs, "partitions": mapSlice(t.Partitions, summarize)}, err
 }
 
 func (c *call) partitionSummaries() (any, error) {
@@ -46,7 +46,7 @@ func (c *call) partitionSummaries() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return each(t.Partitions, summarize), nil
+	return mapSlice(t.Partitions, summarize), nil
 }
 
 func (c *call) partitionSummary() (any, error) {
@@ -58,12 +58,12 @@ func (c *call) partitionSummary() (any, error) {
 }
 
 func summarize(p partitionMetadata) object {
-	return object{"partition": p.Partition, "leader": p.Leader, "replicas": each(p.Replicas, func(broker int32) object {
+	return object{"partition": p.Partition, "leader": p.Leader, "replicas": mapSlice(p.Replicas, func(broker int32) object {
 		return object{"broker": broker, "leader": broker == p.Leader, "in_sync": slices.Contains(p.ISR, broker)}
 	})}
 }
 
 func (c *call) offsetSummary() (any, error) {
-	_, start, end, err := c.ends()
+	_, start, end, err := c.offsetRange()
 	return object{"beginning_offset": start, "end_offset": end}, err
 }

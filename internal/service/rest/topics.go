@@ -20,7 +20,7 @@ func (c *call) topics() (found []object, err error) {
 	for _, t := range topics {
 		if len(t.Partitions) > 0 && (!t.IsInternal || c.r.PathValue("topic") != "") {
 			topic := c.topic(*t.Topic, len(t.Partitions), len(t.Partitions[0].Replicas))
-			topic["is_internal"], topic["authorized_operations"] = t.IsInternal, each(kadm.DecodeACLOperations(t.AuthorizedOperations), kmsg.ACLOperation.String)
+			topic["is_internal"], topic["authorized_operations"] = t.IsInternal, mapSlice(kadm.DecodeACLOperations(t.AuthorizedOperations), kmsg.ACLOperation.String)
 			found = append(found, topic)
 		}
 	}
@@ -28,11 +28,11 @@ func (c *call) topics() (found []object, err error) {
 }
 
 func (c *call) topic(name string, partitions, replicationFactor int) object {
-	at := place{"topics", name}
+	at := resourcePath{"topics", name}
 	return c.resource("KafkaTopic", at, object{
 		"topic_name": name, "is_internal": false, "partitions_count": partitions, "replication_factor": replicationFactor, "authorized_operations": []string{},
-		"partitions": c.related(at.and("partitions")), "configs": c.related(at.and("configs")),
-		"partition_reassignments": c.related(at.and("partitions", "-", "reassignment")),
+		"partitions": c.related(at.join("partitions")), "configs": c.related(at.join("configs")),
+		"partition_reassignments": c.related(at.join("partitions", "-", "reassignment")),
 	})
 }
 
@@ -57,11 +57,11 @@ func (c *call) createTopic() (any, error) {
 	}
 	created, err := c.operations().CreateTopics(c.ctx, req)
 	if err != nil {
-		return nil, c.onTopic(brokerError(err), body.Name, kmsg.ACLOperationCreate)
+		return nil, c.explainTopicError(brokerError(err), body.Name, kmsg.ACLOperationCreate)
 	}
 	if !body.ValidateOnly {
 		c.status = http.StatusCreated
-		c.w.Header().Set("Location", c.url(place{"topics", body.Name}))
+		c.w.Header().Set("Location", c.url(resourcePath{"topics", body.Name}))
 	}
 	return c.topic(body.Name, int(max(*created[0].Partitions, 0)), int(max(*created[0].Replicas, 0))), nil
 }
@@ -76,7 +76,7 @@ func (c *call) addPartitions() (any, error) {
 	}
 	err = c.operations().SetPartitionCount(c.ctx, *t.Topic, body.Partitions)
 	return c.topic(*t.Topic, int(body.Partitions), len(t.Partitions[0].Replicas)),
-		c.onTopic(brokerError(err), *t.Topic, kmsg.ACLOperationAlter)
+		c.explainTopicError(brokerError(err), *t.Topic, kmsg.ACLOperationAlter)
 }
 
 func (c *call) deleteTopic() (any, error) {
@@ -85,5 +85,5 @@ func (c *call) deleteTopic() (any, error) {
 	if rejected, ok := errors.AsType[*client.KafkaError](err); ok {
 		err = rejected.Code // This endpoint reports the standard text of the code, not the broker's message.
 	}
-	return nil, c.onTopic(err, name, kmsg.ACLOperationDelete)
+	return nil, c.explainTopicError(err, name, kmsg.ACLOperationDelete)
 }
