@@ -190,7 +190,7 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 	}
 
 	o.awaitOutput(broker, "cluster unregister --controller 1", "it is a voter")
-	o.awaitOutput(broker, "quorum remove 1 --yes", "no voter") // The expected output appears on the second attempt, after the voter is removed.
+	o.awaitOutput(broker, "quorum remove 1 --yes", "is not a voter") // The expected output appears on the second attempt, after the voter is removed.
 	o.awaitOutput(broker, "cluster unregister --controller 1", "CONTROLLER_ID_NOT_REGISTERED")
 	controllers[1].Kill() // The two restarted controllers are now needed for a majority.
 	o.setFeature(lagging, "group.version", 0, moldau.SafeDowngrade)

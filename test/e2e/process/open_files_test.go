@@ -57,7 +57,7 @@ func TestIdleConnectionsDoNotExhaustFileDescriptors(t *testing.T) {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	for _, want := range []string{"the process may not have more open files", `limit="ulimit -n 256"`, "LimitNOFILE"} {
+	for _, want := range []string{"its limit on open files", `limit="ulimit -n 256"`, "LimitNOFILE"} {
 		if !strings.Contains(p.Output(), want) {
 			t.Errorf("no %q in the log:\n%s", want, p.Output())
 		}
