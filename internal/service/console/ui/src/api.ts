@@ -1,32 +1,39 @@
 import { useLayoutEffect, useState } from "preact/hooks";
 
-/** A 64-bit number: text where a double would round it. */
+/** A 64-bit integer. Values that a JavaScript number might round are represented as strings. */
 export type Long = number | string;
 
-/** Who is logged in, as the server has put it into the page. */
+/** The current user and the console's settings, which the server embeds in the HTML page. */
 export const session: { principal: string; password: boolean; oidc: boolean; readOnly: boolean; brokers: string } =
   JSON.parse(document.body.dataset.session!);
 
-/** Calls the server. A refusal is thrown, with the server's words. */
+/**
+ * Sends an HTTP request. Throws an Error with the server's message if the request fails; its cause is the HTTP status.
+ */
 export async function call(url: string, method = "GET", body?: unknown, signal?: AbortSignal): Promise<Response> {
   const headers = { "Content-Type": "application/json", "Confluent-Accept-Unknown-Properties": "true" };
   const response = await fetch(url, { method, signal, headers, body: JSON.stringify(body) }).catch(() => {
-    throw new Error("The server does not answer. Is the node running?");
+    throw new Error("Cannot reach the server. Check that the node is running.");
   });
   if (response.ok) return response;
-  if (response.status === 401 && session.principal && !(await request<typeof session>("session")).principal) location.reload();
-  const refusal = await response.json().catch(() => ({}));
-  throw new Error(refusal.message ?? `${response.status} ${response.statusText}`, { cause: response.status });
+  if (response.status === 401 && session.principal && !(await request<typeof session>("session")).principal)
+    location.reload();
+  const failure = await response.json().catch(() => ({}));
+  throw new Error(failure.message ?? `${response.status} ${response.statusText}`, { cause: response.status });
 }
 
 export async function request<T>(url: string, method?: string, body?: unknown, signal?: AbortSignal): Promise<T> {
   return parse(await (await call(url, method, body, signal)).text());
 }
 
-/** JSON.parse that rounds no whole number. */
+/** Like JSON.parse, but returns integers of 16 or more digits as strings so that they are not rounded. */
 export function parse(text: string) {
   if (!/[:,[]\s*-?\d{16}/.test(text)) return JSON.parse(text);
-  return JSON.parse(text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.e+-]*/gi, (token) => (/^-?\d{16,}$/.test(token) ? `"${token}"` : token)));
+  return JSON.parse(
+    text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.e+-]*/gi, (token) =>
+      /^-?\d{16,}$/.test(token) ? `"${token}"` : token,
+    ),
+  );
 }
 
 export interface Loaded<T> {
@@ -35,41 +42,52 @@ export interface Loaded<T> {
 }
 
 const refreshMs = 3000;
-const changes = new EventTarget();
+const reloadEvents = new EventTarget();
 
-/** Has all that is shown be loaded again. */
-export const changed = () => changes.dispatchEvent(new Event("change"));
+/** Reloads all data on the current page. */
+export const reloadData = () => reloadEvents.dispatchEvent(new Event("change"));
 
-/** Calls back at each `changed`, until the function that it gives is called. */
-export function onChange(callback: () => void): () => void {
-  changes.addEventListener("change", callback);
-  return () => changes.removeEventListener("change", callback);
+/** Registers a callback for each call of `reloadData`. Returns a function that unregisters the callback. */
+export function onReload(callback: () => void): () => void {
+  reloadEvents.addEventListener("change", callback);
+  return () => reloadEvents.removeEventListener("change", callback);
 }
 
-/** Loads a URL, if there is one, and again every so often (0: never) while the tab is seen. What was loaded stays beside a later problem. */
+/**
+ * Loads JSON from `url`, unless it is undefined, and reloads it every `everyMs` milliseconds while the tab is visible.
+ * An interval of 0 disables polling. If a reload fails, the previous data is returned together with the error.
+ */
 export function useLoad<T>(url: string | undefined, everyMs = refreshMs): Loaded<T> {
   const [state, setState] = useState<Loaded<T> & { url?: string }>({});
   useLayoutEffect(() => {
     if (!url) return;
     let timer: number | undefined;
     let pending: AbortController | undefined;
-    const stop = () => (clearTimeout(timer), pending?.abort());
-    const later = () => (timer = setTimeout(() => (document.hidden ? later() : load()), everyMs));
+    const stop = () => {
+      clearTimeout(timer);
+      pending?.abort();
+    };
+    const scheduleLoad = () => (timer = setTimeout(() => (document.hidden ? scheduleLoad() : load()), everyMs));
     const load = async () => {
       stop();
-      const { signal } = (pending = new AbortController());
+      pending = new AbortController();
+      const { signal } = pending;
       try {
         setState({ url, data: await request<T>(url, "GET", undefined, signal) });
       } catch (e) {
         if (signal.aborted) return;
         setState((old) => ({ url, data: old.url === url ? old.data : undefined, problem: (e as Error).message }));
-        if ((e as Error).cause === 403) return; // Each try would be a line in the audit trail.
+        // Stop polling after a denial, because each attempt would add a line to the audit log.
+        if ((e as Error).cause === 403) return;
       }
-      if (everyMs) later();
+      if (everyMs) scheduleLoad();
     };
     load();
-    const forget = onChange(load);
-    return () => (stop(), forget());
+    const unsubscribe = onReload(load);
+    return () => {
+      stop();
+      unsubscribe();
+    };
   }, [url]);
   return state.url === url ? state : {};
 }

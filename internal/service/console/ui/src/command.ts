@@ -15,32 +15,42 @@ interface Output<T> {
   problem?: string;
 }
 
-/** A command of `moldau`. Flags that are empty or false are left out; a list repeats its flag. */
-export function command(name: string, args: (string | number)[] = [], flags: Record<string, Value | Value[]> = {}): Command {
-  const given: Command["flags"] = [];
+/** Builds a `moldau` command. Empty and false flags are omitted, and an array value repeats its flag. */
+export function command(
+  name: string,
+  args: (string | number)[] = [],
+  flags: Record<string, Value | Value[]> = {},
+): Command {
+  const setFlags: Command["flags"] = [];
   for (const [flag, values] of Object.entries(flags)) {
-    for (const value of [values].flat()) if (value || value === 0) given.push([flag, value === true || String(value)]);
+    for (const value of [values].flat())
+      if (value || value === 0) setFlags.push([flag, value === true || String(value)]);
   }
-  return { name, args: args.map(String), flags: given };
+  return { name, args: args.map(String), flags: setFlags };
 }
 
-/** A text as one word of a shell. */
-export const word = (text: string) => (/^[\w+=.,:/@%-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`);
+/** Quotes a string as a single shell argument. */
+export const shellQuote = (text: string) =>
+  /^[\w+=.,:/@%-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
 
-/** The flags that send a command to the cluster of this console. */
+/** Returns the flags that point a command at this console's cluster and schema registry. */
 function clusterFlags(c: Command): string[] {
   const schemas = c.flags.some(([name, value]) => name.endsWith("-as") && String(value).startsWith("schema"));
-  const registry = `--registry ${word(new URL("registry", document.baseURI).href)}`;
-  return [`-b ${word(session.brokers)}`, ...(schemas || c.name.startsWith("schemas ") ? [registry] : [])];
+  const registry = `--registry ${shellQuote(new URL("registry", document.baseURI).href)}`;
+  return [`-b ${shellQuote(session.brokers)}`, ...(schemas || c.name.startsWith("schemas ") ? [registry] : [])];
 }
 
-/** The command as it is typed. A string is a complete command line, which already names the cluster. */
-export function line(c: Command | string): string {
+/** Formats a command for a shell. A string is returned unchanged, because it already names the cluster. */
+export function commandLine(c: Command | string): string {
   if (typeof c === "string") return c;
-  const flags = c.flags.map(([name, value]) => (value === true ? `--${name}` : `--${name} ${word(value)}`));
+  const flags = c.flags.map(([name, value]) => (value === true ? `--${name}` : `--${name} ${shellQuote(value)}`));
   flags.push(...clusterFlags(c));
-  const args = c.args.map(word);
-  return ["moldau", c.name, ...(c.args.some((arg) => arg.startsWith("-")) ? [...flags, "--", ...args] : [...args, ...flags])].join(" ");
+  const args = c.args.map(shellQuote);
+  return [
+    "moldau",
+    c.name,
+    ...(c.args.some((arg) => arg.startsWith("-")) ? [...flags, "--", ...args] : [...args, ...flags]),
+  ].join(" ");
 }
 
 function commandURL(c: Command): string {
@@ -48,13 +58,13 @@ function commandURL(c: Command): string {
   return `api/v1/${c.name.replace(" ", "/")}?${new URLSearchParams(query)}`;
 }
 
-/** Runs a command that changes something; input is its standard input. */
+/** Runs a command that modifies the cluster. `input` takes the place of the command's standard input. */
 export async function run(c: Command, input?: string): Promise<void> {
   const { problem } = await request<Output<unknown>>(commandURL(c), "POST", { input });
   if (problem) throw new Error(problem);
 }
 
-/** The result of a command that changes nothing, kept fresh as by useLoad. */
+/** Runs a read-only command and polls its result in the same way as useLoad. */
 export function useCommand<T>(c: Command | undefined, everyMs?: number): Loaded<T> {
   const { data, problem } = useLoad<Output<T>>(c && commandURL(c), everyMs);
   return { data: data?.result, problem: problem ?? data?.problem };

@@ -1,8 +1,8 @@
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { changed, session } from "./api";
+import { reloadData, session } from "./api";
 import { type Command, run } from "./command";
-import { type Query, go, here, route } from "./route";
-import { type Children, Problem, Shell } from "./ui";
+import { type Query, navigate, hrefWith, route } from "./route";
+import { type Children, Problem, ShellCommand } from "./ui";
 
 export type Values = Record<string, string>;
 
@@ -11,47 +11,55 @@ const valuesOf = (form: HTMLFormElement) => Object.fromEntries(new FormData(form
 interface FieldProps {
   label: string;
   name: string;
-  /** What it holds at first. */
+  /** The initial value of the field. */
   value?: string;
   hint?: string;
   required?: boolean;
   wide?: boolean;
   type?: "number" | "password" | "search";
   complete?: "username" | "current-password" | "new-password";
-  /** Makes it a choice: of texts, or of values with their texts. */
+  /** Renders the field as a drop-down list. The options are a list of labels, or a map from values to labels. */
   options?: string[] | Record<string, string>;
-  /** Makes it take several lines. */
+  /** Renders the field as a text area with this number of rows. */
   rows?: number;
 }
 
 export function Field(p: FieldProps) {
   const id = useId();
   const control = useRef<HTMLInputElement & HTMLSelectElement & HTMLTextAreaElement>(null);
-  const options = Array.isArray(p.options) ? p.options.map((text) => [text, text]) : p.options && Object.entries(p.options);
+  const options = Array.isArray(p.options)
+    ? p.options.map((text) => [text, text])
+    : p.options && Object.entries(p.options);
   useLayoutEffect(() => void (control.current!.value = p.value ?? options?.[0]?.[0] ?? ""), [p.value]);
   const common = { id, ref: control, name: p.name, required: p.required };
-  const typed = { ...common, placeholder: p.hint, spellcheck: false, autocomplete: p.complete ?? "off" };
+  const textProps = { ...common, placeholder: p.hint, spellcheck: false, autocomplete: p.complete ?? "off" };
   return (
-    <div class={p.rows ? "field whole" : p.wide ? "field wide" : "field"}>
+    <div class={p.rows ? "field full-width" : p.wide ? "field wide" : "field"}>
       <label for={id}>{p.label}</label>
       {options ? (
-        <select {...common}>{options.map(([value, text]) => <option key={value} value={value}>{text}</option>)}</select>
+        <select {...common}>
+          {options.map(([value, text]) => (
+            <option key={value} value={value}>
+              {text}
+            </option>
+          ))}
+        </select>
       ) : p.rows ? (
-        <textarea {...typed} rows={p.rows} />
+        <textarea {...textProps} rows={p.rows} />
       ) : (
-        <input {...typed} type={p.type as "text"} />
+        <input {...textProps} type={p.type as "text"} />
       )}
     </div>
   );
 }
 
-/** A form whose fields go into the URL. */
-export function Ask(p: { submit: string; also?: Query; children: Children }) {
+/** A form that stores its fields in the URL query when it is submitted. */
+export function QueryForm(p: { submit: string; also?: Query; children: Children }) {
   const submit = (e: SubmitEvent) => {
     e.preventDefault();
-    const link = here({ ...valuesOf(e.target as HTMLFormElement), ...p.also });
-    if (link === here({})) changed();
-    else go(link);
+    const link = hrefWith({ ...valuesOf(e.target as HTMLFormElement), ...p.also });
+    if (link === hrefWith({})) reloadData();
+    else navigate(link);
   };
   return (
     <form class="fields" onSubmit={submit}>
@@ -61,42 +69,52 @@ export function Ask(p: { submit: string; also?: Query; children: Children }) {
   );
 }
 
-/** Opens the Action of that name, for one thing `on` the page if it has several. */
-export function Offer(p: { action: string; on?: string; class?: string; label?: string; children: Children }) {
-  return session.readOnly ? null : <a class={p.class ?? "button"} aria-label={p.label} href={here({ do: p.action, on: p.on })}>{p.children}</a>;
+/**
+ * A link that opens the Action named `action`. If the page lists several items, `on` selects one of them. The link is
+ * hidden in a read-only console.
+ */
+export function ActionLink(p: { action: string; on?: string; class?: string; label?: string; children: Children }) {
+  return session.readOnly ? null : (
+    <a class={p.class ?? "button"} aria-label={p.label} href={hrefWith({ do: p.action, on: p.on })}>
+      {p.children}
+    </a>
+  );
 }
 
-/** A link to this view without its open Action. */
-export const closed = () => here({ do: "", on: "" });
+/** Returns a link to the current view with its Action form closed. */
+export const closeActionLink = () => hrefWith({ do: "", on: "" });
 
 interface FormProps {
   title: string;
   submit?: string;
-  /** What is shown, and run unless there is `perform`. */
+  /** Returns the equivalent moldau command. The form displays the command, and also runs it unless `perform` is set. */
   command?: (values: Values) => Command | string;
-  /** Does it; a text that it gives is shown, and the form stays. */
+  /** Performs the action. If it returns a message, the form displays the message and stays open. */
   perform?: (values: Values) => Promise<string | void>;
-  /** The name that must be typed first, for what cannot be undone. */
+  /** The name that the user must type to confirm an irreversible action. */
   confirm?: string;
-  /** Where to go afterwards. */
+  /** Returns the link to open after the action succeeds. */
   then?: (values: Values) => string;
   children?: Children;
 }
 
-/** A change, shown while the URL says `do=name`. A link opens it and never does it. */
+/**
+ * A form that modifies the cluster. It is shown while the URL query contains `do=name`. Following a link only opens the
+ * form and never submits it.
+ */
 export function Action(p: FormProps & { name: string }) {
   const { query } = route();
-  return query.do === p.name && !session.readOnly ? <Form key={query.on} {...p} cancel={closed()} /> : null;
+  return query.do === p.name && !session.readOnly ? <Form key={query.on} {...p} cancel={closeActionLink()} /> : null;
 }
 
 export function Form(p: FormProps & { cancel?: string }) {
   const form = useRef<HTMLFormElement>(null);
   const [values, setValues] = useState<Values>();
-  const [state, setState] = useState<{ busy?: boolean; said?: string; problem?: string }>({});
-  const read = () => setValues(valuesOf(form.current!));
+  const [state, setState] = useState<{ busy?: boolean; message?: string; problem?: string }>({});
+  const readValues = () => setValues(valuesOf(form.current!));
   useLayoutEffect(() => {
     const opener = document.activeElement as HTMLElement | null;
-    read();
+    readValues();
     form.current!.querySelector<HTMLElement>("input, select, textarea")?.focus();
     if (p.cancel && document.activeElement === opener) form.current!.focus();
     return () => opener?.focus();
@@ -104,30 +122,36 @@ export function Form(p: FormProps & { cancel?: string }) {
   const submit = async (e: SubmitEvent) => {
     e.preventDefault();
     if (state.busy) return;
-    const given = valuesOf(form.current!);
+    const submitted = valuesOf(form.current!);
     setState({ busy: true });
     try {
-      const said = await (p.perform ? p.perform(given) : run(p.command!(given) as Command));
-      setState({ said: said || undefined });
-      if (!said) go(p.then?.(given) ?? closed());
-      changed();
+      const message = await (p.perform ? p.perform(submitted) : run(p.command!(submitted) as Command));
+      setState({ message: message || undefined });
+      if (!message) navigate(p.then?.(submitted) ?? closeActionLink());
+      reloadData();
     } catch (e) {
       setState({ problem: (e as Error).message });
     }
   };
   return (
-    <form ref={form} class="card action" aria-label={p.title} tabIndex={-1} onInput={read} onSubmit={submit}>
+    <form ref={form} class="card action" aria-label={p.title} tabIndex={-1} onInput={readValues} onSubmit={submit}>
       <h2>{p.title}</h2>
       <div class="fields">
         {p.children}
         {p.confirm && <Field label={`Type ${p.confirm} to confirm`} name="confirm" />}
       </div>
-      {values && p.command && <Shell of={p.command(values)} />}
+      {values && p.command && <ShellCommand of={p.command(values)} />}
       <Problem text={state.problem} />
       <div class="row">
-        <button class={p.confirm ? "danger" : "primary"} disabled={!!p.confirm && values?.confirm !== p.confirm}>{p.submit ?? p.title}</button>
-        {p.cancel && <a class="button" href={p.cancel}>{state.said ? "Close" : "Cancel"}</a>}
-        <span role="status">{state.busy ? "Working…" : state.said}</span>
+        <button class={p.confirm ? "danger" : "primary"} disabled={!!p.confirm && values?.confirm !== p.confirm}>
+          {p.submit ?? p.title}
+        </button>
+        {p.cancel && (
+          <a class="button" href={p.cancel}>
+            {state.message ? "Close" : "Cancel"}
+          </a>
+        )}
+        <span role="status">{state.busy ? "Working…" : state.message}</span>
       </div>
     </form>
   );

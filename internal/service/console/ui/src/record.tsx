@@ -1,13 +1,14 @@
-// Records as the REST proxy tells them with text=true: the page never parses what is in one.
+// Types and helpers for records in the format that the REST proxy returns with text=true. The console never parses the
+// contents of a record.
 
 import { type Long, useLoad } from "./api";
 import { bytes } from "./format";
 import { type Query, href, url } from "./route";
 
-/** A key or a value that is not null. */
+/** A non-null record key or value. */
 export interface Datum {
   type: string;
-  /** Base64 if the type is BINARY. */
+  /** The contents as text, or as Base64 if the type is BINARY. */
   data: string;
   size: number;
   schema_id?: number;
@@ -27,38 +28,62 @@ export interface KafkaRecord {
   value: Datum | null;
 }
 
-export interface Place {
+export interface RecordLocation {
   topic: string;
   partition: number | string;
   offset: Long;
 }
 
-/** Whether some part of a record is not as the log has it. */
-export const partly = (r: KafkaRecord, how: "masked" | "truncated") => r.key?.[how] || r.value?.[how] || r[`headers_${how}`];
+/** Reports whether the key, the value or the headers of a record are masked or truncated, as selected by `how`. */
+export const isRedacted = (r: KafkaRecord, how: "masked" | "truncated") =>
+  r.key?.[how] || r.value?.[how] || r[`headers_${how}`];
 
-/** How many bytes of a key or value are fetched for a line. */
-export const lineBytes = 256;
+/** The number of bytes of a key or value that are fetched for a one-line preview. */
+export const previewBytes = 256;
 
-export const topicURL = (topic: string, what: string, query?: Query) => url(["rest", "v3", "clusters", "-", "topics", topic, what], { text: "true", ...query });
+export const topicURL = (topic: string, resource: string, query?: Query) =>
+  url(["rest", "v3", "clusters", "-", "topics", topic, resource], { text: "true", ...query });
 
-/** Where to get the first record at or after a place. */
-export const recordURL = (at: Place, query?: Query) =>
-  topicURL(at.topic, "records", { partition: at.partition, from: at.offset, limit: 1, isolation_level: "read_uncommitted", ...query });
+/** Returns the URL of the first record at or after the given offset. */
+export const recordURL = (at: RecordLocation, query?: Query) =>
+  topicURL(at.topic, "records", {
+    partition: at.partition,
+    from: at.offset,
+    limit: 1,
+    isolation_level: "read_uncommitted",
+    ...query,
+  });
 
-export const recordLink = (topic: string, partition: number | string, offset: Long) => href(["topics", topic, "records", partition, offset]);
+export const recordLink = (topic: string, partition: number | string, offset: Long) =>
+  href(["topics", topic, "records", partition, offset]);
 
-/** A key or value in one line. What is not its text, such as null, is in italics. */
-export function brief(d: Datum | null) {
+/** Renders a one-line preview of a key or value. Placeholders such as "null" are shown in italics. */
+export function previewOf(d: Datum | null) {
   if (!d) return <i>null</i>;
   if (!d.size && !d.masked) return <i>empty</i>;
   if (d.type === "BINARY") return <i>{bytes(d.size)}, binary</i>;
-  return <code>{d.data}{d.truncated && "…"}</code>;
+  return (
+    <code>
+      {d.data}
+      {d.truncated && "…"}
+    </code>
+  );
 }
 
-/** A link to a record that shows its beginning. */
-export function Peek(at: Place) {
-  const { data, problem } = useLoad<{ data: KafkaRecord[] }>(recordURL(at, { max_bytes: lineBytes }), 0);
+/** A link to a record, labeled with a preview of its key and value. */
+export function RecordPreview(at: RecordLocation) {
+  const { data, problem } = useLoad<{ data: KafkaRecord[] }>(recordURL(at, { max_bytes: previewBytes }), 0);
   const record = data?.data[0];
-  if (!record) return <span class="muted long" aria-busy={!data && !problem}>{problem ?? (data && "no record is there")}</span>;
-  return <a class="peek" href={recordLink(at.topic, at.partition, record.offset)}>{record.key && <>{brief(record.key)} · </>}{brief(record.value)}</a>;
+  if (!record)
+    return (
+      <span class="muted long" aria-busy={!data && !problem}>
+        {problem ?? (data && "record not found")}
+      </span>
+    );
+  return (
+    <a class="preview" href={recordLink(at.topic, at.partition, record.offset)}>
+      {record.key && <>{previewOf(record.key)} · </>}
+      {previewOf(record.value)}
+    </a>
+  );
 }

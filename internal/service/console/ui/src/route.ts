@@ -1,8 +1,8 @@
-// All that a view is stands in the URL, behind its #: so no proxy has to be told of a path.
+// The state of each view is stored in the URL fragment, so a reverse proxy needs no rules for the console's paths.
 
 export type Query = Record<string, string | number | undefined>;
 
-/** Where the page is. */
+/** Returns the path and the query of the current view. */
 export function route(): { path: string[]; query: Record<string, string | undefined> } {
   const [path, query] = location.hash.replace(/^#\/?/, "").split("?");
   return { path: path ? path.split("/").map(decode) : [], query: Object.fromEntries(new URLSearchParams(query)) };
@@ -12,11 +12,12 @@ function decode(part: string): string {
   try {
     return decodeURIComponent(part);
   } catch {
-    return part; // Typed by hand.
+    // A URL that was typed by hand may contain an invalid escape sequence.
+    return part;
   }
 }
 
-/** A path and a query as a relative URL; empty values are left out. */
+/** Builds a relative URL from a path and a query. Empty query values are omitted. */
 export function url(path: (string | number)[], query: Query = {}): string {
   const search = new URLSearchParams();
   for (const [name, value] of Object.entries(query)) {
@@ -25,10 +26,10 @@ export function url(path: (string | number)[], query: Query = {}): string {
   return path.map(encodeURIComponent).join("/") + (search.size ? "?" + search : "");
 }
 
-/** A link to a view. */
+/** Returns a link to the view with the given path and query. */
 export const href = (path: (string | number)[], query?: Query) => "#/" + url(path, query);
 
-/** A link to this view, with some of its query changed. */
-export const here = (changes: Query) => href(route().path, { ...route().query, ...changes });
+/** Returns a link to the current view with the given query parameters replaced. */
+export const hrefWith = (changes: Query) => href(route().path, { ...route().query, ...changes });
 
-export const go = (link: string) => void (location.hash = link);
+export const navigate = (link: string) => void (location.hash = link);

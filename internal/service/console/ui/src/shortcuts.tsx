@@ -1,9 +1,17 @@
-import { Form, closed } from "./form";
-import { go, href, route } from "./route";
+import { Form, closeActionLink } from "./form";
+import { navigate, href, route } from "./route";
 import { Page, Table } from "./ui";
 
-/** The parts of the console, by the key that leads there after g. */
-export const sections = { o: "Overview", t: "Topics", g: "Groups", s: "Schemas", b: "Brokers", a: "Access", x: "Transactions" };
+/** The sections of the console, indexed by the shortcut key that follows "g". */
+export const sections = {
+  o: "Overview",
+  t: "Topics",
+  g: "Groups",
+  s: "Schemas",
+  b: "Brokers",
+  a: "Access",
+  x: "Transactions",
+};
 
 export const sectionLink = (name: string) => href(name === sections.o ? [] : [name.toLowerCase()]);
 
@@ -16,12 +24,12 @@ export function onKey(e: KeyboardEvent) {
   const typing = target.matches("input, select, textarea");
   const section = afterG && sections[e.key as keyof typeof sections];
   afterG = false;
-  if (e.key === "Escape" && route().query.do) go(closed());
+  if (e.key === "Escape" && route().query.do) navigate(closeActionLink());
   else if (e.key === "Escape" && typing) target.blur();
   else if (typing || e.ctrlKey || e.metaKey || e.altKey || !enabled()) return;
-  else if (section) go(sectionLink(section));
+  else if (section) navigate(sectionLink(section));
   else if (e.key === "g") afterG = true;
-  else if (e.key === "?") go(href(["keys"]));
+  else if (e.key === "?") navigate(href(["keys"]));
   else if (e.key === "/") document.querySelector<HTMLElement>("input[type=search]")?.focus();
   else if (e.key === "j" || e.key === "k") {
     const rows = [...document.querySelectorAll("tbody tr:has(a)")];
@@ -30,21 +38,35 @@ export function onKey(e: KeyboardEvent) {
   e.preventDefault();
 }
 
-export function Keys() {
+export function Shortcuts() {
   const keys = [
     ["/", "Search"],
     ["j k", "Next and previous row"],
     ["Enter", "Open the row"],
-    ["Esc", "Leave a field, close a form"],
+    ["Esc", "Leave a field or close a form"],
     ...Object.entries(sections).map(([key, name]) => [`g ${key}`, `Go to ${name}`]),
-    ["?", "This page"],
+    ["?", "Show keyboard shortcuts"],
   ];
-  const toggle = async () => (localStorage.setItem("moldau.keys", enabled() ? "off" : "on"), location.reload());
+  const toggle = async () => {
+    localStorage.setItem("moldau.keys", enabled() ? "off" : "on");
+    location.reload();
+  };
   return (
-    <Page title="Keyboard">
-      <Table label="Keys" rows={keys} columns={[["Keys", ([keys]) => keys.split(" ").map((key) => <kbd>{key}</kbd>)], ["What they do", ([, what]) => what]]} />
-      <Form title={`Shortcuts are ${enabled() ? "on" : "off"}`} submit={`Switch them ${enabled() ? "off" : "on"}`} perform={toggle}>
-        <p>Single keys can be in the way of speech input.</p>
+    <Page title="Keyboard shortcuts">
+      <Table
+        label="Shortcuts"
+        rows={keys}
+        columns={[
+          ["Keys", ([keys]) => keys.split(" ").map((key) => <kbd>{key}</kbd>)],
+          ["Action", ([, action]) => action],
+        ]}
+      />
+      <Form
+        title={`Shortcuts are ${enabled() ? "enabled" : "disabled"}`}
+        submit={enabled() ? "Disable shortcuts" : "Enable shortcuts"}
+        perform={toggle}
+      >
+        <p>Single-key shortcuts can interfere with speech input.</p>
       </Form>
     </Page>
   );

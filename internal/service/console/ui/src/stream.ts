@@ -2,74 +2,112 @@ import { useLayoutEffect, useState } from "preact/hooks";
 import { call, parse } from "./api";
 import type { KafkaRecord } from "./record";
 
-/** How far a read of records has come. */
-export interface Reading {
-  /** The last ones that came, and how many came in all. */
+/** The progress of reading records from a topic. */
+export interface StreamState {
+  /** The most recently received records. `matched` counts all received records. */
   records: KafkaRecord[];
   matched: number;
   scanned?: number;
   remaining?: number;
-  /** Where to go on. */
+  /** The position from which a later request can resume reading. */
   cursor?: string;
-  /** It has reached the end of the topic. */
+  /** True if the read has reached the end of the topic. */
   end?: boolean;
   running: boolean;
   problem?: string;
 }
 
-/** Calls back with each server-sent event. Unlike with EventSource, a refusal is thrown with its words. */
+/**
+ * Calls `on` for each server-sent event. Unlike EventSource, it throws the server's error message if the request fails.
+ */
 async function listen(url: string, signal: AbortSignal, on: (event: string, data: string, id?: string) => void) {
   const reader = (await call(url, "GET", undefined, signal)).body!.pipeThrough(new TextDecoderStream()).getReader();
-  for (let rest = "", piece; !(piece = await reader.read()).done; ) {
-    const blocks = (rest + piece.value).split("\n\n");
-    rest = blocks.pop()!;
+  for (let buffered = "", chunk; !(chunk = await reader.read()).done;) {
+    const blocks = (buffered + chunk.value).split("\n\n");
+    buffered = blocks.pop()!;
     for (const block of blocks) {
-      const { event = "message", data, id } = Object.fromEntries(block.split("\n").map((line) => line.split(/: ?(.*)/s)));
+      const {
+        event = "message",
+        data,
+        id,
+      } = Object.fromEntries(block.split("\n").map((line) => line.split(/: ?(.*)/s)));
       if (data) on(event, data, id);
     }
   }
 }
 
 /**
- * Reads records while they come, and keeps the last few; it draws once a frame at most. A live read goes on
- * where its connection broke, and gives that up while the tab is hidden: a browser has six for all its tabs.
+ * Streams records and keeps the last `keep` of them. The component renders at most once per animation frame. The read
+ * restarts when `restartKey` changes. A live read resumes from its cursor after a connection failure. It also
+ * disconnects while the tab is hidden, because a browser allows only six connections per host across all tabs.
  */
-export function useReading(source: (cursor?: string) => string, keep: number, live: boolean, again: unknown): [Reading, stop: () => void] {
-  const [state, setState] = useState<[Reading, () => void]>([{ records: [], matched: 0, running: true }, () => {}]);
+export function useRecordStream(
+  source: (cursor?: string) => string,
+  keep: number,
+  live: boolean,
+  restartKey: unknown,
+): [StreamState, stop: () => void] {
+  const [state, setState] = useState<[StreamState, () => void]>([{ records: [], matched: 0, running: true }, () => {}]);
   useLayoutEffect(() => {
-    const now: Reading = { records: [], matched: 0, running: true };
+    const stream: StreamState = { records: [], matched: 0, running: true };
     let connection: AbortController | undefined;
     let frame = 0;
     let retry = 0;
-    let whole = false;
-    const show = () => setState([{ ...now, records: [...now.records] }, stop]);
-    const draw = () => (frame ||= requestAnimationFrame(() => ((frame = 0), show())));
-    const hangUp = () => (connection?.abort(), clearTimeout(retry));
-    const stop = () => (hangUp(), (now.running = false), draw());
-    const take = (event: string, data: string, id?: string) => {
-      now.problem = undefined;
-      whole = event === "end";
-      now.cursor = id ?? now.cursor;
+    let completed = false;
+    const publish = () => setState([{ ...stream, records: [...stream.records] }, stop]);
+    const schedulePublish = () =>
+      (frame ||= requestAnimationFrame(() => {
+        frame = 0;
+        publish();
+      }));
+    const disconnect = () => {
+      connection?.abort();
+      clearTimeout(retry);
+    };
+    const stop = () => {
+      disconnect();
+      stream.running = false;
+      schedulePublish();
+    };
+    const handleEvent = (event: string, data: string, id?: string) => {
+      stream.problem = undefined;
+      completed = event === "end";
+      stream.cursor = id ?? stream.cursor;
       if (event === "failure") throw new Error(parse(data).message, { cause: 400 });
-      if (event !== "message") Object.assign(now, parse(data));
-      else if ((now.matched++, now.records.push(parse(data)) > keep)) now.records.shift();
-      draw();
+      if (event !== "message") {
+        Object.assign(stream, parse(data));
+      } else {
+        stream.matched++;
+        stream.records.push(parse(data));
+        if (stream.records.length > keep) stream.records.shift();
+      }
+      schedulePublish();
     };
     const connect = async () => {
-      hangUp();
-      if (!now.running || (live && document.hidden)) return;
-      const { signal } = (connection = new AbortController());
-      const error: Error | void = await listen(source(now.cursor), signal, take).catch((e) => e);
+      disconnect();
+      if (!stream.running || (live && document.hidden)) return;
+      connection = new AbortController();
+      const { signal } = connection;
+      const error: Error | void = await listen(source(stream.cursor), signal, handleEvent).catch((e) => e);
       if (signal.aborted) return;
-      now.problem = error?.message;
-      if (!live && !error && !whole) now.problem = "The read broke off, as the cluster did not answer. Search again.";
-      if (live && !(Number(error?.cause) < 429)) (retry = setTimeout(connect, 1000)), draw();
-      else stop();
+      stream.problem = error?.message;
+      if (!live && !error && !completed)
+        stream.problem = "The search was interrupted because the cluster did not respond. Search again.";
+      if (live && !(Number(error?.cause) < 429)) {
+        retry = setTimeout(connect, 1000);
+        schedulePublish();
+      } else {
+        stop();
+      }
     };
-    show();
+    publish();
     connect();
     if (live) document.addEventListener("visibilitychange", connect);
-    return () => (hangUp(), cancelAnimationFrame(frame), document.removeEventListener("visibilitychange", connect));
-  }, [source(), again]);
+    return () => {
+      disconnect();
+      cancelAnimationFrame(frame);
+      document.removeEventListener("visibilitychange", connect);
+    };
+  }, [source(), restartKey]);
   return state;
 }

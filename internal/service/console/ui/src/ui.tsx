@@ -1,11 +1,11 @@
-// The pieces that pages are made of.
+// Components that are shared by the console's pages.
 
 import type { ComponentChildren as Children } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { Loaded } from "./api";
-import { type Command, line } from "./command";
+import { type Command, commandLine } from "./command";
 import { number } from "./format";
-import { here, href, route } from "./route";
+import { hrefWith, href, route } from "./route";
 
 export type { Children };
 export type Tone = "good" | "warn" | "bad" | "plain";
@@ -26,30 +26,50 @@ export function Page(p: { title: string; up?: [string, string]; actions?: Childr
   );
 }
 
-/** Links to the parts of a page, each under its name in lower case; the first is the page itself. */
+/**
+ * A tab bar. Each tab links to its lower-case name under `base`, except the first tab, which links to `base` itself.
+ */
 export function Tabs(p: { base: string[]; names: string[] }) {
   const current = route().path[p.base.length] ?? p.names[0].toLowerCase();
   return (
-    <nav class="tabs" aria-label="Parts of this page">
+    <nav class="tabs" aria-label="Page sections">
       {p.names.map((name, i) => (
-        <a href={href(i ? [...p.base, name.toLowerCase()] : p.base)} aria-current={current === name.toLowerCase() && "page"}>{name}</a>
+        <a
+          href={href(i ? [...p.base, name.toLowerCase()] : p.base)}
+          aria-current={current === name.toLowerCase() && "page"}
+        >
+          {name}
+        </a>
       ))}
     </nav>
   );
 }
 
-export const Problem = ({ text }: { text?: string }) => (text ? <p class="note bad problem" role="alert">{text}</p> : null);
+export const Problem = ({ text }: { text?: string }) =>
+  text ? (
+    <p class="note bad problem" role="alert">
+      {text}
+    </p>
+  ) : null;
 
 export const Badge = (p: { tone: Tone; children: Children }) => <span class={`badge ${p.tone}`}>{p.children}</span>;
 
-export const Link = (p: { to: string; name: string | number }) => <a href={href([p.to, p.name])}>{p.name === "" ? '""' : p.name}</a>;
+export const Link = (p: { to: string; name: string | number }) => (
+  <a href={href([p.to, p.name])}>{p.name === "" ? '""' : p.name}</a>
+);
 
-/** Shows what has been loaded, and what went wrong: one refusal leaves the rest of a page as it is. */
+/** Renders loaded data, a loading indicator or an error. An error affects only this part of the page. */
 export function Show<T>({ of, children }: { of: Loaded<T>; children: (data: T) => Children }) {
   return (
     <>
       <Problem text={of.problem} />
-      {of.data != null ? children(of.data) : !of.problem && <p class="muted" aria-busy="true">Loading…</p>}
+      {of.data != null
+        ? children(of.data)
+        : !of.problem && (
+            <p class="muted" aria-busy="true">
+              Loading…
+            </p>
+          )}
     </>
   );
 }
@@ -57,84 +77,124 @@ export function Show<T>({ of, children }: { of: Loaded<T>; children: (data: T) =
 export const Facts = ({ of }: { of: Record<string, Children> }) => (
   <dl class="facts">
     {Object.entries(of).map(([name, value]) => (
-      <div><dt>{name}</dt><dd>{value}</dd></div>
+      <div>
+        <dt>{name}</dt>
+        <dd>{value}</dd>
+      </div>
     ))}
   </dl>
 );
 
-/** A command to type, for whoever wants the same without a browser. */
-export function Shell({ of }: { of: Command | string }) {
+/** Shows the equivalent moldau command, with a button that copies it. */
+export function ShellCommand({ of }: { of: Command | string }) {
   const code = useRef<HTMLElement>(null);
   const [copied, setCopied] = useState("");
-  const text = line(of);
+  const text = commandLine(of);
   const copy = () => {
     getSelection()!.selectAllChildren(code.current!);
-    if (document.execCommand("copy")) setCopied(text); // navigator.clipboard is not there over plain HTTP.
+    // execCommand is used because navigator.clipboard is unavailable over plain HTTP.
+    if (document.execCommand("copy")) setCopied(text);
   };
   return (
     <div class="shell">
       <code ref={code}>{text}</code>
-      <button type="button" class="quiet" onClick={copy}>{copied === text ? "Copied" : "Copy"}</button>
+      <button type="button" class="quiet" onClick={copy}>
+        {copied === text ? "Copied" : "Copy"}
+      </button>
     </div>
   );
 }
 
-/** A title that begins with ">" is of numbers, which stand right. With `sort` it links to that order. */
+/**
+ * A table column. A title that starts with ">" is right-aligned. If `sort` is set, the title is a link that sorts the
+ * table by that key.
+ */
 export type Column<T> = [title: string, cell: (row: T) => Children, sort?: string];
 
-const rowsAtOnce = 100;
+const initialRows = 100;
 
-/** A click anywhere in a row follows its first link, unless it has selected text. */
+/** Follows the first link of a clicked table row, unless the user is selecting text. */
 function openRow(e: MouseEvent) {
   const target = e.target as Element;
-  if (!target.closest("a") && getSelection()!.isCollapsed) target.closest("tr")?.querySelector<HTMLElement>("a:not(.button)")?.click();
+  if (!target.closest("a") && getSelection()!.isCollapsed)
+    target.closest("tr")?.querySelector<HTMLElement>("a:not(.button)")?.click();
 }
 
-export function Table<T>(p: { label: string; rows: T[]; columns: Column<T>[]; empty?: Children; class?: string; id?: (row: T) => string }) {
-  const [shown, setShown] = useState(rowsAtOnce);
+export function Table<T>(p: {
+  label: string;
+  rows: T[];
+  columns: Column<T>[];
+  empty?: Children;
+  class?: string;
+  id?: (row: T) => string;
+}) {
+  const [shown, setShown] = useState(initialRows);
   if (!p.rows.length) return <p class="card empty">{p.empty ?? "None."}</p>;
   const sorted = route().query.sort ?? "name";
-  const side = (title: string) => (title[0] === ">" ? "right" : undefined);
+  const alignment = (title: string) => (title[0] === ">" ? "right" : undefined);
   return (
     <div class="card scroll" role="group" aria-label={p.label} tabIndex={0}>
       <table class={p.class}>
         <thead>
           <tr>
             {p.columns.map(([title, , sort]) => (
-              <th scope="col" class={side(title)} aria-sort={sort !== sorted ? undefined : sort === "name" ? "ascending" : "descending"}>
-                {sort ? <a href={here({ sort, page: "" })}>{title.replace(">", "")}</a> : title.replace(">", "")}
+              <th
+                scope="col"
+                class={alignment(title)}
+                aria-sort={sort !== sorted ? undefined : sort === "name" ? "ascending" : "descending"}
+              >
+                {sort ? <a href={hrefWith({ sort, page: "" })}>{title.replace(">", "")}</a> : title.replace(">", "")}
               </th>
             ))}
           </tr>
         </thead>
         <tbody onClick={openRow}>
           {p.rows.slice(0, shown).map((row) => (
-            <tr key={p.id?.(row)}>{p.columns.map(([title, cell]) => <td class={side(title)}>{cell(row)}</td>)}</tr>
+            <tr key={p.id?.(row)}>
+              {p.columns.map(([title, cell]) => (
+                <td class={alignment(title)}>{cell(row)}</td>
+              ))}
+            </tr>
           ))}
         </tbody>
       </table>
-      {p.rows.length > shown && <button type="button" class="quiet more" onClick={() => setShown(2 * shown)}>Show more of {number(p.rows.length)}</button>}
+      {p.rows.length > shown && (
+        <button type="button" class="quiet more" onClick={() => setShown(2 * shown)}>
+          Show more ({number(p.rows.length)} in total)
+        </button>
+      )}
     </div>
   );
 }
 
-/** A number beside its share of the largest. */
+/** Shows a value next to a bar that represents `part` as a fraction of `whole`. */
 export const Bar = (p: { part: number; whole: number; children: Children }) => (
   <>
     {p.children}
-    <span class="bar"><span style={{ width: `${(100 * p.part) / (p.whole || 1)}%` }} /></span>
+    <span class="bar">
+      <span style={{ width: `${(100 * p.part) / (p.whole || 1)}%` }} />
+    </span>
   </>
 );
 
-/** A field that narrows a list while one types. */
+/** A search field that filters a list as the user types. */
 export function Search({ label }: { label: string }) {
   const input = useRef<HTMLInputElement>(null);
   useLayoutEffect(() => void (input.current!.value = route().query.q ?? ""), [route().query.q]);
-  return <input ref={input} type="search" class="search" aria-label={label} placeholder={label} onInput={(e) => location.replace(here({ q: e.currentTarget.value, page: "" }))} />;
+  return (
+    <input
+      ref={input}
+      type="search"
+      class="search"
+      aria-label={label}
+      placeholder={label}
+      onInput={(e) => location.replace(hrefWith({ q: e.currentTarget.value, page: "" }))}
+    />
+  );
 }
 
-/** The rows whose text has what Search holds. */
-export function searched<T>(rows: T[], text: (row: T) => string): T[] {
-  const wanted = (route().query.q ?? "").toLowerCase();
-  return rows.filter((row) => text(row).toLowerCase().includes(wanted));
+/** Returns the rows whose text contains the term in the Search field, ignoring case. */
+export function filterBySearch<T>(rows: T[], text: (row: T) => string): T[] {
+  const term = (route().query.q ?? "").toLowerCase();
+  return rows.filter((row) => text(row).toLowerCase().includes(term));
 }

@@ -1,44 +1,51 @@
-// Walks every page and does every action, in the cluster that test/e2e/console has set up.
+// Visits every page and performs every action of the console. test/e2e/console sets up the cluster.
 
 import assert from "node:assert/strict";
 import { execSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { launch } from "./browser.js";
-import { person } from "./person.js";
+import { simulatedUser } from "./user.js";
 
-const [base, hands, colorScheme, width, pictures] = process.argv.slice(2);
+const [base, inputDevice, colorScheme, width, screenshotDir] = process.argv.slice(2);
 const browser = await launch();
-const page = await browser.newPage({ colorScheme, viewport: { width: +width, height: 900 }, timezoneId: "Asia/Kolkata" });
+const page = await browser.newPage({
+  colorScheme,
+  viewport: { width: +width, height: 900 },
+  timezoneId: "Asia/Kolkata",
+});
 page.setDefaultTimeout(60_000);
-const { use, fill, see, miss, check, verdict } = person(page, hands, pictures);
-const strayed = [];
-page.on("request", (r) => r.url().startsWith(base) || strayed.push(r.url()));
+const { activate, fill, expectText, expectNoText, checkPage, report } = simulatedUser(page, inputDevice, screenshotDir);
+const externalRequests = [];
+page.on("request", (r) => r.url().startsWith(base) || externalRequests.push(r.url()));
 
 const shell = (line) => execSync(line, { encoding: "utf8", stdio: "pipe" });
 /** Runs the first command that the page shows. */
-const runShown = async () => shell(await page.locator(".shell code").first().textContent());
-const at = (title) => page.getByRole("heading", { level: 1, name: title, exact: true }).waitFor();
-const done = () => page.locator("form.action").waitFor({ state: "detached" });
+const runShownCommand = async () => shell(await page.locator(".shell code").first().textContent());
+const expectHeading = (title) => page.getByRole("heading", { level: 1, name: title, exact: true }).waitFor();
+const expectFormClosed = () => page.locator("form.action").waitFor({ state: "detached" });
 
 async function open(section, name) {
-  await use(section, "header");
-  await at(section);
-  if (name) await use(name), await at(name);
+  await activate(section, "header");
+  await expectHeading(section);
+  if (name) {
+    await activate(name);
+    await expectHeading(name);
+  }
 }
 
 async function submit(fields, button) {
   await fill(fields);
-  await use(button);
+  await activate(button);
 }
 
-async function act(offer, fields, button) {
-  await use(offer);
+async function runAction(link, fields, button) {
+  await activate(link);
   await page.locator("form.action").waitFor();
   await submit(fields, button);
 }
 
-async function saved() {
-  const [download] = await Promise.all([page.waitForEvent("download"), use("Save")]);
+async function downloadContents() {
+  const [download] = await Promise.all([page.waitForEvent("download"), activate("Download")]);
   return readFileSync(await download.path(), "utf8");
 }
 
@@ -49,295 +56,311 @@ const steps = {
     await page.goto(base + "#/topics?q=ord");
     await submit({ User: "admin", Password: "wrong" }, "Log in");
     await page.getByRole("alert").waitFor();
-    await check("login");
+    await checkPage("login");
     await submit({ Password: "secret" }, "Log in");
-    await see("orders");
-    await miss("clicks");
+    await expectText("orders");
+    await expectNoText("clicks");
   },
 
   async topics() {
     await open("Topics");
-    await use("Size");
+    await activate("Size");
     await page.locator("tbody tr:first-child", { hasText: "oddities" }).waitFor();
-    await check("topics");
-    await act("New topic", { Name: "no name" }, "Create");
+    await checkPage("topics");
+    await runAction("New topic", { Name: "no name" }, "Create");
     await page.getByRole("alert").waitFor();
     await fill({ Name: "fresh", Partitions: "2" });
-    await see("moldau topics create fresh --partitions 2");
-    await check("create");
-    await use("Create");
-    await at("fresh");
-    await act("Add partitions", { "Partitions afterwards": "4" }, "Add");
-    await done();
-    await use("Partitions");
+    await expectText("moldau topics create fresh --partitions 2");
+    await checkPage("create");
+    await activate("Create");
+    await expectHeading("fresh");
+    await runAction("Add partitions", { "New partition count": "4" }, "Add");
+    await expectFormClosed();
+    await activate("Partitions");
     await page.locator("tbody tr").nth(3).waitFor();
-    await check("partitions");
-    await use("Settings");
+    await checkPage("partitions");
+    await activate("Settings");
     await fill({ "Search settings": "retention" });
-    await act("Change retention.ms", { Value: "9223372036854775807" }, "Set");
-    await done();
-    await see("9223372036854775807");
-    await check("settings");
-    await act("Unset retention.ms", {}, "Unset");
-    await miss("9223372036854775807");
+    await runAction("Change retention.ms", { Value: "9223372036854775807" }, "Set");
+    await expectFormClosed();
+    await expectText("9223372036854775807");
+    await checkPage("settings");
+    await runAction("Unset retention.ms", {}, "Unset");
+    await expectNoText("9223372036854775807");
   },
 
   async records() {
     await open("Topics", "orders");
-    await see("The newest 50 records", "order-59", "+05:30");
-    await check("records");
-    await use("Local time");
-    await miss("+05:30");
-    await use("Oldest");
-    await see("order-0");
-    await use("Next");
-    await see("10 records, the oldest first. That is all.");
+    await expectText("The newest 50 records", "order-59", "+05:30");
+    await checkPage("records");
+    await activate("Local time");
+    await expectNoText("+05:30");
+    await activate("Oldest");
+    await expectText("order-0");
+    await activate("Next");
+    await expectText("10 records, oldest first. No more records.");
     await submit({ Since: "150m" }, "Search");
-    await see(/^3 records, the oldest/);
-    assert.equal((await runShown()).trim().split("\n").length, 3);
+    await expectText(/^3 records, oldest/);
+    assert.equal((await runShownCommand()).trim().split("\n").length, 3);
     await submit({ Since: "", Filter: "value.amount >" }, "Search");
     await page.getByRole("alert").waitFor();
     await submit({ Filter: "value.amount >= 580" }, "Search");
-    await see(/^2 records found among 60/);
-    assert.match(await saved(), /^.*9007199254741050.*\n.*9007199254741051.*\n$/);
-    assert.match(await runShown(), /9007199254741051/);
+    await expectText(/^2 records found \(60 scanned/);
+    assert.match(await downloadContents(), /^.*9007199254741050.*\n.*9007199254741051.*\n$/);
+    assert.match(await runShownCommand(), /9007199254741051/);
     await submit({ Filter: "", Key: "order-1" }, "Search");
-    await see(/^1 record found/);
+    await expectText(/^1 record found/);
     await page.reload();
-    await see(/^1 record found/);
-    assert.match(await runShown(), /9007199254740993/);
-    await check("key");
-    await use("0");
-    await see('"id": 9007199254740993');
-    await check("record");
-    await act("Edit and send", { Topic: "fresh", Key: "it's" }, "Send");
-    await see("Sent to fresh");
-    await check("send");
-    await runShown();
+    await expectText(/^1 record found/);
+    assert.match(await runShownCommand(), /9007199254740993/);
+    await checkPage("key");
+    await activate("0");
+    await expectText('"id": 9007199254740993');
+    await checkPage("record");
+    await runAction("Edit and send", { Topic: "fresh", Key: "it's" }, "Send");
+    await expectText("Sent to fresh");
+    await checkPage("send");
+    await runShownCommand();
     const [first, second] = shell("moldau consume fresh --to end -f '%k %h %v\\n'").split("\n");
     assert.match(first, /^it's source.web.*9007199254740993/);
     assert.equal(first, second);
     await page.keyboard.press("Escape");
-    await done();
+    await expectFormClosed();
   },
 
-  async oddities() {
+  async unusualRecords() {
     await open("Topics", "oddities");
-    await see(/^null$/, /^empty$/, "<img src=x");
-    await check("oddities");
-    await use("2");
-    await see("cut off");
-    await miss("THE END");
-    await use("Show all");
-    await see("THE END");
-    await use("oddities");
-    await use("4");
-    await see("ca fe ba be");
-    await use("oddities");
-    await use("0");
-    await act("Send again", {}, "Send");
-    await see("partition 0, offset 5");
-    await check("again");
-    await runShown();
-    const [original, ...copies] = shell("moldau consume oddities --key gone --to end -o json").trim().split("\n").map((line) => ({ ...JSON.parse(line), offset: 0, timestamp: 0 }));
+    await expectText(/^null$/, /^empty$/, "<img src=x");
+    await checkPage("oddities");
+    await activate("2");
+    await expectText("truncated");
+    await expectNoText("THE END");
+    await activate("Show all");
+    await expectText("THE END");
+    await activate("oddities");
+    await activate("4");
+    await expectText("ca fe ba be");
+    await activate("oddities");
+    await activate("0");
+    await runAction("Send again", {}, "Send");
+    await expectText("partition 0, offset 5");
+    await checkPage("again");
+    await runShownCommand();
+    const [original, ...copies] = shell("moldau consume oddities --key gone --to end -o json")
+      .trim()
+      .split("\n")
+      .map((line) => ({ ...JSON.parse(line), offset: 0, timestamp: 0 }));
     assert.deepEqual(copies, [original, original]);
     await open("Topics", "payments");
-    await use("0");
-    await see("masked");
-    await miss(/4111|Send again/);
-    assert.doesNotMatch(await saved(), /41111111/);
+    await activate("0");
+    await expectText("masked");
+    await expectNoText(/4111|Send again/);
+    assert.doesNotMatch(await downloadContents(), /41111111/);
   },
 
   async live() {
     await open("Topics", "fresh");
-    await use("Live");
-    await see("2 records so far");
+    await activate("Live");
+    await expectText("2 records so far");
     shell("moldau produce fresh just-now");
-    await see("just-now");
-    await check("live");
-    await use("End live");
-    await act("Empty", { "Type fresh to confirm": "fresh" }, "Delete all records");
-    await done();
-    await see("No records.");
+    await expectText("just-now");
+    await checkPage("live");
+    await activate("Exit live mode");
+    await runAction("Delete records", { "Type fresh to confirm": "fresh" }, "Delete all records");
+    await expectFormClosed();
+    await expectText("No records.");
   },
 
   async compare() {
     await open("Topics", "orders");
-    await use("Compare");
+    await activate("Compare");
     await submit({ "With topic": "mirror" }, "Compare");
-    await see("retention.ms", "order-5", "order-6", /^missing$/);
-    await check("compare");
-    await use("Groups", "main");
-    await see("billing");
-    await miss("analytics");
+    await expectText("retention.ms", "order-5", "order-6", /^missing$/);
+    await checkPage("compare");
+    await activate("Groups", "main");
+    await expectText("billing");
+    await expectNoText("analytics");
   },
 
   async overview() {
     await open("Overview");
-    await see("All is well", "billing");
+    await expectText("The cluster is healthy", "billing");
     await page.locator("canvas").waitFor();
-    await check("overview");
+    await checkPage("overview");
   },
 
   async groups() {
     await open("Groups");
-    await check("groups");
-    await use("analytics");
-    await see("It keeps up", "counter", /^consumer$/);
-    await check("healthy");
+    await checkPage("groups");
+    await activate("analytics");
+    await expectText("It keeps up", "counter", /^consumer$/);
+    await checkPage("healthy");
     await open("Groups", "billing");
-    await see("Record 12 of orders-1", "order-37");
-    await check("why");
-    await use("Skip it");
-    await see("0 records will be read again, 1 skipped", "order-37");
-    await submit({ "Move to": "an offset", Which: "15", "Only in": "" }, "Preview");
-    await see("10 records will be read again, 3 skipped", "order-45");
-    await check("reset");
+    await expectText("Record 12 of orders-1", "order-37");
+    await checkPage("lagging");
+    await activate("Skip this record");
+    await expectText("0 records will be read again, 1 skipped", "order-37");
+    await submit({ "Reset to": "a specific offset", Value: "15", "Topic or partitions": "" }, "Preview");
+    await expectText("10 records will be read again, 3 skipped", "order-45");
+    await checkPage("reset");
     const lag = () => JSON.parse(shell("moldau groups describe billing -o json"))[0].lag;
     assert.equal(lag(), 8);
-    await use("Move the offsets");
-    await at("billing");
+    await activate("Apply the reset");
+    await expectHeading("billing");
     assert.equal(lag(), 15);
-    await act("Delete", { "Type billing to confirm": "billing" }, "Delete the group");
-    await at("Groups");
-    await miss("billing");
+    await runAction("Delete", { "Type billing to confirm": "billing" }, "Delete the group");
+    await expectHeading("Groups");
+    await expectNoText("billing");
   },
 
-  async queues() {
+  async shareGroups() {
     await open("Groups", "archive");
-    await see(/^share$/, /^Start$/, "It keeps up", "archiver", "clicks: 0");
-    await check("queue");
+    await expectText(/^share$/, /^Start offset$/, "It keeps up", "archiver", "clicks: 0");
+    await checkPage("queue");
     await open("Groups", "packers");
-    await see("Nobody reads");
-    await use("Reset offsets");
-    await use("Preview");
-    await see("45 records will be read again");
-    await use("Move the offsets");
-    await at("packers");
+    await expectText("Nobody reads");
+    await activate("Reset offsets");
+    await activate("Preview");
+    await expectText("45 records will be read again");
+    await activate("Apply the reset");
+    await expectHeading("packers");
     assert.equal(JSON.parse(shell("moldau share describe packers -o json"))[0].lag, 59);
-    await act("Delete", { "Type packers to confirm": "packers" }, "Delete the group");
-    await at("Groups");
-    await miss("packers");
+    await runAction("Delete", { "Type packers to confirm": "packers" }, "Delete the group");
+    await expectHeading("Groups");
+    await expectNoText("packers");
   },
 
   async schemas() {
     await open("Schemas");
-    await act("New schema", { Subject: "fresh-value", Schema: avro() }, "Register");
-    await at("fresh-value");
-    await act("Try a change", { Schema: avro(',{"name":"city","type":"string"}') }, "Check");
-    await see(/It is not compatible[^]*city/);
-    await check("incompatible");
-    await use("Cancel");
-    await act("New version", { Schema: avro(',{"name":"city","type":"string","default":""}') }, "Register");
+    await runAction("New schema", { Subject: "fresh-value", Schema: avro() }, "Register");
+    await expectHeading("fresh-value");
+    await runAction("Check compatibility", { Schema: avro(',{"name":"city","type":"string"}') }, "Check");
+    await expectText(/The schema is not compatible[^]*city/);
+    await checkPage("incompatible");
+    await activate("Cancel");
+    await runAction("New version", { Schema: avro(',{"name":"city","type":"string","default":""}') }, "Register");
     await page.locator("ins", { hasText: '"city"' }).waitFor();
-    await act("Compatibility", { Level: "FULL" }, "Set");
-    await done();
-    await see(/^FULL$/);
-    await check("schema");
+    await runAction("Set compatibility", { Level: "FULL" }, "Set");
+    await expectFormClosed();
+    await expectText(/^FULL$/);
+    await checkPage("schema");
     await open("Schemas");
-    await check("schemas");
-    await use("fresh");
-    await act("Send a record", { Value: '{"id":9223372036854775807,"city":"Brno"}', "Value as": "JSON, by schema", Partition: "3" }, "Send");
-    await see("Sent to fresh");
-    await use("Close");
-    await use(/^\d+$/);
-    await see("AVRO", '"id": 9223372036854775807');
-    await use("Schema 2");
-    await use("fresh-value");
-    await act("Delete", { "Type fresh-value to confirm": "fresh-value" }, "Delete the subject");
-    await see("There are no schemas");
+    await checkPage("schemas");
+    await activate("fresh");
+    await runAction(
+      "Send a record",
+      { Value: '{"id":9223372036854775807,"city":"Brno"}', "Value format": "JSON with schema", Partition: "3" },
+      "Send",
+    );
+    await expectText("Sent to fresh");
+    await activate("Close");
+    await activate(/^\d+$/);
+    await expectText("AVRO", '"id": 9223372036854775807');
+    await activate("Schema 2");
+    await activate("fresh-value");
+    await runAction("Delete", { "Type fresh-value to confirm": "fresh-value" }, "Delete the subject");
+    await expectText("There are no schemas");
     await open("Topics", "fresh");
-    await use("Delete");
+    await activate("Delete");
     assert(await page.getByRole("button", { name: "Delete the topic" }).isDisabled());
     await fill({ "Type fresh to confirm": "fresh" });
-    await check("delete");
-    await use("Delete the topic");
-    await at("Topics");
-    await miss("fresh");
+    await checkPage("delete");
+    await activate("Delete the topic");
+    await expectHeading("Topics");
+    await expectNoText("fresh");
   },
 
   async brokers() {
     await open("Brokers");
-    await see("active controller");
-    await check("brokers");
-    await use("Broker 1");
+    await expectText("active controller");
+    await checkPage("brokers");
+    await activate("Broker 1");
     await fill({ "Search settings": "log.retention" });
-    await see("log.retention.ms");
-    await check("broker");
+    await expectText("log.retention.ms");
+    await checkPage("broker");
   },
 
   async transactions() {
     await open("Transactions");
-    await use("Find hanging ones");
-    await see("No transaction hangs", "Ongoing");
-    await check("transactions");
-    await use("payments-7");
-    await see("payments-0");
-    await check("transaction");
-    await act("Abort", { "Type payments-7 to confirm": "payments-7" }, "Abort the transaction");
-    await see("It holds no partition back");
+    await activate("Find hanging transactions");
+    await expectText("There are no hanging transactions", "Ongoing");
+    await checkPage("transactions");
+    await activate("payments-7");
+    await expectText("payments-0");
+    await checkPage("transaction");
+    await runAction("Abort", { "Type payments-7 to confirm": "payments-7" }, "Abort the transaction");
+    await expectText("The transaction does not block any partitions");
   },
 
   async access() {
     await open("Access");
-    for (const Operation of ["read", "write"]) await act("New ACL", { Principal: "alice", Operation, Name: "orders" }, "Add"), await done();
-    await act(/^Remove .*WRITE/, {}, "Remove the ACL");
-    await done();
-    await miss(/^write$/);
-    await check("acls");
-    await use("Explain");
+    for (const Operation of ["read", "write"]) {
+      await runAction("New ACL", { Principal: "alice", Operation, Name: "orders" }, "Add");
+      await expectFormClosed();
+    }
+    await runAction(/^Remove .*WRITE/, {}, "Remove the ACL");
+    await expectFormClosed();
+    await expectNoText(/^write$/);
+    await checkPage("acls");
+    await activate("Explain");
     await submit({ Principal: "alice", Operation: "write", Name: "orders" }, "Explain");
-    await see("Denied");
-    await check("explain");
-    await use("Users");
-    for (const User of ["alice", "bob"]) await act("New user or password", { User, Password: "wonder land" }, "Set"), await done();
-    await act("Delete bob", { "Type bob to confirm": "bob" }, "Delete the user");
-    await miss("bob");
-    await check("users");
-    await use("Quotas");
-    await act("Set a quota", { User: "alice", Limit: "2MiB" }, "Set");
-    await see("2.0 MiB/s");
-    await check("quotas");
-    await act(/^Remove/, {}, "Remove the quota");
-    await see("No quota is set");
+    await expectText("Denied");
+    await checkPage("explain");
+    await activate("Users");
+    for (const User of ["alice", "bob"]) {
+      await runAction("New user or password", { User, Password: "wonder land" }, "Set");
+      await expectFormClosed();
+    }
+    await runAction("Delete bob", { "Type bob to confirm": "bob" }, "Delete the user");
+    await expectNoText("bob");
+    await checkPage("users");
+    await activate("Quotas");
+    await runAction("Set a quota", { User: "alice", Limit: "2MiB" }, "Set");
+    await expectText("2.0 MiB/s");
+    await checkPage("quotas");
+    await runAction(/^Remove/, {}, "Remove the quota");
+    await expectText("No quotas are set");
   },
 
   async shortcuts() {
     await page.keyboard.type("?");
-    await at("Keyboard");
-    await check("keys");
+    await expectHeading("Keyboard shortcuts");
+    await checkPage("keys");
     await page.keyboard.type("gt");
-    await see("oddities");
+    await expectText("oddities");
     await page.keyboard.type("/or");
-    await miss("oddities");
+    await expectNoText("oddities");
     for (const key of ["Escape", "j", "j", "k", "Enter"]) await page.keyboard.press(key);
-    await at("mirror");
+    await expectHeading("mirror");
   },
 
-  async rights() {
+  async permissions() {
     await open("Topics");
-    await use("Log out");
-    await at("Log in");
+    await activate("Log out");
+    await expectHeading("Log in");
     await submit({ User: "alice", Password: "wonder land" }, "Log in");
-    await see("orders");
-    await miss("payments");
-    await use("orders");
-    await see("order-59");
-    await use("Settings");
-    await see(/User:alice does not have the ACL DESCRIBE_CONFIGS on topic orders/i);
-    await act("Send a record", { Value: "x" }, "Send");
-    await see(/User:alice does not have the ACL WRITE on topic orders/i);
-    await check("refused");
+    await expectText("orders");
+    await expectNoText("payments");
+    await activate("orders");
+    await expectText("order-59");
+    await activate("Settings");
+    await expectText(/User:alice does not have the ACL DESCRIBE_CONFIGS on topic orders/i);
+    await runAction("Send a record", { Value: "x" }, "Send");
+    await expectText(/User:alice does not have the ACL WRITE on topic orders/i);
+    await checkPage("denied");
   },
 };
 
 try {
-  for (const [name, step] of Object.entries(steps)) await step(), console.log("ok", name);
+  for (const [name, step] of Object.entries(steps)) {
+    await step();
+    console.log("ok", name);
+  }
 } catch (error) {
-  console.log(`at ${page.url()}:\n${(await page.locator("body").innerText()).slice(0, 1500)}`, verdict().faults);
+  console.log(`at ${page.url()}:\n${(await page.locator("body").innerText()).slice(0, 1500)}`, report().failures);
   throw error;
 } finally {
   await browser.close();
 }
-assert.deepEqual([...verdict().faults, ...strayed], []);
-console.log(`axe-core has found nothing on ${verdict().checked} screens`);
+assert.deepEqual([...report().failures, ...externalRequests], []);
+console.log(`axe-core found no violations on ${report().checked} screens`);

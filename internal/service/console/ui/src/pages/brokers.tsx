@@ -2,7 +2,7 @@ import { type Long, useLoad } from "../api";
 import { command, useCommand } from "../command";
 import { bytes, none, number, time } from "../format";
 import { href } from "../route";
-import { Badge, Bar, Facts, Link, Page, Shell, Show, Table } from "../ui";
+import { Badge, Bar, Facts, Link, Page, ShellCommand, Show, Table } from "../ui";
 import { Settings } from "./settings";
 
 interface Node {
@@ -23,7 +23,16 @@ interface Node {
 interface Status {
   nodes: Node[];
   health: { silentVoters: number[] };
-  quorum: { leaderId: number; replicas: { nodeId: number; voter: boolean; logEndOffset: Long | null; lag: Long | null; lastFetch: string | null }[] } | null;
+  quorum: {
+    leaderId: number;
+    replicas: {
+      nodeId: number;
+      voter: boolean;
+      logEndOffset: Long | null;
+      lag: Long | null;
+      lastFetch: string | null;
+    }[];
+  } | null;
   unhealthyPartitions: {
     topic: string;
     partition: number;
@@ -45,11 +54,18 @@ interface LogDir {
 }
 
 function state(n: Node, s: Status) {
-  const trouble = n.fenced ? "fenced" : n.unreachable ? "unreachable" : s.health.silentVoters.includes(n.nodeId) && "silent";
-  return <Badge tone={trouble ? "bad" : "good"}>{trouble || "up"}</Badge>;
+  const fault = n.fenced
+    ? "fenced"
+    : n.unreachable
+      ? "unreachable"
+      : s.health.silentVoters.includes(n.nodeId) && "unresponsive";
+  return <Badge tone={fault ? "bad" : "good"}>{fault || "up"}</Badge>;
 }
 
-const roles = (n: Node) => [n.broker && "broker", n.activeController ? "active controller" : n.controller && "controller"].filter(Boolean).join(", ");
+const roles = (n: Node) =>
+  [n.broker && "broker", n.activeController ? "active controller" : n.controller && "controller"]
+    .filter(Boolean)
+    .join(", ");
 
 export function Brokers() {
   return (
@@ -61,7 +77,11 @@ export function Brokers() {
               label="Nodes"
               rows={s.nodes}
               columns={[
-                ["Node", (n) => (n.broker ? <a href={href(["brokers", n.nodeId])}>Broker {n.nodeId}</a> : `Controller ${n.nodeId}`)],
+                [
+                  "Node",
+                  (n) =>
+                    n.broker ? <a href={href(["brokers", n.nodeId])}>Broker {n.nodeId}</a> : `Controller ${n.nodeId}`,
+                ],
                 ["State", (n) => state(n, s)],
                 ["Address", (n) => (n.host ? `${n.host}:${n.port}` : none)],
                 ["Rack", (n) => n.rack ?? none],
@@ -72,15 +92,22 @@ export function Brokers() {
             />
             {s.unhealthyPartitions.length > 0 && (
               <>
-                <h2>Partitions that are not well</h2>
+                <h2>Unhealthy partitions</h2>
                 <Table
-                  label="Partitions that are not well"
+                  label="Unhealthy partitions"
                   rows={s.unhealthyPartitions}
                   columns={[
-                    ["Partition", (p) => <a href={href(["topics", p.topic, "partitions"])}>{p.topic}-{p.partition}</a>],
+                    [
+                      "Partition",
+                      (p) => (
+                        <a href={href(["topics", p.topic, "partitions"])}>
+                          {p.topic}-{p.partition}
+                        </a>
+                      ),
+                    ],
                     ["State", (p) => <Badge tone="bad">{p.state}</Badge>],
                     ["Replicas", (p) => p.replicas.join(", ")],
-                    ["In sync", (p) => p.isr.join(", ")],
+                    ["In-sync replicas", (p) => p.isr.join(", ")],
                     ["Waiting for broker", (p) => p.waitingFor?.join(", ") ?? none],
                   ]}
                 />
@@ -90,20 +117,20 @@ export function Brokers() {
             <Table
               label="Quorum"
               rows={s.quorum?.replicas ?? []}
-              empty="The cluster does not tell. It takes an active controller, and the ACL DESCRIBE on the cluster."
+              empty="The quorum status requires an active controller and the DESCRIBE permission on the cluster."
               columns={[
                 ["Node", (r) => r.nodeId],
                 ["Role", (r) => (r.nodeId === s.quorum!.leaderId ? "leader" : r.voter ? "voter" : "observer")],
-                [">Log end", (r) => number(r.logEndOffset)],
+                [">Log end offset", (r) => number(r.logEndOffset)],
                 [">Lag", (r) => number(r.lag)],
-                [">Last heard", (r) => time(r.lastFetch)],
+                [">Last fetch", (r) => time(r.lastFetch)],
               ]}
             />
             <Disks />
           </>
         )}
       </Show>
-      <Shell of={command("cluster status")} />
+      <ShellCommand of={command("cluster status")} />
     </Page>
   );
 }
@@ -112,9 +139,21 @@ export function Broker({ id }: { id: string }) {
   return (
     <Page title={`Broker ${id}`} up={["Brokers", href(["brokers"])]}>
       <Show of={useLoad<Status>("api/v1/brokers")}>
-        {(s) => s.nodes.filter((n) => n.nodeId === +id).map((n) => (
-          <Facts of={{ State: state(n, s), Leaders: number(n.leaders), Replicas: number(n.replicas), Rack: n.rack ?? none, "Speaks Kafka": n.kafkaVersion || none }} />
-        ))}
+        {(s) =>
+          s.nodes
+            .filter((n) => n.nodeId === +id)
+            .map((n) => (
+              <Facts
+                of={{
+                  State: state(n, s),
+                  Leaders: number(n.leaders),
+                  Replicas: number(n.replicas),
+                  Rack: n.rack ?? none,
+                  "Kafka version": n.kafkaVersion || none,
+                }}
+              />
+            ))
+        }
       </Show>
       <Disks broker={id} />
       <h2>Settings</h2>
@@ -135,10 +174,27 @@ function Disks({ broker }: { broker?: string }) {
             rows={dirs}
             columns={[
               ["Broker", (d) => <Link to="brokers" name={d.broker} />],
-              ["Log directory", (d) => <><code>{d.dir}</code> {d.error && <Badge tone="bad">{d.error}</Badge>}</>],
+              [
+                "Log directory",
+                (d) => (
+                  <>
+                    <code>{d.dir}</code> {d.error && <Badge tone="bad">{d.error}</Badge>}
+                  </>
+                ),
+              ],
               [">Partitions", (d) => number(d.partitions)],
-              [">Their size", (d) => <a href={href(["topics"], { sort: "size" })}>{bytes(d.sizeBytes)}</a>],
-              [">Disk used", (d) => (d.totalBytes == null ? none : <Bar part={used(d)} whole={+d.totalBytes}>{bytes(used(d))} of {bytes(d.totalBytes)}</Bar>)],
+              [">Size", (d) => <a href={href(["topics"], { sort: "size" })}>{bytes(d.sizeBytes)}</a>],
+              [
+                ">Disk used",
+                (d) =>
+                  d.totalBytes == null ? (
+                    none
+                  ) : (
+                    <Bar part={used(d)} whole={+d.totalBytes}>
+                      {bytes(used(d))} of {bytes(d.totalBytes)}
+                    </Bar>
+                  ),
+              ],
             ]}
           />
         )}

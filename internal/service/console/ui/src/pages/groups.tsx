@@ -2,12 +2,12 @@ import { useMemo, useRef } from "preact/hooks";
 import type { Long } from "../api";
 import { Chart, type Point } from "../chart";
 import { command, useCommand } from "../command";
-import { Action, Offer } from "../form";
+import { Action, ActionLink } from "../form";
 import { duration, none, number, rate, time } from "../format";
 import { List } from "../list";
-import { Peek, recordLink } from "../record";
+import { RecordPreview, recordLink } from "../record";
 import { href, route } from "../route";
-import { Badge, Bar, Facts, Link, Page, Shell, Show, Table } from "../ui";
+import { Badge, Bar, Facts, Link, Page, ShellCommand, Show, Table } from "../ui";
 
 export interface GroupRow {
   group: string;
@@ -32,28 +32,55 @@ interface Member {
   tasks?: Record<string, Assignment>;
 }
 
-export interface Described {
+export interface GroupDescription {
   type: string;
   state: string;
   assignor: string;
   coordinator: number;
   lag: Long | null;
   members: Member[];
-  partitions: { topic: string; partition: number; committedOffset: Long | null; endOffset: Long | null; lag: Long | null; clientId: string | null }[];
+  partitions: {
+    topic: string;
+    partition: number;
+    committedOffset: Long | null;
+    endOffset: Long | null;
+    lag: Long | null;
+    clientId: string | null;
+  }[];
 }
 
-interface Explained {
+interface Explanation {
   sentence: string;
   waitedMs: number;
-  findings: { cause: string; sentence: string; evidence: string[]; hint: string; command?: string; topic: string; partition: number; offset: Long }[];
+  findings: {
+    cause: string;
+    sentence: string;
+    evidence: string[];
+    hint: string;
+    command?: string;
+    topic: string;
+    partition: number;
+    offset: Long;
+  }[];
   events: { time: string; what: string }[];
 }
 
-const state = (g: { state: string }) => <Badge tone={g.state === "Stable" ? "good" : g.state === "Empty" ? "plain" : "warn"}>{g.state}</Badge>;
+const state = (g: { state: string }) => (
+  <Badge tone={g.state === "Stable" ? "good" : g.state === "Empty" ? "plain" : "warn"}>{g.state}</Badge>
+);
 
-export const trend = ({ trend }: GroupRow) => (trend == null ? none : Math.abs(trend) < 0.05 ? "steady" : `${trend > 0 ? "grows" : "shrinks"} ${rate(Math.abs(trend))}`);
+export const trend = ({ trend }: GroupRow) =>
+  trend == null
+    ? none
+    : Math.abs(trend) < 0.05
+      ? "steady"
+      : `${trend > 0 ? "growing" : "shrinking"} ${rate(Math.abs(trend))}`;
 
-export const Groups = () => <Page title="Groups"><GroupList /></Page>;
+export const Groups = () => (
+  <Page title="Groups">
+    <GroupList />
+  </Page>
+);
 
 export function GroupList({ topic }: { topic?: string }) {
   return (
@@ -62,7 +89,11 @@ export function GroupList({ topic }: { topic?: string }) {
         of="groups"
         where={{ topic }}
         id={(g) => g.group}
-        empty={topic ? "No group that you may describe reads this topic." : "There are no groups, or none that you may describe."}
+        empty={
+          topic
+            ? "No groups consume this topic, or you do not have permission to describe them."
+            : "There are no groups, or you do not have permission to describe them."
+        }
         columns={[
           ["Group", (g) => <Link to="groups" name={g.group} />, "name"],
           ["Type", (g) => g.type],
@@ -73,23 +104,44 @@ export function GroupList({ topic }: { topic?: string }) {
           [">Trend", trend, "trend"],
         ]}
       />
-      <Shell of={command("groups list")} />
+      <ShellCommand of={command("groups list")} />
     </>
   );
 }
 
 export function Group({ name }: { name: string }) {
-  const described = useCommand<Described[]>(command("groups describe", [name]));
+  const described = useCommand<GroupDescription[]>(command("groups describe", [name]));
   const explain = command("groups explain", [name], { tolerance: route().query.tolerance });
-  const explained = useCommand<Explained[]>(explain);
-  const why = explained.data?.[0];
+  const explained = useCommand<Explanation[]>(explain);
+  const explanation = explained.data?.[0];
   const history = useRef<Point[]>([]);
-  useMemo(() => described.data && (history.current = [...history.current.slice(-1200), [Date.now(), Number(described.data[0].lag)]]), [described.data]);
-  const actions = <><a class="button" href={href(["groups", name, "reset"])}>Reset offsets</a><Offer action="delete">Delete</Offer></>;
+  useMemo(
+    () =>
+      described.data &&
+      (history.current = [...history.current.slice(-1200), [Date.now(), Number(described.data[0].lag)]]),
+    [described.data],
+  );
+  const actions = (
+    <>
+      <a class="button" href={href(["groups", name, "reset"])}>
+        Reset offsets
+      </a>
+      <ActionLink action="delete">Delete</ActionLink>
+    </>
+  );
   return (
     <Page title={name} up={["Groups", href(["groups"])]} actions={actions}>
-      <Action name="delete" title="Delete the group" confirm={name} command={() => command("groups delete", [name])} then={() => href(["groups"])}>
-        <p>Its offsets go with it. Consumers that come back start where {described.data?.[0].type === "share" ? "the group's share." : "their "}auto.offset.reset says.</p>
+      <Action
+        name="delete"
+        title="Delete the group"
+        confirm={name}
+        command={() => command("groups delete", [name])}
+        then={() => href(["groups"])}
+      >
+        <p>
+          This also deletes the group's offsets. Consumers that rejoin start at the position set by{" "}
+          {described.data?.[0].type === "share" ? "the group's share.auto.offset.reset" : "their auto.offset.reset"}.
+        </p>
       </Action>
       <Show of={described}>
         {([g]) => (
@@ -99,12 +151,16 @@ export function Group({ name }: { name: string }) {
                 Type: g.type,
                 State: state(g),
                 Lag: number(g.lag),
-                "Oldest unread": why?.waitedMs ? duration(why.waitedMs) : none,
+                "Oldest unread record": explanation?.waitedMs ? duration(explanation.waitedMs) : none,
                 Members: g.members.length,
                 Coordinator: <Link to="brokers" name={g.coordinator} />,
               }}
             />
-            {explained.problem ? <p class="note plain problem">{explained.problem}</p> : <Show of={explained}>{([why]) => <Why group={name} is={why} />}</Show>}
+            {explained.problem ? (
+              <p class="note plain problem">{explained.problem}</p>
+            ) : (
+              <Show of={explained}>{([explanation]) => <LagExplanation group={name} explanation={explanation} />}</Show>
+            )}
             <Offsets of={g} />
             <Chart title="Lag" lines={["records"]} points={history.current} />
             <h2>Members</h2>
@@ -112,18 +168,33 @@ export function Group({ name }: { name: string }) {
               label="Members"
               rows={g.members}
               columns={[
-                ["Client", (m) => <>{m.clientId}<small>{m.groupInstanceId ?? m.memberId}</small></>],
+                [
+                  "Client",
+                  (m) => (
+                    <>
+                      {m.clientId}
+                      <small>{m.groupInstanceId ?? m.memberId}</small>
+                    </>
+                  ),
+                ],
                 ["Host", (m) => m.host.replace("/", "")],
-                ["Partitions", (m) => <Work of={m} />],
+                ["Partitions", (m) => <MemberAssignment of={m} />],
               ]}
             />
-            {!!why?.events.length && (
+            {!!explanation?.events.length && (
               <>
-                <h2>What has happened</h2>
-                <Table label="Events" rows={why.events} columns={[["Time", (e) => time(e.time)], ["Event", (e) => <span class="long">{e.what}</span>]]} />
+                <h2>Recent events</h2>
+                <Table
+                  label="Events"
+                  rows={explanation.events}
+                  columns={[
+                    ["Time", (e) => time(e.time)],
+                    ["Event", (e) => <span class="long">{e.what}</span>],
+                  ]}
+                />
               </>
             )}
-            <Shell of={why ? explain : command("groups describe", [name])} />
+            <ShellCommand of={explanation ? explain : command("groups describe", [name])} />
           </>
         )}
       </Show>
@@ -131,48 +202,88 @@ export function Group({ name }: { name: string }) {
   );
 }
 
-const lines = (a: Assignment) => Object.entries(a).map(([topic, numbers]) => `${topic}: ${numbers.join(", ")}`);
+const assignmentLines = (a: Assignment) =>
+  Object.entries(a).map(([topic, numbers]) => `${topic}: ${numbers.join(", ")}`);
 
-function Work({ of: m }: { of: Member }) {
-  const target = lines(m.target ?? m.assigned).join("; ");
+function MemberAssignment({ of: m }: { of: Member }) {
+  const target = assignmentLines(m.target ?? m.assigned).join("; ");
   return (
     <>
-      {lines(m.assigned).map((line) => <div class="long">{line}</div>)}
-      {target !== lines(m.assigned).join("; ") && <small class="long">is to have {target || "nothing"}</small>}
+      {assignmentLines(m.assigned).map((line) => (
+        <div class="long">{line}</div>
+      ))}
+      {target !== assignmentLines(m.assigned).join("; ") && (
+        <small class="long">target assignment: {target || "none"}</small>
+      )}
       {Object.entries(m.tasks ?? {}).map(([role, tasks]) => {
-        const names = Object.entries(tasks).flatMap(([subtopology, numbers]) => numbers.map((n) => `${subtopology}_${n}`));
-        return names.length > 0 && <small class="long">{role} tasks: {names.join(", ")}</small>;
+        const names = Object.entries(tasks).flatMap(([subtopology, numbers]) =>
+          numbers.map((n) => `${subtopology}_${n}`),
+        );
+        return (
+          names.length > 0 && (
+            <small class="long">
+              {role} tasks: {names.join(", ")}
+            </small>
+          )
+        );
       })}
-      {m.classic && <small>speaks the classic protocol</small>}
+      {m.classic && <small>uses the classic protocol</small>}
     </>
   );
 }
 
-function Why({ group, is }: { group: string; is: Explained }) {
-  if (!is.findings.length) return <p class="note good"><strong>{is.sentence}</strong></p>;
+function LagExplanation({ group, explanation }: { group: string; explanation: Explanation }) {
+  if (!explanation.findings.length)
+    return (
+      <p class="note good">
+        <strong>{explanation.sentence}</strong>
+      </p>
+    );
   return (
     <>
-      {is.findings.map((f) => (
-        <section key={f.cause} class={`note ${f.cause === "retention" ? "bad" : f.cause === "catching-up" ? "plain" : "warn"}`}>
+      {explanation.findings.map((f) => (
+        <section
+          key={f.cause}
+          class={`note ${f.cause === "retention" ? "bad" : f.cause === "catching-up" ? "plain" : "warn"}`}
+        >
           <h2>{f.sentence}</h2>
-          <ul>{f.evidence.map((line) => <li>{line}</li>)}</ul>
+          <ul>
+            {f.evidence.map((line) => (
+              <li>{line}</li>
+            ))}
+          </ul>
           {f.cause === "poison-record" && f.command && (
             <div class="row">
-              <Peek topic={f.topic} partition={f.partition} offset={f.offset} />
-              <a class="button" href={href(["groups", group, "reset"], { topic: `${f.topic}:${f.partition}`, to: "to-offset", value: String(BigInt(f.offset) + 1n) })}>Skip it</a>
+              <RecordPreview topic={f.topic} partition={f.partition} offset={f.offset} />
+              <a
+                class="button"
+                href={href(["groups", group, "reset"], {
+                  topic: `${f.topic}:${f.partition}`,
+                  to: "to-offset",
+                  value: String(BigInt(f.offset) + 1n),
+                })}
+              >
+                Skip this record
+              </a>
             </div>
           )}
-          {f.cause === "released" && <div class="row"><Peek topic={f.topic} partition={f.partition} offset={f.offset} /></div>}
-          <p><strong>What to do.</strong> {f.hint}</p>
-          {f.command && <Shell of={f.command} />}
+          {f.cause === "released" && (
+            <div class="row">
+              <RecordPreview topic={f.topic} partition={f.partition} offset={f.offset} />
+            </div>
+          )}
+          <p>
+            <strong>Hint:</strong> {f.hint}
+          </p>
+          {f.command && <ShellCommand of={f.command} />}
         </section>
       ))}
     </>
   );
 }
 
-function Offsets({ of: g }: { of: Described }) {
-  const most = g.partitions.reduce((most, p) => Math.max(most, Number(p.lag)), 0);
+function Offsets({ of: g }: { of: GroupDescription }) {
+  const maxLag = g.partitions.reduce((max, p) => Math.max(max, Number(p.lag)), 0);
   return (
     <>
       <h2>Offsets</h2>
@@ -185,9 +296,20 @@ function Offsets({ of: g }: { of: Described }) {
           g.type === "share"
             ? [">Members", (p) => g.members.filter((m) => m.assigned[p.topic]?.includes(p.partition)).length]
             : ["Member", (p) => p.clientId ?? none],
-          [g.type === "share" ? ">Start" : ">Committed", ({ committedOffset: at, ...p }) => (at != null && p.lag ? <a href={recordLink(p.topic, p.partition, at)}>{number(at)}</a> : number(at))],
-          [">End", (p) => number(p.endOffset)],
-          [">Lag", (p) => <Bar part={Number(p.lag)} whole={most}>{number(p.lag)}</Bar>],
+          [
+            g.type === "share" ? ">Start offset" : ">Committed offset",
+            ({ committedOffset: at, ...p }) =>
+              at != null && p.lag ? <a href={recordLink(p.topic, p.partition, at)}>{number(at)}</a> : number(at),
+          ],
+          [">End offset", (p) => number(p.endOffset)],
+          [
+            ">Lag",
+            (p) => (
+              <Bar part={Number(p.lag)} whole={maxLag}>
+                {number(p.lag)}
+              </Bar>
+            ),
+          ],
         ]}
       />
     </>

@@ -3,7 +3,7 @@ import { Chart, type Point } from "../chart";
 import { command } from "../command";
 import { bytes, number, rate } from "../format";
 import { href } from "../route";
-import { Facts, Link, Page, Problem, Shell, Show, Table } from "../ui";
+import { Facts, Link, Page, Problem, ShellCommand, Show, Table } from "../ui";
 import { type GroupRow, trend } from "./groups";
 import type { TopicRow } from "./topics";
 
@@ -28,7 +28,12 @@ export function Overview() {
         {(c) => (
           <>
             <p class={`note problem ${c.healthError ? "bad" : "good"}`} role="status">
-              {c.healthError ?? <><strong>All is well.</strong> Every broker of cluster <code>{c.clusterId}</code> is up, and every replica in sync.</>}
+              {c.healthError ?? (
+                <>
+                  <strong>The cluster is healthy.</strong> All brokers of cluster <code>{c.clusterId}</code> are up, and
+                  all replicas are in sync.
+                </>
+              )}
             </p>
             <Facts
               of={{
@@ -37,19 +42,23 @@ export function Overview() {
                 Partitions: number(c.partitions),
                 Groups: <a href={href(["groups"])}>{number(c.groups)}</a>,
                 "Records in": rate(c.traffic.at(-1)?.[1]),
-                Stored: bytes(c.sizeBytes),
+                "Total size": bytes(c.sizeBytes),
               }}
             />
-            <Chart title="Records a second" lines={["written", "committed by groups"]} points={c.traffic} />
+            <Chart title="Records per second" lines={["produced", "committed by groups"]} points={c.traffic} />
             <div class="halves">
               <section>
-                <h2>Groups with most lag</h2>
+                <h2>Groups with the highest lag</h2>
                 <Problem text={c.problem} />
                 <Table
-                  label="Groups with most lag"
+                  label="Groups with the highest lag"
                   rows={c.behind}
-                  empty="No group has anything left to read."
-                  columns={[["Group", (g) => <Link to="groups" name={g.group} />], [">Lag", (g) => number(g.lag)], [">Trend", trend]]}
+                  empty="No groups are lagging."
+                  columns={[
+                    ["Group", (g) => <Link to="groups" name={g.group} />],
+                    [">Lag", (g) => number(g.lag)],
+                    [">Trend", trend],
+                  ]}
                 />
               </section>
               <section>
@@ -57,12 +66,20 @@ export function Overview() {
                 <Table
                   label="Largest topics"
                   rows={c.largest}
-                  empty={<>No topics yet. <a href={href(["topics"], { do: "create" })}>Create the first</a></>}
-                  columns={[["Topic", (t) => <Link to="topics" name={t.topic} />], [">Size", (t) => bytes(t.sizeBytes)], [">In", (t) => rate(t.in)]]}
+                  empty={
+                    <>
+                      No topics yet. <a href={href(["topics"], { do: "create" })}>Create a topic</a>
+                    </>
+                  }
+                  columns={[
+                    ["Topic", (t) => <Link to="topics" name={t.topic} />],
+                    [">Size", (t) => bytes(t.sizeBytes)],
+                    [">In", (t) => rate(t.in)],
+                  ]}
                 />
               </section>
             </div>
-            <Shell of={command("cluster status")} />
+            <ShellCommand of={command("cluster status")} />
           </>
         )}
       </Show>

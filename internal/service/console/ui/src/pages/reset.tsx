@@ -1,13 +1,13 @@
 import { useMemo } from "preact/hooks";
 import { type Long, session } from "../api";
 import { command, run, useCommand } from "../command";
-import { Ask, Field, Form } from "../form";
-import { count, instant, number } from "../format";
-import { Peek, recordLink } from "../record";
+import { QueryForm, Field, Form } from "../form";
+import { count, parseTime, number } from "../format";
+import { RecordPreview, recordLink } from "../record";
 import { href, route } from "../route";
-import { Badge, Page, Shell, Show, Table } from "../ui";
+import { Badge, Page, ShellCommand, Show, Table } from "../ui";
 
-interface Move {
+interface OffsetChange {
   topic: string;
   partition: number;
   committedOffsetBefore: Long | null;
@@ -16,55 +16,80 @@ interface Move {
 }
 
 const targets: Record<string, string> = {
-  "to-earliest": "the first record",
-  "to-latest": "the end",
-  "to-time": "a time",
-  "to-offset": "an offset",
-  "shift-by": "a number of records on or back",
-  "to-group": "where another group is",
+  "to-earliest": "the earliest offset",
+  "to-latest": "the latest offset",
+  "to-time": "a timestamp",
+  "to-offset": "a specific offset",
+  "shift-by": "the current offset plus or minus N",
+  "to-group": "the offsets of another group",
 };
 
-/** For so many partitions the record itself is shown; the others link to it. */
-const peeks = 12;
+/** The number of partitions that show a preview of their first affected record. Other partitions show only a link. */
+const maxPreviews = 12;
 
-/** The offsets that a move passes, half open; forwards they are skipped. */
-function passed(m: Move) {
+/**
+ * Returns the half-open range of offsets between the old and the new committed offset. `skips` is true if the offset
+ * moves forward.
+ */
+function affectedRange(m: OffsetChange) {
   const after = BigInt(m.committedOffset);
   const before = BigInt(m.committedOffsetBefore ?? after);
   return before < after ? { skips: true, first: before, end: after } : { skips: false, first: after, end: before };
 }
 
-function effect(m: Move) {
-  const { skips, first, end } = passed(m);
-  if (m.committedOffsetBefore == null) return `begins, with ${count(m.lag, "record")} to read`;
-  if (first === end) return "stays";
-  return <><Badge tone={skips ? "bad" : "warn"}>{number(`${end - first}`)} {skips ? "skipped" : "read again"}</Badge> {`${first} to ${end - 1n}`}</>;
+function effect(m: OffsetChange) {
+  const { skips, first, end } = affectedRange(m);
+  if (m.committedOffsetBefore == null) return `first commit, ${count(m.lag, "record")} to read`;
+  if (first === end) return "unchanged";
+  return (
+    <>
+      <Badge tone={skips ? "bad" : "warn"}>
+        {number(`${end - first}`)} {skips ? "skipped" : "read again"}
+      </Badge>{" "}
+      {`${first} to ${end - 1n}`}
+    </>
+  );
 }
 
 export function Reset({ group }: { group: string }) {
   const { topic, to = "", value = "" } = route().query;
-  const target = useMemo(() => (to.endsWith("est") ? true : to === "to-time" ? instant(value) : value), [to, value]);
+  const target = useMemo(() => (to.endsWith("est") ? true : to === "to-time" ? parseTime(value) : value), [to, value]);
   const flags = { topic, [to]: target };
   const preview = targets[to] ? command("groups reset", [group], { ...flags, "dry-run": true }) : undefined;
-  const plan = useCommand<Move[]>(preview, 0);
-  // What is committed is the plan that was seen: "the end" has moved on since.
-  const commit = (moves: Move[]) =>
-    run(command("groups reset", [group], { "from-file": "-" }), moves.map((m) => `${m.topic},${m.partition},${m.committedOffset}\n`).join(""));
+  const plan = useCommand<OffsetChange[]>(preview, 0);
+  // Commit exactly the previewed offsets. A target such as the latest offset may have moved since the preview.
+  const commit = (changes: OffsetChange[]) =>
+    run(
+      command("groups reset", [group], { "from-file": "-" }),
+      changes.map((m) => `${m.topic},${m.partition},${m.committedOffset}\n`).join(""),
+    );
   return (
     <Page title="Reset offsets" up={[group, href(["groups", group])]}>
-      <Ask submit="Preview">
-        <Field label="Move to" name="to" options={targets} value={to || undefined} />
-        <Field label="Which" name="value" value={value} hint="2h, 2026-01-31 18:00, 1000, -10" />
-        <Field label="Only in" name="topic" value={topic} hint="topic, or topic:0,3-5" />
-      </Ask>
-      {!preview && <p class="muted">Nothing moves before you have seen which records will be read again, or skipped.</p>}
+      <QueryForm submit="Preview">
+        <Field label="Reset to" name="to" options={targets} value={to || undefined} />
+        <Field label="Value" name="value" value={value} hint="2h, 2026-01-31 18:00, 1000, -10" />
+        <Field label="Topic or partitions" name="topic" value={topic} hint="topic, or topic:0,3-5" />
+      </QueryForm>
+      {!preview && (
+        <p class="muted">
+          The preview shows which records will be read again or skipped. No offsets change until you apply the reset.
+        </p>
+      )}
       {preview && (
         <Show of={plan}>
-          {(moves) => (
+          {(changes) => (
             <>
-              <Plan moves={moves} />
-              {session.readOnly ? <Shell of={preview} /> : (
-                <Form title={summary(moves)} submit="Move the offsets" command={() => command("groups reset", [group], flags)} perform={() => commit(moves)} then={() => href(["groups", group])} />
+              <Plan changes={changes} />
+              {session.readOnly ? (
+                <ShellCommand of={preview} />
+              ) : (
+                <Form
+                  title={summary(changes)}
+                  submit="Apply the reset"
+                  command={() => command("groups reset", [group], flags)}
+                  perform={() => commit(changes)}
+                  then={() => href(["groups", group])}
+                />
               )}
             </>
           )}
@@ -74,27 +99,35 @@ export function Reset({ group }: { group: string }) {
   );
 }
 
-function summary(moves: Move[]): string {
-  const sum = (skips: boolean) => String(moves.map(passed).reduce((sum, p) => (p.skips === skips ? sum + p.end - p.first : sum), 0n));
+function summary(changes: OffsetChange[]): string {
+  const sum = (skips: boolean) =>
+    String(changes.map(affectedRange).reduce((sum, p) => (p.skips === skips ? sum + p.end - p.first : sum), 0n));
   return `${count(sum(false), "record")} will be read again, ${number(sum(true))} skipped`;
 }
 
-function Plan({ moves }: { moves: Move[] }) {
-  const affected = moves.filter((m) => (m.committedOffsetBefore == null ? m.lag : m.committedOffsetBefore !== m.committedOffset));
-  const first = (m: Move) => {
-    const [at, offset] = [affected.indexOf(m), String(passed(m).first)];
-    return at >= peeks ? <a href={recordLink(m.topic, m.partition, offset)}>Record {offset}</a> : at >= 0 && <Peek topic={m.topic} partition={m.partition} offset={offset} />;
+function Plan({ changes }: { changes: OffsetChange[] }) {
+  const affected = changes.filter((m) =>
+    m.committedOffsetBefore == null ? m.lag : m.committedOffsetBefore !== m.committedOffset,
+  );
+  const first = (m: OffsetChange) => {
+    const at = affected.indexOf(m);
+    const offset = String(affectedRange(m).first);
+    return at >= maxPreviews ? (
+      <a href={recordLink(m.topic, m.partition, offset)}>Record {offset}</a>
+    ) : (
+      at >= 0 && <RecordPreview topic={m.topic} partition={m.partition} offset={offset} />
+    );
   };
   return (
     <Table
       label="Plan"
-      rows={moves}
+      rows={changes}
       columns={[
         ["Partition", (m) => `${m.topic}-${m.partition}`],
-        [">Now", (m) => number(m.committedOffsetBefore)],
-        [">Then", (m) => number(m.committedOffset)],
+        [">Current offset", (m) => number(m.committedOffsetBefore)],
+        [">New offset", (m) => number(m.committedOffset)],
         ["Effect", effect],
-        ["The first of them", first],
+        ["First affected record", first],
       ]}
     />
   );

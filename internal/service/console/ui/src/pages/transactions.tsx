@@ -1,12 +1,12 @@
 import type { Long } from "../api";
 import { command, useCommand } from "../command";
-import { Action, Offer } from "../form";
+import { Action, ActionLink } from "../form";
 import { duration, none, number, time } from "../format";
 import { recordLink } from "../record";
-import { here, href, route } from "../route";
-import { Badge, Facts, Link, Page, Search, Shell, Show, Table, searched } from "../ui";
+import { hrefWith, href, route } from "../route";
+import { Badge, Facts, Link, Page, Search, ShellCommand, Show, Table, filterBySearch } from "../ui";
 
-interface Listed {
+interface TransactionSummary {
   transactionalId: string;
   state: string;
   producerId: Long;
@@ -16,73 +16,96 @@ interface Listed {
   coordinator: number;
 }
 
-interface Held {
+interface TransactionPartition {
   topic: string;
   partition: number;
   startOffset: Long | null;
 }
 
-const state = (t: Listed) => <Badge tone={t.openForMs == null ? "plain" : "warn"}>{t.state}</Badge>;
-const place = (p: Held) => `${p.topic}-${p.partition}`;
-const start = (p: Held) => (p.startOffset == null ? none : <a href={recordLink(p.topic, p.partition, p.startOffset)}>{number(p.startOffset)}</a>);
+const state = (t: TransactionSummary) => <Badge tone={t.openForMs == null ? "plain" : "warn"}>{t.state}</Badge>;
+const partitionName = (p: TransactionPartition) => `${p.topic}-${p.partition}`;
+const start = (p: TransactionPartition) =>
+  p.startOffset == null ? none : <a href={recordLink(p.topic, p.partition, p.startOffset)}>{number(p.startOffset)}</a>;
 
 export function Transactions() {
   const list = command("transactions list");
   return (
-    <Page title="Transactions" actions={<a class="button" href={here({ hanging: "true" })}>Find hanging ones</a>}>
+    <Page
+      title="Transactions"
+      actions={
+        <a class="button" href={hrefWith({ hanging: "true" })}>
+          Find hanging transactions
+        </a>
+      }
+    >
       {route().query.hanging && <Hanging />}
-      <Search label="Search transactional ids" />
-      <Show of={useCommand<Listed[]>(list)}>
+      <Search label="Search transactional IDs" />
+      <Show of={useCommand<TransactionSummary[]>(list)}>
         {(all) => (
           <Table
             label="Transactions"
-            rows={searched(all, (t) => t.transactionalId)}
+            rows={filterBySearch(all, (t) => t.transactionalId)}
             id={(t) => t.transactionalId}
-            empty="There are no transactional producers, or none that you may describe."
+            empty="There are no transactional producers, or you do not have permission to describe them."
             columns={[
-              ["Transactional id", (t) => <Link to="transactions" name={t.transactionalId} />],
+              ["Transactional ID", (t) => <Link to="transactions" name={t.transactionalId} />],
               ["State", state],
               [">Open for", (t) => duration(t.openForMs)],
               [">Timeout", (t) => duration(t.timeoutMs)],
-              [">Producer", (t) => t.producerId],
+              [">Producer ID", (t) => t.producerId],
               [">Coordinator", (t) => t.coordinator],
             ]}
           />
         )}
       </Show>
-      <Shell of={list} />
+      <ShellCommand of={list} />
     </Page>
   );
 }
 
 function Hanging() {
   const find = command("transactions find-hanging");
-  const id = (p: Held) => `${place(p)}@${p.startOffset}`;
+  const id = (p: TransactionPartition) => `${partitionName(p)}@${p.startOffset}`;
   return (
-    <Show of={useCommand<(Held & { producerId: Long; lastTimestamp: number })[]>(find, 0)}>
+    <Show of={useCommand<(TransactionPartition & { producerId: Long; lastTimestamp: number })[]>(find, 0)}>
       {(found) => (
         <>
-          {found.filter((p) => id(p) === route().query.on).map((p) => (
-            <Action
-              name="abort"
-              title="Abort the hanging transaction"
-              confirm={place(p)}
-              command={() => command("transactions abort", [], { topic: p.topic, partition: p.partition, "start-offset": p.startOffset! })}
-            />
-          ))}
+          {found
+            .filter((p) => id(p) === route().query.on)
+            .map((p) => (
+              <Action
+                name="abort"
+                title="Abort the hanging transaction"
+                confirm={partitionName(p)}
+                command={() =>
+                  command("transactions abort", [], {
+                    topic: p.topic,
+                    partition: p.partition,
+                    "start-offset": p.startOffset!,
+                  })
+                }
+              />
+            ))}
           <Table
             label="Hanging transactions"
             rows={found}
-            empty="No transaction hangs: a coordinator knows of each that is open."
+            empty="There are no hanging transactions. Every open transaction is known to its coordinator."
             columns={[
-              ["Hangs in", place],
-              [">From offset", start],
-              [">Producer", (p) => p.producerId],
-              [">Last written", (p) => time(p.lastTimestamp)],
-              [">Actions", (p) => <Offer action="abort" on={id(p)} class="button quiet" label={`Abort ${id(p)}`}>Abort</Offer>],
+              ["Partition", partitionName],
+              [">Start offset", start],
+              [">Producer ID", (p) => p.producerId],
+              [">Last write", (p) => time(p.lastTimestamp)],
+              [
+                ">Actions",
+                (p) => (
+                  <ActionLink action="abort" on={id(p)} class="button quiet" label={`Abort ${id(p)}`}>
+                    Abort
+                  </ActionLink>
+                ),
+              ],
             ]}
           />
-          <Shell of={find} />
+          <ShellCommand of={find} />
         </>
       )}
     </Show>
@@ -91,26 +114,52 @@ function Hanging() {
 
 export function Transaction({ id }: { id: string }) {
   const describe = command("transactions describe", [id]);
-  const described = useCommand<Listed & { partitions: (Held & { heldBack: Long | null })[] }>(describe);
+  const described = useCommand<
+    TransactionSummary & { partitions: (TransactionPartition & { heldBack: Long | null })[] }
+  >(describe);
   return (
-    <Page title={id} up={["Transactions", href(["transactions"])]} actions={described.data?.state === "Ongoing" && <Offer action="abort">Abort</Offer>}>
-      <Action name="abort" title="Abort the transaction" confirm={id} command={() => command("transactions abort", [id])}>
-        <p>What it has written is dropped for readers, and its producer is fenced: that has to start anew.</p>
+    <Page
+      title={id}
+      up={["Transactions", href(["transactions"])]}
+      actions={described.data?.state === "Ongoing" && <ActionLink action="abort">Abort</ActionLink>}
+    >
+      <Action
+        name="abort"
+        title="Abort the transaction"
+        confirm={id}
+        command={() => command("transactions abort", [id])}
+      >
+        <p>
+          Consumers that use read_committed will skip the transaction's records. The producer is fenced and must be
+          restarted.
+        </p>
       </Action>
       <Show of={described}>
         {(t) => (
           <>
-            <Facts of={{ State: state(t), "Open for": duration(t.openForMs), Timeout: duration(t.timeoutMs), Producer: t.producerId, "Producer epoch": t.producerEpoch }} />
+            <Facts
+              of={{
+                State: state(t),
+                "Open for": duration(t.openForMs),
+                Timeout: duration(t.timeoutMs),
+                "Producer ID": t.producerId,
+                "Producer epoch": t.producerEpoch,
+              }}
+            />
             <Table
               label="Partitions"
               rows={t.partitions}
-              empty="It holds no partition back."
-              columns={[["Partition", place], [">From offset", start], [">Records held back", (p) => number(p.heldBack)]]}
+              empty="The transaction does not block any partitions."
+              columns={[
+                ["Partition", partitionName],
+                [">Start offset", start],
+                [">Blocked records", (p) => number(p.heldBack)],
+              ]}
             />
           </>
         )}
       </Show>
-      <Shell of={describe} />
+      <ShellCommand of={describe} />
     </Page>
   );
 }
