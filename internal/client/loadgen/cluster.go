@@ -17,32 +17,32 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 )
 
-// clientID is what the load calls itself.
+// clientID is the client ID in the requests of the load generator.
 const clientID = "moldau-bench"
 
-// Bounds on the steps around a run.
+// Timeouts and the polling interval for creating, awaiting and deleting the topic of a run.
 const (
-	adminTimeout = 2 * time.Minute
-	readyTimeout = 2 * time.Minute
-	readyPause   = 50 * time.Millisecond
+	adminTimeout      = 2 * time.Minute
+	readyTimeout      = 2 * time.Minute
+	readyPollInterval = 50 * time.Millisecond
 )
 
-// Config says how to reach a cluster.
+// Config specifies how to connect to a cluster.
 type Config struct {
-	// Options are those of the client that creates topics and asks for metadata.
-	// They name the brokers (kgo.SeedBrokers), and how every connection is
-	// made (kgo.Dialer) and authenticated (kgo.SASL), those of the load too.
+	// Options configure the client that creates topics and requests metadata. They must include kgo.SeedBrokers. The
+	// options kgo.Dialer and kgo.SASL also apply to the connections that carry the load.
 	Options []kgo.Opt
-	// PIDs are the brokers' processes if they run on this machine. Nil looks for
-	// the processes that listen on the brokers' ports (Linux only).
+	// PIDs are the process IDs of the brokers, if they run on this machine. If PIDs is nil, Open looks for the
+	// processes that listen on the brokers' ports (Linux only).
 	PIDs []int
 }
 
-// Cluster is a cluster to be measured. It runs one load at a time.
+// Cluster is a connection to the cluster under test. It runs one load at a time.
 type Cluster struct {
 	config Config
 	dialer dialer
-	// mechanisms authenticate every connection; none if the cluster asks for nothing.
+	// mechanisms are the SASL mechanisms that authenticate each connection. The list is empty if SASL is not
+	// configured.
 	mechanisms []sasl.Mechanism
 	client     *kgo.Client
 	admin      *kadm.Client
@@ -51,19 +51,19 @@ type Cluster struct {
 	pids       []int
 }
 
-// dialer connects to a broker.
+// dialer opens a network connection to a broker.
 type dialer = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// broker is a node of the cluster as its metadata names it.
+// broker is the ID and address of a broker, as reported in the cluster metadata.
 type broker struct {
 	id   int32
 	addr string
 }
 
-// Open connects to a cluster and learns its brokers and versions.
+// Open connects to a cluster and discovers its brokers. The caller must close the returned Cluster.
 func Open(ctx context.Context, config Config) (*Cluster, error) {
-	// What was just created is looked up at once.
-	client, err := kgo.NewClient(append([]kgo.Opt{kgo.MetadataMinAge(readyPause)}, config.Options...)...)
+	// Use a short metadata cache lifetime so that a newly created topic is found quickly.
+	client, err := kgo.NewClient(append([]kgo.Opt{kgo.MetadataMinAge(readyPollInterval)}, config.Options...)...)
 	if err != nil {
 		return nil, err
 	}
@@ -83,10 +83,10 @@ func Open(ctx context.Context, config Config) (*Cluster, error) {
 	return c, nil
 }
 
-// Close returns the connections back.
+// Close closes the connections to the cluster.
 func (c *Cluster) Close() { c.client.Close() }
 
-// Info tells which cluster it is.
+// Info returns the ID, the bootstrap addresses and the number of brokers of the cluster.
 func (c *Cluster) Info() ClusterInfo { return c.info }
 
 func (c *Cluster) describe(ctx context.Context) error {
@@ -94,13 +94,13 @@ func (c *Cluster) describe(ctx context.Context) error {
 	defer cancel()
 	metadata, err := c.admin.BrokerMetadata(ctx)
 	if err != nil {
-		return fmt.Errorf("ask %v for its brokers: %w", c.info.Bootstrap, err)
+		return fmt.Errorf("request the list of brokers from %v: %w", c.info.Bootstrap, err)
 	}
 	for _, b := range metadata.Brokers {
 		c.brokers = append(c.brokers, broker{id: b.NodeID, addr: net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))})
 	}
 	if len(c.brokers) == 0 {
-		return fmt.Errorf("%v: the cluster names no broker", c.info.Bootstrap)
+		return fmt.Errorf("%v: the cluster metadata lists no brokers", c.info.Bootstrap)
 	}
 	slices.SortFunc(c.brokers, func(a, b broker) int { return int(a.id - b.id) })
 	c.info.ClusterID, c.info.Brokers = metadata.Cluster, len(c.brokers)
@@ -111,7 +111,7 @@ func (c *Cluster) describe(ctx context.Context) error {
 	return nil
 }
 
-// localPIDs finds the brokers' processes on this machine.
+// localPIDs returns the process IDs of the brokers that run on this machine.
 func (c *Cluster) localPIDs() []int {
 	var pids []int
 	for _, b := range c.brokers {
@@ -122,29 +122,29 @@ func (c *Cluster) localPIDs() []int {
 	return pids
 }
 
-// Topic says which topic a load uses.
+// Topic specifies the topic that a load uses.
 type Topic struct {
-	// Name of the topic; empty makes one up. A topic that exists is used as it is,
-	// and stays.
+	// Name is the name of the topic. If it is empty, a random name is generated. An existing topic is used unchanged
+	// and is not deleted.
 	Name string `json:"name,omitempty"`
-	// Partitions of a topic that is created.
+	// Partitions is the number of partitions of a newly created topic.
 	Partitions int `json:"partitions"`
-	// ReplicationFactor of a topic that is created; 0 is the cluster's default.
+	// ReplicationFactor is the replication factor of a newly created topic. Zero selects the cluster's default.
 	ReplicationFactor int `json:"replicationFactor,omitempty"`
-	// Configs of a topic that is created.
+	// Configs are additional configs for a newly created topic.
 	Configs map[string]string `json:"configs,omitempty"`
-	// Keep leaves a topic that was created.
+	// Keep prevents the deletion of a newly created topic at the end of the run.
 	Keep bool `json:"keep,omitempty"`
 }
 
-// topic is a topic that is ready for a load.
+// topic describes an existing topic in which every partition has a leader.
 type topic struct {
 	name    string
 	id      [16]byte
 	created bool
-	// leaders holds the brokers that lead partitions, in the order of their ids.
+	// leaders lists the brokers that lead partitions of the topic, ordered by broker ID.
 	leaders []leader
-	// partitions is their number.
+	// partitions is the number of partitions of the topic.
 	partitions int
 }
 
@@ -154,15 +154,14 @@ type leader struct {
 	partitions []int32
 }
 
-// Retention of the topics that a load creates: should the process die, this is
-// what remains of them.
+// Topics that a load creates have a short retention time, so their data expires if the process dies before it deletes
+// them.
 const (
 	retention       = time.Hour
 	fileDeleteDelay = time.Second
 )
 
-// prepare creates the topic, if it is not there, and waits until every partition
-// answers.
+// prepare creates the topic if it does not exist, and waits until every partition is available.
 func (c *Cluster) prepare(ctx context.Context, scenario string, t Topic) (*topic, error) {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
@@ -195,7 +194,7 @@ func (c *Cluster) prepare(ctx context.Context, scenario string, t Topic) (*topic
 	return ready, nil
 }
 
-// release removes the topic if this run created it and need not keep it.
+// release deletes the topic if this run created it and Topic.Keep is false.
 func (c *Cluster) release(ctx context.Context, ready *topic, t Topic) error {
 	if !ready.created || t.Keep {
 		return nil
@@ -208,32 +207,32 @@ func (c *Cluster) release(ctx context.Context, ready *topic, t Topic) error {
 	return nil
 }
 
-// awaitTopic waits until every partition has a leader that answers for it, and
-// notes the leaders. A cluster creates a topic before its leaders know of it.
+// awaitTopic waits until the leader of every partition responds to ListOffsets, and stores the leaders in t. The wait
+// is necessary because CreateTopics can return before the leaders know about the topic.
 func (c *Cluster) awaitTopic(ctx context.Context, t *topic) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	var last error
 	for {
-		if last = c.lookUp(ctx, t); last == nil {
+		if last = c.resolveLeaders(ctx, t); last == nil {
 			return nil
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("topic %s does not become ready: %w", t.name, last)
-		case <-time.After(readyPause):
+			return fmt.Errorf("topic %s did not become ready: %w", t.name, last)
+		case <-time.After(readyPollInterval):
 		}
 	}
 }
 
-func (c *Cluster) lookUp(ctx context.Context, t *topic) error {
+func (c *Cluster) resolveLeaders(ctx context.Context, t *topic) error {
 	metadata, err := c.admin.Metadata(ctx, t.name)
 	if err != nil {
 		return err
 	}
 	detail, ok := metadata.Topics[t.name]
 	if !ok || detail.Err != nil {
-		return errors.Join(errors.New("the metadata of the topic is not there"), detail.Err)
+		return errors.Join(errors.New("the cluster returned no metadata for the topic"), detail.Err)
 	}
 	addrs := map[int32]string{}
 	for _, b := range metadata.Brokers {
@@ -260,22 +259,23 @@ func (c *Cluster) lookUp(ctx context.Context, t *topic) error {
 	return nil
 }
 
-// freeShare is the part of the free space that a run may take unless told a number.
+// freeShare is the fraction of the free disk space that a run may fill if no byte limit is configured.
 const freeShare = 0.5
 
-// maxDefaultBytes bounds a run that was told no number on large or unknown disks.
+// maxDefaultBytes caps the default byte limit of a run. It applies if the disks are large or their free space is
+// unknown.
 const maxDefaultBytes = 64 << 30
 
-// byteLimit is how much a run may produce: what it was told, or half of what the
-// fullest broker has free.
-func (c *Cluster) byteLimit(ctx context.Context, told int64) int64 {
-	if told > 0 {
-		return told
+// byteLimit returns the number of bytes that a run may produce. This is the configured limit if it is positive.
+// Otherwise it is half of the free space of the fullest log directory, up to maxDefaultBytes.
+func (c *Cluster) byteLimit(ctx context.Context, configured int64) int64 {
+	if configured > 0 {
+		return configured
 	}
 	limit := int64(maxDefaultBytes)
 	dirs, err := c.admin.DescribeAllLogDirs(ctx, nil)
 	if err != nil {
-		return limit // An old cluster, or one that does not allow it.
+		return limit // The cluster is too old for DescribeLogDirs, or it denied the request.
 	}
 	dirs.Each(func(d kadm.DescribedLogDir) {
 		if d.Err == nil && d.UsableBytes >= 0 {

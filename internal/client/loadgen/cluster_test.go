@@ -21,7 +21,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// open connects to a broker of the test.
+// open starts a test broker and connects a Cluster to it.
 func open(t *testing.T, opts ...moldautest.Option) (*moldautest.Broker, *Cluster) {
 	t.Helper()
 	b := moldautest.Start(t, opts...)
@@ -33,7 +33,7 @@ func open(t *testing.T, opts ...moldautest.Option) (*moldautest.Broker, *Cluster
 	return b, c
 }
 
-// topics lists the topics of a broker that are not its own.
+// topics returns the names of the broker's topics, excluding internal topics.
 func topics(t *testing.T, b *moldautest.Broker) []string {
 	t.Helper()
 	listed, err := kadm.NewClient(b.Client()).ListTopics(t.Context())
@@ -43,7 +43,7 @@ func topics(t *testing.T, b *moldautest.Broker) []string {
 	return listed.Names()
 }
 
-// records counts the records of a topic.
+// records returns the number of records in a topic.
 func records(t *testing.T, b *moldautest.Broker, topic string) int64 {
 	t.Helper()
 	ends, err := kadm.NewClient(b.Client()).ListEndOffsets(t.Context(), topic)
@@ -55,7 +55,7 @@ func records(t *testing.T, b *moldautest.Broker, topic string) int64 {
 	return sum
 }
 
-// small is a load that is over at once.
+// small returns the options of a produce load that finishes quickly.
 func small() ProduceOptions {
 	return ProduceOptions{
 		Topic: Topic{Partitions: 3}, Window: Window{Bytes: 300_000}, Connections: 2, InFlight: 3,
@@ -63,15 +63,15 @@ func small() ProduceOptions {
 	}
 }
 
-func TestWhatProduceCountsIsInTheTopic(t *testing.T) {
+func TestProduceCountMatchesRecordsInTopic(t *testing.T) {
 	for name, change := range map[string]func(*ProduceOptions){
-		"pipelined":            func(*ProduceOptions) {},
-		"one at a time":        func(o *ProduceOptions) { o.InFlight = 1 },
-		"one record a request": func(o *ProduceOptions) { o.BatchSize, o.Window.Bytes = 0, 20_000 },
-		"several partitions":   func(o *ProduceOptions) { o.BatchesPerRequest = 3 },
-		"compressed":           func(o *ProduceOptions) { o.Codec = Codec(compress.Zstd) },
-		"leader only":          func(o *ProduceOptions) { o.Acks = 1 },
-		"at a rate":            func(o *ProduceOptions) { o.Rate, o.Window.Bytes = 20_000, 100_000 },
+		"pipelined":              func(*ProduceOptions) {},
+		"one at a time":          func(o *ProduceOptions) { o.InFlight = 1 },
+		"one record per request": func(o *ProduceOptions) { o.BatchSize, o.Window.Bytes = 0, 20_000 },
+		"several partitions":     func(o *ProduceOptions) { o.BatchesPerRequest = 3 },
+		"compressed":             func(o *ProduceOptions) { o.Codec = Codec(compress.Zstd) },
+		"acks=1":                 func(o *ProduceOptions) { o.Acks = 1 },
+		"fixed rate":             func(o *ProduceOptions) { o.Rate, o.Window.Bytes = 20_000, 100_000 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			b, c := open(t)
@@ -84,10 +84,10 @@ func TestWhatProduceCountsIsInTheTopic(t *testing.T) {
 			}
 			kept := topics(t, b)
 			if len(kept) != 1 || !strings.HasPrefix(kept[0], "moldau-bench-produce-") {
-				t.Fatalf("topics %v", kept)
+				t.Fatalf("got topics %v, want one generated topic", kept)
 			}
 			if got := records(t, b, kept[0]); got != r.Records || r.Records == 0 {
-				t.Errorf("%d records were counted, %d are there", r.Records, got)
+				t.Errorf("the load counted %d records, but the topic has %d", r.Records, got)
 			}
 			if r.Ended != EndedByBytes || r.Bytes < o.Window.Bytes || r.Latency == nil || r.Latency.Count == 0 {
 				t.Errorf("ended by %s after %d bytes, latency %+v", r.Ended, r.Bytes, r.Latency)
@@ -96,13 +96,13 @@ func TestWhatProduceCountsIsInTheTopic(t *testing.T) {
 				t.Errorf("corrected is %v at rate %v", r.Latency.Corrected, o.Rate)
 			}
 			if r.APIVersions["Produce"] < 9 || r.Broker == nil || r.Schema != Schema || r.Cluster.ClusterID == "" {
-				t.Errorf("the result does not describe itself: %+v", r)
+				t.Errorf("the result is missing its API versions, broker usage, schema or cluster ID: %+v", r)
 			}
 		})
 	}
 }
 
-func TestUnansweredRequestsAreCountedAsSent(t *testing.T) {
+func TestProduceWithoutAcksCountsSentRequests(t *testing.T) {
 	b, c := open(t)
 	o := small()
 	o.Acks, o.Topic.Keep = 0, true
@@ -112,11 +112,11 @@ func TestUnansweredRequestsAreCountedAsSent(t *testing.T) {
 	}
 	topic := topics(t, b)[0]
 	for records(t, b, topic) < r.Records && t.Context().Err() == nil {
-		time.Sleep(10 * time.Millisecond) // What is on its way arrives; nothing tells when.
+		time.Sleep(10 * time.Millisecond) // With acks=0 there is no response to wait for, so poll until the records arrive.
 	}
 }
 
-func TestTopicsAreRemovedUnlessTheyWereThere(t *testing.T) {
+func TestProduceDeletesOnlyTopicsItCreated(t *testing.T) {
 	b, c := open(t, moldautest.WithTopic("orders", 2))
 	o := small()
 	for _, name := range []string{"", "made", "orders"} {
@@ -126,14 +126,14 @@ func TestTopicsAreRemovedUnlessTheyWereThere(t *testing.T) {
 		}
 	}
 	if left := topics(t, b); !slices.Equal(left, []string{"orders"}) {
-		t.Errorf("topics %v are left", left)
+		t.Errorf("got topics %v, want only orders", left)
 	}
 	if records(t, b, "orders") == 0 {
-		t.Error("the topic that was there has not been used")
+		t.Error("the existing topic received no records")
 	}
 }
 
-func TestTopicsThatAreMadeDoNotOutliveACrashForLong(t *testing.T) {
+func TestCreatedTopicsHaveShortRetention(t *testing.T) {
 	b, c := open(t)
 	o := small()
 	o.Topic.Keep, o.Topic.Configs = true, map[string]string{"segment.bytes": "10485760"}
@@ -152,21 +152,21 @@ func TestTopicsThatAreMadeDoNotOutliveACrashForLong(t *testing.T) {
 	}
 }
 
-func TestTheFirstErrorEndsALoad(t *testing.T) {
+func TestProduceStopsAtFirstBrokerError(t *testing.T) {
 	b, c := open(t)
 	fault := b.Inject(moldautest.Fault{Error: "NOT_ENOUGH_REPLICAS", Skip: 10, Times: 1}, "Produce")
 	o := small()
 	o.Window = Window{Duration: time.Hour}
 	_, err := c.Produce(t.Context(), ScenarioProduce, o)
 	if !errors.Is(err, kerr.NotEnoughReplicas) || !strings.Contains(err.Error(), "produce to partition") {
-		t.Errorf("got %v", err)
+		t.Errorf("got error %v, want NOT_ENOUGH_REPLICAS for a partition", err)
 	}
 	if fault.Hits() != 1 || len(topics(t, b)) != 0 {
 		t.Errorf("%d hits, topics %v", fault.Hits(), topics(t, b))
 	}
 }
 
-func TestABrokenConnectionEndsALoad(t *testing.T) {
+func TestProduceFailsOnDisconnect(t *testing.T) {
 	b, c := open(t)
 	o := small()
 	o.Window = Window{Duration: time.Hour}
@@ -176,12 +176,12 @@ func TestABrokenConnectionEndsALoad(t *testing.T) {
 	} {
 		b.Inject(moldautest.Fault{Disconnect: true, Skip: 10, Times: 1}, "Produce")
 		if err := load(); err == nil {
-			t.Errorf("%s: no error", name)
+			t.Errorf("%s: got no error after a disconnect", name)
 		}
 	}
 }
 
-func TestAnInterruptedLoadGivesItsResultAndCleansUp(t *testing.T) {
+func TestCanceledProduceReturnsResultAndDeletesTopic(t *testing.T) {
 	b, c := open(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	o := small()
@@ -195,11 +195,11 @@ func TestAnInterruptedLoadGivesItsResultAndCleansUp(t *testing.T) {
 		t.Fatalf("%+v, %v", r, err)
 	}
 	if left := topics(t, b); len(left) != 0 {
-		t.Errorf("topics %v are left", left)
+		t.Errorf("topics %v were not deleted", left)
 	}
 }
 
-func TestALoadStaysBelowItsLimit(t *testing.T) {
+func TestProduceStopsAtByteLimit(t *testing.T) {
 	b, c := open(t)
 	o := small()
 	o.Window = Window{Duration: time.Hour, MaxBytes: 200_000}
@@ -214,7 +214,7 @@ func TestALoadStaysBelowItsLimit(t *testing.T) {
 	}
 }
 
-func TestConsumersReadWhatWasFilled(t *testing.T) {
+func TestConsumeFillsTopicAndReadsItRepeatedly(t *testing.T) {
 	b, c := open(t)
 	o := ConsumeOptions{
 		Topic: Topic{Partitions: 3}, Window: Window{Bytes: 5_000_000}, Consumers: 4, FetchBytes: 50_000,
@@ -224,16 +224,16 @@ func TestConsumersReadWhatWasFilled(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Ten times what is there: they began again.
+	// The run reads ten times the size of the topic, so the consumers must have restarted from the beginning.
 	if r.Bytes < o.Window.Bytes || r.Records < r.Bytes/130 || r.APIVersions["Fetch"] < 12 {
 		t.Errorf("%d records in %d bytes, versions %v", r.Records, r.Bytes, r.APIVersions)
 	}
 	if left := topics(t, b); len(left) != 0 {
-		t.Errorf("topics %v are left", left)
+		t.Errorf("topics %v were not deleted", left)
 	}
 }
 
-func TestConsumersReadATopicThatIsThere(t *testing.T) {
+func TestConsumeDoesNotFillNonEmptyTopic(t *testing.T) {
 	b, c := open(t, moldautest.WithTopic("orders", 1))
 	client := b.Client()
 	for range 10 {
@@ -248,14 +248,14 @@ func TestConsumersReadATopicThatIsThere(t *testing.T) {
 	}
 }
 
-func TestConsumersTellTheErrorOfABroker(t *testing.T) {
+func TestConsumeReturnsBrokerError(t *testing.T) {
 	b, c := open(t)
 	b.Inject(moldautest.Fault{Error: "TOPIC_AUTHORIZATION_FAILED", Skip: 5}, "Fetch")
 	_, err := c.Consume(t.Context(), ConsumeOptions{
 		Topic: Topic{Partitions: 1}, Window: Window{Duration: time.Hour}, Consumers: 2, FetchBytes: 1000, Fill: 1000, RecordSize: 10, BatchSize: 100,
 	})
 	if !errors.Is(err, kerr.TopicAuthorizationFailed) {
-		t.Errorf("got %v", err)
+		t.Errorf("got error %v, want TOPIC_AUTHORIZATION_FAILED", err)
 	}
 }
 
@@ -266,26 +266,24 @@ func endToEndOptions() EndToEndOptions {
 	}
 }
 
-func TestEveryRecordArrivesEndToEnd(t *testing.T) {
+func TestEndToEndReceivesEveryRecord(t *testing.T) {
 	b, c := open(t)
 	r, err := c.EndToEnd(t.Context(), endToEndOptions())
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The measurement may take longer than it should on a busy machine, but what was
-	// due then was counted.
+	// The measurement may overrun on a busy machine, so derive the expected number of records from its actual duration.
 	if due := 2000 * r.Seconds; r.Missing != 0 || float64(r.Records) < due*0.9-2000*r.BehindSeconds || r.Latency.Count != r.Records || !r.Latency.Corrected {
 		t.Errorf("%d records of about %.0f, %d missing, latency %+v", r.Records, due, r.Missing, r.Latency)
 	}
 	if left := topics(t, b); len(left) != 0 {
-		t.Errorf("topics %v are left", left)
+		t.Errorf("topics %v were not deleted", left)
 	}
 }
 
-// TestAPauseOfTheBrokerIsSeenEndToEnd shows the correction for coordinated
-// omission on a broker: one Produce request is held up, and the records that were
-// due behind it are late, too.
-func TestAPauseOfTheBrokerIsSeenEndToEnd(t *testing.T) {
+// TestEndToEndLatencyIncludesBrokerPause checks the correction for coordinated omission. The broker delays one Produce
+// request, and the records that are scheduled during the delay must have a high latency too.
+func TestEndToEndLatencyIncludesBrokerPause(t *testing.T) {
 	b, c := open(t)
 	o := endToEndOptions()
 	o.Producers, o.Consumers, o.InFlight, o.Window = 1, 1, 1, Window{Duration: 2 * time.Second}
@@ -294,40 +292,40 @@ func TestAPauseOfTheBrokerIsSeenEndToEnd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// That it could not send meanwhile was not the load's fault.
+	// Time spent waiting for the broker must not be reported as a wake-up delay of the load generator.
 	if r.Load.Late == nil || r.Load.Late.Max > 500 || r.Load.Late.Count > r.Records {
 		t.Errorf("the load was late by %+v", r.Load.Late)
 	}
-	// About half of all records were due during the pause, and waited half of it
-	// on average; one late request alone would not move p75.
+	// About half of all records were scheduled during the pause and waited for half of it on average. A single late
+	// request would not affect p90.
 	if r.Latency.P90 < 300 || r.Latency.Max < 900 || r.Missing != 0 {
 		t.Errorf("latency %+v, %d missing", r.Latency, r.Missing)
 	}
 }
 
-func TestEndToEndNeedsATopicOfItsOwn(t *testing.T) {
+func TestEndToEndRejectsExistingTopic(t *testing.T) {
 	_, c := open(t, moldautest.WithTopic("orders", 1))
 	o := endToEndOptions()
 	o.Topic.Name = "orders"
 	if _, err := c.EndToEnd(t.Context(), o); err == nil || !strings.Contains(err.Error(), "topic of its own") {
-		t.Errorf("got %v", err)
+		t.Errorf("got error %v, want an error about the existing topic", err)
 	}
 }
 
-func TestCompareTakesTurns(t *testing.T) {
+func TestCompareAlternatesClusters(t *testing.T) {
 	_, a := open(t)
 	_, b := open(t)
-	var turns []string
+	var order []string
 	comparison, err := Compare(t.Context(), a, b, 3, func(ctx context.Context, c *Cluster) (*Result, error) {
 		return c.Produce(ctx, ScenarioProduce, small())
 	}, func(_ int, c *Cluster) {
-		turns = append(turns, map[*Cluster]string{a: "a", b: "b"}[c])
+		order = append(order, map[*Cluster]string{a: "a", b: "b"}[c])
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := strings.Join(turns, ""); got != "abbaab" {
-		t.Errorf("turns %s", got)
+	if got := strings.Join(order, ""); got != "abbaab" {
+		t.Errorf("got order %s, want abbaab", got)
 	}
 	if len(comparison.A) != 3 || len(comparison.B) != 3 || comparison.Metrics[0].Name != "throughput" || comparison.Metrics[0].Ratio <= 0 {
 		t.Errorf("%+v", comparison)
@@ -337,20 +335,20 @@ func TestCompareTakesTurns(t *testing.T) {
 	}
 }
 
-func TestACompareThatFailsNamesTheCluster(t *testing.T) {
+func TestCompareErrorNamesRoundAndCluster(t *testing.T) {
 	_, a := open(t)
 	broken := errors.New("broken")
 	_, err := Compare(t.Context(), a, a, 1, func(context.Context, *Cluster) (*Result, error) { return nil, broken }, func(int, *Cluster) {})
 	if !errors.Is(err, broken) || !strings.Contains(err.Error(), "round 1 on") {
-		t.Errorf("got %v", err)
+		t.Errorf("got error %v, want the load's error with its round and cluster", err)
 	}
 }
 
-func TestAClusterThatIsNotThereIsAnError(t *testing.T) {
+func TestOpenFailsForUnreachableCluster(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	_, err := Open(ctx, Config{Options: []kgo.Opt{kgo.SeedBrokers("127.0.0.1:1"), kgo.RetryTimeout(time.Second), kgo.RequestRetries(0)}})
 	if err == nil {
-		t.Error("no error")
+		t.Error("Open succeeded, want an error")
 	}
 }

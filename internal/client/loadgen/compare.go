@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-// Load runs one load on a cluster.
+// Load is a function that runs one load on a cluster and returns its result.
 type Load func(ctx context.Context, c *Cluster) (*Result, error)
 
-// Comparison is the same load on two clusters in turns.
+// Comparison holds the results of running the same load alternately on two clusters, A and B.
 type Comparison struct {
 	Schema  string    `json:"schema"`
 	A       []*Result `json:"a"`
@@ -17,19 +17,19 @@ type Comparison struct {
 	Metrics []Metric  `json:"metrics"`
 }
 
-// Metric is one number of both clusters.
+// Metric compares one measured quantity between the two clusters.
 type Metric struct {
 	Name string `json:"name"`
 	Unit string `json:"unit"`
-	// HigherIsBetter is false for times and costs.
+	// HigherIsBetter is true for throughput, and false for latency and resource usage.
 	HigherIsBetter bool   `json:"higherIsBetter"`
 	A              Spread `json:"a"`
 	B              Spread `json:"b"`
-	// Ratio is the median of A by that of B; 0 if there is none.
+	// Ratio is the median of A divided by the median of B. It is 0 if the median of B is 0.
 	Ratio float64 `json:"ratio"`
 }
 
-// Spread is what several rounds gave.
+// Spread summarizes the values of one metric over several rounds.
 type Spread struct {
 	Median float64   `json:"median"`
 	Min    float64   `json:"min"`
@@ -37,7 +37,7 @@ type Spread struct {
 	Values []float64 `json:"values"`
 }
 
-// NewSpread sums rounds up; with none it is zero.
+// NewSpread returns the median, minimum and maximum of values. It returns the zero Spread if values is empty.
 func NewSpread(values []float64) Spread {
 	if len(values) == 0 {
 		return Spread{}
@@ -47,10 +47,9 @@ func NewSpread(values []float64) Spread {
 	return Spread{Median: (sorted[(n-1)/2] + sorted[n/2]) / 2, Min: sorted[0], Max: sorted[n-1], Values: values}
 }
 
-// Compare runs the load on a and b in turns, so that what drifts on the machine
-// meets both; every round begins with the other one. told is called before every
-// run.
-func Compare(ctx context.Context, a, b *Cluster, rounds int, load Load, told func(round int, c *Cluster)) (*Comparison, error) {
+// Compare runs the load alternately on a and b, so that changes in the machine's speed affect both clusters equally.
+// The order is reversed in every second round. Compare calls beforeRun before each run, and stops at the first error.
+func Compare(ctx context.Context, a, b *Cluster, rounds int, load Load, beforeRun func(round int, c *Cluster)) (*Comparison, error) {
 	comparison := &Comparison{Schema: Schema}
 	for round := range rounds {
 		order := []*Cluster{a, b}
@@ -58,7 +57,7 @@ func Compare(ctx context.Context, a, b *Cluster, rounds int, load Load, told fun
 			slices.Reverse(order)
 		}
 		for _, c := range order {
-			told(round, c)
+			beforeRun(round, c)
 			result, err := load(ctx, c)
 			if err != nil {
 				return nil, fmt.Errorf("round %d on %v: %w", round+1, c.info.Bootstrap, err)
@@ -73,12 +72,12 @@ func Compare(ctx context.Context, a, b *Cluster, rounds int, load Load, told fun
 			return nil, ctx.Err()
 		}
 	}
-	comparison.Metrics = relate(comparison.A, comparison.B)
+	comparison.Metrics = compareResults(comparison.A, comparison.B)
 	return comparison, nil
 }
 
-// relate returns the metrics that results of both sides have.
-func relate(a, b []*Result) []Metric {
+// compareResults returns the metrics for which both clusters have values.
+func compareResults(a, b []*Result) []Metric {
 	var metrics []Metric
 	add := func(name, unit string, higher bool, of func(*Result) (float64, bool)) {
 		m := Metric{Name: name, Unit: unit, HigherIsBetter: higher}

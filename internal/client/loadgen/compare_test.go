@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestSpread(t *testing.T) {
+func TestNewSpreadComputesMedianAndRange(t *testing.T) {
 	for _, test := range []struct {
 		values           []float64
 		median, min, max float64
@@ -21,11 +21,11 @@ func TestSpread(t *testing.T) {
 	}
 }
 
-func TestOnlyWhatBothSidesHaveIsRelated(t *testing.T) {
+func TestComparisonOmitsMetricsMissingFromOneCluster(t *testing.T) {
 	a := []*Result{{Seconds: 2, Requests: 600, Latency: &Latency{P50: 1}, Broker: &Usage{Cores: 0.5}}}
 	b := []*Result{{Seconds: 1, Requests: 100, Latency: &Latency{P50: 4}}}
 	found := map[string]Metric{}
-	for _, m := range relate(a, b) {
+	for _, m := range compareResults(a, b) {
 		found[m.Name] = m
 	}
 	if m := found["requests"]; m.Ratio != 3 || !m.HigherIsBetter {
@@ -35,6 +35,6 @@ func TestOnlyWhatBothSidesHaveIsRelated(t *testing.T) {
 		t.Errorf("latency p50: %+v", m)
 	}
 	if _, ok := found["broker CPU"]; ok {
-		t.Error("CPU is related although one side has none")
+		t.Error("got a broker CPU metric although one cluster has no CPU measurement")
 	}
 }

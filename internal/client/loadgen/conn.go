@@ -13,25 +13,26 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// readBuffer is the buffer of a connection that reads small answers.
+// readBuffer is the read buffer size, in bytes, of a connection that receives small responses.
 const readBuffer = 16 << 10
 
-// maxAnswer bounds the answers that are read into memory: a fetch of an end-to-end
-// run is the largest.
-const maxAnswer = 128 << 20
+// maxResponseSize is the maximum size, in bytes, of a response that is read into memory. The largest responses are the
+// Fetch responses of an end-to-end run.
+const maxResponseSize = 128 << 20
 
-// Conn is a raw connection to a broker. One goroutine writes, one reads; Do does both.
+// Conn is a raw connection to a broker. At most one goroutine may write and one may read at a time. Do both writes and
+// reads.
 type Conn struct {
 	net.Conn
 	r *bufio.Reader
-	// buf holds the last answer, out the last request that send has sent.
+	// buf holds the most recent response, and out holds the most recent request written by send.
 	buf, out []byte
-	// versions holds the highest version of each API that the broker speaks.
+	// versions maps each API key to the highest version that the broker supports.
 	versions map[int16]int16
 }
 
-// Dial connects to a broker over plain TCP, as the loads do. The connection ends
-// with ctx, whatever waits for it.
+// Dial connects to a broker over plain TCP and requests its API versions. The connection is closed when ctx is done,
+// which interrupts any blocked read or write.
 func Dial(ctx context.Context, addr string) (*Conn, error) {
 	c, err := dial(ctx, (&net.Dialer{}).DialContext, addr, readBuffer)
 	if err != nil {
@@ -41,8 +42,8 @@ func Dial(ctx context.Context, addr string) (*Conn, error) {
 	return c, nil
 }
 
-// dial connects to a broker and asks for its versions. ctx ends only that; the
-// connection is the caller's to close.
+// dial connects to a broker and requests its API versions. ctx applies only to these two steps. The caller must close
+// the connection.
 func dial(ctx context.Context, d dialer, addr string, buffer int) (*Conn, error) {
 	socket, err := d(ctx, "tcp", addr)
 	if err != nil {
@@ -50,14 +51,14 @@ func dial(ctx context.Context, d dialer, addr string, buffer int) (*Conn, error)
 	}
 	conn := &Conn{Conn: socket, r: bufio.NewReaderSize(socket, buffer), versions: map[int16]int16{}}
 	defer conn.closeWith(ctx)()
-	// Version 0 is what every broker answers.
+	// Every broker supports version 0 of ApiVersions.
 	req, resp := kmsg.NewPtrApiVersionsRequest(), kmsg.NewPtrApiVersionsResponse()
 	if err := conn.Do(req, resp); err != nil {
 		_ = socket.Close()
-		return nil, fmt.Errorf("ask %s for its API versions: %w", addr, err)
+		return nil, fmt.Errorf("request the API versions of %s: %w", addr, err)
 	}
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-		return nil, fmt.Errorf("ask %s for its API versions: %w", addr, err)
+		return nil, fmt.Errorf("request the API versions of %s: %w", addr, err)
 	}
 	for _, k := range resp.ApiKeys {
 		conn.versions[k.ApiKey] = k.MaxVersion
@@ -65,23 +66,23 @@ func dial(ctx context.Context, d dialer, addr string, buffer int) (*Conn, error)
 	return conn, nil
 }
 
-// closeWith closes the connection when ctx ends, so that nothing waits for it any
-// longer. The function it returns calls that off.
+// closeWith arranges for the connection to be closed when ctx is done, which interrupts blocked reads and writes.
+// Calling stop cancels the arrangement.
 func (c *Conn) closeWith(ctx context.Context) (stop func() bool) {
 	return context.AfterFunc(ctx, func() { _ = c.Conn.Close() })
 }
 
-// Version is the highest version of a request that both sides speak.
+// Version returns the highest version of req that both this client and the broker support.
 func (c *Conn) Version(req kmsg.Request) int16 {
 	return min(req.MaxVersion(), c.versions[req.Key()])
 }
 
-// Do sends one request, whose version is set, and reads its answer.
+// Do sends req and decodes the response into resp. The caller must set the version of req.
 func (c *Conn) Do(req kmsg.Request, resp kmsg.Response) error {
 	if err := c.send(req); err != nil {
 		return err
 	}
-	body, err := c.answer()
+	body, err := c.readResponse()
 	if err != nil {
 		return err
 	}
@@ -89,22 +90,21 @@ func (c *Conn) Do(req kmsg.Request, resp kmsg.Response) error {
 	return resp.ReadFrom(body[responseHeaderSize(req):])
 }
 
-// send sends one request, whose version is set.
+// send writes req to the connection. The caller must set the version of req.
 func (c *Conn) send(req kmsg.Request) error {
 	c.out = appendFrame(c.out[:0], req)
 	_, err := c.Write(c.out)
 	return err
 }
 
-// answer reads the next answer, which is valid until the next call: its header,
-// then its body.
-func (c *Conn) answer() ([]byte, error) {
-	size, err := c.answerSize()
+// readResponse returns the header and body of the next response. The slice is valid until the next call.
+func (c *Conn) readResponse() ([]byte, error) {
+	size, err := c.readResponseSize()
 	if err != nil {
 		return nil, err
 	}
-	if size > maxAnswer {
-		return nil, fmt.Errorf("an answer of %d bytes", size)
+	if size > maxResponseSize {
+		return nil, fmt.Errorf("a response of %d bytes exceeds the size limit", size)
 	}
 	if cap(c.buf) < size {
 		c.buf = make([]byte, size)
@@ -114,8 +114,8 @@ func (c *Conn) answer() ([]byte, error) {
 	return c.buf, err
 }
 
-// answerSize reads the size before an answer.
-func (c *Conn) answerSize() (int, error) {
+// readResponseSize reads the size prefix of the next response.
+func (c *Conn) readResponseSize() (int, error) {
 	b, err := c.r.Peek(4)
 	if err != nil {
 		return 0, err
@@ -131,11 +131,11 @@ var formatter = kmsg.NewRequestFormatter(kmsg.FormatterClientID(clientID))
 // frameOf encodes a request with its header and size.
 func frameOf(req kmsg.Request) []byte { return appendFrame(nil, req) }
 
-// appendFrame appends what frameOf returns. The correlation id is always the same:
-// answers come in the order of the requests.
+// appendFrame appends the encoded request, including its size and header, to b. The correlation ID is constant because
+// a broker responds in the order of the requests.
 func appendFrame(b []byte, req kmsg.Request) []byte { return formatter.AppendRequest(b, req, 1) }
 
-// responseHeaderSize is the size of the header before a response's body.
+// responseHeaderSize returns the size, in bytes, of the header of the response to req.
 func responseHeaderSize(req kmsg.Request) int {
 	if req.IsFlexible() && req.Key() != int16(kmsg.ApiVersions) {
 		return 4 + 1
@@ -143,7 +143,7 @@ func responseHeaderSize(req kmsg.Request) int {
 	return 4
 }
 
-// dial connects to a broker of the cluster, as the client does.
+// dial connects and authenticates to a broker with the dialer and the SASL mechanisms of the cluster's client.
 func (c *Cluster) dial(ctx context.Context, addr string, buffer int) (*Conn, error) {
 	conn, err := dial(ctx, c.dialer, addr, buffer)
 	if err != nil {
@@ -157,10 +157,10 @@ func (c *Cluster) dial(ctx context.Context, addr string, buffer int) (*Conn, err
 	return conn, nil
 }
 
-// connect opens n connections, spread over the leaders of a topic. hangUp closes
-// them; what was opened before an error is closed.
-func (c *Cluster) connect(ctx context.Context, t *topic, n, buffer int) (conns []*Conn, hangUp func(), err error) {
-	hangUp = func() {
+// connect opens n connections, distributed round-robin over the leaders of a topic. The caller must call closeAll. If
+// connect fails, it closes the connections that it has opened.
+func (c *Cluster) connect(ctx context.Context, t *topic, n, buffer int) (conns []*Conn, closeAll func(), err error) {
+	closeAll = func() {
 		for _, conn := range conns {
 			_ = conn.Close()
 		}
@@ -168,13 +168,13 @@ func (c *Cluster) connect(ctx context.Context, t *topic, n, buffer int) (conns [
 	for i := range n {
 		conn, err := c.dial(ctx, t.leaders[i%len(t.leaders)].addr, buffer)
 		if err != nil {
-			hangUp()
+			closeAll()
 			return nil, nil, err
 		}
 		conns = append(conns, conn)
 	}
-	return conns, hangUp, nil
+	return conns, closeAll, nil
 }
 
-// drainTimeout bounds how long the answers to what was sent may take after the end.
+// drainTimeout limits the wait for outstanding responses at the end of a run.
 const drainTimeout = 30 * time.Second

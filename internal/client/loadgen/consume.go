@@ -14,29 +14,27 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// ConsumeOptions describe a load of Fetch requests that read a topic from its
-// beginning to its end again and again.
+// ConsumeOptions configures a load of Fetch requests that repeatedly read a topic from start to end.
 type ConsumeOptions struct {
 	Topic  Topic  `json:"topic"`
 	Window Window `json:"window"`
-	// Consumers fetch at the same time, each from every partition of one leader in
-	// turn, one request ahead.
+	// Consumers is the number of concurrent consumers. Each consumer cycles through the partitions of one leader and
+	// has one request in flight.
 	Consumers int `json:"consumers"`
-	// FetchBytes is the most that is asked of a partition, as
-	// max.partition.fetch.bytes.
+	// FetchBytes is the maximum number of bytes requested from a partition, like max.partition.fetch.bytes.
 	FetchBytes int `json:"fetchBytes"`
-	// Fill is how many bytes are produced first if the topic is empty, in batches of
-	// BatchSize with records of RecordSize.
+	// Fill is the number of bytes to produce before the run if the topic is empty. RecordSize, BatchSize and Codec
+	// apply to those records.
 	Fill       int64 `json:"fillBytes"`
 	RecordSize int   `json:"recordSize"`
 	BatchSize  int   `json:"batchSize"`
 	Codec      Codec `json:"codec"`
 }
 
-// fetchWait is how long a broker may wait for records (fetch.max.wait.ms).
+// fetchWait is the maximum time that a broker waits for records (fetch.max.wait.ms).
 const fetchWait = 500 * time.Millisecond
 
-// Consume measures Fetch requests.
+// Consume runs a load of Fetch requests and returns the result. It creates and fills the topic if necessary.
 func (c *Cluster) Consume(ctx context.Context, o ConsumeOptions) (_ *Result, err error) {
 	t, err := c.prepare(ctx, ScenarioConsume, o.Topic)
 	if err != nil {
@@ -50,11 +48,11 @@ func (c *Cluster) Consume(ctx context.Context, o ConsumeOptions) (_ *Result, err
 	if err != nil {
 		return nil, err
 	}
-	conns, hangUp, err := c.connect(ctx, t, o.Consumers, fetchBuffer)
+	conns, closeAll, err := c.connect(ctx, t, o.Consumers, fetchBuffer)
 	if err != nil {
 		return nil, err
 	}
-	defer hangUp()
+	defer closeAll()
 	version := conns[0].Version(kmsg.NewPtrFetchRequest())
 	r := newRun(o.Window, 0, closedLoop, c.usage)
 	workers := make([]func(context.Context) error, 0, len(conns))
@@ -71,7 +69,7 @@ func (c *Cluster) Consume(ctx context.Context, o ConsumeOptions) (_ *Result, err
 	return c.result(ScenarioConsume, r, o, map[string]int16{"Fetch": version}), nil
 }
 
-// fill produces into an empty topic.
+// fill produces o.Fill bytes to the topic, unless the topic has been written to before.
 func (c *Cluster) fill(ctx context.Context, t *topic, o ConsumeOptions) error {
 	ends, err := c.admin.ListEndOffsets(ctx, t.name)
 	if err != nil {
@@ -102,7 +100,7 @@ func (c *Cluster) startOffsets(ctx context.Context, t *topic) (map[int32]int64, 
 	return starts, err
 }
 
-// fetcher sends the Fetch requests of one connection and skips what comes.
+// fetcher sends the Fetch requests of one connection and discards the fetched records.
 type fetcher struct {
 	run    *run
 	conn   *Conn
@@ -113,7 +111,7 @@ type fetcher struct {
 
 func (f *fetcher) work(ctx context.Context) error {
 	defer f.conn.closeWith(ctx)()
-	return lost(ctx, f.loop())
+	return preferContextError(ctx, f.loop())
 }
 
 func (f *fetcher) loop() error {
@@ -129,35 +127,33 @@ func (f *fetcher) loop() error {
 		if err != nil {
 			return err
 		}
-		f.run.answered(f.shard, due, got)
+		f.run.complete(f.shard, due, got)
 		f.run.spend(int(got.bytes))
 		if got.bytes > 0 {
 			empty = 0
 		} else if empty++; empty > 2*len(f.frames) {
-			return errors.New("no partition holds records: produce some, or have the topic filled")
+			return errors.New("the topic is empty: produce some records first, or set a fill size")
 		}
 	}
 	return nil
 }
 
-// fetchFrame is an encoded Fetch request for one partition, and what is known of
-// its answers.
+// fetchFrame is an encoded Fetch request for one partition, together with the byte layout of its responses.
 type fetchFrame struct {
 	partition int32
 	version   int16
-	// start is where the partition begins and offset what is fetched next; a reader
-	// at the end begins again.
+	// start is the log start offset of the partition, and offset is the next offset to fetch. At the end of the
+	// partition, offset returns to start.
 	start, offset int64
 	request       []byte
-	// offsetAt is where in the request the offset stands.
+	// offsetAt is the byte position of the fetch offset in request.
 	offsetAt int
-	// header is the size of an answer's header. Then come, from the body's
-	// beginning, the error codes of the answer and of the partition, the high
-	// watermark, and the records' length.
+	// header is the size of the response header. The other fields are byte positions in the response body: the
+	// top-level error code, the partition's error code, the high watermark, and the length of the records.
 	header, errorAt, partitionErrorAt, highWatermarkAt, recordsAt int
-	// compact says that the length is a varint.
+	// compact is true if the length of the records is encoded as a varint.
 	compact bool
-	// tail is how much follows the records.
+	// tail is the number of bytes that follow the records in a response.
 	tail int
 }
 
@@ -167,7 +163,7 @@ func newFetchFrame(t *topic, partition int32, version int16, start int64, fetchB
 		req := kmsg.NewPtrFetchRequest()
 		req.SetVersion(version)
 		req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(fetchWait.Milliseconds()), 1, max(50<<20, int32(fetchBytes))
-		req.SessionEpoch = -1 // No session: these are full fetches (KIP-227).
+		req.SessionEpoch = -1 // Epoch -1 requests a full fetch without a fetch session (KIP-227).
 		data := kmsg.NewFetchRequestTopic()
 		data.Topic, data.TopicID = t.name, t.id
 		p := kmsg.NewFetchRequestTopicPartition()
@@ -180,12 +176,12 @@ func newFetchFrame(t *topic, partition int32, version int16, start int64, fetchB
 	_, other := encode(-1)
 	f.request, f.offsetAt = fetch, firstDifference(fetch, other)
 	f.header, f.compact = responseHeaderSize(req), req.IsFlexible()
-	f.layOut(t)
+	f.findLayout(t)
 	return f
 }
 
-// layOut finds the fields of an answer by encoding answers that differ in them.
-func (f *fetchFrame) layOut(t *topic) {
+// findLayout finds the byte position of each response field by encoding two responses that differ only in that field.
+func (f *fetchFrame) findLayout(t *topic) {
 	encode := func(change func(*kmsg.FetchResponse, *kmsg.FetchResponseTopicPartition)) []byte {
 		resp := kmsg.NewPtrFetchResponse()
 		resp.SetVersion(f.version)
@@ -228,15 +224,15 @@ func (f *fetchFrame) encode() []byte {
 	return f.request
 }
 
-// skim reads an answer without keeping it, and moves the offset.
+// skim reads one Fetch response, counts and discards its records, and advances the fetch offset.
 func (f *fetchFrame) skim(c *Conn) (counts, error) {
-	size, err := c.answerSize()
+	size, err := c.readResponseSize()
 	if err != nil {
 		return counts{}, err
 	}
 	prefix := f.header + f.recordsAt
 	if size < prefix+1 {
-		return counts{}, f.failed(c, size)
+		return counts{}, f.readError(c, size)
 	}
 	head, err := c.r.Peek(min(size, prefix+binary.MaxVarintLen32))
 	if err != nil {
@@ -244,16 +240,16 @@ func (f *fetchFrame) skim(c *Conn) (counts, error) {
 	}
 	body := head[f.header:]
 	code := binary.BigEndian.Uint16(body[f.partitionErrorAt:])
-	if f.version >= 7 { // Before, an answer has no code of its own.
+	if f.version >= 7 { // Fetch responses have a top-level error code only since version 7.
 		code |= binary.BigEndian.Uint16(body[f.errorAt:])
 	}
 	if code != 0 {
-		return counts{}, f.failed(c, size)
+		return counts{}, f.readError(c, size)
 	}
 	highWatermark := int64(binary.BigEndian.Uint64(body[f.highWatermarkAt:]))
 	length, width := f.recordsLength(body[f.recordsAt:])
 	if width <= 0 || length > size-prefix-width {
-		return counts{}, errors.New("an answer to a Fetch request has a wrong length")
+		return counts{}, errors.New("the Fetch response has a wrong length for its records")
 	}
 	if _, err := c.r.Discard(prefix + width); err != nil {
 		return counts{}, err
@@ -269,17 +265,17 @@ func (f *fetchFrame) skim(c *Conn) (counts, error) {
 	return got, err
 }
 
-// recordsLength reads the length of the records and tells how wide it is.
+// recordsLength decodes the length of the records field. It also returns the number of bytes that encode the length.
 func (f *fetchFrame) recordsLength(b []byte) (length, width int) {
 	if !f.compact {
 		return max(int(int32(binary.BigEndian.Uint32(b))), 0), 4
 	}
 	u, width := binary.Uvarint(b)
-	return max(int(u)-1, 0), width // 0 is null.
+	return max(int(u)-1, 0), width // The varint holds the length plus one, and 0 means null.
 }
 
-// skip reads records from batch to batch. The last batch may be cut off; it comes
-// whole with the next fetch.
+// skip counts and discards length bytes of record batches, reading only their headers. It does not count a truncated
+// last batch, because the next fetch returns that batch in full.
 func (f *fetchFrame) skip(c *Conn, length int) (counts, error) {
 	got := counts{requests: 1}
 	for length >= record.HeaderSize {
@@ -305,19 +301,19 @@ func (f *fetchFrame) skip(c *Conn, length int) (counts, error) {
 	return got, c.discard(length)
 }
 
-// failed reads an answer whole to tell its error.
-func (f *fetchFrame) failed(c *Conn, size int) error {
-	if size > maxAnswer {
+// readError reads and decodes a complete Fetch response, and returns the error that it contains.
+func (f *fetchFrame) readError(c *Conn, size int) error {
+	if size > maxResponseSize {
 		return fmt.Errorf("an answer of %d bytes", size)
 	}
-	answer := make([]byte, size)
-	if _, err := io.ReadFull(c.r, answer); err != nil {
+	payload := make([]byte, size)
+	if _, err := io.ReadFull(c.r, payload); err != nil {
 		return err
 	}
 	resp := kmsg.NewPtrFetchResponse()
 	resp.SetVersion(f.version)
-	if err := resp.ReadFrom(answer[min(f.header, size):]); err != nil {
-		return fmt.Errorf("the answer to a Fetch request cannot be read: %w", err)
+	if err := resp.ReadFrom(payload[min(f.header, size):]); err != nil {
+		return fmt.Errorf("decode the Fetch response: %w", err)
 	}
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return fmt.Errorf("fetch from partition %d: %w", f.partition, err)
@@ -329,5 +325,5 @@ func (f *fetchFrame) failed(c *Conn, size int) error {
 			}
 		}
 	}
-	return errors.New("the answer to a Fetch request does not name its partition")
+	return errors.New("the Fetch response does not contain the requested partition")
 }

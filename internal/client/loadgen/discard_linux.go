@@ -7,16 +7,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fetchBuffer is what a consumer reads at once: the head of a batch. The rest is
-// discarded where it is.
+// fetchBuffer is the read buffer size of a consumer. It is small because a consumer reads only batch headers, and the
+// kernel discards the remaining bytes.
 const fetchBuffer = 4 << 10
 
-// unseen gives discarded bytes their length; nothing is written to it.
-var unseen [1 << 20]byte
+// discardBuffer supplies the length argument of recvfrom. With MSG_TRUNC, the kernel never writes to the buffer.
+var discardBuffer [1 << 20]byte
 
-// discard skips n bytes of an answer. What has not been read yet is not copied either
-// (MSG_TRUNC), so that a load takes its records faster than any client could, and
-// does not keep the broker waiting.
+// discard skips n bytes of a response. It uses MSG_TRUNC to drop unread bytes in the kernel without copying them, so
+// the load generator receives records faster than a real client and does not slow down the broker.
 func (c *Conn) discard(n int) error {
 	buffered := min(n, c.r.Buffered())
 	if _, err := c.r.Discard(buffered); err != nil {
@@ -32,20 +31,20 @@ func (c *Conn) discard(n int) error {
 	if err != nil {
 		return err
 	}
-	var failed error
+	var recvErr error
 	err = raw.Read(func(fd uintptr) bool {
 		for n > 0 {
-			got, _, err := unix.Recvfrom(int(fd), unseen[:min(n, len(unseen))], unix.MSG_TRUNC)
+			got, _, err := unix.Recvfrom(int(fd), discardBuffer[:min(n, len(discardBuffer))], unix.MSG_TRUNC)
 			switch {
 			case err == unix.EAGAIN:
 				return false
 			case err == unix.EINTR:
 				continue
 			case err != nil:
-				failed = err
+				recvErr = err
 				return true
 			case got == 0:
-				failed = io.ErrUnexpectedEOF
+				recvErr = io.ErrUnexpectedEOF
 				return true
 			}
 			n -= got
@@ -55,5 +54,5 @@ func (c *Conn) discard(n int) error {
 	if err != nil {
 		return err
 	}
-	return failed
+	return recvErr
 }

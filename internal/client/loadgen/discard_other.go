@@ -2,10 +2,10 @@
 
 package loadgen
 
-// fetchBuffer is what a consumer reads at once.
+// fetchBuffer is the read buffer size of a consumer, in bytes.
 const fetchBuffer = 256 << 10
 
-// discard skips n bytes of an answer.
+// discard skips n bytes of a response.
 func (c *Conn) discard(n int) error {
 	_, err := c.r.Discard(n)
 	return err

@@ -1,30 +1,26 @@
-// Package loadgen measures a Kafka cluster: what it can take and give, how long it
-// needs for that, and what it costs the broker.
+// Package loadgen generates load against a Kafka cluster and measures throughput, latency and the brokers' resource
+// usage.
 //
-// A Cluster is a connection to one. Its methods Produce, Consume and EndToEnd
-// each run one load and give a Result. What is measured is the broker, so the
-// load spends as little as it can: connections are raw sockets, Produce requests
-// are encoded once and sent again and again, answers are checked in place, and
-// fetched records are skipped from batch to batch. Compare runs the same load
-// on two clusters in turns and relates the results.
+// A Cluster is a connection to a cluster. Its methods Produce, Consume and EndToEnd each run one load and return a
+// Result. The subject of the measurement is the broker, so the generator does as little work as possible. It uses raw
+// sockets, encodes Produce requests once and reuses them, checks responses without decoding them, and reads only the
+// headers of fetched batches. Compare alternates the same load between two clusters and compares the results.
 //
-// What always holds:
-//   - What happens in the warm-up is not counted, nor what is answered after the end.
-//   - With a rate the load is an open loop: every request has a time at which it is
-//     due, and its latency counts from there, however late it could be sent. That
-//     corrects for coordinated omission. Without a rate the loop is closed, and
-//     latencies are those of a saturated cluster.
-//   - Every answer is checked, and the first error a broker answers ends the run.
-//   - A run cannot fill a disk: the bytes it sends are bounded, by default by the
-//     space that the brokers report as free.
-//   - Topics that a run creates are removed at its end, and have a short retention
-//     should the process die before. Topics that were there before stay.
+// Invariants:
+//   - The warm-up is not counted. In a closed loop, responses that arrive after the end of the measurement are not
+//     counted either.
+//   - A load with a rate is an open loop. Every request has a scheduled time, and its latency is measured from that
+//     time even if the request is sent late. This corrects for coordinated omission. A load without a rate is a closed
+//     loop, and its latencies are those of a saturated cluster.
+//   - Every response is checked, and the first error from a broker ends the run.
+//   - A run cannot fill a disk. The number of bytes that it sends is limited, by default to half of the free space that
+//     the brokers report.
+//   - A run deletes the topics that it created. Those topics have a short retention time in case the process dies
+//     first. Existing topics are never deleted.
 //
-// It does not judge, prints nothing, and knows nothing of the broker but Kafka's
-// protocol; only the CPU and the memory of a broker on the same machine come from
-// the operating system.
+// The package prints nothing and does not evaluate its results. It communicates with brokers only through the Kafka
+// protocol. If a broker runs on the same machine, its CPU time and memory are read from the operating system.
 //
-// In Apache Kafka: org.apache.kafka.tools.ProducerPerformance,
-// ConsumerPerformance and EndToEndLatency, whose clients are part of what they
-// measure.
+// In Apache Kafka: org.apache.kafka.tools.ProducerPerformance, ConsumerPerformance and EndToEndLatency. The results of
+// those tools include the cost of the Java client.
 package loadgen

@@ -14,38 +14,40 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// EndToEndOptions describe a load of records that are due at a steady rate and
-// are followed from there to a consumer.
+// EndToEndOptions configures a load that produces records at a constant rate and measures their latency until a
+// consumer receives them.
 type EndToEndOptions struct {
 	Topic  Topic  `json:"topic"`
 	Window Window `json:"window"`
-	// Rate is how many records a second are due, over all producers.
+	// Rate is the total number of records per second across all producers.
 	Rate float64 `json:"rate"`
-	// Producers send what is due at once (linger.ms=0), up to InFlight requests
-	// ahead of their answers; what becomes due meanwhile goes into one batch, as in
+	// Producers is the number of producers. A producer sends each record at its scheduled time (linger.ms=0) and has up
+	// to InFlight unacknowledged requests. Records that become due while it waits are sent as one batch, as in real
 	// clients.
 	Producers int `json:"producers"`
 	InFlight  int `json:"inFlight"`
-	// Consumers share the partitions and keep one fetch waiting each.
+	// Consumers is the number of consumers. They divide the partitions among themselves, and each has one Fetch request
+	// in flight.
 	Consumers int `json:"consumers"`
 	// RecordSize is the size of a record's value, in bytes.
 	RecordSize int `json:"recordSize"`
-	// BatchSize bounds a batch, in bytes.
+	// BatchSize is the maximum size of a record batch, in bytes.
 	BatchSize int   `json:"batchSize"`
 	Acks      int16 `json:"acks"`
 }
 
-// stampSize is the size of what a record's value begins with: when it was due.
+// stampSize is the size of the timestamp at the start of each record value. The timestamp is the record's scheduled
+// send time.
 const stampSize = 8
 
 // MinEndToEndRecord is the smallest RecordSize of an end-to-end run.
 const MinEndToEndRecord = stampSize
 
-// settle is how long an end-to-end run waits for what is still under way.
-const settle = 10 * time.Second
+// deliveryTimeout is how long the consumers wait for outstanding records after the producers have stopped.
+const deliveryTimeout = 10 * time.Second
 
-// EndToEnd measures how long records take from when they are due to when a
-// consumer has them.
+// EndToEnd measures the latency of records from their scheduled send time until a consumer receives them. It returns an
+// error if the topic already exists.
 func (c *Cluster) EndToEnd(ctx context.Context, o EndToEndOptions) (_ *Result, err error) {
 	t, err := c.prepare(ctx, ScenarioEndToEnd, o.Topic)
 	if err != nil {
@@ -53,18 +55,18 @@ func (c *Cluster) EndToEnd(ctx context.Context, o EndToEndOptions) (_ *Result, e
 	}
 	defer func() { err = errors.Join(err, c.release(ctx, t, o.Topic)) }()
 	if !t.created {
-		return nil, fmt.Errorf("topic %s is there already; an end-to-end run needs a topic of its own, because it reads its own stamps", t.name)
+		return nil, fmt.Errorf("topic %s already exists; an end-to-end run needs a topic of its own because it reads the timestamps that it writes", t.name)
 	}
-	producers, hangUp, err := c.connect(ctx, t, max(o.Producers, len(t.leaders)), readBuffer)
+	producers, closeAll, err := c.connect(ctx, t, max(o.Producers, len(t.leaders)), readBuffer)
 	if err != nil {
 		return nil, err
 	}
-	defer hangUp()
-	consumers, hangUpConsumers, err := c.connect(ctx, t, max(o.Consumers, len(t.leaders)), fetchBuffer)
+	defer closeAll()
+	consumers, closeConsumers, err := c.connect(ctx, t, max(o.Consumers, len(t.leaders)), fetchBuffer)
 	if err != nil {
 		return nil, err
 	}
-	defer hangUpConsumers()
+	defer closeConsumers()
 	versions := map[string]int16{
 		"Produce": producers[0].Version(kmsg.NewPtrProduceRequest()), "Fetch": consumers[0].Version(kmsg.NewPtrFetchRequest()),
 	}
@@ -72,11 +74,11 @@ func (c *Cluster) EndToEnd(ctx context.Context, o EndToEndOptions) (_ *Result, e
 	e := &endToEnd{run: r, topic: t, options: o, versions: versions}
 	workers := make([]func(context.Context) error, 0, len(producers)+len(consumers))
 	for i, conn := range consumers {
-		workers = append(workers, newFollower(e, conn, i, len(consumers)).work)
+		workers = append(workers, newE2EConsumer(e, conn, i, len(consumers)).work)
 	}
 	e.sending.Store(int64(len(producers)))
 	for i, conn := range producers {
-		workers = append(workers, newStamper(e, conn, i, len(producers)).work)
+		workers = append(workers, newE2EProducer(e, conn, i, len(producers)).work)
 	}
 	if err := r.execute(ctx, workers); err != nil {
 		return nil, err
@@ -86,25 +88,25 @@ func (c *Cluster) EndToEnd(ctx context.Context, o EndToEndOptions) (_ *Result, e
 	return result, nil
 }
 
-// endToEnd is what the producers and the consumers of a run share.
+// endToEnd is the state that the producers and consumers of an end-to-end run share.
 type endToEnd struct {
 	run      *run
 	topic    *topic
 	options  EndToEndOptions
 	versions map[string]int16
-	// sending is how many producers still send.
+	// sending is the number of producers that are still running.
 	sending atomic.Int64
-	// acked and received count records of the whole run.
+	// acked and received count the records of the whole run, including the warm-up.
 	acked, received atomic.Int64
 }
 
-// finished tells that everything that was acknowledged has come.
+// finished reports whether all producers have stopped and every acknowledged record has been received.
 func (e *endToEnd) finished() bool {
 	return e.sending.Load() == 0 && e.received.Load() >= e.acked.Load()
 }
 
-// stamper is a producer whose records say when they were due.
-type stamper struct {
+// e2eProducer is a producer that writes each record's scheduled send time into the record's value.
+type e2eProducer struct {
 	*endToEnd
 	conn       *Conn
 	partitions []int32
@@ -115,13 +117,12 @@ type stamper struct {
 	value      []byte
 	builder    *record.Builder
 	maxRecords int
-	// req is every request in turn, so that little garbage is made, and header the size of
-	// the header of each answer.
+	// req is reused for every request to reduce allocations. header is the size of the response header.
 	req    *kmsg.ProduceRequest
 	header int
 }
 
-func newStamper(e *endToEnd, conn *Conn, i, n int) *stamper {
+func newE2EProducer(e *endToEnd, conn *Conn, i, n int) *e2eProducer {
 	interval := time.Duration(float64(time.Second) * float64(n) / e.options.Rate)
 	req := kmsg.NewPtrProduceRequest()
 	req.SetVersion(e.versions["Produce"])
@@ -130,7 +131,7 @@ func newStamper(e *endToEnd, conn *Conn, i, n int) *stamper {
 	t.Topic, t.TopicID = e.topic.name, e.topic.id
 	t.Partitions = []kmsg.ProduceRequestTopicPartition{kmsg.NewProduceRequestTopicPartition()}
 	req.Topics = []kmsg.ProduceRequestTopic{t}
-	return &stamper{
+	return &e2eProducer{
 		endToEnd: e, conn: conn, partitions: e.topic.leaders[i%len(e.topic.leaders)].partitions, next: i / len(e.topic.leaders),
 		interval: interval, due: e.run.now() + interval*time.Duration(i)/time.Duration(n),
 		value: make([]byte, e.options.RecordSize), builder: record.NewBuilder(record.NewOptions(0)),
@@ -138,10 +139,10 @@ func newStamper(e *endToEnd, conn *Conn, i, n int) *stamper {
 	}
 }
 
-// recordOverhead is about what a record takes beside its value.
+// recordOverhead is the approximate encoded size of a record without its value, in bytes.
 const recordOverhead = 12
 
-func (s *stamper) work(ctx context.Context) error {
+func (s *e2eProducer) work(ctx context.Context) error {
 	defer s.conn.closeWith(ctx)()
 	defer s.sending.Add(-1)
 	var err error
@@ -152,27 +153,27 @@ func (s *stamper) work(ctx context.Context) error {
 	slots, waiting := make(chan struct{}, s.options.InFlight), make(chan int, s.options.InFlight)
 	read := make(chan error, 1)
 	go func() {
-		var failed error
+		var readErr error
 		for records := range waiting {
-			if failed == nil {
-				if failed = s.answered(records); failed != nil {
+			if readErr == nil {
+				if readErr = s.readAck(records); readErr != nil {
 					_ = s.conn.Close()
 				}
 			}
 			<-slots
 		}
-		read <- failed
+		read <- readErr
 	}()
-	wrote := s.write(slots, waiting)
+	writeErr := s.write(slots, waiting)
 	if err := <-read; err != nil {
-		return lost(ctx, err)
+		return preferContextError(ctx, err)
 	}
-	return lost(ctx, wrote)
+	return preferContextError(ctx, writeErr)
 }
 
-// write sends what is due until the run stops. waiting gets how many records each request
-// that waits for its answer has.
-func (s *stamper) write(slots chan<- struct{}, waiting chan<- int) error {
+// write sends records at their scheduled times until the run stops. For each request, it sends the number of records to
+// the waiting channel.
+func (s *e2eProducer) write(slots chan<- struct{}, waiting chan<- int) error {
 	defer close(waiting)
 	for {
 		if err := s.run.sleep(s.pacer, s.due); err != nil {
@@ -181,7 +182,7 @@ func (s *stamper) write(slots chan<- struct{}, waiting chan<- int) error {
 		slots <- struct{}{}
 		records := s.request()
 		if !s.run.spend(records * s.options.RecordSize) {
-			s.run.behind(s.run.now() - s.due)
+			s.run.recordDelay(s.run.now() - s.due)
 			return nil
 		}
 		waiting <- records
@@ -191,8 +192,9 @@ func (s *stamper) write(slots chan<- struct{}, waiting chan<- int) error {
 	}
 }
 
-// request gathers the records that are due into a batch for the next partition, in req.
-func (s *stamper) request() (records int) {
+// request stores the records that are due in s.req, as one batch for the next partition. It returns the number of
+// records.
+func (s *e2eProducer) request() (records int) {
 	s.builder.Reset(record.NewOptions(0))
 	now, wall := s.run.now(), time.Now().UnixMilli()
 	for ; s.due <= now && records < s.maxRecords; s.due += s.interval {
@@ -200,7 +202,7 @@ func (s *stamper) request() (records int) {
 		s.builder.Append(wall, nil, s.value)
 		records++
 	}
-	if records == 0 { // The timer was early by less than it is exact.
+	if records == 0 { // The timer fired slightly early, so send the next record now.
 		binary.BigEndian.PutUint64(s.value, uint64(s.due))
 		s.builder.Append(wall, nil, s.value)
 		s.due += s.interval
@@ -213,37 +215,37 @@ func (s *stamper) request() (records int) {
 	return records
 }
 
-func (s *stamper) answered(records int) error {
-	answer, err := s.conn.answer()
+func (s *e2eProducer) readAck(records int) error {
+	payload, err := s.conn.readResponse()
 	if err != nil {
 		return err
 	}
-	if err := produceError(answer, s.header, s.versions["Produce"]); err != nil {
+	if err := produceError(payload, s.header, s.versions["Produce"]); err != nil {
 		return err
 	}
 	s.acked.Add(int64(records))
 	return nil
 }
 
-// follower is a consumer that reads the stamps. It fetches as clients do: in an
-// incremental session (KIP-227), whose requests name only what has changed.
-type follower struct {
+// e2eConsumer is a consumer that computes latencies from the timestamps in record values. Like real clients, it uses an
+// incremental fetch session (KIP-227), so its requests list only changed partitions.
+type e2eConsumer struct {
 	*endToEnd
 	conn  *Conn
 	shard *shard
-	// offsets holds what is fetched next of every partition, changed those that the
-	// session does not know yet.
+	// offsets holds the next fetch offset of each partition. changed marks the partitions whose new offset has not been
+	// sent to the fetch session yet.
 	offsets map[int32]int64
 	changed map[int32]bool
 	session int32
 	epoch   int32
-	// req and resp are every request and answer in turn, so that little garbage is made.
+	// req and resp are reused for every fetch to reduce allocations.
 	req  *kmsg.FetchRequest
 	resp *kmsg.FetchResponse
 }
 
-func newFollower(e *endToEnd, conn *Conn, i, n int) *follower {
-	f := &follower{
+func newE2EConsumer(e *endToEnd, conn *Conn, i, n int) *e2eConsumer {
+	f := &e2eConsumer{
 		endToEnd: e, conn: conn, shard: e.run.meter.shard(i),
 		offsets: map[int32]int64{}, changed: map[int32]bool{},
 		req: kmsg.NewPtrFetchRequest(), resp: kmsg.NewPtrFetchResponse(),
@@ -257,8 +259,8 @@ func newFollower(e *endToEnd, conn *Conn, i, n int) *follower {
 	return f
 }
 
-// assign returns the i-th of n consumers its partitions of its leader.
-func (f *follower) assign(i, n int) {
+// assign selects, for consumer i of n, a share of the partitions of the leader that it is connected to.
+func (f *e2eConsumer) assign(i, n int) {
 	leaders := f.topic.leaders
 	rank, of := i/len(leaders), (n-i%len(leaders)+len(leaders)-1)/len(leaders)
 	for k, partition := range leaders[i%len(leaders)].partitions {
@@ -268,25 +270,25 @@ func (f *follower) assign(i, n int) {
 	}
 }
 
-func (f *follower) work(ctx context.Context) error {
+func (f *e2eConsumer) work(ctx context.Context) error {
 	defer f.conn.closeWith(ctx)()
 	var deadline time.Time
 	for !f.finished() {
 		if f.run.stopped() && f.sending.Load() == 0 {
 			if deadline.IsZero() {
-				deadline = time.Now().Add(settle)
+				deadline = time.Now().Add(deliveryTimeout)
 			} else if time.Now().After(deadline) {
-				return nil // The result tells how many are missing.
+				return nil // Result.Missing reports the records that did not arrive.
 			}
 		}
 		if err := f.fetch(); err != nil {
-			return lost(ctx, err)
+			return preferContextError(ctx, err)
 		}
 	}
 	return nil
 }
 
-func (f *follower) fetch() error {
+func (f *e2eConsumer) fetch() error {
 	resp := f.resp
 	if err := f.conn.Do(f.request(), resp); err != nil {
 		return err
@@ -308,7 +310,7 @@ func (f *follower) fetch() error {
 	return nil
 }
 
-func (f *follower) request() *kmsg.FetchRequest {
+func (f *e2eConsumer) request() *kmsg.FetchRequest {
 	f.req.SessionID, f.req.SessionEpoch = f.session, f.epoch
 	topics := f.req.Topics[:1]
 	t := &topics[0]
@@ -329,23 +331,23 @@ func (f *follower) request() *kmsg.FetchRequest {
 	return f.req
 }
 
-// read notes the latency of every record of a partition, which came at now.
-func (f *follower) read(p *kmsg.FetchResponseTopicPartition, now time.Duration) error {
+// read records the latency of each fetched record of a partition. now is the time at which the response arrived.
+func (f *e2eConsumer) read(p *kmsg.FetchResponseTopicPartition, now time.Duration) error {
 	if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
 		return fmt.Errorf("fetch from partition %d: %w", p.Partition, err)
 	}
 	for b, err := range record.Batches(p.RecordBatches) {
 		if err != nil {
-			break // The last batch may be cut off; it comes whole with the next fetch.
+			break // The last batch may be truncated. The next fetch returns it in full.
 		}
 		if int64(b.BaseOffset()) != f.offsets[p.Partition] {
-			return fmt.Errorf("partition %d: after offset %d comes %d", p.Partition, f.offsets[p.Partition]-1, b.BaseOffset())
+			return fmt.Errorf("partition %d: offset %d is followed by offset %d", p.Partition, f.offsets[p.Partition]-1, b.BaseOffset())
 		}
 		for r, err := range b.Records(record.DefaultMaxDecompressed) {
 			if err != nil {
 				return fmt.Errorf("partition %d, offset %d: %w", p.Partition, b.BaseOffset(), err)
 			}
-			f.stamp(r.Value, now)
+			f.observe(r.Value, now)
 		}
 		f.offsets[p.Partition], f.changed[p.Partition] = int64(b.NextOffset()), true
 		f.received.Add(int64(b.Count()))
@@ -353,10 +355,10 @@ func (f *follower) read(p *kmsg.FetchResponseTopicPartition, now time.Duration) 
 	return nil
 }
 
-// stamp counts one record.
-func (f *follower) stamp(value []byte, now time.Duration) {
+// observe counts one received record and its latency, unless the record was scheduled during the warm-up.
+func (f *e2eConsumer) observe(value []byte, now time.Duration) {
 	due := time.Duration(binary.BigEndian.Uint64(value))
-	if f.run.dueCounts(due) {
+	if f.run.inWindow(due) {
 		f.shard.count(counts{requests: 1, records: 1, bytes: int64(len(value))})
 		f.shard.observe(now - due)
 	}

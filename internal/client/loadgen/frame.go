@@ -12,29 +12,29 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Codec is a compression codec; as text it is its name.
+// Codec is a compression codec that is marshaled as its name.
 type Codec compress.Codec
 
 // MarshalText returns the codec's name.
 func (c Codec) MarshalText() ([]byte, error) { return []byte(compress.Codec(c).String()), nil }
 
-// batch is a record batch that is sent many times.
+// batch is a prebuilt record batch that a load sends repeatedly.
 type batch struct {
 	bytes   record.Batch
 	records int
 }
 
-// newBatch builds a batch of records of that size, as many as fit into batchSize
-// bytes before compression, and one at least.
+// newBatch builds a batch with as many records of recordSize bytes as fit into batchSize bytes before compression. The
+// batch has at least one record.
 func newBatch(recordSize, batchSize int, codec Codec) batch {
 	plain := record.NewBuilder(record.NewOptions(0))
-	source := rand.New(rand.NewPCG(1, 2))
+	rng := rand.New(rand.NewPCG(1, 2))
 	now := time.Now().UnixMilli()
-	values := [][]byte{newValue(source, recordSize)}
+	values := [][]byte{newValue(rng, recordSize)}
 	plain.Append(now, nil, values[0])
 	for size := plain.Len(); plain.Len()+(plain.Len()-size) <= batchSize; {
 		size = plain.Len()
-		values = append(values, newValue(source, recordSize))
+		values = append(values, newValue(rng, recordSize))
 		plain.Append(now, nil, values[len(values)-1])
 	}
 	if plain.Len() > batchSize && len(values) > 1 {
@@ -49,31 +49,30 @@ func newBatch(recordSize, batchSize int, codec Codec) batch {
 	return batch{bytes: b.Build(), records: len(values)}
 }
 
-// words are what values are made of.
+// words is the vocabulary for generated record values.
 var words = strings.Fields(`order payment customer shipped pending amount currency created updated address street city
 country product quantity price discount total invoice status warehouse carrier tracking express returned refunded email phone
 session device browser referrer campaign region latency retry success failure timeout sensor temperature humidity pressure`)
 
-// newValue gives words and numbers in random order, which codecs compress to about a
-// third or a half, as they do with much of what real records hold.
-func newValue(source *rand.Rand, size int) []byte {
+// newValue returns size bytes of random words and numbers. Like typical real records, the data compresses to between a
+// third and a half of its size.
+func newValue(rng *rand.Rand, size int) []byte {
 	value := make([]byte, 0, size+32)
 	for len(value) < size {
-		value = append(value, words[source.IntN(len(words))]...)
+		value = append(value, words[rng.IntN(len(words))]...)
 		value = append(value, '=')
-		value = strconv.AppendUint(value, uint64(source.IntN(10_000)), 10)
+		value = strconv.AppendUint(value, uint64(rng.IntN(10_000)), 10)
 		value = append(value, ' ')
 	}
 	return value[:size]
 }
 
-// frame is an encoded Produce request, and what its answer looks like.
+// frame is an encoded Produce request, together with the byte layout of its response.
 type frame struct {
 	request []byte
-	// records are what it carries, and bytes the size of their batches.
+	// records is the number of records in the request, and bytes is the total size of its batches.
 	records, bytes int
-	// size is the size of an answer without errors, and codes the positions of
-	// its error codes.
+	// size is the size of a successful response, and codes holds the byte positions of its error codes.
 	size    int
 	codes   []int
 	header  int
@@ -84,27 +83,27 @@ func (f *frame) counts() counts {
 	return counts{requests: 1, records: int64(f.records), bytes: int64(f.bytes)}
 }
 
-// check looks for an error in an answer. It reads nothing but the error codes if the
-// answer has the size that it has without errors.
-func (f *frame) check(answer []byte) error {
-	if len(answer) != f.size {
-		return produceError(answer, f.header, f.version)
+// check returns the first error in a Produce response. If the response has the size of a successful one and its error
+// codes are zero, check does not decode it.
+func (f *frame) check(payload []byte) error {
+	if len(payload) != f.size {
+		return produceError(payload, f.header, f.version)
 	}
 	for _, at := range f.codes {
-		if answer[at] != 0 || answer[at+1] != 0 {
-			return produceError(answer, f.header, f.version)
+		if payload[at] != 0 || payload[at+1] != 0 {
+			return produceError(payload, f.header, f.version)
 		}
 	}
 	return nil
 }
 
-// produceFrames encodes the requests that write the batch to every one of the
-// partitions once, up to BatchesPerRequest in each.
+// produceFrames encodes a set of requests that together write the batch once to each partition. Each request covers at
+// most BatchesPerRequest partitions.
 func produceFrames(t *topic, partitions []int32, version int16, b batch, o ProduceOptions) []frame {
 	perRequest := max(o.BatchesPerRequest, 1)
 	frames := make([]frame, (len(partitions)+perRequest-1)/perRequest)
 	for i := range frames {
-		// As even as it can be.
+		// Distribute the partitions evenly over the requests.
 		begin, end := i*len(partitions)/len(frames), (i+1)*len(partitions)/len(frames)
 		count := end - begin
 		req := kmsg.NewPtrProduceRequest()
@@ -123,15 +122,15 @@ func produceFrames(t *topic, partitions []int32, version int16, b batch, o Produ
 			request: frameOf(req), records: count * b.records, bytes: count * len(b.bytes),
 			header: responseHeaderSize(req), version: version,
 		}
-		f.size, f.codes = produceAnswer(req, f.header)
+		f.size, f.codes = produceResponseLayout(req, f.header)
 		frames[i] = f
 	}
 	return frames
 }
 
-// produceAnswer finds the size of the answer to a request and where its error
-// codes are, by encoding that answer with and without errors.
-func produceAnswer(req *kmsg.ProduceRequest, header int) (size int, codes []int) {
+// produceResponseLayout returns the size of the response to req and the byte positions of its error codes. It finds
+// them by encoding the response with and without errors.
+func produceResponseLayout(req *kmsg.ProduceRequest, header int) (size int, codes []int) {
 	encode := func(code int16) []byte {
 		resp := kmsg.NewPtrProduceResponse()
 		resp.SetVersion(req.Version)
@@ -147,12 +146,12 @@ func produceAnswer(req *kmsg.ProduceRequest, header int) (size int, codes []int)
 		}
 		return resp.AppendTo(nil)
 	}
-	fine, failed := encode(0), encode(-1)
-	for i := 0; i < len(fine); i++ {
-		if fine[i] != failed[i] {
+	succeeded, failed := encode(0), encode(-1)
+	for i := 0; i < len(succeeded); i++ {
+		if succeeded[i] != failed[i] {
 			codes = append(codes, header+i)
-			i++ // The second byte of the code.
+			i++ // Skip the second byte of the error code.
 		}
 	}
-	return header + len(fine), codes
+	return header + len(succeeded), codes
 }

@@ -7,31 +7,29 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Histograms count in units of 100 ns, so that three digits are honest down to
-// 100 µs, and up to 10 minutes.
+// Latency histograms count in units of 100 ns, which provides three significant digits from 100 µs up to 10 minutes.
 const (
 	latencyUnit   = 100 * time.Nanosecond
 	latencyMax    = 10 * time.Minute
 	latencyDigits = 3
 )
 
-// meterShards is how many shards a meter has: connections that answer at the
-// same time seldom meet.
+// meterShards is the number of shards of a meter. Sharding reduces lock contention between connections.
 const meterShards = 8
 
-// meter counts what is answered while a run measures.
+// meter accumulates the counts and latencies of the measured part of a run.
 type meter struct {
 	shards [meterShards]shard
 }
 
 type shard struct {
-	mu    sync.Mutex // Guards the fields below; nothing happens while it is held.
+	mu    sync.Mutex // mu guards the fields below. No blocking call is made while it is held.
 	total counts
 	hist  *hdrhistogram.Histogram
-	_     [64]byte // Keeps shards on cache lines of their own.
+	_     [64]byte // The padding prevents false sharing between shards.
 }
 
-// counts are what a run counts.
+// counts holds the totals of a run, or of a single response.
 type counts struct{ requests, records, bytes, transactions int64 }
 
 func (c *counts) add(d counts) {
@@ -56,22 +54,22 @@ func newMeter() *meter {
 // shard returns the shard of the i-th connection.
 func (m *meter) shard(i int) *shard { return &m.shards[i%meterShards] }
 
-// count counts an answer without a latency.
+// count adds c to the shard's totals.
 func (s *shard) count(c counts) {
 	s.mu.Lock()
 	s.total.add(c)
 	s.mu.Unlock()
 }
 
-// observe notes a latency.
+// observe records a latency, clamped to the range of the histogram.
 func (s *shard) observe(latency time.Duration) {
 	units := min(max(int64(latency/latencyUnit), 1), int64(latencyMax/latencyUnit))
 	s.mu.Lock()
-	_ = s.hist.RecordValue(units) // It is within the range.
+	_ = s.hist.RecordValue(units) // RecordValue cannot fail because units is within the histogram's range.
 	s.mu.Unlock()
 }
 
-// counts sums up what was counted so far.
+// counts returns the totals of all shards.
 func (m *meter) counts() counts {
 	var sum counts
 	for i := range m.shards {
@@ -83,7 +81,7 @@ func (m *meter) counts() counts {
 	return sum
 }
 
-// latency merges what was noted so far.
+// latency returns a new histogram that merges the latencies of all shards.
 func (m *meter) latency() *hdrhistogram.Histogram {
 	sum := newHistogram()
 	for i := range m.shards {

@@ -10,10 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pacer waits until points in time. The timers of Go's runtime wake up to a
-// millisecond late when the process idles, which is more than what is measured
-// here; a timer of the kernel, waited for by the network poller, is exact to
-// some microseconds.
+// pacer is a high-resolution timer. Go's runtime timers fire up to a millisecond late in an idle process, which exceeds
+// the latencies being measured. A timerfd that is read through the network poller is accurate to a few microseconds.
 type pacer struct {
 	file *os.File
 	raw  syscall.RawConn
@@ -38,14 +36,14 @@ func (p *pacer) sleep(d time.Duration) error {
 	if d <= 0 {
 		return nil
 	}
-	var set error
+	var setErr error
 	if err := p.raw.Control(func(fd uintptr) {
-		set = unix.TimerfdSettime(int(fd), 0, &unix.ItimerSpec{Value: unix.NsecToTimespec(int64(d))}, nil)
+		setErr = unix.TimerfdSettime(int(fd), 0, &unix.ItimerSpec{Value: unix.NsecToTimespec(int64(d))}, nil)
 	}); err != nil {
 		return err
 	}
-	if set != nil {
-		return set
+	if setErr != nil {
+		return setErr
 	}
 	_, err := p.file.Read(p.buf[:])
 	return err

@@ -4,7 +4,7 @@ package loadgen
 
 import "time"
 
-// pacer waits until points in time.
+// pacer is a timer for sending requests on schedule. On systems other than Linux it uses time.Sleep.
 type pacer struct{}
 
 func newPacer() (*pacer, error) { return &pacer{}, nil }

@@ -10,37 +10,35 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// ProduceOptions describe a load of Produce requests.
+// ProduceOptions configures a load of Produce requests.
 type ProduceOptions struct {
 	Topic  Topic  `json:"topic"`
 	Window Window `json:"window"`
-	// Connections send at the same time, each up to InFlight requests ahead of
-	// their answers.
+	// Connections is the number of concurrent connections. Each has up to InFlight unacknowledged requests.
 	Connections int `json:"connections"`
 	InFlight    int `json:"inFlight"`
 	// RecordSize is the size of a record's value, in bytes.
 	RecordSize int `json:"recordSize"`
-	// BatchSize bounds a record batch before compression, as batch.size does. A
-	// batch holds one record at least; 0 is one record.
+	// BatchSize is the maximum size of a record batch before compression, in bytes, like batch.size. A batch always
+	// holds at least one record, so 0 means one record per batch.
 	BatchSize int `json:"batchSize"`
-	// BatchesPerRequest is how many partitions one request writes to.
+	// BatchesPerRequest is the number of partitions that one request writes to.
 	BatchesPerRequest int `json:"batchesPerRequest"`
-	// Acks is -1 (all), 1, or 0: then nothing is answered, and what is counted is
-	// what was sent.
+	// Acks is -1 (all), 1 or 0. With 0 the broker does not respond, so requests are counted when they are sent.
 	Acks int16 `json:"acks"`
 	// Codec compresses the batches.
 	Codec Codec `json:"codec"`
-	// Rate is how many records a second are due, over all connections; 0 is as many
-	// as the cluster takes.
+	// Rate is the total number of records per second across all connections. Zero means as fast as the cluster accepts
+	// them.
 	Rate float64 `json:"rate,omitempty"`
-	// Transaction, unless nil, makes each connection a transactional producer that commits
-	// after that long; 0 is after each request. It needs Acks -1 and transaction.version 2.
+	// Transaction, if not nil, makes each connection a transactional producer that commits at this interval. Zero
+	// commits after every request. Transactions require Acks -1 and transaction.version 2.
 	Transaction *time.Duration `json:"transactionNs,omitempty"`
 
 	transactionalID *string
 }
 
-// Produce measures Produce requests. scenario is the name of the Result.
+// Produce runs a load of Produce requests and returns the result. scenario is copied to Result.Scenario.
 func (c *Cluster) Produce(ctx context.Context, scenario string, o ProduceOptions) (_ *Result, err error) {
 	t, err := c.prepare(ctx, scenario, o.Topic)
 	if err != nil {
@@ -50,13 +48,13 @@ func (c *Cluster) Produce(ctx context.Context, scenario string, o ProduceOptions
 	return c.produce(ctx, scenario, t, o)
 }
 
-// produce runs the load on a topic that is ready.
+// produce runs a load of Produce requests on a topic that has already been prepared.
 func (c *Cluster) produce(ctx context.Context, scenario string, t *topic, o ProduceOptions) (*Result, error) {
-	conns, hangUp, err := c.connect(ctx, t, o.Connections, readBuffer)
+	conns, closeAll, err := c.connect(ctx, t, o.Connections, readBuffer)
 	if err != nil {
 		return nil, err
 	}
-	defer hangUp()
+	defer closeAll()
 	version := conns[0].Version(kmsg.NewPtrProduceRequest())
 	batch := newBatch(o.RecordSize, o.BatchSize, o.Codec)
 	frames := make([][]frame, len(t.leaders))
@@ -72,14 +70,14 @@ func (c *Cluster) produce(ctx context.Context, scenario string, t *topic, o Prod
 	for i, conn := range conns {
 		p := &producer{
 			run: r, conn: conn, shard: r.meter.shard(i), frames: frames[i%len(t.leaders)], next: i / len(t.leaders),
-			inFlight: o.InFlight, unanswered: o.Acks == 0,
+			inFlight: o.InFlight, noAcks: o.Acks == 0,
 		}
 		partitions := t.leaders[i%len(t.leaders)].partitions
 		if o.Transaction != nil {
 			o.transactionalID = new(fmt.Sprintf("%s-%d", t.name, i))
 			p.frames = produceFrames(t, partitions, version, batch, o)
 			if p.transactor, err = c.newTransactor(ctx, *o.transactionalID, *o.Transaction, p.frames, batch); err != nil {
-				return nil, fmt.Errorf("initialize the transactional id %s: %w", *o.transactionalID, err)
+				return nil, fmt.Errorf("initialize the transactional ID %s: %w", *o.transactionalID, err)
 			}
 			defer func() { _ = p.transactor.coordinator.Close() }()
 		}
@@ -101,20 +99,20 @@ type producer struct {
 	run   *run
 	conn  *Conn
 	shard *shard
-	// frames are shared and never change, but for those of a transactor. Each sends them in
-	// turn, as clients write to every partition, and begins with the next-th.
-	frames     []frame
-	next       int
-	inFlight   int
-	unanswered bool
-	// interval between requests, and when the next one is due: counted from when the
-	// producer begins until it does. 0 is at once.
+	// frames are the encoded requests, which the producer sends round-robin starting at index next. They are read-only
+	// and shared between producers, except that a transactional producer modifies its own copy.
+	frames   []frame
+	next     int
+	inFlight int
+	noAcks   bool
+	// interval is the time between requests, or 0 for no pacing. due is the scheduled time of the next request. It is
+	// relative to the start of the producer until work begins, and relative to the start of the run afterwards.
 	interval, due time.Duration
 	pacer         *pacer
-	transactor    *transactor // nil without transactions.
+	transactor    *transactor // transactor is nil if the producer does not use transactions.
 }
 
-// sent is a request that waits for its answer.
+// sent is a request whose response has not been read yet.
 type sent struct {
 	frame *frame
 	due   time.Duration
@@ -135,26 +133,28 @@ func (p *producer) work(ctx context.Context) error {
 	case p.transactor != nil:
 		defer p.transactor.coordinator.closeWith(ctx)()
 		err = p.transact()
-	case p.unanswered:
+	case p.noAcks:
 		err = p.sendOnly()
 	case p.inFlight > 1:
 		err = p.pipeline()
 	default:
 		err = p.pingPong()
 	}
-	return lost(ctx, err)
+	return preferContextError(ctx, err)
 }
 
-// lost makes errors of connections that ended with ctx the error of ctx.
-func lost(ctx context.Context, err error) error {
+// preferContextError returns ctx.Err() instead of a non-nil err if ctx is done. Canceling ctx closes the connections,
+// so err is then only a consequence.
+func preferContextError(ctx context.Context, err error) error {
 	if err != nil && ctx.Err() != nil {
 		return ctx.Err()
 	}
 	return err
 }
 
-// take returns the next request when it is due, and nil at the end of the run or the transaction.
-func (p *producer) take() (*frame, time.Duration, error) {
+// nextRequest waits until the next request is due and returns it with its scheduled time. It returns a nil frame at the
+// end of the run or of the current transaction.
+func (p *producer) nextRequest() (*frame, time.Duration, error) {
 	f, due := &p.frames[p.next%len(p.frames)], p.run.now()
 	if p.transactor != nil && max(due, p.due) >= p.transactor.until {
 		return nil, 0, nil
@@ -168,7 +168,7 @@ func (p *producer) take() (*frame, time.Duration, error) {
 	}
 	if !p.run.spend(f.bytes) {
 		if p.interval > 0 {
-			p.run.behind(p.run.now() - due)
+			p.run.recordDelay(p.run.now() - due)
 		}
 		return nil, 0, nil
 	}
@@ -178,10 +178,10 @@ func (p *producer) take() (*frame, time.Duration, error) {
 	return f, due, nil
 }
 
-// pingPong sends a request when the one before was answered.
+// pingPong sends one request at a time and waits for each response.
 func (p *producer) pingPong() error {
 	for {
-		f, due, err := p.take()
+		f, due, err := p.nextRequest()
 		if f == nil {
 			return err
 		}
@@ -195,38 +195,38 @@ func (p *producer) exchange(s sent) error {
 	if _, err := p.conn.Write(s.frame.request); err != nil {
 		return err
 	}
-	return p.answered(s)
+	return p.readAck(s)
 }
 
-// pipeline sends requests up to inFlight ahead of their answers.
+// pipeline sends requests while it reads responses, with at most p.inFlight requests outstanding.
 func (p *producer) pipeline() error {
 	slots, waiting := make(chan struct{}, p.inFlight), make(chan sent, p.inFlight)
 	read := make(chan error, 1)
 	go func() {
-		var failed error
+		var readErr error
 		for s := range waiting {
-			if failed == nil {
-				if failed = p.answered(s); failed != nil {
-					_ = p.conn.Close() // So that the writer notices.
+			if readErr == nil {
+				if readErr = p.readAck(s); readErr != nil {
+					_ = p.conn.Close() // Closing the connection stops the writing goroutine.
 				}
 			}
 			<-slots
 		}
-		read <- failed
+		read <- readErr
 	}()
-	wrote := p.write(slots, waiting)
+	writeErr := p.write(slots, waiting)
 	if err := <-read; err != nil {
 		return err
 	}
-	return wrote
+	return writeErr
 }
 
-// write sends requests until the end. Every one takes a slot first.
+// write sends requests until the run or the transaction ends. It acquires an in-flight slot before each request.
 func (p *producer) write(slots chan<- struct{}, waiting chan<- sent) error {
 	defer close(waiting)
 	for {
 		slots <- struct{}{}
-		f, due, err := p.take()
+		f, due, err := p.nextRequest()
 		if f == nil {
 			return err
 		}
@@ -237,39 +237,39 @@ func (p *producer) write(slots chan<- struct{}, waiting chan<- sent) error {
 	}
 }
 
-// sendOnly sends requests that have no answers.
+// sendOnly sends requests with acks=0, to which the broker does not respond.
 func (p *producer) sendOnly() error {
 	for {
-		f, due, err := p.take()
+		f, due, err := p.nextRequest()
 		if f == nil {
 			return err
 		}
 		if _, err := p.conn.Write(f.request); err != nil {
 			return err
 		}
-		p.run.answered(p.shard, due, f.counts())
+		p.run.complete(p.shard, due, f.counts())
 	}
 }
 
-// answered reads and checks the answer to a request.
-func (p *producer) answered(s sent) error {
-	answer, err := p.conn.answer()
+// readAck reads, checks and counts the response to a Produce request.
+func (p *producer) readAck(s sent) error {
+	payload, err := p.conn.readResponse()
 	if err != nil {
 		return err
 	}
-	if err := s.frame.check(answer); err != nil {
+	if err := s.frame.check(payload); err != nil {
 		return err
 	}
-	p.run.answered(p.shard, s.due, s.frame.counts())
+	p.run.complete(p.shard, s.due, s.frame.counts())
 	return nil
 }
 
-// produceError describes the first error in an answer.
-func produceError(answer []byte, header int, version int16) error {
+// produceError decodes a Produce response and returns its first error, or nil if all partitions succeeded.
+func produceError(payload []byte, header int, version int16) error {
 	resp := kmsg.NewPtrProduceResponse()
 	resp.SetVersion(version)
-	if err := resp.ReadFrom(answer[min(header, len(answer)):]); err != nil {
-		return fmt.Errorf("the answer to a Produce request cannot be read: %w", err)
+	if err := resp.ReadFrom(payload[min(header, len(payload)):]); err != nil {
+		return fmt.Errorf("decode the Produce response: %w", err)
 	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {

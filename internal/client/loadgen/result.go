@@ -8,11 +8,10 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Schema names the form of a Result as JSON; it changes when a field changes its
-// meaning.
+// Schema identifies the JSON format of a Result. It changes whenever the meaning of a field changes.
 const Schema = "moldau-bench/1"
 
-// Scenarios.
+// These constants are the values of Result.Scenario.
 const (
 	ScenarioProduce  = "produce"
 	ScenarioConsume  = "consume"
@@ -20,47 +19,47 @@ const (
 	ScenarioEndToEnd = "e2e"
 )
 
-// Result is what a run has found. It describes itself: what was done, where, and
-// what came out.
+// Result holds the measurements of one run, together with its parameters and a description of the cluster and the
+// machine.
 type Result struct {
 	Schema     string      `json:"schema"`
 	Scenario   string      `json:"scenario"`
 	Started    time.Time   `json:"started"`
 	Parameters any         `json:"parameters"`
 	Cluster    ClusterInfo `json:"cluster"`
-	// APIVersions are those of the requests that were sent.
+	// APIVersions maps the name of each API that the load used to the request version.
 	APIVersions map[string]int16 `json:"apiVersions"`
 	Load        LoadInfo         `json:"load"`
-	// Seconds is how long was measured, and Ended why no longer.
+	// Seconds is the duration of the measurement. Ended is the reason why it ended, one of the EndedBy constants.
 	Seconds float64 `json:"seconds"`
 	Ended   string  `json:"ended"`
-	// Requests, Records and Bytes were answered while measuring. Bytes are those of
-	// record batches as they are on the wire.
+	// Requests, Records and Bytes are the totals that completed during the measurement. Bytes is the size of the record
+	// batches on the wire.
 	Requests int64 `json:"requests"`
 	Records  int64 `json:"records"`
 	Bytes    int64 `json:"bytes"`
-	// Transactions were committed while measuring.
+	// Transactions is the number of transactions committed during the measurement.
 	Transactions int64 `json:"transactions,omitempty"`
-	// BytesEachSecond is the curve of Bytes.
+	// BytesEachSecond holds the number of bytes transferred in each second of the measurement.
 	BytesEachSecond []int64 `json:"bytesEachSecond"`
-	// Missing records were acknowledged and never arrived (e2e).
+	// Missing is the number of acknowledged records that no consumer received. Only end-to-end runs set it.
 	Missing int64 `json:"missing,omitempty"`
-	// BehindSeconds is how late the load of an open loop was at its end. Much of
-	// it means that the cluster does not bear the rate.
+	// BehindSeconds is how far an open-loop load was behind its schedule when it ended. A large value means that the
+	// cluster cannot sustain the rate.
 	BehindSeconds float64  `json:"behindSeconds,omitempty"`
 	Latency       *Latency `json:"latency,omitempty"`
-	// Broker is there if the brokers' processes are on this machine.
+	// Broker is the resource usage of the brokers. It is nil unless they run on this machine.
 	Broker *Usage `json:"broker,omitempty"`
 }
 
-// ClusterInfo tells which cluster was measured.
+// ClusterInfo identifies the cluster that was measured.
 type ClusterInfo struct {
 	Bootstrap []string `json:"bootstrap"`
 	ClusterID string   `json:"clusterId"`
 	Brokers   int      `json:"brokers"`
 }
 
-// LoadInfo tells what made the load.
+// LoadInfo describes the load generator's process and machine.
 type LoadInfo struct {
 	Version string `json:"version"`
 	Go      string `json:"go"`
@@ -68,21 +67,21 @@ type LoadInfo struct {
 	Arch    string `json:"arch"`
 	CPU     string `json:"cpu,omitempty"`
 	Kernel  string `json:"kernel,omitempty"`
-	// Processors is how many the machine has, MaxProcs how many the load may use.
+	// Processors is the number of CPUs of the machine, and MaxProcs is the load generator's GOMAXPROCS.
 	Processors int `json:"processors"`
 	MaxProcs   int `json:"maxProcs"`
-	// CPUSeconds is what the load itself took while measuring: near Seconds times
-	// MaxProcs it was the bottleneck.
+	// CPUSeconds is the load generator's own CPU time during the measurement. A value close to Result.Seconds times
+	// MaxProcs means that the generator was the bottleneck.
 	CPUSeconds float64 `json:"cpuSeconds"`
-	// Late is how late its senders woke up in an open loop when they had slept: so much
-	// of the latencies is this process's and its machine's own.
+	// Late is the distribution of the senders' wake-up delays in an open loop. This part of the measured latency is
+	// caused by the load generator and its machine, not by the cluster.
 	Late *Latency `json:"late,omitempty"`
 }
 
-// Latency holds quantiles in milliseconds.
+// Latency holds the mean and the quantiles of a latency distribution, in milliseconds.
 type Latency struct {
-	// Corrected is true if latencies count from when a request, or a record, was due
-	// (open loop), false if from when it was sent (closed loop).
+	// Corrected is true if latencies are measured from the scheduled send time (open loop), and false if they are
+	// measured from the actual send time (closed loop).
 	Corrected bool    `json:"corrected"`
 	Count     int64   `json:"count"`
 	Mean      float64 `json:"meanMs"`
@@ -94,22 +93,22 @@ type Latency struct {
 	Max       float64 `json:"maxMs"`
 }
 
-// Usage is what the brokers' processes used while measuring.
+// Usage is the combined resource usage of the broker processes during the measurement.
 type Usage struct {
 	PIDs []int `json:"pids"`
-	// CPUSeconds is user and system time.
+	// CPUSeconds is the sum of user and system CPU time.
 	CPUSeconds float64 `json:"cpuSeconds"`
-	// Cores is CPUSeconds per second.
+	// Cores is the average number of CPU cores in use.
 	Cores float64 `json:"cores"`
-	// CPUSecondsPerGB is CPUSeconds per 1e9 Bytes.
+	// CPUSecondsPerGB is the CPU time per 10^9 bytes transferred.
 	CPUSecondsPerGB float64 `json:"cpuSecondsPerGB,omitempty"`
 	// CPUMicrosPerRequest is microseconds of CPU per request.
 	CPUMicrosPerRequest float64 `json:"cpuMicrosPerRequest,omitempty"`
-	// RSS is their resident memory at the end, in bytes.
+	// RSS is the resident memory of the brokers at the end of the measurement, in bytes.
 	RSS int64 `json:"rssBytes"`
 }
 
-// newLatency reads the quantiles of a histogram; nil if it is empty.
+// newLatency returns the quantiles of a histogram, or nil if the histogram is empty.
 func newLatency(h *hdrhistogram.Histogram, l loop) *Latency {
 	if h.TotalCount() == 0 {
 		return nil
@@ -122,16 +121,16 @@ func newLatency(h *hdrhistogram.Histogram, l loop) *Latency {
 	}
 }
 
-// TransactionsPerSecond is the rate of commits.
+// TransactionsPerSecond returns the average number of committed transactions per second.
 func (r *Result) TransactionsPerSecond() float64 { return r.rate(r.Transactions) }
 
-// RequestsPerSecond is the rate of answered requests.
+// RequestsPerSecond returns the average number of completed requests per second.
 func (r *Result) RequestsPerSecond() float64 { return r.rate(r.Requests) }
 
-// RecordsPerSecond is the rate of answered records.
+// RecordsPerSecond returns the average number of records transferred per second.
 func (r *Result) RecordsPerSecond() float64 { return r.rate(r.Records) }
 
-// BytesPerSecond is the rate of answered bytes.
+// BytesPerSecond returns the average number of bytes transferred per second.
 func (r *Result) BytesPerSecond() float64 { return r.rate(r.Bytes) }
 
 func (r *Result) rate(n int64) float64 {
@@ -141,12 +140,12 @@ func (r *Result) rate(n int64) float64 {
 	return float64(n) / r.Seconds
 }
 
-// result makes the Result of a run that has ended.
+// result builds the Result of a finished run.
 func (c *Cluster) result(scenario string, r *run, parameters any, versions map[string]int16) *Result {
 	sum := r.meter.counts()
 	result := &Result{
 		Schema: Schema, Scenario: scenario, Started: r.epoch.UTC(), Parameters: parameters, Cluster: c.info, APIVersions: versions,
-		Load: NewLoadInfo(), Seconds: r.seconds, Ended: r.why,
+		Load: NewLoadInfo(), Seconds: r.seconds, Ended: r.endReason,
 		Requests: sum.requests, Records: sum.records, Bytes: sum.bytes, Transactions: sum.transactions, BytesEachSecond: r.perSecond,
 		Latency: newLatency(r.meter.latency(), r.loop),
 	}
@@ -173,7 +172,7 @@ func (c *Cluster) result(scenario string, r *run, parameters any, versions map[s
 func NewLoadInfo() LoadInfo {
 	info := LoadInfo{
 		Version: "(devel)", Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH, CPU: cpuModel(), Kernel: kernelRelease(),
-		Processors: processors(), MaxProcs: runtime.GOMAXPROCS(0),
+		Processors: onlineCPUs(), MaxProcs: runtime.GOMAXPROCS(0),
 	}
 	if build, ok := debug.ReadBuildInfo(); ok && build.Main.Version != "" {
 		info.Version = build.Main.Version

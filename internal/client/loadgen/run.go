@@ -12,53 +12,52 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Window says how long a load runs and what of it is measured.
+// Window specifies how long a load runs and which part of the run is measured.
 type Window struct {
-	// Warmup comes first and is not counted.
+	// Warmup is how long the load runs before the measurement starts.
 	Warmup time.Duration `json:"warmupNs"`
-	// Duration of what is measured; 0 is until Bytes are through.
+	// Duration is the length of the measurement. Zero means no time limit.
 	Duration time.Duration `json:"durationNs"`
-	// Bytes ends the measurement when that many have been produced, or
-	// fetched; 0 is no such end.
+	// Bytes ends the measurement after this many bytes have been produced or fetched. Zero means no such limit.
 	Bytes int64 `json:"bytes,omitempty"`
-	// MaxBytes bounds what a run produces in all, warm-up included; 0 is half of
-	// what the brokers have free.
+	// MaxBytes limits the total number of bytes that a run produces, including the warm-up. Zero means half of the
+	// brokers' free disk space, up to 64 GiB.
 	MaxBytes int64 `json:"maxBytes,omitempty"`
-	// Progress is called about once a second while the run lasts; nil is for nobody.
+	// Progress, if not nil, is called about once per second during the run.
 	Progress func(Progress) `json:"-"`
 }
 
-// Progress tells how a run goes.
+// Progress is a periodic status report of a run.
 type Progress struct {
-	// WarmingUp is true before anything counts.
+	// WarmingUp is true until the measurement starts.
 	WarmingUp bool
-	// Elapsed is the time since the warm-up, or the measurement, began, and Total
-	// how long it takes; 0 if nobody knows.
+	// Elapsed is the time since the current phase (warm-up or measurement) started. Total is the length of that phase,
+	// or 0 if it is unknown.
 	Elapsed, Total time.Duration
-	// Rates of the last second. They are zero while the run warms up.
+	// Requests, Records and Bytes are rates per second over the last second. They are zero during the warm-up.
 	Requests, Records, Bytes float64
-	// P50 and P99 are latencies of what was measured so far.
+	// P50 and P99 are latency quantiles since the start of the measurement.
 	P50, P99 time.Duration
 }
 
-// loop is what decides when a request is sent.
+// loop selects how a load schedules its requests.
 type loop int8
 
 const (
-	// closedLoop sends the next request when answers have come.
+	// closedLoop sends the next request as soon as a response arrives.
 	closedLoop loop = iota
-	// openLoop sends every request when it is due.
+	// openLoop sends each request at its scheduled time.
 	openLoop
 )
 
-// Phases of a run.
+// A run passes through these phases in order.
 const (
 	warming int32 = iota
 	measuring
 	ended
 )
 
-// Why a run ended, in Result.Ended.
+// These constants are the values of Result.Ended.
 const (
 	EndedByDuration  = "duration"
 	EndedByBytes     = "bytes"
@@ -66,35 +65,35 @@ const (
 	EndedByInterrupt = "interrupt"
 )
 
-// run is one load that is under way.
+// run is the state of a load that is in progress.
 type run struct {
 	window Window
 	loop   loop
 	usage  func() usage
 	meter  *meter
-	// wakes notes how late the senders of an open loop woke up that had slept.
+	// wakes records how late the senders of an open loop wake up from sleeping.
 	wakes shard
 
 	phase atomic.Int32
-	// left is how many bytes may still be sent.
+	// left is the number of bytes that the run may still transfer.
 	left atomic.Int64
-	// begun is when the measurement began, and late the most that a sender of an
-	// open loop was late at the end; both by the clock that counts from epoch.
+	// begun is the start of the measurement, in nanoseconds since epoch. late is the largest delay of an open-loop
+	// sender at the end of the run, in nanoseconds.
 	begun, late atomic.Int64
 	epoch       time.Time
 
-	// What the measurement found beside what the meter has.
+	// The remaining fields hold the results that the meter does not track.
 	seconds   float64
 	usedFrom  usage
 	used      usage
-	why       string
+	endReason string
 	perSecond []int64
 }
 
-// unlimited is a number of bytes that no run moves.
+// unlimited is a byte limit that no run can reach.
 const unlimited = 1 << 62
 
-// newRun prepares a run. limit bounds the bytes of the whole run; 0 is no bound.
+// newRun returns a run that transfers at most limit bytes, including the warm-up. A limit of 0 means no limit.
 func newRun(w Window, limit int64, l loop, used func() usage) *run {
 	r := &run{window: w, loop: l, usage: used, meter: newMeter(), wakes: shard{hist: newHistogram()}, epoch: time.Now()}
 	r.left.Store(unlimited)
@@ -104,41 +103,40 @@ func newRun(w Window, limit int64, l loop, used func() usage) *run {
 	return r
 }
 
-// now is the time since the run was made.
+// now returns the time since the run was created.
 func (r *run) now() time.Duration { return time.Since(r.epoch) }
 
-// stopped tells that nothing more is to be sent.
+// stopped reports whether the run has ended or has used up its byte limit.
 func (r *run) stopped() bool { return r.phase.Load() == ended || r.left.Load() <= 0 }
 
-// spend takes n bytes out of what may be sent; false ends the sender.
+// spend deducts n bytes from the run's byte limit. It returns false if the sender must stop.
 func (r *run) spend(n int) bool {
 	return r.phase.Load() != ended && r.left.Add(-int64(n)) > -int64(n)
 }
 
-// dueCounts reports whether what was due then belongs to the measurement of an open
-// loop. It does however late it came: leaving out what is late at the end would
-// leave out the worst.
-func (r *run) dueCounts(due time.Duration) bool {
+// inWindow reports whether a request scheduled at due belongs to the measurement. An open loop counts such a request
+// even if its response arrives after the end, because omitting late responses would hide the worst latencies.
+func (r *run) inWindow(due time.Duration) bool {
 	return r.phase.Load() != warming && due >= time.Duration(r.begun.Load())
 }
 
-// sleep waits until something is due. Who wakes up late says nothing about the cluster,
-// but about this process and its machine: that is noted.
+// sleep waits until the scheduled time due. It records the wake-up delay separately, because that delay is caused by
+// the load generator and not by the cluster.
 func (r *run) sleep(p *pacer, due time.Duration) error {
 	d := due - r.now()
 	if err := p.sleep(d); err != nil {
 		return err
 	}
-	if d > 0 && r.dueCounts(due) {
+	if d > 0 && r.inWindow(due) {
 		r.wakes.observe(r.now() - due)
 	}
 	return nil
 }
 
-// answered counts an answer whose request was due at that time. A closed loop
-// counts what is answered while it measures, an open one what was due then.
-func (r *run) answered(s *shard, due time.Duration, c counts) {
-	counted, timed := r.phase.Load() == measuring, r.dueCounts(due)
+// complete records the response to a request that was scheduled at due. A closed loop counts the responses that arrive
+// during the measurement. An open loop counts the requests that were scheduled during it.
+func (r *run) complete(s *shard, due time.Duration, c counts) {
+	counted, timed := r.phase.Load() == measuring, r.inWindow(due)
 	if r.loop == openLoop {
 		counted = timed
 	}
@@ -150,24 +148,23 @@ func (r *run) answered(s *shard, due time.Duration, c counts) {
 	}
 }
 
-// behind notes how late a sender of an open loop was at the end.
-func (r *run) behind(late time.Duration) {
+// recordDelay records how far an open-loop sender was behind its schedule at the end. The run keeps the maximum.
+func (r *run) recordDelay(late time.Duration) {
 	for {
-		most := r.late.Load()
-		if int64(late) <= most || r.late.CompareAndSwap(most, int64(late)) {
+		longest := r.late.Load()
+		if int64(late) <= longest || r.late.CompareAndSwap(longest, int64(late)) {
 			return
 		}
 	}
 }
 
-// execute runs the workers through warm-up and measurement. A worker returns when
-// the run is stopped, or with an error, which ends the run. When outer ends, what was
-// measured so far is the result.
+// execute runs the workers through the warm-up and the measurement. A worker must return when the run is stopped. An
+// error from any worker ends the run. If outer is canceled, the measurements so far form the result.
 func (r *run) execute(outer context.Context, workers []func(context.Context) error) error {
 	ctx, cancel := context.WithCancel(outer)
 	defer cancel()
 	if r.window.Warmup == 0 {
-		r.begin() // Before the workers, so that all they do counts.
+		r.begin() // Start measuring before the workers start, so that all of their requests count.
 	}
 	var group *errgroup.Group
 	group, ctx = errgroup.WithContext(ctx)
@@ -175,9 +172,9 @@ func (r *run) execute(outer context.Context, workers []func(context.Context) err
 		group.Go(func() error { return w(ctx) })
 	}
 	finished := make(chan struct{})
-	var failed error
+	var workerErr error
 	go func() {
-		failed = group.Wait()
+		workerErr = group.Wait()
 		close(finished)
 	}()
 	var watch sync.WaitGroup
@@ -189,7 +186,7 @@ func (r *run) execute(outer context.Context, workers []func(context.Context) err
 		r.begin()
 	}
 	wait(ctx, finished, r.window.Duration)
-	interrupted := outer.Err() != nil // The group's ctx ends with its workers, too.
+	interrupted := outer.Err() != nil // Check outer, because the errgroup also cancels ctx when the workers return.
 	r.end(interrupted)
 	stopWatching()
 	watch.Wait()
@@ -198,17 +195,17 @@ func (r *run) execute(outer context.Context, workers []func(context.Context) err
 	cancel()
 	<-finished
 	switch {
-	case failed == nil, interrupted && errors.Is(failed, context.Canceled):
+	case workerErr == nil, interrupted && errors.Is(workerErr, context.Canceled):
 		return nil
-	case late && errors.Is(failed, context.Canceled):
-		return fmt.Errorf("some requests were not answered within %v after the end", drainTimeout)
+	case late && errors.Is(workerErr, context.Canceled):
+		return fmt.Errorf("some requests got no response within %v after the end of the run", drainTimeout)
 	default:
-		return failed
+		return workerErr
 	}
 }
 
-// wait waits for d, or less if the run has finished or was interrupted, and tells
-// whether it was less; 0 is for ever.
+// wait blocks until d has elapsed, finished is closed, or ctx is done. It reports whether it returned before d elapsed.
+// A d of 0 means no timeout.
 func wait(ctx context.Context, finished <-chan struct{}, d time.Duration) bool {
 	var expired <-chan time.Time
 	if d > 0 {
@@ -225,7 +222,8 @@ func wait(ctx context.Context, finished <-chan struct{}, d time.Duration) bool {
 	return true
 }
 
-// begin ends the warm-up. Garbage is collected now rather than while it measures.
+// begin ends the warm-up and starts the measurement. It forces a garbage collection first, to avoid one during the
+// measurement.
 func (r *run) begin() {
 	runtime.GC()
 	if left := r.left.Load(); r.window.Bytes > 0 && left > 0 {
@@ -236,25 +234,25 @@ func (r *run) begin() {
 	r.phase.CompareAndSwap(warming, measuring)
 }
 
-// end ends the measurement.
+// end stops the measurement and records its duration, its resource usage and the reason for stopping.
 func (r *run) end(interrupted bool) {
-	out := r.left.Load() <= 0
+	exhausted := r.left.Load() <= 0
 	r.phase.Store(ended)
 	r.seconds = (r.now() - time.Duration(r.begun.Load())).Seconds()
 	r.used = r.usage().since(r.usedFrom)
 	switch {
 	case interrupted:
-		r.why = EndedByInterrupt
-	case out && r.window.Bytes > 0:
-		r.why = EndedByBytes
-	case out:
-		r.why = EndedByLimit
+		r.endReason = EndedByInterrupt
+	case exhausted && r.window.Bytes > 0:
+		r.endReason = EndedByBytes
+	case exhausted:
+		r.endReason = EndedByLimit
 	default:
-		r.why = EndedByDuration
+		r.endReason = EndedByDuration
 	}
 }
 
-// watch notes what happens in every second, and tells of it.
+// watch samples the throughput once per second and calls the Progress callback.
 func (r *run) watch(ctx context.Context) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()

@@ -11,14 +11,13 @@ import (
 	"moldau.dev/moldau/internal/security/sasl"
 )
 
-// mechanisms are those that a client authenticates with.
+// mechanisms returns the SASL mechanisms that client is configured with.
 func mechanisms(client *kgo.Client) []sasl.Client {
 	all, _ := client.OptValue(kgo.SASL).([]sasl.Client)
 	return all
 }
 
-// authenticate lets a connection be who the client is (KIP-152): with the first of
-// its mechanisms that the broker knows.
+// authenticate performs SASL authentication (KIP-152) with the first mechanism that the broker supports.
 func (c *Conn) authenticate(ctx context.Context, all []sasl.Client, addr string) (err error) {
 	for _, mechanism := range all {
 		_, err = sasl.Login(ctx, mechanism, addr, func(req kmsg.Request) (kmsg.Response, error) {

@@ -19,7 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
-// saslBroker answers like a broker that knows PLAIN and one password.
+// saslBroker is a fake broker that supports only SASL/PLAIN and accepts a single password.
 type saslBroker struct {
 	net.Conn
 	seen []string
@@ -45,15 +45,15 @@ func (b *saslBroker) serve() error {
 		if err := req.ReadFrom(body); err != nil {
 			return err
 		}
-		answer := b.answer(req).AppendTo(header)
-		binary.BigEndian.PutUint32(answer, uint32(len(answer)-4))
-		if _, err := b.Write(answer); err != nil {
+		payload := b.respond(req).AppendTo(header)
+		binary.BigEndian.PutUint32(payload, uint32(len(payload)-4))
+		if _, err := b.Write(payload); err != nil {
 			return err
 		}
 	}
 }
 
-func (b *saslBroker) answer(req kmsg.Request) kmsg.Response {
+func (b *saslBroker) respond(req kmsg.Request) kmsg.Response {
 	resp := req.ResponseKind()
 	switch req := req.(type) {
 	case *kmsg.ApiVersionsRequest:
@@ -74,7 +74,7 @@ func (b *saslBroker) answer(req kmsg.Request) kmsg.Response {
 	return resp
 }
 
-func TestConnectionsOfTheLoadAuthenticate(t *testing.T) {
+func TestLoadConnectionsAuthenticateWithSASL(t *testing.T) {
 	right, wrong := plain.Auth{User: "me", Pass: "secret"}.AsMechanism(), plain.Auth{User: "me", Pass: "else"}.AsMechanism()
 	unknown := scram.Auth{User: "me", Pass: "secret"}.AsSha256Mechanism()
 	for _, test := range []struct {
@@ -87,8 +87,8 @@ func TestConnectionsOfTheLoadAuthenticate(t *testing.T) {
 		{"none", nil, nil, nil, ""},
 		{"right", []sasl.Mechanism{right}, []string{"PLAIN"}, nil, ""},
 		{"wrong", []sasl.Mechanism{wrong}, []string{"PLAIN"}, kerr.SaslAuthenticationFailed, "wrong password"},
-		{"the second is known", []sasl.Mechanism{unknown, right}, []string{"SCRAM-SHA-256", "PLAIN"}, nil, ""},
-		{"none is known", []sasl.Mechanism{unknown}, []string{"SCRAM-SHA-256"}, kerr.UnsupportedSaslMechanism, "offers [PLAIN]"},
+		{"second mechanism is supported", []sasl.Mechanism{unknown, right}, []string{"SCRAM-SHA-256", "PLAIN"}, nil, ""},
+		{"no mechanism is supported", []sasl.Mechanism{unknown}, []string{"SCRAM-SHA-256"}, kerr.UnsupportedSaslMechanism, "offers [PLAIN]"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			client, err := kgo.NewClient(kgo.SASL(test.mechanisms...))

@@ -17,30 +17,32 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// endTxnV2 is the first version of EndTxn that gives a new epoch (KIP-890).
+// endTxnV2 is the first version of EndTxn whose response contains a new producer epoch (KIP-890).
 const endTxnV2 = 5
 
-// transactor is what makes a producer transactional, by the protocol of KIP-890.
+// transactor holds the state of a transactional producer that uses the protocol of KIP-890.
 type transactor struct {
 	coordinator *Conn
-	// end has the transactional id, and the producer's id and epoch.
+	// end is the reusable EndTxn request. It also stores the transactional ID, the producer ID and the producer epoch.
 	end    kmsg.EndTxnRequest
 	length time.Duration
-	// batches are the places of the batches within each frame, which belongs to this producer alone.
+	// batches maps each of the producer's frames to the record batches inside it. The slices alias the frame's bytes.
 	batches map[*frame][]record.Batch
 
-	// until is when the open transaction is to end, and sequences the next of each frame's partitions.
+	// until is the time at which the open transaction ends. sequences holds the next sequence number for the partitions
+	// of each frame.
 	until     time.Duration
 	sequences map[*frame]int32
 }
 
-// newTransactor initializes a transactional id for frames that carry b. The caller closes its coordinator.
+// newTransactor initializes a transactional ID and locates the copies of batch b in frames. The caller must close the
+// transactor's connection to the coordinator.
 func (c *Cluster) newTransactor(ctx context.Context, id string, length time.Duration, frames []frame, b batch) (*transactor, error) {
 	t := &transactor{length: length, batches: map[*frame][]record.Batch{}, sequences: map[*frame]int32{}}
 	for i := range frames {
-		for rest := frames[i].request; bytes.Contains(rest, b.bytes); rest = rest[len(b.bytes):] {
-			rest = rest[bytes.Index(rest, b.bytes):]
-			t.batches[&frames[i]] = append(t.batches[&frames[i]], rest[:len(b.bytes)])
+		for remaining := frames[i].request; bytes.Contains(remaining, b.bytes); remaining = remaining[len(b.bytes):] {
+			remaining = remaining[bytes.Index(remaining, b.bytes):]
+			t.batches[&frames[i]] = append(t.batches[&frames[i]], remaining[:len(b.bytes)])
 		}
 	}
 	req := kmsg.NewPtrInitProducerIDRequest()
@@ -59,12 +61,12 @@ func (c *Cluster) newTransactor(ctx context.Context, id string, length time.Dura
 		return nil, err
 	}
 	if t.coordinator.Version(&t.end) < endTxnV2 {
-		return nil, errors.Join(errors.New("this load needs the transactions of Kafka 4.0 or later"), t.coordinator.Close())
+		return nil, errors.Join(errors.New("transactional loads require Kafka 4.0 or later (KIP-890)"), t.coordinator.Close())
 	}
 	return t, nil
 }
 
-// stamp makes a frame the next of the open transaction.
+// stamp writes the producer ID, the epoch and the next sequence number into the batches of f.
 func (t *transactor) stamp(f *frame) {
 	for _, b := range t.batches[f] {
 		b.SetTransactional(kafka.ProducerID(t.end.ProducerID), kafka.ProducerEpoch(t.end.ProducerEpoch), t.sequences[f])
@@ -72,18 +74,19 @@ func (t *transactor) stamp(f *frame) {
 	t.sequences[f] = (t.sequences[f] + t.batches[f][0].Count()) & math.MaxInt32
 }
 
-// transact sends one transaction after the other.
+// transact runs consecutive transactions until the run ends.
 func (p *producer) transact() error {
 	for t := p.transactor; ; {
 		t.until = math.MaxInt64
 		clear(t.sequences)
-		first, due, err := p.take()
+		first, due, err := p.nextRequest()
 		if first == nil {
 			return err
 		}
 		t.until = due + t.length
-		// Alone, since it may be turned away while the markers of the last transaction are written.
-		if err := whileConcurrent(func() error { return p.exchange(sent{first, due}) }); err != nil {
+		// Do not pipeline the first request. The broker may reject it while it writes the markers of the previous
+		// transaction.
+		if err := retryConcurrent(func() error { return p.exchange(sent{first, due}) }); err != nil {
 			return err
 		}
 		if t.length > 0 {
@@ -91,7 +94,7 @@ func (p *producer) transact() error {
 				return err
 			}
 		}
-		if err := whileConcurrent(t.commit); err != nil {
+		if err := retryConcurrent(t.commit); err != nil {
 			return fmt.Errorf("commit: %w", err)
 		}
 		if p.run.phase.Load() == measuring {
@@ -111,8 +114,9 @@ func (t *transactor) commit() error {
 	return kerr.ErrorForCode(resp.ErrorCode)
 }
 
-// whileConcurrent tries again without the pause that clients make, which would be measured as the broker's.
-func whileConcurrent(try func() error) error {
+// retryConcurrent calls try until it no longer fails with CONCURRENT_TRANSACTIONS. Unlike real clients it does not back
+// off, because the delay would be attributed to the broker.
+func retryConcurrent(try func() error) error {
 	for {
 		if err := try(); !errors.Is(err, kerr.ConcurrentTransactions) {
 			return err

@@ -1,25 +1,25 @@
 package loadgen
 
-// usage is what processes have used until some moment.
+// usage is a snapshot of the resource usage of the brokers and of this process.
 type usage struct {
-	// cpu is the CPU seconds of the brokers, own those of this process.
+	// cpu is the CPU time of the brokers, and own is the CPU time of this process, both in seconds.
 	cpu, own float64
 	// rss is the resident memory of the brokers, in bytes.
 	rss int64
 }
 
-// since gives what was used after from; memory is that of u.
+// since returns the CPU time used between from and u, together with the resident memory of u.
 func (u usage) since(from usage) usage {
 	return usage{cpu: u.cpu - from.cpu, own: u.own - from.own, rss: u.rss}
 }
 
-// usage reads what the brokers and this process have used.
+// usage returns the current resource usage of the brokers and of this process.
 func (c *Cluster) usage() usage {
 	u := usage{own: ownCPUSeconds()}
 	for _, pid := range c.pids {
 		p, err := ReadProcess(pid)
 		if err != nil {
-			continue // It is gone, and the run will tell.
+			continue // The broker has exited. The run reports that as a connection error.
 		}
 		u.cpu += p.CPUSeconds
 		u.rss += p.RSS
@@ -27,12 +27,12 @@ func (c *Cluster) usage() usage {
 	return u
 }
 
-// Process is what a process has used so far.
+// Process is a snapshot of the resource usage of a process.
 type Process struct {
-	// CPUSeconds is user and system time.
+	// CPUSeconds is the sum of user and system CPU time.
 	CPUSeconds float64
 	// RSS is resident memory, in bytes.
 	RSS int64
-	// Files is how many files are open.
+	// Files is the number of open file descriptors.
 	Files int
 }

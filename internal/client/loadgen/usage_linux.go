@@ -15,22 +15,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// clockTicks is USER_HZ, the unit of times in /proc; 100 on every architecture
-// that Go runs on.
+// clockTicks is USER_HZ, the number of ticks per second in /proc. It is 100 on every architecture that Go supports.
 const clockTicks = 100
 
-// ReadProcess reads what a process has used.
+// ReadProcess returns the resource usage of a process, read from /proc.
 func ReadProcess(pid int) (Process, error) {
 	dir := filepath.Join("/proc", strconv.Itoa(pid))
 	stat, err := os.ReadFile(filepath.Join(dir, "stat"))
 	if err != nil {
 		return Process{}, err
 	}
-	// The name in parentheses may hold anything; fields count from its end.
+	// The command name in parentheses may contain any character, so count the fields from the last ")".
 	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
 	const utime, stime, rss = 11, 12, 21
 	if len(fields) <= rss {
-		return Process{}, fmt.Errorf("%s/stat: %d fields", dir, len(fields))
+		return Process{}, fmt.Errorf("%s/stat has only %d fields", dir, len(fields))
 	}
 	var numbers [3]int64
 	for i, field := range []int{utime, stime, rss} {
@@ -45,7 +44,7 @@ func ReadProcess(pid int) (Process, error) {
 	return p, nil
 }
 
-// ownCPUSeconds is user and system time of this process.
+// ownCPUSeconds returns the sum of the user and system CPU time of this process.
 func ownCPUSeconds() float64 {
 	var u unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {
@@ -54,7 +53,7 @@ func ownCPUSeconds() float64 {
 	return (time.Duration(u.Utime.Nano()) + time.Duration(u.Stime.Nano())).Seconds()
 }
 
-// listener finds the process that listens on an address of this machine.
+// listener returns the ID of the local process that listens on addr.
 func listener(addr string) (pid int, ok bool) {
 	host, service, err := net.SplitHostPort(addr)
 	if err != nil || !isLocal(host) {
@@ -74,7 +73,7 @@ func listener(addr string) (pid int, ok bool) {
 
 // isLocal reports whether a host name is an address of this machine.
 func isLocal(host string) bool {
-	ips, err := net.LookupIP(host) //nolint:noctx // A name of a broker that we are connected to.
+	ips, err := net.LookupIP(host) //nolint:noctx // The client has already resolved this broker's name.
 	if err != nil {
 		return false
 	}
@@ -95,10 +94,10 @@ func isLocal(host string) bool {
 	return false
 }
 
-var errNotListening = errors.New("nobody listens there")
+var errNotListening = errors.New("no socket listens on the port")
 
-// listeningInode finds the socket that listens on a port, in a table of
-// /proc/net: "sl local_address rem_address st ... inode".
+// listeningInode returns the inode of the socket that listens on port. table is a file in /proc/net with the columns
+// "sl local_address rem_address st ... inode".
 func listeningInode(table string, port uint16) (string, error) {
 	text, err := os.ReadFile(table)
 	if err != nil {
@@ -119,7 +118,7 @@ func listeningInode(table string, port uint16) (string, error) {
 	return "", errNotListening
 }
 
-// ownerOf finds the process that holds a socket open.
+// ownerOf returns the ID of a process that has the socket with the given inode open.
 func ownerOf(inode string) (pid int, ok bool) {
 	want := "socket:[" + inode + "]"
 	files, err := filepath.Glob("/proc/[0-9]*/fd/*")
@@ -136,7 +135,7 @@ func ownerOf(inode string) (pid int, ok bool) {
 	return 0, false
 }
 
-// cpuModel is the name of the first processor.
+// cpuModel returns the model name of the first CPU, or "" if it is unknown.
 func cpuModel() string {
 	text, err := os.ReadFile("/proc/cpuinfo")
 	if err != nil {
@@ -150,7 +149,7 @@ func cpuModel() string {
 	return ""
 }
 
-// kernelRelease is the kernel's release.
+// kernelRelease returns the Linux kernel release, or "" if it is unknown.
 func kernelRelease() string {
 	text, err := os.ReadFile("/proc/sys/kernel/osrelease")
 	if err != nil {
@@ -159,8 +158,8 @@ func kernelRelease() string {
 	return strings.TrimSpace(string(text))
 }
 
-// processors is how many processors are online, whichever this process may use.
-func processors() int {
+// onlineCPUs returns the number of online CPUs, regardless of this process's CPU affinity.
+func onlineCPUs() int {
 	text, err := os.ReadFile("/proc/cpuinfo")
 	if err != nil {
 		return 0

@@ -7,12 +7,12 @@ import (
 	"time"
 )
 
-func TestTheProcessBehindAPortIsFound(t *testing.T) {
+func TestListenerFindsProcessByPort(t *testing.T) {
 	for _, addr := range []string{"127.0.0.1:0", "[::1]:0", ":0"} {
 		l, err := net.Listen("tcp", addr)
 		if err != nil {
 			t.Logf("%s: %v", addr, err)
-			continue // A machine without IPv6.
+			continue // The machine may not support IPv6.
 		}
 		defer l.Close()
 		_, port, err := net.SplitHostPort(l.Addr().String())
@@ -20,24 +20,24 @@ func TestTheProcessBehindAPortIsFound(t *testing.T) {
 			t.Fatal(err)
 		}
 		if pid, ok := listener("localhost:" + port); !ok || pid != os.Getpid() {
-			t.Errorf("%s: found %d, %v; this is %d", addr, pid, ok, os.Getpid())
+			t.Errorf("%s: got PID %d, %v; want %d", addr, pid, ok, os.Getpid())
 		}
 	}
 	if _, ok := listener("localhost:1"); ok {
-		t.Error("somebody listens on port 1")
+		t.Error("found a listener on port 1, want none")
 	}
 	if _, ok := listener("192.0.2.1:9092"); ok {
-		t.Error("an address elsewhere is taken for this machine")
+		t.Error("a remote address was treated as local")
 	}
 }
 
-func TestWhatAProcessUses(t *testing.T) {
+func TestReadProcessReportsResourceUsage(t *testing.T) {
 	before, err := ReadProcess(os.Getpid())
 	if err != nil {
 		t.Fatal(err)
 	}
 	var after Process
-	for after.CPUSeconds < before.CPUSeconds+0.05 { // Burns what it waits for.
+	for after.CPUSeconds < before.CPUSeconds+0.05 { // The loop itself consumes the CPU time that it waits for.
 		if after, err = ReadProcess(os.Getpid()); err != nil {
 			t.Fatal(err)
 		}
@@ -46,11 +46,11 @@ func TestWhatAProcessUses(t *testing.T) {
 		t.Errorf("%+v", after)
 	}
 	if _, err := ReadProcess(1 << 30); err == nil {
-		t.Error("a process that is not there has used something")
+		t.Error("ReadProcess succeeded for a nonexistent process")
 	}
 }
 
-func TestPacersWaitLongEnough(t *testing.T) {
+func TestPacerSleepsAtLeastRequestedDuration(t *testing.T) {
 	p, err := newPacer()
 	if err != nil {
 		t.Fatal(err)

@@ -7,11 +7,10 @@ import (
 	"runtime"
 )
 
-// errNoProcesses says that this system does not tell of other processes in a way
-// that is read here.
-var errNoProcesses = errors.New("the CPU of a process can be read on Linux only")
+// errNoProcesses indicates that reading the resource usage of a process is not implemented on this system.
+var errNoProcesses = errors.New("the CPU usage of a process can be read only on Linux")
 
-// ReadProcess reads what a process has used.
+// ReadProcess returns an error, because reading the resource usage of a process is implemented only on Linux.
 func ReadProcess(int) (Process, error) { return Process{}, errNoProcesses }
 
 func ownCPUSeconds() float64 { return 0 }
@@ -22,4 +21,4 @@ func cpuModel() string { return "" }
 
 func kernelRelease() string { return "" }
 
-func processors() int { return runtime.NumCPU() }
+func onlineCPUs() int { return runtime.NumCPU() }
