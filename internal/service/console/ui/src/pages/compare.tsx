@@ -54,8 +54,8 @@ export function Compare({ topic }: { topic: string }) {
               />
               {c.keyless_left + c.keyless_right > 0 && (
                 <p class="note warn">
-                  Records without a key are not comparison: {number(c.keyless_left)} in {topic},{" "}
-                  {number(c.keyless_right)} in {other}.
+                  Records without a key are not compared: {number(c.keyless_left)} in {topic}, {number(c.keyless_right)}{" "}
+                  in {other}.
                 </p>
               )}
               <h2>Settings that differ</h2>

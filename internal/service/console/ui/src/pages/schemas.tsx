@@ -118,8 +118,8 @@ function CompatibilityCheck({ base }: { base: Version }) {
   };
   return (
     <Form
-      title="CompatibilityCheck compatibility"
-      submit="CompatibilityCheck"
+      title="Check compatibility"
+      submit="Check"
       cancel={closeActionLink()}
       command={(v) => command("schemas check", [base.subject, "FILE"], flags(v, base))}
       perform={check}
@@ -145,7 +145,7 @@ export function Subject({ name }: { name: string }) {
         New version
       </ActionLink>
       <a class="button" href={hrefWith({ do: "check" })}>
-        CompatibilityCheck compatibility
+        Check compatibility
       </a>
       <ActionLink action="level">Set compatibility</ActionLink>
       <ActionLink action="delete">Delete</ActionLink>

@@ -119,7 +119,7 @@ export function SendAgain({ at, record }: { at: RecordLocation; record: KafkaRec
     if (r?.offset !== at.offset) throw new Error("The record has been deleted since this page was loaded.");
     if (isRedacted(r, "masked") || isRedacted(r, "truncated"))
       throw new Error(
-        "Cannot copy the record because parts of it are masked or truncated. Run the command toCommand above instead.",
+        "Cannot copy the record because parts of it are masked or truncated. Run the command shown above instead.",
       );
     const [key, value] = [r.key, r.value].map((d) => d && { type: "BINARY", data: d.data });
     const headers = r.headers.map(({ name, value }) => ({ name, value }));
