@@ -11,84 +11,84 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// anywhere lets a process use every processor.
-const anywhere = -1
+// anyCPU is passed instead of a CPU number to start a process without pinning it.
+const anyCPU = -1
 
-// startPinned starts a process that may use one processor only, or any. A process
-// inherits the processors of the thread that starts it.
+// startPinned starts cmd pinned to the given CPU, or unpinned if core is anyCPU. It temporarily pins the current
+// thread, because a process inherits the CPU affinity of the thread that starts it.
 func startPinned(cmd *exec.Cmd, core int) error {
-	if core == anywhere {
+	if core == anyCPU {
 		return cmd.Start()
 	}
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	var before, pinned unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &before); err != nil {
-		return fmt.Errorf("read the affinity: %w", err)
+		return fmt.Errorf("read the CPU affinity: %w", err)
 	}
 	pinned.Set(core)
 	if err := unix.SchedSetaffinity(0, &pinned); err != nil {
-		return fmt.Errorf("pin to processor %d: %w", core, err)
+		return fmt.Errorf("pin to CPU %d: %w", core, err)
 	}
 	err := cmd.Start()
-	if restored := unix.SchedSetaffinity(0, &before); restored != nil && err == nil {
-		err = fmt.Errorf("restore the affinity: %w", restored)
+	if restoreErr := unix.SchedSetaffinity(0, &before); restoreErr != nil && err == nil {
+		err = fmt.Errorf("restore the CPU affinity: %w", restoreErr)
 	}
 	return err
 }
 
-// syncDisks writes everything to the disks, so that one round's writes do not burden
-// the next one's.
+// syncDisks flushes all dirty pages to disk, so that the writes of one round do not slow down the next.
 func syncDisks() { unix.Sync() }
 
-// dropCaches has the system forget what it has in memory of its disks, which only root
-// may ask for. ext4 without a journal gives nobody the inode of a file that was deleted
-// in the last minutes, and knows those from what it has in memory: while it remembers
-// tens of thousands, it searches past them for each new file or directory, and making
-// 30,000 may take more than ten seconds instead of one. It has to forget the blocks of the
-// disk (1) for that; its inodes and names (2) alone do not help.
+// dropCaches drops the kernel's page cache, dentries and inodes. It requires root.
+//
+// Without a journal, ext4 avoids reusing the inodes of files that were deleted in the last few minutes, and it
+// recognizes them from cached inode table blocks. It skips all such inodes for every new file or directory, so after
+// tens of thousands of deletions, creating 30,000 files can take more than ten seconds instead of one. Dropping the
+// page cache (1) fixes this. Dropping only dentries and inodes (2) does not.
 func dropCaches() error {
-	syncDisks() // What is not written yet stays.
+	syncDisks() // The kernel does not drop dirty pages, so flush them first.
 	return os.WriteFile("/proc/sys/vm/drop_caches", []byte("3"), 0)
 }
 
-// taken is the memory that touchMemory took, of which one page in each piece stays.
-var taken []byte
+// prefaulted is the mapping that prefaultMemory creates. One page of each chunk stays resident.
+var prefaulted []byte
 
-// takenPiece is smaller than what Linux reports to a hypervisor as free: 2 MiB.
-const takenPiece = 1 << 20
+// prefaultChunk is smaller than 2 MiB, the smallest free block that Linux reports to a hypervisor.
+const prefaultChunk = 1 << 20
 
-// touchMemory has the machine take this much memory and give it back, as far as
-// there is that much to be had. Under a hypervisor that takes memory back while it is
-// free, whoever needs it next pays for it to come again: some seconds per GB, several
-// times what a broker needs to write one. A page of each piece is kept: so nothing is
-// free in pieces that are large enough to be reported, which would take the memory away
-// again within seconds, and hold up one processor for some milliseconds each time.
-func touchMemory(bytes int64) error {
-	if taken == nil {
-		bytes = min(bytes, memory()/4) / takenPiece * takenPiece
+// prefaultMemory touches and then releases the given number of bytes of memory, up to a quarter of the machine's
+// memory.
+//
+// A hypervisor may reclaim a guest's free memory. The next process that uses that memory then pays several seconds per
+// GB to fault it in again, which is several times a broker's cost of writing a GB. prefaultMemory keeps one page of
+// each chunk resident, so that no free block is large enough to be reported. Otherwise the hypervisor would reclaim the
+// memory within seconds, and stall a CPU for several milliseconds each time.
+func prefaultMemory(bytes int64) error {
+	if prefaulted == nil {
+		bytes = min(bytes, memory()/4) / prefaultChunk * prefaultChunk
 		if bytes == 0 {
-			return errors.New("the system does not tell how much memory there is")
+			return errors.New("cannot determine the size of the machine's memory")
 		}
 		mapped, err := unix.Mmap(-1, 0, int(bytes), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
 		if err != nil {
-			return fmt.Errorf("take %d bytes of memory: %w", bytes, err)
+			return fmt.Errorf("map %d bytes of memory: %w", bytes, err)
 		}
-		taken = mapped
+		prefaulted = mapped
 	}
 	page := os.Getpagesize()
-	for i := 0; i < len(taken); i += page {
-		taken[i] = 1
+	for i := 0; i < len(prefaulted); i += page {
+		prefaulted[i] = 1
 	}
-	for piece := range slices.Chunk(taken, takenPiece) {
-		if err := unix.Madvise(piece[page:], unix.MADV_DONTNEED); err != nil {
-			return fmt.Errorf("give memory back: %w", err)
+	for chunk := range slices.Chunk(prefaulted, prefaultChunk) {
+		if err := unix.Madvise(chunk[page:], unix.MADV_DONTNEED); err != nil {
+			return fmt.Errorf("release memory: %w", err)
 		}
 	}
 	return nil
 }
 
-// fileSystem names the file system of a directory.
+// fileSystem returns the type of the file system that contains dir.
 func fileSystem(dir string) string {
 	var s unix.Statfs_t
 	if err := unix.Statfs(dir, &s); err != nil {
@@ -101,7 +101,7 @@ func fileSystem(dir string) string {
 	return fmt.Sprintf("0x%x", s.Type)
 }
 
-// memory is the machine's memory in bytes.
+// memory returns the size of the machine's memory in bytes, or 0 if it is unknown.
 func memory() int64 {
 	var info unix.Sysinfo_t
 	if err := unix.Sysinfo(&info); err != nil {

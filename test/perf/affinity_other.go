@@ -7,10 +7,10 @@ import (
 	"os/exec"
 )
 
-// anywhere lets a process use every processor.
-const anywhere = -1
+// anyCPU is passed instead of a CPU number to start a process without pinning it.
+const anyCPU = -1
 
-// run refuses other systems before anything here is called.
+// These stubs are never called, because run rejects systems other than Linux.
 
 func startPinned(*exec.Cmd, int) error { return errors.ErrUnsupported }
 
@@ -18,7 +18,7 @@ func syncDisks() {}
 
 func dropCaches() error { return errors.ErrUnsupported }
 
-func touchMemory(int64) error { return errors.ErrUnsupported }
+func prefaultMemory(int64) error { return errors.ErrUnsupported }
 
 func fileSystem(string) string { return "" }
 

@@ -18,21 +18,21 @@ import (
 	process "moldau.dev/moldau/test/harness/moldau"
 )
 
-// The brokers.
+// These constants name the two broker implementations, in the code and in the result files.
 const (
 	moldau = "moldau"
 	kafka  = "kafka"
 )
 
-// installation makes brokers.
+// installation holds the locations of both broker programs and creates nodes from them.
 type installation struct {
-	kafka  *apachekafka.Install
-	moldau string
-	dir    string
-	made   int
+	kafka     *apachekafka.Install
+	moldau    string
+	dir       string
+	nodeCount int
 }
 
-// broker is one node on its own directory, of either kind.
+// broker is a Moldau or Apache Kafka node with its own directory.
 type broker struct {
 	kind    string
 	addr    string
@@ -44,9 +44,8 @@ type broker struct {
 	paused bool
 }
 
-// kafkaDefaults undo what package apachekafka sets to keep tests short. What
-// remains are replication factors of 1, without which a single node has no
-// internal topics.
+// kafkaDefaults restores the Kafka defaults that package apachekafka overrides to speed up tests. The replication
+// factors stay at 1, because a single node cannot create its internal topics otherwise.
 var kafkaDefaults = map[string]string{
 	"offsets.topic.num.partitions":                 "50",
 	"transaction.state.log.num.partitions":         "50",
@@ -54,14 +53,15 @@ var kafkaDefaults = map[string]string{
 	"group.initial.rebalance.delay.ms":             "3000",
 }
 
-// newBroker makes a node that is alone in its cluster.
+// newBroker creates a single-node cluster without starting it.
 func (i *installation) newBroker(ctx context.Context, kind string) (*broker, error) {
 	return i.newBrokerWith(ctx, kind, map[string]string{})
 }
 
-// newBrokerWith takes further properties, and adds to them.
+// newBrokerWith is like newBroker but applies additional properties. It adds the listener settings to the properties
+// map.
 func (i *installation) newBrokerWith(ctx context.Context, kind string, properties map[string]string) (*broker, error) {
-	// Ports that no outgoing connection gets while the node restarts.
+	// FreeAddresses picks ports that outgoing connections cannot take while the node restarts.
 	addrs, err := process.FreeAddresses(2)
 	if err != nil {
 		return nil, err
@@ -72,11 +72,11 @@ func (i *installation) newBrokerWith(ctx context.Context, kind string, propertie
 
 const clusterID = "bW9sZGF1LWJlbmNoLTAwMQ"
 
-// newNode makes a node with an empty directory, formatted as it needs to be, and with these
-// properties beside the defaults.
+// newNode creates a node with an empty data directory, and formats the directory if the node is Apache Kafka. The
+// overrides take precedence over kafkaDefaults.
 func (i *installation) newNode(ctx context.Context, kind, addr string, overrides map[string]string) (*broker, error) {
-	i.made++
-	b := &broker{kind: kind, addr: addr, dir: filepath.Join(i.dir, fmt.Sprintf("%s-%d", kind, i.made))}
+	i.nodeCount++
+	b := &broker{kind: kind, addr: addr, dir: filepath.Join(i.dir, fmt.Sprintf("%s-%d", kind, i.nodeCount))}
 	data := filepath.Join(b.dir, "data")
 	if err := os.MkdirAll(data, 0o750); err != nil {
 		return nil, err
@@ -89,9 +89,10 @@ func (i *installation) newNode(ctx context.Context, kind, addr string, overrides
 		return nil, err
 	}
 	b.command = func() *exec.Cmd {
-		cmd := exec.CommandContext(context.WithoutCancel(ctx), i.moldau, "start", node.PropertiesFile()) // Ended by stop and kill.
+		cmd := exec.CommandContext(context.WithoutCancel(ctx), i.moldau, "start", node.PropertiesFile()) // The stop and kill methods end the process, not the context.
 
-		// A single node with a cluster ID would first listen for an existing cluster.
+		// Set the cluster ID only for static quorums. A single node with a cluster ID would first wait for an existing
+		// cluster.
 		if static {
 			cmd.Env = append(os.Environ(), "CLUSTER_ID="+clusterID)
 		}
@@ -106,14 +107,13 @@ func (i *installation) newNode(ctx context.Context, kind, addr string, overrides
 	return b, nil
 }
 
-// start runs the node without waiting for it. pin is the processor it may use, or
-// anywhere.
+// start launches the node and does not wait until it is ready. pin is the CPU to run on, or anyCPU.
 func (b *broker) start(pin int) error {
 	log, err := os.OpenFile(filepath.Join(b.dir, "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = log.Close() }() // The process has its own.
+	defer func() { _ = log.Close() }() // The child process has its own file descriptor.
 	cmd := b.command()
 	cmd.Stdout, cmd.Stderr = log, log
 	if err := startPinned(cmd, pin); err != nil {
@@ -121,17 +121,17 @@ func (b *broker) start(pin int) error {
 	}
 	exited := make(chan struct{})
 	go func() {
-		_ = cmd.Wait() // How it ended does not matter; that it ended does.
+		_ = cmd.Wait() // The benchmarks do not use the exit status.
 		close(exited)
 	}()
 	b.cmd, b.exited, b.paused = cmd, exited, false
 	return nil
 }
 
-// pid is the node's process.
+// pid returns the process ID of the node.
 func (b *broker) pid() int { return b.cmd.Process.Pid }
 
-// running reports whether the process lives.
+// running reports whether the node's process has started and has not exited.
 func (b *broker) running() bool {
 	if b.cmd == nil {
 		return false
@@ -144,14 +144,14 @@ func (b *broker) running() bool {
 	}
 }
 
-// pause stops the process where it is.
+// pause suspends the node's process with SIGSTOP.
 func (b *broker) pause() error {
 	b.paused = true
 	return b.cmd.Process.Signal(syscall.SIGSTOP)
 }
 
-// resume lets a paused process go on, and waits until it serves again: a broker
-// that slept longer than its session is fenced until its next heartbeat.
+// resume continues a paused process and waits until it serves requests. A broker that was paused for longer than its
+// session timeout stays fenced until its next heartbeat.
 func (b *broker) resume(ctx context.Context) error {
 	if b.paused {
 		if err := b.cmd.Process.Signal(syscall.SIGCONT); err != nil {
@@ -162,7 +162,7 @@ func (b *broker) resume(ctx context.Context) error {
 	return b.await(ctx)
 }
 
-// stop asks the node to stop cleanly and waits for it.
+// stop sends SIGTERM to the node and waits for it to exit. It kills the node if ctx is done first.
 func (b *broker) stop(ctx context.Context) error {
 	if err := b.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		return err
@@ -171,11 +171,11 @@ func (b *broker) stop(ctx context.Context) error {
 	case <-b.exited:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("%s does not stop: %w", b.kind, errors.Join(ctx.Err(), b.kill()))
+		return fmt.Errorf("%s did not stop: %w", b.kind, errors.Join(ctx.Err(), b.kill()))
 	}
 }
 
-// kill ends the process as kill -9 does; one that has ended, or never ran, too.
+// kill sends SIGKILL to the node and waits for it to exit. It does nothing if the node is not running.
 func (b *broker) kill() error {
 	if !b.running() {
 		return nil
@@ -185,10 +185,10 @@ func (b *broker) kill() error {
 	return err
 }
 
-// remove ends the process and removes its directory.
+// remove kills the node and deletes its directory.
 func (b *broker) remove() error { return errors.Join(b.kill(), os.RemoveAll(b.dir)) }
 
-// output is the end of what the process has logged.
+// output returns the last 4 KiB of the node's log.
 func (b *broker) output() string {
 	text, err := os.ReadFile(filepath.Join(b.dir, "log"))
 	if err != nil {
@@ -198,19 +198,19 @@ func (b *broker) output() string {
 	return string(text[max(len(text)-limit, 0):])
 }
 
-// Bounds on waiting for a broker.
+// These durations control the wait for a broker to become ready.
 const (
 	awaitTimeout = 3 * time.Minute
-	awaitPause   = 100 * time.Millisecond
-	// calm lets a broker finish what it does after it begins to serve.
-	calm = time.Second
+	pollInterval = 100 * time.Millisecond
+	// settleDelay gives a broker time to finish its background startup work after it starts to serve requests.
+	settleDelay = time.Second
 )
 
-// await waits until the broker creates a topic and answers for it.
+// await waits until the broker can create a topic and serve ListOffsets for it.
 func (b *broker) await(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, awaitTimeout)
 	defer cancel()
-	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.MetadataMinAge(awaitPause))
+	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.MetadataMinAge(pollInterval))
 	if err != nil {
 		return err
 	}
@@ -219,14 +219,14 @@ func (b *broker) await(ctx context.Context) error {
 	var last error
 	for n := 0; ; n++ {
 		if last = probe(ctx, admin, fmt.Sprintf("probe-%d-%d", time.Now().UnixNano(), n)); last == nil {
-			return wait(ctx, calm)
+			return wait(ctx, settleDelay)
 		}
 		select {
 		case <-b.exited:
-			return fmt.Errorf("%s has ended\n%s", b.kind, b.output())
+			return fmt.Errorf("%s exited\n%s", b.kind, b.output())
 		case <-ctx.Done():
-			return fmt.Errorf("%s does not serve: %w\n%s", b.kind, last, b.output())
-		case <-time.After(awaitPause):
+			return fmt.Errorf("%s did not become ready: %w\n%s", b.kind, last, b.output())
+		case <-time.After(pollInterval):
 		}
 	}
 }
@@ -241,11 +241,11 @@ func probe(ctx context.Context, admin *kadm.Client, topic string) error {
 	if err == nil {
 		err = offsets.Error()
 	}
-	_, deleted := admin.DeleteTopic(ctx, topic)
-	return errors.Join(err, deleted)
+	_, deleteErr := admin.DeleteTopic(ctx, topic)
+	return errors.Join(err, deleteErr)
 }
 
-// wait sleeps, unless ctx ends.
+// wait sleeps for d. It returns ctx.Err() if ctx is done first.
 func wait(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

@@ -17,25 +17,25 @@ import (
 	process "moldau.dev/moldau/test/harness/moldau"
 )
 
-// What the group has: three nodes that are brokers and controllers, and a partition that each leads,
-// with a producer of its own. Nodes and clients have their default settings.
+// The cluster benchmarks use three combined broker and controller nodes. Each node leads one partition, and each
+// measurement uses a new producer. Nodes and clients have their default settings.
 const (
 	clusterSize  = 3
 	clusterTopic = "replicated"
-	// clusterPause is between two records of a producer.
-	clusterPause = 5 * time.Millisecond
-	// steady is how long a producer runs before something happens. Clients ask for metadata when
-	// they begin, and franz-go then not again for five seconds.
-	steady = 6 * time.Second
-	// clusterTimeout bounds every step.
+	// produceInterval is the time between two records of a producer.
+	produceInterval = 5 * time.Millisecond
+	// producerWarmup is how long a producer runs before a node fails. franz-go requests metadata at startup and then
+	// waits at least five seconds before the next metadata request.
+	producerWarmup = 6 * time.Second
+	// clusterTimeout is the timeout of each step of a cluster benchmark.
 	clusterTimeout = 2 * time.Minute
 )
 
-// cluster measures what clients feel of nodes that go.
+// cluster measures the outages that clients observe when a node fails or stops.
 func (s *suite) cluster(ctx context.Context) error {
 	for round := range s.options.rounds {
 		for _, kind := range order(round, s.kinds()) {
-			s.tell("cluster, round %d of %d: %s", round+1, s.options.rounds, kind)
+			s.logf("cluster, round %d of %d: %s", round+1, s.options.rounds, kind)
 			if err := s.clusterOf(ctx, kind, round); err != nil {
 				return fmt.Errorf("%s: %w", kind, err)
 			}
@@ -50,15 +50,15 @@ func (s *suite) clusterOf(ctx context.Context, kind string, round int) (err erro
 		return err
 	}
 	defer func() { err = errors.Join(err, remove(c.nodes)) }()
-	note := func(metric string, value float64) {
-		s.note(measurement{Metric: metric, Broker: kind, Round: round, Value: value})
+	report := func(metric string, value float64) {
+		s.record(measurement{Metric: metric, Broker: kind, Round: round, Value: value})
 	}
 	if err := c.start(ctx); err != nil {
 		return err
 	}
 	defer c.client.Close()
 	if round < idleRounds {
-		if err := c.idle(ctx, note); err != nil {
+		if err := c.idle(ctx, report); err != nil {
 			return err
 		}
 	}
@@ -66,24 +66,24 @@ func (s *suite) clusterOf(ctx context.Context, kind string, round int) (err erro
 		if err := c.settle(ctx); err != nil {
 			return fmt.Errorf("wait until all replicas are in sync: %w", err)
 		}
-		if err := step(ctx, note); err != nil {
+		if err := step(ctx, report); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// nodes is a cluster of one kind. The node with id i+1 is nodes[i], and leads partition i.
-type nodes struct {
+// testCluster is a cluster of Moldau nodes or of Apache Kafka nodes. nodes[i] has node ID i+1 and leads partition i.
+type testCluster struct {
 	nodes  []*broker
 	client *kgo.Client
 	admin  *kadm.Client
-	// producing is where producers differ from the defaults.
-	producing []kgo.Opt
+	// producerOpts overrides the default options of the producers.
+	producerOpts []kgo.Opt
 }
 
-// newCluster makes the nodes with empty directories.
-func (i *installation) newCluster(ctx context.Context, kind string) (*nodes, error) {
+// newCluster creates the nodes of a cluster, with empty directories, but does not start them.
+func (i *installation) newCluster(ctx context.Context, kind string) (*testCluster, error) {
 	addrs, err := process.FreeAddresses(2 * clusterSize)
 	if err != nil {
 		return nil, err
@@ -92,7 +92,7 @@ func (i *installation) newCluster(ctx context.Context, kind string) (*nodes, err
 	for n := range clusterSize {
 		voters = append(voters, fmt.Sprintf("%d@%s", n+1, addrs[clusterSize+n]))
 	}
-	c := &nodes{}
+	c := &testCluster{}
 	for n := range clusterSize {
 		b, err := i.newNode(ctx, kind, addrs[n], map[string]string{
 			"node.id": fmt.Sprint(n + 1), "listeners": "PLAINTEXT://" + addrs[n] + ",CONTROLLER://" + addrs[clusterSize+n],
@@ -107,9 +107,9 @@ func (i *installation) newCluster(ctx context.Context, kind string) (*nodes, err
 }
 
 // start starts the nodes and creates the topic.
-func (c *nodes) start(ctx context.Context) error {
+func (c *testCluster) start(ctx context.Context) error {
 	for _, b := range c.nodes {
-		if err := b.start(anywhere); err != nil {
+		if err := b.start(anyCPU); err != nil {
 			return err
 		}
 	}
@@ -118,7 +118,7 @@ func (c *nodes) start(ctx context.Context) error {
 			return err
 		}
 	}
-	client, err := c.connect(kgo.MetadataMinAge(awaitPause))
+	client, err := c.connect(kgo.MetadataMinAge(pollInterval))
 	if err != nil {
 		return err
 	}
@@ -146,8 +146,8 @@ func (c *nodes) start(ctx context.Context) error {
 	return err
 }
 
-// connect returns a client of the nodes that run. Its records name their partitions.
-func (c *nodes) connect(options ...kgo.Opt) (*kgo.Client, error) {
+// connect returns a client of the running nodes. The client uses manual partitioning.
+func (c *testCluster) connect(options ...kgo.Opt) (*kgo.Client, error) {
 	var seeds []string
 	for _, b := range c.nodes {
 		if b.running() {
@@ -157,14 +157,13 @@ func (c *nodes) connect(options ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append(options, kgo.SeedBrokers(seeds...), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 }
 
-// settle starts what is down, and waits until every replica is in sync and every node leads its
-// partition.
-func (c *nodes) settle(ctx context.Context) error {
+// settle restarts stopped nodes, and waits until all replicas are in sync and every node leads its own partition.
+func (c *testCluster) settle(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, clusterTimeout)
 	defer cancel()
 	for _, b := range c.nodes {
 		if !b.running() {
-			if err := b.start(anywhere); err != nil {
+			if err := b.start(anyCPU); err != nil {
 				return err
 			}
 		}
@@ -176,24 +175,24 @@ func (c *nodes) settle(ctx context.Context) error {
 			settled = settled && len(p.ISR) == clusterSize && p.Leader == p.Partition+1
 		}
 		if settled {
-			return wait(ctx, 2*calm) // Watches and sessions are in place, too.
+			return wait(ctx, 2*settleDelay) // Allow time for failure detection and fetch sessions to be established.
 		}
-		_, _ = c.admin.ElectLeaders(ctx, kadm.ElectPreferredReplica, nil) // Refused as long as the replicas are not in sync.
-		if err := wait(ctx, awaitPause); err != nil {
+		_, _ = c.admin.ElectLeaders(ctx, kadm.ElectPreferredReplica, nil) // The election fails until the preferred replicas are in sync, so errors are ignored.
+		if err := wait(ctx, pollInterval); err != nil {
 			return err
 		}
 	}
 }
 
-// controller returns the place of the active controller.
-func (c *nodes) controller(ctx context.Context) (int, error) {
+// controller returns the index of the active controller in c.nodes.
+func (c *testCluster) controller(ctx context.Context) (int, error) {
 	id, err := process.ActiveController(ctx, c.client)
 	return int(id) - 1, err
 }
 
-// idle measures what a node uses when there is nothing to do: the mean of the three.
-func (c *nodes) idle(ctx context.Context, note func(string, float64)) error {
-	if err := wait(ctx, idleCalm); err != nil {
+// idle measures the memory and CPU usage of an idle node, averaged over the three nodes.
+func (c *testCluster) idle(ctx context.Context, report func(string, float64)) error {
+	if err := wait(ctx, idleSettle); err != nil {
 		return err
 	}
 	var used [2]loadgen.Process
@@ -212,52 +211,54 @@ func (c *nodes) idle(ctx context.Context, note func(string, float64)) error {
 			used[i].RSS += p.RSS / clusterSize
 		}
 	}
-	note("cluster-idle-rss", float64(used[1].RSS)/(1<<20))
-	note("cluster-idle-cpu", (used[1].CPUSeconds-used[0].CPUSeconds)/idleSample.Seconds()*100)
+	report("cluster-idle-rss", float64(used[1].RSS)/(1<<20))
+	report("cluster-idle-cpu", (used[1].CPUSeconds-used[0].CPUSeconds)/idleSample.Seconds()*100)
 	return nil
 }
 
-// killLeader kills a leader that is not the active controller.
-func (c *nodes) killLeader(ctx context.Context, note func(string, float64)) error {
+// killLeader measures the outage after killing a partition leader that is not the active controller.
+func (c *testCluster) killLeader(ctx context.Context, report func(string, float64)) error {
 	active, err := c.controller(ctx)
 	if err != nil {
 		return err
 	}
-	took, err := c.outage(ctx, (active+1)%clusterSize, (*broker).kill)
+	elapsed, err := c.outage(ctx, (active+1)%clusterSize, (*broker).kill)
 	if err == nil {
-		note("cluster-leader-killed", ms(took))
+		report("cluster-leader-killed", ms(elapsed))
 	}
 	return err
 }
 
-// pauseLeader pauses a leader that is not the active controller, for good.
-func (c *nodes) pauseLeader(ctx context.Context, note func(string, float64)) error {
+// pauseLeader measures the outage after suspending a partition leader that is not the active controller. The node is
+// not resumed.
+func (c *testCluster) pauseLeader(ctx context.Context, report func(string, float64)) error {
 	active, err := c.controller(ctx)
 	if err != nil {
 		return err
 	}
-	// By default the producer waits 20 s for a broker that is silent, which is all that would be measured.
-	impatient := *c
-	impatient.producing = []kgo.Opt{
-		kgo.ProduceRequestTimeout(awaitPause), kgo.RequestTimeoutOverhead(2 * awaitPause), kgo.MetadataMinAge(awaitPause),
-		kgo.DialTimeout(2 * awaitPause), kgo.RetryBackoffFn(func(int) time.Duration { return clusterPause }),
+	// Use short client timeouts. By default the producer waits 20 s for an unresponsive broker, which would dominate
+	// the result.
+	failFast := *c
+	failFast.producerOpts = []kgo.Opt{
+		kgo.ProduceRequestTimeout(pollInterval), kgo.RequestTimeoutOverhead(2 * pollInterval), kgo.MetadataMinAge(pollInterval),
+		kgo.DialTimeout(2 * pollInterval), kgo.RetryBackoffFn(func(int) time.Duration { return produceInterval }),
 	}
-	took, err := impatient.outage(ctx, (active+1)%clusterSize, (*broker).pause)
+	elapsed, err := failFast.outage(ctx, (active+1)%clusterSize, (*broker).pause)
 	if err == nil {
-		note("cluster-leader-paused", ms(took))
+		report("cluster-leader-paused", ms(elapsed))
 	}
 	return err
 }
 
-// killController kills a leader that is the active controller, too.
-func (c *nodes) killController(ctx context.Context, note func(string, float64)) error {
+// killController measures the outage after killing a partition leader that is also the active controller.
+func (c *testCluster) killController(ctx context.Context, report func(string, float64)) error {
 	active, err := c.controller(ctx)
 	if err != nil {
 		return err
 	}
 	changed := make(chan error, 1)
 	var changeTook time.Duration
-	took, err := c.outage(ctx, active, (*broker).kill, func(killed time.Time) {
+	elapsed, err := c.outage(ctx, active, (*broker).kill, func(killed time.Time) {
 		_, err := c.admin.CreateTopic(ctx, 1, 1, nil, fmt.Sprint("after-", killed.UnixNano()))
 		changeTook = time.Since(killed)
 		changed <- err
@@ -266,83 +267,83 @@ func (c *nodes) killController(ctx context.Context, note func(string, float64)) 
 		return err
 	}
 	if err = <-changed; err == nil {
-		note("cluster-controller-killed", ms(took))
-		note("cluster-metadata", ms(changeTook))
+		report("cluster-controller-killed", ms(elapsed))
+		report("cluster-metadata", ms(changeTook))
 	}
 	return err
 }
 
 func ms(d time.Duration) float64 { return d.Seconds() * 1e3 }
 
-// outage lets a node fail, and gives how long it took until a record that was sent to its partition
-// after that was acknowledged. Meanwhile others run.
-func (c *nodes) outage(ctx context.Context, place int, fail func(*broker) error, meanwhile ...func(killed time.Time)) (time.Duration, error) {
-	p, err := c.produce(ctx, place)
+// outage applies fail to the node at index, and returns the time until the first record sent to its partition after the
+// failure is acknowledged. The concurrent functions start in their own goroutines right after the failure.
+func (c *testCluster) outage(ctx context.Context, index int, fail func(*broker) error, concurrent ...func(killed time.Time)) (time.Duration, error) {
+	p, err := c.produce(ctx, index)
 	if err != nil {
 		return 0, err
 	}
-	defer p.end()
+	defer p.stop()
 	killed := time.Now()
-	if err := fail(c.nodes[place]); err != nil {
+	if err := fail(c.nodes[index]); err != nil {
 		return 0, err
 	}
-	gone := time.Now().Add(clusterPause) // A signal takes a moment, in which the node may still answer.
-	for _, run := range meanwhile {
+	gone := time.Now().Add(produceInterval) // The node may still respond briefly until the signal takes effect.
+	for _, run := range concurrent {
 		go run(killed)
 	}
-	acked, err := p.next(ctx, gone)
+	acked, err := p.firstAckAfter(ctx, gone)
 	return acked.Sub(killed), err
 }
 
-// stopLeader stops a node in order, and measures the longest that a record of its partition waited
-// for its acknowledgement, from then on until some time after the node has gone.
-func (c *nodes) stopLeader(ctx context.Context, note func(string, float64)) error {
+// stopLeader shuts down a partition leader gracefully. It measures the highest produce latency from the start of the
+// shutdown until shortly after the node has exited.
+func (c *testCluster) stopLeader(ctx context.Context, report func(string, float64)) error {
 	active, err := c.controller(ctx)
 	if err != nil {
 		return err
 	}
-	place := (active + 1) % clusterSize
-	p, err := c.produce(ctx, place)
+	index := (active + 1) % clusterSize
+	p, err := c.produce(ctx, index)
 	if err != nil {
 		return err
 	}
-	defer p.end()
+	defer p.stop()
 	stopped := time.Now()
-	if err := c.nodes[place].cmd.Process.Signal(syscall.SIGTERM); err != nil {
+	if err := c.nodes[index].cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		return err
 	}
 	select {
-	case <-c.nodes[place].exited:
+	case <-c.nodes[index].exited:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if err := wait(ctx, calm); err != nil {
+	if err := wait(ctx, settleDelay); err != nil {
 		return err
 	}
-	if _, err := p.next(ctx, time.Now()); err != nil {
+	if _, err := p.firstAckAfter(ctx, time.Now()); err != nil {
 		return err
 	}
-	note("cluster-stop-gap", ms(p.longestWait(stopped)))
+	report("cluster-stop-gap", ms(p.longestWait(stopped)))
 	return nil
 }
 
-// producer sends a record every few milliseconds, and notes when which one was acknowledged.
+// producer sends a record every few milliseconds and records the time of each acknowledgement.
 type producer struct {
 	client *kgo.Client
 	cancel context.CancelFunc
 	done   chan struct{}
 
-	mu    sync.Mutex // Guards the fields below.
+	mu    sync.Mutex // mu guards the fields below.
 	acks  []ack
 	err   error
-	acked chan struct{} // Closed with the next acknowledgement, and replaced.
+	acked chan struct{} // acked is closed and replaced whenever a record completes.
 }
 
 type ack struct{ sent, acked time.Time }
 
-// produce begins to write to the partition that a node leads, and returns when that runs.
-func (c *nodes) produce(ctx context.Context, place int) (*producer, error) {
-	client, err := c.connect(c.producing...)
+// produce starts a producer for the partition that the node at index leads. It returns after producerWarmup.
+func (c *testCluster) produce(ctx context.Context, index int) (*producer, error) {
+	client, err := c.connect(c.producerOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -350,27 +351,27 @@ func (c *nodes) produce(ctx context.Context, place int) (*producer, error) {
 	p := &producer{client: client, cancel: cancel, done: make(chan struct{}), acked: make(chan struct{})}
 	go func() {
 		defer close(p.done)
-		for wait(ctx, clusterPause) == nil {
+		for wait(ctx, produceInterval) == nil {
 			sent := time.Now()
-			client.Produce(ctx, &kgo.Record{Topic: clusterTopic, Partition: int32(place), Value: make([]byte, 100)}, func(_ *kgo.Record, err error) { p.note(sent, err) })
+			client.Produce(ctx, &kgo.Record{Topic: clusterTopic, Partition: int32(index), Value: make([]byte, 100)}, func(_ *kgo.Record, err error) { p.recordAck(sent, err) })
 		}
 	}()
-	for began := time.Now(); time.Since(began) < steady; { // Then it is one that has run for long.
-		if _, err := p.next(ctx, time.Now()); err != nil {
-			p.end()
+	for began := time.Now(); time.Since(began) < producerWarmup; { // After the warm-up, the client behaves like a long-running producer.
+		if _, err := p.firstAckAfter(ctx, time.Now()); err != nil {
+			p.stop()
 			return nil, err
 		}
 	}
 	return p, nil
 }
 
-func (p *producer) end() {
+func (p *producer) stop() {
 	p.cancel()
 	<-p.done
 	p.client.Close()
 }
 
-func (p *producer) note(sent time.Time, err error) {
+func (p *producer) recordAck(sent time.Time, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err != nil {
@@ -382,8 +383,8 @@ func (p *producer) note(sent time.Time, err error) {
 	p.acked = make(chan struct{})
 }
 
-// next gives when the first record that was sent after that was acknowledged.
-func (p *producer) next(ctx context.Context, after time.Time) (time.Time, error) {
+// firstAckAfter waits for the first record sent after the given time, and returns the time of its acknowledgement.
+func (p *producer) firstAckAfter(ctx context.Context, after time.Time) (time.Time, error) {
 	for {
 		p.mu.Lock()
 		err, changed := p.err, p.acked
@@ -403,7 +404,7 @@ func (p *producer) next(ctx context.Context, after time.Time) (time.Time, error)
 	}
 }
 
-// longestWait returns the longest time that a record sent since then waited.
+// longestWait returns the highest acknowledgement latency of the records sent after since.
 func (p *producer) longestWait(since time.Time) (longest time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -17,8 +17,8 @@ import (
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
-// compaction measures the log cleaner alone, on brokers of its own: a topic is filled, and only
-// then becomes a compacted one.
+// compaction measures the log cleaner in isolation, on dedicated brokers. It fills a topic first and enables compaction
+// afterwards.
 func (s *suite) compaction(ctx context.Context) error {
 	for _, kind := range s.kinds() {
 		b, err := s.installation.newBroker(ctx, kind)
@@ -39,12 +39,13 @@ func (s *suite) compactOn(ctx context.Context, b *broker) error {
 	if err := b.await(ctx); err != nil {
 		return err
 	}
-	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(64<<10), kgo.MetadataMinAge(awaitPause))
+	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(64<<10), kgo.MetadataMinAge(pollInterval))
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	// What a broker does while its cleaner sleeps is not to count.
+	// Shorten the cleaner's back-off so that the broker's idle CPU time during the back-off does not distort the
+	// result.
 	if _, err := kadm.NewClient(client).AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Name: "log.cleaner.backoff.ms", Value: new("200")}}); err != nil {
 		return err
 	}
@@ -56,19 +57,19 @@ func (s *suite) compactOn(ctx context.Context, b *broker) error {
 		if err != nil {
 			return err
 		}
-		s.note(measurement{Metric: "compaction-cpu", Broker: b.kind, Round: round, Value: perGB})
-		s.note(measurement{Metric: "compaction-rss", Broker: b.kind, Round: round, Value: float64(rss) / (1 << 20)})
+		s.record(measurement{Metric: "compaction-cpu", Broker: b.kind, Round: round, Value: perGB})
+		s.record(measurement{Metric: "compaction-rss", Broker: b.kind, Round: round, Value: float64(rss) / (1 << 20)})
 	}
 	return nil
 }
 
-// compact returns the CPU-seconds per GB of keys and values until a new topic is clean, and the most
-// resident bytes meanwhile.
+// compact fills a new topic and waits until it is compacted. It returns the broker's CPU seconds per GB of keys and
+// values, and its peak resident memory in bytes.
 func compact(ctx context.Context, b *broker, client *kgo.Client, topic string, keys int) (perGB float64, rss int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Minute)
 	defer cancel()
 	size, err := fillTable(ctx, client, topic, keys)
-	if err := errors.Join(err, settle()); err != nil {
+	if err := errors.Join(err, prepareMachine()); err != nil {
 		return 0, 0, err
 	}
 	before, err := loadgen.ReadProcess(b.pid())
@@ -80,9 +81,9 @@ func compact(ctx context.Context, b *broker, client *kgo.Client, topic string, k
 		return 0, 0, err
 	}
 	for clean := fmt.Appendf(nil, "\n%s 0 %d\n", topic, 2*keys); ; {
-		checkpoint, _ := os.ReadFile(filepath.Join(b.dir, "data", "cleaner-offset-checkpoint")) // It may not be there yet.
+		checkpoint, _ := os.ReadFile(filepath.Join(b.dir, "data", "cleaner-offset-checkpoint")) // The checkpoint file may not exist yet.
 		now, err := loadgen.ReadProcess(b.pid())
-		if err := errors.Join(err, wait(ctx, awaitPause)); err != nil {
+		if err := errors.Join(err, wait(ctx, pollInterval)); err != nil {
 			return 0, 0, fmt.Errorf("wait for the cleaner: %w\n%s", err, b.output())
 		}
 		if rss = max(rss, now.RSS); bytes.Contains(checkpoint, clean) {
@@ -92,8 +93,8 @@ func compact(ctx context.Context, b *broker, client *kgo.Client, topic string, k
 	}
 }
 
-// fillTable writes each key twice, in random order, and then a record that is late enough to begin
-// a new segment. It gives the bytes of keys and values.
+// fillTable creates a topic and writes each key twice, in random order. It then writes a record whose timestamp rolls
+// the active segment. It returns the total size of the keys and values in bytes.
 func fillTable(ctx context.Context, client *kgo.Client, topic string, keys int) (size int64, err error) {
 	configs := map[string]*string{"min.cleanable.dirty.ratio": new("0"), "segment.ms": new("1200000"), "file.delete.delay.ms": new("0")}
 	if _, err := kadm.NewClient(client).CreateTopic(ctx, 1, 1, configs, topic); err != nil {
@@ -104,7 +105,7 @@ func fillTable(ctx context.Context, client *kgo.Client, topic string, keys int) 
 		key := strconv.AppendInt(append(make([]byte, 0, 16), "customer"...), int64(10_000_000+n/2), 10)
 		size += int64(len(key) + len(value))
 		client.Produce(ctx, &kgo.Record{Topic: topic, Key: key, Value: value, Timestamp: now}, sent.Promise())
-		if i == 0 && sent.Err() != nil { // Nothing must overtake the first batch while the leader is new.
+		if i == 0 && sent.Err() != nil { // Wait for the first record, so that later batches cannot overtake it while the new leader is not ready.
 			break
 		}
 	}

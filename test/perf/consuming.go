@@ -15,31 +15,32 @@ import (
 )
 
 const (
-	// With the default timers a join mostly waits for them, on any broker. With this interval
-	// and no delays it shows the broker's own work.
-	briskHeartbeat = 100 * time.Millisecond
-	// classicHeartbeat is the default of heartbeat.interval.ms; the other protocols' is the broker's to tell.
+	// With the default timers, a join on either broker mostly waits for those timers. With this heartbeat interval and
+	// no initial delay, the join time reflects the broker's own work.
+	fastHeartbeat = 100 * time.Millisecond
+	// classicHeartbeat is the default heartbeat.interval.ms of the classic protocol. In the other protocols, the broker
+	// sets the interval.
 	classicHeartbeat = 3 * time.Second
 )
 
-// consuming measures groups of each protocol. Both brokers have their defaults, but that a group may
-// have briskHeartbeat.
+// consuming measures classic, consumer and share groups. Both brokers use their defaults, except that they allow a
+// heartbeat interval as short as fastHeartbeat.
 func (s *suite) consuming(ctx context.Context) (err error) {
 	pair, err := s.warmPair(ctx, func(ctx context.Context, kind string) (*broker, error) {
-		ms := fmt.Sprint(briskHeartbeat.Milliseconds())
+		ms := fmt.Sprint(fastHeartbeat.Milliseconds())
 		return s.installation.newBrokerWith(ctx, kind, map[string]string{"group.consumer.min.heartbeat.interval.ms": ms, "group.share.min.heartbeat.interval.ms": ms})
 	}, s.warmGroups)
 	defer func() { err = errors.Join(err, remove(pair)) }()
 	if err != nil {
 		return err
 	}
-	return s.inTurns(ctx, pair, group{groupConsuming, func(ctx context.Context, b *broker, round int) error {
+	return s.alternate(ctx, pair, group{groupConsuming, func(ctx context.Context, b *broker, round int) error {
 		for _, m := range s.groupMeasures() {
 			value, err := m.measure(ctx, b)
 			if err != nil {
 				return fmt.Errorf("%s of %s: %w", m.metric, b.kind, err)
 			}
-			s.note(measurement{Metric: m.metric, Broker: b.kind, Round: round, Value: value})
+			s.record(measurement{Metric: m.metric, Broker: b.kind, Round: round, Value: value})
 		}
 		return nil
 	}})
@@ -55,28 +56,28 @@ type (
 
 func (s *suite) groupMeasures() []groupMeasure {
 	return []groupMeasure{
-		{"join-classic", join(s.large(client.ClassicGroup, 0), 0)},
-		{"join-consumer", join(s.large(client.ConsumerGroup, 0), 0)},
-		{"join-classic-brisk", join(s.large(client.ClassicGroup, briskHeartbeat), 0)},
-		{"join-consumer-brisk", join(s.large(client.ConsumerGroup, briskHeartbeat), 0)},
+		{"join-classic", join(s.largeGroup(client.ClassicGroup, 0), 0)},
+		{"join-consumer", join(s.largeGroup(client.ConsumerGroup, 0), 0)},
+		{"join-classic-brisk", join(s.largeGroup(client.ClassicGroup, fastHeartbeat), 0)},
+		{"join-consumer-brisk", join(s.largeGroup(client.ConsumerGroup, fastHeartbeat), 0)},
 		{"share-1024", s.drain(largeRecords)},
 		{"share-100", s.drain(smallRecords)},
 		{"groups-idle", s.idleGroups},
 	}
 }
 
-func (s *suite) large(protocol string, heartbeat time.Duration) team {
-	return team{protocol: protocol, topic: "wide", size: s.options.members, heartbeat: heartbeat}
+func (s *suite) largeGroup(protocol string, heartbeat time.Duration) groupSpec {
+	return groupSpec{protocol: protocol, topic: "wide", size: s.options.members, heartbeat: heartbeat}
 }
 
-// warmGroups makes the topics, and has the JVM see some ten thousand of each kind of heartbeat.
+// warmGroups creates the topics, and warms up the JVM with tens of thousands of heartbeats of each protocol.
 func (s *suite) warmGroups(ctx context.Context, b *broker) error {
 	if err := errors.Join(createTopic(ctx, b, "wide", int32(s.options.members)), createTopic(ctx, b, "narrow", membersEach),
 		s.fillQueue(ctx, b, largeRecords), s.fillQueue(ctx, b, smallRecords)); err != nil {
 		return err
 	}
 	for _, warm := range []measure{
-		join(s.large(client.ClassicGroup, briskHeartbeat), s.options.seconds/2), join(s.large(client.ConsumerGroup, briskHeartbeat), s.options.seconds/2),
+		join(s.largeGroup(client.ClassicGroup, fastHeartbeat), s.options.duration/2), join(s.largeGroup(client.ConsumerGroup, fastHeartbeat), s.options.duration/2),
 		s.drain(smallRecords), s.drain(smallRecords),
 	} {
 		if _, err := warm(ctx, b); err != nil {
@@ -86,30 +87,30 @@ func (s *suite) warmGroups(ctx context.Context, b *broker) error {
 	return nil
 }
 
-// join measures the seconds from when connected members begin to join until each has its partition,
-// and has them stay for a while.
-func join(t team, stay time.Duration) measure {
+// join returns a measure of the seconds from the first join request until every member has its partition. The members
+// then stay in the group for the given duration.
+func join(t groupSpec, stay time.Duration) measure {
 	return func(ctx context.Context, b *broker) (seconds float64, err error) {
-		err = gather(ctx, b, []team{t}, func(ctx context.Context, g *gathering) error {
-			seconds = g.took.Seconds()
+		err = withStableGroups(ctx, b, []groupSpec{t}, func(ctx context.Context, g *groupSet) error {
+			seconds = g.timeToStable.Seconds()
 			return wait(ctx, stay)
 		})
 		return seconds, err
 	}
 }
 
-// idleGroups measures the percent of a core that heartbeats take, each member's on its own connection.
+// idleGroups measures the broker's CPU usage for heartbeats, in percent of a core. Each member has its own connection.
 func (s *suite) idleGroups(ctx context.Context, b *broker) (percent float64, err error) {
-	var teams []team
+	var specs []groupSpec
 	for range s.options.members {
 		for _, protocol := range []string{client.ClassicGroup, client.ConsumerGroup} {
-			teams = append(teams, team{protocol: protocol, topic: "narrow", size: membersEach})
+			specs = append(specs, groupSpec{protocol: protocol, topic: "narrow", size: membersEach})
 		}
 	}
-	err = gather(ctx, b, teams, func(ctx context.Context, _ *gathering) error {
+	err = withStableGroups(ctx, b, specs, func(ctx context.Context, _ *groupSet) error {
 		began := time.Now()
 		before, err := loadgen.ReadProcess(b.pid())
-		if err = errors.Join(err, wait(ctx, 2*s.options.seconds)); err != nil {
+		if err = errors.Join(err, wait(ctx, 2*s.options.duration)); err != nil {
 			return err
 		}
 		after, err := loadgen.ReadProcess(b.pid())
@@ -119,8 +120,8 @@ func (s *suite) idleGroups(ctx context.Context, b *broker) (percent float64, err
 	return percent, err
 }
 
-// configure returns a group the team's timers, and returns when the broker knows them.
-func (t team) configure(ctx context.Context, b *broker, group string) error {
+// configure sets the heartbeat and assignment intervals of a group, and waits until the broker has applied them.
+func (t groupSpec) configure(ctx context.Context, b *broker, group string) error {
 	if t.heartbeat == 0 || t.protocol == client.ClassicGroup {
 		return nil
 	}
@@ -140,7 +141,7 @@ func (t team) configure(ctx context.Context, b *broker, group string) error {
 		return err
 	}
 	describe := kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: group, ConfigNames: []string{reset}}}}
-	for err = kerr.ErrorForCode(altered.Resources[0].ErrorCode); err == nil; err = wait(ctx, memberRetryPause) {
+	for err = kerr.ErrorForCode(altered.Resources[0].ErrorCode); err == nil; err = wait(ctx, memberRetryDelay) {
 		if resp, err := describe.RequestWith(ctx, cl); err != nil || resp.Resources[0].Configs[0].Source == kmsg.ConfigSourceGroupConfig {
 			return err
 		}

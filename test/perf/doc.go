@@ -1,21 +1,17 @@
-// Command bench measures Moldau beside Apache Kafka in one run, and writes what
-// came out: every number of every round into test/perf/results, and a table with
-// targets, medians, spreads and verdicts into docs/performance.md, where a target
-// was missed too.
+// Command perf benchmarks Moldau and Apache Kafka in the same run. It writes the measurements of every round to
+// test/perf/results, and a table of targets, medians and ranges to docs/performance.md. The table includes missed
+// targets.
 //
-// Both brokers get the same server.properties with Kafka's defaults, directories on the
-// same file system, and the same load, `moldau bench`, as processes of their own.
-// Under load the broker is pinned to one processor and the load to another, so
-// that they do not compete; what a person waits for (starts, restarts, ten
-// thousand partitions) runs unpinned. Apache Kafka runs with the JVM flags of its
-// own start script, and gets several gigabytes of load before anything counts.
+// Both brokers run as separate processes with the same server.properties (Kafka's defaults), data directories on the
+// same file system, and the same load generator, `moldau bench`. In the load benchmarks, the broker is pinned to one
+// CPU and the load generator to another, so they do not compete. Benchmarks of elapsed time (starts, restarts, 10,000
+// partitions) run unpinned. Apache Kafka uses the JVM flags of its own start script, and receives several gigabytes of
+// warm-up load before the first measurement.
 //
-// The rounds of a group of rows alternate between the two, and the one that is not
-// measured is stopped (SIGSTOP): an idle JVM takes some percent of the processor
-// that the other one is pinned to. After it goes on (SIGCONT), a broker must
-// create a topic and answer for it before its load begins.
+// The rounds of a benchmark group alternate between the two brokers. The broker that is not being measured is stopped
+// with SIGSTOP, because an idle JVM uses a few percent of the shared CPU. After SIGCONT, a broker must create a topic
+// and serve ListOffsets for it before the load starts.
 //
-// `make bench` runs it; ARCHITECTURE.md does not depend on it, and it knows nothing
-// of the broker but its command line and Kafka's protocol. Linux only: affinity and
-// the processes' CPU come from there.
+// Run the command with `make bench`. It uses the brokers only through their command lines and the Kafka protocol. It
+// requires Linux, for CPU affinity and for reading the CPU time of processes.
 package main

@@ -12,8 +12,8 @@ import (
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
-// failover measures three nodes with ten thousand partitions, of which one goes and comes back.
-// The directories stay until the end, as with onNewNodes.
+// failover measures how a three-node cluster with 10,000 partitions recovers when one node is killed and restarted. As
+// in onNewNodes, the data directories are deleted only after the last round.
 func (s *suite) failover(ctx context.Context) (err error) {
 	var brokers []*broker
 	defer func() { err = errors.Join(err, remove(brokers)) }()
@@ -34,8 +34,8 @@ func (s *suite) failover(ctx context.Context) (err error) {
 	return nil
 }
 
-func (s *suite) failoverOf(ctx context.Context, c *nodes, round int) error {
-	s.forgetDeleted(groupFailover)
+func (s *suite) failoverOf(ctx context.Context, c *testCluster, round int) error {
+	s.dropCachesFor(groupFailover)
 	if err := c.start(ctx); err != nil {
 		return err
 	}
@@ -43,54 +43,54 @@ func (s *suite) failoverOf(ctx context.Context, c *nodes, round int) error {
 	if err := c.fillMany(ctx); err != nil {
 		return fmt.Errorf("create and fill the partitions: %w", err)
 	}
-	if err := settle(); err != nil {
+	if err := prepareMachine(); err != nil {
 		return err
 	}
 	active, err := c.controller(ctx)
 	if err != nil {
 		return err
 	}
-	place := (active + 1) % clusterSize
-	victim, witness := c.nodes[place], c.nodes[active]
+	index := (active + 1) % clusterSize
+	victim, observer := c.nodes[index], c.nodes[active]
 	timed := s.stopwatch(ctx, victim.kind, round)
 	led, err := timed("failover-led", func() error {
 		if err := victim.kill(); err != nil {
 			return err
 		}
-		if err := awaitPartitions(ctx, witness, func(p *partitionState) bool { return p.Leader > 0 && int(p.Leader) != place+1 }); err != nil {
+		if err := awaitPartitions(ctx, observer, func(p *partitionState) bool { return p.Leader > 0 && int(p.Leader) != index+1 }); err != nil {
 			return err
 		}
-		return c.allAnswer(ctx)
+		return c.awaitEndOffsets(ctx)
 	})
 	if err != nil || !led {
 		return err
 	}
 	_, err = timed("failover-in-sync", func() error {
-		if err := victim.start(anywhere); err != nil {
+		if err := victim.start(anyCPU); err != nil {
 			return err
 		}
-		return awaitPartitions(ctx, witness, inSync)
+		return awaitPartitions(ctx, observer, inSync)
 	})
 	return err
 }
 
-// fillMany creates the topics and has one record on every replica of each of their partitions.
-func (c *nodes) fillMany(ctx context.Context) error {
+// fillMany creates the topics, writes one record to each partition, and waits until all replicas are in sync.
+func (c *testCluster) fillMany(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*manyTimeout)
 	defer cancel()
 	conn, err := loadgen.Dial(ctx, c.nodes[0].addr)
 	if err != nil {
 		return err
 	}
-	client, err := c.connect(kgo.MetadataMinAge(calm), kgo.UnknownTopicRetries(-1))
+	client, err := c.connect(kgo.MetadataMinAge(settleDelay), kgo.UnknownTopicRetries(-1))
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	for first := 0; first < manyTopics; first += createEach {
+	for first := 0; first < manyTopics; first += topicsPerRequest {
 		topics, err := createMany(conn, first, clusterSize)
 		if err != nil {
-			return late(ctx, err)
+			return withContextError(ctx, err)
 		}
 		var records []*kgo.Record
 		for _, t := range topics {
@@ -109,8 +109,8 @@ type partitionState = kmsg.MetadataResponseTopicPartition
 
 func inSync(p *partitionState) bool { return len(p.ISR) == clusterSize }
 
-// awaitPartitions waits until a broker has told of each partition what is wanted. It asks for a
-// part at a time, so that asking does not take the processors from those who are measured.
+// awaitPartitions waits until the broker's metadata satisfies wanted for every partition. It requests a few topics at a
+// time, so that polling does not take CPU time from the brokers.
 func awaitPartitions(ctx context.Context, b *broker, wanted func(*partitionState) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, manyTimeout)
 	defer cancel()
@@ -121,11 +121,11 @@ func awaitPartitions(ctx context.Context, b *broker, wanted func(*partitionState
 	for first := 0; first < manyTopics; {
 		req, resp := kmsg.NewPtrMetadataRequest(), kmsg.NewPtrMetadataResponse()
 		req.SetVersion(conn.Version(req))
-		for i := range createEach {
+		for i := range topicsPerRequest {
 			req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: new(manyName(first + i))})
 		}
 		if err := conn.Do(req, resp); err != nil {
-			return late(ctx, err)
+			return withContextError(ctx, err)
 		}
 		n := 0
 		for _, t := range resp.Topics {
@@ -135,20 +135,20 @@ func awaitPartitions(ctx context.Context, b *broker, wanted func(*partitionState
 				}
 			}
 		}
-		if n == createEach*topicsEach {
-			first += createEach
-		} else if err := wait(ctx, awaitPause); err != nil {
+		if n == topicsPerRequest*partitionsPerTopic {
+			first += topicsPerRequest
+		} else if err := wait(ctx, pollInterval); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// allAnswer waits until the leader of every partition tells that it ends after its record.
-func (c *nodes) allAnswer(ctx context.Context) error {
+// awaitEndOffsets waits until ListOffsets returns the end offset 1 for every partition.
+func (c *testCluster) awaitEndOffsets(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, manyTimeout)
 	defer cancel()
-	client, err := c.connect(kgo.MetadataMinAge(awaitPause), kgo.RequestRetries(0))
+	client, err := c.connect(kgo.MetadataMinAge(pollInterval), kgo.RequestRetries(0))
 	if err != nil {
 		return err
 	}
@@ -161,10 +161,10 @@ func (c *nodes) allAnswer(ctx context.Context) error {
 				n++
 			}
 		})
-		if n == manyTopics*topicsEach {
+		if n == manyTopics*partitionsPerTopic {
 			return nil
 		}
-		if err := wait(ctx, awaitPause); err != nil {
+		if err := wait(ctx, pollInterval); err != nil {
 			return errors.Join(err, last)
 		}
 	}

@@ -18,53 +18,54 @@ import (
 	ids "moldau.dev/moldau/internal/kafka"
 )
 
-// team describes a group that has as many members as its topic has partitions.
-type team struct {
+// groupSpec describes a group that has one member for each partition of its topic.
+type groupSpec struct {
 	protocol, topic string
 	size            int
-	// heartbeat is 0 for the default timers.
+	// heartbeat is the heartbeat interval, or 0 for the default timers.
 	heartbeat time.Duration
 }
 
-// gathering is groups whose members are reduced to their protocols, so that the load keeps up.
-type gathering struct {
-	groups [][]*attendee
-	// took is how long it was from the first join until all were stable.
-	took time.Duration
+// groupSet is a set of running groups. The members implement only the group protocol, so that the load generator can
+// run thousands of them.
+type groupSet struct {
+	groups [][]*groupMember
+	// timeToStable is the time from the first join until all groups were stable.
+	timeToStable time.Duration
 }
 
-// gather has new groups become stable, calls meanwhile, and has their members leave.
-func gather(ctx context.Context, b *broker, teams []team, meanwhile func(context.Context, *gathering) error) error {
-	connected, hangUp := context.WithTimeout(ctx, stableTimeout)
-	defer hangUp()
-	g := new(gathering)
-	for _, t := range teams {
+// withStableGroups starts new groups, waits until they are stable, and calls fn. The members then leave their groups.
+func withStableGroups(ctx context.Context, b *broker, specs []groupSpec, fn func(context.Context, *groupSet) error) error {
+	connected, closeConn := context.WithTimeout(ctx, stableTimeout)
+	defer closeConn()
+	g := new(groupSet)
+	for _, t := range specs {
 		members, err := t.connect(connected, b)
 		if err != nil {
 			return err
 		}
 		g.groups = append(g.groups, members)
 	}
-	living, end := context.WithCancel(connected)
-	defer end()
-	all, living := errgroup.WithContext(living)
+	running, stop := context.WithCancel(connected)
+	defer stop()
+	all, running := errgroup.WithContext(running)
 	began := time.Now()
 	for i, members := range g.groups {
-		// Groups that have nothing to do with each other do not beat in step.
-		after := classicHeartbeat * time.Duration(i) / time.Duration(len(teams))
+		// Stagger the groups, because independent groups do not send their heartbeats at the same time.
+		after := classicHeartbeat * time.Duration(i) / time.Duration(len(specs))
 		for _, a := range members {
-			all.Go(func() error { return a.attend(living, after) })
+			all.Go(func() error { return a.run(running, after) })
 		}
 	}
 	var err error
 	for err == nil && slices.ContainsFunc(g.groups, unstable) {
-		err = wait(living, time.Millisecond)
+		err = wait(running, time.Millisecond)
 	}
-	if g.took = time.Since(began); err == nil {
-		err = meanwhile(living, g)
+	if g.timeToStable = time.Since(began); err == nil {
+		err = fn(running, g)
 	}
-	if end(); err != nil {
-		hangUp()
+	if stop(); err != nil {
+		closeConn()
 	}
 	if err = errors.Join(err, all.Wait()); err != nil {
 		return err
@@ -76,24 +77,25 @@ func gather(ctx context.Context, b *broker, teams []team, meanwhile func(context
 	return leaving.Wait()
 }
 
-// unstable reports whether not yet all members are in one epoch, each with a partition of its own.
-func unstable(members []*attendee) bool {
-	first, taken := members[0].has.Load(), make([]bool, len(members))
+// unstable reports whether the members have different epochs, or any member does not own exactly one distinct
+// partition.
+func unstable(members []*groupMember) bool {
+	first, taken := members[0].current.Load(), make([]bool, len(members))
 	for _, a := range members {
-		has := a.has.Load()
-		if has.epoch != first.epoch || len(has.partitions) != 1 || taken[has.partitions[0]] {
+		current := a.current.Load()
+		if current.epoch != first.epoch || len(current.partitions) != 1 || taken[current.partitions[0]] {
 			return true
 		}
-		taken[has.partitions[0]] = true
+		taken[current.partitions[0]] = true
 	}
 	return false
 }
 
-func (t team) connect(ctx context.Context, b *broker) (members []*attendee, err error) {
+func (t groupSpec) connect(ctx context.Context, b *broker) (members []*groupMember, err error) {
 	group := t.protocol + "-" + ids.NewUUID().String()
 	for range t.size {
-		a := &attendee{team: t, member: member{group: group, reads: t.topic}}
-		if a.has.Store(new(holding)); t.protocol != client.ClassicGroup {
+		a := &groupMember{spec: t, member: member{group: group, topic: t.topic}}
+		if a.current.Store(new(assignment)); t.protocol != client.ClassicGroup {
 			a.id = ids.NewUUID().String()
 		}
 		if a.conn, err = loadgen.Dial(ctx, b.addr); err != nil {
@@ -103,38 +105,39 @@ func (t team) connect(ctx context.Context, b *broker) (members []*attendee, err 
 	}
 	first := members[0]
 	for err == nil && first.findCoordinator() != nil {
-		err = wait(ctx, memberRetryPause)
+		err = wait(ctx, memberRetryDelay)
 	}
-	// group.initial.rebalance.delay.ms is not a group's to set, but holds only for one that is empty.
+	// group.initial.rebalance.delay.ms cannot be set per group, but it applies only to empty groups. Join one member in
+	// advance to avoid the delay.
 	for err == nil && t.protocol == client.ClassicGroup && t.heartbeat > 0 && !first.joined {
 		if _, err = first.beatClassic(); kerr.IsRetriable(err) {
-			err = wait(ctx, memberRetryPause)
+			err = wait(ctx, memberRetryDelay)
 		}
 	}
 	return members, errors.Join(err, t.configure(ctx, b, group))
 }
 
-// attendee is a member of any protocol. Its generation is its member epoch.
-type attendee struct {
+// groupMember is a member of a classic, consumer or share group. In the last two, generation holds the member epoch.
+type groupMember struct {
 	member
-	team team
-	has  atomic.Pointer[holding]
-	// owned is what the next heartbeat has to confirm, or nil.
+	spec    groupSpec
+	current atomic.Pointer[assignment]
+	// owned is the assignment that the next heartbeat must acknowledge, or nil.
 	owned []kmsg.ConsumerGroupHeartbeatRequestTopic
 }
 
-// holding is what a member has been told last.
-type holding struct {
+// assignment is the epoch and the partitions that a member last received from the coordinator.
+type assignment struct {
 	epoch      int32
 	topicID    [16]byte
 	partitions []int32
 }
 
-func (a *attendee) attend(ctx context.Context, after time.Duration) error {
+func (a *groupMember) run(ctx context.Context, after time.Duration) error {
 	for wait(ctx, after) == nil {
 		var err error
 		if after, err = a.beat(); kerr.IsRetriable(err) {
-			after = memberRetryPause
+			after = memberRetryDelay
 		} else if err != nil {
 			return fmt.Errorf("a member of %s: %w", a.group, err)
 		}
@@ -142,9 +145,9 @@ func (a *attendee) attend(ctx context.Context, after time.Duration) error {
 	return nil
 }
 
-// beat does what comes next, and gives the time until the next again.
-func (a *attendee) beat() (time.Duration, error) {
-	switch a.team.protocol {
+// beat sends the member's next request and returns the time to wait before the following one.
+func (a *groupMember) beat() (time.Duration, error) {
+	switch a.spec.protocol {
 	case client.ClassicGroup:
 		return a.beatClassic()
 	case client.ConsumerGroup:
@@ -154,67 +157,68 @@ func (a *attendee) beat() (time.Duration, error) {
 	}
 }
 
-func (a *attendee) beatClassic() (_ time.Duration, err error) {
+func (a *groupMember) beatClassic() (_ time.Duration, err error) {
 	if a.joined {
 		err = a.heartbeat()
 	} else if err = a.join(); err == nil {
 		if err = a.sync(); err == nil {
 			a.joined = true
-			a.has.Store(&holding{epoch: a.generation, partitions: a.assigned})
+			a.current.Store(&assignment{epoch: a.generation, partitions: a.assigned})
 		}
 	}
 	if errors.Is(err, kerr.MemberIDRequired) || errors.Is(err, kerr.RebalanceInProgress) {
 		a.joined = false
 		return 0, nil
 	}
-	return cmp.Or(a.team.heartbeat, classicHeartbeat), err
+	return cmp.Or(a.spec.heartbeat, classicHeartbeat), err
 }
 
-// beatConsumer sends only what has changed, and confirms an assignment at once, as Java's client does.
-func (a *attendee) beatConsumer() (time.Duration, error) {
+// beatConsumer sends a ConsumerGroupHeartbeat. Like the Java client, it sends only changed fields and acknowledges a
+// new assignment immediately.
+func (a *groupMember) beatConsumer() (time.Duration, error) {
 	req, resp := kmsg.NewPtrConsumerGroupHeartbeatRequest(), kmsg.NewPtrConsumerGroupHeartbeatResponse()
 	req.Version, req.Group, req.MemberID, req.MemberEpoch, req.Topics = 1, a.group, a.id, a.generation, a.owned
 	if a.generation == 0 {
-		req.SubscribedTopicNames, req.RebalanceTimeoutMillis, req.Topics = []string{a.reads}, int32(rebalanceTimeout.Milliseconds()), []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+		req.SubscribedTopicNames, req.RebalanceTimeoutMillis, req.Topics = []string{a.topic}, int32(rebalanceTimeout.Milliseconds()), []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 	}
 	if err := a.conn.Do(req, resp); err != nil || resp.ErrorCode != 0 {
 		return 0, cmp.Or(err, kerr.ErrorForCode(resp.ErrorCode))
 	}
-	has, next := *a.has.Load(), time.Duration(resp.HeartbeatIntervalMillis)*time.Millisecond
-	a.generation, has.epoch, a.owned = resp.MemberEpoch, resp.MemberEpoch, nil
+	current, next := *a.current.Load(), time.Duration(resp.HeartbeatIntervalMillis)*time.Millisecond
+	a.generation, current.epoch, a.owned = resp.MemberEpoch, resp.MemberEpoch, nil
 	if resp.Assignment != nil {
-		next, has.partitions, a.owned = 0, nil, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+		next, current.partitions, a.owned = 0, nil, []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 		for _, t := range resp.Assignment.Topics {
-			has.partitions, a.owned = t.Partitions, append(a.owned, kmsg.ConsumerGroupHeartbeatRequestTopic(t))
+			current.partitions, a.owned = t.Partitions, append(a.owned, kmsg.ConsumerGroupHeartbeatRequestTopic(t))
 		}
 	}
-	a.has.Store(&has)
+	a.current.Store(&current)
 	return next, nil
 }
 
-func (a *attendee) beatShare() (time.Duration, error) {
+func (a *groupMember) beatShare() (time.Duration, error) {
 	req, resp := &kmsg.ShareGroupHeartbeatRequest{Version: 1, GroupID: a.group, MemberID: a.id, MemberEpoch: a.generation}, kmsg.NewPtrShareGroupHeartbeatResponse()
 	if a.generation == 0 {
-		req.SubscribedTopicNames = []string{a.reads}
+		req.SubscribedTopicNames = []string{a.topic}
 	}
 	if err := a.conn.Do(req, resp); err != nil || resp.ErrorCode != 0 {
 		return 0, cmp.Or(err, kerr.ErrorForCode(resp.ErrorCode))
 	}
-	has := *a.has.Load()
-	a.generation, has.epoch = resp.MemberEpoch, resp.MemberEpoch
+	current := *a.current.Load()
+	a.generation, current.epoch = resp.MemberEpoch, resp.MemberEpoch
 	if resp.Assignment != nil {
-		has.partitions = nil
+		current.partitions = nil
 		for _, t := range resp.Assignment.TopicPartitions {
-			has.topicID, has.partitions = t.TopicID, t.Partitions
+			current.topicID, current.partitions = t.TopicID, t.Partitions
 		}
 	}
-	a.has.Store(&has)
+	a.current.Store(&current)
 	return time.Duration(resp.HeartbeatIntervalMillis) * time.Millisecond, nil
 }
 
-// leave keeps sessions from ending in the next measurement.
-func (a *attendee) leave() error {
-	if a.team.protocol == client.ClassicGroup {
+// leave removes the member from its group, so that its session does not expire during the next measurement.
+func (a *groupMember) leave() error {
+	if a.spec.protocol == client.ClassicGroup {
 		return a.conn.Do(&kmsg.LeaveGroupRequest{Version: 2, Group: a.group, MemberID: a.id}, kmsg.NewPtrLeaveGroupResponse())
 	}
 	a.generation = -1

@@ -18,10 +18,10 @@ import (
 	process "moldau.dev/moldau/test/harness/moldau"
 )
 
-// The topic that is searched: 1 GiB, and every key once.
+// The searched topic holds 1 GiB of records with unique keys.
 const searchedRecords, searchedValueSize, searchedBatch, searchedPartitions = 10_000_000, 91, 1000, 8
 
-// keys measures searches for a key, on a node that has just started and has its files in the cache.
+// keys measures key searches on a freshly started node whose files are in the page cache.
 func (s *suite) keys(ctx context.Context) (err error) {
 	addrs, err := process.FreeAddresses(3)
 	if err != nil {
@@ -41,7 +41,7 @@ func (s *suite) keys(ctx context.Context) (err error) {
 		return err
 	}
 	for round := range s.options.rounds {
-		if err := errors.Join(s.stopWithin(ctx, b), b.start(anywhere), b.await(ctx), wait(ctx, awaitPause)); err != nil {
+		if err := errors.Join(s.stopWithin(ctx, b), b.start(anyCPU), b.await(ctx), wait(ctx, pollInterval)); err != nil {
 			return err
 		}
 		var seconds []float64
@@ -52,8 +52,8 @@ func (s *suite) keys(ctx context.Context) (err error) {
 			}
 			seconds = append(seconds, time.Since(began).Seconds())
 		}
-		s.note(measurement{Metric: "keys-first", Broker: moldau, Round: round, Value: seconds[0]})
-		s.note(measurement{Metric: "keys-again", Broker: moldau, Round: round, Value: middleOf(seconds[1:]) * 1e3})
+		s.record(measurement{Metric: "keys-first", Broker: moldau, Round: round, Value: seconds[0]})
+		s.record(measurement{Metric: "keys-again", Broker: moldau, Round: round, Value: middleOf(seconds[1:]) * 1e3})
 	}
 	return nil
 }
@@ -88,7 +88,7 @@ func fillSearched(ctx context.Context, b *broker) error {
 	return nil
 }
 
-// searchKey searches to the end of the topic, and wants one record.
+// searchKey searches the whole topic for key, and returns an error unless it finds exactly that record.
 func searchKey(ctx context.Context, address string, key int) error {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://%s/v3/clusters/-/topics/searched/records?format=ndjson&key=%d", address, key), nil)
 	if err != nil {

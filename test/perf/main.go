@@ -15,19 +15,19 @@ import (
 	"time"
 )
 
-// options are what the command line says.
+// options holds the command-line flags and arguments.
 type options struct {
-	groups                 []string
-	rounds, kafkaSlow      int
-	members                int
-	compactionKeys         int
-	moldau, dir            string
-	results, page          string
-	warmup                 string
-	seconds                time.Duration
-	brokerCore, loadCore   int
-	onlyTable, writesPages bool
-	skipKafka              bool
+	groups                  []string
+	rounds, kafkaSlowRounds int
+	members                 int
+	compactionKeys          int
+	moldau, dir             string
+	results, page           string
+	warmup                  string
+	duration                time.Duration
+	brokerCore, loadCore    int
+	onlyTable, writePage    bool
+	skipKafka               bool
 }
 
 func main() {
@@ -52,10 +52,10 @@ func run(ctx context.Context, args []string) error {
 		return writePage(o.page, o.results)
 	}
 	if runtime.GOOS != "linux" {
-		return errors.New("this needs Linux: it pins processes to processors and reads their CPU from /proc")
+		return errors.New("the benchmarks require Linux to pin processes to CPUs and to read CPU times from /proc")
 	}
 	if runtime.NumCPU() < 2 {
-		return errors.New("this needs two processors, one for the broker and one for the load")
+		return errors.New("the benchmarks require two CPUs, one for the broker and one for the load generator")
 	}
 	if err := os.MkdirAll(o.dir, 0o750); err != nil {
 		return err
@@ -70,7 +70,7 @@ func run(ctx context.Context, args []string) error {
 		return err
 	}
 	failed := s.run(ctx)
-	if len(s.raw.Measurements) > 0 { // What was measured before a failure is not lost.
+	if len(s.results.Measurements) > 0 { // Save the completed measurements even if a later benchmark failed.
 		failed = errors.Join(failed, s.save())
 	}
 	return failed
@@ -80,38 +80,38 @@ func parse(args []string) (options, error) {
 	var o options
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.Usage = func() {
-		_, _ = fmt.Fprintf(flags.Output(), "usage: bench [flags] [group ...]\n\nGroups of rows: %s. None are all.\n\n", strings.Join(groupNames(), ", "))
+		_, _ = fmt.Fprintf(flags.Output(), "usage: bench [flags] [group ...]\n\nBenchmark groups: %s. By default, all groups run.\n\n", strings.Join(groupNames(), ", "))
 		flags.PrintDefaults()
 	}
-	flags.IntVar(&o.rounds, "rounds", 5, "how often each row is measured on each broker")
-	flags.IntVar(&o.kafkaSlow, "kafka-slow-rounds", 1, "the same for Apache Kafka with 10,000 partitions, which takes some five minutes each")
-	flags.IntVar(&o.compactionKeys, "compaction-keys", 10_000_000, "how many keys are compacted; the row is named for the default")
-	flags.IntVar(&o.members, "members", 500, "how many members join at once; idle groups and queues grow with it, and the rows are named for the default")
-	flags.StringVar(&o.moldau, "moldau", "bin/moldau", "the `binary` of Moldau; it makes the load, too")
+	flags.IntVar(&o.rounds, "rounds", 5, "number of measurements of each benchmark on each broker")
+	flags.IntVar(&o.kafkaSlowRounds, "kafka-slow-rounds", 1, "number of rounds for Apache Kafka with 10,000 partitions; each takes about five minutes")
+	flags.IntVar(&o.compactionKeys, "compaction-keys", 10_000_000, "number of keys to compact; the table's labels assume the default")
+	flags.IntVar(&o.members, "members", 500, "number of members that join at once, which also scales the idle groups and share groups; the table's labels assume the default")
+	flags.StringVar(&o.moldau, "moldau", "bin/moldau", "the Moldau `binary`, which is also the load generator")
 	flags.StringVar(&o.dir, "dir", "bin/bench", "`directory` for the brokers' data")
-	flags.StringVar(&o.results, "results", "test/perf/results", "`directory` for what was measured")
-	flags.StringVar(&o.page, "page", "docs/performance.md", "the page to write")
-	flags.StringVar(&o.warmup, "warmup", "4GB", "how much each broker gets before anything counts")
-	flags.DurationVar(&o.seconds, "duration", 5*time.Second, "how long one load is measured, where it has no fixed volume")
-	flags.IntVar(&o.brokerCore, "broker-core", 0, "the processor of the broker under load")
-	flags.IntVar(&o.loadCore, "load-core", 1, "the processor of the load")
-	flags.BoolVar(&o.onlyTable, "table", false, "measure nothing: write the page from the newest results of every row")
-	flags.BoolVar(&o.writesPages, "write", false, "write the page although not all groups ran (rows that did not keep their newest results)")
-	flags.BoolVar(&o.skipKafka, "skip-kafka", false, "measure Moldau alone")
+	flags.StringVar(&o.results, "results", "test/perf/results", "`directory` for the result files")
+	flags.StringVar(&o.page, "page", "docs/performance.md", "the Markdown `file` to generate")
+	flags.StringVar(&o.warmup, "warmup", "4GB", "amount of data to produce to each broker before the first measurement")
+	flags.DurationVar(&o.duration, "duration", 5*time.Second, "duration of each load that has no fixed volume")
+	flags.IntVar(&o.brokerCore, "broker-core", 0, "the CPU to pin the broker to")
+	flags.IntVar(&o.loadCore, "load-core", 1, "the CPU to pin the load generator to")
+	flags.BoolVar(&o.onlyTable, "table", false, "only regenerate the page from the latest stored results, without measuring")
+	flags.BoolVar(&o.writePage, "write", false, "regenerate the page even if only some groups ran; the other groups keep their latest results")
+	flags.BoolVar(&o.skipKafka, "skip-kafka", false, "measure only Moldau")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
 	o.groups = flags.Args()
 	for _, g := range o.groups {
 		if !slices.Contains(groupNames(), g) {
-			return o, fmt.Errorf("there is no group %q: want %s", g, strings.Join(groupNames(), ", "))
+			return o, fmt.Errorf("unknown benchmark group %q: use one of %s", g, strings.Join(groupNames(), ", "))
 		}
 	}
 	if len(o.groups) == 0 {
-		o.groups, o.writesPages = groupNames(), true
+		o.groups, o.writePage = groupNames(), true
 	}
-	if o.rounds < 1 || o.kafkaSlow < 0 {
-		return o, errors.New("want one round at least")
+	if o.rounds < 1 || o.kafkaSlowRounds < 0 {
+		return o, errors.New("-rounds must be at least 1, and -kafka-slow-rounds must not be negative")
 	}
 	var err error
 	o.moldau, err = filepath.Abs(o.moldau)

@@ -14,25 +14,25 @@ import (
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
-// What the group of rows has. Timeouts are the consumer's defaults.
+// These constants configure the group restart benchmark. The session and rebalance timeouts are the Java consumer's
+// defaults.
 const (
-	classicGroups    = 100
-	membersEach      = 5
-	sessionTimeout   = 45 * time.Second
-	rebalanceTimeout = 5 * time.Minute
-	heartbeatPause   = time.Second
-	memberRetryPause = 50 * time.Millisecond
-	stableTimeout    = 3 * time.Minute
+	classicGroups     = 100
+	membersEach       = 5
+	sessionTimeout    = 45 * time.Second
+	rebalanceTimeout  = 5 * time.Minute
+	heartbeatInterval = time.Second
+	memberRetryDelay  = 50 * time.Millisecond
+	stableTimeout     = 3 * time.Minute
 )
 
-// members measures how long groups need to be stable again when the broker restarts:
-// from exec until every member has got a heartbeat answered without error and
-// every group is described as stable with all its members.
+// members measures how long classic groups take to become stable after a broker restart. The time runs from exec until
+// every member has had a successful heartbeat and DescribeGroups reports every group as stable and complete.
 func (s *suite) members(ctx context.Context) error {
-	const most = 3
-	for round := range min(s.options.rounds, most) {
+	const maxRounds = 3
+	for round := range min(s.options.rounds, maxRounds) {
 		for _, kind := range order(round, s.kinds()) {
-			s.tell("groups, round %d: %s", round+1, kind)
+			s.logf("groups, round %d: %s", round+1, kind)
 			if err := s.membersOf(ctx, kind, round); err != nil {
 				return fmt.Errorf("%s: %w", kind, err)
 			}
@@ -47,55 +47,55 @@ func (s *suite) membersOf(ctx context.Context, kind string, round int) (err erro
 		return err
 	}
 	defer func() { err = errors.Join(err, b.remove()) }()
-	if err := settle(); err != nil {
+	if err := prepareMachine(); err != nil {
 		return err
 	}
-	if err := b.start(anywhere); err != nil {
+	if err := b.start(anyCPU); err != nil {
 		return err
 	}
 	if err := b.await(ctx); err != nil {
 		return err
 	}
-	crowd := &crowd{addr: b.addr}
-	living, end := context.WithCancel(ctx)
-	defer end()
-	group, living := errgroup.WithContext(living)
+	crowd := &memberTracker{addr: b.addr}
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	group, running := errgroup.WithContext(running)
 	for i := range classicGroups * membersEach {
-		m := &member{crowd: crowd, reads: "orders", group: fmt.Sprintf("bench-%03d", i/membersEach)}
-		group.Go(func() error { return m.live(living) })
+		m := &member{memberTracker: crowd, topic: "orders", group: fmt.Sprintf("bench-%03d", i/membersEach)}
+		group.Go(func() error { return m.run(running) })
 	}
 	defer func() {
-		end()
+		stop()
 		if ended := group.Wait(); ended != nil && !errors.Is(ended, context.Canceled) {
 			err = errors.Join(err, ended)
 		}
 	}()
-	crowd.up.Store(1)
-	if err := crowd.stable(living, 1); err != nil {
+	crowd.incarnation.Store(1)
+	if err := crowd.awaitStable(running, 1); err != nil {
 		return err
 	}
-	crowd.up.Store(0)
+	crowd.incarnation.Store(0)
 	if err := s.stopWithin(ctx, b); err != nil {
 		return err
 	}
 	begin := time.Now()
-	if err := b.start(anywhere); err != nil {
+	if err := b.start(anyCPU); err != nil {
 		return err
 	}
-	if err := listens(living, b); err != nil {
+	if err := awaitListening(running, b); err != nil {
 		return err
 	}
-	crowd.up.Store(2)
-	if err := crowd.stable(living, 2); err != nil {
+	crowd.incarnation.Store(2)
+	if err := crowd.awaitStable(running, 2); err != nil {
 		return fmt.Errorf("%w\n%s", err, b.output())
 	}
-	s.note(measurement{Metric: "groups-restart", Broker: kind, Round: round, Value: time.Since(begin).Seconds()})
+	s.record(measurement{Metric: "groups-restart", Broker: kind, Round: round, Value: time.Since(begin).Seconds()})
 	return nil
 }
 
-// listens waits until the broker takes connections: five hundred members that
-// try on their own would take the processors that it starts on.
-func listens(ctx context.Context, b *broker) error {
+// awaitListening waits until the broker accepts connections. The members stay idle until then, because 500 reconnecting
+// members would take CPU time from the starting broker.
+func awaitListening(ctx context.Context, b *broker) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	for {
@@ -107,42 +107,43 @@ func listens(ctx context.Context, b *broker) error {
 		}
 		select {
 		case <-b.exited:
-			return fmt.Errorf("%s has ended\n%s", b.kind, b.output())
+			return fmt.Errorf("%s exited\n%s", b.kind, b.output())
 		case <-ctx.Done():
-			return fmt.Errorf("%s does not listen: %w", b.kind, err)
-		case <-time.After(retryPause):
+			return fmt.Errorf("%s does not accept connections: %w", b.kind, err)
+		case <-time.After(retryDelay):
 		}
 	}
 }
 
-// crowd is all members of all groups.
-type crowd struct {
+// memberTracker is the state shared by all members of all groups.
+type memberTracker struct {
 	addr string
-	// up counts the lives of the broker; 0 is down.
-	up atomic.Int64
-	// alive counts the members whose last heartbeat was fine, by the broker's life.
+	// incarnation is 1 before the broker's restart, 2 after it, and 0 while the broker is down.
+	incarnation atomic.Int64
+	// alive counts, for each broker incarnation, the members whose last heartbeat succeeded.
 	alive [3]atomic.Int64
 }
 
-// stable waits until all members are alive in this life of the broker, and the broker says so.
-func (c *crowd) stable(ctx context.Context, life int64) error {
+// awaitStable waits until all members are alive in the given broker incarnation and the broker reports all groups as
+// stable.
+func (c *memberTracker) awaitStable(ctx context.Context, incarnation int64) error {
 	ctx, cancel := context.WithTimeout(ctx, stableTimeout)
 	defer cancel()
 	for {
 		var last error
-		if alive := c.alive[life].Load(); alive < classicGroups*membersEach {
+		if alive := c.alive[incarnation].Load(); alive < classicGroups*membersEach {
 			last = fmt.Errorf("%d of %d members are alive", alive, classicGroups*membersEach)
-		} else if last = c.described(ctx); last == nil {
+		} else if last = c.checkStable(ctx); last == nil {
 			return nil
 		}
-		if err := wait(ctx, manyRetryPause); err != nil {
-			return fmt.Errorf("the groups do not become stable: %w", last)
+		if err := wait(ctx, manyRetryDelay); err != nil {
+			return fmt.Errorf("the groups did not become stable: %w", last)
 		}
 	}
 }
 
-// described asks whether every group is stable with all its members.
-func (c *crowd) described(ctx context.Context) error {
+// checkStable returns an error unless DescribeGroups reports every group as stable with all its members.
+func (c *memberTracker) checkStable(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	conn, err := loadgen.Dial(ctx, c.addr)
@@ -168,34 +169,34 @@ func (c *crowd) described(ctx context.Context) error {
 	return nil
 }
 
-// member is one consumer of a classic group, reduced to its protocol.
+// member is a minimal consumer that implements only the classic group protocol.
 type member struct {
-	*crowd
+	*memberTracker
 	group      string
-	reads      string // The topic.
+	topic      string // topic is the topic that the member subscribes to.
 	conn       *loadgen.Conn
-	hangUp     context.CancelFunc
+	closeConn  context.CancelFunc
 	id         string
 	generation int32
 	joined     bool
-	// led are the members, if this one leads them; assigned are its own partitions.
-	led      []kmsg.JoinGroupResponseMember
-	assigned []int32
-	// counted is the life of the broker in which the member was counted as alive.
+	// groupMembers lists the members of the group if this member is the leader. assigned holds this member's
+	// partitions.
+	groupMembers []kmsg.JoinGroupResponseMember
+	assigned     []int32
+	// counted is the broker incarnation in which the member was counted as alive, or 0.
 	counted int64
 }
 
-// live joins, and sends heartbeats until ctx ends; it connects and joins again as
-// the broker's answers ask for.
-func (m *member) live(ctx context.Context) error {
-	defer func() { m.drop() }()
+// run joins the group and sends heartbeats until ctx is done. It reconnects and rejoins when an error requires it.
+func (m *member) run(ctx context.Context) error {
+	defer func() { m.disconnect() }()
 	for ctx.Err() == nil {
-		pause := memberRetryPause
-		if m.up.Load() > 0 {
+		pause := memberRetryDelay
+		if m.incarnation.Load() > 0 {
 			err := m.step(ctx)
 			switch {
 			case err == nil:
-				pause = heartbeatPause
+				pause = heartbeatInterval
 			case m.handle(err):
 				continue
 			}
@@ -207,24 +208,24 @@ func (m *member) live(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func (m *member) drop() {
-	if m.hangUp != nil {
-		m.hangUp()
+func (m *member) disconnect() {
+	if m.closeConn != nil {
+		m.closeConn()
 	}
-	m.conn, m.hangUp = nil, nil
+	m.conn, m.closeConn = nil, nil
 }
 
-// step does what comes next.
+// step connects and joins the group if necessary, and then sends one heartbeat.
 func (m *member) step(ctx context.Context) error {
-	life := m.up.Load()
+	incarnation := m.incarnation.Load()
 	if m.conn == nil {
-		ctx, hangUp := context.WithCancel(ctx)
+		ctx, closeConn := context.WithCancel(ctx)
 		conn, err := loadgen.Dial(ctx, m.addr)
 		if err != nil {
-			hangUp()
+			closeConn()
 			return err
 		}
-		m.conn, m.hangUp = conn, hangUp
+		m.conn, m.closeConn = conn, closeConn
 		if err := m.findCoordinator(); err != nil {
 			return err
 		}
@@ -241,24 +242,24 @@ func (m *member) step(ctx context.Context) error {
 	if err := m.heartbeat(); err != nil {
 		return err
 	}
-	if m.counted != life && life > 0 {
-		m.counted = life
-		m.alive[life].Add(1)
+	if m.counted != incarnation && incarnation > 0 {
+		m.counted = incarnation
+		m.alive[incarnation].Add(1)
 	}
 	return nil
 }
 
-// handle takes back what an error makes untrue, and reports whether to go on at once.
+// handle resets the member state that err invalidates, and reports whether to retry immediately.
 func (m *member) handle(err error) bool {
 	if m.counted > 0 && !errors.Is(err, kerr.CoordinatorLoadInProgress) {
-		// Not alive until the next heartbeat is fine.
+		// The member does not count as alive until its next successful heartbeat.
 		m.alive[m.counted].Add(-1)
 		m.counted = 0
 	}
 	code := (*kerr.Error)(nil)
 	switch {
 	case !errors.As(err, &code):
-		m.drop()
+		m.disconnect()
 		return false
 	case errors.Is(err, kerr.MemberIDRequired), errors.Is(err, kerr.RebalanceInProgress):
 		m.joined = false
@@ -269,14 +270,14 @@ func (m *member) handle(err error) bool {
 	case errors.Is(err, kerr.UnknownMemberID):
 		m.id, m.joined = "", false
 		return true
-	default: // Loading, no coordinator yet: ask again.
+	default: // The coordinator is loading or unavailable, so retry after a delay.
 		return false
 	}
 }
 
 func (m *member) findCoordinator() error {
 	req, resp := kmsg.NewPtrFindCoordinatorRequest(), kmsg.NewPtrFindCoordinatorResponse()
-	const single = 3 // The last version that asks for one.
+	const single = 3 // Version 3 is the last version of FindCoordinator that takes a single key.
 	req.SetVersion(min(m.conn.Version(req), single))
 	req.CoordinatorKey = m.group
 	if err := m.conn.Do(req, resp); err != nil {
@@ -291,7 +292,7 @@ func (m *member) join() error {
 	req.Group, req.MemberID, req.ProtocolType = m.group, m.id, "consumer"
 	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = int32(sessionTimeout.Milliseconds()), int32(rebalanceTimeout.Milliseconds())
 	subscription := kmsg.NewConsumerMemberMetadata()
-	subscription.Topics = []string{m.reads}
+	subscription.Topics = []string{m.topic}
 	p := kmsg.NewJoinGroupRequestProtocol()
 	p.Name, p.Metadata = "range", subscription.AppendTo(nil)
 	req.Protocols = append(req.Protocols, p)
@@ -301,19 +302,19 @@ func (m *member) join() error {
 	if resp.MemberID != "" {
 		m.id = resp.MemberID
 	}
-	m.generation, m.led = resp.Generation, resp.Members
+	m.generation, m.groupMembers = resp.Generation, resp.Members
 	return kerr.ErrorForCode(resp.ErrorCode)
 }
 
-// sync gets the assignment. The leader gives each member one partition.
+// sync sends SyncGroup and stores the member's assignment. The group leader assigns one partition to each member.
 func (m *member) sync() error {
 	req, resp := kmsg.NewPtrSyncGroupRequest(), kmsg.NewPtrSyncGroupResponse()
 	req.SetVersion(m.conn.Version(req))
 	req.Group, req.MemberID, req.Generation = m.group, m.id, m.generation
 	protocolType, protocol := "consumer", "range"
 	req.ProtocolType, req.Protocol = &protocolType, &protocol
-	for i, other := range m.led {
-		a := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: m.reads, Partitions: []int32{int32(i)}}}}
+	for i, other := range m.groupMembers {
+		a := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: m.topic, Partitions: []int32{int32(i)}}}}
 		req.GroupAssignment = append(req.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: other.MemberID, MemberAssignment: a.AppendTo(nil)})
 	}
 	if err := m.conn.Do(req, resp); err != nil {

@@ -14,31 +14,31 @@ import (
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
-// What the group has, and how its clients ask.
+// These constants configure the benchmarks with 10,000 partitions.
 const (
-	manyTopics     = 1000
-	topicsEach     = 10  // Partitions of each.
-	createEach     = 100 // Topics of one CreateTopics, and of one ListOffsets.
-	manyProducers  = 8
-	manyRetryPause = 20 * time.Millisecond
-	// manyTimeout bounds a restart; Apache Kafka takes more than a minute.
+	manyTopics         = 1000
+	partitionsPerTopic = 10  // partitionsPerTopic is the number of partitions of each topic.
+	topicsPerRequest   = 100 // topicsPerRequest is the number of topics in each CreateTopics or ListOffsets request.
+	manyProducers      = 8
+	manyRetryDelay     = 20 * time.Millisecond
+	// manyTimeout is the timeout of each step. Apache Kafka needs more than a minute to restart.
 	manyTimeout = 5 * time.Minute
 )
 
-// partitions measures a node with ten thousand partitions.
+// partitions measures topic creation, shutdown and restart on a node with 10,000 partitions.
 func (s *suite) partitions(ctx context.Context) error { return s.onNewNodes(ctx, s.partitionsOf) }
 
-// slowRounds returns the rounds and their brokers where Apache Kafka takes some minutes for one,
-// and gets fewer.
+// slowRounds iterates over the round numbers and broker kinds of a slow benchmark. Apache Kafka runs fewer rounds
+// because each takes several minutes.
 func (s *suite) slowRounds(group string) iter.Seq2[int, string] {
 	return func(yield func(int, string) bool) {
-		rounds := map[string]int{moldau: s.options.rounds, kafka: s.options.kafkaSlow}
+		rounds := map[string]int{moldau: s.options.rounds, kafka: s.options.kafkaSlowRounds}
 		for round := range max(rounds[moldau], rounds[kafka]) {
 			for _, kind := range order(round, s.kinds()) {
 				if round >= rounds[kind] {
 					continue
 				}
-				s.tell("%s, round %d of %d: %s", group, round+1, rounds[kind], kind)
+				s.logf("%s, round %d of %d: %s", group, round+1, rounds[kind], kind)
 				if !yield(round, kind) {
 					return
 				}
@@ -47,8 +47,8 @@ func (s *suite) slowRounds(group string) iter.Seq2[int, string] {
 	}
 }
 
-// onNewNodes measures in slow rounds, each on a new node. All directories stay until the last round
-// is over, or one has failed: what a round deletes, the next would pay for (dropCaches says how).
+// onNewNodes calls measure on a new node in each slow round. It deletes the data directories only after the last round
+// or a failure, because deleting many files slows down the next round (see dropCaches).
 func (s *suite) onNewNodes(ctx context.Context, measure func(ctx context.Context, b *broker, round int) error) (err error) {
 	var brokers []*broker
 	defer func() { err = errors.Join(err, remove(brokers)) }()
@@ -65,7 +65,8 @@ func (s *suite) onNewNodes(ctx context.Context, measure func(ctx context.Context
 	return nil
 }
 
-// stopwatch gives what measures the seconds of one step, and reports whether that came to its end in time.
+// stopwatch returns a function that runs one step and records its duration in seconds. That function reports whether
+// the step finished before its timeout.
 func (s *suite) stopwatch(ctx context.Context, kind string, round int) func(metric string, work func() error) (bool, error) {
 	return func(metric string, work func() error) (bool, error) {
 		begin := time.Now()
@@ -74,17 +75,17 @@ func (s *suite) stopwatch(ctx context.Context, kind string, round int) func(metr
 		if err != nil && !expired {
 			return false, fmt.Errorf("%s: %w", metric, err)
 		}
-		s.note(measurement{Metric: metric, Broker: kind, Round: round, Value: time.Since(begin).Seconds(), AtLeast: expired})
+		s.record(measurement{Metric: metric, Broker: kind, Round: round, Value: time.Since(begin).Seconds(), AtLeast: expired})
 		return !expired, ctx.Err()
 	}
 }
 
 func (s *suite) partitionsOf(ctx context.Context, b *broker, round int) error {
-	s.forgetDeleted(groupPartitions)
-	if err := settle(); err != nil {
+	s.dropCachesFor(groupPartitions)
+	if err := prepareMachine(); err != nil {
 		return err
 	}
-	if err := b.start(anywhere); err != nil {
+	if err := b.start(anyCPU); err != nil {
 		return err
 	}
 	if err := b.await(ctx); err != nil {
@@ -92,25 +93,25 @@ func (s *suite) partitionsOf(ctx context.Context, b *broker, round int) error {
 	}
 	timed := s.stopwatch(ctx, b.kind, round)
 	restart := func() error {
-		if err := b.start(anywhere); err != nil {
+		if err := b.start(anyCPU); err != nil {
 			return err
 		}
-		return allAnswer(ctx, b)
+		return awaitEndOffsets(ctx, b)
 	}
 	done, err := timed("partitions-create", func() error { return fillMany(ctx, b) })
 	if err != nil || !done {
-		return err // Without them there is nothing to restart.
+		return err // The restart measurements are meaningless without the partitions.
 	}
 	used, err := loadgen.ReadProcess(b.pid())
 	if err != nil {
 		return err
 	}
-	s.note(measurement{Metric: "partitions-rss", Broker: b.kind, Round: round, Value: float64(used.RSS) / (1 << 20)})
+	s.record(measurement{Metric: "partitions-rss", Broker: b.kind, Round: round, Value: float64(used.RSS) / (1 << 20)})
 	stopped, err := timed("partitions-stop", func() error { return s.stopWithin(ctx, b) })
 	if err != nil {
 		return err
 	}
-	if stopped { // Otherwise it was killed.
+	if stopped { // If the stop timed out, the node was killed, so a clean restart cannot be measured.
 		if _, err := timed("partitions-restart", restart); err != nil {
 			return err
 		}
@@ -122,7 +123,7 @@ func (s *suite) partitionsOf(ctx context.Context, b *broker, round int) error {
 	return err
 }
 
-// fillMany creates the topics and puts one record into each of their partitions.
+// fillMany creates the topics and writes one record to each partition.
 func fillMany(ctx context.Context, b *broker) error {
 	ctx, cancel := context.WithTimeout(ctx, manyTimeout)
 	defer cancel()
@@ -131,10 +132,10 @@ func fillMany(ctx context.Context, b *broker) error {
 		return err
 	}
 	var topics []kmsg.ProduceRequestTopic
-	for first := 0; first < manyTopics; first += createEach {
+	for first := 0; first < manyTopics; first += topicsPerRequest {
 		created, err := createMany(conn, first, 1)
 		if err != nil {
-			return late(ctx, err)
+			return withContextError(ctx, err)
 		}
 		topics = append(topics, created...)
 	}
@@ -153,11 +154,12 @@ func fillMany(ctx context.Context, b *broker) error {
 			return nil
 		})
 	}
-	return late(ctx, group.Wait())
+	return withContextError(ctx, group.Wait())
 }
 
-// late adds to the error of a connection that it was closed because time was up.
-func late(ctx context.Context, err error) error {
+// withContextError joins a non-nil err with ctx.Err(), so that callers can recognize a connection that was closed by a
+// timeout.
+func withContextError(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -166,15 +168,15 @@ func late(ctx context.Context, err error) error {
 
 func manyName(i int) string { return fmt.Sprintf("many-%04d", i) }
 
-// createMany creates some of the topics, and gives for each a record for every
-// partition.
+// createMany creates topicsPerRequest topics, starting at index first. For each topic, it returns the produce data for
+// one record per partition.
 func createMany(conn *loadgen.Conn, first int, replicas int16) ([]kmsg.ProduceRequestTopic, error) {
 	req, resp := kmsg.NewPtrCreateTopicsRequest(), kmsg.NewPtrCreateTopicsResponse()
 	req.SetVersion(conn.Version(req))
 	req.TimeoutMillis = int32(manyTimeout.Milliseconds())
-	for i := range createEach {
+	for i := range topicsPerRequest {
 		t := kmsg.NewCreateTopicsRequestTopic()
-		t.Topic, t.NumPartitions, t.ReplicationFactor = manyName(first+i), topicsEach, replicas
+		t.Topic, t.NumPartitions, t.ReplicationFactor = manyName(first+i), partitionsPerTopic, replicas
 		req.Topics = append(req.Topics, t)
 	}
 	if err := conn.Do(req, resp); err != nil {
@@ -187,7 +189,7 @@ func createMany(conn *loadgen.Conn, first int, replicas int16) ([]kmsg.ProduceRe
 		}
 		produce := kmsg.NewProduceRequestTopic()
 		produce.Topic, produce.TopicID = t.Topic, t.TopicID
-		for partition := range int32(topicsEach) {
+		for partition := range int32(partitionsPerTopic) {
 			produce.Partitions = append(produce.Partitions, onePartition(partition))
 		}
 		topics = append(topics, produce)
@@ -195,8 +197,7 @@ func createMany(conn *loadgen.Conn, first int, replicas int16) ([]kmsg.ProduceRe
 	return topics, nil
 }
 
-// produceOnce writes to every partition of a topic, and again to those that the
-// broker did not know yet.
+// produceOnce writes to every partition of a topic, and retries the partitions that fail with a retriable error.
 func produceOnce(ctx context.Context, conn *loadgen.Conn, t kmsg.ProduceRequestTopic) error {
 	req, resp := kmsg.NewPtrProduceRequest(), kmsg.NewPtrProduceResponse()
 	req.SetVersion(conn.Version(req))
@@ -219,7 +220,7 @@ func produceOnce(ctx context.Context, conn *loadgen.Conn, t kmsg.ProduceRequestT
 			}
 		}
 		if len(pending) > 0 {
-			if err := wait(ctx, manyRetryPause); err != nil {
+			if err := wait(ctx, manyRetryDelay); err != nil {
 				return err
 			}
 		}
@@ -227,30 +228,31 @@ func produceOnce(ctx context.Context, conn *loadgen.Conn, t kmsg.ProduceRequestT
 	return nil
 }
 
-// allAnswer waits until every partition tells that it ends after its record.
-func allAnswer(ctx context.Context, b *broker) error {
+// awaitEndOffsets waits until ListOffsets returns the end offset 1 for every partition.
+func awaitEndOffsets(ctx context.Context, b *broker) error {
 	ctx, cancel := context.WithTimeout(ctx, manyTimeout)
 	defer cancel()
 	var last error
 	for first := 0; first < manyTopics; {
 		select {
 		case <-b.exited:
-			return fmt.Errorf("%s has ended\n%s", b.kind, b.output())
+			return fmt.Errorf("%s exited\n%s", b.kind, b.output())
 		default:
 		}
-		first, last = answerFrom(ctx, b, first)
+		first, last = checkEndOffsetsFrom(ctx, b, first)
 		if last == nil {
 			continue
 		}
-		if err := wait(ctx, manyRetryPause); err != nil {
-			return fmt.Errorf("not every partition answers: %w", errors.Join(err, last))
+		if err := wait(ctx, manyRetryDelay); err != nil {
+			return fmt.Errorf("some partitions are still unavailable: %w", errors.Join(err, last))
 		}
 	}
 	return nil
 }
 
-// answerFrom asks on one connection, from that topic on, and tells how far it came.
-func answerFrom(ctx context.Context, b *broker, first int) (int, error) {
+// checkEndOffsetsFrom checks the end offsets of all topics from index first, on one connection. It returns the index at
+// which to resume.
+func checkEndOffsetsFrom(ctx context.Context, b *broker, first int) (int, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	conn, err := loadgen.Dial(ctx, b.addr)
@@ -258,23 +260,24 @@ func answerFrom(ctx context.Context, b *broker, first int) (int, error) {
 		return first, err
 	}
 	for first < manyTopics {
-		if err := answers(conn, first); err != nil {
+		if err := checkEndOffsets(conn, first); err != nil {
 			return first, err
 		}
-		first += createEach
+		first += topicsPerRequest
 	}
 	return first, nil
 }
 
-// answers asks for the end of every partition of some of the topics.
-func answers(conn *loadgen.Conn, first int) error {
+// checkEndOffsets returns an error unless every partition of topicsPerRequest topics, starting at index first, has the
+// end offset 1.
+func checkEndOffsets(conn *loadgen.Conn, first int) error {
 	req, resp := kmsg.NewPtrListOffsetsRequest(), kmsg.NewPtrListOffsetsResponse()
 	req.SetVersion(conn.Version(req))
 	req.ReplicaID = -1
-	for i := range createEach {
+	for i := range topicsPerRequest {
 		t := kmsg.NewListOffsetsRequestTopic()
 		t.Topic = manyName(first + i)
-		for partition := range int32(topicsEach) {
+		for partition := range int32(partitionsPerTopic) {
 			p := kmsg.NewListOffsetsRequestTopicPartition()
 			p.Partition, p.Timestamp = partition, -1
 			t.Partitions = append(t.Partitions, p)
@@ -284,20 +287,20 @@ func answers(conn *loadgen.Conn, first int) error {
 	if err := conn.Do(req, resp); err != nil {
 		return err
 	}
-	answered := 0
+	checked := 0
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
 				return fmt.Errorf("%s-%d: %w", t.Topic, p.Partition, err)
 			}
 			if p.Offset != 1 {
-				return fmt.Errorf("%s-%d ends at %d, not 1", t.Topic, p.Partition, p.Offset)
+				return fmt.Errorf("%s-%d has end offset %d, want 1", t.Topic, p.Partition, p.Offset)
 			}
-			answered++
+			checked++
 		}
 	}
-	if answered != createEach*topicsEach {
-		return fmt.Errorf("%d of %d partitions answered", answered, createEach*topicsEach)
+	if checked != topicsPerRequest*partitionsPerTopic {
+		return fmt.Errorf("the response contains %d of %d partitions", checked, topicsPerRequest*partitionsPerTopic)
 	}
 	return nil
 }

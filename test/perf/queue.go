@@ -17,15 +17,15 @@ import (
 
 const (
 	shareConsumers = 8
-	// The sizes of records.
+	// The share group benchmarks use these two record sizes, in bytes.
 	largeRecords, smallRecords = 1024, 100
-	// The defaults of Java's batch.size and max.poll.records.
-	queueBatchBytes, recordsAtOnce = 16 << 10, 500
+	// These are the Java client's defaults for batch.size and max.poll.records.
+	queueBatchBytes, maxPollRecords = 16 << 10, 500
 )
 
 func queueOf(size int) string { return fmt.Sprint("queue-", size) }
 
-// queued is how many records a partition has: 256 MB in all, by default.
+// queued returns the number of records per partition. By default, all partitions together hold 256 MB.
 func (s *suite) queued(size int) int64 { return int64(s.options.members * 64_000 / size) }
 
 func (s *suite) fillQueue(ctx context.Context, b *broker, size int) error {
@@ -38,11 +38,11 @@ func (s *suite) fillQueue(ctx context.Context, b *broker, size int) error {
 		return err
 	}
 	defer cl.Close()
-	// Flushed by count, so that both brokers get the same batches, however fast they are.
-	const atOnce = 10_000
+	// Flush after a fixed number of records, so that both brokers receive the same batches regardless of their speed.
+	const flushEvery = 10_000
 	value, first := make([]byte, size), kgo.AbortingFirstErrPromise(cl)
-	for left := s.queued(size); left > 0; left -= atOnce {
-		for i := range min(left, atOnce) * shareConsumers {
+	for left := s.queued(size); left > 0; left -= flushEvery {
+		for i := range min(left, flushEvery) * shareConsumers {
 			cl.Produce(ctx, &kgo.Record{Partition: int32(i % shareConsumers), Value: value}, first.Promise())
 		}
 		if err := cl.Flush(ctx); err != nil {
@@ -52,22 +52,22 @@ func (s *suite) fillQueue(ctx context.Context, b *broker, size int) error {
 	return first.Err()
 }
 
-// drain measures the records a second that are fetched and accepted, by one new share group after
-// the other. Joining and the first fetch, which loads the share partition, do not count.
+// drain returns a measure of the records per second that a share group fetches and accepts. It repeats the measurement
+// with new groups. The time excludes joining and the first fetch, which loads the share partition.
 func (s *suite) drain(size int) measure {
 	return func(ctx context.Context, b *broker) (_ float64, err error) {
 		var records int64
-		var took time.Duration
-		t := team{protocol: client.ShareGroup, topic: queueOf(size), size: shareConsumers, heartbeat: briskHeartbeat}
-		for began := time.Now(); err == nil && time.Since(began) < s.options.seconds/2; {
-			err = gather(ctx, b, []team{t}, func(ctx context.Context, g *gathering) error {
+		var elapsed time.Duration
+		t := groupSpec{protocol: client.ShareGroup, topic: queueOf(size), size: shareConsumers, heartbeat: fastHeartbeat}
+		for began := time.Now(); err == nil && time.Since(began) < s.options.duration/2; {
+			err = withStableGroups(ctx, b, []groupSpec{t}, func(ctx context.Context, g *groupSet) error {
 				var sessions []*shareSession
 				for _, a := range g.groups[0] {
 					conn, err := loadgen.Dial(ctx, b.addr)
 					if err != nil {
 						return err
 					}
-					sessions = append(sessions, &shareSession{conn: conn, group: a.group, member: a.id, has: a.has.Load()})
+					sessions = append(sessions, &shareSession{conn: conn, group: a.group, member: a.id, assignment: a.current.Load()})
 				}
 				if err := fetchUntil(sessions, func(s *shareSession) bool { return s.next > 0 }); err != nil {
 					return err
@@ -77,11 +77,11 @@ func (s *suite) drain(size int) measure {
 					records += session.end - session.next
 				}
 				began := time.Now()
-				defer func() { took += time.Since(began) }()
+				defer func() { elapsed += time.Since(began) }()
 				return fetchUntil(sessions, func(s *shareSession) bool { return s.closed })
 			})
 		}
-		return float64(records) / took.Seconds(), err
+		return float64(records) / elapsed.Seconds(), err
 	}
 }
 
@@ -98,19 +98,19 @@ func fetchUntil(sessions []*shareSession, done func(*shareSession) bool) error {
 	return all.Wait()
 }
 
-// shareSession is a share consumer that accepts with each fetch what the one before has brought.
+// shareSession is a share consumer that acknowledges the records of each fetch in its next fetch.
 type shareSession struct {
 	conn          *loadgen.Conn
 	group, member string
-	has           *holding
+	assignment    *assignment
 	epoch         int32
-	// Offsets from accepted to before next are acquired; at end the session is closed.
+	// The offsets in [accepted, next) are acquired but not yet acknowledged. The session closes when next reaches end.
 	accepted, next, end int64
 	closed              bool
 }
 
 func (s *shareSession) fetch() error {
-	p := kmsg.ShareFetchRequestTopicPartition{Partition: s.has.partitions[0]}
+	p := kmsg.ShareFetchRequestTopicPartition{Partition: s.assignment.partitions[0]}
 	if s.accepted < s.next {
 		p.AcknowledgementBatches = []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{
 			{FirstOffset: s.accepted, LastOffset: s.next - 1, AcknowledgeTypes: []int8{int8(kgo.AckAccept)}},
@@ -122,8 +122,8 @@ func (s *shareSession) fetch() error {
 	resp := kmsg.NewPtrShareFetchResponse()
 	if err := s.conn.Do(&kmsg.ShareFetchRequest{
 		Version: 2, GroupID: &s.group, MemberID: &s.member, ShareSessionEpoch: s.epoch,
-		MaxWaitMillis: 500, MinBytes: 1, MaxBytes: 50 << 20, MaxRecords: recordsAtOnce, BatchSize: recordsAtOnce,
-		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: s.has.topicID, Partitions: []kmsg.ShareFetchRequestTopicPartition{p}}},
+		MaxWaitMillis: 500, MinBytes: 1, MaxBytes: 50 << 20, MaxRecords: maxPollRecords, BatchSize: maxPollRecords,
+		Topics: []kmsg.ShareFetchRequestTopic{{TopicID: s.assignment.topicID, Partitions: []kmsg.ShareFetchRequestTopicPartition{p}}},
 	}, resp); err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func (s *shareSession) fetch() error {
 			code = cmp.Or(code, p.ErrorCode, p.AcknowledgeErrorCode)
 			for _, r := range p.AcquiredRecords {
 				if r.FirstOffset != s.next || len(p.Records) == 0 {
-					return fmt.Errorf("offset %d is delivered in %d bytes where %d is due", r.FirstOffset, len(p.Records), s.next)
+					return fmt.Errorf("got offset %d with %d bytes of records, want offset %d", r.FirstOffset, len(p.Records), s.next)
 				}
 				s.next = r.LastOffset + 1
 			}

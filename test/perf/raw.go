@@ -10,37 +10,36 @@ import (
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
-// schema names the form of a raw file.
+// schema identifies the JSON format of a result file.
 const schema = "moldau-beside-kafka/1"
 
-// raw is what a run leaves: every number it measured.
-type raw struct {
+// runResults holds all measurements of one benchmark run. It is stored as a JSON file in test/perf/results.
+type runResults struct {
 	Schema  string    `json:"schema"`
 	Started time.Time `json:"started"`
 	Seconds float64   `json:"seconds"`
 	Machine machine   `json:"machine"`
-	// Versions of what was measured.
+	// Versions maps each broker kind to its version.
 	Versions map[string]string `json:"versions"`
-	// Properties are what both brokers' server.properties had in common beyond ids,
-	// addresses and directories.
+	// Properties are the settings that both brokers shared, apart from IDs, addresses and directories.
 	Properties map[string]string `json:"properties"`
 	// KafkaFlags are the flags of Apache Kafka's JVM.
 	KafkaFlags []string `json:"kafkaFlags"`
 	Rounds     int      `json:"rounds"`
-	// Notes tell what a reader has to know, such as what was left out.
+	// Notes are caveats about the run, such as failed benchmarks. They appear on the generated page.
 	Notes        []string      `json:"notes,omitempty"`
 	Measurements []measurement `json:"measurements"`
-	// Loads are the results of `moldau bench` behind them.
+	// Loads are the `moldau bench` results from which the measurements were derived.
 	Loads []load `json:"loads"`
 }
 
-// measurement is one number.
+// measurement is the value of one metric for one broker in one round.
 type measurement struct {
 	Metric string  `json:"metric"`
 	Broker string  `json:"broker"`
 	Round  int     `json:"round"`
 	Value  float64 `json:"value"`
-	// AtLeast says that the measurement was given up at Value.
+	// AtLeast indicates that the measurement timed out, so Value is a lower bound.
 	AtLeast bool `json:"atLeast,omitempty"`
 }
 
@@ -52,7 +51,7 @@ type load struct {
 	Result json.RawMessage `json:"result"`
 }
 
-// machine is what it ran on.
+// machine describes the machine on which the benchmarks ran.
 type machine struct {
 	OS         string `json:"os"`
 	Arch       string `json:"arch"`
@@ -71,8 +70,9 @@ func thisMachine(dir string) machine {
 	}
 }
 
-// save writes the raw file. Its name is the time of the run.
-func (r *raw) save(dir string) (string, error) {
+// save writes the results to a file in dir that is named after the start time of the run. It returns the path of the
+// file.
+func (r *runResults) save(dir string) (string, error) {
 	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return "", err
 	}
@@ -84,25 +84,25 @@ func (r *raw) save(dir string) (string, error) {
 	return file, os.WriteFile(file, append(text, '\n'), 0o644)
 }
 
-// readRaws reads the raw files of a directory, oldest first.
-func readRaws(dir string) ([]*raw, error) {
+// readResults reads the result files in dir, oldest first. It ignores files with a different schema.
+func readResults(dir string) ([]*runResults, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "*.json"))
 	if err != nil {
 		return nil, err
 	}
-	var raws []*raw
-	for _, file := range files { // Glob sorts, and the names are times.
+	var runs []*runResults
+	for _, file := range files { // Glob sorts the file names, which are timestamps.
 		text, err := os.ReadFile(file)
 		if err != nil {
 			return nil, err
 		}
-		r := &raw{}
+		r := &runResults{}
 		if err := json.Unmarshal(text, r); err != nil {
 			return nil, fmt.Errorf("%s: %w", file, err)
 		}
 		if r.Schema == schema {
-			raws = append(raws, r)
+			runs = append(runs, r)
 		}
 	}
-	return raws, nil
+	return runs, nil
 }

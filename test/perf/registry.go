@@ -29,14 +29,14 @@ const (
 	checkedBatches = 2000
 )
 
-// schemaNode is a node with manySchemas, of which the first is that of the topic "checked".
+// schemaNode is a node whose registry holds manySchemas schemas. The first schema belongs to the topic "checked".
 type schemaNode struct {
 	*broker
 	url  string
 	http http.Client
 }
 
-// registry measures the schema registry, which Apache Kafka does not have.
+// registry measures Moldau's schema registry. Apache Kafka has no registry to compare it with.
 func (s *suite) registry(ctx context.Context) (err error) {
 	addrs, err := process.FreeAddresses(3)
 	if err != nil {
@@ -62,23 +62,24 @@ func (s *suite) registry(ctx context.Context) (err error) {
 			measure func() (float64, error)
 		}{
 			{"registry-ready", func() (float64, error) { return n.startReady(ctx, s.options.brokerCore) }},
-			{"registry-reads", func() (float64, error) { return n.readRate(ctx, s.options.seconds) }},
-			{"registry-produce", func() (float64, error) { return n.checkingCost(ctx, compress.None) }},
-			{"registry-produce-lz4", func() (float64, error) { return n.checkingCost(ctx, compress.LZ4) }},
+			{"registry-reads", func() (float64, error) { return n.readRate(ctx, s.options.duration) }},
+			{"registry-produce", func() (float64, error) { return n.validationCost(ctx, compress.None) }},
+			{"registry-produce-lz4", func() (float64, error) { return n.validationCost(ctx, compress.LZ4) }},
 		} {
 			value, err := m.measure()
 			if err != nil {
 				return fmt.Errorf("%s: %w", m.metric, err)
 			}
-			s.note(measurement{Metric: m.metric, Broker: moldau, Round: round, Value: value})
+			s.record(measurement{Metric: m.metric, Broker: moldau, Round: round, Value: value})
 		}
 	}
 	return nil
 }
 
-// fill writes _schemas as another registry would have left it: a batch for each schema, of ten fields.
+// fill starts the node and writes the _schemas topic as another registry would: one batch per schema, each schema with
+// ten fields.
 func (n *schemaNode) fill(ctx context.Context) error {
-	if err := n.start(anywhere); err != nil {
+	if err := n.start(anyCPU); err != nil {
 		return err
 	}
 	if err := n.await(ctx); err != nil {
@@ -133,12 +134,12 @@ func (n *schemaNode) startReady(ctx context.Context, core int) (float64, error) 
 	begin := time.Now()
 	err := n.start(core)
 	for err == nil && n.read(ctx, manySchemas) != nil {
-		err = wait(ctx, retryPause)
+		err = wait(ctx, retryDelay)
 	}
 	return ms(time.Since(begin)), err
 }
 
-// cpuOf returns the node's CPU seconds during some work.
+// cpuOf returns the CPU seconds that the node uses while work runs.
 func (n *schemaNode) cpuOf(work func() error) (float64, error) {
 	before, err := loadgen.ReadProcess(n.pid())
 	if err = errors.Join(err, work()); err != nil {
@@ -165,9 +166,10 @@ func (n *schemaNode) readRate(ctx context.Context, d time.Duration) (float64, er
 	return float64(reads.Load()) / cpu, err
 }
 
-// checkingCost produces the same batches of 64 records of 1 KiB, half of each random, to both topics in turns.
-func (n *schemaNode) checkingCost(ctx context.Context, codec compress.Codec) (float64, error) {
-	if err := settle(); err != nil {
+// validationCost returns the ratio of the broker's CPU time for producing with and without schema ID validation. It
+// alternates between the two topics and sends the same batch of 64 half-random records of 1 KiB.
+func (n *schemaNode) validationCost(ctx context.Context, codec compress.Codec) (float64, error) {
+	if err := prepareMachine(); err != nil {
 		return 0, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -180,7 +182,7 @@ func (n *schemaNode) checkingCost(ctx context.Context, codec compress.Codec) (fl
 	options.Codec = codec
 	batch, value := record.NewBuilder(options), []byte{4: 1, 1023: 0}
 	for range 64 {
-		_, _ = random.Read(value[512:]) // It never fails.
+		_, _ = random.Read(value[512:]) // ChaCha8.Read never returns an error.
 		batch.Append(time.Now().UnixMilli(), nil, value)
 	}
 	partitions, cpu := []kmsg.ProduceRequestTopicPartition{{Records: batch.Build()}}, map[string]float64{}

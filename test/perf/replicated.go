@@ -9,10 +9,10 @@ import (
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
-// replicatedVolume is what a round produces; the nodes write three times as much.
+// replicatedVolume is the amount of data produced in each round. The three nodes together write three times as much.
 const replicatedVolume = "1GB"
 
-// replicated measures three nodes under load.
+// replicated measures the CPU cost and the end-to-end latency of a three-node cluster under load.
 func (s *suite) replicated(ctx context.Context) error {
 	for _, kind := range s.kinds() {
 		if err := s.replicatedOf(ctx, kind); err != nil {
@@ -34,20 +34,20 @@ func (s *suite) replicatedOf(ctx context.Context, kind string) (err error) {
 	defer c.client.Close()
 	load := func(name string, round int, args ...string) (*loadgen.Result, error) {
 		syncDisks()
-		return s.loadOn(ctx, c.nodes, anywhere, name, round,
+		return s.loadOn(ctx, c.nodes, anyCPU, name, round,
 			append(args, "-p", "12", "-r", strconv.Itoa(clusterSize), "--config", "min.insync.replicas=2")...)
 	}
-	// Three compilers share the processors with the load, and need longer than one.
+	// Warm up for longer than a single node, because three JIT compilers share the CPUs with the load generator.
 	endToEnd := []string{"e2e", "--rate", "5000", "--warmup", "2s", "--config", keepFiles}
-	if _, err := load("warm-up", -1, append(endToEnd, "-d", (12*s.options.seconds).String())...); err != nil {
+	if _, err := load("warm-up", -1, append(endToEnd, "-d", (12*s.options.duration).String())...); err != nil {
 		return err
 	}
 	for round := range s.options.rounds {
-		r, err := load("replicated-e2e", round, append(endToEnd, "-d", (2*s.options.seconds).String())...)
+		r, err := load("replicated-e2e", round, append(endToEnd, "-d", (2*s.options.duration).String())...)
 		if err != nil {
 			return err
 		}
-		s.note(measurement{Metric: "replicated-e2e-p99", Broker: kind, Round: round, Value: r.Latency.P99})
+		s.record(measurement{Metric: "replicated-e2e-p99", Broker: kind, Round: round, Value: r.Latency.P99})
 	}
 	produce := []string{"produce", "--warmup", "200ms", "--config", "file.delete.delay.ms=0"}
 	if _, err := load("warm-up", -1, append(produce, "--bytes", s.options.warmup)...); err != nil {
@@ -58,7 +58,7 @@ func (s *suite) replicatedOf(ctx context.Context, kind string) (err error) {
 		if err != nil {
 			return err
 		}
-		s.note(measurement{Metric: "replicated-produce", Broker: kind, Round: round, Value: r.Broker.CPUSecondsPerGB})
+		s.record(measurement{Metric: "replicated-produce", Broker: kind, Round: round, Value: r.Broker.CPUSecondsPerGB})
 	}
 	return nil
 }

@@ -2,7 +2,7 @@ package main
 
 import "slices"
 
-// groups of rows, in the order in which they run.
+// These constants name the benchmark groups that can be selected on the command line.
 const (
 	groupProduce      = "produce"
 	groupFetch        = "fetch"
@@ -25,90 +25,90 @@ const (
 	groupTLS          = "tls"
 )
 
-// row is one line of the table.
+// row defines one row of the results table.
 type row struct {
 	group string
-	// metric is its name in the raw data.
+	// metric is the name of the row's measurements in the result files.
 	metric string
 	title  string
 	unit   string
 	target target
 }
 
-// target is what Moldau has to reach.
+// target is the performance goal of a row. Exactly one of times, most and least is nonzero.
 type target struct {
-	// times is how many times better than Apache Kafka; 0 is no such target.
+	// times is the factor by which Moldau must be better than Apache Kafka.
 	times float64
-	// most is the largest value allowed; 0 is no such target.
+	// most is the largest acceptable value.
 	most float64
-	// least is the smallest value allowed; 0 is no such target.
+	// least is the smallest acceptable value.
 	least float64
-	// higher says that more is better.
+	// higher is true if higher values are better.
 	higher bool
 }
 
-// rows is the table.
+// rows lists the rows of the results table in display order.
 var rows = []row{
-	{groupProduce, "produce-8", "broker CPU per GB produced: 1 KiB records, 64 KiB batches, acks=all, 8 partitions", "s/GB", target{times: 4}},
-	{groupProduce, "produce-64", "the same, 64 partitions", "s/GB", target{times: 4}},
-	{groupFetch, "fetch-1", "broker CPU per GB fetched, hot: 1 consumer", "s/GB", target{times: 1.5}},
-	{groupFetch, "fetch-8", "the same, 8 consumers", "s/GB", target{times: 1.5}},
-	{groupFetch, "fetch-100", "the same, 100 consumers", "s/GB", target{times: 1.5}},
-	{groupRequests, "requests-1", "one-record produce requests (100 B, acks=all) per CPU-second: 1 connection", "1/s", target{times: 3, higher: true}},
-	{groupRequests, "requests-100", "the same, 100 connections", "1/s", target{times: 3, higher: true}},
-	{groupRequests, "requests-1000", "the same, 1,000 connections", "1/s", target{times: 3, higher: true}},
-	{groupRequests, "requests-1-p50", "their p50 at 1 connection", "µs", target{times: 2}},
-	{groupFlush, "flush", "flush.messages=1, 64 connections on 8 partitions, 100 B: requests per second", "1/s", target{times: 8, higher: true}},
-	{groupEndToEnd, "e2e-10000-p99", "end to end at 10,000 records/s of 1 KiB: p99", "ms", target{times: 5}},
-	{groupEndToEnd, "e2e-10000-p99.9", "the same: p99.9", "ms", target{times: 10}},
-	{groupEndToEnd, "e2e-30000-p99", "end to end at 30,000 records/s: p99", "ms", target{times: 5}},
-	{groupEndToEnd, "e2e-30000-p99.9", "the same: p99.9", "ms", target{times: 10}},
-	{groupTransactions, "exactly-once", "throughput in transactions of 100 ms, of that without: 1 KiB records, 64 KiB batches, 8 partitions", "%", target{least: 90, higher: true}},
-	{groupTransactions, "transactions", "transactions of one record (100 B) per second, 64 producers", "1/s", target{times: 3, higher: true}},
-	{groupTransactions, "transactions-cpu", "the same per CPU-second", "1/s", target{times: 3, higher: true}},
-	{groupTLS, "tls-produce", "TLS 1.3 with AES-256-GCM: broker CPU per GB produced, 8 partitions", "s/GB", target{times: 2}},
-	{groupTLS, "tls-fetch", "the same per GB fetched, hot, 8 consumers", "s/GB", target{times: 2}},
-	{groupStart, "start", "exec to the first acknowledged produce", "ms", target{most: 100}},
-	{groupIdle, "idle-rss", "idle: resident memory", "MiB", target{most: 32}},
-	{groupIdle, "idle-cpu", "idle: CPU", "% of a core", target{most: 0.3}},
+	{groupProduce, "produce-8", "Produce, 8 partitions (1 KiB records, 64 KiB batches, acks=all): broker CPU per GB", "s/GB", target{times: 4}},
+	{groupProduce, "produce-64", "Produce, 64 partitions: broker CPU per GB", "s/GB", target{times: 4}},
+	{groupFetch, "fetch-1", "Fetch from the page cache, 1 consumer: broker CPU per GB", "s/GB", target{times: 1.5}},
+	{groupFetch, "fetch-8", "Fetch from the page cache, 8 consumers: broker CPU per GB", "s/GB", target{times: 1.5}},
+	{groupFetch, "fetch-100", "Fetch from the page cache, 100 consumers: broker CPU per GB", "s/GB", target{times: 1.5}},
+	{groupRequests, "requests-1", "Single-record produce (100 B, acks=all), 1 connection: requests per CPU-second", "1/s", target{times: 3, higher: true}},
+	{groupRequests, "requests-100", "Single-record produce, 100 connections: requests per CPU-second", "1/s", target{times: 3, higher: true}},
+	{groupRequests, "requests-1000", "Single-record produce, 1,000 connections: requests per CPU-second", "1/s", target{times: 3, higher: true}},
+	{groupRequests, "requests-1-p50", "Single-record produce, 1 connection: p50 latency", "µs", target{times: 2}},
+	{groupFlush, "flush", "Produce with flush.messages=1 (100 B, 64 connections, 8 partitions): requests per second", "1/s", target{times: 8, higher: true}},
+	{groupEndToEnd, "e2e-10000-p99", "End-to-end latency at 10,000 records/s (1 KiB): p99", "ms", target{times: 5}},
+	{groupEndToEnd, "e2e-10000-p99.9", "End-to-end latency at 10,000 records/s: p99.9", "ms", target{times: 10}},
+	{groupEndToEnd, "e2e-30000-p99", "End-to-end latency at 30,000 records/s: p99", "ms", target{times: 5}},
+	{groupEndToEnd, "e2e-30000-p99.9", "End-to-end latency at 30,000 records/s: p99.9", "ms", target{times: 10}},
+	{groupTransactions, "exactly-once", "Transactions of 100 ms (1 KiB records, 64 KiB batches, 8 partitions): throughput relative to no transactions", "%", target{least: 90, higher: true}},
+	{groupTransactions, "transactions", "Single-record transactions (100 B, 64 producers): commits per second", "1/s", target{times: 3, higher: true}},
+	{groupTransactions, "transactions-cpu", "Single-record transactions: commits per CPU-second", "1/s", target{times: 3, higher: true}},
+	{groupTLS, "tls-produce", "Produce over TLS 1.3 (AES-256-GCM, 8 partitions): broker CPU per GB", "s/GB", target{times: 2}},
+	{groupTLS, "tls-fetch", "Fetch from the page cache over TLS 1.3, 8 consumers: broker CPU per GB", "s/GB", target{times: 2}},
+	{groupStart, "start", "Startup: time until the first produce is acknowledged", "ms", target{most: 100}},
+	{groupIdle, "idle-rss", "Idle node: resident memory", "MiB", target{most: 32}},
+	{groupIdle, "idle-cpu", "Idle node: CPU", "% of a core", target{most: 0.3}},
 	{groupUnused, "unused-rss", "registry, REST proxy and console, unused, beside a binary without them: more resident memory", "MiB", target{most: 2}},
 	{groupUnused, "unused-start", "the same: later first acknowledged produce", "ms", target{most: 5}},
 	{groupUnused, "unused-binary", "the same: larger binary", "MB", target{most: 12}},
-	{groupKeys, "keys-first", "a key among 10 million records (1 GiB, 8 partitions), by HTTP: first search", "s", target{most: 3}},
-	{groupKeys, "keys-again", "the same: searches for other keys after it", "ms", target{most: 50}},
-	{groupPartitions, "partitions-create", "1,000 topics of 10 partitions created, and one record in each", "s", target{most: 5}},
-	{groupPartitions, "partitions-rss", "with them: resident memory", "MiB", target{most: 150}},
-	{groupPartitions, "partitions-stop", "with them: clean stop", "s", target{most: 2}},
-	{groupPartitions, "partitions-restart", "with them: restart after a clean stop until all answer", "s", target{most: 2}},
-	{groupPartitions, "partitions-killed", "with them: restart after kill -9 until all answer", "s", target{most: 4}},
-	{groupCompaction, "compaction-cpu", "compaction of 10 million keys, each twice with 100 B: broker CPU per GB", "s/GB", target{times: 1.5}},
-	{groupCompaction, "compaction-rss", "meanwhile, with log.cleaner.dedupe.buffer.size of 128 MiB: the most resident memory", "MiB", target{most: 192}},
-	{groupMembers, "groups-restart", "100 classic groups of 5 members: all stable after a restart of the broker", "s", target{times: 2}},
-	{groupConsuming, "join-classic", "500 members join a classic group, default timers: until each has its partition", "s", target{times: 2}},
-	{groupConsuming, "join-consumer", "the same, KIP-848", "s", target{times: 2}},
-	{groupConsuming, "join-classic-brisk", "the same, classic, with heartbeats every 100 ms and no initial delay", "s", target{times: 2}},
-	{groupConsuming, "join-consumer-brisk", "the same, KIP-848, with heartbeats and assignments every 100 ms", "s", target{times: 2}},
-	{groupConsuming, "share-1024", "share group, 8 consumers on 8 partitions, 500 records a fetch: records of 1 KiB accepted", "1/s", target{times: 2, higher: true}},
-	{groupConsuming, "share-100", "the same, 100 B", "1/s", target{times: 2, higher: true}},
+	{groupKeys, "keys-first", "Key search over HTTP (10 million records, 1 GiB, 8 partitions): first search", "s", target{most: 3}},
+	{groupKeys, "keys-again", "Key search over HTTP: later searches for other keys", "ms", target{most: 50}},
+	{groupPartitions, "partitions-create", "10,000 partitions: time to create 1,000 topics and write one record to each partition", "s", target{most: 5}},
+	{groupPartitions, "partitions-rss", "10,000 partitions: resident memory", "MiB", target{most: 150}},
+	{groupPartitions, "partitions-stop", "10,000 partitions: clean shutdown", "s", target{most: 2}},
+	{groupPartitions, "partitions-restart", "10,000 partitions: restart after a clean shutdown, until all are available", "s", target{most: 2}},
+	{groupPartitions, "partitions-killed", "10,000 partitions: restart after kill -9, until all are available", "s", target{most: 4}},
+	{groupCompaction, "compaction-cpu", "Compaction (10 million keys, each written twice, 100 B values): broker CPU per GB", "s/GB", target{times: 1.5}},
+	{groupCompaction, "compaction-rss", "Compaction with a log.cleaner.dedupe.buffer.size of 128 MiB: peak resident memory", "MiB", target{most: 192}},
+	{groupMembers, "groups-restart", "100 classic groups of 5 members: time until all are stable after a broker restart", "s", target{times: 2}},
+	{groupConsuming, "join-classic", "500 members join a classic group (default timers): time until all have their partition", "s", target{times: 2}},
+	{groupConsuming, "join-consumer", "500 members join a KIP-848 group (default timers)", "s", target{times: 2}},
+	{groupConsuming, "join-classic-brisk", "500 members join a classic group (100 ms heartbeats, no initial delay)", "s", target{times: 2}},
+	{groupConsuming, "join-consumer-brisk", "500 members join a KIP-848 group (100 ms heartbeat and assignment intervals)", "s", target{times: 2}},
+	{groupConsuming, "share-1024", "Share group, 1 KiB records (8 consumers, 8 partitions, 500 records per fetch): records accepted", "1/s", target{times: 2, higher: true}},
+	{groupConsuming, "share-100", "Share group, 100 B records: records accepted", "1/s", target{times: 2, higher: true}},
 	{groupConsuming, "groups-idle", "1,000 idle groups of 5 members, half classic and half KIP-848: broker CPU", "% of a core", target{times: 3}},
-	{groupRegistry, "registry-ready", "10,000 schemas, one processor: exec until the last one is served", "ms", target{most: 300}},
-	{groupRegistry, "registry-reads", "with them: reads by id per CPU-second", "1/s", target{least: 20_000, higher: true}},
-	{groupRegistry, "registry-produce", "broker CPU to produce with schema ids checked, of that without: 1 KiB records, 64 KiB batches", "times", target{most: 1.2}},
-	{groupRegistry, "registry-produce-lz4", "the same, lz4", "times", target{most: 1.6}},
-	{groupCluster, "cluster-leader-killed", "three nodes, a leader killed with kill -9: until the next record is acknowledged", "ms", target{most: 500}},
-	{groupCluster, "cluster-controller-killed", "the same, and it was the active controller", "ms", target{most: 1000}},
-	{groupCluster, "cluster-leader-paused", "a leader paused with SIGSTOP: until the next record is acknowledged", "ms", target{times: 1}},
-	{groupCluster, "cluster-metadata", "active controller killed: until a topic is created", "ms", target{most: 1000}},
-	{groupCluster, "cluster-stop-gap", "a leader stopped in order: the longest that a record waits for its acknowledgement", "ms", target{most: 50}},
-	{groupCluster, "cluster-idle-rss", "idle: resident memory of a node", "MiB", target{most: 40}},
-	{groupCluster, "cluster-idle-cpu", "idle: CPU of a node", "% of a core", target{most: 0.5}},
-	{groupReplicated, "replicated-produce", "three replicas, acks=all: CPU of all brokers per GB produced", "s/GB", target{times: 2.5}},
-	{groupReplicated, "replicated-e2e-p99", "three replicas, acks=all, end to end at 5,000 records/s of 1 KiB: p99", "ms", target{times: 4}},
-	{groupFailover, "failover-led", "10,000 partitions with three replicas, a node killed: until all answer again", "s", target{most: 2}},
-	{groupFailover, "failover-in-sync", "it starts again: until all replicas are in sync", "s", target{times: 10}},
+	{groupRegistry, "registry-ready", "Schema registry, 10,000 schemas, one CPU: time from startup until the last schema is served", "ms", target{most: 300}},
+	{groupRegistry, "registry-reads", "Schema registry, 10,000 schemas: reads by ID per CPU-second", "1/s", target{least: 20_000, higher: true}},
+	{groupRegistry, "registry-produce", "Schema ID validation (1 KiB records, 64 KiB batches): broker CPU relative to no validation", "times", target{most: 1.2}},
+	{groupRegistry, "registry-produce-lz4", "Schema ID validation with lz4: broker CPU relative to no validation", "times", target{most: 1.6}},
+	{groupCluster, "cluster-leader-killed", "Three nodes, leader killed with kill -9: time until the next record is acknowledged", "ms", target{most: 500}},
+	{groupCluster, "cluster-controller-killed", "Three nodes, leader killed that is also the active controller: time until the next record is acknowledged", "ms", target{most: 1000}},
+	{groupCluster, "cluster-leader-paused", "Three nodes, leader paused with SIGSTOP: time until the next record is acknowledged", "ms", target{times: 1}},
+	{groupCluster, "cluster-metadata", "Three nodes, active controller killed: time until a topic is created", "ms", target{most: 1000}},
+	{groupCluster, "cluster-stop-gap", "Three nodes, leader shut down gracefully: highest produce latency", "ms", target{most: 50}},
+	{groupCluster, "cluster-idle-rss", "Three idle nodes: resident memory per node", "MiB", target{most: 40}},
+	{groupCluster, "cluster-idle-cpu", "Three idle nodes: CPU per node", "% of a core", target{most: 0.5}},
+	{groupReplicated, "replicated-produce", "Three replicas, acks=all: CPU of all brokers per GB produced", "s/GB", target{times: 2.5}},
+	{groupReplicated, "replicated-e2e-p99", "Three replicas, acks=all: p99 end-to-end latency at 5,000 records/s (1 KiB)", "ms", target{times: 4}},
+	{groupFailover, "failover-led", "10,000 partitions with three replicas, one node killed: time until all are available", "s", target{most: 2}},
+	{groupFailover, "failover-in-sync", "10,000 partitions with three replicas, killed node restarted: time until all replicas are in sync", "s", target{times: 10}},
 }
 
-// groupNames are the names of all groups.
+// groupNames returns the names of all benchmark groups.
 func groupNames() []string {
 	var names []string
 	for _, r := range rows {

@@ -15,26 +15,26 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Bounds on starts and stops.
+// These durations control the wait for a node to start or stop.
 const (
 	startTimeout = 3 * time.Minute
 	stopTimeout  = 3 * time.Minute
-	// retryPause is what a client here waits before it asks again.
-	retryPause = time.Millisecond
+	// retryDelay is the delay between attempts to reach a starting node.
+	retryDelay = time.Millisecond
 )
 
-// start measures from exec to the first acknowledged record, into a topic that the
-// node had before; the directory was formatted before, too.
+// start measures the time from exec until the first record is acknowledged. The data directory and the topic exist
+// before the measurement.
 func (s *suite) start(ctx context.Context) error {
 	var brokers []*broker
-	defer func() { _ = remove(brokers) }() // An error before is the one to tell.
+	defer func() { _ = remove(brokers) }() // A cleanup error must not hide the benchmark's own error.
 	for _, kind := range s.kinds() {
 		b, err := s.installation.newBroker(ctx, kind)
 		if err != nil {
 			return err
 		}
 		brokers = append(brokers, b)
-		if err := b.start(anywhere); err != nil {
+		if err := b.start(anyCPU); err != nil {
 			return err
 		}
 		if err := b.await(ctx); err != nil {
@@ -49,17 +49,17 @@ func (s *suite) start(ctx context.Context) error {
 	}
 	for round := range s.options.rounds {
 		for _, b := range order(round, brokers) {
-			if err := settle(); err != nil {
+			if err := prepareMachine(); err != nil {
 				return err
 			}
 			begin := time.Now()
-			if err := b.start(anywhere); err != nil {
+			if err := b.start(anyCPU); err != nil {
 				return err
 			}
 			if err := firstAck(ctx, b); err != nil {
 				return err
 			}
-			s.note(measurement{Metric: groupStart, Broker: b.kind, Round: round, Value: time.Since(begin).Seconds() * 1e3})
+			s.record(measurement{Metric: groupStart, Broker: b.kind, Round: round, Value: time.Since(begin).Seconds() * 1e3})
 			if err := b.await(ctx); err != nil {
 				return err
 			}
@@ -93,13 +93,13 @@ func createTopic(ctx context.Context, b *broker, topic string, partitions int32)
 		if err == nil && offsets.Error() == nil {
 			return nil
 		}
-		if err := wait(ctx, awaitPause); err != nil {
+		if err := wait(ctx, pollInterval); err != nil {
 			return err
 		}
 	}
 }
 
-// firstAck produces one record as soon as the broker takes it.
+// firstAck tries to produce one record until the broker acknowledges it.
 func firstAck(ctx context.Context, b *broker) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
@@ -110,15 +110,15 @@ func firstAck(ctx context.Context, b *broker) error {
 		}
 		select {
 		case <-b.exited:
-			return fmt.Errorf("%s has ended\n%s", b.kind, b.output())
+			return fmt.Errorf("%s exited\n%s", b.kind, b.output())
 		case <-ctx.Done():
-			return fmt.Errorf("%s acknowledges nothing: %w\n%s", b.kind, err, b.output())
-		case <-time.After(retryPause):
+			return fmt.Errorf("%s did not acknowledge a record: %w\n%s", b.kind, err, b.output())
+		case <-time.After(retryDelay):
 		}
 	}
 }
 
-// tryFirst connects and produces until the connection fails.
+// tryFirst connects and produces one record. It retries retriable error codes, but not connection errors.
 func tryFirst(ctx context.Context, b *broker) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -127,7 +127,7 @@ func tryFirst(ctx context.Context, b *broker) error {
 		return err
 	}
 	req, resp := kmsg.NewPtrProduceRequest(), kmsg.NewPtrProduceResponse()
-	const named = 12 // The last version that names topics: ids are not known yet.
+	const named = 12 // Version 12 is the last version of Produce that uses topic names. The topic ID is not known yet.
 	req.SetVersion(min(conn.Version(req), named))
 	req.Acks, req.TimeoutMillis = -1, 10_000
 	topic := kmsg.NewProduceRequestTopic()
@@ -145,14 +145,14 @@ func tryFirst(ctx context.Context, b *broker) error {
 		if !kerr.IsRetriable(err) {
 			return err
 		}
-		if err := wait(ctx, retryPause); err != nil {
+		if err := wait(ctx, retryDelay); err != nil {
 			return err
 		}
 	}
 	return ctx.Err()
 }
 
-// onePartition is a batch of one record of 100 bytes for a partition.
+// onePartition returns the produce data for one 100-byte record in the given partition.
 func onePartition(partition int32) kmsg.ProduceRequestTopicPartition {
 	builder := record.NewBuilder(record.NewOptions(0))
 	builder.Append(time.Now().UnixMilli(), nil, make([]byte, 100))
@@ -161,15 +161,15 @@ func onePartition(partition int32) kmsg.ProduceRequestTopicPartition {
 	return p
 }
 
-// Idle nodes are left alone before their CPU counts, and for how long it counts.
+// An idle node runs for idleSettle before its CPU time is sampled over idleSample.
 const (
-	idleCalm   = 15 * time.Second
+	idleSettle = 15 * time.Second
 	idleSample = 15 * time.Second
 	idleRounds = 3
 )
 
-// idle measures nodes that have just started and have nothing to do. Both are idle
-// at the same time: nothing that either does is measured by the clock.
+// idle measures the memory and CPU usage of freshly started nodes without clients. Both brokers run at the same time,
+// which is safe because no elapsed time is measured.
 func (s *suite) idle(ctx context.Context) error {
 	for round := range min(s.options.rounds, idleRounds) {
 		if err := s.idleRound(ctx, round); err != nil {
@@ -188,14 +188,14 @@ func (s *suite) idleRound(ctx context.Context, round int) (err error) {
 			return err
 		}
 		brokers = append(brokers, b)
-		if err := b.start(anywhere); err != nil {
+		if err := b.start(anyCPU); err != nil {
 			return err
 		}
 		if err := b.await(ctx); err != nil {
 			return err
 		}
 	}
-	if err := wait(ctx, idleCalm); err != nil {
+	if err := wait(ctx, idleSettle); err != nil {
 		return err
 	}
 	before := make([]loadgen.Process, len(brokers))
@@ -212,9 +212,9 @@ func (s *suite) idleRound(ctx context.Context, round int) (err error) {
 		if err != nil {
 			return err
 		}
-		s.note(measurement{Metric: "idle-rss", Broker: b.kind, Round: round, Value: float64(after.RSS) / (1 << 20)})
+		s.record(measurement{Metric: "idle-rss", Broker: b.kind, Round: round, Value: float64(after.RSS) / (1 << 20)})
 		share := (after.CPUSeconds - before[i].CPUSeconds) / idleSample.Seconds()
-		s.note(measurement{Metric: "idle-cpu", Broker: b.kind, Round: round, Value: share * 100})
+		s.record(measurement{Metric: "idle-cpu", Broker: b.kind, Round: round, Value: share * 100})
 	}
 	return nil
 }

@@ -17,11 +17,11 @@ import (
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
 
-// suite is one run.
+// suite is the state of one benchmark run.
 type suite struct {
 	options      options
 	installation *installation
-	raw          *raw
+	results      *runResults
 }
 
 func newSuite(ctx context.Context, o options, dir string) (*suite, error) {
@@ -30,7 +30,7 @@ func newSuite(ctx context.Context, o options, dir string) (*suite, error) {
 		return nil, err
 	}
 	if _, err := os.Stat(o.moldau); err != nil {
-		return nil, fmt.Errorf("%w; `make build` builds it", err)
+		return nil, fmt.Errorf("%w; run `make build` first", err)
 	}
 	version, err := exec.CommandContext(ctx, o.moldau, "version").Output()
 	if err != nil {
@@ -38,7 +38,7 @@ func newSuite(ctx context.Context, o options, dir string) (*suite, error) {
 	}
 	return &suite{
 		options: o, installation: &installation{kafka: install, moldau: o.moldau, dir: dir},
-		raw: &raw{
+		results: &runResults{
 			Schema: schema, Started: time.Now().UTC(), Machine: thisMachine(dir), Rounds: o.rounds, Properties: kafkaDefaults,
 			KafkaFlags: apachekafka.StartScriptFlags,
 			Versions:   map[string]string{moldau: strings.TrimSpace(string(version)), kafka: "Apache Kafka " + install.Version()},
@@ -46,14 +46,13 @@ func newSuite(ctx context.Context, o options, dir string) (*suite, error) {
 	}, nil
 }
 
-// group is a group of rows whose brokers run under load, in turns.
+// group is a benchmark group that alternates its load between two running brokers.
 type group struct {
 	name string
 	run  func(ctx context.Context, b *broker, round int) error
 }
 
-// run measures the groups that were asked for. One that fails does not keep the
-// others from being measured.
+// run runs the selected benchmark groups. If one group fails, the remaining groups still run.
 func (s *suite) run(ctx context.Context) error {
 	loaded := slices.DeleteFunc([]group{
 		{groupProduce, s.produce},
@@ -62,7 +61,7 @@ func (s *suite) run(ctx context.Context) error {
 		{groupFlush, s.flush},
 		{groupEndToEnd, s.endToEnd},
 		{groupTransactions, s.transactions},
-	}, func(g group) bool { return !s.wanted(g.name) })
+	}, func(g group) bool { return !s.selected(g.name) })
 	var failed error
 	if len(loaded) > 0 {
 		failed = s.runPinned(ctx, loaded)
@@ -85,18 +84,18 @@ func (s *suite) run(ctx context.Context) error {
 		{groupReplicated, s.replicated},
 		{groupFailover, s.failover},
 	} {
-		if !s.wanted(g.name) || ctx.Err() != nil {
+		if !s.selected(g.name) || ctx.Err() != nil {
 			continue
 		}
-		s.tell("%s", g.name)
+		s.logf("%s", g.name)
 		if err := g.run(ctx); err != nil {
-			failed = errors.Join(failed, s.failed(g.name, err))
+			failed = errors.Join(failed, s.recordFailure(g.name, err))
 		}
 	}
 	return errors.Join(failed, ctx.Err())
 }
 
-// runPinned measures groups on the same two brokers.
+// runPinned runs several benchmark groups on one pair of pinned brokers.
 func (s *suite) runPinned(ctx context.Context, groups []group) (err error) {
 	pair, err := s.warmPair(ctx, s.installation.newBroker, s.warm)
 	defer func() { err = errors.Join(err, remove(pair)) }()
@@ -104,8 +103,8 @@ func (s *suite) runPinned(ctx context.Context, groups []group) (err error) {
 		return err
 	}
 	for _, g := range groups {
-		if failed := s.inTurns(ctx, pair, g); failed != nil {
-			err = errors.Join(err, s.failed(g.name, failed))
+		if failed := s.alternate(ctx, pair, g); failed != nil {
+			err = errors.Join(err, s.recordFailure(g.name, failed))
 		}
 		if ctx.Err() != nil {
 			break
@@ -114,33 +113,33 @@ func (s *suite) runPinned(ctx context.Context, groups []group) (err error) {
 	return err
 }
 
-// forgetDeleted returns a measurement that makes many files a file system that does not
-// pay for the files that others have deleted: those of earlier groups and runs. If that is not
-// granted, the raw data and the page say so.
-func (s *suite) forgetDeleted(group string) {
+// dropCachesFor drops the kernel's caches before a benchmark that creates many files, so that files deleted by earlier
+// benchmarks do not slow it down. If that fails, it adds a note to the results.
+func (s *suite) dropCachesFor(group string) {
 	err := dropCaches()
 	if err == nil {
 		return
 	}
-	note := fmt.Sprintf("%s: the system's caches were not dropped before each round (%v), so that files deleted before may have slowed the making of new ones.", group, err)
-	if !slices.Contains(s.raw.Notes, note) {
-		s.tell("%s", note)
-		s.raw.Notes = append(s.raw.Notes, note)
+	note := fmt.Sprintf("%s: the kernel's caches could not be dropped before each round (%v), so previously deleted files may have slowed down file creation.", group, err)
+	if !slices.Contains(s.results.Notes, note) {
+		s.logf("%s", note)
+		s.results.Notes = append(s.results.Notes, note)
 	}
 }
 
-// failed notes that a group failed, for the raw data and the page.
-func (s *suite) failed(group string, err error) error {
+// recordFailure logs the failure of a group and adds it to the notes of the results. It returns err with the group's
+// name.
+func (s *suite) recordFailure(group string, err error) error {
 	err = fmt.Errorf("%s: %w", group, err)
-	s.tell("FAILED %v", err)
+	s.logf("FAILED %v", err)
 	first, _, _ := strings.Cut(err.Error(), "\n")
-	s.raw.Notes = append(s.raw.Notes, "failed: "+first)
+	s.results.Notes = append(s.results.Notes, "failed: "+first)
 	return err
 }
 
-func (s *suite) wanted(group string) bool { return slices.Contains(s.options.groups, group) }
+func (s *suite) selected(group string) bool { return slices.Contains(s.options.groups, group) }
 
-// kinds are the brokers that are measured.
+// kinds returns the broker implementations to measure.
 func (s *suite) kinds() []string {
 	if s.options.skipKafka {
 		return []string{moldau}
@@ -148,17 +147,17 @@ func (s *suite) kinds() []string {
 	return []string{kafka, moldau}
 }
 
-// order returns the brokers of a round: every round begins with the other one.
-func order[T any](round int, of []T) []T {
-	of = slices.Clone(of)
+// order returns a copy of items that is reversed in odd rounds, so that the brokers take turns going first.
+func order[T any](round int, items []T) []T {
+	items = slices.Clone(items)
 	if round%2 == 1 {
-		slices.Reverse(of)
+		slices.Reverse(items)
 	}
-	return of
+	return items
 }
 
-// warmPair starts both brokers, pinned, and puts them under load until the JVM has
-// compiled what it will run. Both get the same.
+// warmPair starts both brokers pinned, warms them up, and pauses them. Both receive the same warm-up load, which lets
+// the JVM compile its hot paths.
 func (s *suite) warmPair(ctx context.Context, create func(context.Context, string) (*broker, error), warm func(context.Context, *broker) error) ([]*broker, error) {
 	var pair []*broker
 	for _, kind := range s.kinds() {
@@ -173,9 +172,9 @@ func (s *suite) warmPair(ctx context.Context, create func(context.Context, strin
 		if err := b.await(ctx); err != nil {
 			return pair, err
 		}
-		s.tell("warm %s up", kind)
+		s.logf("warming up %s", kind)
 		if err := warm(ctx, b); err != nil {
-			return pair, fmt.Errorf("warm %s up: %w", kind, err)
+			return pair, fmt.Errorf("warm up %s: %w", kind, err)
 		}
 		if err := b.pause(); err != nil {
 			return pair, err
@@ -184,22 +183,22 @@ func (s *suite) warmPair(ctx context.Context, create func(context.Context, strin
 	return pair, nil
 }
 
-// warm runs a little of every load that will be measured.
+// warm briefly runs each kind of load that the selected groups measure.
 func (s *suite) warm(ctx context.Context, b *broker) error {
 	loads := [][]string{{"produce", "--bytes", s.options.warmup, "--warmup", "0s"}}
-	if s.wanted(groupFetch) {
+	if s.selected(groupFetch) {
 		loads = append(loads, append(s.fetchArgs(8), "-d", "10s", "--warmup", "0s"))
 	}
-	if s.wanted(groupRequests) || s.wanted(groupFlush) {
+	if s.selected(groupRequests) || s.selected(groupFlush) {
 		loads = append(loads, []string{"requests", "-c", "100", "-d", "10s", "--warmup", "0s"})
 	}
-	if s.wanted(groupFlush) {
+	if s.selected(groupFlush) {
 		loads = append(loads, []string{"requests", "-d", "3s", "--warmup", "0s", "--config", "flush.messages=1"})
 	}
-	if s.wanted(groupEndToEnd) {
+	if s.selected(groupEndToEnd) {
 		loads = append(loads, []string{"e2e", "-d", "8s", "--warmup", "0s", "--rate", "30000", "--config", keepFiles})
 	}
-	if s.wanted(groupTransactions) {
+	if s.selected(groupTransactions) {
 		loads = append(loads, []string{"requests", "--transaction", "0s", "-d", "40s", "--warmup", "0s"})
 	}
 	for _, args := range loads {
@@ -210,12 +209,11 @@ func (s *suite) warm(ctx context.Context, b *broker) error {
 	return nil
 }
 
-// inTurns runs one group of rows in rounds on each broker, while the other one
-// is paused.
-func (s *suite) inTurns(ctx context.Context, pair []*broker, g group) error {
+// alternate runs all rounds of a group on each broker in turn, while the other broker is paused.
+func (s *suite) alternate(ctx context.Context, pair []*broker, g group) error {
 	for round := range s.options.rounds {
 		for _, b := range order(round, pair) {
-			s.tell("%s, round %d of %d: %s", g.name, round+1, s.options.rounds, b.kind)
+			s.logf("%s, round %d of %d: %s", g.name, round+1, s.options.rounds, b.kind)
 			syncDisks()
 			if err := b.resume(ctx); err != nil {
 				return err
@@ -228,14 +226,14 @@ func (s *suite) inTurns(ctx context.Context, pair []*broker, g group) error {
 	return nil
 }
 
-// settle returns a measurement a machine that does not pay for what was there before:
-// nothing that waits to be written, and memory to write to.
-func settle() error {
+// prepareMachine flushes dirty pages and prefaults memory, so that earlier activity does not affect the next
+// measurement.
+func prepareMachine() error {
 	syncDisks()
-	return touchMemory(written)
+	return prefaultMemory(maxWriteVolume)
 }
 
-// remove ends brokers and removes their directories.
+// remove kills the brokers and deletes their directories.
 func remove(brokers []*broker) error {
 	var err error
 	for _, b := range brokers {
@@ -244,21 +242,23 @@ func remove(brokers []*broker) error {
 	return err
 }
 
-// load runs `moldau bench` on the load's processor. Round -1 is not kept.
+// load runs `moldau bench` against b, pinned to the load generator's CPU. The result of round -1 (the warm-up) is not
+// stored.
 func (s *suite) load(ctx context.Context, b *broker, name string, round int, args ...string) (*loadgen.Result, error) {
 	return s.loadOn(ctx, []*broker{b}, s.options.loadCore, name, round, args...)
 }
 
-// loadOn is load for the brokers of one cluster, on that processor or anywhere.
+// loadOn is like load, but runs against the brokers of one cluster. pin is the CPU to run on, or anyCPU.
 func (s *suite) loadOn(ctx context.Context, brokers []*broker, pin int, name string, round int, args ...string) (*loadgen.Result, error) {
-	if err := touchMemory(written); err != nil {
+	if err := prefaultMemory(maxWriteVolume); err != nil {
 		return nil, err
 	}
-	return s.loadAtOnce(ctx, brokers, pin, name, round, args...)
+	return s.loadWithoutPrefault(ctx, brokers, pin, name, round, args...)
 }
 
-// loadAtOnce is loadOn for a load that writes to the memory which the one before has just left.
-func (s *suite) loadAtOnce(ctx context.Context, brokers []*broker, pin int, name string, round int, args ...string) (*loadgen.Result, error) {
+// loadWithoutPrefault is like loadOn but does not prefault memory. Use it if the previous load has just released enough
+// memory.
+func (s *suite) loadWithoutPrefault(ctx context.Context, brokers []*broker, pin int, name string, round int, args ...string) (*loadgen.Result, error) {
 	b := brokers[0]
 	args = append([]string{"bench", args[0], "-b", b.addr, "-o", "json"}, args[1:]...)
 	for _, each := range brokers {
@@ -279,36 +279,35 @@ func (s *suite) loadAtOnce(ctx context.Context, brokers []*broker, pin int, name
 		return nil, fmt.Errorf("moldau %s: %w", strings.Join(args, " "), err)
 	}
 	if result.Missing > 0 {
-		return nil, fmt.Errorf("moldau %s: %d records were acknowledged and never came", strings.Join(args, " "), result.Missing)
+		return nil, fmt.Errorf("moldau %s: %d acknowledged records were never received", strings.Join(args, " "), result.Missing)
 	}
 	if round >= 0 {
-		s.raw.Loads = append(s.raw.Loads, load{Name: name, Broker: b.kind, Round: round, Result: json.RawMessage(bytes.Clone(stdout.Bytes()))})
+		s.results.Loads = append(s.results.Loads, load{Name: name, Broker: b.kind, Round: round, Result: json.RawMessage(bytes.Clone(stdout.Bytes()))})
 	}
 	return result, nil
 }
 
-// note keeps a number.
-func (s *suite) note(m measurement) {
-	s.raw.Measurements = append(s.raw.Measurements, m)
-	s.tell("  %s of %s: %.4g", m.Metric, m.Broker, m.Value)
+// record stores and logs a measurement.
+func (s *suite) record(m measurement) {
+	s.results.Measurements = append(s.results.Measurements, m)
+	s.logf("  %s of %s: %.4g", m.Metric, m.Broker, m.Value)
 }
 
-// tell tells how far the run is.
-func (s *suite) tell(format string, args ...any) {
-	fmt.Fprintf(os.Stderr, "%5.0fs  %s\n", time.Since(s.raw.Started).Seconds(), fmt.Sprintf(format, args...))
+// logf prints a progress message with the time since the start of the run.
+func (s *suite) logf(format string, args ...any) {
+	fmt.Fprintf(os.Stderr, "%5.0fs  %s\n", time.Since(s.results.Started).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// save writes the raw file, prints the table, and writes the page if all groups ran
-// or it was asked for.
+// save writes the result file and prints the table. It also regenerates the page if all groups ran or -write is set.
 func (s *suite) save() error {
-	s.raw.Seconds = time.Since(s.raw.Started).Seconds()
-	file, err := s.raw.save(s.options.results)
+	s.results.Seconds = time.Since(s.results.Started).Seconds()
+	file, err := s.results.save(s.options.results)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintln(os.Stderr, "raw data:", filepath.ToSlash(file))
-	fmt.Print(table(measured(outcomes([]*raw{s.raw}))))
-	if !s.options.writesPages {
+	fmt.Fprintln(os.Stderr, "results:", filepath.ToSlash(file))
+	fmt.Print(table(measured(outcomes([]*runResults{s.results}))))
+	if !s.options.writePage {
 		return nil
 	}
 	return writePage(s.options.page, s.options.results)

@@ -11,34 +11,34 @@ import (
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
-// outcome is what a row has come to.
+// outcome holds the latest results for one row of the table.
 type outcome struct {
 	row  row
-	raw  *raw
+	run  *runResults
 	ours loadgen.Spread
-	// theirs is Apache Kafka's, if it was measured.
+	// theirs holds Apache Kafka's results, if it was measured.
 	theirs loadgen.Spread
-	// rounds are how often each was measured; beyond says that a measurement was given
-	// up, so that the median is at least this.
-	ourRounds, theirRounds   int
-	oursBeyond, theirsBeyond bool
+	// The rounds fields count the measurements of each broker. The TimedOut fields indicate that a measurement timed
+	// out, so the median is a lower bound.
+	ourRounds, theirRounds       int
+	oursTimedOut, theirsTimedOut bool
 }
 
-// outcomes gives what the newest run that has a row says of it. Rows that nobody
-// ever measured have no rounds.
-func outcomes(raws []*raw) []outcome {
+// outcomes returns, for each row, the results of the newest run that measured it. A row that was never measured has
+// zero rounds.
+func outcomes(results []*runResults) []outcome {
 	all := make([]outcome, 0, len(rows))
 	for _, r := range rows {
 		o := outcome{row: r}
-		for _, run := range slices.Backward(raws) {
-			ours, oursBeyond := run.values(r.metric, moldau)
+		for _, run := range slices.Backward(results) {
+			ours, oursTimedOut := run.values(r.metric, moldau)
 			if len(ours) == 0 {
 				continue
 			}
-			theirs, theirsBeyond := run.values(r.metric, kafka)
+			theirs, theirsTimedOut := run.values(r.metric, kafka)
 			o = outcome{
-				row: r, raw: run, ours: loadgen.NewSpread(ours), theirs: loadgen.NewSpread(theirs),
-				ourRounds: len(ours), theirRounds: len(theirs), oursBeyond: oursBeyond, theirsBeyond: theirsBeyond,
+				row: r, run: run, ours: loadgen.NewSpread(ours), theirs: loadgen.NewSpread(theirs),
+				ourRounds: len(ours), theirRounds: len(theirs), oursTimedOut: oursTimedOut, theirsTimedOut: theirsTimedOut,
 			}
 			break
 		}
@@ -47,25 +47,23 @@ func outcomes(raws []*raw) []outcome {
 	return all
 }
 
-// measured leaves out what nobody measured.
+// measured returns only the outcomes that have measurements.
 func measured(all []outcome) []outcome {
-	return slices.DeleteFunc(slices.Clone(all), func(o outcome) bool { return o.raw == nil })
+	return slices.DeleteFunc(slices.Clone(all), func(o outcome) bool { return o.run == nil })
 }
 
-// values are the numbers of a row, in the order of the rounds; beyond says that one
-// of them was given up.
-func (r *raw) values(metric, broker string) (values []float64, beyond bool) {
+// values returns a broker's measurements of a metric in round order, and reports whether any of them timed out.
+func (r *runResults) values(metric, broker string) (values []float64, timedOut bool) {
 	for _, m := range r.Measurements {
 		if m.Metric == metric && m.Broker == broker {
 			values = append(values, m.Value)
-			beyond = beyond || m.AtLeast
+			timedOut = timedOut || m.AtLeast
 		}
 	}
-	return values, beyond
+	return values, timedOut
 }
 
-// ratio is how many times better Moldau's median is than Apache Kafka's; 0 if
-// either is missing.
+// ratio returns the factor by which Moldau's median is better than Apache Kafka's, or 0 if either is missing or zero.
 func (o outcome) ratio() float64 {
 	if o.theirRounds == 0 || o.ours.Median == 0 || o.theirs.Median == 0 {
 		return 0
@@ -76,10 +74,10 @@ func (o outcome) ratio() float64 {
 	return o.theirs.Median / o.ours.Median
 }
 
-// met reports whether the target is reached; known is false without Apache Kafka.
+// met reports whether the target is met. known is false if a required measurement is missing.
 func (o outcome) met() (met, known bool) {
 	t := o.row.target
-	if o.raw == nil {
+	if o.run == nil {
 		return false, false
 	}
 	if t.most > 0 {
@@ -92,11 +90,12 @@ func (o outcome) met() (met, known bool) {
 	return ratio >= t.times, ratio > 0
 }
 
-// verdict says whether the target is reached, and if not how much is missing.
-func (o outcome) verdict() string {
+// status returns the text of the table's status column: whether the target is met and, if not, by how much it is
+// missed.
+func (o outcome) status() string {
 	met, known := o.met()
 	switch {
-	case o.raw == nil:
+	case o.run == nil:
 		return "**not measured**"
 	case !known:
 		return "not compared"
@@ -107,12 +106,12 @@ func (o outcome) verdict() string {
 	case o.row.target.most > 0:
 		return fmt.Sprintf("**missed** by a factor of %.2f", o.ours.Median/o.row.target.most)
 	default:
-		return fmt.Sprintf("**missed**: %.0f %% of the way", 100*o.ratio()/o.row.target.times)
+		return fmt.Sprintf("**missed**: %.0f %% of the target", 100*o.ratio()/o.row.target.times)
 	}
 }
 
-// wanted writes the target.
-func (o outcome) wanted() string {
+// formatTarget returns the text of the table's target column.
+func (o outcome) formatTarget() string {
 	t := o.row.target
 	switch {
 	case t.most > 0:
@@ -126,8 +125,8 @@ func (o outcome) wanted() string {
 	}
 }
 
-// reached writes the ratio, as Moldau to Apache Kafka.
-func (o outcome) reached() string {
+// formatRatio returns the ratio of the medians in the form "Moldau : Apache Kafka".
+func (o outcome) formatRatio() string {
 	ratio := o.ratio()
 	switch {
 	case ratio == 0:
@@ -139,21 +138,21 @@ func (o outcome) reached() string {
 	}
 }
 
-// table writes the outcomes as Markdown.
+// table formats the outcomes as a Markdown table.
 func table(all []outcome) string {
 	var b strings.Builder
-	b.WriteString("| | unit | target, Moldau : Kafka | Moldau | Apache Kafka | reached | verdict |\n|---|---|---|---|---|---|---|\n")
+	b.WriteString("| Benchmark | Unit | Target | Moldau | Apache Kafka | Moldau : Kafka | Status |\n|---|---|---|---|---|---|---|\n")
 	for _, o := range all {
-		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s | %s |\n", o.row.title, o.row.unit, o.wanted(),
-			spread(o.ours, o.ourRounds, o.oursBeyond), spread(o.theirs, o.theirRounds, o.theirsBeyond), o.reached(), o.verdict())
+		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s | %s |\n", o.row.title, o.row.unit, o.formatTarget(),
+			spread(o.ours, o.ourRounds, o.oursTimedOut), spread(o.theirs, o.theirRounds, o.theirsTimedOut), o.formatRatio(), o.status())
 	}
 	return b.String()
 }
 
-// spread writes a median, and the range and the rounds behind it.
-func spread(s loadgen.Spread, rounds int, beyond bool) string {
+// spread formats a median, followed by the range and the number of rounds.
+func spread(s loadgen.Spread, rounds int, timedOut bool) string {
 	more := ""
-	if beyond {
+	if timedOut {
 		more = "more than "
 	}
 	switch rounds {
@@ -166,7 +165,8 @@ func spread(s loadgen.Spread, rounds int, beyond bool) string {
 	}
 }
 
-// number writes three significant digits, and whole numbers with commas.
+// number formats n with two or three significant digits. Values of 100 or more are rounded to integers with thousands
+// separators.
 func number(n float64) string {
 	a := math.Abs(n)
 	switch {
@@ -190,9 +190,9 @@ func number(n float64) string {
 	return text
 }
 
-// writePage writes the page from the newest results of every row.
+// writePage generates the performance page from the latest results of every row.
 func writePage(page, results string) error {
-	raws, err := readRaws(results)
+	raws, err := readResults(results)
 	if err != nil {
 		return err
 	}
@@ -202,30 +202,30 @@ func writePage(page, results string) error {
 	return os.WriteFile(page, []byte(pageOf(raws)), 0o644)
 }
 
-// pageOf is the page's text.
-func pageOf(raws []*raw) string {
+// pageOf returns the Markdown text of the performance page.
+func pageOf(results []*runResults) string {
 	var b strings.Builder
 	b.WriteString(pageHead)
-	all := outcomes(raws)
+	all := outcomes(results)
 	b.WriteString(table(all))
 	b.WriteString("\n" + tally(all) + "\n")
-	runs(&b, raws, all)
+	writeRuns(&b, results, all)
 	b.WriteString(pageFoot)
 	return b.String()
 }
 
-// runs tells of the runs that the outcomes come from.
-func runs(b *strings.Builder, raws []*raw, all []outcome) {
+// writeRuns writes a table of the runs from which the outcomes were taken, followed by their notes.
+func writeRuns(b *strings.Builder, results []*runResults, all []outcome) {
 	if len(measured(all)) == 0 {
 		return
 	}
-	b.WriteString("\n## The runs behind it\n\n")
-	b.WriteString("| run | rows | machine | versions | took |\n|---|---|---|---|---|\n")
+	b.WriteString("\n## Benchmark runs\n\n")
+	b.WriteString("| Run | Benchmark groups | Machine | Versions | Duration |\n|---|---|---|---|---|\n")
 	var notes []string
-	for _, r := range raws {
+	for _, r := range results {
 		var used []string
 		for _, o := range all {
-			if o.raw == r && !slices.Contains(used, o.row.group) {
+			if o.run == r && !slices.Contains(used, o.row.group) {
 				used = append(used, o.row.group)
 			}
 		}
@@ -233,17 +233,17 @@ func runs(b *strings.Builder, raws []*raw, all []outcome) {
 			continue
 		}
 		name := r.Started.UTC().Format("2006-01-02T150405Z")
-		fmt.Fprintf(b, "| [%s](../test/perf/results/%s.json) | %s | %s, %d processors, %d GiB, %s, %s %s | %s; %s | %.0f min |\n", name, name, strings.Join(used, " "),
+		fmt.Fprintf(b, "| [%s](../test/perf/results/%s.json) | %s | %s, %d CPUs, %d GiB, %s, %s %s | %s; %s | %.0f min |\n", name, name, strings.Join(used, " "),
 			r.Machine.CPU, r.Machine.Processors, r.Machine.MemoryGiB, r.Machine.FileSystem, r.Machine.OS, r.Machine.Kernel,
 			r.Versions[moldau], r.Versions[kafka], r.Seconds/60)
 		notes = append(notes, r.Notes...)
 	}
 	for _, note := range notes {
-		b.WriteString("\n" + note + "\n")
+		fmt.Fprintf(b, "\nNote: %s\n", note)
 	}
 }
 
-// tally counts the verdicts.
+// tally returns a sentence that states how many targets are met.
 func tally(all []outcome) string {
 	met := 0
 	for _, o := range all {

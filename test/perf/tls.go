@@ -10,10 +10,11 @@ import (
 	process "moldau.dev/moldau/test/harness/moldau"
 )
 
-// cipherSuite is the one that Apache Kafka prefers. Moldau would choose AES-128, which is cheaper.
+// cipherSuite is the suite that Apache Kafka prefers. Moldau would otherwise choose the cheaper AES-128, which would
+// make the comparison unfair.
 const cipherSuite = "TLS_AES_256_GCM_SHA384"
 
-// encrypted measures produce and fetch over TLS, on brokers of their own.
+// encrypted measures produce and fetch over TLS, on a dedicated pair of brokers.
 func (s *suite) encrypted(ctx context.Context) (err error) {
 	certs := filepath.Join(s.installation.dir, "certs")
 	if out, err := exec.CommandContext(ctx, s.options.moldau, "certs", "node", "localhost", "--dir", certs).CombinedOutput(); err != nil {
@@ -21,7 +22,7 @@ func (s *suite) encrypted(ctx context.Context) (err error) {
 	}
 	sslAddrs := map[*broker]string{}
 	both := func(ctx context.Context, b *broker, round int, volume string) error {
-		for i, args := range [][]string{{"produce", "-p", "8", "--bytes", volume}, append(s.fetchArgs(8), "-d", s.options.seconds.String())} {
+		for i, args := range [][]string{{"produce", "-p", "8", "--bytes", volume}, append(s.fetchArgs(8), "-d", s.options.duration.String())} {
 			name := []string{"tls-produce", "tls-fetch"}[i]
 			secured := *b
 			secured.addr = sslAddrs[b]
@@ -31,7 +32,7 @@ func (s *suite) encrypted(ctx context.Context) (err error) {
 				return err
 			}
 			if round >= 0 {
-				s.note(measurement{Metric: name, Broker: b.kind, Round: round, Value: r.Broker.CPUSecondsPerGB})
+				s.record(measurement{Metric: name, Broker: b.kind, Round: round, Value: r.Broker.CPUSecondsPerGB})
 			}
 		}
 		return nil
@@ -53,5 +54,5 @@ func (s *suite) encrypted(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	return s.inTurns(ctx, pair, group{groupTLS, func(ctx context.Context, b *broker, round int) error { return both(ctx, b, round, produced) }})
+	return s.alternate(ctx, pair, group{groupTLS, func(ctx context.Context, b *broker, round int) error { return both(ctx, b, round, produceVolume) }})
 }

@@ -57,9 +57,9 @@ func (s *suite) unused(ctx context.Context) (err error) {
 			}
 			later, larger = append(later, ms[1]-ms[0]), append(larger, mib[1]-mib[0])
 		}
-		s.note(measurement{Metric: "unused-rss", Broker: moldau, Round: round, Value: middleOf(larger)})
-		s.note(measurement{Metric: "unused-start", Broker: moldau, Round: round, Value: middleOf(later)})
-		s.note(measurement{Metric: "unused-binary", Broker: moldau, Round: round, Value: sizes[1] - sizes[0]})
+		s.record(measurement{Metric: "unused-rss", Broker: moldau, Round: round, Value: middleOf(larger)})
+		s.record(measurement{Metric: "unused-start", Broker: moldau, Round: round, Value: middleOf(later)})
+		s.record(measurement{Metric: "unused-binary", Broker: moldau, Round: round, Value: sizes[1] - sizes[0]})
 	}
 	return nil
 }
@@ -67,7 +67,7 @@ func (s *suite) unused(ctx context.Context) (err error) {
 func middleOf(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
 
 func startWithTopic(ctx context.Context, b *broker, topic string, partitions int32) error {
-	if err := b.start(anywhere); err != nil {
+	if err := b.start(anyCPU); err != nil {
 		return err
 	}
 	if err := b.await(ctx); err != nil {
@@ -79,7 +79,7 @@ func startWithTopic(ctx context.Context, b *broker, topic string, partitions int
 // startOnce returns the time to the first acknowledged record, and the resident memory then.
 func (s *suite) startOnce(ctx context.Context, b *broker) (ms, mib float64, err error) {
 	began := time.Now()
-	if err := b.start(anywhere); err != nil {
+	if err := b.start(anyCPU); err != nil {
 		return 0, 0, err
 	}
 	if err := firstAck(ctx, b); err != nil {
