@@ -2,7 +2,9 @@
 
 import assert from "node:assert/strict";
 import { execSync } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { launch } from "./browser.js";
 import { simulatedUser } from "./user.js";
 
@@ -18,9 +20,18 @@ const { activate, fill, expectText, expectNoText, checkPage, report } = simulate
 const externalRequests = [];
 page.on("request", (r) => r.url().startsWith(base) || externalRequests.push(r.url()));
 
-const shell = (line) => execSync(line, { encoding: "utf8", stdio: "pipe" });
+// The commands that the console shows connect to the SASL listener, so they need the credentials of a user.
+const configDir = mkdtempSync(join(tmpdir(), "moldau-console-"));
+const adminConfig = join(configDir, "admin.properties");
+writeFileSync(
+  adminConfig,
+  "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\nsasl.username=admin\nsasl.password=secret\n",
+);
+
+const shell = (line, env) => execSync(line, { encoding: "utf8", stdio: "pipe", env: { ...process.env, ...env } });
 /** Runs the first command that the page shows. */
-const runShownCommand = async () => shell(await page.locator(".shell code").first().textContent());
+const runShownCommand = async () =>
+  shell(await page.locator(".shell code").first().textContent(), { MOLDAU_CONFIG: adminConfig });
 const expectHeading = (title) => page.getByRole("heading", { level: 1, name: title, exact: true }).waitFor();
 const expectFormClosed = () => page.locator("form.action").waitFor({ state: "detached" });
 
@@ -360,6 +371,7 @@ try {
   console.log(`at ${page.url()}:\n${(await page.locator("body").innerText()).slice(0, 1500)}`, report().failures);
   throw error;
 } finally {
+  rmSync(configDir, { recursive: true });
   await browser.close();
 }
 assert.deepEqual([...report().failures, ...externalRequests], []);
