@@ -202,7 +202,7 @@ func (b *broker) output() string {
 const (
 	awaitTimeout = 3 * time.Minute
 	pollInterval = 100 * time.Millisecond
-	// settleDelay gives a broker time to finish its background startup work after it starts to serve requests.
+	// settleDelay allows a broker to finish its background startup work after it starts to serve requests.
 	settleDelay = time.Second
 )
 

@@ -56,12 +56,12 @@ func (s *suite) membersOf(ctx context.Context, kind string, round int) (err erro
 	if err := b.await(ctx); err != nil {
 		return err
 	}
-	crowd := &memberTracker{addr: b.addr}
+	tracker := &memberTracker{addr: b.addr}
 	running, stop := context.WithCancel(ctx)
 	defer stop()
 	group, running := errgroup.WithContext(running)
 	for i := range classicGroups * membersEach {
-		m := &member{memberTracker: crowd, topic: "orders", group: fmt.Sprintf("bench-%03d", i/membersEach)}
+		m := &member{memberTracker: tracker, topic: "orders", group: fmt.Sprintf("bench-%03d", i/membersEach)}
 		group.Go(func() error { return m.run(running) })
 	}
 	defer func() {
@@ -70,11 +70,11 @@ func (s *suite) membersOf(ctx context.Context, kind string, round int) (err erro
 			err = errors.Join(err, ended)
 		}
 	}()
-	crowd.incarnation.Store(1)
-	if err := crowd.awaitStable(running, 1); err != nil {
+	tracker.incarnation.Store(1)
+	if err := tracker.awaitStable(running, 1); err != nil {
 		return err
 	}
-	crowd.incarnation.Store(0)
+	tracker.incarnation.Store(0)
 	if err := s.stopWithin(ctx, b); err != nil {
 		return err
 	}
@@ -85,8 +85,8 @@ func (s *suite) membersOf(ctx context.Context, kind string, round int) (err erro
 	if err := awaitListening(running, b); err != nil {
 		return err
 	}
-	crowd.incarnation.Store(2)
-	if err := crowd.awaitStable(running, 2); err != nil {
+	tracker.incarnation.Store(2)
+	if err := tracker.awaitStable(running, 2); err != nil {
 		return fmt.Errorf("%w\n%s", err, b.output())
 	}
 	s.record(measurement{Metric: "groups-restart", Broker: kind, Round: round, Value: time.Since(begin).Seconds()})

@@ -304,7 +304,7 @@ func (f *fetchFrame) skip(c *Conn, length int) (counts, error) {
 // readError reads and decodes a complete Fetch response, and returns the error that it contains.
 func (f *fetchFrame) readError(c *Conn, size int) error {
 	if size > maxResponseSize {
-		return fmt.Errorf("an answer of %d bytes", size)
+		return fmt.Errorf("a response of %d bytes exceeds the size limit", size)
 	}
 	payload := make([]byte, size)
 	if _, err := io.ReadFull(c.r, payload); err != nil {
