@@ -106,3 +106,14 @@ func searchKey(ctx context.Context, address string, key int) error {
 	}
 	return err
 }
+
+// startWithTopic starts a node, waits until it is ready, and creates a topic on it.
+func startWithTopic(ctx context.Context, b *broker, topic string, partitions int32) error {
+	if err := b.start(anyCPU); err != nil {
+		return err
+	}
+	if err := b.await(ctx); err != nil {
+		return err
+	}
+	return createTopic(ctx, b, topic, partitions)
+}

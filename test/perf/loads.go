@@ -122,3 +122,6 @@ func (s *suite) transactions(ctx context.Context, b *broker, round int) error {
 	s.record(measurement{Metric: "transactions-cpu", Broker: b.kind, Round: round, Value: float64(r.Transactions) / r.Broker.CPUSeconds})
 	return nil
 }
+
+// middleOf returns the median of values, or the higher of the two middle values if their number is even.
+func middleOf(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }

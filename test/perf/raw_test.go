@@ -7,8 +7,7 @@ import (
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
-// The stored result files must remain readable after changes to the JSON format. Older files spell the key "clusterId"
-// as "clusterID".
+// The stored result files must remain readable after changes to the JSON format.
 func TestStoredResultsAreReadable(t *testing.T) {
 	runs, err := readResults("results")
 	if err != nil {

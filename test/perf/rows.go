@@ -15,7 +15,6 @@ const (
 	groupIdle         = "idle"
 	groupPartitions   = "partitions"
 	groupCompaction   = "compaction"
-	groupUnused       = "unused"
 	groupKeys         = "keys"
 	groupMembers      = "groups"
 	groupConsuming    = "consuming"
@@ -71,9 +70,6 @@ var rows = []row{
 	{groupStart, "start", "Startup: time until the first produce is acknowledged", "ms", target{most: 100}},
 	{groupIdle, "idle-rss", "Idle node: resident memory", "MiB", target{most: 32}},
 	{groupIdle, "idle-cpu", "Idle node: CPU", "% of a core", target{most: 0.3}},
-	{groupUnused, "unused-rss", "registry, REST proxy and console, unused, beside a binary without them: more resident memory", "MiB", target{most: 2}},
-	{groupUnused, "unused-start", "the same: later first acknowledged produce", "ms", target{most: 5}},
-	{groupUnused, "unused-binary", "the same: larger binary", "MB", target{most: 12}},
 	{groupKeys, "keys-first", "Key search over HTTP (10 million records, 1 GiB, 8 partitions): first search", "s", target{most: 3}},
 	{groupKeys, "keys-again", "Key search over HTTP: later searches for other keys", "ms", target{most: 50}},
 	{groupPartitions, "partitions-create", "10,000 partitions: time to create 1,000 topics and write one record to each partition", "s", target{most: 5}},

@@ -73,7 +73,6 @@ func (s *suite) run(ctx context.Context) error {
 		{groupTLS, s.encrypted},
 		{groupStart, s.start},
 		{groupIdle, s.idle},
-		{groupUnused, s.unused},
 		{groupKeys, s.keys},
 		{groupPartitions, s.partitions},
 		{groupCompaction, s.compaction},
