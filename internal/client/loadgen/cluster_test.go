@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"go.uber.org/goleak"
 
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/kafka/compress"
 	"moldau.dev/moldau/moldautest"
 )
@@ -64,6 +65,7 @@ func small() ProduceOptions {
 }
 
 func TestProduceCountMatchesRecordsInTopic(t *testing.T) {
+	t.Parallel()
 	for name, change := range map[string]func(*ProduceOptions){
 		"pipelined":              func(*ProduceOptions) {},
 		"one at a time":          func(o *ProduceOptions) { o.InFlight = 1 },
@@ -74,6 +76,7 @@ func TestProduceCountMatchesRecordsInTopic(t *testing.T) {
 		"fixed rate":             func(o *ProduceOptions) { o.Rate, o.Window.Bytes = 20_000, 100_000 },
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			b, c := open(t)
 			o := small()
 			o.Topic.Keep = true
@@ -103,6 +106,7 @@ func TestProduceCountMatchesRecordsInTopic(t *testing.T) {
 }
 
 func TestProduceWithoutAcksCountsSentRequests(t *testing.T) {
+	t.Parallel()
 	b, c := open(t)
 	o := small()
 	o.Acks, o.Topic.Keep = 0, true
@@ -117,6 +121,7 @@ func TestProduceWithoutAcksCountsSentRequests(t *testing.T) {
 }
 
 func TestProduceDeletesOnlyTopicsItCreated(t *testing.T) {
+	t.Parallel()
 	b, c := open(t, moldautest.WithTopic("orders", 2))
 	o := small()
 	for _, name := range []string{"", "made", "orders"} {
@@ -134,6 +139,7 @@ func TestProduceDeletesOnlyTopicsItCreated(t *testing.T) {
 }
 
 func TestCreatedTopicsHaveShortRetention(t *testing.T) {
+	t.Parallel()
 	b, c := open(t)
 	o := small()
 	o.Topic.Keep, o.Topic.Configs = true, map[string]string{"segment.bytes": "10485760"}
@@ -153,6 +159,7 @@ func TestCreatedTopicsHaveShortRetention(t *testing.T) {
 }
 
 func TestProduceStopsAtFirstBrokerError(t *testing.T) {
+	t.Parallel()
 	b, c := open(t)
 	fault := b.Inject(moldautest.Fault{Error: "NOT_ENOUGH_REPLICAS", Skip: 10, Times: 1}, "Produce")
 	o := small()
@@ -167,6 +174,7 @@ func TestProduceStopsAtFirstBrokerError(t *testing.T) {
 }
 
 func TestProduceFailsOnDisconnect(t *testing.T) {
+	t.Parallel()
 	b, c := open(t)
 	o := small()
 	o.Window = Window{Duration: time.Hour}
@@ -182,6 +190,7 @@ func TestProduceFailsOnDisconnect(t *testing.T) {
 }
 
 func TestCanceledProduceReturnsResultAndDeletesTopic(t *testing.T) {
+	t.Parallel()
 	b, c := open(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	o := small()
@@ -200,6 +209,7 @@ func TestCanceledProduceReturnsResultAndDeletesTopic(t *testing.T) {
 }
 
 func TestProduceStopsAtByteLimit(t *testing.T) {
+	t.Parallel()
 	b, c := open(t)
 	o := small()
 	o.Window = Window{Duration: time.Hour, MaxBytes: 200_000}
@@ -215,6 +225,7 @@ func TestProduceStopsAtByteLimit(t *testing.T) {
 }
 
 func TestConsumeFillsTopicAndReadsItRepeatedly(t *testing.T) {
+	t.Parallel()
 	b, c := open(t)
 	o := ConsumeOptions{
 		Topic: Topic{Partitions: 3}, Window: Window{Bytes: 5_000_000}, Consumers: 4, FetchBytes: 50_000,
@@ -234,6 +245,7 @@ func TestConsumeFillsTopicAndReadsItRepeatedly(t *testing.T) {
 }
 
 func TestConsumeDoesNotFillNonEmptyTopic(t *testing.T) {
+	t.Parallel()
 	b, c := open(t, moldautest.WithTopic("orders", 1))
 	client := b.Client()
 	for range 10 {
@@ -249,6 +261,7 @@ func TestConsumeDoesNotFillNonEmptyTopic(t *testing.T) {
 }
 
 func TestConsumeReturnsBrokerError(t *testing.T) {
+	t.Parallel()
 	b, c := open(t)
 	b.Inject(moldautest.Fault{Error: "TOPIC_AUTHORIZATION_FAILED", Skip: 5}, "Fetch")
 	_, err := c.Consume(t.Context(), ConsumeOptions{
@@ -284,6 +297,7 @@ func TestEndToEndReceivesEveryRecord(t *testing.T) {
 // TestEndToEndLatencyIncludesBrokerPause checks the correction for coordinated omission. The broker delays one Produce
 // request, and the records that are scheduled during the delay must have a high latency too.
 func TestEndToEndLatencyIncludesBrokerPause(t *testing.T) {
+	testtier.RequireFull(t)
 	b, c := open(t)
 	o := endToEndOptions()
 	o.Producers, o.Consumers, o.InFlight, o.Window = 1, 1, 1, Window{Duration: 2 * time.Second}
@@ -304,6 +318,7 @@ func TestEndToEndLatencyIncludesBrokerPause(t *testing.T) {
 }
 
 func TestEndToEndRejectsExistingTopic(t *testing.T) {
+	t.Parallel()
 	_, c := open(t, moldautest.WithTopic("orders", 1))
 	o := endToEndOptions()
 	o.Topic.Name = "orders"
@@ -313,6 +328,7 @@ func TestEndToEndRejectsExistingTopic(t *testing.T) {
 }
 
 func TestCompareAlternatesClusters(t *testing.T) {
+	t.Parallel()
 	_, a := open(t)
 	_, b := open(t)
 	var order []string
@@ -336,6 +352,7 @@ func TestCompareAlternatesClusters(t *testing.T) {
 }
 
 func TestCompareErrorNamesRoundAndCluster(t *testing.T) {
+	t.Parallel()
 	_, a := open(t)
 	broken := errors.New("broken")
 	_, err := Compare(t.Context(), a, a, 1, func(context.Context, *Cluster) (*Result, error) { return nil, broken }, func(int, *Cluster) {})
@@ -345,6 +362,7 @@ func TestCompareErrorNamesRoundAndCluster(t *testing.T) {
 }
 
 func TestOpenFailsForUnreachableCluster(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	_, err := Open(ctx, Config{Options: []kgo.Opt{kgo.SeedBrokers("127.0.0.1:1"), kgo.RetryTimeout(time.Second), kgo.RequestRetries(0)}})
