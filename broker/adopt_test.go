@@ -87,7 +87,7 @@ func TestStrayDirectoriesAreAdopted(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i, e := range entries {
-			if _, state, ok := storage.ParseFolderName(e.Name()); ok && state == storage.FolderOK {
+			if _, state, ok := storage.ParseDirName(e.Name()); ok && state == storage.DirOK {
 				if err := fs.Rename(dir+e.Name(), fmt.Sprintf("%s%s.%032x-stray", dir, e.Name(), i)); err != nil {
 					t.Fatal(err)
 				}

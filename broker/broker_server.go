@@ -120,7 +120,7 @@ func (b *brokerServer) register(ctx context.Context) error {
 		options.Rack = &c.Rack
 	}
 	b.lifecycle = lifecycle.New(options)
-	s.health.SetBlocker(b.lifecycle.Refusal)
+	s.health.SetBlocker(b.lifecycle.RegistrationError)
 	if err := b.lifecycle.Register(ctx); err != nil {
 		return err
 	}

@@ -161,7 +161,7 @@ func (c *controllerServer) serve(m *metadataLayer) {
 		FetchMaxBytes:    b.ControllerQuorumFetchMaxBytes,
 		SnapshotMaxBytes: b.ControllerQuorumFetchSnapshotMaxBytes,
 	}
-	own.Local.HungUp = m.failures.BrokerDisconnected
+	own.Local.RecentlyDisconnected = m.failures.BrokerDisconnected
 	handlers := m.commonHandlers(own.Forward, m.metadata.Image)
 	handlers.Controllers = own
 	c.shared.startServer(api.Controller, handlers, m.quotas, nil)

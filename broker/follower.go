@@ -37,7 +37,7 @@ func (f *follower) follow(delta *metadata.Delta, image *metadata.Image) {
 		f.applyLocked(delta, image, changedTopics, brokerChanged)
 		return
 	}
-	for r := range delta.Left(s.nodeID()) {
+	for r := range delta.RemovedReplicas(s.nodeID()) {
 		if f.removed == nil {
 			f.removed = map[metadata.Replica]struct{}{}
 		}

@@ -22,11 +22,11 @@ func startObserver(ctx context.Context, s *sharedServer) (*metadataLayer, error)
 		raft:               o,
 		kraftVersion:       o.KRaftVersion,
 		controllerAddress:  o.Address,
-		noControllerReason: o.Trouble,
+		noControllerReason: o.LeaderError,
 		stalled:            o.Stalled,
 	})
 	s.tasks.Go("metadata observer", o.Run)
-	s.health.SetBlocker(o.Trouble)
+	s.health.SetBlocker(o.LeaderError)
 	catchingUp, cancel := context.WithTimeout(ctx, s.static.Broker.InitialBrokerRegistrationTimeout)
 	defer cancel()
 	if err := o.WaitCaughtUp(catchingUp); err != nil {

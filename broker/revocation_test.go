@@ -27,7 +27,7 @@ import (
 
 // TestRevocation in package rest covers all combinations of credential, revocation and entry point.
 
-func roundTripperOn(conn net.Conn) sasl.Ask {
+func roundTripperOn(conn net.Conn) sasl.RoundTrip {
 	return func(req kmsg.Request) (kmsg.Response, error) {
 		_, _ = conn.Write(frameOf(req, 1)) // The following read reports any error.
 		frame, err := readFrame(conn)
@@ -136,7 +136,7 @@ func TestCredentialChangesApplyAcrossCluster(t *testing.T) {
 			leader = remote
 		}
 		polling, idle := roundTripperOn(leader.dial("PLAINTEXT")), roundTripperOn(remote.dial("PLAINTEXT"))
-		for _, roundTrip := range []sasl.Ask{polling, idle} {
+		for _, roundTrip := range []sasl.RoundTrip{polling, idle} {
 			if _, err := sasl.Login(t.Context(), scramAs("alice"), "", roundTrip); err != nil {
 				t.Fatal(err)
 			}

@@ -30,7 +30,7 @@ func TestShareGroupLagMatchesAcknowledgements(t *testing.T) {
 
 	req := kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "jobs", Partitions: []int32{0}}}}
 	observed.Put(&req.UnknownTags, observed.ShareGroup("workers"))
-	observed.Put(&req.Topics[0].UnknownTags, observed.Ask{})
+	observed.Put(&req.Topics[0].UnknownTags, observed.PartitionOffsets{})
 	resp, err := req.RequestWith(t.Context(), n.client().SeedBrokers()[0])
 	if err != nil {
 		t.Fatal(err)

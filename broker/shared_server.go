@@ -48,7 +48,7 @@ type sharedServer struct {
 	health    *health.Monitor
 	gateway   *httpgateway.Gateway
 	// loading holds the progress of log recovery.
-	loading storage.Loading
+	loading storage.LoadProgress
 
 	// start sets these fields, in this order.
 	keyring *certs.Keyring
@@ -265,7 +265,7 @@ func (s *sharedServer) formatLogDirs(ctx context.Context) error {
 	case !b.IsController || s.detection.Joins:
 		ctx, cancel := context.WithTimeout(ctx, b.InitialBrokerRegistrationTimeout)
 		defer cancel()
-		search := observer.NewSearch(s.observerOptions())
+		search := observer.NewClusterIDLookup(s.observerOptions())
 		s.health.SetBlocker(search.Trouble)
 		id, err := search.ClusterID(ctx)
 		if err != nil {

@@ -23,14 +23,14 @@ import (
 
 // testCA is a certificate authority that writes key stores and trust stores to temporary files.
 type testCA struct {
-	*ssl.Authority
+	*ssl.CA
 	t     *testing.T
 	trust string
 }
 
 func newTestCA(t *testing.T) *testCA {
-	authority, _ := ssl.NewAuthority("ca", 100*time.Hour)
-	a := &testCA{Authority: authority, t: t}
+	authority, _ := ssl.NewCA("ca", 100*time.Hour)
+	a := &testCA{CA: authority, t: t}
 	a.trust = a.file(a.CertificatePEM())
 	return a
 }

@@ -115,8 +115,8 @@ func createTopic(ctx context.Context, cl *kgo.Client, t topic) error {
 		return fail(err)
 	}
 	for key := range settings {
-		if k, ok := config.TopicKeys().Lookup(key); ok && k.Lack() != "" {
-			return fail(fmt.Errorf("%s has no effect: %s", key, k.Lack()))
+		if k, ok := config.TopicKeys().Lookup(key); ok && k.UnsupportedReason() != "" {
+			return fail(fmt.Errorf("%s has no effect: %s", key, k.UnsupportedReason()))
 		}
 	}
 	create := kmsg.NewCreateTopicsRequestTopic()

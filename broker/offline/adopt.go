@@ -140,7 +140,7 @@ func (a *Adoption) collectTopics(ctx context.Context, found *logdirs.Contents) e
 	slices.SortFunc(strays, func(x, y storage.Content) int { return cmp.Compare(y.LogEndOffset, x.LogEndOffset) })
 	for _, c := range strays {
 		other := byName[c.Partition.Topic]
-		if c.TopicID.IsZero() || c.LogEndOffset == 0 || c.NameIsCut() || other != nil && (other.TopicID != c.TopicID || other.has(c.Partition.Partition)) {
+		if c.TopicID.IsZero() || c.LogEndOffset == 0 || c.NameIsTruncated() || other != nil && (other.TopicID != c.TopicID || other.has(c.Partition.Partition)) {
 			a.LeftOut = append(a.LeftOut, c.Path)
 		} else if err := a.topicFor(byName, c).add(c); err != nil {
 			return err

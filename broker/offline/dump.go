@@ -68,7 +68,7 @@ func dump(ctx context.Context, fsys vfs.FS, path string, o DumpOptions, emit fun
 		if err != nil {
 			abs = path
 		}
-		if tp, _, ok := storage.ParseFolderName(filepath.Base(filepath.Dir(abs))); ok {
+		if tp, _, ok := storage.ParseDirName(filepath.Base(filepath.Dir(abs))); ok {
 			o.Topic = tp.Topic
 		}
 	}

@@ -79,7 +79,7 @@ func (v *verifier) list(ctx context.Context, dirs []string, report func(*Finding
 				return nil, err
 			}
 			if stray[f.path] {
-				p.State = string(storage.FolderStray)
+				p.State = string(storage.DirStray)
 			}
 			all = append(all, p)
 		}
@@ -96,20 +96,20 @@ func (v *verifier) describe(f *partitionDir, report func(*Finding)) (Partition, 
 	if !f.topicID.IsZero() {
 		p.TopicID = f.topicID.String()
 	}
-	if offset, ok := d.offset(checkpoint.HighWatermarkFile, f.tp); ok && f.state == storage.FolderOK {
+	if offset, ok := d.offset(checkpoint.HighWatermarkFile, f.tp); ok && f.state == storage.DirOK {
 		p.HighWatermark = int64(offset)
 	}
-	if offset, ok := d.offset(checkpoint.RecoveryPointFile, f.tp); ok && f.state == storage.FolderOK {
+	if offset, ok := d.offset(checkpoint.RecoveryPointFile, f.tp); ok && f.state == storage.DirOK {
 		p.RecoveryPoint = int64(offset)
 	}
 	if len(f.segments) == 0 {
 		return p, nil
 	}
 	p.LogStartOffset = int64(f.segments[0].base)
-	if offset, ok := d.offset(checkpoint.LogStartOffsetFile, f.tp); ok && f.state == storage.FolderOK {
+	if offset, ok := d.offset(checkpoint.LogStartOffsetFile, f.tp); ok && f.state == storage.DirOK {
 		p.LogStartOffset = max(p.LogStartOffset, int64(offset))
 	}
-	if f.state == storage.FolderDeleted {
+	if f.state == storage.DirDeleted {
 		report = func(*Finding) {} // The node removes a deleted directory at startup, so damage in it does not matter.
 	}
 	lost := false

@@ -64,7 +64,7 @@ func (r *Repair) Diverges() bool {
 type SegmentRepair struct {
 	File string `json:"file"`
 	// Corrected is the number of corrupt batches that the repair restores without data loss.
-	Mended int `json:"correctedBatches"`
+	Corrected int `json:"correctedBatches"`
 	// Lost lists the offset ranges whose records are lost.
 	Lost []OffsetRange `json:"lost"`
 	// Cut is the number of trailing bytes that are truncated and whose offsets are unknown.
@@ -96,7 +96,7 @@ func (s *SegmentRepair) keep(from, to int64) {
 
 func (s *SegmentRepair) addCorrected(b record.Batch) {
 	s.pieces = append(s.pieces, piece{bytes: b})
-	s.Mended++
+	s.Corrected++
 }
 
 // markLost appends an empty batch that covers the offsets [first, end), and records them as lost.
@@ -109,7 +109,7 @@ func (s *SegmentRepair) markLost(first, end kafka.Offset) {
 	s.Lost = append(s.Lost, OffsetRange{int64(first), int64(end - 1)})
 }
 
-func (s *SegmentRepair) changes() bool { return s.Mended > 0 || len(s.Lost) > 0 || s.Cut > 0 }
+func (s *SegmentRepair) changes() bool { return s.Corrected > 0 || len(s.Lost) > 0 || s.Cut > 0 }
 
 // FindRepairs reads the log directories or individual partition directories of a stopped node, and returns a repair
 // plan for each damaged log. It changes nothing. It ignores damage that the node truncates or rebuilds at startup.
@@ -136,7 +136,7 @@ func findRepairs(ctx context.Context, fsys vfs.FS, dirs []string) ([]*Repair, er
 			d.clean, d.offsets = whole.clean, whole.offsets
 		}
 		for _, f := range d.partitionDirs {
-			if f.state != storage.FolderOK || f.unfinished { // Missing records cannot be identified in these directories until the node has started.
+			if f.state != storage.DirOK || f.unfinished { // Missing records cannot be identified in these directories until the node has started.
 				continue
 			}
 			if f.isMetadata() { // The metadata log keeps its recovery point in its own directory.

@@ -55,7 +55,7 @@ type partitionDir struct {
 	dir   *logDir
 	path  string
 	tp    kafka.TopicPartition
-	state storage.FolderState
+	state storage.DirState
 	// topicID is zero if the topic ID is unknown.
 	topicID  kafka.UUID
 	segments []*segmentFiles
@@ -107,9 +107,9 @@ func scanDir(fsys vfs.FS, path string, report func(*Finding)) (*logDir, error) {
 		switch {
 		case !vfs.IsDir(fsys, path, entry):
 			d.noteFile(fsys, name, report)
-		case storage.OfVolume(name):
+		case storage.IsSystemDir(name):
 		default:
-			tp, state, ok := storage.ParseFolderName(name)
+			tp, state, ok := storage.ParseDirName(name)
 			if !ok {
 				d.unknown = append(d.unknown, filepath.Join(path, name))
 				continue

@@ -128,7 +128,7 @@ func (v *verifier) scan(dir string) (*logDir, error) {
 	if err != nil {
 		abs = dir
 	}
-	if tp, state, ok := storage.ParseFolderName(filepath.Base(abs)); ok {
+	if tp, state, ok := storage.ParseDirName(filepath.Base(abs)); ok {
 		f, err := scanPartitionDir(v.fs, dir)
 		if err != nil {
 			return nil, err
@@ -190,7 +190,7 @@ func (v *verifier) checkOwners() {
 func (v *verifier) loadMetadata(ctx context.Context) error {
 	for _, d := range v.dirs {
 		for _, f := range d.partitionDirs {
-			if !f.isMetadata() || f.state != storage.FolderOK {
+			if !f.isMetadata() || f.state != storage.DirOK {
 				continue
 			}
 			v.checkQuorumState(f)
@@ -222,7 +222,7 @@ func (v *verifier) partitions(ctx context.Context) error {
 	var all []*partitionDir
 	for _, d := range v.dirs {
 		for _, f := range d.partitionDirs {
-			if f.state == storage.FolderDeleted {
+			if f.state == storage.DirDeleted {
 				continue
 			}
 			all = append(all, f)

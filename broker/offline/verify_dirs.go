@@ -19,7 +19,7 @@ func (v *verifier) checkPartitionDirs() {
 		inDir := map[kafka.TopicPartition]bool{}
 		for _, f := range d.partitionDirs {
 			v.checkPartitionDir(f)
-			if f.state != storage.FolderOK {
+			if f.state != storage.DirOK {
 				continue
 			}
 			inDir[f.tp] = true
@@ -47,10 +47,10 @@ func (v *verifier) reportOf(f *partitionDir, finding *Finding) {
 // checkPartitionDir compares one partition directory with the cluster metadata.
 func (v *verifier) checkPartitionDir(f *partitionDir) {
 	switch {
-	case f.state == storage.FolderStray:
+	case f.state == storage.DirStray:
 		v.reportOf(f, newFinding(codeStray, f.path, "the directory was renamed to -stray and holds %d bytes", f.size))
 		return
-	case f.state != storage.FolderOK || f.isMetadata() || v.image == nil:
+	case f.state != storage.DirOK || f.isMetadata() || v.image == nil:
 		return
 	}
 	topic := v.image.Topic(f.tp.Topic)

@@ -253,7 +253,7 @@ func (c *partitionCheck) checkEnd() {
 // checkCheckpoints reports checkpointed offsets that are beyond the log end offset. It skips stray, deleted and future
 // directories, because the checkpoints describe only the live replica.
 func (f *partitionDir) checkCheckpoints(end kafka.Offset, report func(*Finding)) {
-	if f.state != storage.FolderOK {
+	if f.state != storage.DirOK {
 		return
 	}
 	for _, c := range []struct {

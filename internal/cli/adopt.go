@@ -91,7 +91,7 @@ func (a *adoption) show(found *offline.Adoption) error {
 	if len(found.LeftOut) > 0 {
 		a.env.Notef("Stay set aside, since they are empty, or a topic of that name is there without them:\n  %s", strings.Join(found.LeftOut, "\n  "))
 	}
-	brokers := human.Word(cmp.Or(found.Address, "HOST:PORT"))
+	brokers := human.ShellQuote(cmp.Or(found.Address, "HOST:PORT"))
 	if len(ordinary) > 0 {
 		a.env.Notef("The topics keep all records, since their configurations are lost. To let the broker's defaults hold again, once the node runs:\n"+
 			"  moldau configs unset topic %s cleanup.policy retention.ms retention.bytes -b %s", ordinary[0], brokers)

@@ -181,9 +181,9 @@ func (s *standAlone) cluster(ctx context.Context) (service.Cluster, error) {
 	switch {
 	case s.noLogin:
 		user = own
-	case proof == cmdline.BySASL:
+	case proof == cmdline.AuthSASL:
 		cluster.Mechanisms = []string{"SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", "OAUTHBEARER"}
-	case proof == cmdline.ByCertificate:
+	case proof == cmdline.AuthCertificate:
 		return cluster, cmdline.WithHint(errors.New("everybody who reaches the port would have the rights of this certificate"),
 			"use a listener with SASL, or say that this is meant with --no-login")
 	}

@@ -31,7 +31,7 @@ func Hint(err error) (string, bool) {
 }
 
 // quotedCommand matches a command that a message suggests, such as 'moldau topics list'. Its arguments may be quoted
-// by human.Word.
+// by human.ShellQuote.
 var quotedCommand = regexp.MustCompile(`'moldau( ([^' \n]+|'[^'\n]*'(\\''[^'\n]*')*))+'`)
 
 // RewriteCommands applies rewrite to every moldau command that message has in single quotes. Callers use it to add

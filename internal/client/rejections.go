@@ -18,7 +18,7 @@ import (
 // Rejections stores the error messages with which brokers recently rejected record batches (KIP-467). franz-go exposes
 // only the error code, so Rejections reads the messages from the client's connections. The zero value is ready to use,
 // and it is safe for concurrent use.
-type Refusals struct {
+type Rejections struct {
 	mu       sync.Mutex // mu guards messages.
 	messages map[rejectionKey]string
 }
@@ -38,7 +38,7 @@ const maxRejections = 1024
 type Dial = func(ctx context.Context, network, address string) (net.Conn, error)
 
 // Intercept returns a client option that connects with dial and records the rejections in Produce responses.
-func (r *Refusals) Overhear(dial Dial) kgo.Opt {
+func (r *Rejections) Intercept(dial Dial) kgo.Opt {
 	return kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := dial(ctx, network, address)
 		if err != nil {
@@ -50,7 +50,7 @@ func (r *Refusals) Overhear(dial Dial) kgo.Opt {
 
 // Message returns the latest message that a broker sent with the error code of err for the record's partition. It
 // returns "" if there is none.
-func (r *Refusals) Sentence(record *kgo.Record, topicID [16]byte, err error) string {
+func (r *Rejections) Message(record *kgo.Record, topicID [16]byte, err error) string {
 	code, ok := errors.AsType[*kerr.Error](err)
 	if !ok {
 		return ""
@@ -61,7 +61,7 @@ func (r *Refusals) Sentence(record *kgo.Record, topicID [16]byte, err error) str
 }
 
 // recordResponse stores the error messages of a Produce response. frame is the response without its size prefix.
-func (r *Refusals) recordResponse(frame []byte, version int16) {
+func (r *Rejections) recordResponse(frame []byte, version int16) {
 	resp, header := kmsg.ProduceResponse{Version: version}, kbin.Reader{Src: frame}
 	if header.Int32(); resp.IsFlexible() {
 		kmsg.SkipTags(&header)
@@ -93,7 +93,7 @@ func (r *Refusals) recordResponse(frame []byte, version int16) {
 // while a response is outstanding.
 type interceptedConn struct {
 	net.Conn
-	rejections *Refusals
+	rejections *Rejections
 	// version is the version of the last request if that was a Produce request, and 0 otherwise.
 	version atomic.Int32
 	// frame holds the bytes of the next response that have arrived so far.

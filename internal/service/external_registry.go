@@ -48,7 +48,7 @@ func (f *externalRegistry) proxy(w http.ResponseWriter, r *http.Request) error {
 	for _, name := range []string{"Accept", "Content-Type", "Confluent-Accept-Unknown-Properties"} {
 		out.Header[name] = r.Header[name]
 	}
-	if c := Who(r).credentials; c.token != "" {
+	if c := IdentityOf(r).credentials; c.token != "" {
 		out.Header.Set("Authorization", "Bearer "+c.token)
 	} else if c.user != "" {
 		out.SetBasicAuth(c.user, c.password)

@@ -38,7 +38,7 @@ type Identity struct {
 	// credentials, and so no clients.
 	Forwarded bool
 	// Refusals collects the error messages that brokers have sent to the identity's producers.
-	Refusals client.Refusals
+	Refusals client.Rejections
 
 	host        *Host
 	credentials credentials

@@ -31,7 +31,7 @@ type echoIdentity struct{}
 func (echoIdentity) Close() {}
 
 func (echoIdentity) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	switch id := service.Who(r); {
+	switch id := service.IdentityOf(r); {
 	case id == nil:
 		fmt.Fprint(w, "not logged in")
 	case r.URL.Path == "/wait":
@@ -48,7 +48,7 @@ func openEchoIdentity(*service.Host) (service.Handler, error) { return echoIdent
 // also returns a browser that trusts the broker's certificate.
 func startSecured(t *testing.T, protocol string, settings ...string) (*servicetest.Node, browser) {
 	t.Helper()
-	ca, _ := ssl.NewAuthority("test", time.Hour)
+	ca, _ := ssl.NewCA("test", time.Hour)
 	nodeCert, _ := ca.Issue(ssl.Subject{Name: "node", Hosts: []string{"127.0.0.1"}}, time.Hour)
 	node := servicetest.Start(t, service.Services{servicetest.Stub(service.REST, openEchoIdentity), servicetest.Stub(service.Console, openEchoIdentity)}, 1, append([]string{
 		"listeners=PLAINTEXT://127.0.0.1:0,OUT://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,OUT:" + protocol,

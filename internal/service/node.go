@@ -58,21 +58,21 @@ type call struct {
 }
 
 // BufferedResponse is a complete HTTP response in memory.
-type Answer struct {
+type BufferedResponse struct {
 	Status int         `json:"status"`
 	Header http.Header `json:"header"`
 	Body   []byte      `json:"body"`
 }
 
 // Decode decodes the JSON body into v. If the status is 400 or higher, it returns an *Error instead.
-func (a *Answer) Decode(v any) error {
+func (a *BufferedResponse) Decode(v any) error {
 	return httperror.DecodeResponse(a.Status, a.Body, v)
 }
 
 // Call sends a request to a service on behalf of id. node is Here or, for a Relayable service, the ID of another
 // broker. target is the path with the query, and body is JSON or nil. An error means that no response arrived, and that
 // the request may still have taken effect.
-func (h *Host) Call(ctx context.Context, id *Identity, node int32, service Name, method, target string, body []byte) (*Answer, error) {
+func (h *Host) Call(ctx context.Context, id *Identity, node int32, service Name, method, target string, body []byte) (*BufferedResponse, error) {
 	return h.send(ctx, id, node, call{Service: service, Method: method, Target: target, Header: http.Header{"Content-Type": {"application/json"}}, Body: body})
 }
 
@@ -98,7 +98,7 @@ func (h *Host) Forward(w http.ResponseWriter, r *http.Request, node int32) error
 	return nil
 }
 
-func (h *Host) send(ctx context.Context, id *Identity, node int32, c call) (*Answer, error) {
+func (h *Host) send(ctx context.Context, id *Identity, node int32, c call) (*BufferedResponse, error) {
 	if node == Here || h.Node == nil || node == h.Node.ID {
 		return h.serveCall(ctx, id, c), nil
 	}
@@ -110,7 +110,7 @@ func (h *Host) send(ctx context.Context, id *Identity, node int32, c call) (*Ans
 	if err != nil {
 		return nil, Errorf(50301, "Broker %d must handle this request but does not respond; try again: %v", node, err)
 	}
-	resp := new(Answer)
+	resp := new(BufferedResponse)
 	return resp, json.Unmarshal(message, resp)
 }
 
@@ -149,8 +149,8 @@ func (h *Host) Relayed(ctx context.Context, message []byte) (resp []byte, err er
 	return json.Marshal(h.serveCall(ctx, &Identity{Principal: c.Principal, Addr: c.Addr, Forwarded: true, host: h, ctx: h.ctx}, c))
 }
 
-func (h *Host) serveCall(ctx context.Context, id *Identity, c call) *Answer {
-	w := recorder{&Answer{Status: http.StatusOK, Header: http.Header{}}}
+func (h *Host) serveCall(ctx context.Context, id *Identity, c call) *BufferedResponse {
+	w := recorder{&BufferedResponse{Status: http.StatusOK, Header: http.Header{}}}
 	r, err := http.NewRequestWithContext(ctx, c.Method, c.Target, bytes.NewReader(c.Body))
 	if err == nil {
 		maps.Copy(r.Header, c.Header)
@@ -163,7 +163,7 @@ func (h *Host) serveCall(ctx context.Context, id *Identity, c call) *Answer {
 }
 
 // recorder is an http.ResponseWriter that writes to a BufferedResponse.
-type recorder struct{ resp *Answer }
+type recorder struct{ resp *BufferedResponse }
 
 func (r recorder) Header() http.Header    { return r.resp.Header }
 func (r recorder) WriteHeader(status int) { r.resp.Status = status }

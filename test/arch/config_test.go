@@ -22,7 +22,7 @@ func TestEveryConfigKeyIsUsedOrMarkedUnsupported(t *testing.T) {
 	read := fieldsRead(t)
 	check := func(k config.Key, fields map[string]bool) {
 		used := slices.ContainsFunc(slices.Collect(maps.Keys(fields)), func(name string) bool { return read[name] })
-		switch unsupported := k.Lack(); {
+		switch unsupported := k.UnsupportedReason(); {
 		case !used && unsupported == "":
 			t.Errorf("%s is accepted but never read (it changes %v): read it, or list it as unsupported in internal/kafka/config", k.Name, slices.Sorted(maps.Keys(fields)))
 		case used && unsupported != "":

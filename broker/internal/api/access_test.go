@@ -31,7 +31,7 @@ type singleOpAuthorizer struct {
 }
 
 func (o *singleOpAuthorizer) Authorize(rc *request.Context, op kmsg.ACLOperation, resource request.Resource, purpose request.Purpose) bool {
-	if resource == request.Cluster && purpose == request.Needed && rc.Principal == request.Anonymous {
+	if resource == request.Cluster && purpose == request.Required && rc.Principal == request.Anonymous {
 		o.checked = append(o.checked, op)
 	}
 	return op == o.operation

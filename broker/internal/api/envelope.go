@@ -52,8 +52,8 @@ func (e *envelopeHandler) Envelope(ctx context.Context, rc *request.Context, req
 	client.Key, client.Version, client.ClientID = header.Key, header.Version, header.ClientID
 	client.Principal, client.ByToken, client.ClientHost, client.Forwarded = principal, byToken, network.ClientHost(host), true
 	innerResp := api.dispatch(ctx, &client, wrapped)
-	if errors.Is(client.Refused, kerr.NotController) {
-		return nil, client.Refused
+	if errors.Is(client.Rejected, kerr.NotController) {
+		return nil, client.Rejected
 	}
 	resp := req.ResponseKind().(*kmsg.EnvelopeResponse)
 	resp.ResponseData = protocol.AppendResponse(nil, header.CorrelationID, innerResp)[4:]

@@ -26,7 +26,7 @@ func TestEnvelope(t *testing.T) {
 		serve := func(_ context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
 			gotContext = *rc
 			if err != nil {
-				return rc.Refuse(req, err)
+				return rc.Reject(req, err)
 			}
 			return req.ResponseKind()
 		}
@@ -62,7 +62,7 @@ func TestEnvelope(t *testing.T) {
 	} {
 		gotContext = request.Context{}
 		rc := &request.Context{Principal: "User:broker", ClientHost: "/10.0.0.1", Listener: "CONTROLLER", FromController: true}
-		resp := request.Answer(t.Context(), rc, newHandler(test.err).Envelope, test.req)
+		resp := request.Serve(t.Context(), rc, newHandler(test.err).Envelope, test.req)
 		if resp.ErrorCode != codeOf(test.outer) {
 			t.Errorf("%s: got %v, want %v", name, kerr.ErrorForCode(resp.ErrorCode), test.outer)
 		}

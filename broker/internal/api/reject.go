@@ -39,7 +39,7 @@ func rejectSASL(_ context.Context, rc *request.Context, req kmsg.Request) kmsg.R
 	if rc.Principal != request.Anonymous {
 		reason = "the client attempted SASL authentication, but is already authenticated as " + rc.Principal + ": if it authenticates with a certificate, set security.protocol=SSL in the client"
 	}
-	rc.Conn.Blame("Rejected a SASL authentication attempt", rc.ClientID, errors.New(reason))
+	rc.Conn.LogClientError("Rejected a SASL authentication attempt", rc.ClientID, errors.New(reason))
 	if kmsg.Key(req.Key()) == kmsg.SASLAuthenticate {
 		return protocol.ErrorResponse(req, kafka.Errorf(kerr.IllegalSaslState, "SaslAuthenticate request received after successful authentication"))
 	}

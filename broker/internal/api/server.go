@@ -78,7 +78,7 @@ func (s *Server) serve(ctx context.Context, api *API, rc request.Context, r *net
 // dispatch checks the cluster permission that the API requires, and then calls the handler.
 func (a *API) dispatch(ctx context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
 	if err := a.authorize(rc); err != nil {
-		return rc.Refuse(req, err)
+		return rc.Reject(req, err)
 	}
 	return a.Handle(ctx, rc, req)
 }

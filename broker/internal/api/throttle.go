@@ -38,11 +38,11 @@ func (a *API) throttle(rc *request.Context, r *network.Request, decoding time.Du
 // Differs from Kafka: quotas never delay inter-node requests, such as broker heartbeats. They also do not delay
 // ApiVersions requests of anonymous clients, because every client is anonymous before it authenticates.
 func (a *API) exempt(rc *request.Context) bool {
-	if errors.Is(rc.Refused, kerr.ClusterAuthorizationFailed) && !rc.FromController {
+	if errors.Is(rc.Rejected, kerr.ClusterAuthorizationFailed) && !rc.FromController {
 		return false
 	}
 	const batchedSince = 4 // From this version on, only brokers send AddPartitionsToTxn (KIP-890).
 	interNode := a.Access == kmsg.ACLOperationClusterAction || a.Key == kmsg.AddPartitionsToTxn && rc.Version >= batchedSince
-	return a.Quota == NoQuota || a.Listeners == Controller || interNode && rc.Refused == nil ||
+	return a.Quota == NoQuota || a.Listeners == Controller || interNode && rc.Rejected == nil ||
 		a.Key == kmsg.ApiVersions && rc.Principal == request.Anonymous
 }

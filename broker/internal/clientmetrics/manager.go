@@ -68,7 +68,7 @@ func (m *Manager) SetSubscriptions(all []*config.ClientMetrics) { m.subscription
 //
 // Differs from Kafka: the client telemetry APIs are advertised if a subscription exists or moldau.telemetry.otlp.url is
 // set. Kafka advertises them if a plug-in is loaded.
-func (m *Manager) Wanted() bool {
+func (m *Manager) Enabled() bool {
 	return m.options.Forwarder != nil || len(*m.subscriptions.Load()) > 0
 }
 

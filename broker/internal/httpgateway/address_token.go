@@ -111,7 +111,7 @@ func (g *Gateway) WithAddressTokens(table []api.API) []api.API {
 			// After connection resets, the client of the HTTP services falls back to a version that cannot carry a
 			// token. Reject that version, or the connection would run with the broker's address.
 			if rc.ClientID == service.Software && rc.Version < 3 {
-				return rc.Refuse(req, kerr.InvalidRequest)
+				return rc.Reject(req, kerr.InvalidRequest)
 			}
 			r := req.(*kmsg.ApiVersionsRequest)
 			token := r.ClientSoftwareVersion
@@ -119,8 +119,8 @@ func (g *Gateway) WithAddressTokens(table []api.API) []api.API {
 			if hasToken && !rc.FromController {
 				user, err := g.verifyToken(ctx, rc.Conn.IP(), token)
 				if err != nil {
-					rc.Conn.Blame("Cannot verify a connection that claims to act for an HTTP user", rc.ClientID, err)
-					return rc.Refuse(req, kerr.InvalidRequest)
+					rc.Conn.LogClientError("Cannot verify a connection that claims to act for an HTTP user", rc.ClientID, err)
+					return rc.Reject(req, kerr.InvalidRequest)
 				}
 				rc.Conn.ClientHost, rc.Conn.RequiredPrincipal = network.ClientHost(user.Addr), user.Principal
 				r.ClientSoftwareVersion = service.SoftwareVersion

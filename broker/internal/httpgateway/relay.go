@@ -67,7 +67,7 @@ func (r *relay) send(ctx context.Context, to int32, message []byte) ([]byte, err
 	default:
 		client.Close()
 	}
-	return cluster.RelayAnswer(resp.(*kmsg.DescribeClusterResponse))
+	return cluster.RelayReply(resp.(*kmsg.DescribeClusterResponse))
 }
 
 // HandleRelayed responds to a message from the gateway of another broker. The message is either an address token to

@@ -65,16 +65,16 @@ func (d *Dirs) scanDir(dir logDir, c *Contents) error {
 	}
 	holdsPartitions := slices.Contains(d.config.LogDirs, dir.path)
 	for _, e := range entries {
-		if storage.OfVolume(e.Name()) || !vfs.IsDir(d.fs, dir.path, e) {
+		if storage.IsSystemDir(e.Name()) || !vfs.IsDir(d.fs, dir.path, e) {
 			continue
 		}
 		path := filepath.Join(dir.path, e.Name())
-		tp, state, ok := storage.ParseFolderName(e.Name())
+		tp, state, ok := storage.ParseDirName(e.Name())
 		switch {
 		case !ok || !holdsPartitions || tp.Topic == kafka.ClusterMetadataTopic:
-		case state == storage.FolderOK:
+		case state == storage.DirOK:
 			c.Partitions = append(c.Partitions, path)
-		case state == storage.FolderStray:
+		case state == storage.DirStray:
 			c.Strays = append(c.Strays, path)
 		}
 		if !dir.formatted() {

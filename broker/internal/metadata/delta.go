@@ -211,7 +211,7 @@ type Replica struct {
 
 // RemovedReplicas yields the replicas that a broker has lost because their topic was deleted or the partition was
 // reassigned. It includes replicas that were both added and removed within the Delta.
-func (d *Delta) Left(broker kafka.NodeID) iter.Seq[Replica] {
+func (d *Delta) RemovedReplicas(broker kafka.NodeID) iter.Seq[Replica] {
 	next, changed := d.visible()
 	left := func(id kafka.UUID, partition int32, was *Partition) bool {
 		now, _ := next.topicsByID.get(id)

@@ -477,7 +477,7 @@ func TestDeltaReportsRemovedReplicas(t *testing.T) {
 	for name, d := range map[string]*Delta{
 		"in one change": replay(EmptyImage(), append(slices.Clone(before), after...)...), "in two": old.Then(later), "by a snapshot": Diff(first, last),
 	} {
-		if got := slices.Collect(d.Left(1)); !slices.Equal(got, []Replica{{ids[0], 0}, {ids[1], 0}}) {
+		if got := slices.Collect(d.RemovedReplicas(1)); !slices.Equal(got, []Replica{{ids[0], 0}, {ids[1], 0}}) {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

@@ -77,16 +77,16 @@ func (s *ConnectionStats) Authenticated(listener string, err error) {
 
 // Login counts the result of a SASL authentication or re-authentication, or the expiry of a session.
 func (s *ConnectionStats) Login(e authn.Event) {
-	if !e.Again {
+	if !e.Reauthentication {
 		s.Authenticated(e.Conn.Listener, e.Err)
 	}
 	s.change(e.Conn.Listener, func(l *listenerStats) {
 		switch {
 		case errors.Is(e.Err, authn.ErrExpired):
 			l.expired++
-		case e.Again && e.Err != nil:
+		case e.Reauthentication && e.Err != nil:
 			l.failedReauth++
-		case e.Again:
+		case e.Reauthentication:
 			l.reauthenticated++
 		case e.Legacy && e.Err == nil:
 			l.legacy++

@@ -64,7 +64,7 @@ type Sources struct {
 	Raft      Raft
 	Quorum    *quorum.Quorum // Quorum is nil on a node without the controller role.
 	Lifecycle *lifecycle.Lifecycle
-	Loading   *storage.Loading
+	Loading   *storage.LoadProgress
 	Logs      *storage.Manager
 	Cleaner   *cleaner.Cleaner
 	Replicas  *replica.Manager

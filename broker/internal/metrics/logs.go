@@ -31,9 +31,9 @@ func writeLogs(e *exposition, logs *storage.Manager) {
 	each(logDirectoryOffline, func(d *storage.DirInfo) (float64, bool) { return boolToFloat(d.Err != nil), true })
 	each(logDirTotal, func(d *storage.DirInfo) (float64, bool) { return float64(d.TotalBytes), d.TotalBytes >= 0 })
 	each(logDirUsable, func(d *storage.DirInfo) (float64, bool) { return float64(d.UsableBytes), d.UsableBytes >= 0 })
-	short := logs.Shortages()
+	short := logs.Exhaustions()
 	each(logDirShort, func(d *storage.DirInfo) (float64, bool) {
-		return boolToFloat(slices.ContainsFunc(short, func(s storage.Shortage) bool { return s.Dir == d.Path })), true
+		return boolToFloat(slices.ContainsFunc(short, func(s storage.Exhaustion) bool { return s.Dir == d.Path })), true
 	})
 	each(logDirUnclean, func(d *storage.DirInfo) (float64, bool) { return boolToFloat(d.Recovered), true })
 }

@@ -11,7 +11,7 @@ import (
 // LogClientError logs a warning about a misbehaving client. The line includes the client's address, ID and software so
 // that an operator can identify the client, followed by the attributes in more. Package loglimit rate-limits these
 // lines per address.
-func (c *Conn) Blame(message, clientID string, reason error, more ...any) {
+func (c *Conn) LogClientError(message, clientID string, reason error, more ...any) {
 	attrs := []any{"error", reason, "listener", c.Listener, "address", loglimit.Source(strings.TrimPrefix(c.ClientHost, "/")), "client.id", truncateName(clientID)}
 	attrs = append(attrs, more...)
 	if software := c.Software(); software.Name != "" {

@@ -43,7 +43,7 @@ func (c *Conn) Evict() {
 // RespondAndClose closes the connection of a client that failed authentication or whose session has expired. No further
 // request is read. After the delay, the response last is sent, unless its Message is nil, and the connection is closed.
 // The handler calls RespondAndClose instead of Respond.
-func (r *Request) Dismiss(last Response, delay time.Duration) {
+func (r *Request) RespondAndClose(last Response, delay time.Duration) {
 	c := r.Conn
 	r.Release()
 	c.mu.Lock()

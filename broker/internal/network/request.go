@@ -68,7 +68,7 @@ func (r *Request) RespondNothing() { r.complete(Response{}, false) }
 // Close logs the reason and closes the connection instead of responding. Responses to earlier requests that have not
 // been written yet are dropped.
 func (r *Request) Close(reason error) {
-	r.Conn.Blame("Closing connection after a request that cannot be handled", r.Header.ClientID, reason)
+	r.Conn.LogClientError("Closing connection after a request that cannot be handled", r.Header.ClientID, reason)
 	r.Conn.close(ClosedByHandler)
 	r.complete(Response{}, false)
 }

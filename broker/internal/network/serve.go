@@ -240,7 +240,7 @@ func (c *Conn) sendFailed(err error) {
 	case errors.As(err, &unreadable):
 		c.server.logUnreadable(c, err)
 	case errors.As(err, &unsendable):
-		c.Blame("Closing connection after a request that cannot be handled", c.header.ClientID, err)
+		c.LogClientError("Closing connection after a request that cannot be handled", c.header.ClientID, err)
 	}
 	c.close(ClosedIOError)
 }
@@ -251,7 +251,7 @@ func (c *Conn) readFailed(err error) {
 	var frame *frameError
 	switch {
 	case errors.As(err, &malformed), errors.As(err, &frame):
-		c.Blame("Closing connection that sent an invalid request", c.header.ClientID, err)
+		c.LogClientError("Closing connection that sent an invalid request", c.header.ClientID, err)
 		c.close(ClosedMalformed)
 	case errors.Is(err, io.EOF):
 		// The client has closed at least its sending side. Like Kafka, drop the responses that are still pending.

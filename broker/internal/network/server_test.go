@@ -103,7 +103,7 @@ func eachTransportConcurrently(t *testing.T, test func(t *testing.T, w transport
 // tlsTransport returns a TLS transport on which both sides present a certificate for CN=node.
 func tlsTransport(t testing.TB, pollers *Pollers) transport {
 	t.Helper()
-	ca, _ := ssl.NewAuthority("ca", time.Hour)
+	ca, _ := ssl.NewCA("ca", time.Hour)
 	node, _ := ca.Issue(ssl.Subject{Name: "node", Hosts: []string{"node"}}, time.Hour)
 	keys := map[string]string{"ssl.keystore.key": string(node.PEM()), "ssl.truststore.certificates": string(ca.CertificatePEM()), "ssl.client.auth": "required"}
 	c, err := ssl.Load(func(key string) string { return keys[key] })

@@ -164,7 +164,7 @@ func (s *tlsLink) reject() {
 		// Send the alert internal_error, as Java does. Clients recognize it and report that the listener requires TLS.
 		_, _ = s.records.Write([]byte{21, 3, 3, 0, 2, 2, 80})
 	}
-	c.Blame("Failed authentication: SSL handshake failed", "", fmt.Errorf("%.400s: %s", s.err.Error(), ssl.Hint(s.err)))
+	c.LogClientError("Failed authentication: SSL handshake failed", "", fmt.Errorf("%.400s: %s", s.err.Error(), ssl.Hint(s.err)))
 	s.err = errWouldBlock
 	c.after(rejectDelay, func() { c.close(ClosedAuthentication) })
 }

@@ -15,13 +15,13 @@ import (
 // Batcher is safe for concurrent use once its fields are set.
 //
 // In Apache Kafka: InterBrokerSendThread.
-type Courier[K comparable, Item, Result any] struct {
+type Batcher[K comparable, Item, Result any] struct {
 	Client  *Client
 	Request func([]Item) kmsg.Request
 	// Parse decodes a response once for all items of its request.
 	Parse func(kmsg.Response) (Result, error)
 	// CanBatch reports whether two items may share a request. If it is nil, any items may.
-	Together func(a, b Item) bool
+	CanBatch func(a, b Item) bool
 
 	mu      sync.Mutex // Guards waiting, which has an entry for a broker while a request to that broker is in flight.
 	waiting map[kafka.NodeID][]pendingItem[K, Item, Result]
@@ -42,7 +42,7 @@ type pendingItem[K comparable, Item, Result any] struct {
 
 // Send queues an item without blocking. It calls done once, with the result of Parse or with the error of the request.
 // done must not block.
-func (c *Courier[K, Item, Result]) Send(to kafka.NodeID, key K, item Item, done func(Result, error)) {
+func (c *Batcher[K, Item, Result]) Send(to kafka.NodeID, key K, item Item, done func(Result, error)) {
 	c.mu.Lock()
 	if c.waiting == nil {
 		c.waiting = map[kafka.NodeID][]pendingItem[K, Item, Result]{}
@@ -61,7 +61,7 @@ func (c *Courier[K, Item, Result]) Send(to kafka.NodeID, key K, item Item, done 
 }
 
 // sendNext sends the next batch of the items that are queued for a broker.
-func (c *Courier[K, Item, Result]) sendNext(to kafka.NodeID) {
+func (c *Batcher[K, Item, Result]) sendNext(to kafka.NodeID) {
 	callbacks, items := c.takeBatch(to)
 	if len(items) == 0 {
 		return
@@ -81,7 +81,7 @@ func (c *Courier[K, Item, Result]) sendNext(to kafka.NodeID) {
 	}
 }
 
-func (c *Courier[K, Item, Result]) takeBatch(to kafka.NodeID) (callbacks map[K]func(Result, error), items []Item) {
+func (c *Batcher[K, Item, Result]) takeBatch(to kafka.NodeID) (callbacks map[K]func(Result, error), items []Item) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.waiting[to]) == 0 {
@@ -90,7 +90,7 @@ func (c *Courier[K, Item, Result]) takeBatch(to kafka.NodeID) (callbacks map[K]f
 	}
 	callbacks = map[K]func(Result, error){}
 	c.waiting[to] = slices.DeleteFunc(c.waiting[to], func(p pendingItem[K, Item, Result]) bool {
-		if callbacks[p.key] != nil || len(items) == MaxBatched || len(items) > 0 && c.Together != nil && !c.Together(items[0], p.item) {
+		if callbacks[p.key] != nil || len(items) == MaxBatched || len(items) > 0 && c.CanBatch != nil && !c.CanBatch(items[0], p.item) {
 			return false
 		}
 		callbacks[p.key], items = p.done, append(items, p.item)

@@ -206,7 +206,7 @@ func TestTimeouts(t *testing.T) {
 					t.Errorf("%v after %v, want %v", err, took, want)
 				}
 			}
-			fx.net.Heal(fx.net.Host("client"), fx.net.Host("one"))
+			fx.net.Reconnect(fx.net.Host("client"), fx.net.Host("one"))
 			fx.mustDo(2)
 		})
 	})
@@ -437,7 +437,7 @@ func TestNodeAddressChanges(t *testing.T) {
 			fx.move(1, "one:9092")
 			fx.disconnect(1)
 		}
-		fx.net.Heal(fx.net.Host("client"), fx.net.Host("one"))
+		fx.net.Reconnect(fx.net.Host("client"), fx.net.Host("one"))
 		if before.HasSeen(2) {
 			t.Error("a request was sent to the old address")
 		}
@@ -646,7 +646,7 @@ func randomFaults(t *testing.T, r *rand.Rand) {
 		case 2:
 			fx.net.Cut(fx.net.Host("client"), host)
 		case 3, 4, 5:
-			fx.net.Heal(fx.net.Host("client"), host)
+			fx.net.Reconnect(fx.net.Host("client"), host)
 		case 6:
 			slow[i].Store(int64(r.IntN(3000)) * int64(time.Millisecond))
 		case 7, 8:
@@ -663,7 +663,7 @@ func randomFaults(t *testing.T, r *rand.Rand) {
 		time.Sleep(time.Duration(r.IntN(200)) * time.Millisecond)
 	}
 	for i, host := range hosts {
-		fx.net.Heal(fx.net.Host("client"), fx.net.Host(host))
+		fx.net.Reconnect(fx.net.Host("client"), fx.net.Host(host))
 		slow[i].Store(0)
 		fx.move(kafka.NodeID(1+i), host+":9092")
 	}

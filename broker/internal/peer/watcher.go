@@ -151,7 +151,7 @@ func (w *Watcher) Settle(ctx context.Context, relevant func(broker kafka.NodeID)
 
 // RecentlyDisconnected reports whether the connection to a process closed within restartTime. A listener at that
 // address may already belong to a new process that started before any connection was refused.
-func (w *Watcher) HungUp(p Process) bool {
+func (w *Watcher) RecentlyDisconnected(p Process) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return time.Since(w.watched[p].ended) < restartTime

@@ -145,7 +145,7 @@ func (m *Manager) Request(c rate.Client, busy time.Duration, size int) time.Dura
 // again.
 func (m *Manager) Mutate(c rate.Client, partitions int) time.Duration {
 	return m.charge(Mutation, c, func(a *account, now time.Time) time.Duration {
-		return rate.PaidAfter(a.bucket.Take(now, float64(partitions), a.bound, m.ledgers[Mutation].windows), a.bound)
+		return rate.RefillTime(a.bucket.Take(now, float64(partitions), a.bound, m.ledgers[Mutation].windows), a.bound)
 	})
 }
 
@@ -154,7 +154,7 @@ func (m *Manager) Mutate(c rate.Client, partitions int) time.Duration {
 func (m *Manager) TryMutate(c rate.Client, partitions int) time.Duration {
 	return m.charge(Mutation, c, func(a *account, now time.Time) time.Duration {
 		windows := m.ledgers[Mutation].windows
-		wait := rate.PaidAfter(a.bucket.Take(now, 0, a.bound, windows), a.bound)
+		wait := rate.RefillTime(a.bucket.Take(now, 0, a.bound, windows), a.bound)
 		if wait == 0 {
 			a.bucket.Take(now, float64(partitions), a.bound, windows)
 		}

@@ -74,7 +74,7 @@ func (m *Manager) shrinkISRs() {
 		m.isr.add(r, r.core.Pending())
 		m.isr.add(r, r.core.ProposeShrink(r.Log().LogEndOffset(), r.limits(), now))
 		m.isr.add(r, r.core.ProposeRecovered())
-		sole, start := r.core.Sole(), r.Log().LogStartOffset()
+		sole, start := r.core.IsSoleLeader(), r.Log().LogStartOffset()
 		moved := start != r.lastLogStart
 		r.lastLogStart = start
 		r.mu.Unlock()
@@ -178,9 +178,9 @@ func (r *Replica) completeISRChange(change *partition.ISRChange, result *kmsg.Al
 			isr[i] = kafka.NodeID(id)
 		}
 		epoch := kafka.PartitionEpoch(result.PartitionEpoch)
-		r.core.ISRAnswered(change, slices.Clip(isr), &epoch)
+		r.core.CompleteISRChange(change, slices.Clip(isr), &epoch)
 	case result.ErrorCode == kerr.IneligibleReplica.Code:
-		r.core.ISRAnswered(change, nil, nil)
+		r.core.CompleteISRChange(change, nil, nil)
 	default:
 		// The change may have been applied and its response lost, in which case the controller rejects the retry for
 		// its stale epoch. Keep the change pending until new metadata arrives. Until then, shrinkISRs resends it.

@@ -134,7 +134,7 @@ func (a *Appended) Acknowledged() (bool, error) {
 	defer r.mu.RUnlock()
 	err := r.core.CheckLeader()
 	switch {
-	case err != nil && !r.core.Alone():
+	case err != nil && !r.core.IsOnlyReplica():
 		return true, err
 	case a.epoch != r.core.LeaderEpoch() && !a.stillInLog():
 		return true, kerr.NotLeaderForPartition

@@ -324,7 +324,7 @@ func (s *clusterSim) reconnectAll() {
 		a.isolated = false
 		s.mu.Unlock()
 		for _, b := range live[i+1:] {
-			s.net.Heal(a.host, b.host)
+			s.net.Reconnect(a.host, b.host)
 		}
 	}
 }

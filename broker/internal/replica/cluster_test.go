@@ -429,7 +429,7 @@ func (b *broker) followMetadata() {
 		b.image = delta.Apply(applied, 1)
 		if n == 0 {
 			left := map[metadata.Replica]struct{}{}
-			for r := range delta.Left(b.id) {
+			for r := range delta.RemovedReplicas(b.id) {
 				left[r] = struct{}{}
 			}
 			b.replicas.RemoveStrays(b.image, left)

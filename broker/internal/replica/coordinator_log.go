@@ -105,7 +105,7 @@ func (c CoordinatorLog) HighWatermark(tp kafka.TopicPartition) kafka.Offset {
 	}
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	if !r.core.IsLeader() && !r.core.Alone() {
+	if !r.core.IsLeader() && !r.core.IsOnlyReplica() {
 		return 0
 	}
 	return r.Log().HighWatermark()

@@ -41,10 +41,10 @@ type FetchParams struct {
 	Rack string
 	// RespondOnOffsetChange ends the wait as soon as a partition's high watermark or log start offset differs from
 	// Wanted.LastSent.
-	TellNews bool
-	MaxWait  time.Duration
-	MinBytes int
-	MaxBytes int
+	RespondOnOffsetChange bool
+	MaxWait               time.Duration
+	MinBytes              int
+	MaxBytes              int
 }
 
 // Wanted holds the fetch parameters for one partition.
@@ -59,7 +59,7 @@ type Wanted struct {
 	LastFetchedEpoch kafka.LeaderEpoch
 	LogStartOffset   kafka.Offset
 	// LastSent is the partition state that the fetch session last sent to the client.
-	Told fetchsession.Told
+	LastSent fetchsession.SentState
 	// Err, if not nil, is returned for the partition without reading it. Because a client may repeat such a request
 	// indefinitely, the error does not end the wait for the other partitions, except when it is new to a fetch session.
 	Err error
@@ -155,8 +155,8 @@ type Fetch struct {
 	// Session is the client's incremental fetch session, or nil. If it is set, RefreshWanted is called while the fetch
 	// waits, and must update Wanted to the session's active partitions. RefreshWanted returns false if a later request
 	// of the session has superseded this request.
-	Session *fetchsession.Fetch
-	Again   func() bool
+	Session       *fetchsession.Fetch
+	RefreshWanted func() bool
 
 	manager   *Manager
 	replicas  []*Replica
@@ -189,7 +189,7 @@ func (f *Fetch) canWait() bool {
 	if f.MaxWait <= 0 || f.MinBytes <= 0 {
 		return false
 	}
-	return f.Session != nil && f.Session.Resting() || slices.ContainsFunc(f.Wanted, func(w Wanted) bool { return w.Err == nil })
+	return f.Session != nil && f.Session.HasIdle() || slices.ContainsFunc(f.Wanted, func(w Wanted) bool { return w.Err == nil })
 }
 
 // partitionStatus summarizes a read or a probe of one partition. It is the input of Fetch.shouldRespond.
@@ -216,10 +216,10 @@ func (f *Fetch) shouldRespond(w *Wanted, status partitionStatus, bytesBefore int
 	case status.failed && w.Err != nil:
 		// The client may repeat a rejected partition in every request, which must not cause a busy loop. Only a session
 		// records whether the error is new to the client.
-		return f.Session != nil && !w.Told.Failed
+		return f.Session != nil && !w.LastSent.Failed
 	case status.failed, status.redirected, status.endsEarly:
 		return true
-	case f.TellNews && (status.highWatermark != w.Told.HighWatermark || status.logStartOffset != w.Told.LogStartOffset):
+	case f.RespondOnOffsetChange && (status.highWatermark != w.LastSent.HighWatermark || status.logStartOffset != w.LastSent.LogStartOffset):
 		return true
 	default:
 		return status.size > 0 && bytesBefore+status.size >= f.MinBytes
@@ -249,7 +249,7 @@ func (m *Manager) AwaitFetch(f *Fetch) {
 
 // ForceComplete makes a waiting fetch complete soon with the records that are available. It may be called from just
 // before AwaitFetch until Done starts, even while holding a lock that Done acquires.
-func (m *Manager) Hurry(f *Fetch) { m.fetches.Hurry(&f.operation) }
+func (m *Manager) ForceComplete(f *Fetch) { m.fetches.ForceComplete(&f.operation) }
 
 // tryComplete is the purgatory's TryComplete callback.
 func (f *Fetch) tryComplete() bool {
@@ -279,7 +279,7 @@ func (f *Fetch) syncWithSession() bool {
 	if f.Session == nil {
 		return true
 	}
-	if !f.Again() {
+	if !f.RefreshWanted() {
 		return false
 	}
 	f.lookupReplicas()
@@ -406,7 +406,7 @@ func (r *Replica) prepareRead(params FetchParams, w *Wanted) (f Fetched, end kaf
 	f = Fetched{
 		HighWatermark: r.Log().HighWatermark(), LastStableOffset: r.Log().LastStableOffset(), LogStartOffset: r.Log().LogStartOffset(),
 		leaderEnd: r.Log().LogEndOffset(), leaderEpoch: r.core.LeaderEpoch(), stats: r.stats, throttle: r.leaderThrottle(params),
-		mayIdle: !params.fromFollower() || r.core.Settled(params.Replica),
+		mayIdle: !params.fromFollower() || r.core.InISR(params.Replica),
 	}
 	if w.LastFetchedEpoch >= 0 {
 		err = r.checkDivergence(w, &f)
@@ -490,13 +490,13 @@ func (f *Fetch) markIdlePartitions() {
 	}
 	for i, r := range f.replicas {
 		w, got := &f.Wanted[i], &f.Results[i]
-		current := fetchsession.Told{HighWatermark: got.HighWatermark, LogStartOffset: got.LogStartOffset}
-		if r == nil || got.Err != nil || got.Diverging || got.Redirected || got.Records.Size > 0 || !got.mayIdle || w.Told != current {
+		current := fetchsession.SentState{HighWatermark: got.HighWatermark, LogStartOffset: got.LogStartOffset}
+		if r == nil || got.Err != nil || got.Diverging || got.Redirected || got.Records.Size > 0 || !got.mayIdle || w.LastSent != current {
 			continue
 		}
 		f.Session.Watch(i, &r.sessions)
 		if status := f.probePartition(r, w, 1); status.size == 0 && !f.shouldRespond(w, status, 0) {
-			got.idle = f.Session.Rest(i)
+			got.idle = f.Session.MarkIdle(i)
 		}
 	}
 }
@@ -519,7 +519,7 @@ func (r *Replica) followerFetched(params FetchParams, w *Wanted, got *Fetched, n
 	r.mu.Lock()
 	r.core.FollowerFetched(partition.Fetch{
 		Replica: params.Replica, BrokerEpoch: params.ReplicaEpoch, LeaderEpoch: got.leaderEpoch,
-		Offset: w.Offset, LogStartOffset: w.LogStartOffset, Rests: got.idle,
+		Offset: w.Offset, LogStartOffset: w.LogStartOffset, Idle: got.idle,
 	}, got.leaderEnd, now)
 	r.manager.isr.add(r, r.core.ProposeExpand(params.Replica, r.Log().HighWatermark(), r.limits()))
 	wait := r.core.BeginJoin(params.Replica, r.limits(), now)

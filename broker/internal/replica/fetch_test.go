@@ -355,9 +355,9 @@ func TestOfflineDirectoryFailsWaitingFetch(t *testing.T) {
 func TestShouldRespondDecidesWhetherToWait(t *testing.T) {
 	consumer := &Fetch{FetchParams: FetchParams{MinBytes: 100}}
 	inSession := &Fetch{FetchParams: FetchParams{MinBytes: 100}, Session: new(fetchsession.Fetch)}
-	follower := &Fetch{FetchParams: FetchParams{MinBytes: 100, TellNews: true}, Session: new(fetchsession.Fetch)}
+	follower := &Fetch{FetchParams: FetchParams{MinBytes: 100, RespondOnOffsetChange: true}, Session: new(fetchsession.Fetch)}
 	denied := Wanted{Err: kerr.TopicAuthorizationFailed}
-	deniedAgain := Wanted{Err: kerr.TopicAuthorizationFailed, Told: fetchsession.Told{Failed: true}}
+	deniedAgain := Wanted{Err: kerr.TopicAuthorizationFailed, LastSent: fetchsession.SentState{Failed: true}}
 	failed := partitionStatus{failed: true}
 	for _, test := range []struct {
 		name        string

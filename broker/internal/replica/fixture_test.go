@@ -323,7 +323,7 @@ func (fx *fixture) fetch(ctx context.Context, params FetchParams, wanted []Wante
 	select {
 	case <-done:
 	case <-ctx.Done():
-		fx.m.Hurry(f)
+		fx.m.ForceComplete(f)
 		<-done
 	}
 	return f.Results

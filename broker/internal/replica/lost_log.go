@@ -28,7 +28,7 @@ func (m *Manager) openLog(tp kafka.TopicPartition, topicID kafka.UUID, p *metada
 	switch {
 	case isNew:
 		return logs.Create(tp, topicID, m.dirOfNew(tp, dir))
-	case !hasOtherCopy || !logs.Lost(tp, topicID, dir):
+	case !hasOtherCopy || !logs.IsLost(tp, topicID, dir):
 		return logs.Resume(tp, topicID, dir)
 	case p.Leader == self || p.Leader == kafka.NoNode || slices.Contains(p.ELR, self):
 		return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v is missing from all log.dirs, and no other replica is the leader, so it cannot be replicated: "+

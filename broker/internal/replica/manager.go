@@ -294,7 +294,7 @@ func (m *Manager) remove(tp kafka.TopicPartition, topicID kafka.UUID) {
 	switch log, onDisk := m.options.Logs.Log(tp); {
 	case ok && r.topicID == topicID:
 		r.retire()
-	case ok || !onDisk || log.Damage() == nil || !log.IsOf(topicID): // A damaged log has no replica, but must be deleted too.
+	case ok || !onDisk || log.Damage() == nil || !log.MatchesTopicID(topicID): // A damaged log has no replica, but must be deleted too.
 		return
 	}
 	if err := m.options.Logs.Delete(tp); err != nil {
@@ -310,10 +310,10 @@ func (m *Manager) RemoveStrays(image *metadata.Image, left map[metadata.Replica]
 	for _, log := range append(m.options.Logs.Logs(), m.options.Logs.AbandonedFutures()...) {
 		tp := log.TopicPartition()
 		topic := image.Topic(tp.Topic)
-		if topic != nil && topic.Partition(tp.Partition) != nil && topic.Partition(tp.Partition).HasReplica(m.options.NodeID) && log.IsOf(topic.ID) {
+		if topic != nil && topic.Partition(tp.Partition) != nil && topic.Partition(tp.Partition).HasReplica(m.options.NodeID) && log.MatchesTopicID(topic.ID) {
 			continue
 		}
-		remove := m.options.Logs.SetAside
+		remove := m.options.Logs.MarkStray
 		if _, ok := left[metadata.Replica{TopicID: log.TopicID(), Partition: tp.Partition}]; ok {
 			remove = m.options.Logs.Delete
 		}

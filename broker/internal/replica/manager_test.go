@@ -104,7 +104,7 @@ func TestOfflinePartitionIsRetried(t *testing.T) {
 		if _, err := fx.m.Replica(events); !errors.Is(err, kerr.KafkaStorageError) {
 			t.Fatal(err)
 		}
-		if err := fx.logs.SetAside(events); err != nil {
+		if err := fx.logs.MarkStray(events); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * time.Second)
@@ -144,24 +144,24 @@ func TestListOffsetResolvesTimestamps(t *testing.T) {
 		fx.append(r, 10, AcksLeader) // The timestamps range from first to first+9.
 		fx.append(r, 10, AcksLeader)
 		fx.follow(2, 10)
-		query := func(timestamp int64, replica kafka.NodeID) (OffsetAnswer, error) {
+		query := func(timestamp int64, replica kafka.NodeID) (OffsetResult, error) {
 			return fx.m.ListOffset(events, OffsetQuery{Timestamp: timestamp, CurrentLeaderEpoch: -1, Replica: replica})
 		}
 		for _, test := range []struct {
 			timestamp int64
 			replica   kafka.NodeID
-			want      OffsetAnswer
+			want      OffsetResult
 		}{
-			{LatestTimestamp, -1, OffsetAnswer{10, -1, 5}},
-			{LatestTimestamp, 2, OffsetAnswer{20, -1, 5}},
-			{LatestTimestamp, -2, OffsetAnswer{20, -1, 5}},
-			{EarliestTimestamp, -1, OffsetAnswer{0, -1, 5}},
-			{EarliestLocalTimestamp, -1, OffsetAnswer{0, -1, 5}},
+			{LatestTimestamp, -1, OffsetResult{10, -1, 5}},
+			{LatestTimestamp, 2, OffsetResult{20, -1, 5}},
+			{LatestTimestamp, -2, OffsetResult{20, -1, 5}},
+			{EarliestTimestamp, -1, OffsetResult{0, -1, 5}},
+			{EarliestLocalTimestamp, -1, OffsetResult{0, -1, 5}},
 			{LatestTieredTimestamp, -1, noOffset},
 			{EarliestPendingUpload, -1, noOffset},
-			{MaxTimestamp, -1, OffsetAnswer{9, first + 9, 5}},
-			{0, -1, OffsetAnswer{0, first, 5}},
-			{first + 3, -1, OffsetAnswer{3, first + 3, 5}},
+			{MaxTimestamp, -1, OffsetResult{9, first + 9, 5}},
+			{0, -1, OffsetResult{0, first, 5}},
+			{first + 3, -1, OffsetResult{3, first + 3, 5}},
 			{first + 10, -1, noOffset},
 		} {
 			if got, err := query(test.timestamp, test.replica); err != nil || got != test.want {

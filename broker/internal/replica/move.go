@@ -140,7 +140,7 @@ func (m *Manager) runMoves(ctx context.Context) error {
 func (mv move) run(ctx context.Context) {
 	for {
 		err := mv.try(ctx)
-		if err == nil || ctx.Err() != nil || !mv.future.Survives(err) || pause.For(ctx, offlineRetry) != nil {
+		if err == nil || ctx.Err() != nil || !mv.future.HandleError(err) || pause.For(ctx, offlineRetry) != nil {
 			return
 		}
 	}

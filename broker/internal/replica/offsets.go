@@ -34,17 +34,17 @@ type OffsetQuery struct {
 }
 
 // OffsetResult is the result of an OffsetQuery. Offset is kafka.UnknownOffset if no record matches.
-type OffsetAnswer struct {
+type OffsetResult struct {
 	Offset      kafka.Offset
 	Timestamp   int64
 	LeaderEpoch kafka.LeaderEpoch
 }
 
-var noOffset = OffsetAnswer{Offset: kafka.UnknownOffset, Timestamp: noTimestamp, LeaderEpoch: kafka.NoLeaderEpoch}
+var noOffset = OffsetResult{Offset: kafka.UnknownOffset, Timestamp: noTimestamp, LeaderEpoch: kafka.NoLeaderEpoch}
 
 // ListOffset returns the offset for a timestamp, which may be one of the special timestamps. A new leader returns
 // OFFSET_NOT_AVAILABLE if the result depends on a high watermark that it has not established yet.
-func (m *Manager) ListOffset(tp kafka.TopicPartition, q OffsetQuery) (OffsetAnswer, error) {
+func (m *Manager) ListOffset(tp kafka.TopicPartition, q OffsetQuery) (OffsetResult, error) {
 	r, err := m.Replica(tp)
 	if err != nil {
 		return noOffset, err
@@ -87,7 +87,7 @@ func (m *Manager) AwaitHighWatermark(ctx context.Context, tp kafka.TopicPartitio
 
 // latest returns the end offset that is visible to the requesting client. unavailable is the error to return if the
 // result depends on a high watermark that this leader has not established yet.
-func (r *Replica) latest(q OffsetQuery) (latest OffsetAnswer, unavailable, err error) {
+func (r *Replica) latest(q OffsetQuery) (latest OffsetResult, unavailable, err error) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	if err := r.checkReadable(q.CurrentLeaderEpoch, q.Replica != debuggingReplica); err != nil {
@@ -97,27 +97,27 @@ func (r *Replica) latest(q OffsetQuery) (latest OffsetAnswer, unavailable, err e
 	if q.Replica == kafka.NoNode {
 		end, unavailable = r.ReadEnd(q.Isolation), r.offsetNotAvailable()
 	}
-	return OffsetAnswer{Offset: end, Timestamp: noTimestamp, LeaderEpoch: r.core.LeaderEpoch()}, unavailable, nil
+	return OffsetResult{Offset: end, Timestamp: noTimestamp, LeaderEpoch: r.core.LeaderEpoch()}, unavailable, nil
 }
 
 // earliest returns the log start offset. The result has a leader epoch only if the epoch history reaches back to that
 // offset.
-func (r *Replica) earliest() OffsetAnswer {
+func (r *Replica) earliest() OffsetResult {
 	start := r.Log().LogStartOffset()
-	result := OffsetAnswer{Offset: start, Timestamp: noTimestamp, LeaderEpoch: kafka.NoLeaderEpoch}
+	result := OffsetResult{Offset: start, Timestamp: noTimestamp, LeaderEpoch: kafka.NoLeaderEpoch}
 	if epoch, ok := r.Log().EpochForOffset(start); ok {
 		result.LeaderEpoch = epoch
 	}
 	return result
 }
 
-func (r *Replica) search(timestamp int64) (OffsetAnswer, error) {
+func (r *Replica) search(timestamp int64) (OffsetResult, error) {
 	if timestamp == MaxTimestamp {
 		found, err := r.Log().MaxTimestampOffset()
-		return OffsetAnswer{Offset: found.Offset, Timestamp: found.Timestamp, LeaderEpoch: found.LeaderEpoch}, err
+		return OffsetResult{Offset: found.Offset, Timestamp: found.Timestamp, LeaderEpoch: found.LeaderEpoch}, err
 	}
 	found, err := r.Log().OffsetForTimestamp(timestamp)
-	return OffsetAnswer{Offset: found.Offset, Timestamp: found.Timestamp, LeaderEpoch: found.LeaderEpoch}, err
+	return OffsetResult{Offset: found.Offset, Timestamp: found.Timestamp, LeaderEpoch: found.LeaderEpoch}, err
 }
 
 // EpochEnd implements OffsetForLeaderEpoch. It returns the largest epoch that does not exceed the requested epoch, and

@@ -111,7 +111,7 @@ func (r *Replica) moveHighWatermark() (moved, sole bool) {
 	if next, ok := r.core.HighWatermark(r.Log().LogEndOffset(), r.limits(), now); ok {
 		highWatermark = r.Log().SetHighWatermark(min(next, r.Log().DurableEnd()))
 	}
-	listeners, sole := r.listeners, r.core.Sole()
+	listeners, sole := r.listeners, r.core.IsSoleLeader()
 	r.mu.RUnlock()
 	if highWatermark == before {
 		return false, sole

@@ -177,14 +177,14 @@ func (f *replicaFetcher) onResponse(resp kmsg.Response, err error) {
 	if respErr := kerr.ErrorForCode(fetchResp.ErrorCode); respErr != nil {
 		f.manager.options.Logger.Debug("Leader rejected a fetch request", "leader", int32(f.leader), "error", respErr)
 		f.mu.Lock()
-		f.core.Refused(f.manager.now())
+		f.core.RequestRejected(f.manager.now())
 		f.mu.Unlock()
 		f.fetchNext()
 		return
 	}
 	f.mu.Lock()
 	f.failing = false
-	f.core.Answered(fetchResp.SessionID)
+	f.core.RequestSucceeded(fetchResp.SessionID)
 	f.mu.Unlock()
 	if outOfRange := f.processResponse(fetchResp); len(outOfRange) > 0 {
 		f.locate(outOfRange)
@@ -205,7 +205,7 @@ func (f *replicaFetcher) fetchNext() {
 func (f *replicaFetcher) onRequestLost(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.core.Lost()
+	f.core.RequestLost()
 	if f.interrupted {
 		return
 	}
@@ -233,7 +233,7 @@ func (f *replicaFetcher) processResponse(fetchResp *kmsg.FetchResponse) (outOfRa
 			respErr := kerr.ErrorForCode(p.ErrorCode)
 			f.mu.Lock()
 			key := fetcher.Key{TopicID: t.TopicID, Partition: p.Partition}
-			step, requested := f.core.Answer(key, respErr, p.DivergingEpoch.EndOffset >= 0, f.manager.now())
+			step, requested := f.core.HandlePartition(key, respErr, p.DivergingEpoch.EndOffset >= 0, f.manager.now())
 			o := outcome{replica: f.replicas[key], requested: requested}
 			f.mu.Unlock()
 			switch step {

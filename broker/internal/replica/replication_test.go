@@ -161,7 +161,7 @@ func TestOldLeaderTruncatesUncommittedRecords(t *testing.T) {
 		tc.mu.Unlock()
 		for _, b := range tc.live() {
 			if b != old {
-				tc.net.Heal(old.host, b.host)
+				tc.net.Reconnect(old.host, b.host)
 			}
 		}
 		tc.await("the old leader to follow", func() bool { return tc.leader() != nil && tc.leader() != old && tc.inSync() })

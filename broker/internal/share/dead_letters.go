@@ -153,7 +153,7 @@ func (b *dlqWriter) copyBatch() error {
 		b.add(nil, nil)
 		return nil
 	}
-	for r, unreadable := range batch.RecordsInTurn(maxDecompressedSize) {
+	for r, unreadable := range batch.RecordsThrottled(maxDecompressedSize) {
 		if unreadable != nil || !b.canAdd() {
 			break
 		}

@@ -122,7 +122,7 @@ func (p *partition) chooseStart() (start kafka.Offset, err error) {
 		timestamps = append(timestamps, max(0, time.Now().Add(-back).UnixMilli()))
 	}
 	for _, timestamp := range timestamps {
-		var found replica.OffsetAnswer
+		var found replica.OffsetResult
 		retry(p.ctx, func() bool {
 			found, err = p.opts.Replicas.ListOffset(p.replica.TopicPartition(),
 				replica.OffsetQuery{Timestamp: timestamp, CurrentLeaderEpoch: p.leaderEpoch, Replica: kafka.NoNode})

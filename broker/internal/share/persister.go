@@ -23,7 +23,7 @@ type Persister struct {
 	local *Coordinator
 	// There are several senders because a request covers only one group. With a single sender, other groups would wait
 	// for that request to be replicated.
-	senders [8]peer.Courier[sharestate.Key, sharestate.Request, map[Partition]stateResult]
+	senders [8]peer.Batcher[sharestate.Key, sharestate.Request, map[Partition]stateResult]
 	// creating is a lock that is held while the topic is being created.
 	creating chan struct{}
 }
@@ -49,7 +49,7 @@ func newPersister(opts *Options, local *Coordinator, connect func(name string) *
 	for i := range p.senders {
 		c := &p.senders[i]
 		c.Client, c.Request, c.Parse = connect("Persister"), requestOf, resultsOf
-		c.Together = func(a, b sharestate.Request) bool { return a.API == b.API && a.Key.Group == b.Key.Group }
+		c.CanBatch = func(a, b sharestate.Request) bool { return a.API == b.API && a.Key.Group == b.Key.Group }
 	}
 	return p
 }

@@ -105,7 +105,7 @@ func (d *logDir) deleteOldSegments(logs []*Log) {
 		}
 		return !d.checkRetentionError(l, err)
 	})
-	if d.disk.PreferWhole(rolled) { // Otherwise each log syncs the directory entry of its own new segment.
+	if d.disk.ShouldSyncAll(rolled) { // Otherwise each log syncs the directory entry of its own new segment.
 		_ = d.disk.Sync() // The Disk keeps the error and reports it on later syncs.
 	}
 	old := make(map[*Log]expired)

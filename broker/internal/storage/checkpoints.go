@@ -97,12 +97,12 @@ func (d *logDir) syncDerivedStateLocked(logs []*Log) error {
 		if err != nil {
 			return err
 		}
-		if end := l.RecoveryPoint(); l.epochs.Behind(end) {
+		if end := l.RecoveryPoint(); l.epochs.NeedsFlush(end) {
 			behind[l.epochs] = end
 			incomplete = append(incomplete, l)
 		}
 	}
-	if d.disk.PreferWhole(len(behind)) {
+	if d.disk.ShouldSyncAll(len(behind)) {
 		if err := d.flushEpochs(behind); !notExist(err) {
 			return err
 		}
@@ -217,7 +217,7 @@ func (m *Manager) noteOutdated(d *logDir, c checkpoints, entries []fs.DirEntry) 
 	}
 	// After a crash, the checkpoints may still list a partition whose directory was renamed for a deletion or a move.
 	for _, entry := range entries {
-		if tp, state, ok := ParseFolderName(entry.Name()); ok && (state == FolderDeleted || state == DirFuture) {
+		if tp, state, ok := ParseDirName(entry.Name()); ok && (state == DirDeleted || state == DirFuture) {
 			delete(d.gone, tp)
 		}
 	}

@@ -124,7 +124,7 @@ func (l *Log) Clean(ctx context.Context, o CleanOptions) (CleanStats, error) {
 	case ended != nil: // The change that aborted the cleaning may also have removed files and so caused err.
 		err = ended
 	case errors.Is(err, ErrCleaningAborted), errors.As(err, &corrupt), notExist(err):
-	case vfs.Heals(err): // Do not report the disk as full, because the space used for the cleaning has been released.
+	case vfs.IsTransient(err): // Do not report the disk as full, because the space used for the cleaning has been released.
 	default:
 		err = l.ioError("clean", err)
 	}

@@ -335,7 +335,7 @@ func TestCleaningSurvivesAnyIOError(t *testing.T) {
 		for n, hit := 0, true; hit; n += faultStride(7) {
 			fx := newCompactionFixture(t).dirty()
 			fault := faultfs.Fault{Skip: n, Err: cause, Times: 1}
-			if vfs.Heals(cause) {
+			if vfs.IsTransient(cause) {
 				fault.Kinds, fault.Times = failingKinds(cause), 0
 			}
 			injected := fx.fs.Inject(fault)
@@ -345,11 +345,11 @@ func TestCleaningSurvivesAnyIOError(t *testing.T) {
 			crashed := fx.startOn(fx.mem.CrashClone(memfs.CrashOptions{Seed: uint64(n), KeepPercent: 70}))
 			crashed.check()
 			crashed.checkTidy()
-			if !vfs.Heals(cause) {
+			if !vfs.IsTransient(cause) {
 				fx.m.Close(t.Context(), 1)
 				continue
 			}
-			if err != nil && !vfs.Heals(err) {
+			if err != nil && !vfs.IsTransient(err) {
 				t.Fatalf("%v at operation %d: %v", cause, n, err)
 			}
 			fx.check()

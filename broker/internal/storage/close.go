@@ -53,7 +53,7 @@ func (m *Manager) closeDir(ctx context.Context, d *logDir, epoch kafka.BrokerEpo
 	}
 	err := m.closeLogs(ctx, d)
 	d.flusher.wait()
-	if err == nil || vfs.Heals(err) {
+	if err == nil || vfs.IsTransient(err) {
 		err = errors.Join(err, d.writeRecoveryPoints(), d.writeLogStarts(), d.writeHighWatermarks(), d.writeCleaned(), d.err())
 	}
 	if slices.ContainsFunc(m.logsIn(d), func(l *Log) bool { return l.damage != nil }) {
@@ -62,7 +62,7 @@ func (m *Manager) closeDir(ctx context.Context, d *logDir, epoch kafka.BrokerEpo
 	if err == nil {
 		err = checkpoint.WriteCleanShutdown(m.env.fs, d.path, epoch)
 	}
-	if vfs.Heals(err) {
+	if vfs.IsTransient(err) {
 		m.env.logger.Warn("Could not complete a clean shutdown. The logs will be recovered at the next startup.", "dir", d.path, "error", err)
 		return nil
 	}
@@ -75,10 +75,10 @@ const closersPerDir = 8
 // closeLogs stops appends and syncs all logs of a directory. A transient error means that only some of the logs failed.
 func (m *Manager) closeLogs(ctx context.Context, d *logDir) error {
 	dirty, incomplete := m.sealLogs(ctx, d)
-	if incomplete != nil && !vfs.Heals(incomplete) {
+	if incomplete != nil && !vfs.IsTransient(incomplete) {
 		return incomplete
 	}
-	if d.disk.PreferWhole(len(dirty)) {
+	if d.disk.ShouldSyncAll(len(dirty)) {
 		epochs := make(map[*leaderepoch.Cache]kafka.Offset, len(dirty))
 		for _, l := range dirty {
 			epochs[l.epochs] = l.LogEndOffset()
@@ -123,7 +123,7 @@ func forEachLog(ctx context.Context, logs []*Log, threads int, do func(*Log) err
 					return err
 				}
 				err := do(logs[i])
-				if vfs.Heals(err) {
+				if vfs.IsTransient(err) {
 					transient.Store(&err)
 				} else if err != nil {
 					return err
@@ -170,7 +170,7 @@ func (l *Log) syncSealed() error {
 	err := l.syncFiles(l.RecoveryPoint(), p.end)
 	if err == nil {
 		l.advanceRecoveryPoint(p)
-	} else if !vfs.Heals(err) {
+	} else if !vfs.IsTransient(err) {
 		l.dir.fail(err)
 	}
 	return err

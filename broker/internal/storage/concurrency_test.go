@@ -306,7 +306,7 @@ func TestOpenHandlesDeletedAndStrayDirectories(t *testing.T) {
 	if ok, _ := vfs.Exists(fs, "/data/orders-1.0123456789abcdef0123456789abcdef-delete"); ok {
 		t.Error("the directory of a deleted partition is left")
 	}
-	if err := m.SetAside(testPartition); err != nil || len(m.strays) != 2 {
+	if err := m.MarkStray(testPartition); err != nil || len(m.strays) != 2 {
 		t.Errorf("strays: %v, %v", m.strays, err)
 	}
 	if err := m.Close(context.Background(), 42); err != nil {

@@ -60,7 +60,7 @@ func (m *Manager) Resume(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*L
 
 // IsLost reports whether a log that was in the log directory dirID is known to be lost. That is the case if the node no
 // longer has that log directory, or if a checkpoint shows that the partition had records but its directory is missing.
-func (m *Manager) Lost(tp kafka.TopicPartition, topicID, dirID kafka.UUID) bool {
+func (m *Manager) IsLost(tp kafka.TopicPartition, topicID, dirID kafka.UUID) bool {
 	m.creating.Lock()
 	defer m.creating.Unlock()
 	_, here := m.Log(tp)
@@ -98,7 +98,7 @@ func (l *Log) adopt(topicID kafka.UUID) (*Log, error) {
 		return nil, l.Offline()
 	case topicID.IsZero() || have == topicID:
 		return l, nil
-	case !l.IsOf(topicID):
+	case !l.MatchesTopicID(topicID):
 		return nil, kafka.Errorf(kerr.InconsistentTopicID, "the log of %v has topic ID %v, not %v", l.tp, have, topicID)
 	}
 	l.topicID.Store(&topicID)
@@ -109,7 +109,7 @@ func (l *Log) adopt(topicID kafka.UUID) (*Log, error) {
 
 // MatchesTopicID reports whether the log may belong to the given topic: its own topic ID is equal, unknown, or differs
 // in a single character. Topic IDs are random, so a difference of one character indicates a bit flip on the disk.
-func (l *Log) IsOf(topicID kafka.UUID) bool {
+func (l *Log) MatchesTopicID(topicID kafka.UUID) bool {
 	have, want := l.TopicID(), topicID.String()
 	if have.IsZero() {
 		return true
@@ -263,7 +263,7 @@ func (m *Manager) delete(l *Log) error {
 // MarkStray takes a partition's log out of service and renames its directory with the suffix -stray. It is used when
 // the cluster metadata does not assign the partition to this node. ReportStrays logs such directories. After a
 // transient error the log stays in place.
-func (m *Manager) SetAside(tp kafka.TopicPartition) error {
+func (m *Manager) MarkStray(tp kafka.TopicPartition) error {
 	if l, ok := m.Log(tp); ok && l.damage == nil && l.dir.err() == nil {
 		// Sync the log now, because a stray log has no recovery point checkpoint.
 		if err := l.ioError("sync", l.syncTo(l.LogEndOffset())); err != nil {

@@ -57,7 +57,7 @@ func (k *knownState) requiredEnd() kafka.Offset {
 
 // classifyTail classifies a segment whose valid records stop at offset end and are followed by the bytes described by
 // trailing. The records were expected to reach offset due.
-func (k *knownState) classifyTail(end, due kafka.Offset, trailing segment.Rest) tailState {
+func (k *knownState) classifyTail(end, due kafka.Offset, trailing segment.TrailingBytes) tailState {
 	switch {
 	case end == due && trailing.Bytes == 0:
 		return tailIntact
@@ -70,7 +70,7 @@ func (k *knownState) classifyTail(end, due kafka.Offset, trailing segment.Rest) 
 
 // checkSegmentEnd classifies the end of segment i. Its records must reach the base offset of the next segment or, for
 // the last segment, the recovery point. The error is non-nil only for tailDamaged.
-func (l *loader) checkSegmentEnd(i int, trailing segment.Rest) (found tailState, damage error) {
+func (l *loader) checkSegmentEnd(i int, trailing segment.TrailingBytes) (found tailState, damage error) {
 	list := l.list()
 	s := list[i]
 	end := s.NextOffset()

@@ -90,7 +90,7 @@ type logDir struct {
 	gone     map[kafka.TopicPartition]kafka.Offset
 	// exhaustion is non-nil while the disk is full or too many files are open. rejected indicates that an operation has
 	// failed for that reason since the last probe.
-	exhaustion atomic.Pointer[Shortage]
+	exhaustion atomic.Pointer[Exhaustion]
 	rejected   atomic.Bool
 	// wake signals the background goroutine to check the directory immediately.
 	wake chan struct{}

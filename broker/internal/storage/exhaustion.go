@@ -15,7 +15,7 @@ import (
 
 // Exhaustion describes a transient condition in which a log directory rejects writes because its disk is full or too
 // many files are open. It lasts from the first rejected write until a probe write succeeds.
-type Shortage struct {
+type Exhaustion struct {
 	// Dir is the path of the log directory.
 	Dir string
 	// Since is the time of the first rejected write.
@@ -26,8 +26,8 @@ type Shortage struct {
 
 // Exhaustions returns the log directories that are currently out of disk space or file descriptors, in the order in
 // which they are configured.
-func (m *Manager) Shortages() []Shortage {
-	var all []Shortage
+func (m *Manager) Exhaustions() []Exhaustion {
+	var all []Exhaustion
 	for _, d := range m.dirs {
 		if s := d.exhaustion.Load(); s != nil && d.err() == nil {
 			all = append(all, *s)
@@ -48,11 +48,11 @@ func (d *logDir) full() bool {
 // noteTransient reports whether err is transient. If so, it records the resource exhaustion and logs it, unless an
 // equally or more severe one is already recorded.
 func (d *logDir) noteTransient(err error) bool {
-	if !vfs.Heals(err) {
+	if !vfs.IsTransient(err) {
 		return false
 	}
 	d.rejected.Store(true)
-	now := &Shortage{Dir: d.path, Since: d.env.now(), Err: err}
+	now := &Exhaustion{Dir: d.path, Since: d.env.now(), Err: err}
 	for {
 		before := d.exhaustion.Load()
 		if before != nil && vfs.Classify(before.Err) <= vfs.Classify(err) {

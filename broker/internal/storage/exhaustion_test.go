@@ -81,7 +81,7 @@ func TestFullDiskIsReportedUntilSpaceIsFreed(t *testing.T) {
 		time.Sleep(time.Hour) // Let the background tasks write the checkpoints.
 		r.fill(t)
 		time.Sleep(time.Hour)
-		if s := r.Shortages(); s != nil {
+		if s := r.Exhaustions(); s != nil {
 			t.Errorf("got %v before any write was rejected, want no exhaustion", s)
 		}
 		r.appendUntilRejected(t, l)
@@ -89,13 +89,13 @@ func TestFullDiskIsReportedUntilSpaceIsFreed(t *testing.T) {
 		time.Sleep(time.Minute)
 		r.appendUntilRejected(t, l)
 		time.Sleep(time.Minute)
-		if s := r.Shortages(); len(s) != 1 || s[0].Dir != "/data" || !s[0].Since.Equal(since) || !errors.Is(s[0].Err, errNoSpace) {
+		if s := r.Exhaustions(); len(s) != 1 || s[0].Dir != "/data" || !s[0].Since.Equal(since) || !errors.Is(s[0].Err, errNoSpace) {
 			t.Errorf("on a full disk: %v", s)
 		}
 		r.mem.SetCapacity(-1)
 		time.Sleep(3 * time.Second)
 		synctest.Wait()
-		if s := r.Shortages(); s != nil {
+		if s := r.Exhaustions(); s != nil {
 			t.Errorf("with space again: %v", s)
 		}
 		if text := r.logs.String(); strings.Count(text, "is full") != 1 || strings.Count(text, "is writable again") != 1 || !strings.Contains(text, "after=2m") {

@@ -58,7 +58,7 @@ import (
 // worker defers it once to the end of the foreground queue. This needs no timer. If no other log is waiting there,
 // the sync starts immediately.
 //
-// If many logs are queued (see vfs.Disk.PreferWhole), one worker takes them all and replaces step 4 with a sync of the
+// If many logs are queued (see vfs.Disk.ShouldSyncAll), one worker takes them all and replaces step 4 with a sync of the
 // whole file system. That can take long. In the meantime other workers serve new foreground requests, and background
 // requests accumulate for the next whole-disk sync.
 //
@@ -224,10 +224,10 @@ func (l *Log) handleSyncError(err error) error {
 		return err
 	}
 	clientErr := l.ioError("sync", err)
-	if !vfs.Heals(err) {
+	if !vfs.IsTransient(err) {
 		return clientErr
 	}
-	l.dir.env.handles.Relieve()
+	l.dir.env.handles.CloseHalf()
 	time.Sleep(transientRetryInterval)
 	return nil
 }
@@ -274,7 +274,7 @@ func (f *flusher) work() {
 func (f *flusher) beginWholeDisk() []*Log {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.scheduler.beginWholeDisk(f.dir.disk.PreferWhole)
+	return f.scheduler.beginWholeDisk(f.dir.disk.ShouldSyncAll)
 }
 
 func (f *flusher) endWholeDisk() {

@@ -275,7 +275,7 @@ func (l *Log) renameInUse(path string) error {
 func (d *logDir) retryOrFail(do func() error) {
 	err := do()
 	for waited := time.Duration(0); d.noteTransient(err) && waited < time.Second; waited += transientRetryInterval {
-		d.env.handles.Relieve()
+		d.env.handles.CloseHalf()
 		time.Sleep(transientRetryInterval)
 		err = do()
 	}
@@ -290,7 +290,7 @@ func (d *logDir) retryOrFail(do func() error) {
 //
 // Differs from Kafka: a move that fills the destination disk is canceled and its space is released immediately. Kafka
 // takes the log directory offline with all its partitions.
-func (f *Future) Survives(err error) bool {
+func (f *Future) HandleError(err error) bool {
 	logger := f.manager.env.logger.With("partition", f.log.name, "from", f.current.dir.path, "to", f.log.dir.path, "error", err)
 	switch {
 	case f.ended.Load():

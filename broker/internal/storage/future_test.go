@@ -158,7 +158,7 @@ func moveWorkload(m *Manager, acked *atomic.Int64) error {
 				err = f.Promote(ctx)
 			}
 		}
-		if err != nil && f.Survives(err) {
+		if err != nil && f.HandleError(err) {
 			err = f.Promote(ctx)
 		}
 		if m.removeAllDeleted(); err != nil {
@@ -283,7 +283,7 @@ func TestFutureLogIsNotPromotedWhileSourceDirectoryIsOffline(t *testing.T) {
 		t.Errorf("Resume = %v, %v, want KAFKA_STORAGE_ERROR", l, err)
 	}
 	fs.Clear()
-	must(t, m.SetAside(testPartition))
+	must(t, m.MarkStray(testPartition))
 	if got := partitionDirs(t, fs); got != "/a /b-stray" {
 		t.Errorf("the directories are %s", got)
 	}
@@ -314,7 +314,7 @@ func TestMissingLogIsReportedAsLostUnlessDeleted(t *testing.T) {
 		m.checkpointHighWatermarks()
 		must(t, test.remove(m, fs, l))
 		after := mustOpen(t, testOptions(fs.CrashClone(memfs.CrashOptions{KeepPercent: 100}), crashConfig(), "/a", "/b", "/c"))
-		if lost := after.Lost(testPartition, movedTopic, kafka.UUID{}); lost != test.lost {
+		if lost := after.IsLost(testPartition, movedTopic, kafka.UUID{}); lost != test.lost {
 			t.Errorf("%s: IsLost = %t", name, lost)
 		}
 		mustClose(t, after)
@@ -324,12 +324,12 @@ func TestMissingLogIsReportedAsLostUnlessDeleted(t *testing.T) {
 
 func TestRemovingLogCancelsItsMove(t *testing.T) {
 	t.Parallel()
-	for want, remove := range map[string]func(*Manager, kafka.TopicPartition) error{"": (*Manager).Delete, "/a-stray": (*Manager).SetAside} {
+	for want, remove := range map[string]func(*Manager, kafka.TopicPartition) error{"": (*Manager).Delete, "/a-stray": (*Manager).MarkStray} {
 		fs := memfs.New()
 		m, _ := openMoving(t, fs)
 		f := mustMove(t, m, "/b")
 		must(t, remove(m, testPartition))
-		if err := f.Promote(t.Context()); err == nil || f.Survives(err) || partitionDirs(t, fs) != want {
+		if err := f.Promote(t.Context()); err == nil || f.HandleError(err) || partitionDirs(t, fs) != want {
 			t.Errorf("%v, with the directories %q, want %q", err, partitionDirs(t, fs), want)
 		}
 		mustClose(t, m)

@@ -14,34 +14,34 @@ import (
 )
 
 // DirState is the state of a partition directory, as indicated by the suffix of its name.
-type FolderState string
+type DirState string
 
 // These are the possible states of a partition directory.
 const (
-	FolderOK      FolderState = "ok"
-	FolderDeleted FolderState = "deleted"
-	FolderStray   FolderState = "stray"
-	DirFuture     FolderState = "future"
+	DirOK      DirState = "ok"
+	DirDeleted DirState = "deleted"
+	DirStray   DirState = "stray"
+	DirFuture  DirState = "future"
 )
 
 // ParseDirName parses the name of a subdirectory of a log directory. It returns false if the name is not that of a
 // partition directory. The topic name of a deleted or stray directory may be truncated.
-func ParseFolderName(name string) (kafka.TopicPartition, FolderState, bool) {
-	for suffix, state := range map[string]FolderState{deleteSuffix: FolderDeleted, straySuffix: FolderStray, futureSuffix: DirFuture} {
+func ParseDirName(name string) (kafka.TopicPartition, DirState, bool) {
+	for suffix, state := range map[string]DirState{deleteSuffix: DirDeleted, straySuffix: DirStray, futureSuffix: DirFuture} {
 		if tp, ok := parseSuffixedDir(name, suffix); ok {
 			return tp, state, true
 		}
 	}
 	tp, ok := parsePartitionDir(name)
-	return tp, FolderOK, ok
+	return tp, DirOK, ok
 }
 
 // IsSystemDir reports whether a subdirectory of a log directory was created by the file system or platform rather than
 // by Kafka. Examples are lost+found (ext4), .snapshot (NFS), ..data (Kubernetes) and .Trash-1000 (desktops). A
 // partition directory whose topic name begins with a dot is not a system directory.
-func OfVolume(name string) bool {
+func IsSystemDir(name string) bool {
 	const trash, firstUser = ".Trash", 1000 // The name of a trash directory ends with a user ID.
-	tp, _, isPartition := ParseFolderName(name)
+	tp, _, isPartition := ParseDirName(name)
 	return name == "lost+found" || strings.HasPrefix(name, ".") && (!isPartition || tp.Topic == trash && tp.Partition >= firstUser)
 }
 
@@ -62,13 +62,13 @@ type Content struct {
 }
 
 // NameIsTruncated reports whether the topic name in c.Partition may have been truncated to fit the directory name.
-func (c *Content) NameIsCut() bool { return len(filepath.Base(c.Path)) == maxFileName }
+func (c *Content) NameIsTruncated() bool { return len(filepath.Base(c.Path)) == maxFileName }
 
 // ReadContent summarizes a partition directory without modifying it. Of the records, it reads only the end of the last
 // segment.
 func ReadContent(fsys vfs.FS, path string) (Content, error) {
 	c := Content{Path: path, LeaderEpoch: kafka.NoLeaderEpoch}
-	c.Partition, _, _ = ParseFolderName(filepath.Base(path))
+	c.Partition, _, _ = ParseDirName(filepath.Base(path))
 	corrupt := (*checkpoint.CorruptError)(nil)
 	m, err := checkpoint.ReadPartitionMetadata(fsys, path)
 	if err != nil && !errors.As(err, &corrupt) {

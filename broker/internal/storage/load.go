@@ -337,7 +337,7 @@ func (l *loader) findEnd() (kafka.Offset, error) {
 	}
 	end := active.NextOffset()
 	if consistent {
-		if _, err := l.checkSegmentEnd(last, segment.Rest{}); err != nil {
+		if _, err := l.checkSegmentEnd(last, segment.TrailingBytes{}); err != nil {
 			return 0, err
 		}
 		l.known.recoveryPoint = end
@@ -441,9 +441,9 @@ func (l *loader) removeFailedRolls(i int) ([]*segment.Segment, error) {
 }
 
 // recoverSegment recovers the records of one segment, starting at offset from.
-func (l *loader) recoverSegment(s *segment.Segment, from kafka.Offset) (segment.Rest, error) {
+func (l *loader) recoverSegment(s *segment.Segment, from kafka.Offset) (segment.TrailingBytes, error) {
 	if err := s.ForgetAborted(from); err != nil {
-		return segment.Rest{}, err
+		return segment.TrailingBytes{}, err
 	}
 	done := from
 	return s.Recover(l.limits, from, func(b record.Batch) error {
@@ -468,12 +468,12 @@ func (l *loader) recoverSegment(s *segment.Segment, from kafka.Offset) (segment.
 
 // endAt makes segment i the last segment. It truncates the segment's trailing bytes and removes all later segments,
 // because they follow lost records.
-func (l *loader) endAt(i int, trailing segment.Rest) (kafka.Offset, error) {
+func (l *loader) endAt(i int, trailing segment.TrailingBytes) (kafka.Offset, error) {
 	list := l.list()
 	if trailing.Bytes > 0 {
 		l.logger.Warn("Truncating the log because writes above the recovery point were lost",
 			"segment", list[i].Path(), "position", list[i].Size(), "bytes", trailing.Bytes, "reason", trailing.Err)
-		if err := list[i].Cut(); err != nil {
+		if err := list[i].DropTrailingBytes(); err != nil {
 			return 0, err
 		}
 	}

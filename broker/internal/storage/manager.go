@@ -53,7 +53,7 @@ type Options struct {
 	// Producers holds producer.id.expiration.ms and related settings. It may be nil.
 	Producers *producerstate.Config
 	// Loading, if not nil, receives the progress of Open.
-	Loading *Loading
+	Loading *LoadProgress
 	// MaxOpenFiles limits the number of open files of all logs. Zero selects segment.DefaultMaxOpen.
 	MaxOpenFiles int
 	// OnDirFailure, if not nil, is called once for each log directory that goes offline. It runs on the goroutine that
@@ -88,7 +88,7 @@ func (o Options) withDefaults() Options {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	if o.Loading == nil {
-		o.Loading = new(Loading)
+		o.Loading = new(LoadProgress)
 	}
 	if o.Producers == nil {
 		o.Producers = new(producerstate.Config)
@@ -332,7 +332,7 @@ func (m *Manager) load(d *logDir, tp kafka.TopicPartition, path string, k knownS
 // directories and registers -stray directories.
 func (m *Manager) classify(d *logDir, name string) (kafka.TopicPartition, bool) {
 	path := filepath.Join(d.path, name)
-	if OfVolume(name) {
+	if IsSystemDir(name) {
 		return kafka.TopicPartition{}, false
 	}
 	if tp, ok := parseSuffixedDir(name, deleteSuffix); ok {
@@ -387,9 +387,9 @@ func (m *Manager) staleOf(a, b *Log) *Log {
 		return nil
 	}
 	switch topicID, dirID := m.opts.Assigned(a.tp); {
-	case !a.IsOf(topicID):
+	case !a.MatchesTopicID(topicID):
 		return a
-	case !b.IsOf(topicID):
+	case !b.MatchesTopicID(topicID):
 		return b
 	case isReserved(dirID):
 		return nil

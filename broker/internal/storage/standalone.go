@@ -16,7 +16,7 @@ import (
 // StandaloneOptions describes a standalone log, which does not belong to a Manager. No background task syncs such a log
 // for flush.ms, applies retention to it or writes a clean-shutdown marker. Its recovery point is stored in a separate
 // checkpoint file in the partition directory.
-type Alone struct {
+type StandaloneOptions struct {
 	FS vfs.FS
 	// Dir is the partition directory. It is created if it does not exist.
 	Dir       string
@@ -35,7 +35,7 @@ type Alone struct {
 }
 
 // Open opens the standalone log. The caller must close it.
-func (a Alone) Open() (*Log, error) {
+func (a StandaloneOptions) Open() (*Log, error) {
 	o := Options{Logger: a.Logger, Now: a.Now}.withDefaults()
 	e := &env{fs: a.FS, handles: segment.NewHandles(0), logger: o.Logger, now: o.Now, producerConfig: new(producerstate.Config)}
 	e.mayRoll = a.MayRoll

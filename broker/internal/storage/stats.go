@@ -10,20 +10,20 @@ import (
 )
 
 // LoadProgress tracks the progress of Open. The zero value is ready to use.
-type Loading struct {
+type LoadProgress struct {
 	found, opened atomic.Int64
 }
 
 // Logs returns the number of logs that have been opened and the number found so far. When Open returns, the two are
 // equal unless a log directory has failed.
-func (l *Loading) Logs() (opened, found int) {
+func (l *LoadProgress) Logs() (opened, found int) {
 	return int(l.opened.Load()), int(l.found.Load())
 }
 
 // begin counts the logs among the entries of a log directory, adds them to the total and returns the count.
-func (l *Loading) begin(entries []fs.DirEntry) (logs int) {
+func (l *LoadProgress) begin(entries []fs.DirEntry) (logs int) {
 	for _, e := range entries {
-		if tp, ok := parsePartitionDir(e.Name()); ok && tp.Topic != kafka.ClusterMetadataTopic && !OfVolume(e.Name()) {
+		if tp, ok := parsePartitionDir(e.Name()); ok && tp.Topic != kafka.ClusterMetadataTopic && !IsSystemDir(e.Name()) {
 			logs++
 		}
 	}

@@ -25,7 +25,7 @@ func createStray(t *testing.T, o Options) (topicID kafka.UUID) {
 	for i := range 10 {
 		mustAppend(t, l, newBatch(2, 50, int64(i)))
 	}
-	if err := m.SetAside(testPartition); err != nil {
+	if err := m.MarkStray(testPartition); err != nil {
 		t.Fatal(err)
 	}
 	mustClose(t, m)
@@ -146,7 +146,7 @@ func TestStrayLogRestoreIsIdempotent(t *testing.T) {
 			l, err := m.Resume(testPartition, id, kafka.UUID{})
 			hit = fault.Hits() > 0
 			faulty.Clear()
-			if vfs.Heals(cause) {
+			if vfs.IsTransient(cause) {
 				if err != nil {
 					l, err = m.Resume(testPartition, id, kafka.UUID{})
 				}
@@ -189,7 +189,7 @@ func TestMarkStrayOnFullDisk(t *testing.T) {
 		id := l.TopicID()
 		mustAppend(t, l, newBatch(20, 1, 1))
 		fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Rename}, Path: "/data/orders-3", Err: cause})
-		if err := m.SetAside(testPartition); err != nil || m.dirs[0].err() != nil {
+		if err := m.MarkStray(testPartition); err != nil || m.dirs[0].err() != nil {
 			t.Fatalf("%v: %v, %v", cause, err, m.dirs[0].err())
 		}
 		if _, err := m.Create(testPartition, kafka.NewUUID(), kafka.UUID{}); !errors.Is(err, kerr.KafkaStorageError) {
@@ -217,7 +217,7 @@ func TestIsSystemDir(t *testing.T) {
 		"lost+found": true, ".snapshot": true, ".Trash": true, ".Trash-1000": true, "..data": true, "..2026_12_17_20_57_40.123": true,
 		"orders-0": false, ".orders-0": false, ".Trash-0": false, "photos": false, "__cluster_metadata-0": false, "orders-0.0123456789abcdef0123456789abcdef-stray": false,
 	} {
-		if got := OfVolume(name); got != want {
+		if got := IsSystemDir(name); got != want {
 			t.Errorf("IsSystemDir(%q) = %v", name, got)
 		}
 	}

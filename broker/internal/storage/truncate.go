@@ -218,7 +218,7 @@ func (l *Log) truncateFilesLocked() error {
 	if err := l.usable(); err != nil {
 		return err
 	}
-	if err := l.active().CutFiles(l.limitsLocked()); err != nil {
+	if err := l.active().TruncateFiles(l.limitsLocked()); err != nil {
 		return err
 	}
 	end := l.LogEndOffset()

@@ -51,7 +51,7 @@ func (f Failures) count(target error) (n int64) {
 
 // batchSender sends items to other brokers in batched requests whose responses have an error code per partition.
 type batchSender[K comparable, T any] struct {
-	peer.Courier[K, T, map[resultKey[K]]int16]
+	peer.Batcher[K, T, map[resultKey[K]]int16]
 }
 
 type resultKey[K comparable] struct {

@@ -107,7 +107,7 @@ func Wrap(s string, width int, indent string) string {
 }
 
 // ShellQuote quotes s, if necessary, so that a POSIX shell reads it as a single argument.
-func Word(s string) string {
+func ShellQuote(s string) string {
 	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+=.,:/@%"
 	if s != "" && strings.Trim(s, plain) == "" {
 		return s

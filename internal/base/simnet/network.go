@@ -76,7 +76,7 @@ func (n *Network) SetLink(from, to *Host, l Link) {
 func (n *Network) Cut(a, b *Host) { n.setLinks(a, b, Link{Cut: true}) }
 
 // Reconnect undoes Cut. Data that was sent during the partition is then delivered.
-func (n *Network) Heal(a, b *Host) { n.setLinks(a, b, Link{}) }
+func (n *Network) Reconnect(a, b *Host) { n.setLinks(a, b, Link{}) }
 
 func (n *Network) setLinks(a, b *Host, l Link) {
 	n.mu.Lock()

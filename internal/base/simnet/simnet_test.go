@@ -332,7 +332,7 @@ func TestPartitionHoldsDataUntilReconnect(t *testing.T) {
 		wantErr(t, "dial while cut off", err, context.DeadlineExceeded)
 		go func() {
 			time.Sleep(time.Hour)
-			n.Heal(n.Host("a"), n.Host("b"))
+			n.Reconnect(n.Host("a"), n.Host("b"))
 		}()
 		began := time.Now()
 		wantRead(t, a, "late")
@@ -343,7 +343,7 @@ func TestPartitionHoldsDataUntilReconnect(t *testing.T) {
 		n.Cut(n.Host("a"), n.Host("b"))
 		d.Reset()
 		send(t, a, "undeliverable")
-		n.Heal(n.Host("a"), n.Host("b"))
+		n.Reconnect(n.Host("a"), n.Host("b"))
 		_, err = a.Read(make([]byte, 1))
 		wantErr(t, "read", err, syscall.ECONNRESET)
 		_ = a.Close()

@@ -49,10 +49,10 @@ func OpenDisk(fsys FS, dir string) (*Disk, error) {
 }
 
 // CanSyncAll reports whether the file system supports Sync.
-func (d *Disk) Whole() bool { return d.volume != nil }
+func (d *Disk) CanSyncAll() bool { return d.volume != nil }
 
 // ShouldSyncAll reports whether one Sync is cheaper than syncing n files or directories individually.
-func (d *Disk) PreferWhole(n int) bool { return d.volume != nil && n >= syncAllThreshold }
+func (d *Disk) ShouldSyncAll(n int) bool { return d.volume != nil && n >= syncAllThreshold }
 
 // syncAllThreshold is the number of files from which a file-system-wide sync is cheaper than individual syncs.
 const syncAllThreshold = 64
@@ -91,7 +91,7 @@ func (d *Disk) err() error {
 
 // recordFailure stores err if it is the first permanent sync error, and returns err.
 func (d *Disk) recordFailure(err error) error {
-	if err != nil && !Heals(err) && !errors.Is(err, fs.ErrNotExist) {
+	if err != nil && !IsTransient(err) && !errors.Is(err, fs.ErrNotExist) {
 		d.failure.CompareAndSwap(nil, &err)
 	}
 	return err
@@ -116,7 +116,7 @@ func (m *Mark) Changed(d *Disk) { m.at.Store(d.generation.Load()) }
 
 // IsDirty reports whether there are unsynced changes and no sync on the Disk has failed. Closing the file in that state
 // could lose data without an error being reported.
-func (m *Mark) Lost(d *Disk) bool {
+func (m *Mark) IsDirty(d *Disk) bool {
 	at := m.at.Load()
 	return at > unknown && at >= d.durable.Load() && d.err() == nil
 }

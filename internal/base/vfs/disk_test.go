@@ -15,7 +15,7 @@ func TestMarkTracksDurability(t *testing.T) {
 	mem := memfs.New()
 	fsys := faultfs.New(mem)
 	d, err := vfs.OpenDisk(fsys, "/")
-	if err != nil || !d.Whole() {
+	if err != nil || !d.CanSyncAll() {
 		t.Fatal(err)
 	}
 	f, err := d.OpenFile("/f", os.O_RDWR|os.O_CREATE, 0o644)
@@ -39,13 +39,13 @@ func TestMarkTracksDurability(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.Changed(d)
-	if !m.Lost(d) {
+	if !m.IsDirty(d) {
 		t.Error("the mark is clean after an unsynced change")
 	}
 	if err := d.Sync(); err != nil {
 		t.Fatal(err)
 	}
-	if m.Lost(d) {
+	if m.IsDirty(d) {
 		t.Error("the mark is dirty after a file-system-wide sync")
 	}
 	syncs(0)
@@ -81,7 +81,7 @@ func TestFailedSyncFailsAllLaterSyncs(t *testing.T) {
 		} else {
 			err = m.Sync(d, f.Sync)
 		}
-		if !errors.Is(err, syscall.ENOSPC) || vfs.Heals(err) {
+		if !errors.Is(err, syscall.ENOSPC) || vfs.IsTransient(err) {
 			t.Fatal(err)
 		}
 		if m.Sync(d, f.Sync) == nil || other.Sync(d, f.Sync) == nil || d.Sync() == nil {
@@ -95,7 +95,7 @@ func TestOpenDiskOnOSFileSystem(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if d.Whole() {
+	if d.CanSyncAll() {
 		if err := d.Sync(); err != nil {
 			t.Error(err)
 		}

@@ -54,4 +54,4 @@ func classifyErrno(errno syscall.Errno) Failure {
 
 // IsTransient reports whether err is a temporary error, which means that the disk is healthy and the operation can be
 // retried.
-func Heals(err error) bool { return err != nil && Classify(err) != Failed }
+func IsTransient(err error) bool { return err != nil && Classify(err) != Failed }

@@ -27,7 +27,7 @@ func TestClassify(t *testing.T) {
 			t.Errorf("%s: %d, want %d", name, got, test.want)
 		}
 	}
-	if Heals(nil) || !Heals(syscall.EMFILE) || Heals(syscall.EIO) {
+	if IsTransient(nil) || !IsTransient(syscall.EMFILE) || IsTransient(syscall.EIO) {
 		t.Error("IsTransient must be true for EMFILE, and false for nil and EIO")
 	}
 }

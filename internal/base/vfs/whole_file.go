@@ -45,7 +45,7 @@ func WriteFileAtomic(fsys FS, name string, data []byte) error {
 	if err := writeFile(fsys, name+tmpSuffix, data, true); err != nil {
 		return err
 	}
-	if err := PutInPlace(fsys, name); err != nil {
+	if err := RenameTemp(fsys, name); err != nil {
 		return err
 	}
 	return fsys.SyncDir(filepath.Dir(name))
@@ -53,12 +53,12 @@ func WriteFileAtomic(fsys FS, name string, data []byte) error {
 
 // WriteTemp writes name.tmp without syncing it. Together with RenameTemp, it splits WriteFileAtomic into steps for
 // callers that sync many files at once in between.
-func WriteBeside(fsys FS, name string, data []byte) error {
+func WriteTemp(fsys FS, name string, data []byte) error {
 	return writeFile(fsys, name+tmpSuffix, data, false)
 }
 
 // RenameTemp renames the file that WriteTemp wrote to name. The caller must have synced that file.
-func PutInPlace(fsys FS, name string) error { return fsys.Rename(name+tmpSuffix, name) }
+func RenameTemp(fsys FS, name string) error { return fsys.Rename(name+tmpSuffix, name) }
 
 func writeFile(fsys FS, name string, data []byte, sync bool) error {
 	f, err := fsys.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o644)

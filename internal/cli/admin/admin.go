@@ -52,7 +52,7 @@ type session struct {
 // f for the terminal.
 func (t *commandGroup) run(f func(ctx context.Context, s *session, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		kafkaClient, err := t.conn.ImpatientClient(cmd.Context())
+		kafkaClient, err := t.conn.FailFastClient(cmd.Context())
 		if err != nil {
 			return err
 		}

@@ -97,14 +97,14 @@ and this machine's loopback.`,
 
 func (f *folder) path(name string) string { return filepath.Join(f.dir, name) }
 
-func (f *folder) create(name string, days int) (*ssl.Authority, error) {
+func (f *folder) create(name string, days int) (*ssl.CA, error) {
 	for _, file := range []string{authorityFile, trustFile} {
 		if _, err := os.Stat(f.path(file)); err == nil {
 			return nil, cmdline.WithHint(fmt.Errorf("there is an authority already: %s", f.path(file)),
 				"it issues certificates where %s is; for another one choose another --dir", authorityFile)
 		}
 	}
-	a, err := ssl.NewAuthority(cmp.Or(name, "Moldau CA "+f.env.Now().UTC().Format(time.DateTime)), time.Duration(days)*day)
+	a, err := ssl.NewCA(cmp.Or(name, "Moldau CA "+f.env.Now().UTC().Format(time.DateTime)), time.Duration(days)*day)
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +120,7 @@ func (f *folder) create(name string, days int) (*ssl.Authority, error) {
 	return a, f.env.Printf("Made the authority %s, valid until %s; keep %s secret", f.path(trustFile), a.Certificate.NotAfter.Format(time.DateOnly), f.path(authorityFile))
 }
 
-func (f *folder) authority() (*ssl.Authority, error) {
+func (f *folder) authority() (*ssl.CA, error) {
 	text, err := os.ReadFile(f.path(authorityFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return f.create("", authorityDays)
@@ -128,7 +128,7 @@ func (f *folder) authority() (*ssl.Authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	a, err := ssl.ParseAuthority(text)
+	a, err := ssl.ParseCA(text)
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", f.path(authorityFile), err)
 	}

@@ -140,8 +140,8 @@ type Proof int
 // The proofs.
 const (
 	NoProof Proof = iota
-	BySASL
-	ByCertificate
+	AuthSASL
+	AuthCertificate
 )
 
 // WithoutLogin gives Options, which has succeeded, without the credentials of SASL, for clients
@@ -149,9 +149,9 @@ const (
 func (c *Connection) WithoutLogin() ([]kgo.Opt, Proof) {
 	s, proof := c.resolved, NoProof
 	if strings.HasPrefix(s.security.protocol, "SASL") {
-		proof = BySASL
+		proof = AuthSASL
 	} else if s.tls != nil && len(s.tls("").Certificates) > 0 {
-		proof = ByCertificate
+		proof = AuthCertificate
 	}
 	return slices.Concat(c.transport(s), s.more), proof
 }

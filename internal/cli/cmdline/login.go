@@ -25,7 +25,7 @@ var loginProperties = sync.OnceValue(func() []Property {
 		} {
 			if strings.HasPrefix(k.Name, "sasl."+prefix) {
 				doc := strings.NewReplacer("this node", "this client").Replace(strings.ToLower(k.Doc[:1]) + strings.TrimSuffix(k.Doc[1:], "."))
-				if k.Lack() != "" {
+				if k.UnsupportedReason() != "" {
 					doc = "has no effect"
 				}
 				properties = append(properties, Property{Name: k.Name, Doc: doc})

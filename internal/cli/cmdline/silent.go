@@ -20,9 +20,9 @@ const (
 
 var errSilent = errors.New("it does not answer")
 
-// ImpatientClient is Client for commands that have to tell of a cluster while machines of it are
+// FailFastClient is Client for commands that have to tell of a cluster while machines of it are
 // paused or gone: each of those costs seconds once, and not request.timeout.ms with every request.
-func (c *Connection) ImpatientClient(ctx context.Context) (*kgo.Client, error) {
+func (c *Connection) FailFastClient(ctx context.Context) (*kgo.Client, error) {
 	s, err := c.settings()
 	if err != nil {
 		return nil, err

@@ -34,15 +34,15 @@ func (e *Env) SuggestIn(message string) string {
 // be secrets.
 func (c *Connection) clusterFlags(cmd *cobra.Command) (flags []string) {
 	if list, origin := c.brokerList(); origin == fromCommandLine || origin == fromEnvironment {
-		flags = append(flags, "-b", human.Word(list))
+		flags = append(flags, "-b", human.ShellQuote(list))
 	}
 	if file, _ := c.configFile(); file != "" {
-		flags = append(flags, "--command-config", human.Word(file))
+		flags = append(flags, "--command-config", human.ShellQuote(file))
 	}
 	// A URL with user information contains a password.
 	if url, origin := c.registryURL(); origin != fromFile && url != "" && !strings.Contains(url, "@") {
 		if cmd.Parent().PersistentFlags().Lookup("registry") != nil { // Other commands use it only for some encodings.
-			flags = append(flags, "--registry", human.Word(url))
+			flags = append(flags, "--registry", human.ShellQuote(url))
 		}
 	}
 	return flags

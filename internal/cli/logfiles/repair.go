@@ -91,8 +91,8 @@ func printRepairs(env *cmdline.Env, repairs []*offline.Repair) error {
 
 func repairText(env *cmdline.Env, s *offline.SegmentRepair) string {
 	var parts []string
-	if s.Mended > 0 {
-		parts = append(parts, env.Good(human.Count(s.Mended, "batch")+" corrected"))
+	if s.Corrected > 0 {
+		parts = append(parts, env.Good(human.Count(s.Corrected, "batch")+" corrected"))
 	}
 	for _, lost := range s.Lost {
 		parts = append(parts, env.Bad(fmt.Sprintf("the records at offsets %d to %d are lost", lost.First, lost.Last)))

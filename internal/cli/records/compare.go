@@ -60,7 +60,7 @@ func (c *compareCommand) run(ctx context.Context, leftTopic, rightTopic string) 
 	}
 	right, err := connectTo(ctx, browser, c.conn, rightTopic, elsewhere...)
 	if len(elsewhere) > 0 && errors.As(err, new(*unknownTopicError)) { // The usual hint would name the left cluster.
-		brokers := human.Word(strings.Join(c.rightBrokers, ","))
+		brokers := human.ShellQuote(strings.Join(c.rightBrokers, ","))
 		return cmdline.WithHint(err, "'moldau topics list -b %s' lists the topics of that cluster", brokers)
 	}
 	if err != nil {

@@ -49,7 +49,7 @@ type sender struct {
 	stamp    stamp
 	create   bool
 	codec    *codec
-	refusals client.Refusals
+	refusals client.Rejections
 	// explain makes errors of the connection readable.
 	explain func(error) error
 	retries retries
@@ -120,7 +120,7 @@ func newSender(env *cmdline.Env, conn *cmdline.Connection, stamp stamp, acks ack
 // options are what the client must know of its sender.
 func (s *sender) options(dial client.Dial) []kgo.Opt {
 	return []kgo.Opt{
-		s.refusals.Overhear(dial),
+		s.refusals.Intercept(dial),
 		kgo.WithLogger(&s.retries),
 		kgo.RecordPartitioner(client.NewPartitioner()),
 		kgo.ProducerBatchMaxBytesFn(s.limits.get),
@@ -357,7 +357,7 @@ func hintOf(err error) string {
 func (s *sender) refusalLocked(number int64, r *kgo.Record, err error) error {
 	where := fmt.Sprintf("record %d to %s", number, r.Topic)
 	size := recordSize(r)
-	switch sentence := s.refusals.Sentence(r, s.topicIDs[r.Topic], err); {
+	switch sentence := s.refusals.Message(r, s.topicIDs[r.Topic], err); {
 	case errors.Is(err, kerr.MessageTooLarge):
 		limit := s.limits.get(r.Topic)
 		text := fmt.Sprintf("%s are more than the topic takes: max.message.bytes is %d", human.Bytes(size), limit)

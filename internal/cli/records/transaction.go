@@ -56,6 +56,6 @@ func (c *produceCommand) endTransaction(ctx context.Context, client *kgo.Client,
 	default:
 		return cmdline.WithHint(fmt.Errorf("commit: %w", cmdline.KafkaError(err, "")),
 			"all records are committed or none: 'moldau transactions describe %s' tells which",
-			human.Word(c.transactionalID))
+			human.ShellQuote(c.transactionalID))
 	}
 }

@@ -106,7 +106,7 @@ func (cl *Client) ListACLs(ctx context.Context, req ListACLsRequest) (_ []ACL, e
 		return nil, err
 	}
 	return toACLs(slices.DeleteFunc(req.Resources.covering(all), func(b acl.Binding) bool {
-		return req.Principal != nil && b.Principal != aclPrincipal(*req.Principal) && b.Principal != acl.Everybody
+		return req.Principal != nil && b.Principal != aclPrincipal(*req.Principal) && b.Principal != acl.WildcardPrincipal
 	})), nil
 }
 

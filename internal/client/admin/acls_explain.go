@@ -52,7 +52,7 @@ func (cl *Client) ExplainACL(ctx context.Context, req ExplainACLRequest) (_ *ACL
 	policy.Open, all = err != nil, req.Resource.covering(all)
 	d := policy.Decide(acl.NewIndex(all), action)
 	if req.Host == "" && slices.ContainsFunc(all, func(b acl.Binding) bool {
-		return b.Host != acl.Wildcard && (b.Principal == action.Principal || b.Principal == acl.Everybody)
+		return b.Host != acl.Wildcard && (b.Principal == action.Principal || b.Principal == acl.WildcardPrincipal)
 	}) {
 		notes = append(notes, "it may depend on the client's address: give --host")
 	}

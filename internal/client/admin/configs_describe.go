@@ -133,7 +133,7 @@ func (cl *Client) describeKeys(ctx context.Context, r ConfigResource, names []st
 			return nil, withHint(err, "did you mean %s?", near)
 		}
 		return nil, withHint(err, "'moldau configs describe %s %s --all' lists them",
-			kindNames[r.Type], human.Word(displayName(r)))
+			kindNames[r.Type], human.ShellQuote(displayName(r)))
 	}
 	return entries, nil
 }

@@ -126,7 +126,7 @@ func (cl *Client) PlanDeleteOffsets(ctx context.Context, req DeleteOffsetsReques
 	}
 	if len(rows) == 0 {
 		return nil, withHint(notFoundf("group %s has committed nothing for %s", name, formatTopicPartitions(req.Topics)),
-			"'moldau groups describe %s' shows its committed offsets", human.Word(name))
+			"'moldau groups describe %s' shows its committed offsets", human.ShellQuote(name))
 	}
 	return &OffsetPlan[DeletedOffset]{Plan: Plan[DeletedOffset]{Items: rows}, Group: g}, nil
 }

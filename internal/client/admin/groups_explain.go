@@ -86,7 +86,7 @@ func (cl *Client) explainGroup(ctx context.Context, req *ExplainGroupsRequest, g
 	explained := LagExplanation{g.Group, lag.Explain(&obs.Group, req.Tolerance), []GroupEvent{}}
 
 	for _, event := range slices.Backward(obs.Events) {
-		explained.Events = append(explained.Events, GroupEvent{human.Time(obs.at.Add(-event.Ago)), lag.Tell(event)})
+		explained.Events = append(explained.Events, GroupEvent{human.Time(obs.at.Add(-event.Ago)), lag.DescribeEvent(event)})
 	}
 	return explained, nil
 }

@@ -159,11 +159,11 @@ func (cl *Client) observeReplicas(ctx context.Context, o *observation) error {
 func (o *observation) requests() map[int32]*kmsg.DescribeProducersRequest {
 	requests := map[int32]*kmsg.DescribeProducersRequest{}
 	for topic, partitions := range o.partitions {
-		queries := map[int32]observed.Ask{}
+		queries := map[int32]observed.PartitionOffsets{}
 		for index, p := range partitions {
 			for _, broker := range o.topics[topic].Partitions[index].ISR {
 				if queries[broker] == nil {
-					queries[broker] = observed.Ask{}
+					queries[broker] = observed.PartitionOffsets{}
 				}
 				queries[broker][index] = p.Committed
 			}

@@ -149,7 +149,7 @@ func (cl *Client) checkResettable(ctx context.Context, g *client.Group, groupTyp
 // errHasMembers returns the error for a group that must be empty but has members.
 func errHasMembers(g *client.Group) error {
 	return withHint(fmt.Errorf("it is %s with %s", g.State, human.Count(len(g.Members), "member")),
-		"stop its consumers first; 'moldau groups members %s' shows them and their hosts.\n"+"A member that stopped without leaving the group is removed after its session timeout", human.Word(g.Group))
+		"stop its consumers first; 'moldau groups members %s' shows them and their hosts.\n"+"A member that stopped without leaving the group is removed after its session timeout", human.ShellQuote(g.Group))
 }
 
 // planOffsets computes the new offset of each partition.

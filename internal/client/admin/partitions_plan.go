@@ -113,7 +113,7 @@ func (cl *Client) PlanMove(ctx context.Context, req MoveRequest) (_ *Reassignmen
 	}
 	for i := range c.Brokers {
 		b := &c.Brokers[i]
-		b.Leaves = slices.Contains(req.From, b.ID) || len(req.To) > 0 && !slices.Contains(req.To, b.ID)
+		b.Draining = slices.Contains(req.From, b.ID) || len(req.To) > 0 && !slices.Contains(req.To, b.ID)
 	}
 	changes, err := placement.Move(*c, req.Replicas)
 	if err != nil {
@@ -157,7 +157,7 @@ func (cl *Client) placementCluster(ctx context.Context, details kadm.TopicDetail
 	}
 	c := &placement.Cluster{}
 	for _, n := range nodes {
-		c.Brokers = append(c.Brokers, placement.Broker{ID: n.NodeID, Rack: orEmpty(n.Rack), Takes: !n.Fenced})
+		c.Brokers = append(c.Brokers, placement.Broker{ID: n.NodeID, Rack: orEmpty(n.Rack), Eligible: !n.Fenced})
 	}
 	for _, d := range details.Sorted() {
 		for _, p := range d.Partitions.Sorted() {
@@ -178,7 +178,7 @@ func checkBrokers(c *placement.Cluster, named []int32, asTarget bool) error {
 		if i < 0 {
 			return withHint(notFoundf("there is no broker %d", id), "'moldau cluster status' lists them")
 		}
-		if asTarget && !c.Brokers[i].Takes {
+		if asTarget && !c.Brokers[i].Eligible {
 			return fmt.Errorf("broker %d is fenced: it cannot take replicas", id)
 		}
 	}

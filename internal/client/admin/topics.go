@@ -104,7 +104,7 @@ func (cl *Client) readLeaders(ctx context.Context, details kadm.TopicDetails) ma
 	var wg sync.WaitGroup
 	for leader, set := range byLeader {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
-		cleanertag.Ask(req)
+		cleanertag.RequestStatus(req)
 		for _, t := range set.Sorted() {
 			req.Topics = append(req.Topics, kmsg.DescribeLogDirsRequestTopic{Topic: t.Topic, Partitions: t.Partitions})
 		}
@@ -119,7 +119,7 @@ func (cl *Client) readLeaders(ctx context.Context, details kadm.TopicDetails) ma
 				for _, t := range dir.Topics {
 					for _, p := range t.Partitions {
 						if !p.IsFuture {
-							leaders[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = leaderLog{p.Size, cleanertag.Of(&p)}
+							leaders[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}] = leaderLog{p.Size, cleanertag.StatusOf(&p)}
 						}
 					}
 				}

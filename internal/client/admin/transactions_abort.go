@@ -77,7 +77,7 @@ func (cl *Client) AbortHangingTransaction(ctx context.Context, req AbortHangingR
 	t := open[i]
 	if t.owner != "" {
 		return nil, withHint(fmt.Errorf("the transaction at %s does not hang, and aborting it in one partition would break its atomicity", req),
-			"'moldau transactions abort %s' aborts all of it", human.Word(t.owner))
+			"'moldau transactions abort %s' aborts all of it", human.ShellQuote(t.owner))
 	}
 	written, err := cl.kadm.WriteTxnMarkers(ctx, kadm.TxnMarkers{
 		ProducerID: t.ProducerID, ProducerEpoch: t.ProducerEpoch, CoordinatorEpoch: max(t.CoordinatorEpoch, 0), Topics: partition,

@@ -66,7 +66,7 @@ func (s *scan) goesOn(p *partition) bool {
 
 func (s *scan) batch(p *partition, data []byte, aborts *aborts) error {
 	batch, _, err := record.Read(data)
-	if err != nil || !batch.ChecksumHolds() {
+	if err != nil || !batch.HasValidChecksum() {
 		return kerr.CorruptMessage
 	}
 	hidden := aborts.cover(batch) || batch.IsControl()

@@ -63,7 +63,7 @@ func (q *inquiry) locksExpire(ps []*Partition) Finding {
 		Cause: LocksExpire, Sentence: fmt.Sprintf("Locks on records of %s run out before they are acknowledged, so that the work is done again.", names(ps)),
 		Evidence: append(each(ps, deliveries), waiting(ps)),
 		Hint:     "Take fewer at a time (max.poll.records with share.acquire.mode=record_limit), renew the locks, or give them more time.",
-		Command:  "moldau configs describe group " + human.Word(q.Name) + " share.record.lock.duration.ms",
+		Command:  "moldau configs describe group " + human.ShellQuote(q.Name) + " share.record.lock.duration.ms",
 	}
 }
 

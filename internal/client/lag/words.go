@@ -28,7 +28,7 @@ func (q *inquiry) retention(ps []*Partition) Finding {
 		f.Sentence = fmt.Sprintf("%s of %s were deleted before the group had committed them.", human.Count(p.lost(), "record"), p)
 		f.Evidence = []string{fmt.Sprintf("%s starts at offset %d; the group has committed %d", p, p.LogStartOffset, p.Committed)}
 		f.Hint = "They are gone. With auto.offset.reset=latest members would skip the rest too: move the group to what is left, and raise the retention."
-		f.Command = fmt.Sprintf("moldau groups reset %s -t %s:%d --to-earliest", human.Word(q.Name), p.Topic, p.Index)
+		f.Command = fmt.Sprintf("moldau groups reset %s -t %s:%d --to-earliest", human.ShellQuote(q.Name), p.Topic, p.Index)
 		if q.Share { // A reset would have it do again what it has done.
 			f.Hint, f.Command = "They are gone, and the group goes on with what is left. Raise the retention.", ""
 		}
@@ -81,7 +81,7 @@ func (q *inquiry) poisonRecord(ps []*Partition) Finding {
 			return fmt.Sprintf("reading began %d times at offset %d; %s", starts(q.starters(p)), p.position(), q.commit(p))
 		}), latest(q.departures)...),
 		Hint:    "Look at the record and at the member's log, and mend the consumer. Or stop the members and skip the record.",
-		Command: fmt.Sprintf("moldau groups reset %s -t %s:%d --to-offset %d", human.Word(q.Name), p.Topic, p.Index, p.Unread+1),
+		Command: fmt.Sprintf("moldau groups reset %s -t %s:%d --to-offset %d", human.ShellQuote(q.Name), p.Topic, p.Index, p.Unread+1),
 	}
 	// A member that ends leaves its other partitions where they are, too. No good record is to be skipped for that.
 	if len(ps) > 1 {
@@ -100,7 +100,7 @@ func (q *inquiry) poisonRecord(ps []*Partition) Finding {
 
 func (q *inquiry) endlessRebalances(ps []*Partition) Finding {
 	f := Finding{
-		Cause: Rebalances, Command: "moldau groups members " + human.Word(q.Name),
+		Cause: Rebalances, Command: "moldau groups members " + human.ShellQuote(q.Name),
 		Sentence: fmt.Sprintf("A rebalance has been waiting for a member for %s.", span(q.InState)),
 		Evidence: append(latest(q.Events), waiting(ps)),
 		Hint:     "A member takes too long between two polls: lower max.poll.records, or raise max.poll.interval.ms.",
@@ -121,7 +121,7 @@ func (q *inquiry) endlessRebalances(ps []*Partition) Finding {
 		}
 	}
 	f.Sentence = fmt.Sprintf("It rebalances without end, %d times in %s: %s, %s.",
-		len(q.rebalances), span(q.rebalances[0].Ago), Tell(most), human.Count(counts[most], "time"))
+		len(q.rebalances), span(q.rebalances[0].Ago), DescribeEvent(most), human.Count(counts[most], "time"))
 	switch {
 	case tooSlow(most):
 	case most.Kind == observed.SessionEnded:
@@ -139,7 +139,7 @@ func (q *inquiry) nobodyReads(ps []*Partition) Finding {
 	if len(q.Members) > 0 {
 		f.Sentence = fmt.Sprintf("Nobody reads %s: the members have other partitions.", names(ps))
 		f.Hint = "Subscribe to the topic again. If the group is done with it, remove its offsets."
-		f.Command = fmt.Sprintf("moldau groups delete-offsets %s -t %s", human.Word(q.Name), ps[0].Topic)
+		f.Command = fmt.Sprintf("moldau groups delete-offsets %s -t %s", human.ShellQuote(q.Name), ps[0].Topic)
 		return f
 	}
 	f.Sentence = "Nobody reads: the group has no members."
@@ -148,7 +148,7 @@ func (q *inquiry) nobodyReads(ps []*Partition) Finding {
 		f.Sentence = fmt.Sprintf("Nobody has been reading for %s, since the last member, %s, %s.", span(last.Ago), name(last.Client), last.Kind)
 		f.Evidence = append(f.Evidence, latest(q.departures[n-1:])...)
 	}
-	f.Hint, f.Command = "Start its consumers. If the group is no longer needed, delete it.", "moldau groups delete "+human.Word(q.Name)
+	f.Hint, f.Command = "Start its consumers. If the group is no longer needed, delete it.", "moldau groups delete "+human.ShellQuote(q.Name)
 	return f
 }
 
@@ -165,7 +165,7 @@ func (q *inquiry) openTransaction(ps []*Partition) Finding {
 		Command: "moldau transactions list",
 	}
 	if p.TransactionalID != "" {
-		f.Command = "moldau transactions describe " + human.Word(p.TransactionalID)
+		f.Command = "moldau transactions describe " + human.ShellQuote(p.TransactionalID)
 	}
 	return f
 }
@@ -310,7 +310,7 @@ func each(ps []*Partition, line func(*Partition) string) (lines []string) {
 
 func latest(events []observed.Event) (lines []string) {
 	for _, e := range events[max(0, len(events)-shown):] {
-		lines = append(lines, span(e.Ago)+" ago "+Tell(e))
+		lines = append(lines, span(e.Ago)+" ago "+DescribeEvent(e))
 	}
 	return lines
 }
@@ -322,8 +322,8 @@ func names(ps []*Partition) string {
 	return ps[0].String() + " and " + human.Count(len(ps)-1, "other partition")
 }
 
-// Tell puts an event into words, without its time.
-func Tell(e observed.Event) string {
+// DescribeEvent puts an event into words, without its time.
+func DescribeEvent(e observed.Event) string {
 	text := name(e.Client) + " " + string(e.Kind)
 	if e.Kind == observed.Rebalance {
 		text = "the group " + string(e.Kind)

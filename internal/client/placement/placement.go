@@ -12,10 +12,10 @@ type Broker struct {
 	ID int32
 	// Rack is broker.rack; empty if the broker is in none.
 	Rack string
-	// Takes says that the broker may get replicas: it is up, and wanted.
-	Takes bool
-	// Leaves says that it is to have none.
-	Leaves bool
+	// Eligible says that the broker may get replicas: it is up, and wanted.
+	Eligible bool
+	// Draining says that it is to have none.
+	Draining bool
 }
 
 // Partition is where a partition has its replicas, the preferred leader first.
@@ -97,8 +97,8 @@ func newPlan(c Cluster) *plan {
 	slices.SortFunc(p.before, compare)
 	slices.SortFunc(p.partitions, compare)
 	for _, b := range c.Brokers {
-		p.racks[b.ID], p.leaves[b.ID] = b.Rack, b.Leaves
-		if b.Takes && !b.Leaves {
+		p.racks[b.ID], p.leaves[b.ID] = b.Rack, b.Draining
+		if b.Eligible && !b.Draining {
 			p.takers = append(p.takers, b.ID)
 		}
 	}

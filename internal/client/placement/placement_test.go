@@ -13,7 +13,7 @@ import (
 func brokers(text string) []Broker {
 	var all []Broker
 	for word := range strings.FieldsSeq(text) {
-		b := Broker{Takes: !strings.HasSuffix(word, "!"), Leaves: strings.HasPrefix(word, "-")}
+		b := Broker{Eligible: !strings.HasSuffix(word, "!"), Draining: strings.HasPrefix(word, "-")}
 		id, rack, _ := strings.Cut(strings.Trim(word, "-!"), "/")
 		_, _ = fmt.Sscan(id, &b.ID)
 		b.Rack = rack
@@ -116,7 +116,7 @@ func TestBalanceOfAnyCluster(t *testing.T) {
 		racks := 1 + random.IntN(3)
 		size := racks * (1 + random.IntN(3)) // Racks of one size, else evenness and racks exclude each other.
 		for id := range size {
-			c.Brokers = append(c.Brokers, Broker{ID: int32(id), Rack: fmt.Sprint("r", id%racks), Takes: true})
+			c.Brokers = append(c.Brokers, Broker{ID: int32(id), Rack: fmt.Sprint("r", id%racks), Eligible: true})
 		}
 		for topic := range 1 + random.IntN(5) {
 			replicas := 1 + random.IntN(min(3, size))

@@ -33,7 +33,7 @@ func naive(acls []Binding, allowIfNoACL bool, a Action) bool {
 			continue
 		}
 		found = true
-		if b.Principal != a.Principal && b.Principal != Everybody || !slices.Contains(hosts[b.Host], a.Host) {
+		if b.Principal != a.Principal && b.Principal != WildcardPrincipal || !slices.Contains(hosts[b.Host], a.Host) {
 			continue
 		}
 		same := b.Operation == a.Operation || b.Operation == all
@@ -53,7 +53,7 @@ func TestIndexMatchesLinearScan(t *testing.T) {
 		acls := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) Binding {
 			return Binding{
 				Pattern{drawOneOf(t, names...), drawOneOf(t, topic, topic, kmsg.ACLResourceTypeGroup), drawOneOf(t, Literal, Prefixed)},
-				drawOneOf(t, "User:a", "User:b", Everybody),
+				drawOneOf(t, "User:a", "User:b", WildcardPrincipal),
 				drawOneOf(t, "*", "*", "10.0.0.1", "10.0.0.9/16", "0.0.0.0/0", "::1", "::/64", "localhost"), drawOneOf(t, read, write, describe, all), drawOneOf(t, Allow, Allow, Deny),
 			}
 		}), 0, 30).Draw(t, "acls")
@@ -79,7 +79,7 @@ func TestIndexMatchesLinearScan(t *testing.T) {
 
 func TestOnlySuperUsersBypassACLs(t *testing.T) {
 	policy := Policy{SuperUsers: []string{"User:root"}, AllowIfNoACL: true}
-	for _, x := range []*Index{nil, NewIndex([]Binding{{Pattern{"*", topic, Literal}, Everybody, "*", all, Deny}})} {
+	for _, x := range []*Index{nil, NewIndex([]Binding{{Pattern{"*", topic, Literal}, WildcardPrincipal, "*", all, Deny}})} {
 		for principal, want := range map[string]bool{"User:root": true, "User:Root": false, "Group:root": false} {
 			if d := policy.Decide(x, Action{principal, "", read, Resource{Type: topic, Name: "t"}}); d.Allowed != want {
 				t.Errorf("%s: %v by %v", principal, d.Allowed, d)
@@ -89,7 +89,7 @@ func TestOnlySuperUsersBypassACLs(t *testing.T) {
 }
 
 func TestHintsAreShellSafe(t *testing.T) {
-	x := NewIndex([]Binding{{Pattern{"secret", topic, Prefixed}, Everybody, "10.0.0.0/8", all, Deny}})
+	x := NewIndex([]Binding{{Pattern{"secret", topic, Prefixed}, WildcardPrincipal, "10.0.0.0/8", all, Deny}})
 	for name, want := range map[string]string{
 		"orders":       "moldau acls allow 'User:CN=A B' read --topic orders",
 		"a';$(halt);b": `moldau acls allow 'User:CN=A B' read --topic 'a'"'"';$(halt);b'`,

@@ -17,7 +17,7 @@ const (
 	// It has no special meaning in a prefixed pattern.
 	Wildcard = "*"
 	// WildcardPrincipal is the principal that matches all principals.
-	Everybody = "User:*"
+	WildcardPrincipal = "User:*"
 	// ClusterName is the name of the only resource of the type CLUSTER.
 	ClusterName = "kafka-cluster"
 )

@@ -116,7 +116,7 @@ func (d *Decision) apply(acls principals, a *Action) {
 // matching yields the ACLs that match the action's principal, operation and host.
 func (p principals) matching(a *Action) iter.Seq[*rule] {
 	return func(yield func(*rule) bool) {
-		for _, principal := range [...]string{Everybody, a.Principal} {
+		for _, principal := range [...]string{WildcardPrincipal, a.Principal} {
 			for _, r := range p[principal] {
 				if r.decides&bit(a.Operation) != 0 && r.matchesHost(a.Host) && !yield(r) {
 					return

@@ -124,7 +124,7 @@ func (d *Def) markUnsupported(names func(*unsupportedFeature) []string) *Def {
 }
 
 // UnsupportedReason returns the reason why Moldau ignores the key, or "" if the key is supported.
-func (k *Key) Lack() string {
+func (k *Key) UnsupportedReason() string {
 	if k.unsupported == nil {
 		return ""
 	}
@@ -172,7 +172,7 @@ func (k *Key) doc(value any) string {
 
 // IneffectiveNote reports whether the documentation in a DescribeConfigs response marks a value as having no effect. If
 // so, it also returns a message with the reason.
-func IdleSetting(name, value, documentation string) (string, bool) {
+func IneffectiveNote(name, value, documentation string) (string, bool) {
 	_, reason, ineffective := strings.Cut(documentation, noEffect)
 	return name + "=" + value + noEffect + strings.TrimSuffix(reason, "."), ineffective
 }

@@ -55,7 +55,7 @@ func TestIneffectiveNote(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, ineffective := IdleSetting(c.name, c.value, k.doc(value)); ineffective != (c.want != "") || ineffective && !strings.HasPrefix(got, c.want) {
+		if got, ineffective := IneffectiveNote(c.name, c.value, k.doc(value)); ineffective != (c.want != "") || ineffective && !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s=%s: %q %t, want %q", c.name, c.value, got, ineffective, c.want)
 		}
 	}

@@ -265,7 +265,7 @@ func (b Batch) SetFrame() {
 }
 
 // HasValidChecksum reports whether the stored checksum matches the bytes of b, regardless of the length field.
-func (b Batch) ChecksumHolds() bool { return b.computeCRC() == b.CRC() }
+func (b Batch) HasValidChecksum() bool { return b.computeCRC() == b.CRC() }
 
 // Clone returns a copy of the batch that shares no memory with it.
 func (b Batch) Clone() Batch { return append(Batch(nil), b...) }

@@ -43,7 +43,7 @@ func (b Batch) Records(maxDecompressed int) iter.Seq2[Record, error] {
 // RecordsThrottled is like Records, but first acquires the semaphore that limits the memory used for decompression. Use
 // it for work that clients can trigger with unlimited concurrency. The loop body must not block, because it holds the
 // semaphore.
-func (b Batch) RecordsInTurn(maxDecompressed int) iter.Seq2[Record, error] {
+func (b Batch) RecordsThrottled(maxDecompressed int) iter.Seq2[Record, error] {
 	return b.records(Batch.decompressThrottled, maxDecompressed)
 }
 

@@ -6,7 +6,7 @@ package record
 //
 // The slices are valid only during the call to visit, which must not block. VisitSchemaIDSources reports whether all
 // records were well formed. It does not allocate per record.
-func (b Batch) Marks(keyHeader, valueHeader string, visit func(index int32, key, value []byte)) bool {
+func (b Batch) VisitSchemaIDSources(keyHeader, valueHeader string, visit func(index int32, key, value []byte)) bool {
 	payload, scratch, err := b.decompressThrottled(DefaultMaxDecompressed)
 	defer scratch.release()
 	var f frame

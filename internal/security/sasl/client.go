@@ -64,11 +64,11 @@ func (f failing) Authenticate(context.Context, string) (franz.Session, []byte, e
 var ErrLogin = errors.New("log in")
 
 // RoundTrip sends a request, in the request's version or an older one, and waits for the response.
-type Ask func(kmsg.Request) (kmsg.Response, error)
+type RoundTrip func(kmsg.Request) (kmsg.Response, error)
 
 // Login authenticates or re-authenticates (KIP-368) a connection to address. It returns the session lifetime, where 0
 // means unlimited. If the broker rejects the login, the error wraps the broker's kerr code.
-func Login(ctx context.Context, client Client, address string, roundTrip Ask) (lifetime time.Duration, err error) {
+func Login(ctx context.Context, client Client, address string, roundTrip RoundTrip) (lifetime time.Duration, err error) {
 	session, message, err := client.Authenticate(ctx, address)
 	if err == nil {
 		err = handshake(client.Name(), roundTrip)
@@ -86,7 +86,7 @@ func Login(ctx context.Context, client Client, address string, roundTrip Ask) (l
 	return lifetime, nil
 }
 
-func handshake(mechanism string, roundTrip Ask) error {
+func handshake(mechanism string, roundTrip RoundTrip) error {
 	raw, err := roundTrip(&kmsg.SASLHandshakeRequest{Version: 1, Mechanism: mechanism})
 	if err != nil {
 		return err
@@ -97,7 +97,7 @@ func handshake(mechanism string, roundTrip Ask) error {
 	return nil
 }
 
-func authenticate(message []byte, roundTrip Ask) ([]byte, time.Duration, error) {
+func authenticate(message []byte, roundTrip RoundTrip) ([]byte, time.Duration, error) {
 	raw, err := roundTrip(&kmsg.SASLAuthenticateRequest{Version: 2, SASLAuthBytes: message})
 	if err != nil {
 		return nil, 0, err

@@ -34,7 +34,7 @@ type kerberosServer struct {
 	defaultRealm string
 	rules        []nameRule
 	skew         time.Duration
-	seen         *Replays
+	seen         *ReplayCache
 }
 
 func openKerberosServer(o *Options, entry map[string]string) (Server, error) {
@@ -43,7 +43,7 @@ func openKerberosServer(o *Options, entry map[string]string) (Server, error) {
 			o.missing("the node's key", `useKeyTab=true storeKey=true keyTab="..." principal="kafka/HOST@REALM"`))
 	}
 	name, realm := types.ParseSPNString(entry["principal"])
-	s := &kerberosServer{keytab: entry["keyTab"], defaultRealm: realm, skew: 5 * time.Minute, seen: cmp.Or(o.Replays, new(Replays))}
+	s := &kerberosServer{keytab: entry["keyTab"], defaultRealm: realm, skew: 5 * time.Minute, seen: cmp.Or(o.ReplayCache, new(ReplayCache))}
 	conf, err := readKrb5Conf(o.Kerberos.ConfFile)
 	if err == nil {
 		s.defaultRealm, s.skew = cmp.Or(conf.LibDefaults.DefaultRealm, realm), conf.LibDefaults.Clockskew
@@ -70,18 +70,18 @@ func (s *kerberosServer) Begin(client netip.Addr) Exchange {
 	var accepted *acceptedTicket
 	return func(_ context.Context, message []byte) Step {
 		if accepted == nil {
-			var rejection *Refusal
+			var rejection *Rejection
 			if accepted, rejection = s.accept(message, client); rejection != nil {
-				return Step{Refusal: rejection}
+				return Step{Rejection: rejection}
 			}
 		}
 		if len(accepted.responses) > 0 {
 			resp := accepted.responses[0]
 			accepted.responses = accepted.responses[1:]
-			return Step{Answer: resp}
+			return Step{Response: resp}
 		}
 		if err := accepted.verify(initiator, message); err != nil {
-			return Step{Refusal: &Refusal{User: accepted.user, Reason: err.Error(), Hint: "configure the client for authentication only (qop auth), and use SASL_SSL for encryption"}}
+			return Step{Rejection: &Rejection{User: accepted.user, Reason: err.Error(), Hint: "configure the client for authentication only (qop auth), and use SASL_SSL for encryption"}}
 		}
 		return Step{Identity: identityOf(accepted.user)}
 	}
@@ -95,14 +95,14 @@ type acceptedTicket struct {
 	responses [][]byte
 }
 
-func (s *kerberosServer) accept(token []byte, client netip.Addr) (*acceptedTicket, *Refusal) {
+func (s *kerberosServer) accept(token []byte, client netip.Addr) (*acceptedTicket, *Rejection) {
 	var req messages.APReq
 	message, ok := openGSSToken(gssRequest, token)
 	if !ok || catchPanic(func() error { return req.Unmarshal(message) }) != nil {
-		return nil, malformed(GSSAPI).Refusal
+		return nil, malformed(GSSAPI).Rejection
 	}
 	if err := catchPanic(func() error { return s.verify(&req, client) }); err != nil {
-		return nil, &Refusal{
+		return nil, &Rejection{
 			Reason: fmt.Sprintf("the ticket for %.200s@%.100s was rejected: %.500v", req.Ticket.SName.PrincipalNameString(), req.Ticket.Realm, err),
 			Hint:   "check that this is the node's principal, that " + s.keytab + " has its newest key (kvno, klist -k), and that the clocks are synchronized; then run kinit again",
 		}
@@ -111,14 +111,14 @@ func (s *kerberosServer) accept(token []byte, client netip.Addr) (*acceptedTicke
 	ticket := &req.Ticket.DecryptedEncPart
 	principal := ticket.CName.PrincipalNameString() + "@" + ticket.CRealm
 	if !s.seen.add(req.EncryptedAuthenticator.Cipher, 2*s.skew) {
-		return nil, &Refusal{User: principal, Reason: "the login is a replay of an earlier one", Hint: "check the network for eavesdropping, and use SASL_SSL"}
+		return nil, &Rejection{User: principal, Reason: "the login is a replay of an earlier one", Hint: "check the network for eavesdropping, and use SASL_SSL"}
 	}
 	accepted := &acceptedTicket{gssContext: gssContext{ticket.Key, uint32(req.Authenticator.SeqNumber)}}
 	if accepted.user, ok = localName(s.rules, ticket.CName.NameString, ticket.CRealm, s.defaultRealm); !ok {
-		return nil, &Refusal{User: principal, Reason: "no rule maps the principal to a name without / and @", Hint: "add a rule to sasl.kerberos.principal.to.local.rules"}
+		return nil, &Rejection{User: principal, Reason: "no rule maps the principal to a name without / and @", Hint: "add a rule to sasl.kerberos.principal.to.local.rules"}
 	}
 	if err := catchPanic(func() error { return accepted.prepareResponses(&req) }); err != nil {
-		return nil, &Refusal{User: principal, Reason: err.Error(), Hint: "give the principals AES keys, and permit AES in the client's krb5.conf"}
+		return nil, &Rejection{User: principal, Reason: err.Error(), Hint: "give the principals AES keys, and permit AES in the client's krb5.conf"}
 	}
 	return accepted, nil
 }
@@ -166,14 +166,14 @@ const maxReplays = 1 << 18
 
 // ReplayCache remembers Kerberos authenticators for as long as they are valid, in order to detect replays (RFC 4120,
 // section 3.2.3). The zero value is an empty cache. It is safe for concurrent use.
-type Replays struct {
+type ReplayCache struct {
 	mu           sync.Mutex // mu guards the fields below.
 	newer, older map[[16]byte]bool
 	since        time.Time // since is the creation time of the newer generation.
 }
 
 // add records an authenticator and reports whether it was not in the cache before.
-func (r *Replays) add(authenticator []byte, keep time.Duration) bool {
+func (r *ReplayCache) add(authenticator []byte, keep time.Duration) bool {
 	sum := sha256.Sum256(authenticator)
 	key := [16]byte(sum[:])
 	r.mu.Lock()

@@ -67,7 +67,7 @@ func TestKerberosTicketValidation(t *testing.T) {
 		if !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
-		if server.Begin(netip.Addr{})(t.Context(), sent[0]).Refusal == nil {
+		if server.Begin(netip.Addr{})(t.Context(), sent[0]).Rejection == nil {
 			t.Errorf("%s: a replayed login was accepted", want)
 		}
 	}
@@ -80,10 +80,10 @@ func TestKerberosTicketValidation(t *testing.T) {
 func TestKerberosReplayAtAnotherListenerIsRejected(t *testing.T) {
 	r := newRealm(t, etypeID.AES256_CTS_HMAC_SHA1_96)
 	o := options(GSSAPI, `principal="kafka/node@EXAMPLE" keyTab="`+writeTempFile(t, must(r.keys.Marshal()))+`"`)
-	o.Replays = new(Replays)
+	o.ReplayCache = new(ReplayCache)
 	_, sent := r.ticket("alice@EXAMPLE", "kafka/node", time.Hour).logIn(must(OpenServer(o, nil)))
 	again := must(OpenServer(o, nil)).Begin(netip.Addr{})
-	if again(t.Context(), sent[0]).Refusal == nil {
+	if again(t.Context(), sent[0]).Rejection == nil {
 		t.Errorf("a login replayed at another listener was not rejected: %s", again(t.Context(), sent[1]).outcome())
 	}
 }

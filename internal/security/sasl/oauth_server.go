@@ -84,7 +84,7 @@ func (s *oauthServer) Begin(netip.Addr) Exchange {
 		}
 		_, user, _ := strings.Cut(step.Identity.Principal, ":")
 		step = impersonation(user)
-		step.Refusal.Message = fmt.Sprintf("Authentication failed: Client requested an authorization id (%.256s) that is different from the token's principal name (%.256s)", authzID, user)
+		step.Rejection.Message = fmt.Sprintf("Authentication failed: Client requested an authorization id (%.256s) that is different from the token's principal name (%.256s)", authzID, user)
 		return step
 	}
 }
@@ -127,11 +127,11 @@ func (s *oauthServer) check(ctx context.Context, token string) Step {
 	}
 	if rejection != nil {
 		rejection.User, rejection.Message = user, cmp.Or(rejection.Message, `{"status":"invalid_token"}`)
-		return Step{Answer: []byte(rejection.Message), Refusal: rejection}
+		return Step{Response: []byte(rejection.Message), Rejection: rejection}
 	}
 	identity := identityOf(user)
 	identity.Expires = claims.time("exp")
-	return Step{Answer: []byte{}, Identity: identity}
+	return Step{Response: []byte{}, Identity: identity}
 }
 
 // maxTokenBytes limits the token size, because tokens are decoded before the client is authenticated. Typical HTTP
@@ -139,19 +139,19 @@ func (s *oauthServer) check(ctx context.Context, token string) Step {
 const maxTokenBytes = 128 << 10
 
 // verifyToken checks a token's format and signature, and returns its claims.
-func (s *oauthServer) verifyToken(ctx context.Context, token string) (claims, *Refusal) {
+func (s *oauthServer) verifyToken(ctx context.Context, token string) (claims, *Rejection) {
 	if len(token) > maxTokenBytes {
-		return nil, &Refusal{Reason: fmt.Sprintf("the token has more than %d bytes", maxTokenBytes), Hint: "configure the identity provider to put fewer claims into the token"}
+		return nil, &Rejection{Reason: fmt.Sprintf("the token has more than %d bytes", maxTokenBytes), Hint: "configure the identity provider to put fewer claims into the token"}
 	}
 	header, payload, signature := splitToken(token)
 	if Unsecured(s) {
 		if header.text("alg") != "none" || signature != "" {
-			return nil, &Refusal{Reason: "the listener accepts only unsigned JSON Web Tokens", Hint: "set sasl.oauthbearer.jwks.endpoint.url to accept signed tokens"}
+			return nil, &Rejection{Reason: "the listener accepts only unsigned JSON Web Tokens", Hint: "set sasl.oauthbearer.jwks.endpoint.url to accept signed tokens"}
 		}
 		return payload, nil
 	}
-	reject := func(format string, args ...any) (claims, *Refusal) {
-		return nil, &Refusal{
+	reject := func(format string, args ...any) (claims, *Rejection) {
+		return nil, &Rejection{
 			Reason: fmt.Sprintf(format, args...),
 			Hint:   "configure the client to get a signed JSON Web Token from sasl.oauthbearer.token.endpoint.url",
 		}
@@ -179,13 +179,13 @@ func (s *oauthServer) verifyToken(ctx context.Context, token string) (claims, *R
 
 // verify checks a signature against the identity provider's keys with the given key ID, or against all keys if keyID is
 // empty.
-func (s *oauthServer) verify(ctx context.Context, keyID string, alg algorithm, text, signature []byte) *Refusal {
+func (s *oauthServer) verify(ctx context.Context, keyID string, alg algorithm, text, signature []byte) *Rejection {
 	named := func(key webKey) bool { return keyID == "" || key.id == keyID }
 	keys, err := s.keys.get(ctx, func(keys []webKey) bool {
 		return slices.ContainsFunc(keys, func(key webKey) bool { return named(key) && key.err == nil })
 	})
 	if err != nil {
-		return &Refusal{
+		return &Rejection{
 			Reason: "the keys of the identity provider cannot be fetched: " + err.Error(),
 			Hint:   "check that this node can reach sasl.oauthbearer.jwks.endpoint.url",
 		}
@@ -207,16 +207,16 @@ func (s *oauthServer) verify(ctx context.Context, keyID string, alg algorithm, t
 	if err := s.keys.lastError(); err != nil {
 		causes = slices.Insert(causes, 0, "the keys may be outdated, because the last fetch failed: "+err.Error())
 	}
-	return &Refusal{
+	return &Rejection{
 		Reason: fmt.Sprintf("the token is not signed by a usable key (%.1000s)", strings.Join(causes, "; ")),
 		Hint:   "check the keys at sasl.oauthbearer.jwks.endpoint.url, and that the client uses the same provider",
 	}
 }
 
-func (s *oauthServer) checkClaims(c claims, now time.Time) *Refusal {
+func (s *oauthServer) checkClaims(c claims, now time.Time) *Rejection {
 	const clocks = "compare the clocks of this node and the identity provider"
-	reject := func(hint, format string, args ...any) *Refusal {
-		return &Refusal{Reason: fmt.Sprintf(format, args...), Hint: hint}
+	reject := func(hint, format string, args ...any) *Rejection {
+		return &Rejection{Reason: fmt.Sprintf(format, args...), Hint: hint}
 	}
 	scopes := strings.Fields(strings.Join(c.list(s.scopeClaim), " "))
 	switch latest := now.Add(s.ClockSkew); {

@@ -144,8 +144,8 @@ func TestOAuthClientTokenSources(t *testing.T) {
 		if got, _ := logIn(server, client); !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
-		requests := p.Asked.Load()
-		if logIn(server, client); strings.HasPrefix(want, "User:") && p.Asked.Load() != requests {
+		requests := p.Requests.Load()
+		if logIn(server, client); strings.HasPrefix(want, "User:") && p.Requests.Load() != requests {
 			t.Errorf("%s: the client fetched a new token for the second login", want)
 		}
 	}

@@ -29,7 +29,7 @@ type Options struct {
 	Listener string
 	// ReplayCache is shared by all servers of a node, so that a GSSAPI login captured at one listener cannot be
 	// replayed at another. If it is nil, the server uses a private cache.
-	Replays *Replays
+	ReplayCache *ReplayCache
 }
 
 // key returns the full name of a setting, including any listener prefix, for use in messages.

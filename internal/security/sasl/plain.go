@@ -35,7 +35,7 @@ func (s *plainServer) Begin(netip.Addr) Exchange {
 		parts := strings.SplitN(string(message), "\x00", 4)
 		if len(parts) != 3 {
 			step := malformed(Plain)
-			step.Refusal.Message = fmt.Sprintf("Invalid SASL/PLAIN response: expected 3 tokens, got %d", len(parts))
+			step.Rejection.Message = fmt.Sprintf("Invalid SASL/PLAIN response: expected 3 tokens, got %d", len(parts))
 			return step
 		}
 		authzID, user := parts[0], parts[1]
@@ -51,7 +51,7 @@ func (s *plainServer) check(user, password string) Step {
 	want, known := s.passwords[sha256.Sum256([]byte(user))]
 	got := sha256.Sum256([]byte(password))
 	reject := func(message, reason, hint string) Step {
-		return Step{Refusal: &Refusal{Message: "Authentication failed: " + message, User: user, Reason: reason, Hint: hint}}
+		return Step{Rejection: &Rejection{Message: "Authentication failed: " + message, User: user, Reason: reason, Hint: hint}}
 	}
 	switch correct := hmac.Equal(want[:], got[:]); {
 	case user == "":
@@ -63,5 +63,5 @@ func (s *plainServer) check(user, password string) Step {
 	case !correct:
 		return reject("Invalid username or password", "the password is wrong", "give the client the password from "+s.key)
 	}
-	return Step{Answer: []byte{}, Identity: identityOf(user)}
+	return Step{Response: []byte{}, Identity: identityOf(user)}
 }

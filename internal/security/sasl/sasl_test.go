@@ -81,7 +81,7 @@ func (s Step) outcome() string {
 	if s.Identity != nil {
 		return s.Identity.Principal
 	}
-	return s.Refusal.Error()
+	return s.Rejection.Error()
 }
 
 // runExchange runs a SASL exchange to its end. It returns the outcome and the messages that the client sent.
@@ -89,10 +89,10 @@ func runExchange(server Server, session franz.Session, message []byte, err error
 	for exchange := server.Begin(netip.IPv6Loopback()); err == nil; {
 		sent = append(sent, message)
 		step := exchange(context.Background(), message)
-		if step.Refusal != nil || step.Identity != nil {
+		if step.Rejection != nil || step.Identity != nil {
 			return step.outcome(), sent
 		}
-		_, message, err = session.Challenge(step.Answer)
+		_, message, err = session.Challenge(step.Response)
 	}
 	return err.Error(), sent
 }
@@ -130,7 +130,7 @@ func TestSCRAMLogin(t *testing.T) {
 				t.Fatalf("%v, %s: got %q after %d messages, want %q after 2", m, test.entry, got, len(sent), test.want)
 			}
 			again := server.Begin(netip.Addr{})
-			if again(t.Context(), sent[0]); again(t.Context(), sent[1]).Refusal == nil {
+			if again(t.Context(), sent[0]); again(t.Context(), sent[1]).Rejection == nil {
 				t.Errorf("%v, %s: a replayed login was accepted", m, test.entry)
 			}
 		}
@@ -142,9 +142,9 @@ func TestSCRAMChallengeDoesNotRevealUnknownUsers(t *testing.T) {
 		users := newFakeUsers(scram.SHA256, []byte(salt))
 		challenge := func(user string) string { // Each call uses a new server to simulate another node.
 			step := must(OpenServer(options("SCRAM-SHA-256", ""), users)).Begin(netip.Addr{})(t.Context(), []byte("n,,n="+user+",r=x"))
-			_, salt, _ := strings.Cut(string(step.Answer), ",s=")
+			_, salt, _ := strings.Cut(string(step.Response), ",s=")
 			if !regexp.MustCompile(form).MatchString(salt) {
-				t.Errorf("user %s: the challenge %q has an unexpected format", user, step.Answer)
+				t.Errorf("user %s: the challenge %q has an unexpected format", user, step.Response)
 			}
 			return salt
 		}
@@ -157,7 +157,7 @@ func TestSCRAMChallengeDoesNotRevealUnknownUsers(t *testing.T) {
 func TestSCRAMDecoySaltsAreUnpredictable(t *testing.T) {
 	saltOf := func(users fakeUsers, message string) string {
 		step := must(OpenServer(options("SCRAM-SHA-256", ""), users)).Begin(netip.Addr{})(t.Context(), []byte(message))
-		return strings.Split(string(step.Answer), ",")[1]
+		return strings.Split(string(step.Response), ",")[1]
 	}
 	const unknownUser = "n,,n=unknown,r=x"
 	users := newFakeUsers(scram.SHA256, scram.NewSalt())
@@ -246,10 +246,10 @@ func FuzzMessages(f *testing.F) {
 		for _, server := range servers {
 			exchange := server.Begin(netip.Addr{})
 			step := exchange(t.Context(), first)
-			if step.Refusal == nil && step.Identity == nil {
+			if step.Rejection == nil && step.Identity == nil {
 				step = exchange(t.Context(), second)
 			}
-			if step.Identity != nil || step.Refusal.Hint == "" || len(step.Refusal.Error()) > 4<<10 {
+			if step.Identity != nil || step.Rejection.Hint == "" || len(step.Rejection.Error()) > 4<<10 {
 				t.Errorf("%T: %s", server, step.outcome())
 			}
 		}

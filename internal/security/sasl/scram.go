@@ -77,7 +77,7 @@ type account struct {
 	// identity is the result for the correct password, or nil if the login cannot succeed. rejection is the result of a
 	// failed login.
 	identity  *Identity
-	rejection Refusal
+	rejection Rejection
 }
 
 // maxSCRAMBytes limits the size of a SCRAM message, because the first message is kept in memory until the second
@@ -105,11 +105,11 @@ func (s *scramServer) Begin(netip.Addr) Exchange {
 		resp, err := conversation.Step(string(message)) // Do not log this error, because it quotes the client's message.
 		switch authzID, user := conversation.AuthzID(), conversation.Username(); {
 		case conversation.Valid() && claimed.identity != nil:
-			return Step{Answer: []byte(resp), Identity: claimed.identity}
+			return Step{Response: []byte(resp), Identity: claimed.identity}
 		case conversation.Valid(), resp == xdg.ErrInvalidProof:
-			return Step{Refusal: &claimed.rejection}
+			return Step{Rejection: &claimed.rejection}
 		case !first && resp == xdg.ErrOtherError:
-			return Step{Refusal: &Refusal{
+			return Step{Rejection: &Rejection{
 				User: user, Reason: "the client's proof does not use the nonce that the server sent",
 				Hint: "upgrade the client: librdkafka before 2.6.1 has this bug, and Apache Kafka also rejects it since 4.0",
 			}}
@@ -118,7 +118,7 @@ func (s *scramServer) Begin(netip.Addr) Exchange {
 		case authzID != "" && authzID != user:
 			return impersonation(user)
 		}
-		return Step{Answer: []byte(resp)}
+		return Step{Response: []byte(resp)}
 	}
 }
 
@@ -137,7 +137,7 @@ func (s *scramServer) user(name string) *account {
 	} else {
 		identity.StoredKey = credential.StoredKey
 	}
-	a := &account{credential, identity, Refusal{
+	a := &account{credential, identity, Rejection{
 		User: name, Reason: "the password is wrong", Hint: "correct the client's username and password, or set a password with " + set,
 	}}
 	if !known {
@@ -152,7 +152,7 @@ func (s *scramServer) user(name string) *account {
 // Differs from Kafka: an expired delegation token is rejected. Kafka accepts the login until the token is purged, and
 // closes the connection at its first request.
 func (s *scramServer) token(id string) *account {
-	a := &account{Credential: s.model, rejection: Refusal{User: id, Hint: "create a new token with moldau tokens create"}}
+	a := &account{Credential: s.model, rejection: Rejection{User: id, Hint: "create a new token with moldau tokens create"}}
 	a.Salt = scram.NewSalt() // Use a random salt. Returning the decoy salt for this name would let a client detect unknown users by comparing salts.
 	switch password, owner := s.users.Token(id); {
 	case owner == nil:

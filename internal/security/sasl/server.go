@@ -21,9 +21,9 @@ type Exchange func(ctx context.Context, message []byte) Step
 type Step struct {
 	// Response is the message for the client. Nil means no message, which differs from an empty message. If Rejection
 	// is also set, send Response first and then reject the client's next message (RFC 7628, section 3.2.3).
-	Answer   []byte
-	Identity *Identity
-	Refusal  *Refusal
+	Response  []byte
+	Identity  *Identity
+	Rejection *Rejection
 }
 
 // Identity describes an authenticated client.
@@ -41,7 +41,7 @@ type Identity struct {
 func identityOf(user string) *Identity { return &Identity{Principal: "User:" + user} }
 
 // Rejection describes a failed login. Only Message may be sent to the client.
-type Refusal struct {
+type Rejection struct {
 	// Message is the error text that Apache Kafka sends. If it is empty, Kafka's generic message about invalid
 	// credentials applies.
 	Message string
@@ -50,18 +50,18 @@ type Refusal struct {
 	Reason, Hint string
 }
 
-func (r *Refusal) Error() string { return r.Reason + ": " + r.Hint }
+func (r *Rejection) Error() string { return r.Reason + ": " + r.Hint }
 
 // malformed returns the rejection for a message that is not valid for the mechanism.
 func malformed(mechanism string) Step {
-	return Step{Refusal: &Refusal{
+	return Step{Rejection: &Rejection{
 		Reason: fmt.Sprintf("the message is not a valid message of %s", mechanism), Hint: "check that the client's sasl.jaas.config matches its sasl.mechanism",
 	}}
 }
 
 // impersonation returns the rejection for a client that requests the authorization ID of another user.
 func impersonation(user string) Step {
-	return Step{Refusal: &Refusal{
+	return Step{Rejection: &Rejection{
 		Message: "Authentication failed: Client requested an authorization id that is different from username",
 		User:    user, Reason: "the client wants to act as another user", Hint: "leave the authorization id empty",
 	}}

@@ -34,21 +34,21 @@ func (i *Identity) CertificatePEM() []byte {
 }
 
 // CA is a certificate authority. All keys that it generates are ECDSA keys on the curve P-256.
-type Authority struct{ *Identity }
+type CA struct{ *Identity }
 
 // NewCA creates a self-signed CA with the given common name. Its certificate expires after validity.
-func NewAuthority(name string, validity time.Duration) (*Authority, error) {
+func NewCA(name string, validity time.Duration) (*CA, error) {
 	identity, err := sign(&x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, IsCA: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}, validity, nil)
 	if err != nil {
 		return nil, err
 	}
-	return &Authority{identity}, nil
+	return &CA{identity}, nil
 }
 
 // ParseCA parses a CA's key and certificate in the format that CA.PEM returns.
-func ParseAuthority(text []byte) (*Authority, error) {
+func ParseCA(text []byte) (*CA, error) {
 	s, err := decodeStore(text, passwords{wantKeys: true})
 	if err != nil {
 		return nil, err
@@ -60,7 +60,7 @@ func ParseAuthority(text []byte) (*Authority, error) {
 	if !own[0].Leaf.IsCA {
 		return nil, errors.New("its certificate is not a CA certificate")
 	}
-	return &Authority{&Identity{own[0].Leaf, own[0].PrivateKey}}, nil
+	return &CA{&Identity{own[0].Leaf, own[0].PrivateKey}}, nil
 }
 
 // Subject describes the holder of a certificate.
@@ -74,7 +74,7 @@ type Subject struct {
 
 // Issue generates a key and a certificate for it. The certificate expires after validity, but no later than the CA's
 // certificate. A negative validity produces an expired certificate.
-func (a *Authority) Issue(s Subject, validity time.Duration) (*Identity, error) {
+func (a *CA) Issue(s Subject, validity time.Duration) (*Identity, error) {
 	c := &x509.Certificate{
 		Subject: pkix.Name{CommonName: s.Name}, KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}

@@ -135,13 +135,13 @@ func TestPrincipalMappingRules(t *testing.T) {
 	}
 }
 
-func contextWithCert(a *Authority, s Subject, validity time.Duration, more ...string) *Context {
+func contextWithCert(a *CA, s Subject, validity time.Duration, more ...string) *Context {
 	return must(load(append(more, "keystore.key="+string(must(a.Issue(s, validity)).PEM()), "truststore.certificates="+string(a.CertificatePEM()))...))
 }
 
 func TestHandshakeVerifiesCertificates(t *testing.T) {
-	a, node := must(NewAuthority("ca", time.Hour)), Subject{"node", []string{"host", "10.0.0.1"}}
-	good, expired, untrusted := contextWithCert(a, node, time.Hour), contextWithCert(a, node, -time.Hour), contextWithCert(must(NewAuthority("ca", time.Hour)), node, time.Hour)
+	a, node := must(NewCA("ca", time.Hour)), Subject{"node", []string{"host", "10.0.0.1"}}
+	good, expired, untrusted := contextWithCert(a, node, time.Hour), contextWithCert(a, node, -time.Hour), contextWithCert(must(NewCA("ca", time.Hour)), node, time.Hour)
 	for name, test := range map[string]struct {
 		server *Context
 		client *tls.Config
@@ -163,7 +163,7 @@ func TestHandshakeVerifiesCertificates(t *testing.T) {
 }
 
 func TestHandshakeUsesConfiguredVersionsAndCipherSuites(t *testing.T) {
-	a := must(NewAuthority("ca", time.Hour))
+	a := must(NewCA("ca", time.Hour))
 	with := func(setting string) *Context {
 		return contextWithCert(a, Subject{"node", []string{"node"}}, time.Hour, setting)
 	}
@@ -196,7 +196,7 @@ func FuzzName(f *testing.F) {
 }
 
 func TestUnsupportedStoresAndCertificatesHaveHints(t *testing.T) {
-	ca := must(NewAuthority("ca", time.Hour))
+	ca := must(NewCA("ca", time.Hour))
 	node := contextWithCert(ca, Subject{"node", []string{"host"}}, time.Hour)
 	for want, data := range map[string][]byte{"JCEKS": {0xce, 0xce, 0xce, 0xce, 0}, "in DER": node.Trusted()[0].Raw} {
 		_, err := decodeStore(data, passwords{})

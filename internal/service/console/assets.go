@@ -50,7 +50,7 @@ func readAssets() (map[string]asset, error) {
 
 // servePage serves the HTML of the single-page application, with the user's session embedded in it.
 func (c *console) servePage(w http.ResponseWriter, r *http.Request) {
-	id, brokers := service.Who(r), ""
+	id, brokers := service.IdentityOf(r), ""
 	if id != nil {
 		brokers = id.Brokers()
 	}

@@ -65,7 +65,7 @@ func (c *console) Close() { c.snapshots.running.Wait() }
 func api(serve func(*http.Request, *service.Identity) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
-		id := service.Who(r)
+		id := service.IdentityOf(r)
 		if id == nil {
 			service.WriteError(w, service.ErrLogin)
 			return

@@ -41,7 +41,7 @@ func (r *registry) Inspect(
 	}}
 	keys := idValidator{view: &view, topic: topic, part: "key", strategy: rules.KeySubject}
 	values := idValidator{view: &view, topic: topic, part: "value", strategy: rules.ValueSubject}
-	wellFormed := batch.Marks(schema.KeyIDHeader, schema.ValueIDHeader, func(index int32, key, value []byte) {
+	wellFormed := batch.VisitSchemaIDSources(schema.KeyIDHeader, schema.ValueIDHeader, func(index int32, key, value []byte) {
 		if timeoutErr != nil {
 			return
 		}
@@ -59,7 +59,7 @@ func (r *registry) Inspect(
 			found.Errors = append(found.Errors, record.RecordError{Index: index, Message: fmt.Sprintf("Record %d: its %s", index, problem)})
 		}
 	})
-	if timeoutErr != nil || !wellFormed || found.Count > 0 && !batch.ChecksumHolds() {
+	if timeoutErr != nil || !wellFormed || found.Count > 0 && !batch.HasValidChecksum() {
 		return validation.Findings{}, timeoutErr
 	}
 	// In count-only mode, producers must not wait for the _schemas topic while it is known to be unavailable.

@@ -165,7 +165,7 @@ func (p partition) fetch(ctx context.Context, from position, maxBytes int32) (re
 	}
 	to = from
 	for batch, err := range record.Batches(result.RecordBatches) {
-		if err != nil || !batch.ChecksumHolds() {
+		if err != nil || !batch.HasValidChecksum() {
 			break // The last batch of a fetch response may be truncated.
 		}
 		for r, err := range batch.Records(record.DefaultMaxDecompressed) {

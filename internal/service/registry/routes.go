@@ -140,7 +140,7 @@ func contextName(segment string) string {
 
 func (r *registry) newCall(req *http.Request) (_ *call, err error) {
 	c := &call{
-		ctx: req.Context(), host: r.host, identity: service.Who(req), path: segments(req.URL.EscapedPath()), query: req.URL.Query(),
+		ctx: req.Context(), host: r.host, identity: service.IdentityOf(req), path: segments(req.URL.EscapedPath()), query: req.URL.Query(),
 		modern: strings.EqualFold(req.Header.Get("Confluent-Accept-Unknown-Properties"), "true"),
 	}
 	if len(c.path) > 2 && c.path[0] == "contexts" {

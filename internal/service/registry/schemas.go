@@ -84,7 +84,7 @@ func listUses[T comparable](c *call, f catalog.Filter, project func(*catalog.Ver
 	})
 	var list []T
 	for _, v := range uses {
-		if f.Takes(v) {
+		if f.Matches(v) {
 			list = append(list, project(v))
 		}
 	}

@@ -104,7 +104,7 @@ type written struct{}
 func (p *proxy) serve(route route, w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	c := &call{proxy: p, w: w, r: r, id: service.Who(r), ctx: ctx, status: http.StatusOK}
+	c := &call{proxy: p, w: w, r: r, id: service.IdentityOf(r), ctx: ctx, status: http.StatusOK}
 	var resp any
 	err := c.admit(route)
 	if err == nil {

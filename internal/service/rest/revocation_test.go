@@ -143,7 +143,7 @@ func (h *credentialHolder) expireToken(as sasl.Client, periodMs int64) {
 
 // connect opens a single Kafka connection that never reconnects. After a failed login, every request returns the
 // login's error.
-func (h *credentialHolder) connect(login sasl.Client) sasl.Ask {
+func (h *credentialHolder) connect(login sasl.Client) sasl.RoundTrip {
 	conn, err := net.Dial("tcp", h.Kafka)
 	if err != nil {
 		h.t.Fatal(err)

@@ -174,7 +174,7 @@ func (f *fixture) franz(broker string, l login) *kgo.Client {
 	auth := franzscram.Auth{User: l.user, Pass: l.password, IsToken: l.token}
 	mechanism := map[string]sasl.Mechanism{
 		"PLAIN": plain.Auth{User: l.user, Pass: l.password}.AsMechanism(), "SCRAM-SHA-256": auth.AsSha256Mechanism(), "SCRAM-SHA-512": auth.AsSha512Mechanism(),
-		"OAUTHBEARER": oauth.Auth{Token: f.provider.Token(l.user, sasltest.Flaws(l.user))}.AsMechanism(),
+		"OAUTHBEARER": oauth.Auth{Token: f.provider.Token(l.user, sasltest.InvalidClaims(l.user))}.AsMechanism(),
 	}[l.mechanism]
 	return must(kgo.NewClient(kgo.SeedBrokers(broker), kgo.SASL(mechanism), kgo.RecordPartitioner(kgo.ManualPartitioner())))
 }

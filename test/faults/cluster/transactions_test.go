@@ -91,7 +91,7 @@ func (t *transactions) verify() {
 		outcome, err = t.ReadOutcome(ctx, t.c.connect)
 		return err
 	})
-	must(t.c.t, t.Judge(outcome))
+	must(t.c.t, t.Check(outcome))
 }
 
 func (t *transactions) stop() {

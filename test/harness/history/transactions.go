@@ -243,7 +243,7 @@ func (h *Transactions) readOffsets(ctx context.Context, cl *kgo.Client) (map[str
 
 // Check verifies that the outcome contains all data of every committed transaction and no data of any other
 // transaction.
-func (h *Transactions) Judge(o Outcome) error {
+func (h *Transactions) Check(o Outcome) error {
 	present := map[slot][]int64{}
 	for _, r := range o.records {
 		if err := h.Read(r); err != nil {

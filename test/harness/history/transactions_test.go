@@ -53,6 +53,6 @@ func TestTransactionsDetectAnomalies(t *testing.T) {
 				o.records = append(o.records, records[letter])
 			}
 		}
-		expect(t, c.visible, h.Judge(o), c.want)
+		expect(t, c.visible, h.Check(o), c.want)
 	}
 }

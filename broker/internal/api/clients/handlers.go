@@ -20,7 +20,7 @@ import (
 type Handlers struct{ Telemetry *clientmetrics.Manager }
 
 // Enabled reports whether the telemetry APIs should be advertised. It returns false if h is nil.
-func (h *Handlers) Wanted() bool { return h != nil && h.Telemetry.Wanted() }
+func (h *Handlers) Enabled() bool { return h != nil && h.Telemetry.Enabled() }
 
 // GetTelemetrySubscriptions returns the metrics that a client should push, and the push interval.
 func (h *Handlers) GetTelemetrySubscriptions(_ context.Context, rc *request.Context, req *kmsg.GetTelemetrySubscriptionsRequest) (*kmsg.GetTelemetrySubscriptionsResponse, error) {

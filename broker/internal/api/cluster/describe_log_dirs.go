@@ -48,7 +48,7 @@ func (h *Handlers) DescribeLogDirs(_ context.Context, rc *request.Context, req *
 		d.TotalBytes, d.UsableBytes = info.TotalBytes, info.UsableBytes
 		d.IsCordoned = h.isCordoned(info.ID)
 		d.Topics = topicsOf(byDir[info.Path], current)
-		if cleanertag.IsAsked(req) {
+		if cleanertag.IsRequested(req) {
 			h.describeCleaning(d.Topics, current)
 		}
 		resp.Dirs = append(resp.Dirs, d)
@@ -64,7 +64,7 @@ func (h *Handlers) describeCleaning(topics []kmsg.DescribeLogDirsResponseDirTopi
 				continue
 			}
 			if status, ok := h.Cleaner.Status(current[kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}]); ok {
-				cleanertag.Answer(&t.Partitions[i], status)
+				cleanertag.SetStatus(&t.Partitions[i], status)
 			}
 		}
 	}

@@ -65,7 +65,7 @@ func TestResponsesMatchApacheKafka(t *testing.T) {
 		if err := json.Unmarshal(line.Req, req); err != nil {
 			t.Fatal(err)
 		}
-		encoded, err := json.Marshal(request.Answer(t.Context(), &request.Context{Listener: "PLAINTEXT"}, h.DescribeCluster, req))
+		encoded, err := json.Marshal(request.Serve(t.Context(), &request.Context{Listener: "PLAINTEXT"}, h.DescribeCluster, req))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -108,7 +108,7 @@ func TestDescribeClusterListsRequestedNodeType(t *testing.T) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.Version, req.EndpointType = 2, endpointBroker
 	describe := func(rc *request.Context) string {
-		resp := request.Answer(t.Context(), rc, h.DescribeCluster, req)
+		resp := request.Serve(t.Context(), rc, h.DescribeCluster, req)
 		ids := []int32{}
 		for _, b := range resp.Brokers {
 			ids = append(ids, b.NodeID)
@@ -155,7 +155,7 @@ func TestDescribeLogDirs(t *testing.T) {
 	found := func(topics []kmsg.DescribeLogDirsRequestTopic) []string {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		req.Version, req.Topics = req.MaxVersion(), topics
-		resp := request.Answer(t.Context(), &request.Context{}, h.DescribeLogDirs, req)
+		resp := request.Serve(t.Context(), &request.Context{}, h.DescribeLogDirs, req)
 		if len(resp.Dirs) != 2 || resp.Dirs[0].Dir != "/data1" || resp.Dirs[0].ErrorCode != 0 {
 			t.Fatalf("got %+v", resp.Dirs)
 		}

@@ -27,7 +27,7 @@ func RelayRequest(message []byte) kmsg.Request {
 }
 
 // RelayReply extracts the reply from the response to a RelayRequest.
-func RelayAnswer(resp *kmsg.DescribeClusterResponse) ([]byte, error) {
+func RelayReply(resp *kmsg.DescribeClusterResponse) ([]byte, error) {
 	if code := kerr.TypedErrorForCode(resp.ErrorCode); code != nil {
 		if resp.ErrorMessage != nil {
 			return nil, kafka.Errorf(code, "%s", *resp.ErrorMessage)

@@ -111,7 +111,7 @@ func serve[Req kmsg.Request, Resp kmsg.Response](
 	if err := json.Unmarshal(input, req); err != nil {
 		t.Fatal(err)
 	}
-	encoded, err := json.Marshal(request.Answer(t.Context(), &request.Context{Listener: "PLAINTEXT"}, handle, req))
+	encoded, err := json.Marshal(request.Serve(t.Context(), &request.Context{Listener: "PLAINTEXT"}, handle, req))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -221,7 +221,7 @@ func TestDescribeConfigsDeduplicatesResources(t *testing.T) {
 		{ResourceType: kmsg.ConfigResourceTypeBroker},
 	}
 	var counts []int
-	for _, r := range request.Answer(t.Context(), &request.Context{}, h.DescribeConfigs, req).Resources {
+	for _, r := range request.Serve(t.Context(), &request.Context{}, h.DescribeConfigs, req).Resources {
 		counts = append(counts, min(len(r.Configs), 2))
 	}
 	if !slices.Equal(counts, []int{2, 1, 1}) {
@@ -238,12 +238,12 @@ func TestUnknownResourceTypesAndOperationsAreRejected(t *testing.T) {
 		{ResourceType: 99, ResourceName: "x"},
 		{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprint(h.nodeID()), Configs: badOp},
 	}
-	for i, r := range request.Answer(t.Context(), &request.Context{}, h.IncrementalAlterConfigs, req).Resources {
+	for i, r := range request.Serve(t.Context(), &request.Context{}, h.IncrementalAlterConfigs, req).Resources {
 		if r.ErrorCode != 42 || r.ErrorMessage == nil {
 			t.Errorf("resource %d: %d", i, r.ErrorCode)
 		}
 	}
-	at := request.Answer(t.Context(), &request.Context{FromController: true}, h.IncrementalAlterConfigs, req).Resources
+	at := request.Serve(t.Context(), &request.Context{FromController: true}, h.IncrementalAlterConfigs, req).Resources
 	if at[0].ErrorCode != kerr.UnsupportedVersion.Code || at[1].ErrorCode != kerr.InvalidRequest.Code {
 		t.Errorf("at the controller's listener: %d, %d", at[0].ErrorCode, at[1].ErrorCode)
 	}

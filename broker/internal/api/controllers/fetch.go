@@ -51,7 +51,7 @@ func (h *Handlers) Fetch(ctx context.Context, rc *request.Context, req *kmsg.Fet
 // rejectFetch returns an error response without partitions, because Apache Kafka brokers shut down when a partition has
 // the error INVALID_REQUEST.
 func rejectFetch(rc *request.Context, req *kmsg.FetchRequest, err error) *kmsg.FetchResponse {
-	resp := rc.Refuse(req, err).(*kmsg.FetchResponse)
+	resp := rc.Reject(req, err).(*kmsg.FetchResponse)
 	resp.ErrorCode, resp.SessionID, resp.Topics = protocol.Code(err), 0, nil
 	return resp
 }

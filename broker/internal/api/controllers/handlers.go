@@ -70,7 +70,7 @@ func (h *Handlers) UpdateRaftVoter(ctx context.Context, rc *request.Context, req
 	}
 	resp := req.ResponseKind().(*kmsg.UpdateRaftVoterResponse)
 	if err != nil {
-		resp = rc.Refuse(req, err).(*kmsg.UpdateRaftVoterResponse)
+		resp = rc.Reject(req, err).(*kmsg.UpdateRaftVoterResponse)
 	}
 	resp.CurrentLeader.LeaderID, resp.CurrentLeader.LeaderEpoch = int32(leader), int32(epoch)
 	if endpoint, ok := h.Endpoint(leader, rc.Listener); ok {
@@ -92,7 +92,7 @@ func (h *Handlers) Forward(ctx context.Context, rc *request.Context, req kmsg.Re
 			return resp
 		}
 	}
-	return rc.Refuse(req, err)
+	return rc.Reject(req, err)
 }
 
 // BrokerHeartbeat renews the session of a broker. It returns NOT_CONTROLLER unless this controller is active.

@@ -54,7 +54,7 @@ func TestRegexSubscriptionFollowsMemberACLs(t *testing.T) {
 			authorizer.Store(allowed)
 			var resp *kmsg.ConsumerGroupHeartbeatResponse
 			for range 22 { // Send heartbeats for longer than group.consumer.regex.refresh.interval.ms.
-				resp = request.Answer(ctx, &request.Context{Node: request.Node{Authorizer: &authorizer}}, h.ConsumerGroupHeartbeat, regexJoin())
+				resp = request.Serve(ctx, &request.Context{Node: request.Node{Authorizer: &authorizer}}, h.ConsumerGroupHeartbeat, regexJoin())
 				time.Sleep(30 * time.Second)
 			}
 			if resp.ErrorCode != 0 || (len(resp.Assignment.Topics) == 1) != allowed {

@@ -97,7 +97,7 @@ func serve(t *testing.T, f func(ctx context.Context, h *Handlers)) {
 
 // call serves a request with the given handler and returns the response.
 func call[Req kmsg.Request, Resp kmsg.Response](ctx context.Context, serve func(context.Context, *request.Context, Req) (Resp, error), req Req) Resp {
-	return request.Answer(ctx, &request.Context{}, serve, req)
+	return request.Serve(ctx, &request.Context{}, serve, req)
 }
 
 func commitRequest(version int16, topic string, id kafka.UUID, partitions ...int32) *kmsg.OffsetCommitRequest {
@@ -299,7 +299,7 @@ func TestFindCoordinator(t *testing.T) {
 		} else {
 			req.CoordinatorKeys = keys
 		}
-		return request.Answer(t.Context(), &request.Context{Version: version, Listener: listener}, h.FindCoordinator, req)
+		return request.Serve(t.Context(), &request.Context{Version: version, Listener: listener}, h.FindCoordinator, req)
 	}
 	if resp := find(2, GroupKey, "PLAINTEXT", "g"); resp.ErrorCode != 0 || resp.NodeID != 1 || resp.Host != "here" || resp.Port != 9092 {
 		t.Errorf("v2: %+v", resp)

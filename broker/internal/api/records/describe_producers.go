@@ -29,7 +29,7 @@ func (h *Handlers) DescribeProducers(_ context.Context, rc *request.Context, req
 		if topicErr == nil {
 			topicErr = kafka.ValidateTopicName(t.Topic)
 		}
-		fromOffsets, requested := observed.Get[observed.Ask](&t.UnknownTags)
+		fromOffsets, requested := observed.Get[observed.PartitionOffsets](&t.UnknownTags)
 		for _, p := range t.Partitions {
 			tp := kafka.TopicPartition{Topic: t.Topic, Partition: p}
 			if !seen[tp] {

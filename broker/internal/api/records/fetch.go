@@ -73,7 +73,7 @@ func newFetchRequest(h *Handlers, rc request.Context, r *network.Request) *fetch
 	if !ok {
 		f = new(fetchRequest)
 		f.releaseFunc, f.forceCompleteFunc = f.release, f.forceComplete
-		f.fetch.Done, f.fetch.Freed, f.fetch.Again = f.respond, f.release, f.refresh
+		f.fetch.Done, f.fetch.Freed, f.fetch.RefreshWanted = f.respond, f.release, f.refresh
 	}
 	f.handlers, f.rc, f.request = h, rc, r
 	f.busy, f.wait, f.forbidden = 0, 0, false
@@ -143,14 +143,14 @@ func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Reque
 
 // refresh adds the session's partitions that changed while the fetch was waiting, and reports whether there were any.
 func (f *fetchRequest) refresh() bool {
-	if !f.session.Again() {
+	if !f.session.Refresh() {
 		return false
 	}
 	f.buildReads(f.handlers.image())
 	return true
 }
 
-func (f *fetchRequest) forceComplete() { f.handlers.Replicas.Hurry(&f.fetch) }
+func (f *fetchRequest) forceComplete() { f.handlers.Replicas.ForceComplete(&f.fetch) }
 
 func (f *fetchRequest) fromReplica() bool { return f.replicaID() >= 0 }
 
@@ -206,7 +206,7 @@ func (f *fetchRequest) params() replica.FetchParams {
 		p.Isolation = replica.ReadLogEnd
 		// Differs from Kafka: a follower's fetch returns as soon as the high watermark or the log start offset changes.
 		// In Kafka, the follower learns of the change only with the next record or when its maximum wait time expires.
-		p.TellNews = f.session.Incremental()
+		p.RespondOnOffsetChange = f.session.Incremental()
 		if f.req.Version >= fetchReplicaState {
 			p.ReplicaEpoch = kafka.BrokerEpoch(f.req.ReplicaState.Epoch)
 		}
@@ -237,7 +237,7 @@ func (f *fetchRequest) buildReads(image *metadata.Image) {
 			TopicPartition: kafka.TopicPartition{Topic: name, Partition: p.Partition}, TopicID: p.TopicID,
 			Offset: p.FetchOffset, MaxBytes: int(p.MaxBytes), CurrentLeaderEpoch: p.CurrentLeaderEpoch,
 			LastFetchedEpoch: p.LastFetchedEpoch, LogStartOffset: p.LogStartOffset, Err: err,
-			Told: p.Told,
+			LastSent: p.LastSent,
 		}
 		if err == nil && image.Partition(w.TopicPartition) == nil {
 			w.Err = kerr.UnknownTopicOrPartition

@@ -31,7 +31,7 @@ func TestProducerIDsComeFromBlocks(t *testing.T) {
 			req := kmsg.NewPtrInitProducerIDRequest()
 			req.Version = 5
 			change(req)
-			return request.Answer(t.Context(), &request.Context{}, w.handlers.InitProducerID, req)
+			return request.Serve(t.Context(), &request.Context{}, w.handlers.InitProducerID, req)
 		}
 		plain := func(*kmsg.InitProducerIDRequest) {}
 		for i, want := range []int64{7000, 7001, 8000} {
@@ -78,7 +78,7 @@ func TestListOffsetsVersionsAndDuplicatePartitions(t *testing.T) {
 				topic.Partitions = append(topic.Partitions, p)
 			}
 			req.Topics = append(req.Topics, topic)
-			return request.Answer(t.Context(), &request.Context{}, w.handlers.ListOffsets, req).Topics[0].Partitions
+			return request.Serve(t.Context(), &request.Context{}, w.handlers.ListOffsets, req).Topics[0].Partitions
 		}
 		for _, test := range []struct {
 			version   int16
@@ -131,7 +131,7 @@ func TestDeleteRecordsAdvancesLogStartOffset(t *testing.T) {
 		add("events", 2, 0)
 		add(kafka.ConsumerOffsetsTopic, 0, 0)
 		add("events", 0, 4)
-		resp := request.Answer(t.Context(), &request.Context{}, w.handlers.DeleteRecords, req)
+		resp := request.Serve(t.Context(), &request.Context{}, w.handlers.DeleteRecords, req)
 		for i, want := range []struct {
 			low int64
 			err int16
@@ -171,7 +171,7 @@ func TestDescribeProducersDeduplicatesPartitions(t *testing.T) {
 			req.Topics = append(req.Topics, topic)
 		}
 		returned := 0
-		for _, topic := range request.Answer(t.Context(), &request.Context{}, w.handlers.DescribeProducers, req).Topics {
+		for _, topic := range request.Serve(t.Context(), &request.Context{}, w.handlers.DescribeProducers, req).Topics {
 			for _, p := range topic.Partitions {
 				returned += len(p.ActiveProducers)
 			}

@@ -89,7 +89,7 @@ func (h *Handlers) ListOffsets(ctx context.Context, rc *request.Context, req *km
 }
 
 // noOffsetResult is the result that accompanies an error.
-var noOffsetResult = replica.OffsetAnswer{Offset: kafka.UnknownOffset, Timestamp: -1, LeaderEpoch: kafka.NoLeaderEpoch}
+var noOffsetResult = replica.OffsetResult{Offset: kafka.UnknownOffset, Timestamp: -1, LeaderEpoch: kafka.NoLeaderEpoch}
 
 func repeatedPartitions(req *kmsg.ListOffsetsRequest) map[kafka.TopicPartition]bool {
 	seen, repeated := map[kafka.TopicPartition]bool{}, map[kafka.TopicPartition]bool{}
@@ -105,7 +105,7 @@ func repeatedPartitions(req *kmsg.ListOffsetsRequest) map[kafka.TopicPartition]b
 	return repeated
 }
 
-func (h *Handlers) listOffset(req *kmsg.ListOffsetsRequest, tp kafka.TopicPartition, p *kmsg.ListOffsetsRequestTopicPartition) (replica.OffsetAnswer, error) {
+func (h *Handlers) listOffset(req *kmsg.ListOffsetsRequest, tp kafka.TopicPartition, p *kmsg.ListOffsetsRequestTopicPartition) (replica.OffsetResult, error) {
 	if first, special := firstListOffsetsVersion[p.Timestamp]; p.Timestamp < 0 && (!special || req.Version < first) {
 		return noOffsetResult, kerr.UnsupportedVersion
 	}
@@ -121,7 +121,7 @@ func (h *Handlers) listOffset(req *kmsg.ListOffsetsRequest, tp kafka.TopicPartit
 	return h.Replicas.ListOffset(tp, query)
 }
 
-func (h *Handlers) offsetResponse(version int16, tp kafka.TopicPartition, result replica.OffsetAnswer, err error) kmsg.ListOffsetsResponseTopicPartition {
+func (h *Handlers) offsetResponse(version int16, tp kafka.TopicPartition, result replica.OffsetResult, err error) kmsg.ListOffsetsResponseTopicPartition {
 	resp := kmsg.NewListOffsetsResponseTopicPartition()
 	resp.Partition = tp.Partition
 	resp.Offset, resp.Timestamp = int64(result.Offset), result.Timestamp

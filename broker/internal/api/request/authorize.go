@@ -35,10 +35,10 @@ type Purpose uint8
 
 const (
 	// Required indicates that a denial fails the request, or the part of it that concerns the resource.
-	Needed Purpose = iota
+	Required Purpose = iota
 	// Optional indicates that a denial is not an error, because another permission may suffice or because the check
 	// only filters a list.
-	Sufficient
+	Optional
 	// Informational indicates that the result is only reported to the client as an authorized operation.
 	Informational
 )
@@ -53,7 +53,7 @@ type Authorizer interface {
 // for the response.
 func (rc *Context) Authorize(op kmsg.ACLOperation, resources ...Resource) error {
 	for _, resource := range resources {
-		if !rc.isAuthorized(op, resource, Needed) {
+		if !rc.isAuthorized(op, resource, Required) {
 			return rc.denied(op, resource.Type)
 		}
 	}
@@ -63,7 +63,7 @@ func (rc *Context) Authorize(op kmsg.ACLOperation, resources ...Resource) error 
 // Allows reports whether the client may perform op on a resource. Use it instead of Authorize when a denial does not
 // fail the request.
 func (rc *Context) Allows(op kmsg.ACLOperation, resource Resource) bool {
-	return rc.isAuthorized(op, resource, Sufficient)
+	return rc.isAuthorized(op, resource, Optional)
 }
 
 // Split partitions list into the elements for which allow returns true and the remaining elements.

@@ -68,7 +68,7 @@ type Context struct {
 	// Waited is the total time that the handler has spent in Wait.
 	Waited time.Duration
 	// Rejected is the error that failed the whole request. Reject sets it.
-	Refused error
+	Rejected error
 }
 
 // Node holds the node-wide state that handlers need.
@@ -109,8 +109,8 @@ func (rc *Context) Wait(wait func()) {
 
 // Reject returns the error response for a request that failed as a whole. Errors that map to UNKNOWN_SERVER_ERROR are
 // logged at error level because the client cannot see their cause, unless the request was merely canceled.
-func (rc *Context) Refuse(req kmsg.Request, err error) kmsg.Response {
-	rc.Refused = err
+func (rc *Context) Reject(req kmsg.Request, err error) kmsg.Response {
+	rc.Rejected = err
 	if rc.Node.Logger != nil {
 		level := slog.LevelDebug
 		if protocol.Code(err) == kerr.UnknownServerError.Code && !errors.Is(err, context.Canceled) {
@@ -128,18 +128,18 @@ type Handler func(ctx context.Context, rc *Context, req kmsg.Request) kmsg.Respo
 // bug in the table of APIs.
 func Adapt[Req kmsg.Request, Resp kmsg.Response](serve func(context.Context, *Context, Req) (Resp, error)) Handler {
 	return func(ctx context.Context, rc *Context, req kmsg.Request) kmsg.Response {
-		return Answer(ctx, rc, serve, req.(Req))
+		return Serve(ctx, rc, serve, req.(Req))
 	}
 }
 
 // Serve calls a typed handler and returns its response. If the handler returns an error, Serve returns the
 // corresponding error response.
-func Answer[Req kmsg.Request, Resp kmsg.Response](
+func Serve[Req kmsg.Request, Resp kmsg.Response](
 	ctx context.Context, rc *Context, serve func(context.Context, *Context, Req) (Resp, error), req Req,
 ) Resp {
 	resp, err := serve(ctx, rc, req)
 	if err != nil {
-		return rc.Refuse(req, err).(Resp)
+		return rc.Reject(req, err).(Resp)
 	}
 	return resp
 }
@@ -150,7 +150,7 @@ func Forward(controller channel.Controller) Handler {
 	return func(ctx context.Context, rc *Context, req kmsg.Request) kmsg.Response {
 		resp, err := controller.Forward(ctx, rc.Caller(), req)
 		if err != nil {
-			return rc.Refuse(req, err)
+			return rc.Reject(req, err)
 		}
 		return resp
 	}

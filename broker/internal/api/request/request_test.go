@@ -64,7 +64,7 @@ func TestAuthorizerReceivesPurposeOfCheck(t *testing.T) {
 	_ = rc.Authorize(kmsg.ACLOperationRead, Topic("b"))
 	_ = rc.Allows(kmsg.ACLOperationRead, Topic("b"))
 	_ = rc.AuthorizedOperations(Group("b"))
-	if got := authorizer.purposes[:3]; got[0] != Needed || got[1] != Sufficient || got[2] != Informational {
+	if got := authorizer.purposes[:3]; got[0] != Required || got[1] != Optional || got[2] != Informational {
 		t.Errorf("got purposes %v", got)
 	}
 }
@@ -82,7 +82,7 @@ func TestFailuresAreLogged(t *testing.T) {
 	} {
 		var log bytes.Buffer
 		rc := &Context{Node: Node{Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))}}
-		resp := Answer(t.Context(), rc, func(context.Context, *Context, *kmsg.ListGroupsRequest) (*kmsg.ListGroupsResponse, error) {
+		resp := Serve(t.Context(), rc, func(context.Context, *Context, *kmsg.ListGroupsRequest) (*kmsg.ListGroupsResponse, error) {
 			return nil, test.err
 		}, kmsg.NewPtrListGroupsRequest())
 		if resp.ErrorCode != test.code || !strings.Contains(log.String(), "level="+test.log) || !strings.Contains(log.String(), test.err.Error()) {

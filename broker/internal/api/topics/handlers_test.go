@@ -62,7 +62,7 @@ func serve[Req kmsg.Request, Resp kmsg.Response](
 	if err := json.Unmarshal(input, req); err != nil {
 		t.Fatal(err)
 	}
-	encoded, err := json.Marshal(request.Answer(t.Context(), &request.Context{Listener: "PLAINTEXT"}, handle, req))
+	encoded, err := json.Marshal(request.Serve(t.Context(), &request.Context{Listener: "PLAINTEXT"}, handle, req))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -164,7 +164,7 @@ func TestMetadataOfUnhealthyPartitions(t *testing.T) {
 		topic := kmsg.NewMetadataRequestTopic()
 		topic.Topic = kmsg.StringPtr("t")
 		req.Topics = append(req.Topics, topic)
-		resp := request.Answer(t.Context(), &request.Context{Listener: "PLAINTEXT"}, handlers(im).Metadata, req)
+		resp := request.Serve(t.Context(), &request.Context{Listener: "PLAINTEXT"}, handlers(im).Metadata, req)
 		p := resp.Topics[0].Partitions[test.partition]
 		got := fmt.Sprintf("leader %d error %d replicas %v isr %v offline %v", p.Leader, p.ErrorCode, p.Replicas, p.ISR, p.OfflineReplicas)
 		if got != test.want || p.LeaderEpoch != 7 {
@@ -192,7 +192,7 @@ func TestMetadataListsOwnBrokerIfNoneIsLive(t *testing.T) {
 	} {
 		req := kmsg.NewPtrMetadataRequest()
 		req.Version = 9
-		resp := request.Answer(t.Context(), &request.Context{Listener: "PLAINTEXT", Node: request.Node{ID: 2}}, handlers(test.image).Metadata, req)
+		resp := request.Serve(t.Context(), &request.Context{Listener: "PLAINTEXT", Node: request.Node{ID: 2}}, handlers(test.image).Metadata, req)
 		got := []int32{}
 		for _, b := range resp.Brokers {
 			got = append(got, b.NodeID)
@@ -212,26 +212,26 @@ func TestMetadataTopicSelectionDependsOnVersion(t *testing.T) {
 	rc := &request.Context{Listener: "PLAINTEXT"}
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{}
-	if resp := request.Answer(t.Context(), rc, h.Metadata, req); len(resp.Topics) != 1 {
+	if resp := request.Serve(t.Context(), rc, h.Metadata, req); len(resp.Topics) != 1 {
 		t.Errorf("version 0 with no topics lists %d, want all", len(resp.Topics))
 	}
 	req.Version = 1
-	if resp := request.Answer(t.Context(), rc, h.Metadata, req); len(resp.Topics) != 0 {
+	if resp := request.Serve(t.Context(), rc, h.Metadata, req); len(resp.Topics) != 0 {
 		t.Errorf("version 1 with no topics lists %d", len(resp.Topics))
 	}
 	byID := kmsg.NewMetadataRequestTopic()
 	byID.TopicID = kafka.UUID{'a', 1}
 	req.Topics = append(req.Topics, byID)
 	req.Version = 11
-	if resp := request.Answer(t.Context(), rc, h.Metadata, req); resp.Topics[0].ErrorCode != kerr.InvalidRequest.Code {
+	if resp := request.Serve(t.Context(), rc, h.Metadata, req); resp.Topics[0].ErrorCode != kerr.InvalidRequest.Code {
 		t.Errorf("version 11 accepted a topic ID: %+v", resp.Topics[0])
 	}
 	req.Version = 12
-	if resp := request.Answer(t.Context(), rc, h.Metadata, req); *resp.Topics[0].Topic != "a" {
+	if resp := request.Serve(t.Context(), rc, h.Metadata, req); *resp.Topics[0].Topic != "a" {
 		t.Errorf("version 12: %+v", resp.Topics[0])
 	}
 	req.Topics[0] = kmsg.NewMetadataRequestTopic()
-	if resp := request.Answer(t.Context(), rc, h.Metadata, req); resp.Topics[0].ErrorCode != kerr.InvalidRequest.Code {
+	if resp := request.Serve(t.Context(), rc, h.Metadata, req); resp.Topics[0].ErrorCode != kerr.InvalidRequest.Code {
 		t.Errorf("version 12 with neither name nor id: %+v", resp.Topics[0])
 	}
 }
@@ -294,7 +294,7 @@ func TestMissingTopicsAreCreated(t *testing.T) {
 			req.Version, req.AllowAutoTopicCreation, req.Topics = test.version, test.allow, test.topics
 			bubble.Test(t, func(t *testing.T) {
 				h.Creator = creator(t, f, "num.partitions=4")
-				resp := request.Answer(t.Context(), &request.Context{Listener: "PLAINTEXT"}, h.Metadata, req)
+				resp := request.Serve(t.Context(), &request.Context{Listener: "PLAINTEXT"}, h.Metadata, req)
 				// The response is sent before the topics are created, so the client must retry.
 				for _, topic := range resp.Topics {
 					if want := kerr.UnknownTopicOrPartition.Code; *topic.Topic != "a" && *topic.Topic != "bad name" && topic.ErrorCode != want {

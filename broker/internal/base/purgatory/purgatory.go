@@ -68,7 +68,7 @@ func (p *Purgatory[K]) Watch(op *Operation, keys ...K) bool {
 // ForceComplete makes an operation that has a deadline expire soon, unless it completes first. The caller may hold any
 // lock that the callbacks acquire. ForceComplete may be called from shortly before Watch until a callback ends the
 // operation, but not later, because the operation may have been reused by then.
-func (p *Purgatory[K]) Hurry(op *Operation) { p.timers.expireSoon(op) }
+func (p *Purgatory[K]) ForceComplete(op *Operation) { p.timers.expireSoon(op) }
 
 // enlist puts the operation on the list of each key.
 func (p *Purgatory[K]) enlist(op *Operation, keys []K) {

@@ -345,14 +345,14 @@ func TestForceCompleteExpiresOperation(t *testing.T) {
 		for name, before := range map[string]bool{"before Watch": true, "while it waits": false} {
 			op := newCountingOp(time.Now().Add(time.Hour))
 			if before {
-				p.Hurry(&op.Operation)
+				p.ForceComplete(&op.Operation)
 			}
 			p.Watch(&op.Operation, "key")
 			synctest.Wait()
 			if got := op.expired.Load() == 1; got != before {
 				t.Errorf("%s: expired %v", name, got)
 			}
-			p.Hurry(&op.Operation)
+			p.ForceComplete(&op.Operation)
 			time.Sleep(2 * minSleep)
 			if op.expired.Load() != 1 || op.completed.Load() != 0 {
 				t.Errorf("%s: expired %d times", name, op.expired.Load())
@@ -360,7 +360,7 @@ func TestForceCompleteExpiresOperation(t *testing.T) {
 		}
 		op := newCountingOp(time.Now().Add(time.Minute))
 		op.ready.Store(true)
-		p.Hurry(&op.Operation)
+		p.ForceComplete(&op.Operation)
 		if !p.Watch(&op.Operation, "key") || op.completed.Load() != 1 {
 			t.Error("a forced operation whose condition holds did not complete")
 		}

@@ -347,7 +347,7 @@ func runRandomFailovers(t *testing.T, r *rand.Rand) {
 			repair = func() { servers[old] = start(old) }
 		case 1:
 			fx.net.Cut(fx.net.Host("client"), fx.net.Host(hosts[old]))
-			repair = func() { fx.net.Heal(fx.net.Host("client"), fx.net.Host(hosts[old])) }
+			repair = func() { fx.net.Reconnect(fx.net.Host("client"), fx.net.Host(hosts[old])) }
 		}
 		time.Sleep(time.Duration(r.Int64N(int64(election))))
 		if r.IntN(2) == 0 {

@@ -55,7 +55,7 @@ func TestControllerStallDoesNotExpireSessions(t *testing.T) {
 				l := newLocal(t)
 				time.Sleep(begin)
 				stall(t.Context(), l, length)
-				if _, err := l.RegisterOther(t.Context(), registration(directory)); err == nil {
+				if _, err := l.RegisterRemoteBroker(t.Context(), registration(directory)); err == nil {
 					t.Errorf("a stall of %v after %v let another process take the broker's ID", length, begin)
 				}
 				time.Sleep(heartbeatInterval)

@@ -23,7 +23,7 @@ type Local struct {
 	quorum *quorum.Quorum
 	// RecentlyDisconnected reports whether a broker has just closed its connections. It is optional, and must be set
 	// before the first request.
-	HungUp func(peer.Process) bool
+	RecentlyDisconnected func(peer.Process) bool
 	// Quotas limits how fast clients create and delete partitions. It is optional, and must be set before the first
 	// request.
 	Quotas *quota.Manager
@@ -147,8 +147,8 @@ func timeoutOf(req kmsg.Request) (timeout time.Duration, expired bool) {
 // RegisterRemoteBroker registers a broker that runs in another process. If the previous incarnation has just
 // disconnected and used the same log directory, it must have exited. Its session then ends immediately, so that its
 // partitions need not wait for the session timeout.
-func (l *Local) RegisterOther(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
-	if old := l.quorum.Metadata.Image().Broker(kafka.NodeID(req.BrokerID)); old != nil && l.HungUp != nil && l.HungUp(peer.Process{Node: old.ID, BrokerEpoch: old.Epoch}) &&
+func (l *Local) RegisterRemoteBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
+	if old := l.quorum.Metadata.Image().Broker(kafka.NodeID(req.BrokerID)); old != nil && l.RecentlyDisconnected != nil && l.RecentlyDisconnected(peer.Process{Node: old.ID, BrokerEpoch: old.Epoch}) &&
 		old.IncarnationID != req.IncarnationID && len(req.LogDirs) > 0 && slices.Contains(old.Directories, req.LogDirs[0]) {
 		_ = l.endSession(ctx, peer.Process{Node: old.ID, BrokerEpoch: old.Epoch}) // If this fails, so does the registration.
 	}

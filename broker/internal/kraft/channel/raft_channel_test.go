@@ -179,7 +179,7 @@ func TestRaftOverTheNetwork(t *testing.T) {
 			t.Error("the isolated leader is still active")
 		}
 		for _, v := range others {
-			n.Heal(first.host, v.host)
+			n.Reconnect(first.host, v.host)
 		}
 		if err := first.Metadata.WaitOffset(t.Context(), second.HighWatermark()-1); err != nil {
 			t.Fatal(err)

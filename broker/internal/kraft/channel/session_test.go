@@ -33,11 +33,11 @@ func TestQuicklyRestartedBrokerDoesNotWaitForOldSession(t *testing.T) {
 			t.Error("a listener was reported as down although no connection was refused")
 		})
 		defer w.Close()
-		l.HungUp = w.HungUp
+		l.RecentlyDisconnected = w.RecentlyDisconnected
 		w.Follow(map[peer.Process]string{{Node: 1, BrokerEpoch: imageOf(l).Broker(1).Epoch}: "one:9092"})
 		register := func(name string, directory kafka.UUID, want error) {
 			synctest.Wait()
-			if _, err := l.RegisterOther(t.Context(), registration(directory)); !errors.Is(err, want) {
+			if _, err := l.RegisterRemoteBroker(t.Context(), registration(directory)); !errors.Is(err, want) {
 				t.Errorf("%s: %v, want %v", name, err, want)
 			}
 		}

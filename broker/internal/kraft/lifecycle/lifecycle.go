@@ -180,7 +180,7 @@ func (l *Lifecycle) setRegistrationErr(err error) {
 
 // RegistrationError returns the error of the last registration attempt. It returns nil during the first attempt and
 // after success.
-func (l *Lifecycle) Refusal() error {
+func (l *Lifecycle) RegistrationError() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.registrationErr

@@ -269,7 +269,7 @@ func TestRegisterWaitsForPreviousSession(t *testing.T) {
 		restarted := New(o)
 		go func() {
 			time.Sleep(time.Second)
-			if err := restarted.Refusal(); !errors.Is(err, kerr.DuplicateBrokerRegistration) {
+			if err := restarted.RegistrationError(); !errors.Is(err, kerr.DuplicateBrokerRegistration) {
 				t.Errorf("got registration error %v, want DUPLICATE_BROKER_REGISTRATION", err)
 			}
 		}()
@@ -279,8 +279,8 @@ func TestRegisterWaitsForPreviousSession(t *testing.T) {
 		if took := time.Since(began); took < 8*time.Second || took > o.SessionTimeout+retryBackoff.Max {
 			t.Errorf("the registration took %v, want about one session timeout", took)
 		}
-		if n := strings.Count(log.String(), "Waiting for the session"); n != 1 || restarted.Refusal() != nil {
-			t.Errorf("logged the wait %d times with final error %v, want once and nil", n, restarted.Refusal())
+		if n := strings.Count(log.String(), "Waiting for the session"); n != 1 || restarted.RegistrationError() != nil {
+			t.Errorf("logged the wait %d times with final error %v, want once and nil", n, restarted.RegistrationError())
 		}
 	})
 }

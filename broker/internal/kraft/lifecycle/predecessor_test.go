@@ -16,7 +16,7 @@ import (
 type remoteController struct{ *channel.Local }
 
 func (c remoteController) RegisterBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
-	return c.RegisterOther(ctx, req)
+	return c.RegisterRemoteBroker(ctx, req)
 }
 
 func TestOnlyRestartedBrokerEndsPreviousSession(t *testing.T) {

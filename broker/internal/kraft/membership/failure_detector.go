@@ -58,7 +58,7 @@ func (d *FailureDetector) Follow(image *metadata.Image) {
 // BrokerDisconnected reports whether a broker has just closed both the watcher's connection and its heartbeat
 // connection.
 func (d *FailureDetector) BrokerDisconnected(p peer.Process) bool {
-	return d.Watcher.HungUp(p) && !d.Inbound.SendsHeartbeats(p)
+	return d.Watcher.RecentlyDisconnected(p) && !d.Inbound.SendsHeartbeats(p)
 }
 
 // listenerDown starts a failover if the process behind an unreachable listener has ended. The listener alone does not
@@ -68,7 +68,7 @@ func (d *FailureDetector) listenerDown(ctx context.Context, p peer.Process) {
 	switch {
 	case d.quorum == nil, d.Inbound.Connected(p.Node):
 	case p.BrokerEpoch == peer.NoBrokerEpoch:
-		d.quorum.NoteGone(ctx, p.Node)
+		d.quorum.ReportVoterDown(ctx, p.Node)
 	default:
 		// Fencing fails if another controller is active. That controller detects the failure itself.
 		_ = channel.NewLocal(d.quorum).FenceIfDisconnected(ctx, p, d.Inbound)

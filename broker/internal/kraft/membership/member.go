@@ -37,7 +37,7 @@ type Member struct {
 // NoControllerReason returns the reason why no controller is active, with the state of the connections to the other
 // voters. It returns nil if a controller is active.
 func (m *Member) NoControllerReason() error {
-	if err := m.Quorum.Trouble(); err != nil {
+	if err := m.Quorum.LeaderError(); err != nil {
 		return fmt.Errorf("%w (%s)", err, m.Channel.Describe(m.Quorum.Voters()))
 	}
 	return nil

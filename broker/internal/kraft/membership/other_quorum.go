@@ -121,5 +121,5 @@ func CheckSecondCluster(fsys vfs.FS, metadataDir string) error {
 }
 
 func secondClusterPath(metadataDir string) string {
-	return filepath.Join(metadataDir, metadatalog.Folder, secondClusterFile)
+	return filepath.Join(metadataDir, metadatalog.DirName, secondClusterFile)
 }

@@ -20,7 +20,7 @@ import (
 
 const (
 	// DirName is the name of the metadata partition's directory within a log directory.
-	Folder = kafka.ClusterMetadataTopic + "-0"
+	DirName = kafka.ClusterMetadataTopic + "-0"
 	// MaxBatchBytes is the maximum size of a metadata batch, as in Apache Kafka.
 	MaxBatchBytes = 8 << 20
 	// readBytes is the size of one read from the log.
@@ -51,8 +51,8 @@ type Log struct {
 
 // CreateDir creates the metadata partition's directory in logDir, with the partition.metadata file that Apache Kafka
 // expects, and returns its path. It does nothing if that file exists.
-func CreateFolder(fsys vfs.FS, logDir string) (string, error) {
-	dir := filepath.Join(logDir, Folder)
+func CreateDir(fsys vfs.FS, logDir string) (string, error) {
+	dir := filepath.Join(logDir, DirName)
 	exists, err := vfs.Exists(fsys, filepath.Join(dir, checkpoint.PartitionMetadataFile))
 	if err != nil || exists {
 		return dir, err
@@ -70,7 +70,7 @@ func CreateFolder(fsys vfs.FS, logDir string) (string, error) {
 // deleted.
 func Open(o Options, recoveryPoint, start kafka.Offset) (*Log, error) {
 	l := &Log{o: o}
-	log, err := storage.Alone{
+	log, err := storage.StandaloneOptions{
 		FS: o.FS, Dir: o.Dir, Partition: kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic}, Logger: o.Logger, Now: o.Now,
 		RecoveryPoint: recoveryPoint, LogStartOffset: start,
 		MayRoll: l.hasSpace,
@@ -87,7 +87,7 @@ func Open(o Options, recoveryPoint, start kafka.Offset) (*Log, error) {
 }
 
 // Reset replaces any existing log with an empty log that starts at offset.
-func Begin(o Options, offset kafka.Offset) error {
+func Reset(o Options, offset kafka.Offset) error {
 	entries, err := o.FS.ReadDir(o.Dir)
 	if err != nil {
 		return err

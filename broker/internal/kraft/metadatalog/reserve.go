@@ -59,7 +59,7 @@ type reserve struct {
 
 // EnsureSpace preallocates disk space for n more bytes of records with priority p. It returns KAFKA_STORAGE_ERROR if
 // the disk is full and the records would use a part of the reserve that is kept for a higher priority.
-func (l *Log) Room(n int64, p Priority) error {
+func (l *Log) EnsureSpace(n int64, p Priority) error {
 	left, err := l.extendReserve(n)
 	if err == nil && left < l.keptAbove(p) {
 		l.reserve.rejected = true

@@ -21,7 +21,7 @@ type ClusterIDLookup struct {
 }
 
 // NewClusterIDLookup returns a lookup for the node and the controllers in o.
-func NewSearch(o Options) *ClusterIDLookup {
+func NewClusterIDLookup(o Options) *ClusterIDLookup {
 	o = o.withDefaults()
 	return &ClusterIDLookup{o: o, controllers: newControllers(o, loader.New())}
 }

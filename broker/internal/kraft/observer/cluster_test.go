@@ -415,7 +415,7 @@ func (r *runningObserver) expect(topics ...string) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	if err := r.Metadata.WaitOffset(ctx, end-1); err != nil {
-		r.c.t.Fatalf("offset %d of %d, %v, %v\n%s", r.Metadata.PublishedOffset(), end-1, r.Trouble(), err, r.c.logs.String())
+		r.c.t.Fatalf("offset %d of %d, %v, %v\n%s", r.Metadata.PublishedOffset(), end-1, r.LeaderError(), err, r.c.logs.String())
 	}
 	var got []string
 	for resource := range r.Metadata.Image().Configs() {
@@ -438,4 +438,4 @@ func run(t *testing.T, test func(t *testing.T, c *testCluster)) {
 }
 
 // partitionDir is the directory of the broker's metadata log.
-var partitionDir = filepath.Join("/data", metadatalog.Folder)
+var partitionDir = filepath.Join("/data", metadatalog.DirName)

@@ -207,7 +207,7 @@ func (x *Observer) updateLeader(from kafka.NodeID, hint leaderHint) error {
 	}
 	// Persist the epoch before appending its records. If this node becomes a voter later, its log must not contain an
 	// epoch that its quorum state does not know.
-	if err := quorum.NoteLeader(x.o.FS, x.dir, x.discovery.leader, x.discovery.epoch, x.applied.KRaftVersion, x.controllers.known()); err != nil {
+	if err := quorum.SaveLeader(x.o.FS, x.dir, x.discovery.leader, x.discovery.epoch, x.applied.KRaftVersion, x.controllers.known()); err != nil {
 		return fmt.Errorf("write %s: %w", quorum.StateFile, err)
 	}
 	x.stateDirty = false
@@ -272,7 +272,7 @@ func (x *Observer) append(batches []byte) error {
 	if first := record.Batch(batches); len(batches) >= record.HeaderSize && first.BaseOffset() != x.log.LogEndOffset() {
 		return fmt.Errorf("the leader has sent the records from offset %d instead of %d", first.BaseOffset(), x.log.LogEndOffset())
 	}
-	if err := x.log.Room(int64(len(batches)), metadatalog.PriorityCritical); err != nil {
+	if err := x.log.EnsureSpace(int64(len(batches)), metadatalog.PriorityCritical); err != nil {
 		return err
 	}
 	_, err := x.log.AppendAsFollower(batches, x.discovery.epoch)

@@ -77,7 +77,7 @@ func Open(o Options) (*Observer, error) {
 }
 
 func (x *Observer) open() (err error) {
-	if x.dir, err = metadatalog.CreateFolder(x.o.FS, x.o.Dir); err != nil {
+	if x.dir, err = metadatalog.CreateDir(x.o.FS, x.o.Dir); err != nil {
 		return err
 	}
 	state, err := quorum.ReadState(x.o.FS, x.dir)
@@ -89,7 +89,7 @@ func (x *Observer) open() (err error) {
 	snapshots, newest, image, err := snapshot.Open(snapshot.Options{
 		FS: x.o.FS, Dir: x.dir, Logger: x.o.Logger, Now: time.Now, Bytes: x.o.SnapshotBytes, Interval: x.o.SnapshotInterval,
 		RetentionBytes: x.o.RetentionBytes, Retention: x.o.Retention,
-	}, func(id snapshot.ID) error { return metadatalog.Begin(options, id.Offset) })
+	}, func(id snapshot.ID) error { return metadatalog.Reset(options, id.Offset) })
 	if err != nil {
 		return err
 	}
@@ -188,7 +188,7 @@ func (x *Observer) WaitCaughtUp(ctx context.Context) error {
 	case <-x.caughtUp:
 		return nil
 	case <-ctx.Done():
-		return errors.Join(ctx.Err(), x.Trouble())
+		return errors.Join(ctx.Err(), x.LeaderError())
 	}
 }
 
@@ -201,7 +201,7 @@ func (x *Observer) Leader() (kafka.NodeID, kafka.LeaderEpoch) {
 func (x *Observer) Address(id kafka.NodeID) (string, bool) { return x.controllers.address(id) }
 
 // LeaderError returns an error that explains why no leader is known, or nil if there is a leader.
-func (x *Observer) Trouble() error {
+func (x *Observer) LeaderError() error {
 	if leader, _ := x.Leader(); leader != kafka.NoNode {
 		return nil
 	}

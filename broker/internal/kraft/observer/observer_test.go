@@ -51,8 +51,8 @@ func TestAppliesOnlyCommittedRecords(t *testing.T) {
 		if took := time.Since(began); took > 0 {
 			t.Errorf("a change took %v", took)
 		}
-		if leader, epoch := x.Leader(); leader != 1 || epoch != 1 || x.KRaftVersion() != 1 || len(x.Voters()) != 3 || x.Trouble() != nil {
-			t.Errorf("leader %d of epoch %d, kraft.version %d, %d voters, %v", leader, epoch, x.KRaftVersion(), len(x.Voters()), x.Trouble())
+		if leader, epoch := x.Leader(); leader != 1 || epoch != 1 || x.KRaftVersion() != 1 || len(x.Voters()) != 3 || x.LeaderError() != nil {
+			t.Errorf("leader %d of epoch %d, kraft.version %d, %d voters, %v", leader, epoch, x.KRaftVersion(), len(x.Voters()), x.LeaderError())
 		}
 	})
 }
@@ -163,8 +163,8 @@ func TestLeaderChange(t *testing.T) {
 		if n := len(c.takeRequests()); n < 20 || n > 60 {
 			t.Errorf("got %d requests in 2 s without a leader, want 20 to 60", n)
 		}
-		if leader, _ := x.Leader(); leader != kafka.NoNode || x.Trouble() == nil {
-			t.Errorf("leader %d, %v", leader, x.Trouble())
+		if leader, _ := x.Leader(); leader != kafka.NoNode || x.LeaderError() == nil {
+			t.Errorf("leader %d, %v", leader, x.LeaderError())
 		}
 		c.elect(3, 5)
 		c.append(config("b"))
@@ -221,7 +221,7 @@ func TestExplainsMissingLeader(t *testing.T) {
 		c.kill(3)
 		time.Sleep(10 * time.Second)
 		const want = "cannot reach any controller: start them, or correct controller.quorum.bootstrap.servers ("
-		if err := x.Trouble(); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "controller-2:9093: ") {
+		if err := x.LeaderError(); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "controller-2:9093: ") {
 			t.Errorf("without any controller: %v", err)
 		}
 		x.stop()

@@ -161,7 +161,7 @@ func (q *Quorum) proposeVoters(op *operation, voters []Voter) error {
 	set := newVoterSet(q.conf.kraftVersion, voters, q.tail)
 	b := record.NewControlBatch(q.tail, q.leadership.epoch, q.o.Now().UnixMilli(),
 		record.ControlRecord{Type: record.ControlVoters, Value: (&record.Voters{Voters: set.voters}).Value()})
-	if err := q.log.records.Room(q.unwritten+int64(len(b)), metadatalog.PriorityCritical); err != nil {
+	if err := q.log.records.EnsureSpace(q.unwritten+int64(len(b)), metadatalog.PriorityCritical); err != nil {
 		return err
 	}
 	if err := q.proposeBatch(b); err != nil {

@@ -338,7 +338,7 @@ func TestFastFailoverWhenLeaderIsDown(t *testing.T) {
 					if q == nil {
 						continue
 					}
-					q.NoteGone(t.Context(), leader.o.NodeID)
+					q.ReportVoterDown(t.Context(), leader.o.NodeID)
 					if q.IsActive() {
 						next = q
 					}
@@ -354,7 +354,7 @@ func TestFastFailoverWhenLeaderIsDown(t *testing.T) {
 		_, epoch := leader.Leader()
 		for _, v := range simVoters() {
 			if v.ID != leader.o.NodeID {
-				leader.NoteGone(t.Context(), v.ID) // Reporting a follower must have no effect.
+				leader.ReportVoterDown(t.Context(), v.ID) // Reporting a follower must have no effect.
 			}
 		}
 		time.Sleep(5 * time.Second)

@@ -20,7 +20,7 @@ import (
 // contents returns the files of the metadata directory.
 func contents(t *testing.T, fsys vfs.FS) map[string][]byte {
 	t.Helper()
-	dir := filepath.Join(testDir, metadatalog.Folder)
+	dir := filepath.Join(testDir, metadatalog.DirName)
 	entries, err := fsys.ReadDir(dir)
 	if err != nil {
 		t.Fatal(err)
@@ -67,7 +67,7 @@ func TestDamagedFilesLoseNothing(t *testing.T) {
 		t.Helper()
 		starts++
 		copied := fsys.CrashClone(memfs.CrashOptions{})
-		path := filepath.Join(testDir, metadatalog.Folder, name)
+		path := filepath.Join(testDir, metadatalog.DirName, name)
 		if damaged == nil {
 			if err := copied.Remove(path); err != nil {
 				t.Fatal(err)
@@ -87,7 +87,7 @@ func TestDamagedFilesLoseNothing(t *testing.T) {
 		q, err := Open(o)
 		if err != nil {
 			rejected++
-			if !strings.Contains(err.Error(), filepath.Join(testDir, metadatalog.Folder)) {
+			if !strings.Contains(err.Error(), filepath.Join(testDir, metadatalog.DirName)) {
 				t.Errorf("%s %s: the error does not name the directory: %v", name, desc, err)
 			}
 			after := contents(t, copied)

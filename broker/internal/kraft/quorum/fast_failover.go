@@ -24,7 +24,7 @@ type fastFailover struct {
 // ReportVoterDown reports that the process of a voter has exited. If it was the leader, the other voters campaign
 // immediately, staggered in the order of their IDs. Call it repeatedly while the voter is down, because a voter that
 // does not know of the failure yet rejects votes.
-func (q *Quorum) NoteGone(ctx context.Context, voter kafka.NodeID) {
+func (q *Quorum) ReportVoterDown(ctx context.Context, voter kafka.NodeID) {
 	q.call(ctx, func() { q.failOver(voter) })
 }
 

@@ -37,7 +37,7 @@ func StandaloneVoter(id kafka.NodeID, directory kafka.UUID, endpoints ...Endpoin
 
 // IsFormatted reports whether a metadata log directory contains a log segment or a snapshot.
 func IsFormatted(fsys vfs.FS, dir string) (bool, error) {
-	partitionDir := filepath.Join(dir, metadatalog.Folder)
+	partitionDir := filepath.Join(dir, metadatalog.DirName)
 	exists, err := vfs.Exists(fsys, partitionDir)
 	if err != nil || !exists {
 		return false, err
@@ -57,7 +57,7 @@ func IsFormatted(fsys vfs.FS, dir string) (bool, error) {
 // Format writes the bootstrap snapshot into a metadata log directory, as Apache Kafka's storage tool does. The caller
 // must write meta.properties. Format replaces the snapshot of an earlier attempt, and does not modify an existing log.
 func Format(fsys vfs.FS, dir string, o FormatOptions, now time.Time) error {
-	partitionDir := filepath.Join(dir, metadatalog.Folder)
+	partitionDir := filepath.Join(dir, metadatalog.DirName)
 	if err := fsys.MkdirAll(partitionDir, 0o755); err != nil {
 		return fmt.Errorf("format %s: %w", dir, err)
 	}

@@ -92,7 +92,7 @@ func (q *Quorum) checkRoom(size int64, p metadatalog.Priority) error {
 		return kafka.Errorf(kerr.KafkaStorageError, "The disk of another node's metadata log is full.")
 	}
 	majority := len(q.conf.voters)/2 + 1
-	if err := q.log.records.Room(size, p); err != nil {
+	if err := q.log.records.EnsureSpace(size, p); err != nil {
 		if own := q.log.records.MinPriority(); min(p, own) > metadatalog.PriorityIdle {
 			if better, _ := q.followersByRoom(min(p, own-1)); better >= majority {
 				q.resign("the disk of its metadata log is full")

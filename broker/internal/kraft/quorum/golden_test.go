@@ -24,7 +24,7 @@ import (
 func loadKafkaDir(t testing.TB, kind string) *memfs.FS {
 	t.Helper()
 	fsys := memfs.New()
-	dir := filepath.Join(testDir, metadatalog.Folder)
+	dir := filepath.Join(testDir, metadatalog.DirName)
 	if err := errors.Join(fsys.MkdirAll(dir, 0o755), fsys.SyncDir("/"), fsys.SyncDir(testDir)); err != nil {
 		t.Fatal(err)
 	}
@@ -77,7 +77,7 @@ func TestFormatMatchesKafka(t *testing.T) {
 				t.Fatal(err)
 			}
 			format(t, fsys, voters...)
-			got, err := vfs.ReadFile(fsys, filepath.Join(testDir, metadatalog.Folder, snapshot.Bootstrap.Name()))
+			got, err := vfs.ReadFile(fsys, filepath.Join(testDir, metadatalog.DirName, snapshot.Bootstrap.Name()))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -31,13 +31,13 @@ func leftByKafka(t *testing.T, inSnapshot, end kafka.Offset) *memfs.FS {
 		return slices.Repeat(setConfig(fmt.Sprint("k", int64(i)), "v")(nil, time.Now()).Records, size)
 	}
 	fsys := memfs.New()
-	dir, err := metadatalog.CreateFolder(fsys, testDir)
+	dir, err := metadatalog.CreateDir(fsys, testDir)
 	records := metadata.BootstrapRecords(metadata.NewestMetadataVersion)
 	for i := range inSnapshot {
 		records = append(records, change(i)...)
 	}
 	h := snapshot.Header{ID: snapshot.ID{Offset: inSnapshot * size, Epoch: epoch}, KRaftVersion: 1, Voters: simVoters()}
-	must(err, snapshot.Write(fsys, dir, h, slices.Values(records), time.Now()), NoteLeader(fsys, dir, 3, epoch, 1, nil))
+	must(err, snapshot.Write(fsys, dir, h, slices.Values(records), time.Now()), SaveLeader(fsys, dir, 3, epoch, 1, nil))
 	o := Options{}.withDefaults()
 	log, err := metadatalog.Open(metadatalog.Options{FS: fsys, Dir: dir, SegmentBytes: o.SegmentBytes, SegmentAge: o.SegmentAge, Logger: o.Logger, Now: o.Now}, h.Offset, h.Offset)
 	must(err)

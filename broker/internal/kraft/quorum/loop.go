@@ -363,7 +363,7 @@ func (q *Quorum) settle(ctx context.Context) error {
 
 // isTransient reports whether an error of the metadata log is temporary, such as a full disk.
 func (q *Quorum) isTransient(err error) bool {
-	return vfs.Heals(err) || errors.Is(err, kerr.KafkaStorageError) && q.log.records.Failure() == nil
+	return vfs.IsTransient(err) || errors.Is(err, kerr.KafkaStorageError) && q.log.records.Failure() == nil
 }
 
 // failAll fails all outstanding operations when the loop ends.

@@ -105,7 +105,7 @@ func Open(o Options) (*Quorum, error) {
 		return nil, err
 	}
 	q := &Quorum{
-		o: o, dir: filepath.Join(o.Dir, metadatalog.Folder), logger: o.Logger,
+		o: o, dir: filepath.Join(o.Dir, metadatalog.DirName), logger: o.Logger,
 		ops:     make(chan *operation, maxQueuedOperations),
 		inbound: make(chan *raftpb.Message, maxInboundMessages),
 		calls:   make(chan func()),
@@ -130,7 +130,7 @@ func Open(o Options) (*Quorum, error) {
 }
 
 func (q *Quorum) open() error {
-	if _, err := metadatalog.CreateFolder(q.o.FS, q.o.Dir); err != nil {
+	if _, err := metadatalog.CreateDir(q.o.FS, q.o.Dir); err != nil {
 		return err
 	}
 	var err error
@@ -142,7 +142,7 @@ func (q *Quorum) open() error {
 	snapshots, newest, image, err := snapshot.Open(snapshot.Options{
 		FS: q.o.FS, Dir: q.dir, Logger: q.logger, Now: q.o.Now, Bytes: q.o.SnapshotBytes, Interval: q.o.SnapshotInterval,
 		RetentionBytes: q.o.RetentionBytes, Retention: q.o.Retention,
-	}, func(id snapshot.ID) error { return metadatalog.Begin(options, id.Offset) })
+	}, func(id snapshot.ID) error { return metadatalog.Reset(options, id.Offset) })
 	if err != nil {
 		return err
 	}
@@ -312,7 +312,7 @@ func (q *Quorum) setConf(voters voterSet) {
 }
 
 // LeaderError returns an error that explains why no leader is known, or nil if there is a leader.
-func (q *Quorum) Trouble() error {
+func (q *Quorum) LeaderError() error {
 	if leader, _ := q.Leader(); leader != kafka.NoNode {
 		return nil
 	}

@@ -150,7 +150,7 @@ func (q *Quorum) saveEntries(ctx context.Context, entries []*raftpb.Entry) error
 		offset, size = b.NextOffset(), size+int64(len(b))
 	}
 	if !q.active { // The active controller checked for space before it proposed the records.
-		if err := q.log.records.Room(size, metadatalog.PriorityCritical); err != nil {
+		if err := q.log.records.EnsureSpace(size, metadatalog.PriorityCritical); err != nil {
 			return err
 		}
 	}

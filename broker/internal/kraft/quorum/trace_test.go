@@ -31,7 +31,7 @@ func (tr *tracer) run(t *testing.T, d *datadriven.TestData) string {
 		tr.fsys = faultfs.New(formatted(t))
 		tr.fsys.SetHook(func(op faultfs.Op) {
 			if op.Kind.Changes() {
-				fmt.Fprintln(&tr.out, strings.ReplaceAll(op.String(), filepath.Join(testDir, metadatalog.Folder)+"/", ""))
+				fmt.Fprintln(&tr.out, strings.ReplaceAll(op.String(), filepath.Join(testDir, metadatalog.DirName)+"/", ""))
 			}
 		})
 	}

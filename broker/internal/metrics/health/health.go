@@ -55,7 +55,7 @@ type Components struct {
 type Monitor struct {
 	failure func() error
 	metrics *metrics.Exporter
-	loading *storage.Loading
+	loading *storage.LoadProgress
 
 	// phase describes the current step of the startup or the shutdown.
 	phase atomic.Pointer[string]
@@ -67,7 +67,7 @@ type Monitor struct {
 
 // NewMonitor returns the monitor of a starting node. failure returns the node's fatal error, or nil. The monitor sets
 // the broker state in exporter, and reads the progress of log recovery from loading.
-func NewMonitor(failure func() error, exporter *metrics.Exporter, loading *storage.Loading) *Monitor {
+func NewMonitor(failure func() error, exporter *metrics.Exporter, loading *storage.LoadProgress) *Monitor {
 	return &Monitor{failure: failure, metrics: exporter, loading: loading}
 }
 
@@ -152,7 +152,7 @@ func (r *Report) checkLogs(logs *storage.Manager) {
 	if offline == len(dirs) {
 		r.OK = false
 	}
-	for _, s := range logs.Shortages() {
+	for _, s := range logs.Exhaustions() {
 		r.warn("log.dirs", "%s has rejected writes since %s, but still serves reads: %v", s.Dir, s.Since.UTC().Format(time.RFC3339), s.Err)
 	}
 	damaged := logs.Damaged()

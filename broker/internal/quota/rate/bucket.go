@@ -17,6 +17,6 @@ func (b *Bucket) Take(now time.Time, n, bound float64, w Windows) (left float64)
 }
 
 // RefillTime returns how long a bucket with the given remaining tokens stays in debt.
-func PaidAfter(left, bound float64) time.Duration {
+func RefillTime(left, bound float64) time.Duration {
 	return time.Duration(min(max(-left, 0)/bound*float64(time.Second), float64(maxThrottleTime)))
 }

@@ -226,7 +226,7 @@ func (f *Fetcher) Resumes() (at time.Time, ok bool) {
 
 // RequestSucceeded records that the leader responded to the last request. sessionID is the ID in the response, which is
 // fetchsession.NoSession if the leader keeps no session.
-func (f *Fetcher) Answered(sessionID int32) {
+func (f *Fetcher) RequestSucceeded(sessionID int32) {
 	f.rejections, f.retryAt = 0, time.Time{}
 	if sessionID == fetchsession.NoSession {
 		f.sessionID, f.sessionEpoch = sessionID, fetchsession.InitialEpoch
@@ -236,11 +236,11 @@ func (f *Fetcher) Answered(sessionID int32) {
 }
 
 // RequestLost records that the last request got no response, so the leader may or may not have processed it.
-func (f *Fetcher) Lost() { f.forgetSession() }
+func (f *Fetcher) RequestLost() { f.forgetSession() }
 
 // RequestRejected records that the leader rejected the last request with a top-level error. Usually the leader has lost
 // the session, so a full request follows immediately. If the leader rejects that too, the fetcher backs off.
-func (f *Fetcher) Refused(now time.Time) {
+func (f *Fetcher) RequestRejected(now time.Time) {
 	f.forgetSession()
 	if f.rejections > 0 {
 		f.retryAt = now.Add(f.pauseAfter(f.rejections))
@@ -276,7 +276,7 @@ const (
 
 // HandlePartition returns the step to take for one partition of a response, and the request entry to which the response
 // belongs. Unless the step is Ignore or Pause, the caller must then call Advanced or Failed.
-func (f *Fetcher) Answer(key Key, partitionErr error, diverging bool, now time.Time) (step Step, requested Partition) {
+func (f *Fetcher) HandlePartition(key Key, partitionErr error, diverging bool, now time.Time) (step Step, requested Partition) {
 	p := f.partitions[key]
 	if p == nil || !p.fetched() || !p.inSession || p.sent.LeaderEpoch != p.wanted.LeaderEpoch {
 		return Ignore, Partition{}

@@ -78,11 +78,11 @@ func (s *script) do(t *testing.T, command string, n []int, words []string) strin
 	case "next":
 		return s.next()
 	case "succeeded": // The argument is the session ID.
-		s.f.Answered(int32(n[0]))
+		s.f.RequestSucceeded(int32(n[0]))
 	case "lost":
-		s.f.Lost()
+		s.f.RequestLost()
 	case "rejected":
-		s.f.Refused(s.now)
+		s.f.RequestRejected(s.now)
 	case "wait": // The argument is in milliseconds.
 		s.now = s.now.Add(time.Duration(n[0]) * time.Millisecond)
 	case "result": // The arguments are the partition and "records", "diverging" or an error name.
@@ -111,7 +111,7 @@ func (s *script) result(t *testing.T, partition int, kind string) string {
 			t.Fatalf("unknown result %s", kind)
 		}
 	}
-	step, requested := s.f.Answer(keyOf(partition), partitionErr, kind == "diverging", s.now)
+	step, requested := s.f.HandlePartition(keyOf(partition), partitionErr, kind == "diverging", s.now)
 	if step == Ignore {
 		return "ignore"
 	}
@@ -163,11 +163,11 @@ func TestLeaderSessionMatchesFollowedPartitions(t *testing.T) {
 				now = now.Add(time.Hour)
 				clear(pausing)
 			case 4:
-				if step, requested := f.Answer(key, kerr.NotLeaderForPartition, false, now); step == Pause {
+				if step, requested := f.HandlePartition(key, kerr.NotLeaderForPartition, false, now); step == Pause {
 					pausing[requested.Key] = true
 				}
 			case 5:
-				if step, requested := f.Answer(key, nil, false, now); step == Append {
+				if step, requested := f.HandlePartition(key, nil, false, now); step == Append {
 					state := stateOf(rng.IntN(9), 0)
 					f.Advanced(requested, state)
 					wanted[key] = Partition{Key: key, LeaderEpoch: requested.LeaderEpoch, State: state}
@@ -198,9 +198,9 @@ func TestLeaderSessionMatchesFollowedPartitions(t *testing.T) {
 					}
 				}
 				if rng.IntN(8) == 0 {
-					f.Lost()
+					f.RequestLost()
 				} else {
-					f.Answered(7)
+					f.RequestSucceeded(7)
 				}
 			}
 		}
@@ -214,13 +214,13 @@ func BenchmarkNextIdle(b *testing.B) {
 		f.Follow(keyOf(i), 1, stateOf(i, 0))
 	}
 	f.Next(now)
-	f.Answered(1)
+	f.RequestSucceeded(1)
 	b.ReportAllocs()
 	for b.Loop() {
 		if r, ok := f.Next(now); !ok || len(r.Partitions) > 0 {
 			b.Fatal(ok, len(r.Partitions))
 		}
-		f.Answered(1)
+		f.RequestSucceeded(1)
 	}
 }
 

@@ -135,12 +135,12 @@ func (f *Fetch) recordResult(i int, r *Result) bool {
 	if !ok {
 		return false
 	}
-	sent := Told{HighWatermark: r.HighWatermark, LogStartOffset: r.LogStartOffset}
-	changed := r.Failed || r.HasRecords || r.Redirected || e.Told != sent
-	if e.Told = sent; r.Failed || r.Redirected {
-		e.Told = nothingSent // Clients ignore the offsets in such a response.
+	sent := SentState{HighWatermark: r.HighWatermark, LogStartOffset: r.LogStartOffset}
+	changed := r.Failed || r.HasRecords || r.Redirected || e.LastSent != sent
+	if e.LastSent = sent; r.Failed || r.Redirected {
+		e.LastSent = nothingSent // Clients ignore the offsets in such a response.
 	}
-	e.Told.Failed = r.Failed
+	e.LastSent.Failed = r.Failed
 	if r.HasRecords {
 		f.session.activate(e)
 		e.unlink()

@@ -95,7 +95,7 @@ func (f *Fetch) Watch(i int, w *Watchers) {
 
 // MarkIdle omits partition i from the session's fetches until the partition changes or the client lists it again. It
 // returns false if the partition has changed since Watch.
-func (f *Fetch) Rest(i int) bool {
+func (f *Fetch) MarkIdle(i int) bool {
 	f.session.mu.Lock()
 	defer f.session.mu.Unlock()
 	e := f.entry(i)
@@ -120,7 +120,7 @@ func (f *Fetch) entry(i int) *entry {
 
 // Refresh updates Partitions to the partitions that are currently not idle. It returns false if a later request of the
 // session has superseded this fetch.
-func (f *Fetch) Again() bool {
+func (f *Fetch) Refresh() bool {
 	f.session.mu.Lock()
 	defer f.session.mu.Unlock()
 	if f.session.epoch != f.epoch {
@@ -131,7 +131,7 @@ func (f *Fetch) Again() bool {
 }
 
 // HasIdle reports whether the session has idle partitions, which may become active later.
-func (f *Fetch) Resting() bool {
+func (f *Fetch) HasIdle() bool {
 	f.session.mu.Lock()
 	defer f.session.mu.Unlock()
 	return f.session.numIdle > 0

@@ -21,7 +21,7 @@ func TestIdlePartitionsAreSkippedUntilTheyChange(t *testing.T) {
 	}
 	markIdle := func(f *Fetch, i int, w *Watchers) {
 		t.Helper()
-		if f.Watch(i, w); !f.Rest(i) {
+		if f.Watch(i, w); !f.MarkIdle(i) {
 			t.Fatalf("partition %d was not marked idle", i)
 		}
 	}
@@ -31,14 +31,14 @@ func TestIdlePartitionsAreSkippedUntilTheyChange(t *testing.T) {
 	}
 	f := next(Request{})
 	f.Watch(1, &b)
-	if woken(&b) != 1 || f.Rest(1) {
+	if woken(&b) != 1 || f.MarkIdle(1) {
 		t.Fatal("a change after Watch must wake the session and prevent MarkIdle")
 	}
 	markIdle(f, 1, &b)
-	if f = next(Request{}); names(f.Partitions()) != "ac" || !f.Resting() {
+	if f = next(Request{}); names(f.Partitions()) != "ac" || !f.HasIdle() {
 		t.Fatalf("%q", names(f.Partitions()))
 	}
-	if woken(&other) != 0 || woken(&b) != 1 || woken(&b) != 0 || !f.Again() || names(f.Partitions()) != "acb" {
+	if woken(&other) != 0 || woken(&b) != 1 || woken(&b) != 0 || !f.Refresh() || names(f.Partitions()) != "acb" {
 		t.Fatalf("%q after the change", names(f.Partitions()))
 	}
 	markIdle(f, 2, &b)
@@ -51,7 +51,7 @@ func TestIdlePartitionsAreSkippedUntilTheyChange(t *testing.T) {
 	if f = next(Request{Forgotten: []Key{{Topic: "b"}}}); names(f.Partitions()) != "c" || woken(&b) != 0 {
 		t.Fatalf("got partitions %q after the client removed b, want c", names(f.Partitions()))
 	}
-	if old.Again() || old.Rest(0) {
+	if old.Refresh() || old.MarkIdle(0) {
 		t.Fatal("a superseded request can still use the session")
 	}
 	if _, err := begin(c, Request{SessionID: id, Epoch: FinalEpoch}, now); err != nil || woken(&other) != 0 {
@@ -87,7 +87,7 @@ func TestConcurrentPartitionChangesAreNotMissed(t *testing.T) {
 	}
 	var seen [3]int64
 	for seen != [3]int64{changes, changes, changes} {
-		if f.Again(); len(f.Partitions()) == 0 {
+		if f.Refresh(); len(f.Partitions()) == 0 {
 			<-wake
 			continue
 		}
@@ -97,7 +97,7 @@ func TestConcurrentPartitionChangesAreNotMissed(t *testing.T) {
 			if value := values[n].Load(); value != seen[n] {
 				seen[n] = value
 			} else {
-				f.Rest(i)
+				f.MarkIdle(i)
 			}
 		}
 	}

@@ -27,18 +27,18 @@ type Partition struct {
 	// LogStartOffset is the follower's log start offset, or kafka.UnknownOffset for a consumer.
 	LogStartOffset kafka.Offset
 	// LastSent is the state that the session last sent to the client. Cache.Begin sets it.
-	Told Told
+	LastSent SentState
 }
 
 // SentState is the partition state that a session last sent to its client. The offsets are kafka.UnknownOffset if none
 // were sent.
-type Told struct {
+type SentState struct {
 	HighWatermark, LogStartOffset kafka.Offset
 	// Failed is true if the last response for the partition was an error.
 	Failed bool
 }
 
-var nothingSent = Told{HighWatermark: kafka.UnknownOffset, LogStartOffset: kafka.UnknownOffset}
+var nothingSent = SentState{HighWatermark: kafka.UnknownOffset, LogStartOffset: kafka.UnknownOffset}
 
 // Session is the fetch session of one client. Other packages use it only as the key under which a waiting fetch is
 // woken (see Watchers). Its lock is never held together with the cache's lock.
@@ -96,14 +96,14 @@ func (s *Session) lessThan(other *Session) bool {
 func (s *Session) update(wanted []Partition, forgotten []Key) {
 	for _, w := range wanted {
 		if e, ok := s.byKey[w.Key]; ok {
-			if w.Told = e.Told; w.CurrentLeaderEpoch != e.CurrentLeaderEpoch {
-				w.Told = nothingSent // A follower discards responses from an older leader epoch, so send the offsets again.
+			if w.LastSent = e.LastSent; w.CurrentLeaderEpoch != e.CurrentLeaderEpoch {
+				w.LastSent = nothingSent // A follower discards responses from an older leader epoch, so send the offsets again.
 			}
 			e.Partition = w
 			s.activate(e)
 			continue
 		}
-		w.Told = nothingSent
+		w.LastSent = nothingSent
 		e := &entry{Partition: w, session: s}
 		s.byKey[w.Key] = e
 		s.pushBack(e)

@@ -71,10 +71,10 @@ func (p *Partition) inMaximalISR(id kafka.NodeID) bool {
 
 // IsSoleLeader reports whether this node is the leader and the only replica, so that no follower can hold back the high
 // watermark.
-func (p *Partition) Sole() bool { return p.role == leader && p.Alone() }
+func (p *Partition) IsSoleLeader() bool { return p.role == leader && p.IsOnlyReplica() }
 
 // IsOnlyReplica reports whether this node is the partition's only replica, whether or not it is the leader. No other
 // broker can then have different records at the same offsets.
-func (p *Partition) Alone() bool {
+func (p *Partition) IsOnlyReplica() bool {
 	return p.role != retired && len(p.registration.Replicas) == 1 && p.registration.Replicas[0] == p.self
 }

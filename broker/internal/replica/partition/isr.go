@@ -59,7 +59,7 @@ type Fetch struct {
 	Offset         kafka.Offset
 	LogStartOffset kafka.Offset
 	// Idle is true if the follower has all records and its fetch session will skip the partition until more arrive.
-	Rests bool
+	Idle bool
 }
 
 // CheckFollower returns an error if the fetching node is not a follower of the partition. This happens when the leader
@@ -108,7 +108,7 @@ func (p *Partition) FollowerFetched(f Fetch, leaderEnd kafka.Offset, now time.Ti
 	}
 	state.logEndOffset, state.logStartOffset = f.Offset, f.LogStartOffset
 	state.leaderEndAtLastFetch, state.lastFetch = max(leaderEnd, state.leaderEndAtLastFetch), now
-	state.brokerEpoch, state.idle = f.BrokerEpoch, f.Rests
+	state.brokerEpoch, state.idle = f.BrokerEpoch, f.Idle
 }
 
 // endIdle treats an idle follower as caught up at now, because it had all records until just before.
@@ -223,7 +223,7 @@ func (p *Partition) brokerEpoch(id kafka.NodeID) kafka.BrokerEpoch {
 
 // InISR reports whether the replica is in the committed ISR. The leader has no decision to make about such a follower
 // until the follower's position or the leader's log changes.
-func (p *Partition) Settled(id kafka.NodeID) bool { return slices.Contains(p.registration.ISR, id) }
+func (p *Partition) InISR(id kafka.NodeID) bool { return slices.Contains(p.registration.ISR, id) }
 
 // ReadReplica returns the preferred read replica for a consumer at the given offset. The candidates are the in-sync
 // followers that near accepts and whose log covers the offset. The candidate with the highest log end offset wins.
@@ -245,7 +245,7 @@ func (p *Partition) Pending() *ISRChange { return p.pending }
 // and partition epoch. If newEpoch is nil, the change was rejected and the committed ISR remains. The caller may report
 // a rejection only if the controller definitely did not apply the change. Until then, or until newer metadata arrives,
 // the change may be in effect, so the replicas that it adds count for the high watermark.
-func (p *Partition) ISRAnswered(change *ISRChange, isr []kafka.NodeID, newEpoch *kafka.PartitionEpoch) {
+func (p *Partition) CompleteISRChange(change *ISRChange, isr []kafka.NodeID, newEpoch *kafka.PartitionEpoch) {
 	if p.pending != change {
 		return // Newer metadata has already superseded the change.
 	}

@@ -68,7 +68,7 @@ func TestMinISRIsBoundedByReplicas(t *testing.T) {
 	if err := p.CheckEnoughReplicas(2); err != nil {
 		t.Fatal(err)
 	}
-	if hw, ok := p.HighWatermark(5, limits, start); !ok || hw != 5 || !p.Sole() {
+	if hw, ok := p.HighWatermark(5, limits, start); !ok || hw != 5 || !p.IsSoleLeader() {
 		t.Fatalf("high watermark %d %v", hw, ok)
 	}
 }
@@ -92,7 +92,7 @@ func TestFollowerJoinsAtHighWatermarkAndEpochStart(t *testing.T) {
 	if hw, _ := p.HighWatermark(120, limits, start.Add(time.Hour)); hw != 110 {
 		t.Fatalf("high watermark %d, want 110", hw)
 	}
-	p.ISRAnswered(c, nil, nil)
+	p.CompleteISRChange(c, nil, nil)
 	if hw, _ := p.HighWatermark(120, limits, start.Add(time.Hour)); hw != 120 {
 		t.Fatalf("high watermark %d after the rejection, want 120", hw)
 	}
@@ -112,7 +112,7 @@ func TestRemovedMemberCountsUntilShrinkIsAccepted(t *testing.T) {
 		t.Fatalf("high watermark %d while the shrink is pending, want 50", hw)
 	}
 	epoch := kafka.PartitionEpoch(11)
-	p.ISRAnswered(c, c.ISR, &epoch)
+	p.CompleteISRChange(c, c.ISR, &epoch)
 	if hw, _ := p.HighWatermark(100, limits, late); hw != 100 {
 		t.Fatalf("high watermark %d after the shrink, want 100", hw)
 	}
@@ -158,12 +158,12 @@ func TestAcceptedISRChangeEndsLeaderRecovery(t *testing.T) {
 	if c == nil || p.ProposeRecovered() != nil || p.Pending() != c {
 		t.Fatalf("%+v", c)
 	}
-	p.ISRAnswered(c, nil, nil)
+	p.CompleteISRChange(c, nil, nil)
 	if c = p.ProposeRecovered(); c == nil {
 		t.Fatal("a rejected change ended the recovery")
 	}
 	epoch := kafka.PartitionEpoch(11)
-	if p.ISRAnswered(c, c.ISR, &epoch); p.ProposeRecovered() != nil || p.Registration().Recovering {
+	if p.CompleteISRChange(c, c.ISR, &epoch); p.ProposeRecovered() != nil || p.Registration().Recovering {
 		t.Fatal("an accepted change did not end the recovery")
 	}
 }
@@ -197,7 +197,7 @@ func TestOlderMetadataIsIgnored(t *testing.T) {
 func TestRetiredReplicaIsNotLeader(t *testing.T) {
 	p := newLeader(t, Registration{Leader: 1, Replicas: []kafka.NodeID{1}, ISR: []kafka.NodeID{1}}, 5)
 	p.Retire()
-	if _, ok := p.HighWatermark(9, limits, start); ok || !p.Retired() || p.Alone() || !errors.Is(p.CheckLeader(), kerr.NotLeaderForPartition) {
+	if _, ok := p.HighWatermark(9, limits, start); ok || !p.Retired() || p.IsOnlyReplica() || !errors.Is(p.CheckLeader(), kerr.NotLeaderForPartition) {
 		t.Fatalf("%+v", p)
 	}
 }
@@ -223,14 +223,14 @@ func TestHighWatermarkNeverPassesAnInSyncReplica(t *testing.T) {
 			case 2:
 				if c := p.ProposeExpand(id, hw, limits); c != nil && rapid.Bool().Draw(t, "agreed") {
 					epoch++
-					p.ISRAnswered(c, c.ISR, &epoch)
+					p.CompleteISRChange(c, c.ISR, &epoch)
 				} else if c != nil {
-					p.ISRAnswered(c, nil, nil)
+					p.CompleteISRChange(c, nil, nil)
 				}
 			case 3:
 				if c := p.ProposeShrink(ends[1], limits, now); c != nil {
 					epoch++
-					p.ISRAnswered(c, c.ISR, &epoch)
+					p.CompleteISRChange(c, c.ISR, &epoch)
 				}
 			}
 			if next, ok := p.HighWatermark(ends[1], limits, now); ok && next > hw {
@@ -265,7 +265,7 @@ func TestFetchFromOlderLeaderEpochIsIgnored(t *testing.T) {
 func TestIdleFollowerStaysInISR(t *testing.T) {
 	p := newLeader(t, threeReplicas(1, 2), 100)
 	at := func(after time.Duration) time.Time { return start.Add(time.Hour + after) }
-	p.FollowerFetched(Fetch{Replica: 2, BrokerEpoch: 7, LeaderEpoch: p.LeaderEpoch(), Offset: 100, Rests: true}, 100, start)
+	p.FollowerFetched(Fetch{Replica: 2, BrokerEpoch: 7, LeaderEpoch: p.LeaderEpoch(), Offset: 100, Idle: true}, 100, start)
 	if c := p.ProposeShrink(100, limits, at(0)); c != nil {
 		t.Fatalf("got change %+v for an idle partition, want none", c)
 	}

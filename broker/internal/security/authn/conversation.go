@@ -38,7 +38,7 @@ type conversation struct {
 	// headers. rejection is a failure that has already been reported, and is returned for any further message.
 	exchange  sasl.Exchange
 	raw       bool
-	rejection *sasl.Refusal
+	rejection *sasl.Rejection
 	// principal is empty until the first successful login. expires is zero if the session never expires.
 	principal string
 	expires   time.Time
@@ -76,9 +76,9 @@ func (c *conversation) serve(ctx context.Context, r *network.Request) {
 	case r.ReceivedAt.Before(c.expires):
 		c.apis.Handle(ctx, r)
 	default:
-		r.Conn.Blame("Closing connection whose session has expired", r.Header.ClientID, ErrExpired, "principal", loglimit.Source(c.principal))
+		r.Conn.LogClientError("Closing connection whose session has expired", r.Header.ClientID, ErrExpired, "principal", loglimit.Source(c.principal))
 		c.logins.o.Observe(c.event(r, c.principal, ErrExpired))
-		r.Dismiss(network.Response{}, 0)
+		r.RespondAndClose(network.Response{}, 0)
 	}
 }
 
@@ -100,13 +100,13 @@ func (c *conversation) handshake(r *network.Request) {
 	switch chosen := c.listener.mechanisms[req.Mechanism]; {
 	case chosen == nil:
 		resp.ErrorCode = kerr.UnsupportedSaslMechanism.Code
-		c.reject(r, resp, &sasl.Refusal{
+		c.reject(r, resp, &sasl.Rejection{
 			Reason: fmt.Sprintf("the client requested the unsupported mechanism %.40q", req.Mechanism),
 			Hint:   "set the client's sasl.mechanism to " + c.enabledMechanisms() + ", or add its mechanism to sasl.enabled.mechanisms",
 		})
 		return
 	case c.mechanism != nil && chosen != c.mechanism:
-		c.report(r, &sasl.Refusal{Reason: "the client tried to change the mechanism to " + chosen.name, Hint: "open a new connection to use another mechanism"})
+		c.report(r, &sasl.Rejection{Reason: "the client tried to change the mechanism to " + chosen.name, Hint: "open a new connection to use another mechanism"})
 	default:
 		c.mechanism, c.exchange = chosen, chosen.server.Begin(r.Conn.IP())
 	}
@@ -130,46 +130,46 @@ func (c *conversation) authenticate(ctx context.Context, r *network.Request) {
 	}
 	step := c.step(ctx, r.Conn, req.SASLAuthBytes)
 	resp := req.ResponseKind().(*kmsg.SASLAuthenticateResponse)
-	resp.SASLAuthBytes, resp.ErrorMessage = step.Answer, new("")
+	resp.SASLAuthBytes, resp.ErrorMessage = step.Response, new("")
 	switch {
-	case step.Refusal != nil && step.Answer == nil:
-		c.reject(r, protocol.ErrorResponse(req, c.failure(step.Refusal)), step.Refusal)
+	case step.Rejection != nil && step.Response == nil:
+		c.reject(r, protocol.ErrorResponse(req, c.failure(step.Rejection)), step.Rejection)
 		return
-	case step.Refusal != nil:
-		c.report(r, step.Refusal) // Report the failure now, because many clients disconnect without sending another message.
+	case step.Rejection != nil:
+		c.report(r, step.Rejection) // Report the failure now, because many clients disconnect without sending another message.
 	case step.Identity != nil:
 		resp.SessionLifetimeMillis = c.startSession(r, step.Identity).Milliseconds()
 	}
 	switch {
 	case !c.raw:
 		r.Respond(network.Response{Message: resp})
-	case step.Answer == nil:
+	case step.Response == nil:
 		r.RespondNothing()
 	default:
-		r.Respond(network.Response{Parts: []network.Part{{Bytes: step.Answer}}})
+		r.Respond(network.Response{Parts: []network.Part{{Bytes: step.Response}}})
 	}
 }
 
 func (c *conversation) step(ctx context.Context, conn *network.Conn, message []byte) sasl.Step {
 	if c.rejection != nil {
-		return sasl.Step{Refusal: c.rejection}
+		return sasl.Step{Rejection: c.rejection}
 	}
 	step := c.exchange(ctx, message)
 	if step.Identity == nil {
 		return step
 	}
 	if rejection := c.accept(ctx, conn, step.Identity); rejection != nil {
-		return sasl.Step{Refusal: rejection}
+		return sasl.Step{Rejection: rejection}
 	}
 	return step
 }
 
 // accept decides whether an identity that the mechanism has verified may use the connection. If so, the connection is
 // from then on closed when the identity's credential is revoked.
-func (c *conversation) accept(ctx context.Context, conn *network.Conn, identity *sasl.Identity) *sasl.Refusal {
+func (c *conversation) accept(ctx context.Context, conn *network.Conn, identity *sasl.Identity) *sasl.Rejection {
 	if c.principal != "" && identity.Principal != c.principal {
 		dotted := func(principal string) string { return strings.Replace(principal, ":", ".", 1) }
-		return &sasl.Refusal{
+		return &sasl.Rejection{
 			Message: fmt.Sprintf("Cannot change principals during re-authentication from %.256s: %.256s",
 				dotted(c.principal), dotted(identity.Principal)),
 			Reason: fmt.Sprintf("the client tried to re-authenticate as %.256s", identity.Principal),
@@ -210,7 +210,7 @@ func (c *conversation) startSession(r *network.Request, identity *sasl.Identity)
 }
 
 // failure returns the authentication error that is sent to the client.
-func (c *conversation) failure(rejection *sasl.Refusal) error {
+func (c *conversation) failure(rejection *sasl.Rejection) error {
 	during := "authentication"
 	if c.principal != "" {
 		during = "re-authentication"
@@ -232,7 +232,7 @@ func (c *conversation) rejectRequest(r *network.Request) {
 			resp = protocol.ErrorResponse(req, kerr.IllegalSaslState)
 		}
 	}
-	c.reject(r, resp, &sasl.Refusal{
+	c.reject(r, resp, &sasl.Rejection{
 		Reason: "the client sent " + protocol.KeyName(r.Header.Key) + " without authenticating",
 		Hint:   fmt.Sprintf("set the client's security.protocol to %v and its sasl.mechanism to %s, and configure its credentials", c.listener.SecurityProtocol, c.enabledMechanisms()),
 	})
@@ -242,7 +242,7 @@ func (c *conversation) rejectRequest(r *network.Request) {
 func decode[Req kmsg.Request](c *conversation, r *network.Request) (req Req, ok bool) {
 	decoded, err := protocol.Decode(r.Header, r.Body)
 	if err != nil {
-		c.reject(r, nil, &sasl.Refusal{Reason: err.Error(), Hint: "use a client that negotiates protocol versions with ApiVersions"})
+		c.reject(r, nil, &sasl.Rejection{Reason: err.Error(), Hint: "use a client that negotiates protocol versions with ApiVersions"})
 		return req, false
 	}
 	return decoded.(Req), true
@@ -250,17 +250,17 @@ func decode[Req kmsg.Request](c *conversation, r *network.Request) (req Req, ok 
 
 // reject fails the authentication and closes the connection after the configured delay. It first sends resp, unless
 // resp is nil or the exchange uses raw frames.
-func (c *conversation) reject(r *network.Request, resp kmsg.Response, rejection *sasl.Refusal) {
+func (c *conversation) reject(r *network.Request, resp kmsg.Response, rejection *sasl.Rejection) {
 	if c.report(r, rejection); c.raw && c.state == authenticating {
 		resp = nil
 	}
 	// Measure the delay from the arrival of the request, so that the response time does not reveal the reason for the
 	// failure.
-	r.Dismiss(network.Response{Message: resp}, c.listener.settings.FailedDelay-time.Since(r.ReceivedAt))
+	r.RespondAndClose(network.Response{Message: resp}, c.listener.settings.FailedDelay-time.Since(r.ReceivedAt))
 }
 
 // report logs and records the first authentication failure of the connection, and ignores later ones.
-func (c *conversation) report(r *network.Request, rejection *sasl.Refusal) {
+func (c *conversation) report(r *network.Request, rejection *sasl.Rejection) {
 	if c.rejection != nil {
 		return
 	}
@@ -269,12 +269,12 @@ func (c *conversation) report(r *network.Request, rejection *sasl.Refusal) {
 	if rejection.User != "" {
 		e.Principal = fmt.Sprintf("User:%.256s", rejection.User)
 	}
-	r.Conn.Blame("Failed authentication", e.ClientID, rejection, "mechanism", e.Mechanism, "principal", loglimit.Source(e.Principal))
+	r.Conn.LogClientError("Failed authentication", e.ClientID, rejection, "mechanism", e.Mechanism, "principal", loglimit.Source(e.Principal))
 	c.logins.o.Observe(e)
 }
 
 func (c *conversation) event(r *network.Request, principal string, err error) Event {
-	e := Event{Conn: r.Conn, ClientID: r.Header.ClientID, Principal: principal, Again: c.principal != "", Legacy: r.Header.Version == 0, Err: err}
+	e := Event{Conn: r.Conn, ClientID: r.Header.ClientID, Principal: principal, Reauthentication: c.principal != "", Legacy: r.Header.Version == 0, Err: err}
 	if c.mechanism != nil {
 		e.Mechanism = c.mechanism.name
 	}

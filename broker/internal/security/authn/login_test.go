@@ -81,7 +81,7 @@ func connect(t *testing.T, listener string) *fixture {
 // observe records an event. It is deliberately slow for a failed first login, to check that this does not affect the
 // response time.
 func (w *fixture) observe(e Event) {
-	if w.events = append(w.events, e); e.Err != nil && !e.Again {
+	if w.events = append(w.events, e); e.Err != nil && !e.Reauthentication {
 		time.Sleep(time.Millisecond)
 	}
 }

@@ -39,8 +39,8 @@ type Event struct {
 	Principal string
 	// Reauthentication indicates that the client had already authenticated on this connection. Legacy indicates that
 	// the client is too old to support re-authentication (KIP-368).
-	Again, Legacy bool
-	// Err is nil, ErrExpired, or a *sasl.Refusal.
+	Reauthentication, Legacy bool
+	// Err is nil, ErrExpired, or a *sasl.Rejection.
 	Err error
 }
 
@@ -57,7 +57,7 @@ var ErrExpired = errors.New("the client did not re-authenticate before its token
 type Logins struct {
 	o         Options
 	listeners []*listener
-	replays   sasl.Replays
+	replays   sasl.ReplayCache
 	sessions  sessions
 	// own lists how this node authenticates at other nodes, for each listener that it connects to.
 	own []ownLogin
@@ -122,7 +122,7 @@ func (all *Logins) openMechanism(l *listener, name string) error {
 	if err != nil {
 		return err
 	}
-	server, err := sasl.OpenServer(sasl.Options{SASL: settings, Mechanism: name, Listener: l.Name, Replays: &all.replays},
+	server, err := sasl.OpenServer(sasl.Options{SASL: settings, Mechanism: name, Listener: l.Name, ReplayCache: &all.replays},
 		users{all.o.Image, all.o.Config.DelegationTokens.SecretKey, l.forController})
 	if err != nil {
 		return err

@@ -30,7 +30,7 @@ type ownLogin struct {
 // Differs from Kafka: if the nodes authenticate with certificates, a SASL login is rejected when its name is a
 // distinguished name that belongs to this node or is in super.users. If the nodes are anonymous, the SASL name
 // ANONYMOUS is rejected.
-func (all *Logins) checkNodePrincipal(mechanism string, identity *sasl.Identity) *sasl.Refusal {
+func (all *Logins) checkNodePrincipal(mechanism string, identity *sasl.Identity) *sasl.Rejection {
 	name := strings.TrimPrefix(identity.Principal, "User:")
 	external := mechanism == sasl.OAuthBearer || mechanism == sasl.GSSAPI
 	reserved := identity.Principal == anonymous || strings.Contains(name, "=")
@@ -41,7 +41,7 @@ func (all *Logins) checkNodePrincipal(mechanism string, identity *sasl.Identity)
 		return nil
 	}
 	if reserved && !slices.ContainsFunc(all.own, func(own ownLogin) bool { return own.mechanism == mechanism }) {
-		return &sasl.Refusal{
+		return &sasl.Rejection{
 			User: name, Reason: "the name is reserved for nodes and super users that authenticate without SASL",
 			Hint: "give the user another name, or choose another claim in sasl.oauthbearer.sub.claim.name",
 		}

@@ -46,7 +46,7 @@ type session struct {
 // prolong the exchange.
 func (all *sessions) add(
 	ctx context.Context, conn *network.Conn, mechanism string, identity *sasl.Identity,
-) (*session, *sasl.Refusal) {
+) (*session, *sasl.Rejection) {
 	if identity.TokenID == "" && identity.StoredKey == nil {
 		return nil, nil
 	}
@@ -55,7 +55,7 @@ func (all *sessions) add(
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if s.passwordChanged(all.image()) || all.checkTokenLocked(s) != "" {
-		return nil, &sasl.Refusal{
+		return nil, &sasl.Rejection{
 			User: s.user(), Reason: "the credential was revoked or replaced during the login",
 			Hint: "log in with a current credential",
 		}

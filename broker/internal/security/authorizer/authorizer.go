@@ -75,7 +75,7 @@ func (a *Authorizer) Decide(action acl.Action) acl.Decision {
 func (a *Authorizer) Authorize(rc *request.Context, op kmsg.ACLOperation, resource request.Resource, purpose request.Purpose) bool {
 	action := acl.Action{Principal: rc.Principal, Host: strings.TrimPrefix(rc.ClientHost, "/"), Operation: op, Resource: resource}
 	d := a.Decide(action)
-	if purpose == request.Needed || purpose == request.Sufficient && d.Allowed {
+	if purpose == request.Required || purpose == request.Optional && d.Allowed {
 		a.record(audit.OriginOf(rc), action, d)
 	}
 	return d.Allowed

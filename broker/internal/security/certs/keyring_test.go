@@ -25,7 +25,7 @@ func (l lines) Write(b []byte) (int, error) {
 
 func TestKeyringReloadsFilesAndWarnsAboutExpiry(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		a, _ := ssl.NewAuthority("ca", 1000*time.Hour)
+		a, _ := ssl.NewCA("ca", 1000*time.Hour)
 		issue := func(name, host string, validity time.Duration) []byte {
 			identity, _ := a.Issue(ssl.Subject{Name: name, Hosts: []string{host}}, validity)
 			return identity.PEM()
@@ -73,7 +73,7 @@ func TestKeyringReloadsFilesAndWarnsAboutExpiry(t *testing.T) {
 }
 
 func TestDialerVerifiesHostAndPresentsCertificate(t *testing.T) {
-	a, _ := ssl.NewAuthority("ca", time.Hour)
+	a, _ := ssl.NewCA("ca", time.Hour)
 	identity, _ := a.Issue(ssl.Subject{Name: "node", Hosts: []string{"localhost"}}, time.Hour)
 	for _, test := range []struct {
 		dialer                func(*Keyring, string, Dial) Dial

@@ -51,11 +51,11 @@ func (b *broker) fetch(leader *broker) {
 	call(b.process, leader.process, func(respond func(*fetchResponse)) { respond(leader.serve(b, req)) }, func(resp *fetchResponse) {
 		switch l.inFlight = false; {
 		case resp == nil:
-			l.core.Lost()
+			l.core.RequestLost()
 		case resp.sessionID == fetchsession.NoSession:
-			l.core.Refused(b.now())
+			l.core.RequestRejected(b.now())
 		default:
-			l.core.Answered(resp.sessionID)
+			l.core.RequestSucceeded(resp.sessionID)
 			for i := range resp.partitions {
 				b.handleFetched(l.core, &resp.partitions[i])
 			}
@@ -65,7 +65,7 @@ func (b *broker) fetch(leader *broker) {
 
 func (b *broker) handleFetched(f *fetcher.Fetcher, got *fetched) {
 	l := b.logs[got.key.Partition]
-	step, requested := f.Answer(got.key, got.err, got.diverging, b.now())
+	step, requested := f.HandlePartition(got.key, got.err, got.diverging, b.now())
 	switch step {
 	case fetcher.Append:
 		l.append(got.entries...)
@@ -124,7 +124,7 @@ func (b *broker) read(follower *broker, sm *fetcher.Partition) fetched {
 	r.fetched[follower.id] = sm.LogEndOffset
 	r.core.FollowerFetched(partition.Fetch{
 		Replica: follower.id, BrokerEpoch: follower.epoch, LeaderEpoch: sm.LeaderEpoch, Offset: sm.LogEndOffset,
-		Rests: sm.LogEndOffset == r.end(),
+		Idle: sm.LogEndOffset == r.end(),
 	}, r.end(), b.now())
 	if r.core.ProposeExpand(follower.id, r.highWatermark, r.limits) != nil {
 		r.alter()

@@ -116,9 +116,9 @@ func (r *replica) alter() {
 			for _, id := range result.ISR {
 				isr = append(isr, kafka.NodeID(id))
 			}
-			r.core.ISRAnswered(change, isr, new(kafka.PartitionEpoch(result.PartitionEpoch)))
+			r.core.CompleteISRChange(change, isr, new(kafka.PartitionEpoch(result.PartitionEpoch)))
 		case kerr.IneligibleReplica.Code:
-			r.core.ISRAnswered(change, nil, nil)
+			r.core.CompleteISRChange(change, nil, nil)
 		}
 		r.advance()
 	})

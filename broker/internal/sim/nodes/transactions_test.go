@@ -61,6 +61,6 @@ func transactions(l *load) func() error {
 		})
 		commits, _ := h.Count()
 		totals.transactions.Add(int64(commits))
-		return h.Judge(outcome)
+		return h.Check(outcome)
 	}
 }

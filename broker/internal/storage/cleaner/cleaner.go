@@ -253,7 +253,7 @@ func (c *Cleaner) finish(ctx context.Context, done candidate, err error) {
 	case err == nil, ctx.Err() != nil, done.log.Offline() != nil:
 	case errors.Is(err, storage.ErrCleaningAborted):
 		c.o.Logger.Info("The cleaning of a partition was aborted", "partition", tp.String(), "reason", err)
-	case vfs.Heals(err), len(c.o.Logs.Shortages()) > 0:
+	case vfs.IsTransient(err), len(c.o.Logs.Exhaustions()) > 0:
 		backoff = transientBackoff
 		c.o.Logger.Warn("Marking a partition as uncleanable for a minute", "partition", tp.String(), "error", err,
 			"hint", "compaction needs free space for one segment (segment.bytes), and six open files")

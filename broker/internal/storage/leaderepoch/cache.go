@@ -260,7 +260,7 @@ func FlushTogether(disk *vfs.Disk, all map[*Cache]kafka.Offset) error {
 		defer c.flushing.Unlock() // All locks must be held until the function returns.
 		if f := c.beginFlush(logEndOffset); f.data != nil {
 			flushes = append(flushes, f)
-			err = errors.Join(err, vfs.WriteBeside(disk, f.path, f.data))
+			err = errors.Join(err, vfs.WriteTemp(disk, f.path, f.data))
 		}
 	}
 	if err == nil && len(flushes) > 0 {
@@ -268,7 +268,7 @@ func FlushTogether(disk *vfs.Disk, all map[*Cache]kafka.Offset) error {
 	}
 	for _, f := range flushes {
 		if err == nil {
-			err = vfs.PutInPlace(disk, f.path)
+			err = vfs.RenameTemp(disk, f.path)
 		}
 		_ = f.end(err)
 	}
@@ -284,7 +284,7 @@ type flush struct {
 }
 
 // NeedsFlush reports whether FlushUpTo would write the file.
-func (c *Cache) Behind(logEndOffset kafka.Offset) bool {
+func (c *Cache) NeedsFlush(logEndOffset kafka.Offset) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.dirtyFrom < logEndOffset && c.dirtyFrom != clean

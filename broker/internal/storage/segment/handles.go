@@ -102,7 +102,7 @@ func (hs *Handles) open(h *handle, disk *vfs.Disk, path func() string, flag int)
 	}
 	f, err := disk.OpenFile(path(), os.O_RDWR|flag, filePerm)
 	if err != nil && vfs.Classify(err) == vfs.TryAgain {
-		hs.Relieve()
+		hs.CloseHalf()
 		f, err = disk.OpenFile(path(), os.O_RDWR|flag, filePerm)
 	}
 	if err != nil {
@@ -127,7 +127,7 @@ func (hs *Handles) open(h *handle, disk *vfs.Disk, path func() string, flag int)
 const filePerm fs.FileMode = 0o644
 
 // CloseHalf closes half of the open files. It is used when the process runs out of file descriptors.
-func (hs *Handles) Relieve() { hs.shrink(hs.Open() / 2) }
+func (hs *Handles) CloseHalf() { hs.shrink(hs.Open() / 2) }
 
 // shrink closes idle files until no more than limit are open, or all that
 // remain are in use.
@@ -177,7 +177,7 @@ func (hs *Handles) closePicked(idle []*handle) {
 
 // sync makes the file durable. The file must be pinned, and the call must be made through h.bytes.Sync.
 func (h *handle) sync() error {
-	if h.closedEarly.Lost(h.disk) {
+	if h.closedEarly.IsDirty(h.disk) {
 		return h.disk.Sync()
 	}
 	return h.file.Sync()
@@ -212,8 +212,8 @@ func (hs *Handles) detach(h *handle) (f vfs.File, unsynced bool) {
 	if !h.pins.CompareAndSwap(1, 0) {
 		return nil, false
 	}
-	if h.bytes.Lost(h.disk) && !h.derived && !h.discarded.Load() {
-		if !h.disk.Whole() {
+	if h.bytes.IsDirty(h.disk) && !h.derived && !h.discarded.Load() {
+		if !h.disk.CanSyncAll() {
 			h.pins.Store(2)
 			return nil, true
 		}

@@ -102,7 +102,7 @@ func TestHandlesTrackAllFilesUnderConcurrentUse(t *testing.T) {
 				case 0:
 					handles.CloseIdle()
 				case 1:
-					handles.Relieve()
+					handles.CloseHalf()
 				case 2:
 					if err := s.CloseFiles(); err != nil {
 						return err

@@ -159,19 +159,19 @@ func (s *Segment) readIndex(h *handle, suffix string) ([]byte, error) {
 // Recover calls each for every valid batch of magic 2, possibly starting before from. A batch is valid only during the
 // call. The segment then ends after the last valid batch. Any later bytes stay in the file and are described by the
 // result, so the caller can decide whether to truncate them.
-func (s *Segment) Recover(limits Limits, from kafka.Offset, each func(record.Batch) error) (Rest, error) {
+func (s *Segment) Recover(limits Limits, from kafka.Offset, each func(record.Batch) error) (TrailingBytes, error) {
 	f, err := s.openLog()
 	if err != nil {
-		return Rest{}, err
+		return TrailingBytes{}, err
 	}
 	defer s.dir.handles.unpin(&s.log)
 	size, err := f.Size()
 	if err != nil {
-		return Rest{}, err
+		return TrailingBytes{}, err
 	}
 	last, err := s.loadIndexesBelow(from, size)
 	if err != nil {
-		return Rest{}, err
+		return TrailingBytes{}, err
 	}
 	next, position := s.base, int64(last.position)
 	walk := newBatchReader(f, position, size)
@@ -180,7 +180,7 @@ func (s *Segment) Recover(limits Limits, from kafka.Offset, each func(record.Bat
 	for first := true; ; first = false {
 		h, b, err := walk.next()
 		if err != nil && !errors.Is(err, io.EOF) && onlyIO(err) != nil {
-			return Rest{}, err
+			return TrailingBytes{}, err
 		}
 		if first && last.position > 0 && (err != nil || h.lastOffset != s.base+kafka.Offset(last.relative)) {
 			return s.Recover(limits, s.base, each) // The offset index is invalid, so scan the whole segment.
@@ -194,11 +194,11 @@ func (s *Segment) Recover(limits Limits, from kafka.Offset, each func(record.Bat
 		}
 		if h.magic == record.Magic {
 			if err := each(record.Batch(b)); err != nil {
-				return Rest{}, err
+				return TrailingBytes{}, err
 			}
 		}
 		if err := s.indexBatch(h, limits.IndexInterval); err != nil {
-			return Rest{}, err
+			return TrailingBytes{}, err
 		}
 		next, position = h.lastOffset+1, h.end()
 	}
@@ -212,10 +212,10 @@ func (s *Segment) Recover(limits Limits, from kafka.Offset, each func(record.Bat
 	if position >= preallocateFrom && !limits.OwnerPreallocates {
 		// Release any space that was preallocated before the crash.
 		if err := f.Truncate(position); err != nil {
-			return Rest{}, err
+			return TrailingBytes{}, err
 		}
 	}
-	return Rest{}, nil
+	return TrailingBytes{}, nil
 }
 
 // loadIndexesBelow determines which index entries can be trusted after a crash, and returns the last trusted .index

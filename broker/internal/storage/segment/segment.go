@@ -344,7 +344,7 @@ func (s *Segment) indexTime(largest TimestampOffset) (full bool) {
 // writeIndexes writes the buffered entries of both indexes. After a transient error, such as a full disk, they stay
 // buffered.
 func (s *Segment) writeIndexes() error {
-	if err := s.writeAllEntries(); err != nil && !vfs.Heals(err) {
+	if err := s.writeAllEntries(); err != nil && !vfs.IsTransient(err) {
 		return err
 	}
 	return nil

@@ -89,7 +89,7 @@ func TestErrorsNameTheirFileOnce(t *testing.T) {
 	s := newTestSegment(t, fs, 0, 1)
 	fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write, faultfs.Read, faultfs.Truncate, faultfs.Sync}, Err: syscall.ENOSPC})
 	for operation, err := range map[string]error{
-		"append": s.Append(oneRecord(1, 10), testLimits), "cut": s.Cut(), "read": s.Batches(0, func(record.Batch) (bool, error) { return true, nil }),
+		"append": s.Append(oneRecord(1, 10), testLimits), "cut": s.DropTrailingBytes(), "read": s.Batches(0, func(record.Batch) (bool, error) { return true, nil }),
 	} {
 		if err == nil || strings.Count(err.Error(), s.Path()) != 1 {
 			t.Errorf("%s: %v", operation, err)
@@ -202,7 +202,7 @@ func truncate(s *Segment, offset kafka.Offset) (kafka.Offset, error) {
 	if err != nil {
 		return 0, err
 	}
-	return next, s.CutFiles(testLimits)
+	return next, s.TruncateFiles(testLimits)
 }
 
 func TestTruncateDropsWholeBatches(t *testing.T) {

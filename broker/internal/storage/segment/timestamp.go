@@ -183,7 +183,7 @@ func firstInBatch(h header, b []byte, matches func(kafka.Offset, int64) bool) (F
 	if err := batch.Check(); err != nil {
 		return Found{}, false, err
 	}
-	for r, err := range batch.RecordsInTurn(record.MaxStoredDecompressed) {
+	for r, err := range batch.RecordsThrottled(record.MaxStoredDecompressed) {
 		if err != nil {
 			return Found{}, false, err
 		}

@@ -13,7 +13,7 @@ import (
 
 // TrailingBytes describes the bytes that follow the last valid batch in the file of a recovered segment. The zero value
 // means that there are none.
-type Rest struct {
+type TrailingBytes struct {
 	// Bytes is the number of trailing bytes.
 	Bytes int64
 	// Unwritten indicates that the bytes look like lost writes, because the next batch has a sector of zeros or is cut
@@ -25,7 +25,7 @@ type Rest struct {
 
 // DropTrailingBytes truncates the trailing bytes that Recover has found. It syncs the file, so that a second crash
 // cannot restore them below a later recovery point.
-func (s *Segment) Cut() error {
+func (s *Segment) DropTrailingBytes() error {
 	f, err := s.openLog()
 	if err != nil {
 		return err
@@ -41,8 +41,8 @@ func (s *Segment) Cut() error {
 const sectorSize = 512
 
 // classifyTrailing examines the bytes from position to size, where a batch with base offset next was expected.
-func classifyTrailing(f vfs.File, position, size int64, next kafka.Offset, cause error) (Rest, error) {
-	trailing := Rest{Bytes: size - position, Err: cause}
+func classifyTrailing(f vfs.File, position, size int64, next kafka.Offset, cause error) (TrailingBytes, error) {
+	trailing := TrailingBytes{Bytes: size - position, Err: cause}
 	if corrupt := (*CorruptError)(nil); errors.As(cause, &corrupt) {
 		trailing.Err = corrupt.Err
 	}
@@ -96,9 +96,9 @@ func hasCorruptLength(b []byte, next kafka.Offset) bool {
 		if i < 0 {
 			break
 		}
-		if end += i; record.Batch(b[:end]).ChecksumHolds() {
+		if end += i; record.Batch(b[:end]).HasValidChecksum() {
 			return true
 		}
 	}
-	return len(b) >= record.HeaderSize && record.Batch(b).ChecksumHolds()
+	return len(b) >= record.HeaderSize && record.Batch(b).HasValidChecksum()
 }

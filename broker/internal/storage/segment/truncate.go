@@ -56,7 +56,7 @@ func (s *Segment) endBelow(offset kafka.Offset, size int64) (position int64, nex
 // TruncateFiles truncates the files to the end that Truncate has set, and creates the .log file if it does not exist.
 // It does not sync, and may be retried after a transient error. Concurrent readers may reach the end of the file before
 // the end of their range.
-func (s *Segment) CutFiles(limits Limits) error {
+func (s *Segment) TruncateFiles(limits Limits) error {
 	size, next := s.tail.load()
 	flag := 0
 	if s.noFile {

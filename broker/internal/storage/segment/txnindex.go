@@ -100,7 +100,7 @@ func (s *Segment) AppendAborted(t AbortedTxn) error {
 	if err == nil {
 		err = s.writeTxnsLocked()
 	}
-	if vfs.Heals(err) {
+	if vfs.IsTransient(err) {
 		// The marker is already in the log, so recovery would find the transaction. The entry can stay in memory until
 		// WriteAborted is called before the next sync.
 		return nil

@@ -232,7 +232,7 @@ func TestMaxOpen(t *testing.T) {
 		"read dir": func() error { _, err := fsys.ReadDir("/"); return err },
 		"sync dir": func() error { return fsys.SyncDir("/") },
 	} {
-		if err := operation(); !errors.Is(err, syscall.EMFILE) || !vfs.Heals(err) {
+		if err := operation(); !errors.Is(err, syscall.EMFILE) || !vfs.IsTransient(err) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -29,21 +29,21 @@ type Status struct {
 }
 
 // RequestStatus marks a request so that the response includes the Status of its partitions.
-func Ask(req *kmsg.DescribeLogDirsRequest) {
+func RequestStatus(req *kmsg.DescribeLogDirsRequest) {
 	req.UnknownTags.Set(extension.CleanerStatusTag, []byte{1})
 }
 
 // IsRequested reports whether RequestStatus was called for the request.
-func IsAsked(req *kmsg.DescribeLogDirsRequest) bool { return find(&req.UnknownTags) != nil }
+func IsRequested(req *kmsg.DescribeLogDirsRequest) bool { return find(&req.UnknownTags) != nil }
 
 // SetStatus stores a Status in a partition of the response.
-func Answer(p *kmsg.DescribeLogDirsResponseDirTopicPartition, s Status) {
+func SetStatus(p *kmsg.DescribeLogDirsResponseDirTopicPartition, s Status) {
 	value, _ := json.Marshal(s) // Marshaling strings, integers and booleans cannot fail.
 	p.UnknownTags.Set(extension.CleanerStatusTag, value)
 }
 
 // StatusOf returns the Status stored in a partition of the response, or nil if it is missing or malformed.
-func Of(p *kmsg.DescribeLogDirsResponseDirTopicPartition) *Status {
+func StatusOf(p *kmsg.DescribeLogDirsResponseDirTopicPartition) *Status {
 	var s Status
 	if json.Unmarshal(find(&p.UnknownTags), &s) != nil {
 		return nil

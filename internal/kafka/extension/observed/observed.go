@@ -30,7 +30,7 @@ const Tag = extension.DiagnosticsTag
 
 // Value is the set of payload types of the tagged field.
 type Value interface {
-	bool | ShareGroup | Ask | Group | Partition | Offsets | Timestamps
+	bool | ShareGroup | PartitionOffsets | Group | Partition | Offsets | Timestamps
 }
 
 // Put stores a value in the tagged field.
@@ -47,7 +47,7 @@ const maxRequestPayload = 1 << 20
 func Get[T Value](tags *kmsg.Tags) (value T, ok bool) {
 	limit := math.MaxInt
 	switch any(value).(type) {
-	case Ask, Offsets:
+	case PartitionOffsets, Offsets:
 		limit = maxRequestPayload
 	}
 	tags.Each(func(tag uint32, text []byte) {
@@ -128,7 +128,7 @@ func (k Kind) Departure() bool {
 
 // PartitionOffsets maps each partition to the next offset that a group will read. For a partition without an entry, the
 // log start offset is used.
-type Ask map[int32]int64
+type PartitionOffsets map[int32]int64
 
 // Offsets lists, for one partition, the next offsets that groups will read.
 type Offsets []int64

@@ -28,7 +28,7 @@ const (
 type Provider struct {
 	URL string
 	// Requests counts the HTTP requests that the provider has received.
-	Asked atomic.Int32
+	Requests atomic.Int32
 
 	t   testing.TB
 	key jose.JSONWebKey
@@ -53,7 +53,7 @@ func New(t testing.TB) *Provider {
 }
 
 func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	p.Asked.Add(1)
+	p.Requests.Add(1)
 	w.Header().Set("Content-Type", "application/json")
 	body := p.Keys()
 	switch user, secret, _ := r.BasicAuth(); {
@@ -62,14 +62,14 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusUnauthorized)
 		body = []byte(`{"error":"invalid_client"}`)
 	default:
-		body = p.marshal(map[string]any{"token_type": "Bearer", "access_token": p.Token(user, Flaws(user))})
+		body = p.marshal(map[string]any{"token_type": "Bearer", "access_token": p.Token(user, InvalidClaims(user))})
 	}
 	_, _ = w.Write(body) // The client detects a failed write.
 }
 
 // InvalidClaims returns the claims that make the tokens of the clients "expired" and "elsewhere" invalid. It returns
 // nil for other clients.
-func Flaws(client string) map[string]any {
+func InvalidClaims(client string) map[string]any {
 	return map[string]map[string]any{"expired": {"iat": 1e9, "exp": 1e9 + 1}, "elsewhere": {"aud": "other"}}[client]
 }
 

@@ -26,7 +26,7 @@ func (v *View) PurgeSubject(subject Subject) ([]*Version, error) {
 	if err != nil {
 		return nil, err
 	}
-	if slices.ContainsFunc(versions, Live.Takes) {
+	if slices.ContainsFunc(versions, Live.Matches) {
 		return nil, Errorf(SubjectNotSoftDeleted, "Subject '%s' was not deleted first before being permanently deleted", subject)
 	}
 	for _, version := range versions {

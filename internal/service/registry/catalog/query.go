@@ -19,7 +19,7 @@ const (
 )
 
 // Matches reports whether the filter selects the version.
-func (f Filter) Takes(v *Version) bool { return f == All || v.Deleted == (f == DeletedOnly) }
+func (f Filter) Matches(v *Version) bool { return f == All || v.Deleted == (f == DeletedOnly) }
 
 // Latest is the version number that selects the highest version of a subject.
 const Latest int32 = -1
@@ -28,7 +28,7 @@ const Latest int32 = -1
 // soft-deleted.
 func (s *State) Subjects(prefix Subject, f Filter) (subjects []Subject) {
 	for subject, versions := range s.subjects {
-		if subject.hasPrefix(prefix) && (f == All || slices.ContainsFunc(versions, Live.Takes) == (f == Live)) {
+		if subject.hasPrefix(prefix) && (f == All || slices.ContainsFunc(versions, Live.Matches) == (f == Live)) {
 			subjects = append(subjects, subject)
 		}
 	}
@@ -53,7 +53,7 @@ func (s *State) Locate(subject Subject) Subject {
 }
 
 func (s *State) versions(subject Subject, f Filter) []*Version {
-	return slices.DeleteFunc(slices.Clone(s.subjects[subject]), func(v *Version) bool { return !f.Takes(v) })
+	return slices.DeleteFunc(slices.Clone(s.subjects[subject]), func(v *Version) bool { return !f.Matches(v) })
 }
 
 // Versions returns a new slice with the versions of a subject in ascending order. It fails with SubjectNotFound if the
@@ -146,7 +146,7 @@ func (s *State) HighestID(context string) int32 { return s.highestIDs[context] }
 func (s *State) Referring(subject Subject, number int32, f Filter) (referring []*Version) {
 	for from, versions := range s.subjects {
 		for _, v := range versions {
-			if f.Takes(v) && slices.ContainsFunc(v.References, func(r Reference) bool {
+			if f.Matches(v) && slices.ContainsFunc(v.References, func(r Reference) bool {
 				return (number == 0 || r.Version == number) && r.Subject.In(from.Context()) == subject
 			}) {
 				referring = append(referring, v)
