@@ -55,6 +55,8 @@ linters:
       forbid:
         - pattern: ^synctest\.Test$
           msg: use bubble.Test, which does not crash the race detector
+        - pattern: ^rapid\.Check$
+          msg: use proptest.Check, which has a fixed seed
     lll:
       line-length: 120
       tab-width: 4
@@ -81,7 +83,7 @@ linters:
       - source: '^\s*//.*https?://'
         linters: [lll]
       # Users copy the examples, and cannot import internal/base/bubble.
-      - path: ^(examples/|internal/base/bubble/|moldautest/example_test\.go)
+      - path: ^(examples/|internal/base/(bubble|proptest)/|moldautest/example_test\.go)
         linters: [forbidigo]
       # The examples ignore the errors of printing, as ordinary programs do.
       - path: ^examples/

@@ -266,7 +266,7 @@ func (s *sharedServer) formatLogDirs(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, b.InitialBrokerRegistrationTimeout)
 		defer cancel()
 		search := observer.NewClusterIDLookup(s.observerOptions())
-		s.health.SetBlocker(search.Trouble)
+		s.health.SetBlocker(search.LastError)
 		id, err := search.ClusterID(ctx)
 		if err != nil {
 			return fmt.Errorf("get the cluster id from the controllers: %w", err)

@@ -21,6 +21,7 @@ import (
 	"moldau.dev/moldau/broker/internal/group/offset"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -53,7 +54,7 @@ func TestCoordinatorSimulation(t *testing.T) {
 	for range testtier.Pick(3, 20) { // Use a new bubble for each round, because a bubble is limited to one day of virtual time.
 		busy := time.AfterFunc(time.Minute, func() { panic("the coordinator's event loop is stuck") })
 		bubble.Test(t, func(t *testing.T) {
-			rapid.Check(struct{ testing.TB }{t}, simulate) // Hide t.Deadline, which is not available in a bubble.
+			proptest.Check(struct{ testing.TB }{t}, simulate) // Hide t.Deadline, which is not available in a bubble.
 		})
 		busy.Stop()
 	}

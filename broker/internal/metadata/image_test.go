@@ -10,6 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -167,7 +168,7 @@ func (g *generator) brokerChange() Record {
 // The same records produce the same Image, whether they are replayed one by one, all at once, or from a snapshot.
 // Earlier Images stay unchanged, and the Delta of the records includes every change that Diff finds.
 func TestImagesAreDeterminedByTheirRecords(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	proptest.Check(t, func(rt *rapid.T) {
 		start := replay(t, EmptyImage(), &FeatureLevelRecord{Name: FeatureMetadataVersion, Level: int16(NewestMetadataVersion)})
 		g := &generator{t: rt, image: start}
 		var records []Record
@@ -263,7 +264,7 @@ func topicOf(c TopicChange) *Topic {
 }
 
 func TestTreeIsAnOrderedMap(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	proptest.Check(t, func(rt *rapid.T) {
 		tr := tree[int, int]{compare: func(a, b int) int { return a - b }}
 		model := map[int]int{}
 		for i := range rapid.IntRange(0, 200).Draw(rt, "steps") {

@@ -7,6 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/base/testtier"
 )
 
@@ -23,5 +24,5 @@ func checkProperty(t *testing.T, quick int, property func(*rapid.T)) {
 		must(t, checks.Value.Set(strconv.Itoa(quick)))
 		defer func() { must(t, checks.Value.Set(checks.DefValue)) }()
 	}
-	rapid.Check(t, property)
+	proptest.Check(t, property)
 }

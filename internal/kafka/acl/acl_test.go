@@ -7,6 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"pgregory.net/rapid"
+
+	"moldau.dev/moldau/internal/base/proptest"
 )
 
 const (
@@ -49,7 +51,7 @@ func drawOneOf[T any](t *rapid.T, of ...T) T { return rapid.SampledFrom(of).Draw
 
 func TestIndexMatchesLinearScan(t *testing.T) {
 	names := []string{"a", "ab", "abc", "b", "*"}
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		acls := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) Binding {
 			return Binding{
 				Pattern{drawOneOf(t, names...), drawOneOf(t, topic, topic, kmsg.ACLResourceTypeGroup), drawOneOf(t, Literal, Prefixed)},

@@ -16,6 +16,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"pgregory.net/rapid"
 
+	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/base/testtier"
 )
 
@@ -387,7 +388,7 @@ func TestConcurrentUse(t *testing.T) {
 
 func TestRoundTripProperty(t *testing.T) {
 	t.Parallel()
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		c := rapid.SampledFrom(compressingCodecs).Draw(t, "codec")
 		level := rapid.SampledFrom(levels(c)).Draw(t, "level")
 		unit := rapid.SliceOfN(rapid.Byte(), 0, 300).Draw(t, "unit")

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"moldau.dev/moldau/internal/base/proptest"
 )
 
 func load(t *testing.T, overrides ...string) *Static {
@@ -122,7 +124,7 @@ func TestResolveBrokerAppliesDynamicConfigs(t *testing.T) {
 func TestResolveBrokerToleratesArbitraryValues(t *testing.T) {
 	s := load(t)
 	names := slices.Sorted(maps.Keys(brokerDef.index))
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		level := func(label string) map[string]string {
 			return rapid.MapOf(rapid.SampledFrom(names), rapid.OneOf(rapid.SampledFrom([]string{"0", "1", "-1", "7", "true", "delete", "", "1.5", "9223372036854775807"}), rapid.String())).Draw(t, label)
 		}

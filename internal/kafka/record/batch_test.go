@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"pgregory.net/rapid"
 
+	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/compress"
 )
@@ -159,7 +160,7 @@ func TestAddSequence(t *testing.T) {
 
 func TestVarints(t *testing.T) {
 	t.Parallel()
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		v32, v64 := rapid.Int32().Draw(t, "v32"), rapid.Int64().Draw(t, "v64")
 		p := appendVarint(nil, v32)
 		if got, at := readVarint(p, 0); got != v32 || at != len(p) || varintSize(v32) != len(p) {
@@ -217,7 +218,7 @@ func build(o Options, records []absoluteRecord) Batch {
 
 func TestBuildAndReadBack(t *testing.T) {
 	t.Parallel()
-	rapid.Check(t, func(rt *rapid.T) {
+	proptest.Check(t, func(rt *rapid.T) {
 		records := genRecords(rt)
 		o := NewOptions(0)
 		o.Codec = rapid.SampledFrom([]compress.Codec{0, 1, 2, 3, 4}).Draw(rt, "codec")
@@ -245,7 +246,7 @@ func TestBuildAndReadBack(t *testing.T) {
 // The test compares the builder with franz-go's kmsg package, which is an independent implementation of the format.
 func TestBuilderAgainstKmsg(t *testing.T) {
 	t.Parallel()
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		records := genRecords(t)
 		b := build(NewOptions(0), records)
 		var batch kmsg.RecordBatch

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"pgregory.net/rapid"
 
+	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/compress"
 )
@@ -554,7 +555,7 @@ func TestValidateAllocatesNothing(t *testing.T) {
 func TestValidatePreservesRandomRecords(t *testing.T) {
 	t.Parallel()
 	codecs := rapid.SampledFrom([]compress.Codec{0, 1, 2, 3, 4})
-	rapid.Check(t, func(rt *rapid.T) {
+	proptest.Check(t, func(rt *rapid.T) {
 		records := genRecords(rt)
 		for i := range records {
 			records[i].Offset = kafka.Offset(i)

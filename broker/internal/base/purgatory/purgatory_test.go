@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/base/race"
 	"moldau.dev/moldau/internal/base/testtier"
 )
@@ -375,7 +376,7 @@ func TestForceCompleteExpiresOperation(t *testing.T) {
 
 // This test compares the timer heap with a simple model after random additions and removals.
 func TestTimerHeapMatchesModel(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		var timers timers
 		timers.init()
 		alive := map[*Operation]bool{}

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"moldau.dev/moldau/broker/internal/group/classic"
+	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/base/testtier"
 )
 
@@ -83,7 +84,7 @@ var requests = rapid.Custom(func(t *rapid.T) request {
 //   - Once faults stop, a group with members becomes stable.
 func TestClassicGroupSimulation(t *testing.T) {
 	for range testtier.Pick(5, 30) { // Each round runs 100 cases, so the full tier is likely to find a one-in-a-thousand failure.
-		rapid.Check(t, simulate)
+		proptest.Check(t, simulate)
 	}
 }
 

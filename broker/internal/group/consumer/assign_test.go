@@ -8,6 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"moldau.dev/moldau/broker/internal/group/common"
+	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -39,7 +40,7 @@ func reassign(p *assignorInput, solve func(*assignorInput) [][]common.Partition)
 }
 
 func TestAssignorsGiveEachPartitionToOneSubscriber(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		p, n := homogeneous(6), 6
 		for range 4 {
 			p.topics = homogeneous(n, rapid.SliceOfN(rapid.IntRange(1, 20), 1, 5).Draw(t, "partitions")...).topics

@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/group/offset"
+	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -139,7 +140,7 @@ func TestStoreMatchesModel(t *testing.T) {
 		key      offset.Key
 		value    *offset.Committed
 	}
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		s := offset.NewStore(&coordinator.Journal{})
 		committed := make(map[offset.Key]kafka.Offset) // committed maps each key to the log position of its record.
 		open := make(map[kafka.ProducerID]map[offset.Key]kafka.Offset)

@@ -7,11 +7,12 @@ import (
 	"pgregory.net/rapid"
 
 	"moldau.dev/moldau/broker/internal/group/common"
+	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/kafka"
 )
 
 func TestAssignmentsAreCompleteBalancedAndSticky(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		var members []*subscriber
 		var all common.Assignment
 		reassign := func() {

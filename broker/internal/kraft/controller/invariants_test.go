@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -178,7 +179,7 @@ func (c *cluster) setConfig() {
 func TestPartitionsKeepTheirInvariants(t *testing.T) {
 	for _, version := range []metadata.MetadataVersion{metadata.NewestMetadataVersion, metadata.MetadataVersion37IV2} {
 		t.Run(version.String(), func(t *testing.T) {
-			rapid.Check(t, func(rt *rapid.T) {
+			proptest.Check(t, func(rt *rapid.T) {
 				b := newHarness(t, "min.insync.replicas=2", "leader.imbalance.check.interval.seconds=30")
 				b.do(func() Result { return b.core.Activate(b.now, metadata.BootstrapRecords(version)) })
 				c := &cluster{harness: b, rt: rt, incarnation: 1}
@@ -264,7 +265,7 @@ func checkFailover(t *rapid.T, b *harness) {
 // The replicas of each partition are on distinct brokers and span as many racks as possible. Leaders are unfenced and
 // evenly distributed.
 func TestPlacementSpreadsReplicas(t *testing.T) {
-	rapid.Check(t, func(rt *rapid.T) {
+	proptest.Check(t, func(rt *rapid.T) {
 		b := newHarness(t)
 		b.activate()
 		n := rapid.Int32Range(1, 9).Draw(rt, "brokers")

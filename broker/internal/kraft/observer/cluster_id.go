@@ -27,7 +27,7 @@ func NewClusterIDLookup(o Options) *ClusterIDLookup {
 }
 
 // LastError returns an error that explains why no controller has returned the cluster ID yet.
-func (s *ClusterIDLookup) Trouble() error { return s.controllers.diagnose() }
+func (s *ClusterIDLookup) LastError() error { return s.controllers.diagnose() }
 
 // ClusterID returns the cluster ID of the controllers. It retries until a controller returns it or ctx is done.
 func (s *ClusterIDLookup) ClusterID(ctx context.Context) (string, error) {
@@ -54,12 +54,12 @@ func (s *ClusterIDLookup) ClusterID(ctx context.Context) (string, error) {
 		}
 		if !warned && time.Since(began) > noLeaderWarnAfter {
 			warned = true
-			s.o.Logger.Warn("Waiting for a controller to report the ID of the cluster that this node joins", "err", s.Trouble())
+			s.o.Logger.Warn("Waiting for a controller to report the ID of the cluster that this node joins", "error", s.LastError())
 		}
 		select {
 		case <-time.After(retryDelay(failures)):
 		case <-ctx.Done():
-			return "", errors.Join(ctx.Err(), s.Trouble())
+			return "", errors.Join(ctx.Err(), s.LastError())
 		}
 	}
 }

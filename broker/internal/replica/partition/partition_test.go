@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"pgregory.net/rapid"
 
+	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -205,7 +206,7 @@ func TestRetiredReplicaIsNotLeader(t *testing.T) {
 // TestHighWatermarkNeverPassesAnInSyncReplica runs random fetches, ISR changes
 // and appends and checks the defining property of the high watermark.
 func TestHighWatermarkNeverPassesAnInSyncReplica(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		p := New(1)
 		p.Update(threeReplicas(1, 2, 3), 0, start)
 		ends := map[kafka.NodeID]kafka.Offset{1: 0, 2: 0, 3: 0}

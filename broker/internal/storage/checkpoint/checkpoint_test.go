@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
+	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
@@ -125,7 +126,7 @@ func TestReadOffsets(t *testing.T) {
 }
 
 func TestOffsetsRoundTrip(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		want := rapid.MapOf(rapid.Custom(func(t *rapid.T) kafka.TopicPartition {
 			return kafka.TopicPartition{
 				Topic:     rapid.StringMatching(`[a-zA-Z0-9._-]{1,20}`).Draw(t, "topic"),

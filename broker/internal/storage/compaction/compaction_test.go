@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/compress"
@@ -171,7 +172,7 @@ func describe(b record.Batch) string {
 // The keys include all-zero keys that differ only in length, and the offset gaps exceed the range of the bitmap.
 func TestOffsetMapMatchesGoMap(t *testing.T) {
 	keys := rapid.SliceOfN(rapid.ByteRange(0, 1), 0, 40)
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		const base = 1000
 		m := newOffsetMap(base, make([]byte, rapid.IntRange(MinMemory, 3000).Draw(t, "memory")), rapid.Float64Range(-1, 2).Draw(t, "load"), [16]byte{})
 		latest, all, offset := map[string]kafka.Offset{}, map[kafka.Offset][]byte{}, kafka.Offset(base)

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -284,7 +285,7 @@ func TestFailedFlushCanBeRetried(t *testing.T) {
 // above the recovery point are replayed. The recovered cache must equal the original, except for epochs without
 // records.
 func TestCrashNeverLosesHistory(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		fsys := memfs.New()
 		c := New(fsys, "/"+File)
 		var log []kafka.LeaderEpoch // log holds the leader epoch of each record.

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"pgregory.net/rapid"
 
+	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -107,7 +108,7 @@ func (m *model) check(b record.Batch) (duplicate kafka.Offset, code *kerr.Error)
 }
 
 func TestProducerStateMatchesModel(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		fsys, m, state := memfs.New(), &model{}, New(partition, nil)
 		noError := func(err error) {
 			if err != nil {

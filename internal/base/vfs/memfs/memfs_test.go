@@ -11,6 +11,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
@@ -253,7 +254,7 @@ func TestLocksDoNotSurviveCrash(t *testing.T) {
 // The test compares a file's visible content, its durable content and a lossless crash clone with a model made of two
 // byte slices.
 func TestFileMatchesByteSliceModel(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+	proptest.Check(t, func(t *rapid.T) {
 		fsys := New()
 		f, err := fsys.OpenFile("/f", os.O_RDWR|os.O_CREATE, 0o644)
 		if err != nil {
