@@ -1,5 +1,3 @@
-//go:build !noservices
-
 package cli
 
 import (

@@ -1,5 +1,3 @@
-//go:build !noservices
-
 package records
 
 import (
