@@ -18,15 +18,14 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-const adoptHelp = `With --adopt the log directories hold partitions, but the metadata that knew them is lost,
-damaged beyond repair, or was in ZooKeeper. Their topics come into a new cluster of this one
-node, with their ids and records; groups keep their offsets. What only the metadata knew is
-lost: configurations of topics, users, ACLs and quotas. Since nobody can tell which records
-may go, adopted topics keep all of them until their configurations say otherwise. Folders
-that a new cluster had set aside (-stray) are taken in, too: move its __cluster_metadata-0 away
-before.`
+const adoptHelp = `With --adopt, the command recovers from log directories whose cluster metadata is lost, is damaged
+beyond repair, or was in ZooKeeper. It imports their topics into a new single-node cluster. Topics
+keep their IDs and records, and groups keep their offsets. Topic configurations, users, ACLs and
+quotas are lost. Because the retention settings are unknown, adopted topics keep all records until
+you reconfigure them. Directories that a new cluster has renamed to *-stray are imported too. In
+that case, move the __cluster_metadata-0 directory of that cluster away first.`
 
-// adoption is 'moldau format --adopt'.
+// adoption implements 'moldau format --adopt'.
 type adoption struct {
 	env     *cmdline.Env
 	wanted  bool
@@ -35,7 +34,7 @@ type adoption struct {
 
 func (a *adoption) addFlags(env *cmdline.Env, cmd *cobra.Command) {
 	a.env = env
-	cmd.Flags().BoolVar(&a.wanted, "adopt", false, "take the topics found in the log directories into a new cluster")
+	cmd.Flags().BoolVar(&a.wanted, "adopt", false, "import the topics in the log directories into a new cluster")
 	a.confirm = cmdline.NewConfirmation(env, cmd)
 	cmdline.OnlyWith(cmd, "adopt", "yes")
 }
@@ -48,22 +47,22 @@ func (a *adoption) run(ctx context.Context, cfg broker.Config, dryRun bool) erro
 	}
 	defer found.Close()
 	if len(found.Topics) == 0 && found.ClusterID == "" {
-		return a.env.Printf("the log directories hold no partitions: 'moldau start' begins a new cluster in them")
+		return a.env.Printf("the log directories contain no partitions: run 'moldau start' to create a new cluster in them")
 	}
 	if err := a.show(found); err != nil || dryRun {
 		return err
 	}
-	if err := a.confirm.Ask(ctx, "Take %s into a new cluster of node %d?", human.Count(len(found.Topics), "topic"), found.NodeID); err != nil {
+	if err := a.confirm.Ask(ctx, "Import %s into a new cluster on node %d?", human.Count(len(found.Topics), "topic"), found.NodeID); err != nil {
 		return err
 	}
 	if err := found.Apply(); err != nil {
 		return err
 	}
-	a.env.Notef("%s in cluster %s: 'moldau start' with the same arguments serves them", human.Count(len(found.Topics), "topic"), found.ClusterID)
+	a.env.Notef("Imported %s into cluster %s. Run 'moldau start' with the same arguments to serve them", human.Count(len(found.Topics), "topic"), found.ClusterID)
 	return nil
 }
 
-// show tells what was found, and what becomes of it.
+// show prints the topics that were found and explains how they will be imported.
 func (a *adoption) show(found *offline.Adoption) error {
 	table := cmdline.NewTable(a.env, "TOPIC", ">PARTITIONS", ">OFFSETS", ">SIZE", "TOPIC-ID", "~CONFIGS")
 	var ordinary, compacted []string
@@ -89,15 +88,15 @@ func (a *adoption) show(found *offline.Adoption) error {
 		}
 	}
 	if len(found.LeftOut) > 0 {
-		a.env.Notef("Stay set aside, since they are empty, or a topic of that name is there without them:\n  %s", strings.Join(found.LeftOut, "\n  "))
+		a.env.Notef("These stray directories are not imported, because they are empty or a topic with the same name exists without them:\n  %s", strings.Join(found.LeftOut, "\n  "))
 	}
 	brokers := human.ShellQuote(cmp.Or(found.Address, "HOST:PORT"))
 	if len(ordinary) > 0 {
-		a.env.Notef("The topics keep all records, since their configurations are lost. To let the broker's defaults hold again, once the node runs:\n"+
+		a.env.Notef("The topics keep all records, because their configurations are lost.\nTo restore the broker's defaults, start the node and run:\n"+
 			"  moldau configs unset topic %s cleanup.policy retention.ms retention.bytes -b %s", ordinary[0], brokers)
 	}
 	if len(compacted) > 0 {
-		a.env.Notef("Were compacted, and perhaps should be again: %s\n"+
+		a.env.Notef("These topics were compacted, so consider enabling compaction again: %s\n"+
 			"  moldau configs set topic %s cleanup.policy=compact -b %s",
 			strings.Join(compacted, ", "), compacted[0], brokers)
 	}

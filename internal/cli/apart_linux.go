@@ -2,8 +2,9 @@ package cli
 
 import "syscall"
 
-// apart keeps the signals of the terminal away from a process, which we tell when to stop, and
-// stops it when we are killed.
-func apart() *syscall.SysProcAttr {
+// childProcAttr returns the attributes for a child process. The child gets its own process group, so that signals from
+// the terminal reach only the parent, which then stops the child. The child also receives SIGTERM if the parent is
+// killed.
+func childProcAttr() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
 }

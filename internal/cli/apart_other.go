@@ -4,4 +4,4 @@ package cli
 
 import "syscall"
 
-func apart() *syscall.SysProcAttr { return nil }
+func childProcAttr() *syscall.SysProcAttr { return nil }

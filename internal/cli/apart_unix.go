@@ -4,5 +4,6 @@ package cli
 
 import "syscall"
 
-// apart keeps the signals of the terminal away from a process, which we tell when to stop.
-func apart() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
+// childProcAttr returns the attributes for a child process. The child gets its own process group, so that signals from
+// the terminal reach only the parent, which then stops the child.
+func childProcAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }

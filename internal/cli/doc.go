@@ -1,11 +1,9 @@
-// Package cli is the command line: the root of its commands and those about a
-// node (start, version). What works with a cluster lies in packages of its own
-// (admin, ...) over package cmdline.
+// Package cli implements the moldau command line: the root command and the commands that manage a node, such as start
+// and format. Commands that work with a cluster are in subpackages, such as admin, which build on package cmdline.
 //
-// A command is a noun or a verb, built by a function that gets the Env; root.go
-// lists them all. Errors are printed once, here, with a cause and a hint; the
-// exit code is 0 for success, 1 for a failure, 2 for wrong usage and 130 for an
-// interrupted command.
+// Each command is built by a function that receives the Env, and root.go lists all top-level commands. Errors are
+// printed once, in this package, with a cause and a hint. The exit code is 0 for success, 1 for a failure, 2 for a
+// usage error and 130 for an interrupted command.
 //
-// It holds no logic of the broker: that is package broker.
+// The package contains no broker logic, which belongs in package broker.
 package cli

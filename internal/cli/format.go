@@ -20,14 +20,13 @@ func newFormat(env *cmdline.Env) *cobra.Command {
 	var overrides []string
 	cmd := &cobra.Command{
 		Use:   "format [server.properties]",
-		Short: "Prepare a node of a cluster",
-		Long: `Prepare the log directories of a node that is to be one of several. A node that is alone in
-its cluster needs nothing: its first start does it. Give the same arguments as to 'moldau start'.
+		Short: "Format the log directories of a node",
+		Long: `Format the log directories of a node in a multi-node cluster. A single-node cluster formats itself
+when it first starts. Pass the same arguments as to 'moldau start'.
 
-All nodes need the same cluster id. If controller.quorum.voters names the controllers, that is
-all. Else the controllers may change while the cluster runs, and the first ones are said here.
-
-The command takes the flags of 'kafka-storage.sh format'.
+All nodes need the same cluster ID. With a static quorum (controller.quorum.voters), nothing else is
+required. With a dynamic quorum, also pass --standalone, --initial-controllers or
+--no-initial-controllers. The command accepts the flags of 'kafka-storage.sh format'.
 
 ` + adoptHelp,
 		Example: `  moldau format --cluster-id random server.properties     # with controller.quorum.voters
@@ -46,7 +45,7 @@ The command takes the flags of 'kafka-storage.sh format'.
 			}
 			if len(args) == 1 {
 				if file != "" {
-					return cmdline.Usagef("the configuration file is named twice: as an argument and with --config")
+					return cmdline.Usagef("the configuration file is given twice: as an argument and with --config")
 				}
 				cfg.File = args[0]
 			}
@@ -63,26 +62,26 @@ The command takes the flags of 'kafka-storage.sh format'.
 			node := fmt.Sprintf("node %d of cluster %s, metadata in %s", f.NodeID, cmp.Or(f.ClusterID, "(new)"), f.Dir)
 			switch {
 			case f.Already:
-				return env.Printf("Formatted already: %s with directory id %v", node, f.DirectoryID)
+				return env.Printf("Already formatted: %s with directory ID %v", node, f.DirectoryID)
 			case o.DryRun:
 				return env.Printf("Would format: %s", node)
 			}
-			return env.Printf("Formatted: %s with directory id %v", node, f.DirectoryID)
+			return env.Printf("Formatted: %s with directory ID %v", node, f.DirectoryID)
 		},
 	}
 	flags := cmd.Flags()
 	flags.StringVarP(&file, "config", "c", "", "the node's properties `file`, as an alternative to the argument")
-	flags.StringVarP(&o.ClusterID, "cluster-id", "t", "", "`id` of the cluster, the same for all nodes; random makes a new one")
-	flags.BoolVarP(&o.Standalone, "standalone", "s", false, "begin the cluster with this node as the only controller")
-	flags.StringSliceVarP(&o.InitialControllers, "initial-controllers", "I", nil, "begin the cluster with these controllers: `id@host:port:directory-id`,...")
-	flags.BoolVarP(&o.NoInitialControllers, "no-initial-controllers", "N", false, "join a cluster that there is")
-	flags.StringArrayVarP(&o.AddSCRAM, "add-scram", "S", nil, "begin the cluster with this `user`: 'SCRAM-SHA-512=[name=alice,password=secret]' (repeatable)")
-	flags.BoolVarP(&o.IgnoreFormatted, "ignore-formatted", "g", false, "do not fail if the node is formatted already")
+	flags.StringVarP(&o.ClusterID, "cluster-id", "t", "", "cluster `ID`, the same on all nodes; random generates one")
+	flags.BoolVarP(&o.Standalone, "standalone", "s", false, "create the cluster with this node as the only controller")
+	flags.StringSliceVarP(&o.InitialControllers, "initial-controllers", "I", nil, "create the cluster with these `controllers`: id@host:port:directory-id,...")
+	flags.BoolVarP(&o.NoInitialControllers, "no-initial-controllers", "N", false, "join an existing cluster")
+	flags.StringArrayVarP(&o.AddSCRAM, "add-scram", "S", nil, "create this `user`: 'SCRAM-SHA-512=[name=alice,password=secret]' (repeatable)")
+	flags.BoolVarP(&o.IgnoreFormatted, "ignore-formatted", "g", false, "do not fail if the node is already formatted")
 	flags.StringVarP(&o.ReleaseVersion, "release-version", "r", "",
-		"start the cluster with the feature levels of this Kafka `release`, such as 4.0 (default: the newest)")
+		"use the feature levels of this Kafka `release`, such as 4.0 (default: the newest)")
 	flags.StringArrayVarP(&o.Features, "feature", "f", nil,
-		"start the cluster with a feature at this level, as `name=level` (repeatable)")
-	flags.BoolVar(&o.DryRun, "dry-run", false, "show what would be done, and do nothing")
+		"set the initial level of a feature, as `name=level` (repeatable)")
+	flags.BoolVar(&o.DryRun, "dry-run", false, "show what would be done without doing it")
 	addOverrides(cmd, &overrides)
 	adopt.addFlags(env, cmd)
 	cmdline.Excludes(cmd, "adopt", "cluster-id", "standalone", "initial-controllers", "no-initial-controllers",

@@ -29,12 +29,12 @@ func newLocal(env *cmdline.Env) *cobra.Command {
 	l := local{env: env}
 	cmd := &cobra.Command{
 		Use:   "local",
-		Short: "Run a cluster on this machine, to try things out",
-		Long: `Run a cluster on this machine, to try things out: three nodes, each a process of its own,
-which replicate to each other. Kill one of them and see what happens; Enter starts it again.
+		Short: "Run a test cluster on this machine",
+		Long: `Run a test cluster on this machine. By default it has three nodes, each in its own process. To try
+out failover, kill a node. Press Enter to restart it.
 
-Each node has its directory with its server.properties, data and log below --dir. The same
-command goes on with them the next time. A node whose data was removed joins the others anew.`,
+Each node has a directory under --dir with its server.properties, data and log. Run the same command
+again to restart the cluster. A node whose data was deleted rejoins the cluster as an empty node.`,
 		Example: `  moldau cluster local
   moldau cluster local --nodes 5 --dir /tmp/five --port 19092`,
 		Args: cmdline.Args(0, 0),
@@ -42,46 +42,46 @@ command goes on with them the next time. A node whose data was removed joins the
 			if l.count < 1 || l.count > maxLocalNodes {
 				return cmdline.Usagef("--nodes %d: want 1 to %d", l.count, maxLocalNodes)
 			}
-			l.counted, l.placed = cmd.Flags().Changed("nodes"), cmd.Flags().Changed("port")
+			l.countSet, l.portSet = cmd.Flags().Changed("nodes"), cmd.Flags().Changed("port")
 			return l.run(cmd.Context())
 		},
 	}
-	cmd.Flags().IntVar(&l.count, "nodes", 3, "how many `nodes`")
-	cmd.Flags().StringVar(&l.dir, "dir", "moldau-cluster", "`directory` of the nodes")
-	cmd.Flags().Uint16Var(&l.port, "port", usualPort, "`port` for clients of the first node; without it, others if this one is taken")
-	cmd.Flags().StringArrayVar(&l.overrides, "override", nil, "set `key=value` of new nodes as in server.properties (repeatable)")
-	_ = cmd.MarkFlagDirname("dir") // It was added above.
+	cmd.Flags().IntVar(&l.count, "nodes", 3, "`number` of nodes")
+	cmd.Flags().StringVar(&l.dir, "dir", "moldau-cluster", "`directory` for the files of the nodes")
+	cmd.Flags().Uint16Var(&l.port, "port", defaultPort, "client `port` of the first node; if not set, ports in use are skipped")
+	cmd.Flags().StringArrayVar(&l.overrides, "override", nil, "set `key=value` in the server.properties of new nodes (repeatable)")
+	_ = cmd.MarkFlagDirname("dir") // MarkFlagDirname fails only for an unknown flag.
 	return cmd
 }
 
 const (
 	maxLocalNodes = 9
-	// usualPort and usualHTTP are those of a node without settings. The controller has the port
-	// above that for clients, and the next node of a machine those a hundred further.
-	usualPort, usualHTTP, localStep = 9092, 9080, 100
-	// localStart bounds how long the nodes may take to be ready.
-	localStart = time.Minute
+	// defaultPort and defaultHTTPPort are the ports of a node with the default configuration. The controller listens on
+	// the client port plus 1. The ports of each further local node are higher by localPortStep.
+	defaultPort, defaultHTTPPort, localPortStep = 9092, 9080, 100
+	// localStartTimeout is the maximum time to wait for the nodes to become ready.
+	localStartTimeout = time.Minute
 )
 
-// local is a cluster on this machine.
+// local implements 'moldau cluster local', which runs a cluster on this machine.
 type local struct {
-	env             *cmdline.Env
-	count           int
-	counted, placed bool // The number of nodes, and the port, were given.
-	dir             string
-	port            uint16
-	overrides       []string
-	nodes           []*localNode
+	env               *cmdline.Env
+	count             int
+	countSet, portSet bool // countSet and portSet record whether --nodes and --port were given.
+	dir               string
+	port              uint16
+	overrides         []string
+	nodes             []*localNode
 }
 
-// localNode is one node of it.
+// localNode is a node of a local cluster.
 type localNode struct {
 	id   int
 	dir  string
 	http string
-	// kafka is where clients reach it.
+	// kafka is the address of the node's client listener.
 	kafka string
-	// data is the log directory that has its metadata.
+	// data is the log directory that contains the node's metadata.
 	data   string
 	cmd    *exec.Cmd
 	exited chan struct{}
@@ -90,7 +90,7 @@ type localNode struct {
 func (n *localNode) file() string { return filepath.Join(n.dir, "server.properties") }
 func (n *localNode) log() string  { return filepath.Join(n.dir, "log") }
 
-// down reports whether the process has ended, or was never started.
+// down reports whether the node's process has exited or was never started.
 func (n *localNode) down() bool {
 	if n.cmd == nil {
 		return true
@@ -104,23 +104,23 @@ func (n *localNode) down() bool {
 }
 
 func (l *local) run(ctx context.Context) error {
-	err := l.find()
+	err := l.loadNodes()
 	if err == nil && len(l.nodes) == 0 {
 		err = l.create(ctx)
 	}
 	if err != nil {
 		return err
 	}
-	ended := make(chan *localNode, 2*maxLocalNodes) // Each may end while it starts again, and at the end.
+	ended := make(chan *localNode, 2*maxLocalNodes) // Each node can exit twice without a receiver: during a restart and at shutdown.
 	defer l.stop()
 	if err := l.start(ctx, ended); err != nil {
 		return err
 	}
-	if err := l.introduce(); err != nil {
+	if err := l.printOverview(); err != nil {
 		return err
 	}
 	enter := make(chan struct{})
-	// Nothing interrupts a read of a terminal: the goroutine ends with the process.
+	// A read from a terminal cannot be interrupted, so this goroutine runs until the process exits.
 	go func() {
 		for lines := bufio.NewScanner(l.env.In); lines.Scan(); {
 			enter <- struct{}{}
@@ -132,7 +132,7 @@ func (l *local) run(ctx context.Context) error {
 			l.env.Notef("Stopping; the data stays in %s", l.dir)
 			return nil
 		case n := <-ended:
-			l.env.Notef("Node %d has ended: %v. Enter starts it again, or in another shell: moldau start %s", n.id, n.cmd.ProcessState, n.file())
+			l.env.Notef("Node %d exited: %v. Press Enter to restart it, or run in another shell: moldau start %s", n.id, n.cmd.ProcessState, n.file())
 		case <-enter:
 			if err := l.start(ctx, ended); err != nil {
 				l.env.Report(err)
@@ -141,8 +141,8 @@ func (l *local) run(ctx context.Context) error {
 	}
 }
 
-// find takes up the nodes of an earlier run.
-func (l *local) find() error {
+// loadNodes loads the nodes that an earlier run created.
+func (l *local) loadNodes() error {
 	dir, err := filepath.Abs(l.dir)
 	if err != nil {
 		return err
@@ -151,7 +151,7 @@ func (l *local) find() error {
 	for id := 1; id <= maxLocalNodes; id++ {
 		n := &localNode{id: id, dir: filepath.Join(dir, fmt.Sprint("node-", id))}
 		if _, err := os.Stat(n.file()); err != nil {
-			continue // Those after it are still a cluster, on top of which no new one may be made.
+			continue // Keep looking, so that a new cluster is never created on top of nodes with higher IDs.
 		}
 		static, _, err := config.Load(config.Sources{File: n.file()})
 		if err != nil {
@@ -159,42 +159,41 @@ func (l *local) find() error {
 		}
 		b := static.Broker
 		if len(b.AdvertisedListeners) == 0 {
-			return fmt.Errorf("%s is not of a broker", n.file())
+			return fmt.Errorf("%s is not the configuration of a broker", n.file())
 		}
 		n.kafka, n.http = fmt.Sprintf("%s:%d", b.AdvertisedListeners[0].Host, b.AdvertisedListeners[0].Port), b.HTTPListener
 		n.data = b.MetadataDir
 		l.nodes = append(l.nodes, n)
 	}
-	if len(l.nodes) > 0 && (l.counted && l.count != len(l.nodes) || l.placed || len(l.overrides) > 0) {
-		return cmdline.WithHint(cmdline.Usagef("%s has a cluster of %s already, which has its own settings", l.dir, human.Count(len(l.nodes), "node")),
-			"leave out the flags to go on with it, or name another directory with --dir")
+	if len(l.nodes) > 0 && (l.countSet && l.count != len(l.nodes) || l.portSet || len(l.overrides) > 0) {
+		return cmdline.WithHint(cmdline.Usagef("%s already contains a cluster of %s, which has its own settings", l.dir, human.Count(len(l.nodes), "node")),
+			"omit the flags to restart that cluster, or choose another directory with --dir")
 	}
 	return nil
 }
 
-// create writes the settings of new nodes and formats them: all are the first controllers, of a
-// quorum that may change while it runs.
+// create writes the configuration of new nodes and formats them. All nodes are initial controllers of a dynamic quorum.
 func (l *local) create(ctx context.Context) error {
 	port := int(l.port)
 	var controllers, initial []string
 	for id := 1; id <= l.count; id++ {
-		for !free(port) || !free(port+1) || !free(port-usualPort+usualHTTP) {
-			if l.placed && id == 1 {
-				return fmt.Errorf("the ports %d, %d and %d are not all free: choose another one with --port, or leave it out", port, port+1, port-usualPort+usualHTTP)
+		for !isPortFree(port) || !isPortFree(port+1) || !isPortFree(port-defaultPort+defaultHTTPPort) {
+			if l.portSet && id == 1 {
+				return fmt.Errorf("one of the ports %d, %d and %d is in use: choose another port with --port, or omit the flag", port, port+1, port-defaultPort+defaultHTTPPort)
 			}
-			if port += localStep; port > 1<<16-localStep {
+			if port += localPortStep; port > 1<<16-localPortStep {
 				return errors.New("there are not enough free ports")
 			}
 		}
 		dir := filepath.Join(l.dir, fmt.Sprint("node-", id))
 		l.nodes = append(l.nodes, &localNode{
 			id: id, dir: dir, data: filepath.Join(dir, "data"),
-			kafka: fmt.Sprint("localhost:", port), http: fmt.Sprint("localhost:", port-usualPort+usualHTTP),
+			kafka: fmt.Sprint("localhost:", port), http: fmt.Sprint("localhost:", port-defaultPort+defaultHTTPPort),
 		})
 		controller := fmt.Sprint("localhost:", port+1)
 		controllers = append(controllers, controller)
 		initial = append(initial, fmt.Sprintf("%d@%s:%v", id, controller, kafka.NewUUID()))
-		port += localStep
+		port += localPortStep
 	}
 	var addresses []string
 	for _, n := range l.nodes {
@@ -213,8 +212,8 @@ func (l *local) create(ctx context.Context) error {
 			_, err = broker.Format(ctx, broker.Config{File: n.file()}, broker.FormatOptions{ClusterID: clusterID, InitialControllers: initial})
 		}
 		if err != nil {
-			for _, begun := range l.nodes[:i+1] { // Half a cluster is none.
-				err = errors.Join(err, os.RemoveAll(begun.dir))
+			for _, created := range l.nodes[:i+1] { // Do not leave a partially created cluster behind.
+				err = errors.Join(err, os.RemoveAll(created.dir))
 			}
 			return err
 		}
@@ -222,11 +221,11 @@ func (l *local) create(ctx context.Context) error {
 	return nil
 }
 
-// clientFile has what clients need to know.
+// clientFile returns the path of the client properties file for the cluster.
 func (l *local) clientFile() string { return filepath.Join(l.dir, "client.properties") }
 
-// free reports whether nobody listens on a port of this machine.
-func free(port int) bool {
+// isPortFree reports whether a TCP port on localhost is available.
+func isPortFree(port int) bool {
 	listener, err := new(net.ListenConfig).Listen(context.Background(), "tcp", fmt.Sprint("localhost:", port))
 	return err == nil && listener.Close() == nil
 }
@@ -235,11 +234,11 @@ func (n *localNode) write(count int, controllers, overrides []string) error {
 	if err := os.MkdirAll(n.dir, 0o750); err != nil {
 		return err
 	}
-	if n.kafka != fmt.Sprint("localhost:", usualPort) {
+	if n.kafka != fmt.Sprint("localhost:", defaultPort) {
 		overrides = append(noServicePorts(), overrides...)
 	}
 	settings := slices.Concat([]string{
-		"# Written by 'moldau cluster local'. A change counts at the next start of the node.",
+		"# Written by 'moldau cluster local'. Changes take effect when the node restarts.",
 		fmt.Sprint("node.id=", n.id), "process.roles=broker,controller",
 		"listeners=PLAINTEXT://" + n.kafka + ",CONTROLLER://" + controllers[n.id-1], "controller.listener.names=CONTROLLER",
 		"controller.quorum.bootstrap.servers=" + strings.Join(controllers, ","),
@@ -250,8 +249,8 @@ func (n *localNode) write(count int, controllers, overrides []string) error {
 	return os.WriteFile(n.file(), []byte(strings.Join(settings, "\n")+"\n"), 0o600)
 }
 
-// start starts the nodes that are down, together, since none is ready without a majority, and
-// waits for them.
+// start starts all nodes that are down and waits until they are ready. It launches all of them before it waits, because
+// no node becomes ready without a majority of the controllers.
 func (l *local) start(ctx context.Context, ended chan<- *localNode) error {
 	var started []*localNode
 	for _, n := range l.nodes {
@@ -267,7 +266,7 @@ func (l *local) start(ctx context.Context, ended chan<- *localNode) error {
 		}
 		started = append(started, n)
 	}
-	ctx, cancel := context.WithTimeout(ctx, localStart)
+	ctx, cancel := context.WithTimeout(ctx, localStartTimeout)
 	defer cancel()
 	for _, n := range started {
 		if err := n.awaitReady(ctx); err != nil {
@@ -277,11 +276,11 @@ func (l *local) start(ctx context.Context, ended chan<- *localNode) error {
 	return nil
 }
 
-// formatWiped treats a node whose data is gone as one with a new disk, and gives the flags with
-// which it takes over the vote of the old one.
+// formatWiped formats a node whose data was deleted, as if its disk had been replaced. It returns the flags that make
+// the node replace its old voter in the quorum.
 func (l *local) formatWiped(ctx context.Context, n *localNode) (flags []string, err error) {
 	if _, err := n.clusterID(); !errors.Is(err, fs.ErrNotExist) {
-		return nil, nil // Its start tells what else is wrong.
+		return nil, nil // If the file is unreadable for another reason, the node reports the error when it starts.
 	}
 	o, kept := broker.FormatOptions{NoInitialControllers: true}, 0
 	for _, other := range l.nodes {
@@ -290,9 +289,9 @@ func (l *local) formatWiped(ctx context.Context, n *localNode) (flags []string, 
 		}
 	}
 	if kept <= len(l.nodes)/2 {
-		return nil, cmdline.WithHint(fmt.Errorf("the data of node %d is gone, and no majority of the nodes has the metadata", n.id), "remove %s to begin a new cluster", l.dir)
+		return nil, cmdline.WithHint(fmt.Errorf("the data of node %d is missing, and fewer than a majority of the nodes have the metadata", n.id), "remove %s to create a new cluster", l.dir)
 	}
-	l.env.Notef("The data of node %d is gone: it joins anew, and copies its replicas from the others", n.id)
+	l.env.Notef("The data of node %d is missing. The node rejoins the cluster and copies its replicas from the other nodes", n.id)
 	_, err = broker.Format(ctx, broker.Config{File: n.file()}, o)
 	return []string{"--override", "controller.quorum.auto.join.enable=true"}, err
 }
@@ -306,7 +305,7 @@ func (n *localNode) clusterID() (string, error) {
 	return meta["cluster.id"], err
 }
 
-// launch starts this program anew as the node, and tells ended of its end.
+// launch runs the node as a child process of the current executable. It sends the node to ended when the process exits.
 func (n *localNode) launch(ended chan<- *localNode, flags []string) error {
 	program, err := os.Executable()
 	if err != nil {
@@ -316,12 +315,12 @@ func (n *localNode) launch(ended chan<- *localNode, flags []string) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = log.Close() }() // The process has its own.
-	// It ends by a signal of ours, and not with the context, which would kill it.
+	defer func() { _ = log.Close() }() // The child process has its own file descriptor.
+	// Do not use CommandContext, which would kill the node. The node is stopped cleanly with SIGTERM.
 	cmd := exec.Command(program, append([]string{"start", n.file()}, flags...)...) //nolint:noctx // As above.
 	cmd.Args[0] = os.Args[0]
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, apart()
-	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { // They would be settings.
+	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, childProcAttr()
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { // Remove the variables that would change the node's configuration.
 		return strings.HasPrefix(v, "KAFKA_") || strings.HasPrefix(v, "CLUSTER_ID=") || strings.HasPrefix(v, "NOTIFY_SOCKET=")
 	})
 	if err := cmd.Start(); err != nil {
@@ -330,7 +329,7 @@ func (n *localNode) launch(ended chan<- *localNode, flags []string) error {
 	exited := make(chan struct{})
 	n.cmd, n.exited = cmd, exited
 	go func() {
-		_ = cmd.Wait() // ProcessState tells it.
+		_ = cmd.Wait() // The exit status is available in cmd.ProcessState.
 		close(exited)
 		ended <- n
 	}()
@@ -351,17 +350,17 @@ func (n *localNode) awaitReady(ctx context.Context) error {
 		}
 		select {
 		case <-n.exited:
-			return cmdline.WithHint(fmt.Errorf("node %d has ended while it started: %v", n.id, n.cmd.ProcessState), "%s says why", n.log())
+			return cmdline.WithHint(fmt.Errorf("node %d exited during startup: %v", n.id, n.cmd.ProcessState), "see %s for the cause", n.log())
 		case <-ctx.Done():
-			return cmdline.WithHint(fmt.Errorf("node %d is not ready: %w", n.id, ctx.Err()), "%s says why", n.log())
+			return cmdline.WithHint(fmt.Errorf("node %d is not ready: %w", n.id, ctx.Err()), "see %s for the cause", n.log())
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
 }
 
-// introduce shows where the nodes are, and what can be done.
-func (l *local) introduce() error {
-	table := cmdline.NewTable(l.env, ">NODE", "KAFKA", "METRICS", ">PID", "FOLDER")
+// printOverview prints the addresses of the nodes and some commands to try.
+func (l *local) printOverview() error {
+	table := cmdline.NewTable(l.env, ">NODE", "KAFKA", "METRICS", ">PID", "DIRECTORY")
 	for _, n := range l.nodes {
 		table.Row(n.id, n.kafka, "http://"+n.http+"/metrics", n.cmd.Process.Pid, n.dir)
 	}
@@ -373,15 +372,15 @@ func (l *local) introduce() error {
 In another shell:
   export %s=%s
   moldau cluster status
-  kill -9 %d    # and status again; Enter here starts the node again
-Ctrl-C stops all of them.`, cmdline.ConfigVariable, l.clientFile(), last.cmd.Process.Pid)
+  kill -9 %d    # then check the status again; press Enter here to restart the node
+Press Ctrl-C to stop all nodes.`, cmdline.ConfigVariable, l.clientFile(), last.cmd.Process.Pid)
 }
 
-// stop stops the nodes as SIGTERM does, together, and waits for them.
+// stop sends SIGTERM to all running nodes and waits for them to exit.
 func (l *local) stop() {
 	for _, n := range l.nodes {
 		if !n.down() {
-			_ = n.cmd.Process.Signal(syscall.SIGTERM) // It may have ended just now.
+			_ = n.cmd.Process.Signal(syscall.SIGTERM) // Signal fails if the process has just exited.
 		}
 	}
 	for _, n := range l.nodes {

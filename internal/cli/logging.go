@@ -12,21 +12,21 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// logLevelVariable names the level in Apache Kafka's container image.
+// logLevelVariable is the environment variable that sets the log level in Apache Kafka's container image.
 const logLevelVariable = "KAFKA_LOG4J_ROOT_LOGLEVEL"
 
-// logging is how a node logs.
+// logging holds the values of --log-format and --log-level.
 type logging struct{ format, level string }
 
 func (l *logging) addFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&l.format, "log-format", "text", "`format` of the log: text or json")
-	cmd.Flags().StringVar(&l.level, "log-level", "", "`level` of the log: trace, debug, info, warn, error or fatal (default info, or what $"+logLevelVariable+" says)")
-	// The flags were added above.
+	cmd.Flags().StringVar(&l.format, "log-format", "text", "log `format`: text or json")
+	cmd.Flags().StringVar(&l.level, "log-level", "", "log `level`: trace, debug, info, warn, error or fatal (default $"+logLevelVariable+", or info)"+logLevelVariable+" says)")
+	// Registration fails only for an unknown flag.
 	_ = cmd.RegisterFlagCompletionFunc("log-format", cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("log-level", cobra.FixedCompletions([]string{"trace", "debug", "info", "warn", "error", "fatal"}, cobra.ShellCompDirectiveNoFileComp))
 }
 
-// open returns the logger that writes to w, and its level, which may be changed.
+// open returns a logger that writes to w, and the variable through which its level can be changed.
 func (l *logging) open(w io.Writer, getenv func(string) string) (*slog.Logger, *slog.LevelVar, error) {
 	level := new(slog.LevelVar)
 	name, origin := l.level, "--log-level"
@@ -50,7 +50,7 @@ func (l *logging) open(w io.Writer, getenv func(string) string) (*slog.Logger, *
 	}
 }
 
-// durationsWithUnits has JSON say "5ms", as text does, and not a number of nanoseconds.
+// durationsWithUnits formats durations in JSON logs as strings such as "5ms" instead of as nanoseconds.
 func durationsWithUnits(_ []string, a slog.Attr) slog.Attr {
 	if a.Value.Kind() == slog.KindDuration {
 		a.Value = slog.StringValue(a.Value.Duration().String())

@@ -6,9 +6,8 @@ import (
 	"os"
 )
 
-// notify tells the service manager that started this process of its state, as
-// sd_notify(3) does: READY=1 when the node serves, STOPPING=1 when it goes. It
-// does nothing where no service manager wants to know (NOTIFY_SOCKET is unset).
+// notify reports the state of the process to the service manager, like sd_notify(3). The state is READY=1 when the node
+// is serving and STOPPING=1 when it shuts down. notify does nothing if NOTIFY_SOCKET is unset.
 func notify(state string) error {
 	address := os.Getenv("NOTIFY_SOCKET")
 	if address == "" {
@@ -16,11 +15,11 @@ func notify(state string) error {
 	}
 	conn, err := net.DialUnix("unixgram", nil, &net.UnixAddr{Name: address, Net: "unixgram"})
 	if err != nil {
-		return fmt.Errorf("tell the service manager %s: %w", state, err)
+		return fmt.Errorf("send %s to the service manager: %w", state, err)
 	}
-	defer conn.Close() //nolint:errcheck // A datagram is sent or not by now.
+	defer conn.Close() //nolint:errcheck // A datagram socket has no buffered data to lose.
 	if _, err := conn.Write([]byte(state)); err != nil {
-		return fmt.Errorf("tell the service manager %s: %w", state, err)
+		return fmt.Errorf("send %s to the service manager: %w", state, err)
 	}
 	return nil
 }

@@ -18,16 +18,16 @@ import (
 	"moldau.dev/moldau/internal/cli/records"
 )
 
-// Groups of commands in the help.
+// These are the IDs of the command groups in the help output.
 const (
 	groupNode    = "node"
 	groupData    = "data"
 	groupCluster = "cluster"
 )
 
-// endings are the signals that cancel a command: SIGHUP says that its terminal is gone,
-// which somebody who started it with nohup does not want to know.
-func endings() []os.Signal {
+// cancelSignals returns the signals that cancel a command. SIGHUP is left out if the process ignores it, as it does
+// under nohup.
+func cancelSignals() []os.Signal {
 	signals := []os.Signal{os.Interrupt, syscall.SIGTERM}
 	if !signal.Ignored(syscall.SIGHUP) {
 		signals = append(signals, syscall.SIGHUP)
@@ -35,10 +35,10 @@ func endings() []os.Signal {
 	return signals
 }
 
-// Main runs the command line and returns the process's exit code. SIGINT, SIGTERM and
-// SIGHUP cancel the command; a second one ends the process at once.
+// Main runs the command line and returns the exit code for the process. SIGINT, SIGTERM and SIGHUP cancel the command.
+// A second signal terminates the process immediately.
 func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	ctx, stop := signal.NotifyContext(context.Background(), endings()...)
+	ctx, stop := signal.NotifyContext(context.Background(), cancelSignals()...)
 	defer stop()
 	context.AfterFunc(ctx, stop)
 	return Execute(ctx, cmdline.NewEnv(stdin, stdout, stderr), args)
@@ -53,7 +53,7 @@ func Execute(ctx context.Context, env *cmdline.Env, args []string) int {
 	}
 	root := newRoot(env, addCommands)
 	root.SetArgs(args)
-	err := failure(root.ExecuteContext(ctx))
+	err := classifyError(root.ExecuteContext(ctx))
 	switch {
 	case err == nil, errors.Is(err, cmdline.ErrDone):
 		return cmdline.ExitOK
@@ -65,27 +65,26 @@ func Execute(ctx context.Context, env *cmdline.Env, args []string) int {
 	return cmdline.ExitCode(err)
 }
 
-// ranError is the error of a command that ran, and not one of the command line.
-type ranError struct{ error }
+// runError wraps an error that a command returned, to distinguish it from cobra's usage errors.
+type runError struct{ error }
 
-func (e ranError) Unwrap() error { return e.error }
+func (e runError) Unwrap() error { return e.error }
 
-// failure tells the errors of commands, which run marks, from cobra's about the
-// command line.
-func failure(err error) error {
-	var ran ranError
+// classifyError unwraps a runError. Any other error comes from cobra's parsing and is returned as a usage error.
+func classifyError(err error) error {
+	var ran runError
 	if errors.As(err, &ran) {
 		return ran.error
 	}
 	return cmdline.AsUsage(err)
 }
 
-// markErrors marks the errors of a command and its children.
+// markErrors makes cmd and its descendants wrap their errors in a runError.
 func markErrors(cmd *cobra.Command) {
 	if run := cmd.RunE; run != nil {
 		cmd.RunE = func(cmd *cobra.Command, args []string) error {
 			if err := run(cmd, args); err != nil {
-				return ranError{err}
+				return runError{err}
 			}
 			return nil
 		}
@@ -95,26 +94,25 @@ func markErrors(cmd *cobra.Command) {
 	}
 }
 
-// NewRoot returns the whole command line: to run it, or to write manual pages and
-// completions from it.
+// NewRoot returns the root command with all subcommands. It is also used to generate manual pages and completions.
 func NewRoot(env *cmdline.Env) *cobra.Command { return newRoot(env, addAllCommands) }
 
 func newRoot(env *cmdline.Env, addCommands func(root *cobra.Command, env *cmdline.Env)) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "moldau",
 		Short: "Apache Kafka in one binary",
-		Long: `Moldau is an event-streaming platform that every Kafka client and tool can use:
-a node of a cluster, and the tools to work with any Kafka cluster, Apache Kafka
-itself included.
+		Long: `Moldau is an event-streaming platform that works with Kafka clients and tools.
+This binary contains the server, and command-line tools that work with any Kafka
+cluster, including Apache Kafka.
 
-The tools reach the cluster at localhost:9092, or where -b or $MOLDAU_BROKERS
-says; $MOLDAU_CONFIG names a properties file with the rest, such as TLS and SASL.
+The tools connect to localhost:9092 unless -b or $MOLDAU_BROKERS is set. Set
+$MOLDAU_CONFIG to a properties file for other settings, such as TLS and SASL.
 
-The exit code is 0 when all is done, 1 when some of it failed, 2 when the command
-line is wrong and nothing was done, 130 when it was interrupted.`,
+The exit code is 0 on success, 1 if any operation failed, 2 for a usage error
+(nothing was changed), and 130 if the command was interrupted.`,
 		Example: ` moldau start # run a node: Kafka on localhost:9092
-  moldau topics create orders -p 6 # make a topic
-  moldau groups describe billing -b kafka:9092   # lag and members, of any cluster`,
+  moldau topics create orders -p 6 # create a topic
+  moldau groups describe billing -b kafka:9092   # show a group's lag and members`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Args:          cmdline.Args(0, 0),
@@ -126,7 +124,7 @@ line is wrong and nothing was done, 130 when it was interrupted.`,
 	env.AddFlags(root.PersistentFlags())
 	_ = root.RegisterFlagCompletionFunc("color", cobra.FixedCompletions([]string{"auto", "always", "never"}, cobra.ShellCompDirectiveNoFileComp))
 	root.SetFlagErrorFunc(cmdline.FlagError)
-	root.Flags().Bool("version", false, "print the version") // Cobra's own would take -v.
+	root.Flags().Bool("version", false, "print the version") // Cobra's default version flag would claim the shorthand -v.
 	root.Version = newVersions().String()
 	root.SetVersionTemplate("{{.Version}}\n")
 	root.AddGroup(
@@ -145,16 +143,16 @@ func addAllCommands(root *cobra.Command, env *cmdline.Env) {
 	add(root, groupNode, newStart(), newFormat(env), certs.New(env), logfiles.New(env), newVersion(env))
 	addServices(root, env)
 	add(root, groupData, records.New(env)...)
-	add(root, groupCluster, withOtherVerbs(env, admin.New(env))...)
+	add(root, groupCluster, withExtraSubcommands(env, admin.New(env))...)
 	add(root, groupCluster, bench.New(env)...)
 }
 
-// withOtherVerbs gives nouns the verbs that do more than administer.
-func withOtherVerbs(env *cmdline.Env, commands []*cobra.Command) []*cobra.Command {
+// withExtraSubcommands adds the subcommands that are implemented outside package admin to the admin commands.
+func withExtraSubcommands(env *cmdline.Env, commands []*cobra.Command) []*cobra.Command {
 	for _, cmd := range commands {
 		switch cmd.Name() {
 		case "cluster":
-			cmdline.AddIndependent(cmd, newLocal(env)) // It starts a cluster and connects to none.
+			cmdline.AddIndependent(cmd, newLocal(env)) // 'cluster local' starts a cluster, so it takes no connection flags.
 		case "share":
 			cmd.AddCommand(records.NewShareConsume(env))
 		}

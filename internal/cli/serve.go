@@ -34,8 +34,8 @@ func services() service.Services {
 	}
 }
 
-// standAlone is a service that runs apart from a node.
-type standAlone struct {
+// standalone runs an HTTP service outside a node.
+type standalone struct {
 	service   service.Name
 	conn      *cmdline.Connection
 	listen    string
@@ -43,8 +43,8 @@ type standAlone struct {
 	noLogin   bool
 }
 
-// standAloneConnections bounds the HTTP connections of a service apart from a node.
-const standAloneConnections = 2048
+// maxStandaloneConnections limits the HTTP connections of a service that runs outside a node.
+const maxStandaloneConnections = 2048
 
 func addServices(root *cobra.Command, env *cmdline.Env) {
 	add(root, groupData, schemas.New(env))
@@ -54,8 +54,8 @@ func addServices(root *cobra.Command, env *cmdline.Env) {
 }
 
 func newService(env *cmdline.Env, d service.Definition) *cobra.Command {
-	s := standAlone{service: d.Name}
-	what := "the " + d.Title
+	s := standalone{service: d.Name}
+	title := "the " + d.Title
 	address := "localhost:0"
 	if key, ok := config.OwnKeys().Lookup(d.ListenerKey); ok {
 		address = key.Default.(string)
@@ -63,16 +63,17 @@ func newService(env *cmdline.Env, d service.Definition) *cobra.Command {
 	var log logging
 	cmd := &cobra.Command{
 		Use:   string(d.Name),
-		Short: "Run " + what + " for any Kafka cluster",
-		Long: "Run " + what + ` for any Kafka cluster. A node of 'moldau start'
-has one already.
+		Short: "Run " + title + " for any Kafka cluster",
+		Long: "Run " + title + ` for any Kafka cluster. A node started with
+'moldau start' already includes this service.
 
-If the cluster is reached with SASL, everybody logs in as a user of it and has
-that user's rights; the credentials of -X are only for the topic _schemas. If
-another schema registry writes that topic, name it in moldau.registry.url.
+If the connection to the cluster uses SASL, each HTTP client logs in as a Kafka
+user and has that user's permissions. The credentials from -X are used only for
+the topic _schemas. If another schema registry writes to that topic, set
+moldau.registry.url to its URL.
 
---override takes the keys moldau.http.*, moldau.registry.* and moldau.rest.* of a
-node, except for its listeners, and ssl.* for HTTPS.`,
+--override accepts the keys moldau.http.*, moldau.registry.* and moldau.rest.*,
+except for the listener keys. It also accepts ssl.* to configure HTTPS.`,
 		Example: fmt.Sprintf("  moldau %s -b kafka:9092\n  moldau %[1]s -b kafka:9092 --listen :8000 -o moldau.http.read.only=true", d.Name),
 		Args:    cmdline.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -84,8 +85,8 @@ node, except for its listeners, and ssl.* for HTTPS.`,
 		},
 	}
 	s.conn = cmdline.NewConnection(env, cmd)
-	cmd.Flags().StringVar(&s.listen, "listen", address, "`host:port` to serve on")
-	cmd.Flags().BoolVar(&s.noLogin, "no-login", false, "let everybody who reaches the port act with the credentials of -X")
+	cmd.Flags().StringVar(&s.listen, "listen", address, "`host:port` to listen on")
+	cmd.Flags().BoolVar(&s.noLogin, "no-login", false, "require no login: every HTTP client acts with the credentials from -X")
 	log.addFlags(cmd)
 	addOverrides(cmd, &s.overrides)
 	cmdline.Check(cmd, func([]string) error { return checkServiceOverrides(s.overrides) })
@@ -115,7 +116,7 @@ func checkServiceOverrides(overrides []string) error {
 	return nil
 }
 
-func (s *standAlone) run(ctx context.Context, logger *slog.Logger) error {
+func (s *standalone) run(ctx context.Context, logger *slog.Logger) error {
 	static, warnings, err := config.Load(config.Sources{Overrides: s.overrides})
 	for _, w := range warnings {
 		logger.Warn(string(w)) //nolint:sloglint // The warning is the message.
@@ -128,7 +129,7 @@ func (s *standAlone) run(ctx context.Context, logger *slog.Logger) error {
 		return err
 	}
 	cluster.SubjectClaim, _ = static.Get("sasl.oauthbearer.sub.claim.name")
-	server := service.Server{MaxConnections: standAloneConnections, Logger: logger}
+	server := service.Server{MaxConnections: maxStandaloneConnections, Logger: logger}
 	if err := server.Secure(static.Broker); err != nil {
 		return err
 	}
@@ -156,8 +157,9 @@ func (s *standAlone) run(ctx context.Context, logger *slog.Logger) error {
 	return nil
 }
 
-// cluster tries the way to the cluster, so that a mistake in it is told at once.
-func (s *standAlone) cluster(ctx context.Context) (service.Cluster, error) {
+// cluster returns the service's settings for connecting to the cluster. It tests the connection first, so that a
+// configuration mistake is reported at startup.
+func (s *standalone) cluster(ctx context.Context) (service.Cluster, error) {
 	client, err := s.conn.Client(ctx)
 	if err != nil {
 		return service.Cluster{}, err
@@ -171,7 +173,7 @@ func (s *standAlone) cluster(ctx context.Context) (service.Cluster, error) {
 	if err != nil {
 		return service.Cluster{}, err
 	}
-	user, proof := s.conn.WithoutLogin()
+	user, auth := s.conn.WithoutLogin()
 	cluster := service.Cluster{
 		Brokers: strings.Join(brokers, ","), Own: own,
 		User: func(context.Context, string, netip.Addr) []kgo.Opt { return user },
@@ -179,11 +181,11 @@ func (s *standAlone) cluster(ctx context.Context) (service.Cluster, error) {
 	switch {
 	case s.noLogin:
 		user = own
-	case proof == cmdline.AuthSASL:
+	case auth == cmdline.AuthSASL:
 		cluster.Mechanisms = []string{"SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", "OAUTHBEARER"}
-	case proof == cmdline.AuthCertificate:
-		return cluster, cmdline.WithHint(errors.New("everybody who reaches the port would have the rights of this certificate"),
-			"use a listener with SASL, or say that this is meant with --no-login")
+	case auth == cmdline.AuthCertificate:
+		return cluster, cmdline.WithHint(errors.New("every client that can reach the port would have the permissions of this certificate"),
+			"connect to a listener with SASL, or pass --no-login if this is intended")
 	}
 	return cluster, nil
 }

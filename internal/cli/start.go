@@ -16,8 +16,8 @@ import (
 	"moldau.dev/moldau/internal/nodehooks"
 )
 
-// shutdownTimeout bounds a clean stop. What is not flushed by then is recovered
-// at the next start.
+// shutdownTimeout limits the duration of a clean shutdown. Logs that are not flushed by then are recovered at the next
+// start.
 const shutdownTimeout = 5 * time.Minute
 
 func newStart() *cobra.Command {
@@ -29,16 +29,23 @@ func newStart() *cobra.Command {
 		Short: "Run a node",
 		Long: `Run a node: a broker, a controller, or both.
 
-Without a file the node is a cluster of one: Kafka on localhost:9092, the
-controller on localhost:9093, console, metrics and health on
-http://localhost:9080, schema registry and REST proxy on 8081 and 8082, data
-in ./moldau-data. It formats itself at its first start. With a file it takes
-Kafka's settings from it; KAFKA_* environment variables and --override go before
-the file, the last one first.
+Without a file, the node forms a single-node cluster and formats itself when it
+first starts. It uses these defaults:
 
-It logs to standard error. SIGTERM, SIGINT and SIGHUP stop it cleanly.`,
+  Kafka clients                localhost:9092
+  Controller                   localhost:9093
+  Console, metrics and health  http://localhost:9080
+  Schema registry              http://localhost:8081
+  REST proxy                   http://localhost:8082
+  Data                         ./moldau-data
+
+With a file, the node reads Kafka's settings from it. KAFKA_* environment
+variables take precedence over the file, and --override takes precedence over
+both.
+
+The node logs to standard error. SIGTERM, SIGINT and SIGHUP stop it cleanly.`,
 		Example: `  moldau start
-  moldau start --port 9192                       # another one beside it
+  moldau start --port 9192                       # a second node on the same machine
   moldau start server.properties --override log.dirs=/var/lib/moldau`,
 		Args: cmdline.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -52,19 +59,19 @@ It logs to standard error. SIGTERM, SIGINT and SIGHUP stop it cleanly.`,
 			}
 			if cmd.Flags().Changed("port") {
 				if cfg.File != "" {
-					return cmdline.Usagef("--port is for a node without a file: change listeners in %s", cfg.File)
+					return cmdline.Usagef("--port cannot be used with a configuration file: change listeners in %s", cfg.File)
 				}
-				cfg.Overrides = slices.Concat(neighbour(port), overrides)
+				cfg.Overrides = slices.Concat(portOverrides(port), overrides)
 			}
 			if err := checkOverrides(overrides); err != nil {
 				return err
 			}
-			addProcessors()
+			raiseGOMAXPROCS()
 			defer runtime.KeepAlive(cmdline.NewBallast(ballast))
 			return runNode(cmd.Context(), cfg)
 		},
 	}
-	cmd.Flags().Uint16Var(&port, "port", usualPort, "`port` for clients, for another node on this machine: its other ports and its data keep their distance")
+	cmd.Flags().Uint16Var(&port, "port", defaultPort, "client `port`; also shifts the controller and HTTP ports, and stores data in ./moldau-data-PORT")
 	log.addFlags(cmd)
 	addOverrides(cmd, &overrides)
 	return cmd
@@ -73,13 +80,13 @@ It logs to standard error. SIGTERM, SIGINT and SIGHUP stop it cleanly.`,
 // addOverrides adds the flag -o, --override to a command that reads a node's configuration.
 func addOverrides(cmd *cobra.Command, overrides *[]string) {
 	cmd.Flags().StringArrayVarP(overrides, "override", "o", nil, "set `key=value` as in server.properties (repeatable)")
-	// The flag was added above.
+	// Registration fails only for an unknown flag.
 	_ = cmd.RegisterFlagCompletionFunc("override", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 		return cmdline.CompleteKeys(slices.Concat(config.BrokerKeys().Keys(), config.OwnKeys().Keys()), "="), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 	})
 }
 
-// checkOverrides refuses what is no key=value.
+// checkOverrides returns a usage error if an override does not have the form key=value.
 func checkOverrides(overrides []string) error {
 	for _, o := range overrides {
 		if _, _, ok := config.CutSetting(o); !ok {
@@ -89,38 +96,38 @@ func checkOverrides(overrides []string) error {
 	return nil
 }
 
-// neighbour are the settings of a node whose port is not the usual one: the other ports
-// keep their distance to it, and the data has a directory of its own.
-func neighbour(port uint16) []string {
+// portOverrides returns the settings for --port. With a non-default port, the HTTP port moves by the same amount and
+// the node gets its own data directory, so that several nodes can run on one machine.
+func portOverrides(port uint16) []string {
 	settings := []string{fmt.Sprintf("listeners=PLAINTEXT://localhost:%d", port)}
-	if http := int(port) - usualPort + usualHTTP; port != usualPort && http > 0 {
+	if http := int(port) - defaultPort + defaultHTTPPort; port != defaultPort && http > 0 {
 		settings = append(settings, fmt.Sprintf("log.dirs=./moldau-data-%d", port), fmt.Sprintf("moldau.http.listener=localhost:%d", http))
 		settings = append(settings, noServicePorts()...)
 	}
 	return settings
 }
 
-// noServicePorts leave the usual ports of registry and REST proxy to the node on the usual port.
-// Others serve them under /registry/ and /rest/.
+// noServicePorts returns settings that disable the dedicated listeners of the schema registry and the REST proxy, which
+// leaves their ports to the node on the default port. The services remain available under /registry/ and /rest/.
 func noServicePorts() []string { return []string{"moldau.registry.listener=", "moldau.rest.listener="} }
 
-// addProcessors gives Go's scheduler two processors more than it takes by itself, unless
-// GOMAXPROCS says how many. The broker waits for its clients in the kernel, and for
-// the scheduler whoever does so keeps a processor for a while: without one more the broker
-// would have to wait in a dearer way. And while a processor is idle, the scheduler
-// lets those who wait for a disk keep theirs (docs/adr/0004-epoll.md). Only Linux has that.
-func addProcessors() {
+// raiseGOMAXPROCS increases GOMAXPROCS by two on Linux, unless the environment variable is set.
+//
+// The broker waits for client requests in a blocking system call, which occupies one of the scheduler's Ps for a while.
+// Without a spare P, the broker would have to use a more expensive way to wait. In addition, as long as one P is idle,
+// the scheduler lets goroutines that block on disk I/O keep their Ps. See docs/adr/0004-epoll.md.
+func raiseGOMAXPROCS() {
 	if runtime.GOOS == "linux" && os.Getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 2)
 	}
 }
 
-// ballast spaces the garbage collections of a broker with little in its heap, which
-// is most of them: with 1 MB alive Go collects after every 3 MB, nine times a second at
-// 30,000 records a second, and each time some of the requests have to wait.
+// ballast is the size in bytes of the heap ballast, which makes garbage collection less frequent. Most brokers have a
+// small heap. With 1 MB of live data, Go collects after every 3 MB of allocations. That is nine times per second at
+// 30,000 records per second, and each collection delays some requests.
 const ballast = 32 << 20
 
-// runNode runs a node until ctx ends, by SIGTERM or SIGINT, or until it fails.
+// runNode runs a node until ctx is canceled or the node fails.
 func runNode(ctx context.Context, cfg broker.Config) error {
 	node, err := broker.Start(ctx, cfg)
 	if err != nil {
@@ -128,7 +135,7 @@ func runNode(ctx context.Context, cfg broker.Config) error {
 	}
 	announce := func(state string) {
 		if err := notify(state); err != nil {
-			cfg.Logger.Warn("The service manager waits for a message that cannot be sent: check NOTIFY_SOCKET", "error", err)
+			cfg.Logger.Warn("Cannot notify the service manager: check NOTIFY_SOCKET", "error", err)
 		}
 	}
 	announce("READY=1")
@@ -138,12 +145,12 @@ func runNode(ctx context.Context, cfg broker.Config) error {
 	case <-node.Done():
 	}
 	announce("STOPPING=1")
-	began := time.Now()
+	start := time.Now()
 	shutdown, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 	defer cancel()
 	if err := node.Shutdown(shutdown); err != nil {
 		return err
 	}
-	cfg.Logger.Info("Stopped", "took", time.Since(began).Round(time.Millisecond))
+	cfg.Logger.Info("Stopped", "took", time.Since(start).Round(time.Millisecond))
 	return nil
 }

@@ -10,11 +10,10 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-// kafkaVersion is the release of Apache Kafka whose protocol, files and
-// settings this binary speaks.
+// kafkaVersion is the Apache Kafka release whose protocol, file formats and settings this binary implements.
 const kafkaVersion = "4.4"
 
-// versions are what this binary is, in JSON.
+// versions is the JSON output of 'moldau version'.
 type versions struct {
 	Moldau string `json:"moldau"`
 	Kafka  string `json:"kafka"`

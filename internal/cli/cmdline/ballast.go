@@ -2,10 +2,9 @@ package cmdline
 
 import "os"
 
-// NewBallast returns that many bytes that Go counts as alive while they are kept: it
-// collects garbage after that much at least, instead of all the time if little else
-// is alive. They are never touched, and so take address space but no memory. GOGC and
-// GOMEMLIMIT are obeyed instead: then it returns none.
+// NewBallast allocates a heap ballast of size bytes. While the caller keeps the ballast alive, garbage collection runs
+// less often in a program with a small heap. The bytes are never touched, so they use address space but no physical
+// memory. NewBallast returns nil if GOGC or GOMEMLIMIT is set.
 func NewBallast(size int) []byte {
 	if os.Getenv("GOGC") != "" || os.Getenv("GOMEMLIMIT") != "" {
 		return nil

@@ -1,6 +1,6 @@
 package cmdline
 
-// color is an ANSI code; colours mean the same everywhere.
+// color is an ANSI SGR code. Each color has the same meaning in all commands.
 type color string
 
 const (
@@ -21,21 +21,21 @@ func paint(on bool, c color, s string) string {
 
 func (e *Env) paintErr(c color, s string) string { return paint(e.ErrColored(), c, s) }
 
-// Bold paints what stands out, for standard output, and like all of these only if
-// it takes colours.
+// Bold returns s in bold, for emphasis. Like the other color methods, it returns s unchanged if colors are disabled for
+// standard output.
 func (e *Env) Bold(s string) string { return paint(e.Colored(), bold, s) }
 
-// Faint paints what matters less.
+// Faint returns s dimmed, for less important text.
 func (e *Env) Faint(s string) string { return paint(e.Colored(), faint, s) }
 
-// Good paints what is well.
+// Good returns s in green, for a healthy state.
 func (e *Env) Good(s string) string { return paint(e.Colored(), green, s) }
 
-// Warn paints what needs a look.
+// Warn returns s in yellow, for a state that needs attention.
 func (e *Env) Warn(s string) string { return paint(e.Colored(), yellow, s) }
 
-// Bad paints what is wrong.
+// Bad returns s in red, for an error.
 func (e *Env) Bad(s string) string { return paint(e.Colored(), red, s) }
 
-// Key paints a name.
+// Key returns s in cyan, for a name or key.
 func (e *Env) Key(s string) string { return paint(e.Colored(), cyan, s) }

@@ -12,10 +12,10 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// completionTimeout bounds what a press of the tab key may take.
+// completionTimeout limits the time that shell completion waits for the cluster.
 const completionTimeout = 3 * time.Second
 
-// CompleteTopics completes names of topics, each once.
+// CompleteTopics completes topic names that are not yet among the arguments.
 func (c *Connection) CompleteTopics(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	return c.complete(args, func(ctx context.Context, admin *kadm.Client) ([]string, error) {
 		topics, err := admin.ListTopics(ctx)
@@ -23,7 +23,7 @@ func (c *Connection) CompleteTopics(_ *cobra.Command, args []string, _ string) (
 	})
 }
 
-// CompleteGroups completes names of groups, each once.
+// CompleteGroups completes group IDs that are not yet among the arguments.
 func (c *Connection) CompleteGroups(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	return c.complete(args, func(ctx context.Context, admin *kadm.Client) ([]string, error) {
 		groups, err := admin.ListGroups(ctx)
@@ -31,7 +31,7 @@ func (c *Connection) CompleteGroups(_ *cobra.Command, args []string, _ string) (
 	})
 }
 
-// CompleteTransactions completes transactional ids, each once.
+// CompleteTransactions completes transactional IDs that are not yet among the arguments.
 func (c *Connection) CompleteTransactions(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	return c.complete(args, func(ctx context.Context, admin *kadm.Client) ([]string, error) {
 		listed, err := admin.ListTransactions(ctx, nil, nil)
@@ -39,8 +39,8 @@ func (c *Connection) CompleteTransactions(_ *cobra.Command, args []string, _ str
 	})
 }
 
-// CompleteKeys completes configuration keys, each with an end such as "=" and with
-// what it does.
+// CompleteKeys returns shell completions for configuration keys. Each key is followed by the suffix end, such as "=",
+// and by the first sentence of its documentation.
 func CompleteKeys(keys []config.Key, end string) []string {
 	var names []string
 	for _, k := range keys {
@@ -52,7 +52,7 @@ func CompleteKeys(keys []config.Key, end string) []string {
 	return names
 }
 
-// CompleteBrokers completes ids of brokers, each once.
+// CompleteBrokers completes broker IDs that are not yet among the arguments.
 func (c *Connection) CompleteBrokers(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	return c.complete(args, func(ctx context.Context, admin *kadm.Client) ([]string, error) {
 		brokers, err := admin.ListBrokers(ctx)
@@ -64,8 +64,8 @@ func (c *Connection) CompleteBrokers(_ *cobra.Command, args []string, _ string) 
 	})
 }
 
-// Complete completes what list gives, without those of taken. Whatever fails,
-// or takes too long, completes nothing: the person is in the middle of a line.
+// complete returns the names from list that are not in taken. After an error or a timeout it silently returns no
+// completions, because a message would disturb the line that the user is typing.
 func (c *Connection) complete(taken []string, list func(context.Context, *kadm.Client) ([]string, error)) ([]string, cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(context.Background(), completionTimeout)
 	defer cancel()
@@ -84,5 +84,5 @@ func (c *Connection) complete(taken []string, list func(context.Context, *kadm.C
 
 // CompleteFlag registers the shell completion of a flag that has already been added to cmd.
 func (e *Env) CompleteFlag(cmd *cobra.Command, name string, complete cobra.CompletionFunc) {
-	_ = cmd.RegisterFlagCompletionFunc(name, complete) // It fails only if the flag does not exist.
+	_ = cmd.RegisterFlagCompletionFunc(name, complete) // Registration fails only if the flag does not exist.
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Confirmation is the flag -y, --yes of a command that destroys something.
+// Confirmation implements the prompt and the flag -y, --yes of a destructive command.
 type Confirmation struct {
 	env *Env
 	yes bool
@@ -20,33 +20,32 @@ type Confirmation struct {
 // NewConfirmation adds -y, --yes to a command.
 func NewConfirmation(env *Env, cmd *cobra.Command) *Confirmation {
 	c := &Confirmation{env: env}
-	cmd.Flags().BoolVarP(&c.yes, "yes", "y", false, "do it without asking")
+	cmd.Flags().BoolVarP(&c.yes, "yes", "y", false, "do not ask for confirmation")
 	return c
 }
 
-// errDeclined says that the person answered no.
+// errDeclined indicates that the user answered no.
 var errDeclined = errors.New("nothing done")
 
-// Ask asks a question at the terminal and returns nil for yes. Without a
-// terminal nobody can answer, and it is an error of usage to leave out -y. When
-// ctx ends, so does the question.
+// Ask prompts the user for confirmation and returns nil if the user agrees or -y was given. Without a terminal and
+// without -y, it returns a usage error. If ctx is canceled first, it returns the context's error.
 func (c *Confirmation) Ask(ctx context.Context, format string, args ...any) error {
 	if c.yes {
 		return nil
 	}
-	question := fmt.Sprintf(format, args...)
+	prompt := fmt.Sprintf(format, args...)
 	if !c.env.InIsTerminal() || !c.env.ErrIsTerminal() {
-		return WithHint(Usagef("%s There is no terminal to ask at", question), "add -y to do it without asking, or --dry-run to see what would be done")
+		return WithHint(Usagef("%s Cannot ask for confirmation without a terminal", prompt), "add -y to skip the confirmation, or --dry-run to see what would be done")
 	}
-	if _, err := fmt.Fprintf(c.env.Err, "%s [y/N] ", question); err != nil {
+	if _, err := fmt.Fprintf(c.env.Err, "%s [y/N] ", prompt); err != nil {
 		return err
 	}
-	answered := make(chan error, 1)
-	// Nothing interrupts a read of a terminal: where ctx ends first, the goroutine
-	// ends with the process, which does not wait for a person who said no by ^C.
-	go func() { answered <- answer(c.env.In) }()
+	done := make(chan error, 1)
+	// A read from a terminal cannot be interrupted. If ctx is canceled first, for example by Ctrl-C, the goroutine
+	// remains until the process exits.
+	go func() { done <- readConfirmation(c.env.In) }()
 	select {
-	case err := <-answered:
+	case err := <-done:
 		return err
 	case <-ctx.Done():
 		c.env.Notef("")
@@ -54,7 +53,7 @@ func (c *Confirmation) Ask(ctx context.Context, format string, args ...any) erro
 	}
 }
 
-func answer(r io.Reader) error {
+func readConfirmation(r io.Reader) error {
 	line, err := bufio.NewReader(r).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err

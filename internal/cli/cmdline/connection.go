@@ -17,65 +17,61 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// BrokersVariable is the environment variable that names brokers where neither
-// -b nor bootstrap.servers does.
+// BrokersVariable is the environment variable that lists the bootstrap servers if neither -b nor bootstrap.servers is
+// set.
 const BrokersVariable = "MOLDAU_BROKERS"
 
-// ConfigVariable is the environment variable that names a properties file where
-// --command-config does not.
+// ConfigVariable is the environment variable that names the properties file if --command-config is not set.
 const ConfigVariable = "MOLDAU_CONFIG"
 
-// defaultBrokers is where a node started without settings listens.
+// defaultBrokers is the address of a node with the default configuration.
 const defaultBrokers = "localhost:9092"
 
-// softwareName and softwareVersion are how the command line introduces itself to
-// brokers (KIP-511).
+// softwareName and softwareVersion identify the command line to brokers in ApiVersions requests (KIP-511).
 const softwareName, softwareVersion = "moldau-cli", "1"
 
-// Connection is how a command reaches a cluster: its flags, and the clients they
-// make. It belongs to one command and its children.
+// Connection holds the connection flags of a command and its subcommands, and creates Kafka clients from them.
 type Connection struct {
 	env        *Env
 	brokers    []string
 	file       string
 	pairs      []string
-	registry   string // The flag of NewRegistry.
+	registry   string // registry is the value of --registry, which NewRegistry adds.
 	verbosity  int
 	properties func() []Property
-	fileValues map[string]string // All properties of the file, once readFile has run.
+	fileValues map[string]string // fileValues holds all properties of the file after readFile has run.
 
-	// What the properties say, resolved once, by settings.
+	// resolved caches the result of the settings method.
 	resolved *settings
 	dials    dials
 }
 
-// settings are the client properties of a Connection, after their defaults.
+// settings holds the parsed client properties of a Connection, with defaults applied.
 type settings struct {
 	seeds          []string
 	clientID       string
-	requestTimeout time.Duration // One request and its answer.
-	apiTimeout     time.Duration // An operation with all its retries.
+	requestTimeout time.Duration // requestTimeout limits one request and its response.
+	apiTimeout     time.Duration // apiTimeout limits an operation, including its retries.
 	dialTimeout    time.Duration
-	tls            func(host string) *tls.Config // Nil speaks plain text.
+	tls            func(host string) *tls.Config // tls is nil for plaintext connections.
 	security       security
 	more           []kgo.Opt
-	values         map[string]string // The properties as they were given.
+	values         map[string]string // values holds the unparsed properties.
 }
 
-// NewConnection adds the flags that name a cluster to a command; its children
-// inherit them. Further properties are those only this command knows, such as a
-// producer's.
-func NewConnection(env *Env, cmd *cobra.Command, further ...Property) *Connection {
+// NewConnection adds the connection flags to cmd and its subcommands. The extra properties are client properties that
+// only this command accepts, such as those of a producer.
+func NewConnection(env *Env, cmd *cobra.Command, extra ...Property) *Connection {
 	// Every command has a Connection, but only one command runs. The list is therefore built on first use.
 	c := &Connection{env: env, properties: sync.OnceValue(func() []Property {
-		return slices.Concat(clientProperties(), securityProperties(), loginProperties(), registryProperties(), further)
+		return slices.Concat(clientProperties(), securityProperties(), loginProperties(), registryProperties(), extra)
 	})}
 	flags := cmd.PersistentFlags()
 	flags.StringSliceVarP(&c.brokers, "brokers", "b", nil,
-		"`host:port` of one or more brokers, with commas between (default "+defaultBrokers+", or what $"+BrokersVariable+" says)")
-	flags.StringArrayVarP(&c.pairs, "property", "X", nil, "set a client property by Kafka's name, as `key=value` (repeatable; -X list lists them)")
-	flags.StringVar(&c.file, "command-config", "", "properties `file` with client properties by Kafka's names; -X goes before it (default what $"+ConfigVariable+" says)")
-	flags.CountVarP(&c.verbosity, "verbose", "v", "tell on standard error what the client does; -vv tells all of it")
+		"bootstrap servers, as comma-separated `host:port` (default $"+BrokersVariable+", or "+defaultBrokers+")")
+	flags.StringArrayVarP(&c.pairs, "property", "X", nil, "set a Kafka client property, as `key=value` (repeatable; -X list shows all)")
+	flags.StringVar(&c.file, "command-config", "", "`file` with Kafka client properties; -X takes precedence (default $"+ConfigVariable+")"+ConfigVariable+" says)")
+	flags.CountVarP(&c.verbosity, "verbose", "v", "log the client's activity to standard error; -vv adds debug output")
 	cmd.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		env.root, env.conn = cmd.Root(), c
 		if slices.Contains(c.pairs, "list") {
@@ -94,7 +90,7 @@ func NewConnection(env *Env, cmd *cobra.Command, further ...Property) *Connectio
 	return c
 }
 
-// list is -X list: it prints the properties in place of what the command does.
+// list implements -X list. It prints the supported properties and returns ErrDone, so that the command does not run.
 func (c *Connection) list() error {
 	table := NewTable(c.env, "PROPERTY", "~MEANING")
 	for _, p := range slices.SortedFunc(slices.Values(c.properties()), func(a, b Property) int { return strings.Compare(a.Name, b.Name) }) {
@@ -106,7 +102,7 @@ func (c *Connection) list() error {
 	return ErrDone
 }
 
-// Brokers are the addresses that the command was given, or the default ones.
+// Brokers returns the bootstrap servers of the command.
 func (c *Connection) Brokers() ([]string, error) {
 	s, err := c.settings()
 	if err != nil {
@@ -115,7 +111,7 @@ func (c *Connection) Brokers() ([]string, error) {
 	return s.seeds, nil
 }
 
-// RequestTimeout is request.timeout.ms.
+// RequestTimeout returns the value of request.timeout.ms.
 func (c *Connection) RequestTimeout() (time.Duration, error) {
 	s, err := c.settings()
 	if err != nil {
@@ -124,8 +120,7 @@ func (c *Connection) RequestTimeout() (time.Duration, error) {
 	return s.requestTimeout, nil
 }
 
-// Options are the options of a client of the cluster. Options that a command
-// adds behind them go before them.
+// Options returns the options for a client of the cluster. Options that the caller appends take precedence.
 func (c *Connection) Options() ([]kgo.Opt, error) {
 	s, err := c.settings()
 	if err != nil {
@@ -134,26 +129,27 @@ func (c *Connection) Options() ([]kgo.Opt, error) {
 	return slices.Concat(c.transport(s), s.security.options(), s.more), nil
 }
 
-// Proof is how a client shows who it is.
-type Proof int
+// AuthMethod is the method by which a client authenticates.
+type AuthMethod int
 
-// The proofs.
+// These are the authentication methods.
 const (
-	NoProof Proof = iota
+	AuthNone AuthMethod = iota
 	AuthSASL
 	AuthCertificate
 )
 
-// WithoutLogin gives Options, which has succeeded, without the credentials of SASL, for clients
-// that bring their own. A certificate stays.
-func (c *Connection) WithoutLogin() ([]kgo.Opt, Proof) {
-	s, proof := c.resolved, NoProof
+// WithoutLogin returns the client options without the SASL credentials, for clients that supply their own, and the
+// configured authentication method. A client certificate stays in the options. Call it only after Options has
+// succeeded.
+func (c *Connection) WithoutLogin() ([]kgo.Opt, AuthMethod) {
+	s, auth := c.resolved, AuthNone
 	if strings.HasPrefix(s.security.protocol, "SASL") {
-		proof = AuthSASL
+		auth = AuthSASL
 	} else if s.tls != nil && len(s.tls("").Certificates) > 0 {
-		proof = AuthCertificate
+		auth = AuthCertificate
 	}
-	return slices.Concat(c.transport(s), s.more), proof
+	return slices.Concat(c.transport(s), s.more), auth
 }
 
 func (c *Connection) transport(s *settings) []kgo.Opt {
@@ -164,7 +160,7 @@ func (c *Connection) transport(s *settings) []kgo.Opt {
 		kgo.DisableClientMetrics(),
 		kgo.RequestTimeoutOverhead(s.requestTimeout),
 		kgo.RetryTimeout(s.apiTimeout),
-		// A command lives for moments and acts on what it has just changed.
+		// Commands are short-lived and often use what they have just changed, so allow frequent metadata refreshes.
 		kgo.MetadataMinAge(250 * time.Millisecond),
 		kgo.Dialer(c.dials.dialer(s)),
 	}
@@ -174,10 +170,10 @@ func (c *Connection) transport(s *settings) []kgo.Opt {
 	return opts
 }
 
-// Dialer is that of Options, which has succeeded.
+// Dialer returns the dial function of the connection's clients. Call it only after Options has succeeded.
 func (c *Connection) Dialer() dialContext { return c.dials.dialer(c.resolved) }
 
-// Logger is where clients log, as -v says; nil for nowhere.
+// Logger returns the client logger for the level that -v selects, or nil without -v.
 func (c *Connection) Logger() kgo.Logger {
 	switch {
 	case c.verbosity >= 2:
@@ -189,8 +185,8 @@ func (c *Connection) Logger() kgo.Logger {
 	}
 }
 
-// Client makes a client and asks a broker for its metadata, so that an error
-// about the connection comes first and is this function's. The caller closes it.
+// Client creates a client and sends a Metadata request, so that connection errors are reported here with a hint. The
+// caller must close the client.
 func (c *Connection) Client(ctx context.Context, more ...kgo.Opt) (*kgo.Client, error) {
 	opts, err := c.Options()
 	if err != nil {
@@ -211,8 +207,8 @@ func (c *Connection) Client(ctx context.Context, more ...kgo.Opt) (*kgo.Client, 
 	return client, nil
 }
 
-// Direct makes a client for one node that the cluster has named, such as a controller, with
-// what else the person said of the connection. The caller closes it.
+// Direct creates a client for a single node, such as a controller, with the other settings of the connection. The
+// caller must close the client.
 func (c *Connection) Direct(address string) (*kgo.Client, error) {
 	opts, err := c.Options()
 	if err != nil {
@@ -221,13 +217,15 @@ func (c *Connection) Direct(address string) (*kgo.Client, error) {
 	return kgo.NewClient(append(opts, kgo.SeedBrokers(address))...)
 }
 
-// ping asks a broker for its metadata. An HTTP server would wait for the end of a line
-// as long as the client for an answer: where there is none, it is asked in its language. A node
-// that starts takes connections, too, and answers when it is ready: the person is told meanwhile.
+// ping sends a Metadata request to a bootstrap server.
+//
+// An HTTP server does not respond to that request, because it waits for the end of a line. After httpProbeDelay, ping
+// therefore checks whether the server speaks HTTP. A starting node also accepts connections and responds only when it
+// is ready, so ping prints a note after slowResponseDelay.
 func (c *Connection) ping(ctx context.Context, client *kgo.Client) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	probe := time.AfterFunc(silence, func() {
+	probe := time.AfterFunc(httpProbeDelay, func() {
 		for _, seed := range c.resolved.seeds {
 			if c.resolved.tls == nil && speaksHTTP(ctx, seed) {
 				cancel(&httpError{seed})
@@ -235,93 +233,94 @@ func (c *Connection) ping(ctx context.Context, client *kgo.Client) error {
 		}
 	})
 	defer probe.Stop()
-	// The client waits for a connection's first answer whatever becomes of ctx: closing
-	// it, as the caller does after an error, ends that.
-	answer := make(chan error, 1)
-	go func() { answer <- client.Ping(ctx) }()
-	long := time.After(longSilence)
+	// The client ignores ctx while it waits for the first response on a connection. The goroutine ends when the caller
+	// closes the client after an error.
+	resp := make(chan error, 1)
+	go func() { resp <- client.Ping(ctx) }()
+	slow := time.After(slowResponseDelay)
 	for {
 		select {
-		case err := <-answer:
-			if closed := (*kgo.ErrFirstReadEOF)(nil); errors.As(err, &closed) && atController(ctx, client) {
+		case err := <-resp:
+			if closed := (*kgo.ErrFirstReadEOF)(nil); errors.As(err, &closed) && isController(ctx, client) {
 				return &controllerError{strings.Join(c.resolved.seeds, ",")}
 			}
 			return err
-		case <-long:
-			c.env.Notef("moldau: no answer from %s yet. A node that starts may wait for a majority of the controllers: its log and /readyz say so", c.address())
+		case <-slow:
+			c.env.Notef("moldau: no response from %s yet. A starting node may be waiting for a majority of the controllers: check its log and /readyz", c.address())
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
 }
 
-// controllerError says that controllers listen where a broker should: they close the connection
-// of whoever asks them for metadata.
+// controllerError indicates that the bootstrap address is a controller listener. A controller closes the connection
+// when it receives a Metadata request.
 type controllerError struct{ address string }
 
 func (e *controllerError) Error() string {
 	return e.address + " is a controller's listener, not a broker's"
 }
 
-// atController asks the first addresses what they serve.
-func atController(ctx context.Context, client *kgo.Client) bool {
+// isController reports whether the first bootstrap server that responds is a controller, which does not support
+// Metadata requests.
+func isController(ctx context.Context, client *kgo.Client) bool {
 	for _, seed := range client.SeedBrokers() {
-		answer, err := seed.Request(ctx, introduction())
-		if versions, ok := answer.(*kmsg.ApiVersionsResponse); err == nil && ok && len(versions.ApiKeys) > 0 {
+		resp, err := seed.Request(ctx, newAPIVersionsRequest())
+		if versions, ok := resp.(*kmsg.ApiVersionsResponse); err == nil && ok && len(versions.ApiKeys) > 0 {
 			return !slices.ContainsFunc(versions.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == int16(kmsg.Metadata) })
 		}
 	}
 	return false
 }
 
-// introduction asks a broker what it serves. Without a name it would not be valid, and count as an
-// error there.
-func introduction() kmsg.Request {
-	who := kmsg.NewPtrApiVersionsRequest()
-	who.ClientSoftwareName, who.ClientSoftwareVersion = softwareName, softwareVersion
-	return who
+// newAPIVersionsRequest returns an ApiVersions request with the client's software name. A broker would count a request
+// without the name as an error.
+func newAPIVersionsRequest() kmsg.Request {
+	req := kmsg.NewPtrApiVersionsRequest()
+	req.ClientSoftwareName, req.ClientSoftwareVersion = softwareName, softwareVersion
+	return req
 }
 
-// silence is how long a broker may take for its first answer before it may be none, longSilence
-// before a person wonders.
-const silence, longSilence = time.Second, 3 * time.Second
+// httpProbeDelay is the time without a first response after which the client checks for an HTTP server.
+// slowResponseDelay is the time after which it notifies the user.
+const httpProbeDelay, slowResponseDelay = time.Second, 3 * time.Second
 
-// httpError says that an HTTP server listens where a broker should.
+// httpError indicates that the bootstrap address belongs to an HTTP server.
 type httpError struct{ address string }
 
 func (e *httpError) Error() string { return e.address + " speaks HTTP, not Kafka's protocol" }
 
 func speaksHTTP(ctx context.Context, address string) bool {
-	ctx, cancel := context.WithTimeout(ctx, silence)
+	ctx, cancel := context.WithTimeout(ctx, httpProbeDelay)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return false
 	}
-	defer func() { _ = conn.Close() }() // Only asked.
+	defer func() { _ = conn.Close() }() // The connection is only a probe, so a close error does not matter.
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	const greeting = "HTTP/"
-	answer := make([]byte, len(greeting))
-	_, _ = io.WriteString(conn, "HEAD / HTTP/1.0\r\n\r\n") // The read tells.
-	_, err = io.ReadFull(conn, answer)
-	return err == nil && string(answer) == greeting
+	resp := make([]byte, len(greeting))
+	_, _ = io.WriteString(conn, "HEAD / HTTP/1.0\r\n\r\n") // If the write fails, the following read fails too.
+	_, err = io.ReadFull(conn, resp)
+	return err == nil && string(resp) == greeting
 }
 
-// reachAdvertised asks a broker at the address that it advertises: if none of the
-// first ones can be reached there, the client would try for a minute.
+// reachAdvertised checks that at least one of the first few brokers is reachable at its advertised address. Without
+// this check, the client would retry for a minute before it fails.
 func reachAdvertised(ctx context.Context, client *kgo.Client) error {
-	const enough = 3
+	const maxBrokers = 3
 	brokers := client.DiscoveredBrokers()
 	var err error
-	for _, broker := range brokers[:min(enough, len(brokers))] {
-		if _, err = broker.Request(ctx, introduction()); err == nil {
+	for _, broker := range brokers[:min(maxBrokers, len(brokers))] {
+		if _, err = broker.Request(ctx, newAPIVersionsRequest()); err == nil {
 			return nil
 		}
 	}
 	return err
 }
 
-// Admin makes a client for administration. The caller closes it.
+// Admin creates an admin client. The caller must close it.
 func (c *Connection) Admin(ctx context.Context, more ...kgo.Opt) (*kadm.Client, error) {
 	client, err := c.Client(ctx, more...)
 	if err != nil {
@@ -332,7 +331,7 @@ func (c *Connection) Admin(ctx context.Context, more ...kgo.Opt) (*kadm.Client, 
 	return admin, nil
 }
 
-// settings resolves the properties once.
+// settings parses the client properties on the first call and returns the result.
 func (c *Connection) settings() (*settings, error) {
 	if c.resolved != nil {
 		return c.resolved, nil
@@ -352,7 +351,7 @@ func (c *Connection) settings() (*settings, error) {
 		c.env.Notef("bootstrap servers: %s", list)
 	}
 	for seed := range strings.SplitSeq(list, ",") {
-		if _, address, ok := strings.Cut(seed, "://"); ok { // As in listeners; Java's clients take that, too.
+		if _, address, ok := strings.Cut(seed, "://"); ok { // Accept a listener prefix such as PLAINTEXT://, as the Java clients do.
 			seed = strings.TrimSuffix(address, "/")
 		}
 		c.checkSeed(seed)
@@ -368,12 +367,12 @@ func (c *Connection) settings() (*settings, error) {
 	return s, nil
 }
 
-// checkSeed tells of a host that stands for all addresses of a machine. A connection to it ends
-// up on this one, as far as the system lets it.
+// checkSeed prints a warning if a bootstrap server is a wildcard address such as 0.0.0.0. On most systems, a connection
+// to that address reaches the local machine.
 func (c *Connection) checkSeed(seed string) {
 	host, port, err := net.SplitHostPort(seed)
 	if ip := net.ParseIP(host); err == nil && (host == "" || ip != nil && ip.IsUnspecified()) {
-		c.env.Notef("%s is where a broker listens, and no address to connect to: localhost:%s is this machine", seed, port)
+		c.env.Notef("%s is a wildcard listen address, not an address to connect to: use localhost:%s for this machine", seed, port)
 	}
 }
 
@@ -413,7 +412,7 @@ func (c *Connection) propertyNames() []string {
 	return names
 }
 
-// listing names the properties, for messages.
+// listing returns a phrase for error messages that lists the supported properties.
 func (c *Connection) listing() string {
 	return "the properties are " + strings.Join(c.propertyNames(), ", ")
 }

@@ -30,7 +30,7 @@ import (
 	"moldau.dev/moldau/internal/base/bubble"
 )
 
-// connect parses flags as a command does and gives its Connection.
+// connect parses connection flags and returns the resulting Connection.
 func connect(t *testing.T, args ...string) *Connection {
 	t.Helper()
 	env := testEnv(new(bytes.Buffer))
@@ -42,7 +42,7 @@ func connect(t *testing.T, args ...string) *Connection {
 	return c
 }
 
-// testEnv is an Env without a terminal and without variables, whose clock stands.
+// testEnv returns an Env with a fixed clock, no terminal and no environment variables.
 func testEnv(out io.Writer) *Env {
 	return &Env{
 		In: strings.NewReader(""), Out: out, Err: io.Discard, Getenv: func(string) string { return "" },
@@ -50,7 +50,7 @@ func testEnv(out io.Writer) *Env {
 	}
 }
 
-// serve answers every connection with serve until the test ends.
+// serve handles each connection of listener with the given function until the test ends.
 func serve(t *testing.T, listener net.Listener, err error, serve func(net.Conn)) (address string) {
 	t.Helper()
 	if err != nil {
@@ -75,7 +75,7 @@ func serve(t *testing.T, listener net.Listener, err error, serve func(net.Conn))
 	return listener.Addr().String()
 }
 
-// certificate makes a key and a certificate for 127.0.0.1, as PEM.
+// certificate returns a PEM-encoded key and self-signed certificate for 127.0.0.1.
 func certificate(t *testing.T) (key, cert []byte) {
 	t.Helper()
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -98,7 +98,7 @@ func certificate(t *testing.T) (key, cert []byte) {
 	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: encoded}), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
-// tlsListener listens with TLS; its certificate is in the file.
+// tlsListener returns a TLS listener and the path of its certificate.
 func tlsListener(t *testing.T) (listener net.Listener, file string, err error) {
 	t.Helper()
 	key, cert := certificate(t)
@@ -114,20 +114,20 @@ func tlsListener(t *testing.T) (listener net.Listener, file string, err error) {
 	return listener, file, err
 }
 
-// drain reads what comes until the client gives up.
+// drain discards input until the client closes the connection.
 func drain(conn net.Conn) { _, _ = io.Copy(io.Discard, conn) }
 
-// read reads something.
+// read waits for data from the client and discards it.
 func read(conn net.Conn) { _, _ = conn.Read(make([]byte, 1024)) }
 
-func TestErrorsNameCauseAndHint(t *testing.T) {
+func TestConnectionErrorsHaveCauseAndHint(t *testing.T) {
 	plain := func(f func(net.Conn)) string {
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
 		return serve(t, listener, err, f)
 	}
 	listener, _, err := tlsListener(t)
 	encrypted := serve(t, listener, err, read)
-	// What an SSL engine answers to what is no handshake.
+	// This server responds with a TLS alert, as Java's SSLEngine does when it receives plaintext.
 	alerting := plain(func(conn net.Conn) {
 		read(conn)
 		_, _ = conn.Write([]byte{21, 3, 3, 0, 2, 2, 10})
@@ -137,7 +137,7 @@ func TestErrorsNameCauseAndHint(t *testing.T) {
 	web := plain(func(conn net.Conn) {
 		read(conn)
 		_, _ = io.WriteString(conn, "HTTP/1.1 400 Bad Request\r\n\r\n")
-		drain(conn) // To close with bytes unread would reset what was written.
+		drain(conn) // Closing with unread data would reset the connection and discard the response.
 	})
 	silent := plain(drain)
 	for _, test := range []struct {
@@ -145,33 +145,33 @@ func TestErrorsNameCauseAndHint(t *testing.T) {
 		flags         []string
 		want, hint    string
 	}{
-		{"refused", "127.0.0.1:1", nil, "cannot reach 127.0.0.1:1: connection refused", "'moldau start' runs one"},
-		{"TLS there, silent about it", encrypted, nil, "closed the connection", "TLS or SASL"},
-		{"TLS there", alerting, nil, " speaks TLS, and this connection is plain text", "security.protocol=SSL"},
-		{"HTTP there", web, nil, " speaks HTTP, not Kafka's protocol", "port of a Kafka listener"},
-		{"nobody trusted", encrypted, []string{"-X", "security.protocol=SSL"}, "nobody this machine trusts", "ssl.truststore.location"},
-		{"no TLS there", web, []string{"-X", "security.protocol=SSL"}, "no TLS endpoint", ""},
-		{"closed at once", closing, nil, "closed the connection", "TLS or SASL"},
-		{"silent", silent, []string{"-X", "request.timeout.ms=100"}, "gave no answer in time", "request.timeout.ms"},
+		{"refused", "127.0.0.1:1", nil, "cannot reach 127.0.0.1:1: connection refused", "Start one with 'moldau start'"},
+		{"TLS server closes without an alert", encrypted, nil, "closed the connection", "TLS or SASL"},
+		{"TLS server sends an alert", alerting, nil, " speaks TLS, and this connection is plain text", "security.protocol=SSL"},
+		{"HTTP server", web, nil, " speaks HTTP, not Kafka's protocol", "port of a Kafka listener"},
+		{"untrusted certificate", encrypted, []string{"-X", "security.protocol=SSL"}, "not signed by a trusted CA", "ssl.truststore.location"},
+		{"server without TLS", web, []string{"-X", "security.protocol=SSL"}, "not a TLS endpoint", ""},
+		{"server closes immediately", closing, nil, "closed the connection", "TLS or SASL"},
+		{"silent", silent, []string{"-X", "request.timeout.ms=100"}, "did not respond in time", "request.timeout.ms"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			client, err := connect(t, append(test.flags, "-b", test.address)...).Client(t.Context())
 			if err == nil {
 				client.Close()
-				t.Fatal("no error")
+				t.Fatal("got no error")
 			}
 			hint, _ := Hint(err)
 			if !strings.Contains(err.Error(), test.want) || !strings.Contains(hint, test.hint) {
 				t.Errorf("got %q\nhint %q\nwant %q\nhint %q", err, hint, test.want, test.hint)
 			}
 			if ExitCode(err) != ExitFailure {
-				t.Errorf("exit code %d", ExitCode(err))
+				t.Errorf("got exit code %d, want ExitFailure", ExitCode(err))
 			}
 		})
 	}
 }
 
-func TestSilenceIsToldLongBeforeTheTimeout(t *testing.T) {
+func TestSlowResponseIsReportedBeforeTimeout(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, notes := connect(t, "-b", "127.0.0.1:1", "-X", "security.protocol=SSL"), new(bytes.Buffer)
 		c.env.Err = notes
@@ -183,8 +183,8 @@ func TestSilenceIsToldLongBeforeTheTimeout(t *testing.T) {
 			context.AfterFunc(ctx, func() { _ = theirs.Close() })
 			return ours, nil
 		}))
-		if err == nil || strings.Count(notes.String(), "no answer from 127.0.0.1:1 yet") != 1 {
-			t.Errorf("%v, after the notes %q", err, notes)
+		if err == nil || strings.Count(notes.String(), "no response from 127.0.0.1:1 yet") != 1 {
+			t.Errorf("got error %v and notes %q, want an error and one note about the slow response", err, notes)
 		}
 	})
 }
@@ -192,10 +192,10 @@ func TestSilenceIsToldLongBeforeTheTimeout(t *testing.T) {
 func TestDialCauses(t *testing.T) {
 	dial := func(err error) error { return &net.OpError{Op: "dial", Err: err} }
 	for want, err := range map[string]error{
-		"no such host":                        dial(&net.DNSError{Err: "no such host", Name: "kafka", IsNotFound: true}),
-		"connection refused":                  dial(os.NewSyscallError("connect", syscall.ECONNREFUSED)),
-		"no answer to the attempt to connect": dial(os.ErrDeadlineExceeded),
-		"dial: something else":                dial(errors.New("something else")),
+		"no such host":         dial(&net.DNSError{Err: "no such host", Name: "kafka", IsNotFound: true}),
+		"connection refused":   dial(os.NewSyscallError("connect", syscall.ECONNREFUSED)),
+		"connection timed out": dial(os.ErrDeadlineExceeded),
+		"dial: something else": dial(errors.New("something else")),
 	} {
 		if got := dialCause(err); got != want {
 			t.Errorf("%v: got %q, want %q", err, got, want)
@@ -203,35 +203,35 @@ func TestDialCauses(t *testing.T) {
 	}
 }
 
-func TestAddressesThatBrokersAdvertise(t *testing.T) {
+func TestUnreachableAdvertisedAddressHasHint(t *testing.T) {
 	c := connect(t, "-b", "cluster.example:9092")
 	if _, err := c.Options(); err != nil {
 		t.Fatal(err)
 	}
 	refused := &net.OpError{Op: "dial", Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
-	c.dials.note("cluster.example:9092", nil)
-	c.dials.note("kafka:29092", refused)
+	c.dials.record("cluster.example:9092", nil)
+	c.dials.record("kafka:29092", refused)
 	err := c.Explain(refused)
 	hint, _ := Hint(err)
-	if err.Error() != "cannot reach kafka:29092: connection refused" || !strings.Contains(hint, "cluster.example:9092 answered") || !strings.Contains(hint, "advertised.listeners") {
+	if err.Error() != "cannot reach kafka:29092: connection refused" || !strings.Contains(hint, "cluster.example:9092 responded") || !strings.Contains(hint, "advertised.listeners") {
 		t.Errorf("got %q, hint %q", err, hint)
 	}
 }
 
-func TestTLSIsSpoken(t *testing.T) {
+func TestTLSConnection(t *testing.T) {
 	listener, file, err := tlsListener(t)
-	heard := make(chan int, 16)
+	received := make(chan int, 16)
 	address := serve(t, listener, err, func(conn net.Conn) {
 		n, err := conn.Read(make([]byte, 1024))
 		if err != nil {
 			n = 0
 		}
-		heard <- n
+		received <- n
 	})
 	for name, flags := range map[string][]string{
-		"the right name":         {"-b", address},
-		"any name":               {"-b", strings.Replace(address, "127.0.0.1", "localhost", 1), "-X", "ssl.endpoint.identification.algorithm="},
-		"the certificate inline": {"-b", address},
+		"matching host name":              {"-b", address},
+		"host name verification disabled": {"-b", strings.Replace(address, "127.0.0.1", "localhost", 1), "-X", "ssl.endpoint.identification.algorithm="},
+		"the certificate inline":          {"-b", address},
 	} {
 		t.Run(name, func(t *testing.T) {
 			trust := "ssl.truststore.location=" + file
@@ -245,32 +245,32 @@ func TestTLSIsSpoken(t *testing.T) {
 			client, err := connect(t, append(flags, "-X", "security.protocol=SSL", "-X", "ssl.truststore.type=PEM", "-X", trust)...).Client(t.Context())
 			if err == nil {
 				client.Close()
-				t.Fatal("there is no broker, but no error")
+				t.Fatal("got no error from a server that is not a broker")
 			}
-			if n := <-heard; n == 0 {
-				t.Errorf("no request came through: %v", err)
+			if n := <-received; n == 0 {
+				t.Errorf("the server received no request: %v", err)
 			}
 		})
 	}
 	_, err = connect(t, "-b", strings.Replace(address, "127.0.0.1", "localhost", 1), "-X", "security.protocol=SSL", "-X", "ssl.truststore.location="+file).Client(t.Context())
 	if err == nil || !strings.Contains(err.Error(), "is for another name") {
-		t.Errorf("a certificate for another name: %v", err)
+		t.Errorf("got %v, want a host name mismatch", err)
 	}
 }
 
-func TestProperties(t *testing.T) {
+func TestSecurityPropertiesAreValidated(t *testing.T) {
 	for _, test := range []struct {
 		name  string
 		flags []string
 		want  string
 	}{
 		{"no user", []string{"-X", "security.protocol=SASL_SSL", "-X", "sasl.mechanism=PLAIN"}, "PLAIN needs a user and a password: set sasl.jaas.config="},
-		{"a mechanism that is not there", []string{"-X", "security.protocol=SASL_SSL", "-X", "sasl.mechanism=NTLM", "-X", `sasl.jaas.config=x required username="u" password="p";`}, `mechanism "NTLM": want PLAIN`},
-		{"SASL without its protocol", []string{"-X", "sasl.mechanism=PLAIN"}, "does not use SASL"},
-		{"TLS without its protocol", []string{"-X", "ssl.truststore.location=x"}, "does not use TLS"},
-		{"a kind of store that is not there", []string{"-X", "security.protocol=SSL", "-X", "ssl.truststore.type=PKCS11"}, "want PEM, PKCS12 or JKS"},
-		{"a protocol that is not there", []string{"-X", "security.protocol=TLS"}, "want PLAINTEXT, SSL"},
-		{"no file", []string{"-X", "security.protocol=SSL", "-X", "ssl.truststore.location=/nonexistent"}, "no such file"},
+		{"unknown mechanism", []string{"-X", "security.protocol=SASL_SSL", "-X", "sasl.mechanism=NTLM", "-X", `sasl.jaas.config=x required username="u" password="p";`}, `mechanism "NTLM": want PLAIN`},
+		{"SASL properties with PLAINTEXT", []string{"-X", "sasl.mechanism=PLAIN"}, "does not use SASL"},
+		{"TLS properties with PLAINTEXT", []string{"-X", "ssl.truststore.location=x"}, "does not use TLS"},
+		{"unknown store type", []string{"-X", "security.protocol=SSL", "-X", "ssl.truststore.type=PKCS11"}, "want PEM, PKCS12 or JKS"},
+		{"unknown protocol", []string{"-X", "security.protocol=TLS"}, "want PLAINTEXT, SSL"},
+		{"missing trust store", []string{"-X", "security.protocol=SSL", "-X", "ssl.truststore.location=/nonexistent"}, "no such file"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			_, err := connect(t, test.flags...).Options()
@@ -278,7 +278,7 @@ func TestProperties(t *testing.T) {
 				t.Errorf("got %v, want %q", err, test.want)
 			}
 			if ExitCode(err) != ExitUsage {
-				t.Errorf("exit code %d", ExitCode(err))
+				t.Errorf("got exit code %d, want ExitUsage", ExitCode(err))
 			}
 		})
 	}
@@ -288,7 +288,7 @@ func TestProperties(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := c.resolved.security.credentials.Name(); got != "SCRAM-SHA-512" {
-		t.Errorf("mechanism %s", got)
+		t.Errorf("got mechanism %s, want SCRAM-SHA-512", got)
 	}
 }
 
@@ -336,7 +336,7 @@ func TestKafkaErrorsAreReadable(t *testing.T) {
 			t.Errorf("%v: got %q, hint %q", test.err, got, hint)
 		}
 		if !errors.Is(got, test.err) {
-			t.Errorf("%v is lost in %v", test.err, got)
+			t.Errorf("%v is not wrapped by %v", test.err, got)
 		}
 	}
 	if KafkaError(nil, "x") != nil {
@@ -344,15 +344,16 @@ func TestKafkaErrorsAreReadable(t *testing.T) {
 	}
 }
 
-// An HTTP server says nothing to a request of Kafka's, which has no end of line.
+// An HTTP server does not respond to a Kafka request, because the request contains no line ending.
 func TestHTTPServerIsRecognised(t *testing.T) {
+	t.Parallel()
 	server := httptest.NewServer(http.NotFoundHandler())
 	defer server.Close()
 	c := connect(t, "-b", server.Listener.Addr().String())
 	client, err := c.Client(t.Context())
 	if err == nil {
 		client.Close()
-		t.Fatal("a client of an HTTP server")
+		t.Fatal("got no error from an HTTP server")
 	}
 	if hint, _ := Hint(err); !strings.Contains(err.Error(), "speaks HTTP") || !strings.Contains(hint, "-b") {
 		t.Errorf("%v; hint: %s", err, hint)

@@ -8,31 +8,30 @@ import (
 	"sync"
 )
 
-// dials remembers how the last attempt to reach each address ended, for errors
-// that name it.
+// dials records the last dial error for each address, for use in error messages.
 type dials struct {
-	mu       sync.Mutex // Guards failures.
+	mu       sync.Mutex // mu guards failures.
 	failures map[string]error
 }
 
-// dialer dials as the settings say, and remembers.
+// dialer returns a dial function that applies the settings and records the result of each attempt.
 func (d *dials) dialer(s *settings) dialContext {
 	plain := &net.Dialer{Timeout: s.dialTimeout}
 	dial := plain.DialContext
 	if s.tls != nil {
 		dial = func(ctx context.Context, network, address string) (net.Conn, error) {
-			host, _, _ := net.SplitHostPort(address) // Dialing tells what is wrong with it.
+			host, _, _ := net.SplitHostPort(address) // The dial reports an invalid address.
 			return (&tls.Dialer{NetDialer: plain, Config: s.tls(host)}).DialContext(ctx, network, address)
 		}
 	}
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := dial(ctx, network, address)
-		d.note(address, err)
+		d.record(address, err)
 		return conn, err
 	}
 }
 
-func (d *dials) note(address string, err error) {
+func (d *dials) record(address string, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.failures == nil {

@@ -1,14 +1,15 @@
-// Package cmdline is what the commands of the command line share: the streams
-// and the terminal behind them (Env), the connection to a cluster and its flags
-// (Connection), output as a table or JSON (Output, Table), errors that name the
-// cause and the hint (Usage, WithHint, Connection.Explain), times and sizes as a
-// person writes and reads them, questions, progress and completion.
+// Package cmdline contains the code that all commands share:
 //
-// What always holds: results go to standard output, everything else to standard
-// error; nothing is coloured, truncated or redrawn unless the stream is a
-// terminal; a command reads no environment and no clock but through Env.
+//   - the standard streams and the terminal (Env)
+//   - the connection to a cluster and its flags (Connection)
+//   - table and JSON output (Output, Table)
+//   - errors with a cause and a hint (Usagef, WithHint, Connection.Explain)
+//   - confirmation prompts, progress display and shell completion
 //
-// It knows no command, and nothing of the broker: it speaks Kafka's protocol
-// through franz-go, to Moldau and to Apache Kafka alike. In Apache Kafka:
+// Results go to standard output, and everything else goes to standard error. By default, output is colored, truncated
+// or redrawn only on a terminal. Commands read environment variables and the clock only through Env.
+//
+// The package depends on no command and on no broker code. It uses the Kafka protocol through franz-go, so it works
+// with both Moldau and Apache Kafka. Its counterparts in Apache Kafka are
 // org.apache.kafka.server.util.CommandDefaultOptions and CommandLineUtils.
 package cmdline

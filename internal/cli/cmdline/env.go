@@ -12,16 +12,15 @@ import (
 	"golang.org/x/term"
 )
 
-// Env is what a command sees of the world. The commands of one command line
-// share one Env, which the root makes; none of its fields change while a command
-// runs.
+// Env gives a command access to the standard streams, the environment variables and the clock. All commands of a
+// command tree share one Env. Its fields do not change while a command runs.
 type Env struct {
 	// In, Out and Err are the standard streams.
 	In       io.Reader
 	Out, Err io.Writer
-	// Getenv looks an environment variable up, empty if it is not set.
+	// Getenv returns the value of an environment variable, or the empty string if it is not set.
 	Getenv func(string) string
-	// Now is the clock.
+	// Now returns the current time.
 	Now func() time.Time
 
 	color colorMode
@@ -31,30 +30,29 @@ type Env struct {
 	conn *Connection
 }
 
-// NewEnv returns the Env of a process with these streams, environment variables of
-// that process, and the wall clock.
+// NewEnv returns an Env with the given streams, the environment variables of the process, and the wall clock.
 func NewEnv(in io.Reader, out, err io.Writer) *Env {
 	return &Env{In: in, Out: out, Err: err, Getenv: os.Getenv, Now: time.Now, color: colorAuto}
 }
 
-// AddFlags adds the flags of Env itself; the root holds them.
+// AddFlags adds the global flag --color to the flags of the root command.
 func (e *Env) AddFlags(flags *pflag.FlagSet) {
-	flags.Var(&e.color, "color", "colour the output: auto (on a terminal, unless NO_COLOR is set), always or never")
+	flags.Var(&e.color, "color", "color the output: auto (on a terminal, unless NO_COLOR is set), always or never")
 }
 
-// InIsTerminal reports whether somebody types at standard input.
+// InIsTerminal reports whether standard input is a terminal.
 func (e *Env) InIsTerminal() bool { return isTerminal(e.In) }
 
-// OutIsTerminal reports whether a person, not a pipe or a file, gets standard output.
+// OutIsTerminal reports whether standard output is a terminal.
 func (e *Env) OutIsTerminal() bool { return isTerminal(e.Out) }
 
-// ErrIsTerminal reports whether a person gets standard error.
+// ErrIsTerminal reports whether standard error is a terminal.
 func (e *Env) ErrIsTerminal() bool { return isTerminal(e.Err) }
 
-// Colored reports whether standard output takes colours.
+// Colored reports whether colors are enabled for standard output.
 func (e *Env) Colored() bool { return e.colored(e.OutIsTerminal()) }
 
-// ErrColored reports whether standard error takes colours.
+// ErrColored reports whether colors are enabled for standard error.
 func (e *Env) ErrColored() bool { return e.colored(e.ErrIsTerminal()) }
 
 func (e *Env) colored(terminal bool) bool {
@@ -64,13 +62,12 @@ func (e *Env) colored(terminal bool) bool {
 	case colorNever:
 		return false
 	default:
-		// https://no-color.org: any value but the empty one.
+		// Any non-empty value of NO_COLOR disables colors (https://no-color.org).
 		return terminal && e.Getenv("NO_COLOR") == "" && e.Getenv("TERM") != "dumb"
 	}
 }
 
-// Width is the number of columns of the terminal behind standard output; 0 when
-// there is none, and lines may be as long as they like.
+// Width returns the width of the terminal in columns, or 0 if standard output is not a terminal.
 func (e *Env) Width() int {
 	file, ok := e.Out.(*os.File)
 	if !ok || !e.OutIsTerminal() {
@@ -92,8 +89,8 @@ func (e *Env) Printf(format string, args ...any) error {
 	return err
 }
 
-// Notef writes a line for a person to standard error. It is no part of the
-// result, so that a failure to write it is none of the command.
+// Notef writes a message line to standard error. It ignores write errors, because the message is not part of the
+// command's result.
 func (e *Env) Notef(format string, args ...any) {
 	_, _ = fmt.Fprintln(e.Err, e.SuggestIn(fmt.Sprintf(format, args...)))
 }

@@ -9,22 +9,21 @@ import (
 
 // Exit codes of the process.
 const (
-	// ExitOK says that everything that was asked for is done.
+	// ExitOK indicates that all operations succeeded.
 	ExitOK = 0
-	// ExitFailure says that something failed, even if other parts succeeded.
+	// ExitFailure indicates that at least one operation failed.
 	ExitFailure = 1
-	// ExitUsage says that the command line was wrong and nothing was done.
+	// ExitUsage indicates that the command line was invalid and nothing was changed.
 	ExitUsage = 2
-	// ExitInterrupted says that SIGINT ended the command, as shells count it.
+	// ExitInterrupted indicates that a signal canceled the command. Shells use this code for SIGINT.
 	ExitInterrupted = 130
 )
 
-// ErrReported is the error of a command that has already told everything about
-// its failure: the process exits with ExitFailure and prints nothing more.
-var ErrReported = errors.New("some of it failed; see above")
+// ErrReported indicates that a command has already printed its errors. The process exits with ExitFailure and prints
+// nothing more.
+var ErrReported = errors.New("some operations failed; see above")
 
-// ErrDone ends a command that has done all it was asked for, before what it does
-// otherwise: the process exits with ExitOK.
+// ErrDone ends a command early and successfully, for example after -X list. The process exits with ExitOK.
 var ErrDone = errors.New("done")
 
 // WithHint attaches advice for the user to err, which Report prints below the error. See [client.WithHint].
@@ -38,8 +37,7 @@ func Hint(err error) (string, bool) { return client.Hint(err) }
 // KafkaError makes a Kafka protocol error readable. See [client.ExplainError].
 func KafkaError(err error, message string) error { return client.ExplainError(err, message) }
 
-// Report writes an error to standard error as the whole command line does it,
-// its cause and its hint.
+// Report writes an error and its hint to standard error.
 func (e *Env) Report(err error) {
 	e.Notef("%s %s", e.paintErr(red, "moldau:"), strings.ReplaceAll(err.Error(), "\n", "\n  "))
 	if hint, ok := Hint(err); ok {
@@ -47,7 +45,7 @@ func (e *Env) Report(err error) {
 	}
 }
 
-// ExitCode is the exit code of a command that ended with err.
+// ExitCode returns the exit code for a command that returned err.
 func ExitCode(err error) int {
 	var usage usageError
 	switch {

@@ -19,9 +19,8 @@ import (
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
-// Explain turns an error of a client of this connection into one that names the
-// address, the cause and a hint. Errors it has nothing to add to stay as they
-// are, nil too.
+// Explain adds the address, the cause and a hint to an error from a client of this connection. It returns nil and
+// unrecognized errors unchanged.
 func (c *Connection) Explain(err error) error {
 	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, ErrReported) {
 		return err
@@ -41,7 +40,7 @@ func (c *Connection) Explain(err error) error {
 	return KafkaError(err, "")
 }
 
-// explainDial explains that no connection came about.
+// explainDial explains a failure to establish a connection. It returns nil for other errors.
 func (c *Connection) explainDial(err error) error {
 	var op *net.OpError
 	var record tls.RecordHeaderError
@@ -71,13 +70,13 @@ func (c *Connection) explainDial(err error) error {
 	}
 	e := fmt.Errorf("cannot reach%s%s", sep, strings.Join(lines, "\n"))
 	if advertised {
-		return WithHint(e, "%s answered and gave this address for the broker itself: it is what advertised.listeners of that broker says.\n"+
+		return WithHint(e, "%s responded, and returned this address from a broker's advertised.listeners.\n"+
 			"Make the name resolve and the port reachable from here, or advertise another address", strings.Join(seeds, ","))
 	}
-	return WithHint(e, "is a broker running there? 'moldau start' runs one; -b host:port or $%s names another", BrokersVariable)
+	return WithHint(e, "check that a broker is running there. Start one with 'moldau start', or choose another with -b host:port or $%s", BrokersVariable)
 }
 
-// address is where the person sent the command.
+// address returns the bootstrap servers for use in messages.
 func (c *Connection) address() string {
 	if c.resolved == nil {
 		return "the cluster"
@@ -85,17 +84,17 @@ func (c *Connection) address() string {
 	return strings.Join(c.resolved.seeds, ",")
 }
 
-// explainCertificate explains that the broker's certificate does not do.
+// explainCertificate explains a TLS certificate or handshake error. It returns nil for other errors.
 func (c *Connection) explainCertificate(err error) error {
-	var authority x509.UnknownAuthorityError
+	var unknownCA x509.UnknownAuthorityError
 	var name x509.HostnameError
 	switch {
-	case errors.As(err, &authority):
-		return WithHint(fmt.Errorf("%s: nobody this machine trusts has signed the broker's certificate: %w", c.address(), authority),
-			"name the authority's certificate: -X ssl.truststore.location=ca.pem")
+	case errors.As(err, &unknownCA):
+		return WithHint(fmt.Errorf("%s: the broker's certificate is not signed by a trusted CA: %w", c.address(), unknownCA),
+			"trust the CA certificate with -X ssl.truststore.location=ca.pem")
 	case errors.As(err, &name):
 		return WithHint(fmt.Errorf("%s: the broker's certificate is for another name: %w", c.address(), name),
-			"name the broker as its certificate does, or take any name: -X ssl.endpoint.identification.algorithm=")
+			"use a host name from the certificate, or disable host name verification with -X ssl.endpoint.identification.algorithm=")
 	case errors.As(err, new(*tls.CertificateVerificationError)), strings.Contains(err.Error(), "remote error: tls:"):
 		return WithHint(fmt.Errorf("%s: SSL handshake failed: %w", c.address(), err), "%s", ssl.Hint(err))
 	default:
@@ -103,14 +102,13 @@ func (c *Connection) explainCertificate(err error) error {
 	}
 }
 
-// isSeed reports whether an address was given by the person; the port may have
-// been left out.
+// isSeed reports whether address is one of the bootstrap servers, in which the default port may be omitted.
 func isSeed(seeds []string, address string) bool {
 	host, port, err := net.SplitHostPort(address)
 	return slices.Contains(seeds, address) || err == nil && port == "9092" && slices.Contains(seeds, host)
 }
 
-// dialCause says in few words why there is no connection.
+// dialCause returns a short description of a dial error.
 func dialCause(err error) string {
 	var dns *net.DNSError
 	var errno syscall.Errno
@@ -120,46 +118,46 @@ func dialCause(err error) string {
 	case errors.As(err, &dns) && dns.IsNotFound:
 		return "no such host"
 	case errors.As(err, &record):
-		return "this is no TLS endpoint (security.protocol says that it is)"
+		return "not a TLS endpoint, but security.protocol requires TLS"
 	case errors.As(err, &errno):
 		return errno.Error()
 	case errors.As(err, &timeout) && timeout.Timeout():
-		return "no answer to the attempt to connect"
+		return "connection timed out"
 	default:
 		return err.Error()
 	}
 }
 
-// explainStream explains a connection that came about and then broke.
+// explainStream explains an error on an established connection. It returns nil for other errors.
 func (c *Connection) explainStream(err error) error {
 	var eof *kgo.ErrFirstReadEOF
 	var op *net.OpError
 	var http *httpError
 	var controller *controllerError
 	address, text := c.address(), err.Error()
-	const closed = "it may want TLS or SASL where this connection has none, or the other way around (-X security.protocol=...),\n" +
-		"be stopping, or be no Kafka broker at all; the broker's log says why"
+	const closed = "check that the client and the listener agree on TLS or SASL (-X security.protocol=...).\n" +
+		"The server may also be shutting down, or not be a Kafka broker. See the broker's log for the cause"
 	switch {
 	case strings.Contains(text, "appear to be a tls alert record"):
 		return WithHint(fmt.Errorf("%s speaks TLS, and this connection is plain text", address), "add -X security.protocol=SSL (or SASL_SSL)")
 	case errors.As(err, &http):
-		return WithHint(http, "name the port of a Kafka listener with -b")
+		return WithHint(http, "pass the port of a Kafka listener with -b")
 	case errors.As(err, &controller):
-		return WithHint(controller, "name a broker's port with -b: 'listeners' of its configuration has both")
-	case strings.Contains(text, "response size 1213486160"): // "HTTP"
+		return WithHint(controller, "pass the port of a broker listener with -b; see 'listeners' in the node's configuration")
+	case strings.Contains(text, "response size 1213486160"): // 1213486160 is the text "HTTP" read as a size prefix.
 		return c.explainStream(&httpError{address})
 	case errors.As(err, &eof):
 		return WithHint(fmt.Errorf("%s closed the connection at the first request", address), closed)
 	case errors.As(err, &op) && op.Op == "read" && op.Timeout():
-		return WithHint(fmt.Errorf("%s took the connection and gave no answer in time", address),
-			"it may be starting (its log and /readyz say what it waits for), want TLS (-X security.protocol=SSL),\n"+
-				"be overloaded, or be no Kafka broker at all; -X request.timeout.ms waits longer")
+		return WithHint(fmt.Errorf("%s accepted the connection but did not respond in time", address),
+			"the server may be starting (check its log and /readyz), require TLS (-X security.protocol=SSL),\n"+
+				"be overloaded, or not be a Kafka broker. To wait longer, raise -X request.timeout.ms")
 	case errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET):
 		return WithHint(fmt.Errorf("%s closed the connection: %w", address, err), closed)
 	case errors.Is(err, context.DeadlineExceeded):
-		return WithHint(fmt.Errorf("%s gave no answer in time", address), "-X request.timeout.ms and -X default.api.timeout.ms wait longer; -v tells what the client tries")
+		return WithHint(fmt.Errorf("%s did not respond in time", address), "raise -X request.timeout.ms and -X default.api.timeout.ms to wait longer, or add -v to log the client's attempts")
 	case strings.Contains(text, "broker is too old") || errors.Is(err, kerr.UnsupportedVersion):
-		return WithHint(fmt.Errorf("the cluster does not have this request: %w", err), "'moldau cluster api-versions' shows what it has")
+		return WithHint(fmt.Errorf("the cluster does not support this request: %w", err), "'moldau cluster api-versions' lists the supported requests")
 	default:
 		return nil
 	}

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Facts are names with a value each, below one another.
+// Facts is a list of names and values that is printed with one pair per line.
 type Facts struct {
 	env    *Env
 	names  []string
@@ -16,7 +16,7 @@ type Facts struct {
 // NewFacts returns an empty list of facts.
 func NewFacts(env *Env) *Facts { return &Facts{env: env} }
 
-// Add adds a fact; an empty value is written as "-".
+// Add appends a name and its value. An empty value is printed as "-".
 func (f *Facts) Add(name string, value any) {
 	text := fmt.Sprint(value)
 	if text == "" {
@@ -26,7 +26,7 @@ func (f *Facts) Add(name string, value any) {
 	f.values = append(f.values, text)
 }
 
-// Write writes the facts to standard output, the values in one column.
+// Write prints the list to standard output with the values aligned.
 func (f *Facts) Write() error {
 	width := 0
 	for _, name := range f.names {

@@ -39,7 +39,7 @@ func Given(cmd *cobra.Command, names ...string) (given []string) {
 
 // OneOf makes cmd require exactly one of the named flags.
 func OneOf(cmd *cobra.Command, names ...string) {
-	// For completions: they offer all of them, and after one the others no more.
+	// These marks make shell completion offer the flags until one of them is given.
 	cmd.MarkFlagsOneRequired(names...)
 	cmd.MarkFlagsMutuallyExclusive(names...)
 	Check(cmd, func([]string) error {
@@ -86,7 +86,7 @@ const mayBeEmpty = "moldau_may_be_empty"
 // AllowEmpty exempts the named flags from RejectEmpty, because the empty string is a meaningful value for them.
 func AllowEmpty(flags *pflag.FlagSet, names ...string) {
 	for _, name := range names {
-		_ = flags.SetAnnotation(name, mayBeEmpty, nil) // It fails only for an unknown flag.
+		_ = flags.SetAnnotation(name, mayBeEmpty, nil) // SetAnnotation fails only for an unknown flag.
 	}
 }
 

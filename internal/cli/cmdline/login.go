@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/security/sasl"
 )
 
-// loginProperties are those about SASL, which are a node's too.
+// loginProperties returns the SASL client properties. Most of them are also broker configuration keys.
 var loginProperties = sync.OnceValue(func() []Property {
 	properties := []Property{
 		{Name: "sasl.mechanism", Doc: sasl.Mechanisms},
@@ -35,8 +35,8 @@ var loginProperties = sync.OnceValue(func() []Property {
 	return properties
 })
 
-// login returns how a client with these properties logs in; nil is not at all. As Kafka's tools do,
-// it finds a JAAS file and krb5.conf in $KAFKA_OPTS.
+// login returns the SASL client for the properties, or nil if the protocol does not use SASL. Like Kafka's tools, it
+// looks for a JAAS file and krb5.conf in $KAFKA_OPTS.
 func (p *security) login(properties map[string]string, env *Env) (sasl.Client, error) {
 	own := map[string]string{}
 	for name, value := range properties {
@@ -46,7 +46,7 @@ func (p *security) login(properties map[string]string, env *Env) (sasl.Client, e
 	}
 	if !strings.HasPrefix(strings.ToUpper(properties["security.protocol"]), "SASL") {
 		if own["sasl.mechanism"]+own["sasl.jaas.config"] != "" {
-			return nil, WithHint(errors.New("there are properties sasl.*, but security.protocol does not use SASL"), "add -X security.protocol=SASL_SSL (or SASL_PLAINTEXT)")
+			return nil, WithHint(errors.New("sasl.* properties are set, but security.protocol does not use SASL"), "add -X security.protocol=SASL_SSL (or SASL_PLAINTEXT)")
 		}
 		return nil, nil
 	}
@@ -62,7 +62,7 @@ func (p *security) login(properties map[string]string, env *Env) (sasl.Client, e
 	p.authorization = func(ctx context.Context) (string, error) { return sasl.Authorization(ctx, options) }
 	client, err := sasl.OpenClient(options)
 	if err != nil && own["sasl.mechanism"] == "" {
-		return nil, WithHint(fmt.Errorf("without sasl.mechanism it is GSSAPI, and %w", err), "set sasl.mechanism to %s", sasl.Mechanisms)
+		return nil, WithHint(fmt.Errorf("sasl.mechanism defaults to GSSAPI: %w", err), "set sasl.mechanism to %s", sasl.Mechanisms)
 	}
 	return client, err
 }

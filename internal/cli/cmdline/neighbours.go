@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// kafkaFlags are flags of Kafka's own tools and what they are called here.
+// kafkaFlags maps flag names of Kafka's tools to the names that Moldau uses.
 var kafkaFlags = map[string]string{
 	"bootstrap-server": "brokers", "broker-list": "brokers",
 	"command-property": "property", "consumer-property": "property", "producer-property": "property",
@@ -16,26 +16,25 @@ var kafkaFlags = map[string]string{
 	"replication-factor": "replicas",
 }
 
-// KafkaFlags has all commands below root understand the names that Kafka's tools give
-// to their flags.
+// KafkaFlags makes root and all its subcommands accept the flag names of Kafka's tools as aliases.
 func KafkaFlags(root *cobra.Command) {
 	root.SetGlobalNormalizationFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-		if here, ok := kafkaFlags[name]; ok {
-			name = here
+		if alias, ok := kafkaFlags[name]; ok {
+			name = alias
 		}
 		return pflag.NormalizedName(name)
 	})
 }
 
-// NamedBy has a command take what its first arguments name by a flag too, as Kafka's
-// tools do: --topic orders. A flag of that name that the command has stays what it is.
+// NamedBy adds a hidden flag as an alternative to the first arguments of cmd, such as --topic orders in Kafka's tools.
+// It does nothing if cmd already has a flag with that name.
 func NamedBy(cmd *cobra.Command, flag string) {
 	if cmd.Flags().Lookup(flag) != nil {
 		return
 	}
 	var names []string
 	cmd.Flags().StringArrayVar(&names, flag, nil, "")
-	_ = cmd.Flags().MarkHidden(flag) // It was added above.
+	_ = cmd.Flags().MarkHidden(flag) // MarkHidden fails only for an unknown flag.
 	check, run := cmd.Args, cmd.RunE
 	if check != nil {
 		cmd.Args = func(cmd *cobra.Command, args []string) error { return check(cmd, slices.Concat(names, args)) }

@@ -10,17 +10,16 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Format is a form of a command's result.
+// Format is the output format of a command.
 type Format string
 
-// The forms.
+// These are the output formats.
 const (
-	// FormatTable is for people: aligned columns, human sizes.
+	// FormatTable prints aligned columns and human-readable sizes.
 	FormatTable Format = "table"
-	// FormatJSON is for programs: one document, exact numbers.
+	// FormatJSON prints one JSON document with exact numbers.
 	FormatJSON Format = "json"
-	// FormatJSONL is for programs that read while a command still runs: one
-	// document a line.
+	// FormatJSONL prints one JSON document per line, so that programs can read the output while the command runs.
 	FormatJSONL Format = "jsonl"
 )
 
@@ -31,15 +30,14 @@ type Output struct {
 	formats []Format
 }
 
-// NewOutput adds -o, --output to a command, with these formats of which the
-// first is the default; none are table and json. The flag is inherited by the
-// command's children.
+// NewOutput adds the flag -o, --output to cmd and its subcommands. The first of the formats is the default. If no
+// formats are given, they are table and json.
 func NewOutput(env *Env, cmd *cobra.Command, formats ...Format) *Output {
 	if len(formats) == 0 {
 		formats = []Format{FormatTable, FormatJSON}
 	}
 	o := &Output{env: env, format: formats[0], formats: formats}
-	cmd.PersistentFlags().VarP(o, "output", "o", "`format` of the result: "+o.list())
+	cmd.PersistentFlags().VarP(o, "output", "o", "output `format`: "+o.list()+o.list())
 	env.CompleteFlag(cmd, "output", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 		var names []string
 		for _, f := range o.formats {
@@ -50,13 +48,13 @@ func NewOutput(env *Env, cmd *cobra.Command, formats ...Format) *Output {
 	return o
 }
 
-// Format is what was asked for.
+// Format returns the selected output format.
 func (o *Output) Format() Format { return o.format }
 
 // JSON reports whether the result is one JSON document.
 func (o *Output) JSON() bool { return o.format == FormatJSON }
 
-// Write writes the result: as JSON the value, as a table what table writes.
+// Write calls table if the output format is FormatTable. Otherwise it prints value as JSON.
 func (o *Output) Write(value any, table func() error) error {
 	if o.format == FormatTable {
 		return table()
@@ -66,10 +64,10 @@ func (o *Output) Write(value any, table func() error) error {
 
 func (o *Output) String() string { return string(o.format) }
 
-// Type names the value in the help.
+// Type implements pflag.Value.
 func (o *Output) Type() string { return "format" }
 
-// Set takes the flag's value.
+// Set implements pflag.Value.
 func (o *Output) Set(s string) error {
 	if !slices.Contains(o.formats, Format(s)) {
 		return fmt.Errorf("want %s", o.list())

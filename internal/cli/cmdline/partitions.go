@@ -9,19 +9,18 @@ import (
 	"moldau.dev/moldau/internal/client"
 )
 
-// Partitions are the partitions of a flag or an argument, each once and in
-// order: 0,3-5.
+// Partitions is a sorted list of distinct partition numbers, parsed from text such as "0,3-5".
 type Partitions []int32
 
-// NewPartitions adds -p, --partitions to a command. None are all of them.
+// NewPartitions adds the flag -p, --partitions to cmd. An empty list means all partitions.
 func NewPartitions(env *Env, cmd *cobra.Command) *Partitions {
 	p := new(Partitions)
-	cmd.Flags().VarP(p, "partitions", "p", "only these `partitions`, as 0,3-5")
+	cmd.Flags().VarP(p, "partitions", "p", "use only these `partitions`, such as 0,3-5")
 	env.CompleteFlag(cmd, "partitions", cobra.NoFileCompletions)
 	return p
 }
 
-// Set adds partitions and ranges with commas between.
+// Set adds a comma-separated list of partitions and ranges.
 func (p *Partitions) Set(text string) error {
 	parsed, err := client.ParsePartitions(text)
 	if err != nil {
@@ -41,5 +40,5 @@ func (p *Partitions) String() string {
 	return strings.Join(texts, ",")
 }
 
-// Type names the value in the help.
+// Type implements pflag.Value.
 func (p *Partitions) Type() string { return "partitions" }

@@ -2,7 +2,7 @@ package cmdline
 
 import "testing"
 
-func TestPatternsAreForWholeNames(t *testing.T) {
+func TestPatternMatchesWholeName(t *testing.T) {
 	p, err := WholeName("a|b.*")
 	if err != nil {
 		t.Fatal(err)

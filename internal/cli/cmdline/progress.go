@@ -6,27 +6,27 @@ import (
 	"time"
 )
 
-// redraw is how often progress is drawn at most; the first line comes after that
-// time too, so that quick work shows none.
-const redraw = 200 * time.Millisecond
+// redrawInterval is the minimum time between progress updates. The first update is delayed by the same time, so that
+// short operations show no progress line.
+const redrawInterval = 200 * time.Millisecond
 
-// Progress shows on standard error how far long work has come, on one line that
-// is redrawn; only on a terminal. Its methods are safe for concurrent use.
+// Progress shows the progress of a long operation on one line of standard error, if that is a terminal. It is safe for
+// concurrent use.
 type Progress struct {
 	env  *Env
 	show bool
 
-	mu    sync.Mutex // Guards the fields below and the line on the terminal.
+	mu    sync.Mutex // mu guards the fields below and the line on the terminal.
 	last  time.Time
 	drawn bool
 }
 
-// NewProgress starts to show progress. Done ends it.
+// NewProgress returns a new progress display. Call Done to remove it.
 func (e *Env) NewProgress() *Progress {
 	return &Progress{env: e, show: e.ErrIsTerminal(), last: e.Now()}
 }
 
-// Update shows a new state, unless the last one is too young.
+// Update redraws the progress line, unless it was drawn within the last redrawInterval.
 func (p *Progress) Update(format string, args ...any) {
 	if !p.show {
 		return
@@ -34,14 +34,14 @@ func (p *Progress) Update(format string, args ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := p.env.Now()
-	if now.Sub(p.last) < redraw {
+	if now.Sub(p.last) < redrawInterval {
 		return
 	}
 	p.last, p.drawn = now, true
 	p.write("\r\x1b[K" + fmt.Sprintf(format, args...))
 }
 
-// Done removes the line.
+// Done erases the progress line.
 func (p *Progress) Done() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -52,6 +52,6 @@ func (p *Progress) Done() {
 }
 
 func (p *Progress) write(s string) {
-	// A terminal that is gone takes nothing away from the work.
+	// A failure to show progress must not fail the command.
 	_, _ = fmt.Fprint(p.env.Err, s)
 }

@@ -12,35 +12,34 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// Property is a client property by Kafka's name.
+// Property describes a Kafka client property that a command accepts.
 type Property struct {
-	// Name is Kafka's.
+	// Name is the name of the property in Kafka's Java clients.
 	Name string
-	// Doc is one line for people.
+	// Doc is a one-line description for -X list and shell completion.
 	Doc string
-	// Options are what a value means for the client. An error says which values
-	// there are.
+	// Options converts a value to client options. For an invalid value, it returns an error that lists the valid ones.
 	Options func(value string) ([]kgo.Opt, error)
 
-	// set is for the properties that Connection itself knows.
+	// set applies the value of a property that Connection handles itself.
 	set func(s *settings, value string) error
 }
 
-// clientProperties are those of every client.
+// clientProperties returns the general properties that every command accepts.
 func clientProperties() []Property {
 	return []Property{
-		{Name: bootstrapServers, Doc: "brokers as host:port,host:port"}, // Connection.brokerList reads it.
-		{Name: "client.id", Doc: "the name that brokers log and count requests under", set: func(s *settings, value string) error {
+		{Name: bootstrapServers, Doc: "brokers as host:port,host:port"}, // Connection.brokerList reads this property.
+		{Name: "client.id", Doc: "the client name in broker logs, metrics and quotas", set: func(s *settings, value string) error {
 			s.clientID = value
 			return nil
 		}},
-		{Name: "client.rack", Doc: "the rack of this client, to read from replicas nearby", Options: func(value string) ([]kgo.Opt, error) {
+		{Name: "client.rack", Doc: "the rack of this client, for fetching from the closest replica", Options: func(value string) ([]kgo.Opt, error) {
 			return []kgo.Opt{kgo.Rack(value)}, nil
 		}},
 		{Name: "request.timeout.ms", Doc: "how long one request may take (default 30000)", set: millis(func(s *settings) *time.Duration { return &s.requestTimeout })},
 		{Name: "default.api.timeout.ms", Doc: "how long an operation may take with its retries (default 60000)", set: millis(func(s *settings) *time.Duration { return &s.apiTimeout })},
 		{Name: "socket.connection.setup.timeout.ms", Doc: "how long to wait for a connection (default 10000)", set: millis(func(s *settings) *time.Duration { return &s.dialTimeout })},
-		{Name: "connections.max.idle.ms", Doc: "when an idle connection is closed", Options: func(value string) ([]kgo.Opt, error) {
+		{Name: "connections.max.idle.ms", Doc: "how long a connection may be idle before it is closed", Options: func(value string) ([]kgo.Opt, error) {
 			d, err := milliseconds(value)
 			return []kgo.Opt{kgo.ConnIdleTimeout(d)}, err
 		}},
@@ -67,7 +66,7 @@ func millis(field func(*settings) *time.Duration) func(*settings, string) error 
 	}
 }
 
-// milliseconds reads a property that Kafka measures in milliseconds.
+// milliseconds parses a property value in milliseconds.
 func milliseconds(value string) (time.Duration, error) {
 	ms, err := strconv.ParseInt(value, 10, 32)
 	if err != nil || ms < 1 {
@@ -76,8 +75,8 @@ func milliseconds(value string) (time.Duration, error) {
 	return time.Duration(ms) * time.Millisecond, nil
 }
 
-// Nearest returns the name closest to a misspelled one; not ok says that none is
-// close enough to be meant.
+// Nearest returns the candidate that is most similar to a misspelled name, and reports whether it is similar enough to
+// suggest.
 func Nearest(name string, candidates []string) (string, bool) {
 	return config.Nearest(name, slices.Values(candidates))
 }

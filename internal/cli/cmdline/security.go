@@ -10,16 +10,16 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 )
 
-// security is what the properties security.*, ssl.* and sasl.* say.
+// security holds the parsed security.*, ssl.* and sasl.* properties.
 type security struct {
 	protocol    string
 	ssl         sslKeys
 	credentials sasl.Mechanism
-	// authorization gives them for HTTP; nil if there are none.
+	// authorization returns the SASL credentials as an HTTP Authorization header. It is nil without SASL.
 	authorization func(context.Context) (string, error)
 }
 
-// librdkafkaNames has what stands here for the properties that users of kcat know.
+// librdkafkaNames maps librdkafka property names, which kcat users know, to the equivalent Java properties.
 var librdkafkaNames = map[string]string{
 	"ssl.ca.location":          "ssl.truststore.location",
 	"ssl.certificate.location": asKeyStore,
@@ -30,11 +30,11 @@ var librdkafkaNames = map[string]string{
 }
 
 const (
-	asKeyStore = "ssl.keystore.location, to one file with key and certificate"
+	asKeyStore = "ssl.keystore.location to a file with both the key and the certificate"
 	asJAAS     = `sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="..." password="..."; (for PLAIN: plain.PlainLoginModule)`
 )
 
-// securityProperties are those about the protocol and TLS.
+// securityProperties returns security.protocol and the TLS properties.
 func securityProperties() []Property {
 	return append([]Property{
 		{Name: "security.protocol", Doc: "PLAINTEXT (default), SSL, SASL_PLAINTEXT or SASL_SSL", set: func(s *settings, value string) error {
@@ -47,15 +47,15 @@ func securityProperties() []Property {
 	}, sslProperties()...)
 }
 
-// resolve makes of the properties what a connection needs.
+// resolve loads the TLS configuration into s if the security protocol uses TLS.
 func (p *security) resolve(s *settings) error {
 	if strings.HasSuffix(p.protocol, "SSL") {
 		var err error
 		if s.tls, err = p.ssl.load(); err != nil {
 			return err
 		}
-	} else if p.ssl.nameStores() {
-		return WithHint(errors.New("there are properties ssl.*, but security.protocol does not use TLS"), "add -X security.protocol=SSL (or SASL_SSL)")
+	} else if p.ssl.hasStores() {
+		return WithHint(errors.New("ssl.* properties are set, but security.protocol does not use TLS"), "add -X security.protocol=SSL (or SASL_SSL)")
 	}
 	return nil
 }

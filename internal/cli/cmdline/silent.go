@@ -11,72 +11,73 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// A broker is silent if a new connection has brought nothing after patience, although others have
-// answered. It is left out for shunTime.
+// A broker counts as unresponsive if a new connection receives no data within firstResponseTimeout although another
+// broker has responded. The client then skips that broker for skipDuration.
 const (
-	patience = 8 * time.Second
-	shunTime = 30 * time.Second
+	firstResponseTimeout = 8 * time.Second
+	skipDuration         = 30 * time.Second
 )
 
-var errSilent = errors.New("it does not answer")
+var errUnresponsive = errors.New("the broker does not respond")
 
-// FailFastClient is Client for commands that have to tell of a cluster while machines of it are
-// paused or gone: each of those costs seconds once, and not request.timeout.ms with every request.
+// FailFastClient is like Client, but for commands that must report on a cluster in which some machines are paused or
+// down. Each unresponsive broker delays the command once by a few seconds, instead of by request.timeout.ms for every
+// request.
 func (c *Connection) FailFastClient(ctx context.Context) (*kgo.Client, error) {
 	s, err := c.settings()
 	if err != nil {
 		return nil, err
 	}
-	return c.Client(ctx, kgo.Dialer((&impatience{next: c.dials.dialer(s), note: c.dials.note}).dial))
+	return c.Client(ctx, kgo.Dialer((&failFastDialer{next: c.dials.dialer(s), record: c.dials.record}).dial))
 }
 
-// impatience makes silent brokers look like those that refuse connections, which clients pass over.
-type impatience struct {
-	next     dialContext
-	note     func(address string, err error)
-	answered atomic.Bool // Some broker has.
-	shunned  sync.Map    // Since when, by address.
+// failFastDialer reports a dial error for unresponsive brokers, so that the client moves on to another broker.
+type failFastDialer struct {
+	next      dialContext
+	record    func(address string, err error)
+	responded atomic.Bool // responded is true once any broker has responded.
+	skipped   sync.Map    // skipped maps the address of an unresponsive broker to the time when it was detected.
 }
 
-func (i *impatience) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	refusal := &net.OpError{Op: "dial", Net: network, Err: errSilent}
-	if since, ok := i.shunned.Load(address); ok && time.Since(since.(time.Time)) < shunTime {
-		i.note(address, refusal)
-		return nil, refusal
+func (i *failFastDialer) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	dialErr := &net.OpError{Op: "dial", Net: network, Err: errUnresponsive}
+	if since, ok := i.skipped.Load(address); ok && time.Since(since.(time.Time)) < skipDuration {
+		i.record(address, dialErr)
+		return nil, dialErr
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	silent, giveUp := context.WithCancel(context.WithoutCancel(ctx))
-	context.AfterFunc(silent, cancel)
-	timer := time.AfterFunc(patience, func() {
-		if i.answered.Load() {
-			i.shunned.Store(address, time.Now())
-			giveUp()
+	unresponsive, abort := context.WithCancel(context.WithoutCancel(ctx))
+	context.AfterFunc(unresponsive, cancel)
+	timer := time.AfterFunc(firstResponseTimeout, func() {
+		if i.responded.Load() {
+			i.skipped.Store(address, time.Now())
+			abort()
 		}
 	})
 	conn, err := i.next(ctx, network, address)
 	if err != nil {
-		if timer.Stop(); silent.Err() != nil {
-			err = refusal
+		if timer.Stop(); unresponsive.Err() != nil {
+			err = dialErr
 		}
 		return nil, err
 	}
-	context.AfterFunc(silent, func() { _ = conn.Close() })
-	return &firstAnswer{conn, i, timer}, nil
+	context.AfterFunc(unresponsive, func() { _ = conn.Close() })
+	return &firstResponseConn{conn, i, timer}, nil
 }
 
-// firstAnswer stops the timer when a read has ended, one way or the other.
-type firstAnswer struct {
+// firstResponseConn is a connection that stops the response timer when a read returns, with or without an error.
+type firstResponseConn struct {
 	net.Conn
-	of    *impatience
-	timer *time.Timer
+	dialer *failFastDialer
+	timer  *time.Timer
 }
 
 // Read implements net.Conn.
-func (c *firstAnswer) Read(p []byte) (int, error) {
+func (c *firstResponseConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if c.timer.Stop(); n > 0 {
-		c.of.answered.Store(true)
+		c.dialer.responded.Store(true)
 	}
 	return n, err
 }

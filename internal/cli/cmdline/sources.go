@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// origin says where the address of a cluster or of a registry came from.
+// origin identifies the source of the address of a cluster or registry.
 type origin int
 
 const (
@@ -149,7 +149,7 @@ func (c *Connection) uses(key string) bool {
 }
 
 // propertyName matches keys that are safe to print. Any other key may be part of a secret, such as a line of a private
-// key whose previous line lacks the backslash.
+// key that follows a line without the continuation backslash.
 var propertyName = regexp.MustCompile(`^[a-z][a-z0-9_-]*(\.[a-z0-9_-]+)+$`)
 
 // noteIgnored lists the ignored keys of the properties file. A key that looks like a mistake gets a line of its own.
@@ -186,7 +186,7 @@ func (c *Connection) noteIgnored(keys []string) {
 // correction returns a hint with the property that an unknown key probably stands for.
 func (c *Connection) correction(key string) (hint string, ok bool) {
 	if ours, ok := librdkafkaNames[key]; ok {
-		return "that is librdkafka's name, and these are Java's: set " + ours, true
+		return "that is a librdkafka property, but this command uses the Java names: set " + ours + ours, true
 	}
 	near, ok := Nearest(key, c.propertyNames())
 	return "did you mean " + near + "?", ok

@@ -13,14 +13,14 @@ import (
 type Column struct {
 	// Name is the header, in upper case.
 	Name string
-	// Right aligns numbers.
+	// Right aligns the column to the right, for numbers.
 	Right bool
-	// Shrink lets a terminal that is too narrow truncate the column.
+	// Shrink allows the column to be truncated if the terminal is too narrow.
 	Shrink bool
 }
 
-// Columns gives columns by their names: a name that starts with ">" is aligned
-// to the right, one that starts with "~" may be truncated.
+// Columns returns columns with the given names. The prefix ">" aligns a column to the right, and the prefix "~" allows
+// it to be truncated.
 func Columns(names ...string) []Column {
 	columns := make([]Column, len(names))
 	for i, name := range names {
@@ -30,8 +30,8 @@ func Columns(names ...string) []Column {
 	return columns
 }
 
-// Table is an aligned table without lines: two spaces between columns, the
-// header in upper case. Only on a terminal it is coloured and cut to the width.
+// Table prints aligned columns without borders, separated by two spaces. On a terminal, it is colored and truncated to
+// fit the width.
 type Table struct {
 	env     *Env
 	columns []Column
@@ -43,7 +43,7 @@ func NewTable(env *Env, names ...string) *Table {
 	return &Table{env: env, columns: Columns(names...)}
 }
 
-// Row adds a row; cells are printed as by fmt.Sprint, an empty one as "-".
+// Row appends a row. Cells are formatted with fmt.Sprint, and an empty cell is printed as "-".
 func (t *Table) Row(cells ...any) {
 	row := make([]string, len(t.columns))
 	for i := range row {
@@ -57,8 +57,8 @@ func (t *Table) Row(cells ...any) {
 	t.rows = append(t.rows, row)
 }
 
-// WriteDone writes a table of what was done; without rows nothing, since an error
-// says why.
+// WriteDone prints a table of completed operations. It prints nothing if the table is empty, because the command then
+// reports an error instead.
 func (t *Table) WriteDone() error {
 	if len(t.rows) == 0 {
 		return nil
@@ -66,7 +66,7 @@ func (t *Table) WriteDone() error {
 	return t.Write()
 }
 
-// Write writes the table to standard output; without rows only its header.
+// Write prints the table to standard output. An empty table consists of the header only.
 func (t *Table) Write() error {
 	if width := t.env.Width(); width > 0 {
 		t.shrink(width)
@@ -78,7 +78,7 @@ func (t *Table) Write() error {
 	}
 	var out strings.Builder
 	for _, row := range append([][]string{header}, t.rows...) {
-		gap := 0 // Spaces at the end of a line would wrap where the table just fits.
+		gap := 0 // Write padding only before a cell, because trailing spaces could make a line wrap.
 		for i, cell := range row {
 			padding := widths[i] - cellWidth(cell)
 			if t.columns[i].Right {
@@ -93,7 +93,7 @@ func (t *Table) Write() error {
 	return err
 }
 
-// widths returns the columns that the widest cell of each takes.
+// widths returns the display width of each column.
 func (t *Table) widths() []int {
 	widths := make([]int, len(t.columns))
 	for i, c := range t.columns {
@@ -105,19 +105,19 @@ func (t *Table) widths() []int {
 	return widths
 }
 
-// escapes finds what colours text and takes no room.
+// escapes matches ANSI color sequences, which have no display width.
 var escapes = regexp.MustCompile(`\x1b\[[0-9;]*m`)
 
-// cellWidth is how many columns of a terminal a cell takes.
+// cellWidth returns the width of a cell in terminal columns.
 func cellWidth(cell string) int {
 	width := 0
 	for _, r := range escapes.ReplaceAllString(cell, "") {
-		width += runewidth.RuneWidth(r) // By runes: the tables of what makes one character of several are a third of a megabyte.
+		width += runewidth.RuneWidth(r) // Measure runes, because the tables for grapheme clusters would add about 330 kB to the binary.
 	}
 	return width
 }
 
-// truncate cuts a cell that is too wide. It stays painted if all of it is.
+// truncate shortens a cell to the given width. It keeps the color if the whole cell has one color.
 func truncate(cell string, width int) string {
 	if cellWidth(cell) <= width {
 		return cell
@@ -137,11 +137,11 @@ func truncate(cell string, width int) string {
 	return cut
 }
 
-// minShrunk is what truncation leaves of a column at least.
+// minShrunk is the minimum width of a truncated column.
 const minShrunk = 10
 
-// shrink truncates the columns that may be, the widest first, until the table
-// fits into width or they are all as narrow as they may get.
+// shrink truncates the shrinkable columns, widest first, until the table fits into width or all of them have the
+// minimum width.
 func (t *Table) shrink(width int) {
 	widths, total := t.widths(), 0
 	for _, w := range widths {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestTableAlignsWithoutLines(t *testing.T) {
+func TestTableAlignsColumns(t *testing.T) {
 	var out bytes.Buffer
 	table := NewTable(testEnv(&out), "~TOPIC", ">RECORDS", "STATUS")
 	table.Row("orders", 12345, "ok")
@@ -20,7 +20,7 @@ func TestTableAlignsWithoutLines(t *testing.T) {
 	}
 }
 
-func TestTableIsColouredOnlyIfAsked(t *testing.T) {
+func TestTableColorFollowsColorFlag(t *testing.T) {
 	for mode, want := range map[colorMode]bool{colorAuto: false, colorAlways: true, colorNever: false} {
 		var out bytes.Buffer
 		env := testEnv(&out)
@@ -31,18 +31,18 @@ func TestTableIsColouredOnlyIfAsked(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := strings.Contains(out.String(), "\x1b[32mok"); got != want {
-			t.Errorf("%s: colour %v in %q", mode, got, &out)
+			t.Errorf("%s: colored = %v in %q", mode, got, &out)
 		}
 		if want && !strings.Contains(out.String(), "ok\x1b[0m     x") {
-			t.Errorf("colours count as columns: %q", &out)
+			t.Errorf("color codes were counted in the column width: %q", &out)
 		}
 		if strings.Contains(out.String(), " \x1b[0m\n") {
-			t.Errorf("painted spaces at the end of a line make it wider than the table: %q", &out)
+			t.Errorf("a line ends with colored spaces: %q", &out)
 		}
 	}
 }
 
-func TestTableShrinksColumnsThatMay(t *testing.T) {
+func TestTableTruncatesShrinkableColumns(t *testing.T) {
 	table := NewTable(testEnv(new(bytes.Buffer)), "~A", ">B", "~C")
 	table.Row(strings.Repeat("a", 40), "12345", strings.Repeat("c", 20))
 	table.shrink(50)
@@ -55,9 +55,9 @@ func TestTableShrinksColumnsThatMay(t *testing.T) {
 	}
 }
 
-func TestAnswers(t *testing.T) {
+func TestReadConfirmation(t *testing.T) {
 	for text, want := range map[string]bool{"y\n": true, "Yes\n": true, "y": true, "\n": false, "n\n": false, "": false, "yep\n": false} {
-		if got := answer(strings.NewReader(text)) == nil; got != want {
+		if got := readConfirmation(strings.NewReader(text)) == nil; got != want {
 			t.Errorf("%q: %v", text, got)
 		}
 	}

@@ -12,18 +12,18 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 )
 
-// usageError marks an error of the command line itself.
+// usageError marks an error as caused by invalid flags or arguments.
 type usageError struct{ err error }
 
 func (e usageError) Error() string { return e.err.Error() }
 func (e usageError) Unwrap() error { return e.err }
 
-// Usagef returns an error of the command line itself, for ExitUsage.
+// Usagef returns a usage error, which makes the process exit with ExitUsage.
 func Usagef(format string, args ...any) error {
 	return usageError{fmt.Errorf(format, args...)}
 }
 
-// AsUsage marks err as an error of the command line itself; nil stays nil.
+// AsUsage marks err as a usage error. It returns nil if err is nil.
 func AsUsage(err error) error {
 	if err == nil {
 		return nil
@@ -31,36 +31,35 @@ func AsUsage(err error) error {
 	return usageError{err}
 }
 
-// Many is as many arguments as there are.
+// Many, as the maximum for Args, allows any number of arguments.
 const Many = -1
 
-// Args takes least arguments at least and most at most.
-func Args(least, most int) cobra.PositionalArgs {
+// Args returns a validator that accepts between minArgs and maxArgs arguments.
+func Args(minArgs, maxArgs int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		n := len(args)
 		switch {
-		case n >= least && (most == Many || n <= most):
+		case n >= minArgs && (maxArgs == Many || n <= maxArgs):
 			return nil
 		case cmd.HasAvailableSubCommands():
 			return unknownCommand(cmd, args[0])
-		case most == 0 && strings.Contains(strings.Join(args, ""), "="): // They may be the rest of a JAAS entry.
-			return WithHint(Usagef("%s takes no arguments, and got %d", title(cmd), n), "each key=value needs its flag, and quotes if it has spaces")
-		case most == 0:
-			return WithHint(Usagef("%s takes no arguments, and got %q", title(cmd), args), "'%s --help' explains it", cmd.CommandPath())
+		case maxArgs == 0 && strings.Contains(strings.Join(args, ""), "="): // Do not print the arguments, because they may be part of a JAAS entry with a password.
+			return WithHint(Usagef("%s takes no arguments, but got %d", title(cmd), n), "put a flag before each key=value, and quote values that contain spaces")
+		case maxArgs == 0:
+			return WithHint(Usagef("%s takes no arguments, but got %q", title(cmd), args), "see '%s --help'", cmd.CommandPath())
 		}
-		want := human.Count(least, "argument")
+		want := human.Count(minArgs, "argument")
 		switch {
-		case least != most && n < least:
-			want += " at least"
-		case least != most:
-			want = human.Count(most, "argument") + " at most"
+		case minArgs != maxArgs && n < minArgs:
+			want = "at least " + want
+		case minArgs != maxArgs:
+			want = "at most " + human.Count(maxArgs, "argument")
 		}
-		return WithHint(Usagef("%s wants %s, and got %d", title(cmd), want, n), "the usage is: %s", cmd.UseLine())
+		return WithHint(Usagef("%s requires %s, but got %d", title(cmd), want, n), "the usage is: %s", cmd.UseLine())
 	}
 }
 
-// title is what a command is called in an error, which begins with the name of
-// the root already.
+// title returns the path of a command without the program name, which is already the prefix of every error message.
 func title(cmd *cobra.Command) string {
 	return strings.TrimSpace(strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()))
 }
@@ -76,14 +75,14 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 	if near, ok := Nearest(name, names); ok {
 		return WithHint(err, "did you mean '%s %s'?", cmd.CommandPath(), near)
 	}
-	return WithHint(err, "'%s --help' lists them", cmd.CommandPath())
+	return WithHint(err, "'%s --help' lists the commands", cmd.CommandPath())
 }
 
-// FlagError makes cobra's error about a flag one of usage that says what is
-// wanted, or which flag may be meant.
+// FlagError converts a flag error from cobra to a usage error that describes the valid values or suggests a similar
+// flag.
 func FlagError(cmd *cobra.Command, err error) error {
 	if args := cmd.Flags().Args(); cmd.HasAvailableSubCommands() && len(args) > 0 {
-		return unknownCommand(cmd, args[0]) // The flag is one of the command that was meant.
+		return unknownCommand(cmd, args[0]) // The subcommand is probably misspelled, and the flag belongs to the intended subcommand.
 	}
 	var unknown *pflag.NotExistError
 	var invalid *pflag.InvalidValueError
@@ -102,14 +101,14 @@ func FlagError(cmd *cobra.Command, err error) error {
 	case errors.As(err, &invalid):
 		cause := errors.Unwrap(invalid)
 		if errors.As(cause, &number) {
-			cause = numberWanted(number)
+			cause = explainNumberError(number)
 		}
 		err = fmt.Errorf("--%s %s: %w", invalid.GetFlag().Name, invalid.GetValue(), cause)
 	}
 	return WithHint(AsUsage(err), "'%s --help' lists the flags", cmd.CommandPath())
 }
 
-func numberWanted(err *strconv.NumError) error {
+func explainNumberError(err *strconv.NumError) error {
 	switch {
 	case err.Func == "ParseBool":
 		return errors.New("want true or false")
@@ -122,12 +121,12 @@ func numberWanted(err *strconv.NumError) error {
 	}
 }
 
-// HideDefault keeps defaults out of the help that mean nothing to a reader, such as
-// -1 for what is not given.
+// HideDefault hides the default values of the named flags in the help. Use it for sentinel values, such as -1 for "not
+// set".
 func HideDefault(flags *pflag.FlagSet, names ...string) {
 	for _, name := range names {
 		f := flags.Lookup(name)
-		f.DefValue = "0" // The help leaves out what looks like zero.
+		f.DefValue = "0" // pflag omits zero values from the help.
 		if f.Value.Type() == "string" {
 			f.DefValue = ""
 		}
