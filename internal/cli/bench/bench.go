@@ -18,22 +18,22 @@ import (
 func New(env *cmdline.Env) []*cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bench",
-		Short: "Measure a cluster",
-		Long: `Measure a cluster: what it takes and gives, how long it needs for that, and,
-where the broker runs on this machine, what that costs it.
+		Short: "Benchmark a cluster",
+		Long: `Measure the throughput and latency of a cluster. For brokers on this machine, the
+command also measures their resource usage.
 
-The load is made of raw connections with requests that are encoded once, so that
-the cluster is measured and not the client. Without --rate it sends as fast as
-answers come, and latencies are those of a saturated cluster; with --rate every
-request has its time, and its latency counts from there even if it could only be
-sent later (no coordinated omission).
+The load generator uses raw connections and pre-encoded requests, so that the
+client is not the bottleneck. Without --rate, it sends as fast as responses
+arrive, and the latencies are those of a saturated cluster. With --rate, latency
+is measured from each request's scheduled time, even if the request was sent
+later. This avoids coordinated omission.
 
-A load makes a topic of its own and removes it. It never takes more than half of
-the space that the brokers have free, or what --max-bytes says.`,
+By default a benchmark creates its own topic and deletes it afterwards. It writes
+at most half of the brokers' free disk space, or the amount set by --max-bytes.`,
 		Example: `  moldau bench produce                                  # 10 seconds of 64 KiB batches
   moldau bench requests -c 100 -b kafka:9092            # one record per request
   moldau bench e2e --rate 30000                         # latency from producer to consumer
-  moldau bench produce -b a:9092 --against b:9092       # two clusters in turns`,
+  moldau bench produce -b a:9092 --against b:9092       # compare two clusters`,
 		Args: cmdline.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -41,7 +41,7 @@ the space that the brokers have free, or what --max-bytes says.`,
 	return []*cobra.Command{cmd}
 }
 
-// session is what the loads share: their flags, and how they run.
+// session holds the flags that all benchmarks share, and runs a benchmark.
 type session struct {
 	env        *cmdline.Env
 	connection *cmdline.Connection
@@ -52,7 +52,7 @@ type session struct {
 	window   loadgen.Window
 	bytes    human.Size
 	maxBytes human.Size
-	// forNewTopic are the given flags that apply only if the run creates the topic.
+	// forNewTopic lists the given flags that apply only if the run creates the topic.
 	forNewTopic []string
 
 	against     []string
@@ -61,7 +61,7 @@ type session struct {
 	againstPIDs []int
 }
 
-// Defaults of every load: an answer within about ten seconds.
+// With these defaults, a benchmark finishes in about ten seconds.
 const (
 	defaultWarmup     = 2 * time.Second
 	defaultDuration   = 8 * time.Second
@@ -69,39 +69,39 @@ const (
 	defaultRounds     = 3
 )
 
-// ballast spaces the garbage collections of a load, which would be measured as the
-// broker's: each takes about 1 ms, and there were 38 of them a second at 30,000
-// records a second end to end.
+// ballast is the size in bytes of the heap ballast, which makes garbage collection in the load generator rare. Its
+// pauses would otherwise count as broker latency. Without the ballast, an end-to-end run at 30,000 records per second
+// had 38 collections per second of about 1 ms each.
 const ballast = 128 << 20
 
-// newSession adds the flags of every load to a command.
+// newSession adds the common benchmark flags to cmd.
 func newSession(env *cmdline.Env, cmd *cobra.Command) *session {
 	s := &session{env: env, connection: cmdline.NewConnection(env, cmd), output: cmdline.NewOutput(env, cmd)}
 	f := cmd.Flags()
-	f.StringVarP(&s.topic.Name, "topic", "t", "", "use this `topic`; one that exists is used as it is, and stays")
-	f.IntVarP(&s.topic.Partitions, "partitions", "p", defaultPartitions, "`number` of partitions of a topic that is made")
-	f.IntVarP(&s.topic.ReplicationFactor, "replicas", "r", 0, "`number` of replicas of its partitions (default: the cluster's)")
-	f.StringArrayVar(&s.configs, "config", nil, "a config of it, as `key=value` (repeatable)")
-	f.BoolVar(&s.topic.Keep, "keep", false, "leave a topic that was made")
+	f.StringVarP(&s.topic.Name, "topic", "t", "", "use this `topic`; an existing topic is neither changed nor deleted")
+	f.IntVarP(&s.topic.Partitions, "partitions", "p", defaultPartitions, "`number` of partitions of a new topic")
+	f.IntVarP(&s.topic.ReplicationFactor, "replicas", "r", 0, "`number` of replicas of a new topic (default: the cluster's)")
+	f.StringArrayVar(&s.configs, "config", nil, "configuration of a new topic, as `key=value` (repeatable)")
+	f.BoolVar(&s.topic.Keep, "keep", false, "do not delete a new topic afterwards")
 	f.DurationVarP(&s.window.Duration, "duration", "d", defaultDuration, "how long to measure")
-	f.DurationVar(&s.window.Warmup, "warmup", defaultWarmup, "how long to run before that; not counted")
-	f.Var(&s.bytes, "bytes", "measure until this `size` is through, such as 2GB; without -d only that ends it")
-	f.StringSliceVar(&s.against, "against", nil, "`host:port` of a second cluster, to run on both in turns and compare")
-	f.IntVar(&s.rounds, "rounds", defaultRounds, "with --against, how often on each")
-	f.IntSliceVar(&s.pids, "pid", nil, "process `ids` of the brokers, for their CPU (default: those that listen on the brokers' ports here)")
-	f.IntSliceVar(&s.againstPIDs, "against-pid", nil, "process `ids` of the second cluster's brokers")
-	// The flags were added above, so that these registrations cannot fail.
+	f.DurationVar(&s.window.Warmup, "warmup", defaultWarmup, "how long to run before measuring")
+	f.Var(&s.bytes, "bytes", "stop after transferring this `size`, such as 2GB; without -d there is no time limit")
+	f.StringSliceVar(&s.against, "against", nil, "`host:port` of a second cluster to compare with, in alternating runs")
+	f.IntVar(&s.rounds, "rounds", defaultRounds, "number of runs on each cluster with --against")
+	f.IntSliceVar(&s.pids, "pid", nil, "process `IDs` of the brokers, to measure CPU (default: local processes on the brokers' ports)")
+	f.IntSliceVar(&s.againstPIDs, "against-pid", nil, "process `IDs` of the second cluster's brokers")
+	// Registration fails only for an unknown flag.
 	_ = cmd.RegisterFlagCompletionFunc("topic", s.connection.CompleteTopics)
 	_ = cmd.RegisterFlagCompletionFunc("against", cobra.NoFileCompletions)
 	return s
 }
 
-// limit adds the flag that bounds what a load writes.
-func (s *session) limit(cmd *cobra.Command) {
-	cmd.Flags().Var(&s.maxBytes, "max-bytes", "end when this `size` was written, warm-up included (default: half of what is free)")
+// addMaxBytesFlag adds --max-bytes, which limits the data that a benchmark writes.
+func (s *session) addMaxBytesFlag(cmd *cobra.Command) {
+	cmd.Flags().Var(&s.maxBytes, "max-bytes", "stop after writing this `size`, including warm-up (default: half of the free space)")
 }
 
-// prepare checks the flags of every load.
+// prepare validates the common benchmark flags.
 func (s *session) prepare(cmd *cobra.Command) error {
 	s.window.Bytes, s.window.MaxBytes = int64(s.bytes), int64(s.maxBytes)
 	if s.bytes > 0 && !cmd.Flags().Changed("duration") {
@@ -118,32 +118,32 @@ func (s *session) prepare(cmd *cobra.Command) error {
 	}
 	switch {
 	case s.topic.Partitions < 1:
-		return cmdline.Usagef("--partitions %d: want 1 at least", s.topic.Partitions)
+		return cmdline.Usagef("--partitions %d: want at least 1", s.topic.Partitions)
 	case cmd.Flags().Changed("replicas") && s.topic.ReplicationFactor < 1:
-		return cmdline.Usagef("--replicas %d: want 1 at least", s.topic.ReplicationFactor)
+		return cmdline.Usagef("--replicas %d: want at least 1", s.topic.ReplicationFactor)
 	case s.window.Duration < 0 || s.window.Warmup < 0:
 		return cmdline.Usagef("--duration and --warmup cannot be negative")
 	case s.window.Duration == 0 && s.bytes == 0:
 		return cmdline.Usagef("--duration 0 would never end: give --bytes, or a duration")
 	case s.rounds < 1:
-		return cmdline.Usagef("--rounds %d: want 1 at least", s.rounds)
+		return cmdline.Usagef("--rounds %d: want at least 1", s.rounds)
 	case len(s.against) == 0 && (cmd.Flags().Changed("rounds") || len(s.againstPIDs) > 0):
-		return cmdline.Usagef("--rounds and --against-pid belong to --against")
+		return cmdline.Usagef("--rounds and --against-pid require --against")
 	}
 	return nil
 }
 
-// positive checks numbers that must be 1 at least.
-func positive(numbers map[string]int) error {
+// requirePositive returns a usage error if one of the named flag values is less than 1.
+func requirePositive(numbers map[string]int) error {
 	for name, n := range numbers {
 		if n < 1 {
-			return cmdline.Usagef("--%s %d: want 1 at least", name, n)
+			return cmdline.Usagef("--%s %d: want at least 1", name, n)
 		}
 	}
 	return nil
 }
 
-// run runs a load on the cluster, or on two in turns, and writes what came out.
+// run runs a benchmark on one cluster, or alternately on two, and prints the result.
 func (s *session) run(ctx context.Context, load func(*loadgen.Cluster, loadgen.Topic, loadgen.Window) (*loadgen.Result, error)) error {
 	defer runtime.KeepAlive(cmdline.NewBallast(ballast))
 	progress := s.env.NewProgress()
@@ -182,7 +182,7 @@ func (s *session) run(ctx context.Context, load func(*loadgen.Cluster, loadgen.T
 	return s.output.Write(comparison, func() error { return s.writeComparison(a, b, comparison) })
 }
 
-// noteExistingTopic warns about flags that do not apply because the topic exists. That is no error, so that a
+// noteExistingTopic warns about flags that do not apply because the topic exists. This is not an error, so that a
 // command with --keep can be repeated.
 func (s *session) noteExistingTopic(ctx context.Context) {
 	if s.topic.Name == "" || len(s.forNewTopic) == 0 {
@@ -190,7 +190,7 @@ func (s *session) noteExistingTopic(ctx context.Context) {
 	}
 	admin, err := s.connection.Admin(ctx)
 	if err != nil {
-		return // The run reports it.
+		return // The benchmark itself reports the connection error.
 	}
 	defer admin.Close()
 	if topics, err := admin.ListTopics(ctx, s.topic.Name); err == nil && topics.Has(s.topic.Name) {
@@ -199,7 +199,7 @@ func (s *session) noteExistingTopic(ctx context.Context) {
 	}
 }
 
-// open connects to the cluster of the command line, or to that of other brokers.
+// open connects to the given brokers, or to the command's cluster if brokers is empty.
 func (s *session) open(ctx context.Context, brokers []string, pids []int) (*loadgen.Cluster, error) {
 	options, err := s.connection.Options()
 	if err != nil {
@@ -215,10 +215,10 @@ func (s *session) open(ctx context.Context, brokers []string, pids []int) (*load
 	return c, nil
 }
 
-// name is what a cluster is called in the output.
+// name returns the label of a cluster in the output.
 func name(c *loadgen.Cluster) string { return strings.Join(c.Info().Bootstrap, ",") }
 
-// progressLine tells of a run on one line.
+// progressLine returns the progress of a run as one line.
 func (s *session) progressLine(c *loadgen.Cluster, p loadgen.Progress) string {
 	line := fmt.Sprintf("%s  %s", name(c), human.Duration(p.Elapsed.Truncate(time.Second)))
 	if p.Total > 0 {

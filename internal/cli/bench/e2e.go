@@ -11,9 +11,9 @@ import (
 func newEndToEnd(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "e2e",
-		Short: "Measure how long a record takes from producer to consumer",
-		Long: `Measure how long a record takes from producer to consumer, at a steady rate. Time
-counts from when the record was due, so that a pause of the cluster is seen in
+		Short: "Measure the latency from producer to consumer",
+		Long: `Measure the latency from producer to consumer at a constant rate. Latency is
+measured from each record's scheduled time, so a pause of the cluster affects
 every record that had to wait for it.`,
 		Example: `  moldau bench e2e                                      # 10,000 records of 1 KiB a second
   moldau bench e2e --rate 30000 --producers 4 -c 4`,
@@ -24,15 +24,15 @@ every record that had to wait for it.`,
 	var acks string
 	recordSize, batchSize := human.Size(1<<10), human.Size(64<<10)
 	flags := cmd.Flags()
-	flags.Float64Var(&o.Rate, "rate", 10_000, "`records` a second, over all producers")
-	flags.IntVar(&o.Producers, "producers", 1, "connections that produce, each sending at once what is due")
-	flags.IntVar(&o.InFlight, "in-flight", 5, "requests that a producer sends ahead of their answers")
-	flags.IntVarP(&o.Consumers, "consumers", "c", 1, "connections that consume, sharing the partitions")
+	flags.Float64Var(&o.Rate, "rate", 10_000, "`records` per second, across all producers")
+	flags.IntVar(&o.Producers, "producers", 1, "number of producer connections; each sends records as soon as they are due")
+	flags.IntVar(&o.InFlight, "in-flight", 5, "maximum number of in-flight requests per producer")
+	flags.IntVarP(&o.Consumers, "consumers", "c", 1, "number of consumer connections, which share the partitions")
 	flags.Var(&recordSize, "record-size", "`size` of a record's value")
-	flags.Var(&batchSize, "batch-size", "a batch's `size`, at most")
-	flags.StringVar(&acks, "acks", "all", "`who` acknowledges: all in-sync replicas, or 1 for the leader")
+	flags.Var(&batchSize, "batch-size", "maximum `size` of a batch")
+	flags.StringVar(&acks, "acks", "all", "required `acks`: all (in-sync replicas) or 1 (the leader)")
 	_ = cmd.RegisterFlagCompletionFunc("acks", cobra.FixedCompletions([]string{"all", "1"}, cobra.ShellCompDirectiveNoFileComp))
-	s.limit(cmd)
+	s.addMaxBytesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := s.prepare(cmd); err != nil {
 			return err
@@ -43,13 +43,13 @@ every record that had to wait for it.`,
 		}
 		switch {
 		case o.Acks == 0:
-			return cmdline.Usagef("--acks 0: an end-to-end run waits for what was acknowledged; want all or 1")
+			return cmdline.Usagef("--acks 0: an end-to-end run needs acknowledgements; want all or 1")
 		case o.Rate <= 0:
 			return cmdline.Usagef("--rate %v: want a number above 0", o.Rate)
 		case recordSize < loadgen.MinEndToEndRecord:
-			return cmdline.Usagef("--record-size %d: want %d bytes at least, for the time that a record carries", recordSize, loadgen.MinEndToEndRecord)
+			return cmdline.Usagef("--record-size %d: want at least %d bytes, because each record carries a timestamp", recordSize, loadgen.MinEndToEndRecord)
 		}
-		if err := positive(map[string]int{"producers": o.Producers, "consumers": o.Consumers, "in-flight": o.InFlight}); err != nil {
+		if err := requirePositive(map[string]int{"producers": o.Producers, "consumers": o.Consumers, "in-flight": o.InFlight}); err != nil {
 			return err
 		}
 		o.RecordSize, o.BatchSize = int(recordSize), int(batchSize)

@@ -12,22 +12,22 @@ import (
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
-// writeResult writes a result for a person.
+// writeResult prints a benchmark result in human-readable form.
 func (s *session) writeResult(r *loadgen.Result) error {
 	facts := cmdline.NewFacts(s.env)
-	facts.Add("Throughput", listed(throughput(r.BytesPerSecond()), thousands(r.RequestsPerSecond())+" requests/s", thousands(r.RecordsPerSecond())+" records/s"))
+	facts.Add("Throughput", joinNonEmpty(throughput(r.BytesPerSecond()), thousands(r.RequestsPerSecond())+" requests/s", thousands(r.RecordsPerSecond())+" records/s"))
 	if r.Transactions > 0 {
 		facts.Add("Commits", thousands(r.TransactionsPerSecond())+" transactions/s")
 	}
 	if l := r.Latency; l != nil {
-		facts.Add("Latency", listed("p50 "+millis(l.P50), "p90 "+millis(l.P90), "p99 "+millis(l.P99), "p99.9 "+millis(l.P999), "max "+millis(l.Max)))
+		facts.Add("Latency", joinNonEmpty("p50 "+millis(l.P50), "p90 "+millis(l.P90), "p99 "+millis(l.P99), "p99.9 "+millis(l.P999), "max "+millis(l.Max)))
 	}
 	if l := r.Load.Late; l != nil {
-		facts.Add("Load", listed("woke up late by p50 "+millis(l.P50), "p99 "+millis(l.P99), "p99.9 "+millis(l.P999), "max "+millis(l.Max)))
+		facts.Add("Load", joinNonEmpty("woke up late by p50 "+millis(l.P50), "p99 "+millis(l.P99), "p99.9 "+millis(l.P999), "max "+millis(l.Max)))
 	}
 	if u := r.Broker; u != nil {
-		facts.Add("Broker", listed(fmt.Sprintf("%.2f cores", u.Cores), costs(u.CPUMicrosPerRequest, "µs of CPU per request"),
-			costs(u.CPUSecondsPerGB, "s of CPU per GB"), "RSS "+human.Bytes(u.RSS), "pid "+pids(u.PIDs)))
+		facts.Add("Broker", joinNonEmpty(fmt.Sprintf("%.2f cores", u.Cores), formatCost(u.CPUMicrosPerRequest, "µs of CPU per request"),
+			formatCost(u.CPUSecondsPerGB, "s of CPU per GB"), "RSS "+human.Bytes(u.RSS), "pid "+pids(u.PIDs)))
 	}
 	if err := facts.Write(); err != nil {
 		return err
@@ -38,50 +38,49 @@ func (s *session) writeResult(r *loadgen.Result) error {
 	return nil
 }
 
-// saturated is the share of its processors from which on the load itself may be
-// what held a run back.
+// saturated is the CPU utilization above which the load generator itself may be the bottleneck.
 const saturated = 0.9
 
-// notes tell what a reader of the numbers has to know.
+// notes returns the caveats that are needed to interpret a result.
 func notes(r *loadgen.Result) []string {
 	var notes []string
 	add := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
-	how := "as fast as answers came, so latencies are those of a saturated cluster; see --rate"
+	mode := "at maximum speed, so the latencies are those of a saturated cluster; see --rate"
 	if r.Latency != nil && r.Latency.Corrected {
-		how = "at a fixed rate; latencies count from when a record or request was due"
+		mode = "at a fixed rate; latencies count from when a record or request was due"
 	}
-	add("%s on %s, %.1f s: %s.", r.Scenario, strings.Join(r.Cluster.Bootstrap, ","), r.Seconds, how)
+	add("%s on %s, %.1f s: %s.", r.Scenario, strings.Join(r.Cluster.Bootstrap, ","), r.Seconds, mode)
 	if r.Ended == loadgen.EndedByLimit {
-		add("It ended early at the limit of bytes: see --max-bytes.")
+		add("The run stopped early at the byte limit: see --max-bytes.")
 	}
 	const late = 0.1
 	if r.BehindSeconds > late {
-		add("The cluster did not bear the rate: at the end the load was %.1f s behind.", r.BehindSeconds)
+		add("The cluster could not sustain the rate: at the end, the load generator was %.1f s behind.", r.BehindSeconds)
 	}
 	if r.Missing > 0 {
-		add("%s were acknowledged and never came.", human.Count(r.Missing, "record"))
+		add("%s were acknowledged but never consumed.", human.Count(r.Missing, "record"))
 	}
 	if available := float64(r.Load.MaxProcs) * r.Seconds; r.Load.CPUSeconds > saturated*available && available > 0 {
-		add("The load used all its processors: it may be what was measured.")
+		add("The load generator used all its CPUs and may have been the bottleneck.")
 	}
 	return notes
 }
 
-// writeComparison writes what two clusters gave for a person.
+// writeComparison prints the results of two clusters side by side.
 func (s *session) writeComparison(a, b *loadgen.Cluster, c *loadgen.Comparison) error {
 	t := cmdline.NewTable(s.env, "METRIC", "UNIT", ">A", "A MIN … MAX", ">B", "B MIN … MAX", ">A : B")
 	for _, m := range c.Metrics {
-		t.Row(m.Name, m.Unit, significant(m.A.Median), spread(m.A), significant(m.B.Median), spread(m.B), s.verdict(m))
+		t.Row(m.Name, m.Unit, significant(m.A.Median), spread(m.A), significant(m.B.Median), spread(m.B), s.formatRatio(m))
 	}
 	if err := t.Write(); err != nil {
 		return err
 	}
-	s.env.Notef("A is %s, B is %s; medians of %s on each, in turns.", name(a), name(b), human.Count(len(c.A), "round"))
+	s.env.Notef("A is %s, B is %s; medians of %s on each, alternating.", name(a), name(b), human.Count(len(c.A), "round"))
 	return nil
 }
 
-// verdict is the ratio, coloured by whether A is better.
-func (s *session) verdict(m loadgen.Metric) string {
+// formatRatio formats the ratio of A to B, in green if A is clearly better and in red if it is clearly worse.
+func (s *session) formatRatio(m loadgen.Metric) string {
 	if m.Ratio == 0 {
 		return ""
 	}
@@ -99,13 +98,13 @@ func (s *session) verdict(m loadgen.Metric) string {
 
 func spread(s loadgen.Spread) string { return significant(s.Min) + " … " + significant(s.Max) }
 
-// listed writes what there is of some numbers.
-func listed(numbers ...string) string {
+// joinNonEmpty joins the non-empty strings with spaces.
+func joinNonEmpty(numbers ...string) string {
 	return strings.Join(slices.DeleteFunc(numbers, func(s string) bool { return s == "" }), "  ")
 }
 
-// costs writes a cost that is known.
-func costs(n float64, unit string) string {
+// formatCost formats a cost with its unit. It returns the empty string if the cost is zero, which means unknown.
+func formatCost(n float64, unit string) string {
 	if n == 0 {
 		return ""
 	}
@@ -120,8 +119,7 @@ func pids(ids []int) string {
 	return strings.Join(texts, ",")
 }
 
-// throughput writes bytes per second in powers of 1000, as disks and networks are
-// counted.
+// throughput formats bytes per second in decimal units, as is usual for disks and networks.
 func throughput(n float64) string {
 	switch {
 	case n >= 1e9:
@@ -133,7 +131,7 @@ func throughput(n float64) string {
 	}
 }
 
-// millis writes milliseconds.
+// millis formats a duration that is given in milliseconds.
 func millis(ms float64) string {
 	if ms < 1 {
 		return significant(ms*1e3) + " µs"
@@ -141,7 +139,7 @@ func millis(ms float64) string {
 	return significant(ms) + " ms"
 }
 
-// significant writes a number with three significant digits at least.
+// significant formats a number with at least three significant digits.
 func significant(n float64) string {
 	switch a := math.Abs(n); {
 	case a >= 1000:
@@ -157,7 +155,7 @@ func significant(n float64) string {
 	}
 }
 
-// thousands writes a whole number with commas.
+// thousands rounds a number and formats it with thousands separators.
 func thousands(n float64) string {
 	text := strconv.FormatInt(int64(math.Round(n)), 10)
 	for at := len(text) - 3; at > 0; at -= 3 {

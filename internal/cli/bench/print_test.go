@@ -7,7 +7,7 @@ import (
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
-func TestNumbersForPeople(t *testing.T) {
+func TestNumberFormatting(t *testing.T) {
 	for n, want := range map[float64]string{0: "0", 0.01234: "0.0123", 0.5: "0.5", 1.234: "1.23", 12.34: "12.3", 123.4: "123", 1234.4: "1,234", 1234567: "1,234,567"} {
 		if got := significant(n); got != want {
 			t.Errorf("%v: %s, want %s", n, got, want)
@@ -25,7 +25,7 @@ func TestNumbersForPeople(t *testing.T) {
 	}
 }
 
-func TestNotesTellWhatSpoilsTheNumbers(t *testing.T) {
+func TestNotesWarnAboutUnreliableResults(t *testing.T) {
 	result := func(change func(*loadgen.Result)) *loadgen.Result {
 		r := &loadgen.Result{
 			Scenario: "produce", Seconds: 10, Ended: loadgen.EndedByDuration, Cluster: loadgen.ClusterInfo{Bootstrap: []string{"a:9092"}},
@@ -43,7 +43,7 @@ func TestNotesTellWhatSpoilsTheNumbers(t *testing.T) {
 		{"byte limit", func(r *loadgen.Result) { r.Ended = loadgen.EndedByLimit }, "--max-bytes"},
 		{"rate", func(r *loadgen.Result) { r.Latency.Corrected, r.BehindSeconds = true, 3.2 }, "3.2 s behind"},
 		{"missing", func(r *loadgen.Result) { r.Missing = 7 }, "7 records"},
-		{"load", func(r *loadgen.Result) { r.Load.CPUSeconds = 19 }, "all its processors"},
+		{"load", func(r *loadgen.Result) { r.Load.CPUSeconds = 19 }, "all its CPUs"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			all := notes(result(test.change))

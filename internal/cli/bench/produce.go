@@ -13,10 +13,10 @@ import (
 	"moldau.dev/moldau/internal/kafka/compress"
 )
 
-// seeds names the brokers of a cluster.
+// seeds returns the client option that sets the bootstrap servers.
 func seeds(brokers []string) kgo.Opt { return kgo.SeedBrokers(brokers...) }
 
-// produceFlags are the flags of a load of Produce requests.
+// produceFlags holds the flags of the benchmarks that send Produce requests.
 type produceFlags struct {
 	*session
 	options     loadgen.ProduceOptions
@@ -30,19 +30,19 @@ type produceFlags struct {
 func newProduce(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "produce",
-		Short: "Measure how fast batches are taken",
-		Long: `Measure how fast batches are taken: connections send Produce requests with batches
-that are encoded once, several requests ahead of their answers.`,
+		Short: "Measure producer throughput",
+		Long: `Measure producer throughput. Each connection sends pre-encoded batches and keeps
+several Produce requests in flight.`,
 		Example: `  moldau bench produce                                  # 64 KiB batches of 1 KiB records into 8 partitions
   moldau bench produce -p 64 -c 8 -z zstd
   moldau bench produce --transaction 100ms              # exactly once
-  moldau bench produce --rate 100000                    # 100,000 records a second, latency without omission`,
+  moldau bench produce --rate 100000                    # latency at 100,000 records per second`,
 		Args: cmdline.Args(0, 0),
 	}
 	f := &produceFlags{session: newSession(env, cmd)}
 	f.common(cmd, 4, 4, 1<<10)
 	f.batchSize = 64 << 10
-	cmd.Flags().Var(&f.batchSize, "batch-size", "a batch's `size` before compression, at most (batch.size)")
+	cmd.Flags().Var(&f.batchSize, "batch-size", "maximum `size` of a batch before compression (batch.size)")
 	cmd.Flags().IntVar(&f.options.BatchesPerRequest, "batches-per-request", 1, "how many partitions one request writes to")
 	cmd.Flags().StringVarP(&f.codec, "compression", "z", "none", "`codec`: none, gzip, snappy, lz4 or zstd")
 	_ = cmd.RegisterFlagCompletionFunc("compression", cobra.FixedCompletions([]string{"none", "gzip", "snappy", "lz4", "zstd"}, cobra.ShellCompDirectiveNoFileComp))
@@ -53,12 +53,12 @@ that are encoded once, several requests ahead of their answers.`,
 func newRequests(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "requests",
-		Short: "Measure how fast requests with one record are answered",
-		Long: `Measure how fast Produce requests with one record each are answered, as clients
-send them that wait for each record or write seldom.`,
-		Example: `  moldau bench requests                                 # 64 connections, each waiting for its answer
+		Short: "Measure the rate and latency of single-record requests",
+		Long: `Measure the rate and latency of Produce requests with one record each. Such
+requests are typical of clients that wait for each record or write rarely.`,
+		Example: `  moldau bench requests                                 # 64 connections, one request in flight on each
   moldau bench requests -c 1                            # the time of one request
-  moldau bench requests --rate 20000                    # 20,000 requests a second, latency without omission
+  moldau bench requests --rate 20000                    # latency at 20,000 requests per second
   moldau bench requests --config flush.messages=1       # each synced to the disk`,
 		Args: cmdline.Args(0, 0),
 	}
@@ -68,18 +68,18 @@ send them that wait for each record or write seldom.`,
 	return cmd
 }
 
-// common adds the flags of both kinds of loads, with their defaults.
+// common adds the flags that 'bench produce' and 'bench requests' share, with the given defaults.
 func (f *produceFlags) common(cmd *cobra.Command, connections, inFlight int, recordSize human.Size) {
 	f.recordSize = recordSize
 	flags := cmd.Flags()
-	flags.IntVarP(&f.options.Connections, "connections", "c", connections, "connections that send at the same time")
-	flags.IntVar(&f.options.InFlight, "in-flight", inFlight, "requests that a connection sends ahead of their answers")
+	flags.IntVarP(&f.options.Connections, "connections", "c", connections, "number of concurrent connections")
+	flags.IntVar(&f.options.InFlight, "in-flight", inFlight, "maximum number of in-flight requests per connection")
 	flags.Var(&f.recordSize, "record-size", "`size` of a record's value")
-	flags.StringVar(&f.acks, "acks", "all", "`who` acknowledges: all in-sync replicas, 1 for the leader, 0 for nobody")
+	flags.StringVar(&f.acks, "acks", "all", "required `acks`: all (in-sync replicas), 1 (the leader) or 0 (none)")
 	_ = cmd.RegisterFlagCompletionFunc("acks", cobra.FixedCompletions([]string{"all", "1", "0"}, cobra.ShellCompDirectiveNoFileComp))
-	flags.Float64Var(&f.options.Rate, "rate", 0, "`records` a second, over all connections (default: as many as are taken)")
+	flags.Float64Var(&f.options.Rate, "rate", 0, "`records` per second, across all connections (default: unlimited)")
 	flags.DurationVar(&f.transaction, "transaction", 0, "write in transactions of this length; 0s commits each request")
-	f.limit(cmd)
+	f.addMaxBytesFlag(cmd)
 }
 
 func (f *produceFlags) runE(scenario string) func(*cobra.Command, []string) error {
@@ -123,10 +123,10 @@ func (f *produceFlags) resolve(cmd *cobra.Command) error {
 	if cmd.Flags().Lookup("batches-per-request") != nil {
 		numbers["batches-per-request"] = f.options.BatchesPerRequest
 	}
-	return positive(numbers)
+	return requirePositive(numbers)
 }
 
-// parseAcks reads the value of --acks.
+// parseAcks parses the value of --acks.
 func parseAcks(s string) (int16, error) {
 	names := []string{"all", "0", "1", "-1"}
 	values := []int16{-1, 0, 1, -1}

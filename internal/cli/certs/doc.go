@@ -1,6 +1,6 @@
-// Package certs is `moldau certs`: a certificate authority in a directory, for trying TLS and for
-// small clusters, and a look into any key store.
+// Package certs implements 'moldau certs'. It keeps a certificate authority (CA) in a directory, for TLS tests and
+// small clusters, and it inspects key stores.
 //
-// It never replaces the authority, and replaces other files in one step, since running nodes read
-// them. Apache Kafka leaves all this to keytool and openssl.
+// The commands never overwrite the CA. They replace other files atomically, because running nodes read them. Apache
+// Kafka leaves these tasks to keytool and openssl.
 package certs

@@ -14,8 +14,8 @@ import (
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
-// shown is one certificate, in JSON.
-type shown struct {
+// certInfo is the JSON output of 'moldau certs show' for one certificate.
+type certInfo struct {
 	File      string    `json:"file"`
 	Principal string    `json:"principal"`
 	Issuer    string    `json:"issuer"`
@@ -23,14 +23,14 @@ type shown struct {
 	Expires   time.Time `json:"expires"`
 }
 
-func (f *folder) newShow() *cobra.Command {
+func (f *certDir) newShow() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "show [FILE...]",
 		Aliases: []string{"list", "ls"},
-		Short:   "Show principal, hosts and expiry of the certificates in stores",
-		Long: `Show the certificates in key stores and trust stores (PEM, PKCS12, JKS), or in the directory.
-The principal is the one for ACLs and super.users, unless ssl.principal.mapping.rules
-make another of it. PKCS12 needs its password in $MOLDAU_STORE_PASSWORD.`,
+		Short:   "Show the principal, hosts and expiry of certificates",
+		Long: `Show the certificates in key stores and trust stores (PEM, PKCS12 or JKS). Without FILE, show
+those in --dir. The principal is the name to use in ACLs and super.users, unless
+ssl.principal.mapping.rules changes it. For PKCS12, set the password in $MOLDAU_STORE_PASSWORD.`,
 		Example: `  moldau certs show
   moldau certs show /etc/kafka/server.keystore.jks`,
 		Args: cmdline.Args(0, cmdline.Many),
@@ -57,20 +57,20 @@ make another of it. PKCS12 needs its password in $MOLDAU_STORE_PASSWORD.`,
 	return cmd
 }
 
-func (f *folder) read(files []string) ([]shown, error) {
+func (f *certDir) read(files []string) ([]certInfo, error) {
 	if len(files) == 0 {
 		if files, _ = filepath.Glob(f.path("*.pem")); len(files) == 0 {
 			return nil, cmdline.WithHint(fmt.Errorf("there are no certificates in %s", f.dir), "name files, or another --dir")
 		}
 	}
-	all := []shown{}
+	all := []certInfo{}
 	for _, file := range files {
 		certificates, err := ssl.ReadCertificates(file, os.Getenv("MOLDAU_STORE_PASSWORD"))
 		if err != nil {
-			return nil, cmdline.WithHint(err, "it reads PEM, JKS, and PKCS12 with the password in $MOLDAU_STORE_PASSWORD")
+			return nil, cmdline.WithHint(err, "the supported formats are PEM, JKS, and PKCS12 with the password in $MOLDAU_STORE_PASSWORD")
 		}
 		for _, c := range certificates {
-			all = append(all, shown{file, "User:" + ssl.Name(c.RawSubject), ssl.Name(c.RawIssuer), ssl.Hosts(c), c.NotAfter})
+			all = append(all, certInfo{file, "User:" + ssl.Name(c.RawSubject), ssl.Name(c.RawIssuer), ssl.Hosts(c), c.NotAfter})
 		}
 	}
 	return all, nil

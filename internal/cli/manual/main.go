@@ -1,6 +1,5 @@
-// Command manual writes what a package of the binary brings along: a manual page
-// of each command, DIR/man/man1/moldau*.1, and the completions of each shell,
-// DIR/completions/. All of it is made from the commands themselves.
+// Command manual generates the manual pages (DIR/man/man1/moldau*.1) and the shell completions (DIR/completions/) for
+// release packages from the command definitions.
 //
 //	go run ./internal/cli/manual DIR
 package main
@@ -35,11 +34,11 @@ func write(dir string) error {
 	root.DisableAutoGenTag = true
 	man, completions := filepath.Join(dir, "man/man1"), filepath.Join(dir, "completions")
 	for _, d := range []string{man, completions} {
-		if err := os.MkdirAll(d, 0o755); err != nil { //nolint:gosec // Everybody may read them.
+		if err := os.MkdirAll(d, 0o755); err != nil {
 			return err
 		}
 	}
-	// Without a date of its own, each page would bear that of the day.
+	// Use a fixed date, so that the pages are reproducible.
 	date := time.Unix(0, 0).UTC()
 	if err := doc.GenManTree(root, &doc.GenManHeader{Section: "1", Source: "Moldau", Manual: "Moldau", Date: &date}, man); err != nil {
 		return fmt.Errorf("manual pages: %w", err)

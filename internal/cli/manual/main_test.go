@@ -13,7 +13,7 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-func TestEveryCommandHasItsPage(t *testing.T) {
+func TestEveryCommandHasManualPage(t *testing.T) {
 	dir := t.TempDir()
 	if err := write(dir); err != nil {
 		t.Fatal(err)
@@ -26,13 +26,13 @@ func TestEveryCommandHasItsPage(t *testing.T) {
 			return
 		}
 		if cmd.Short == "" || strings.HasSuffix(cmd.Short, ".") {
-			t.Errorf("%s: its summary is %q: say in a few words what it does, without a full stop", cmd.CommandPath(), cmd.Short)
+			t.Errorf("%s: got summary %q, want a short description without a final period", cmd.CommandPath(), cmd.Short)
 		}
 		if cmd.Runnable() && !cmd.HasSubCommands() && cmd.Example == "" && cmd.Name() != "version" {
 			t.Errorf("%s has no example", cmd.CommandPath())
 		}
 		if !strings.Contains(string(text), "SYNOPSIS") {
-			t.Errorf("%s is no manual page:\n%.200s", page, text)
+			t.Errorf("%s is not a manual page:\n%.200s", page, text)
 		}
 	})
 	for _, shell := range []string{"moldau.bash", "_moldau", "moldau.fish", "moldau.ps1"} {
@@ -43,7 +43,7 @@ func TestEveryCommandHasItsPage(t *testing.T) {
 	}
 }
 
-// everyCommand calls visit for all commands that a user sees.
+// everyCommand calls visit for cmd and all its visible descendants.
 func everyCommand(cmd *cobra.Command, visit func(*cobra.Command)) {
 	visit(cmd)
 	for _, sub := range cmd.Commands() {

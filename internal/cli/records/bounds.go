@@ -8,24 +8,24 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// partitionID names a partition of a topic.
+// partitionID identifies a partition of a topic.
 type partitionID = kafka.TopicPartition
 
-// cursor tells how far a partition has been read.
+// cursor tracks the read position in one partition.
 type cursor struct {
 	id   partitionID
-	next int64 // The first offset that has not been read.
-	end  int64 // The first offset that need not be read.
-	done bool  // next has reached end, and it has been said.
+	next int64 // next is the first offset that has not been read.
+	end  int64 // end is the offset at which reading stops (exclusive).
+	done bool  // done is true once next has reached end.
 }
 
-// unbounded is the end of a cursor that has none.
+// unbounded is the end offset of a cursor that never stops.
 const unbounded = math.MaxInt64
 
-// cursors are those of a reader, by partition.
+// cursors holds a reader's cursors by partition.
 type cursors struct {
 	all  map[partitionID]*cursor
-	open int // Those not done.
+	open int // open is the number of cursors that are not done.
 }
 
 func newCursors() *cursors { return &cursors{all: map[partitionID]*cursor{}} }
@@ -45,7 +45,7 @@ func (c *cursors) remove(id partitionID) {
 	delete(c.all, id)
 }
 
-// advance says that everything below next has been read.
+// advance records that all offsets below next have been read.
 func (c *cursors) advance(cur *cursor, next int64) {
 	cur.next = max(cur.next, next)
 	if !cur.done && cur.next >= cur.end {
@@ -54,7 +54,7 @@ func (c *cursors) advance(cur *cursor, next int64) {
 	}
 }
 
-// partitionsOf returns all partitions of topics, or the chosen ones of each.
+// partitionsOf returns the chosen partitions of each topic, or all partitions if chosen is empty.
 func partitionsOf(topics kadm.TopicDetails, chosen []int32) ([]partitionID, error) {
 	var ids []partitionID
 	for _, topic := range topics.Sorted() {

@@ -15,27 +15,27 @@ func TestCursors(t *testing.T) {
 	c.add(b, 5, 6)
 	c.add(empty, 3, 3)
 	if c.open != 2 {
-		t.Fatalf("%d are open, want 2: an empty one is done", c.open)
+		t.Fatalf("got %d open cursors, want 2, because an empty range is done", c.open)
 	}
 	c.advance(c.all[a], 9)
 	c.advance(c.all[b], 7)
 	c.advance(c.all[b], 8)
 	if c.open != 1 || c.all[b].next != 8 {
-		t.Fatalf("%d are open, b is at %d", c.open, c.all[b].next)
+		t.Fatalf("got %d open cursors and b at %d, want 1 and 8", c.open, c.all[b].next)
 	}
 	c.advance(c.all[a], 4)
 	if c.all[a].next != 9 {
 		t.Fatalf("a cursor went back to %d", c.all[a].next)
 	}
-	c.add(b, 0, 2) // Assigned again.
+	c.add(b, 0, 2) // The partition is assigned again after a rebalance.
 	if c.open != 2 {
-		t.Fatalf("%d are open", c.open)
+		t.Fatalf("got %d open cursors, want 2", c.open)
 	}
 	c.remove(b)
 	c.remove(b)
 	c.remove(a)
 	if c.open != 0 {
-		t.Fatalf("%d are open, none is left", c.open)
+		t.Fatalf("got %d open cursors, want 0", c.open)
 	}
 }
 
@@ -48,18 +48,18 @@ func TestFilter(t *testing.T) {
 		record *kgo.Record
 		want   bool
 	}{
-		"nothing asked":          {filter{anyKey: true}, null, true},
-		"the key":                {filter{key: []byte("k")}, r, true},
-		"another key":            {filter{key: []byte("kk")}, r, false},
-		"the empty key":          {filter{key: []byte{}}, empty, true},
-		"null is no empty key":   {filter{key: []byte{}}, null, false},
-		"a match":                {filter{anyKey: true, value: regexp.MustCompile("ERR")}, r, true},
-		"no match":               {filter{anyKey: true, value: regexp.MustCompile("^ERR")}, r, false},
-		"null matches nothing":   {filter{anyKey: true, value: regexp.MustCompile("")}, null, false},
-		"key fits and value not": {filter{key: []byte("k"), value: regexp.MustCompile("x")}, r, false},
-		"an empty value can fit": {filter{anyKey: true, value: regexp.MustCompile("^$")}, empty, true},
+		"no condition":                   {filter{anyKey: true}, null, true},
+		"the key":                        {filter{key: []byte("k")}, r, true},
+		"another key":                    {filter{key: []byte("kk")}, r, false},
+		"the empty key":                  {filter{key: []byte{}}, empty, true},
+		"null is not an empty key":       {filter{key: []byte{}}, null, false},
+		"a match":                        {filter{anyKey: true, value: regexp.MustCompile("ERR")}, r, true},
+		"no match":                       {filter{anyKey: true, value: regexp.MustCompile("^ERR")}, r, false},
+		"null matches nothing":           {filter{anyKey: true, value: regexp.MustCompile("")}, null, false},
+		"key matches but value does not": {filter{key: []byte("k"), value: regexp.MustCompile("x")}, r, false},
+		"empty value can match":          {filter{anyKey: true, value: regexp.MustCompile("^$")}, empty, true},
 	} {
-		if got := c.filter.wants(c.record); got != c.want {
+		if got := c.filter.matchesKeyAndValue(c.record); got != c.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

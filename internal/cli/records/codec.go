@@ -13,27 +13,28 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-// codec turns the keys and values whose encoding is schema into JSON, and back. It is for one goroutine.
+// codec converts keys and values with the encoding "schema" to JSON and back. It is not safe for concurrent use.
 type codec struct {
 	key, value part
 	registry   *cmdline.Registry
-	schemas    *schemas // Nil unless a part needs them.
+	schemas    *schemas // schemas is nil unless the key or the value uses the encoding "schema".
 }
 
-// part is the flag --key-as or --value-as of a command that has a codec.
+// part is the value of --key-as or --value-as in a command that has a codec.
 type part struct {
 	*encoding
 	name string
-	// id is that of the schema to encode by; 0 for the latest of the topic's subject.
+	// id is the ID of the schema for encoding. Zero selects the latest version of the topic's subject.
 	id int32
 }
 
-const codecHelp = `The encoding schema is JSON for what has a schema of the registry: Avro, Protobuf
-or JSON Schema. It is read by the id in each record, and written by the latest
-version of TOPIC-key or TOPIC-value, or as schema:7 by that id. 'moldau schemas
---help' says how the registry is reached.`
+const codecHelp = `The encoding 'schema' converts between JSON and Avro, Protobuf or JSON Schema data
+by using the schema registry. Reading uses the schema ID in each record. Writing
+uses the latest version of the subject TOPIC-key or TOPIC-value, or a fixed ID as
+in schema:7. See 'moldau schemas --help' for how to connect to the registry.`
 
-// newCodec adds its flags; what is done with keys and values completes their help.
+// newCodec adds --key-as, --value-as and --registry to cmd. The phrases keys and values complete the help texts of the
+// first two flags.
 func newCodec(cmd *cobra.Command, conn *cmdline.Connection, keyAs, valueAs *encoding, keys, values string) *codec {
 	c := &codec{key: part{encoding: keyAs, name: "key"}, value: part{encoding: valueAs, name: "value"}, registry: cmdline.NewRegistry(conn, cmd)}
 	cmd.Long += "\n\n" + codecHelp
@@ -46,7 +47,7 @@ func newCodec(cmd *cobra.Command, conn *cmdline.Connection, keyAs, valueAs *enco
 	return c
 }
 
-// Set takes the flag's value.
+// Set implements pflag.Value.
 func (p *part) Set(s string) error {
 	name, number, numbered := strings.Cut(s, ":")
 	if encoding(name) != encodingSchema {
@@ -57,7 +58,7 @@ func (p *part) Set(s string) error {
 	}
 	id, err := strconv.ParseUint(number, 10, 31)
 	if numbered && (err != nil || id == 0) {
-		return errors.New("want the id of a schema after the colon")
+		return errors.New("want a schema ID after the colon")
 	}
 	*p.encoding, p.id = encodingSchema, int32(id)
 	return nil
@@ -78,34 +79,34 @@ func onlyDecoded(cmd *cobra.Command, parts ...*part) {
 
 func (p *part) hasSchema() bool { return *p.encoding == encodingSchema }
 
-func (p *part) of(r *kgo.Record) *[]byte {
+func (p *part) field(r *kgo.Record) *[]byte {
 	if p.name == "key" {
 		return &r.Key
 	}
 	return &r.Value
 }
 
-// open lets the codec ask the registry until ctx ends.
+// open prepares the codec for use. Its requests to the schema registry are canceled with ctx.
 func (c *codec) open(ctx context.Context) {
 	if c.key.hasSchema() || c.value.hasSchema() {
 		c.schemas = newSchemas(ctx, c.registry)
 	}
 }
 
-// decode changes a record that was read. What has no schema id stays as it is.
+// decode converts the key and value of a consumed record to JSON in place. Data without a schema ID is left unchanged.
 func (c *codec) decode(r *kgo.Record) error {
 	if err := c.each(r, (*schemas).decode); err != nil {
-		return cmdline.WithHint(fmt.Errorf("%s: %w", appendPlace(nil, r), err), "--registry names another registry; the encoding hex shows the bytes")
+		return cmdline.WithHint(fmt.Errorf("%s: %w", appendPlace(nil, r), err), "choose another registry with --registry, or use the encoding hex to see the bytes")
 	}
 	return nil
 }
 
-// encode changes a record that is to be written.
+// encode converts the JSON key and value of a record to their schema's wire format in place.
 func (c *codec) encode(r *kgo.Record) error { return c.each(r, (*schemas).encode) }
 
 func (c *codec) each(r *kgo.Record, change func(*schemas, *kgo.Record, *part) error) error {
 	for _, p := range [...]*part{&c.key, &c.value} {
-		if c.schemas != nil && p.hasSchema() && *p.of(r) != nil {
+		if c.schemas != nil && p.hasSchema() && *p.field(r) != nil {
 			if err := change(c.schemas, r, p); err != nil {
 				return fmt.Errorf("%s: %w", p.name, err)
 			}

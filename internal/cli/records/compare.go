@@ -29,17 +29,17 @@ func newCompare(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "compare LEFT RIGHT",
 		Short: "Compare two topics: settings, missing and changed keys",
-		Long: `Compare the settings of two topics, and the newest committed value of each key,
-as compaction would leave them. Partitions, offsets and headers do not matter;
-records without a key are only counted. The exit code is 1 if keys differ.`,
-		Example: `  moldau compare orders orders-copy
+		Long: `Compare the settings of two topics and the latest committed value of each key, as
+compaction would leave it. Partitions, offsets and headers are ignored. Records
+without a key are only counted. The exit code is 1 if any key differs.`,
+		Example: ` moldau compare orders orders-copy
   moldau compare orders orders -b old:9092 --right-brokers new:9092`,
 		Args: cmdline.Args(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args[0], args[1]) },
 	}
 	c.conn, c.output = cmdline.NewConnection(env, cmd), cmdline.NewOutput(env, cmd)
 	cmd.ValidArgsFunction = c.conn.CompleteTopics
-	cmd.Flags().StringSliceVar(&c.rightBrokers, "right-brokers", nil, "`host:port` of another cluster that has RIGHT, and takes the same properties")
+	cmd.Flags().StringSliceVar(&c.rightBrokers, "right-brokers", nil, "`host:port` of another cluster that has the topic RIGHT; the same properties apply")
 	cmd.Flags().Var(&c.keyAs, "key-as", "`encoding` to print keys in: "+encodingNames())
 	cmd.Flags().IntVarP(&c.limit, "number", "n", 20, "list at most this `number` of keys")
 	cmdline.OnlyIf(cmd, func([]string) bool { return !c.output.JSON() }, "on JSON output", "key-as")
@@ -54,12 +54,12 @@ func (c *compareCommand) run(ctx context.Context, leftTopic, rightTopic string) 
 		return err
 	}
 	defer left.Conn.Close()
-	var elsewhere []kgo.Opt
+	var rightOpts []kgo.Opt
 	if len(c.rightBrokers) > 0 {
-		elsewhere = append(elsewhere, kgo.SeedBrokers(c.rightBrokers...))
+		rightOpts = append(rightOpts, kgo.SeedBrokers(c.rightBrokers...))
 	}
-	right, err := connectTo(ctx, browser, c.conn, rightTopic, elsewhere...)
-	if len(elsewhere) > 0 && errors.As(err, new(*unknownTopicError)) { // The usual hint would name the left cluster.
+	right, err := connectTo(ctx, browser, c.conn, rightTopic, rightOpts...)
+	if len(rightOpts) > 0 && errors.As(err, new(*unknownTopicError)) { // The usual hint would name the left cluster.
 		brokers := human.ShellQuote(strings.Join(c.rightBrokers, ","))
 		return cmdline.WithHint(err, "'moldau topics list -b %s' lists the topics of that cluster", brokers)
 	}

@@ -13,14 +13,14 @@ import (
 	"moldau.dev/moldau/internal/kafka/compress"
 )
 
-// compressor compresses batches at a level of Kafka's: the client library has
-// its own numbers for levels, and takes one that it does not know for the default.
+// compressor compresses batches with Kafka's compression levels. It is needed because franz-go numbers the levels
+// differently and silently uses the default for an unknown level.
 type compressor struct {
 	codec compress.Codec
 	level int
 }
 
-// parseCompressor reads the name of a codec, with a level if it has any: zstd:9.
+// parseCompressor parses a codec name with an optional level, such as "zstd:9".
 func parseCompressor(s string) (compressor, error) {
 	name, level, hasLevel := strings.Cut(s, ":")
 	codec, err := compress.ParseCodec(name)
@@ -37,7 +37,7 @@ func parseCompressor(s string) (compressor, error) {
 	return c, compress.CheckLevel(codec, c.level)
 }
 
-// Compress implements kgo.Compressor. Nil leaves a batch as it is.
+// Compress implements kgo.Compressor. A nil result leaves the batch uncompressed.
 func (c compressor) Compress(dst *bytes.Buffer, src []byte, flags ...kgo.CompressFlag) ([]byte, kgo.CompressionCodecType) {
 	if c.codec == compress.None || c.codec == compress.Zstd && slices.Contains(flags, kgo.CompressDisableZstd) {
 		return nil, kgo.CodecNone
@@ -49,8 +49,8 @@ func (c compressor) Compress(dst *bytes.Buffer, src []byte, flags ...kgo.Compres
 	return out, kgo.CompressionCodecType(c.codec)
 }
 
-// decompressor reads all that a broker takes. The client library takes what follows a gzip
-// stream for damage, where Java ignores it.
+// decompressor decompresses every batch that a broker accepts. It is needed because franz-go rejects trailing bytes
+// after a gzip stream, which Java ignores.
 type decompressor struct{ kgo.Decompressor }
 
 // Decompress implements kgo.Decompressor.

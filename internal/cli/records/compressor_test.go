@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/compress"
 )
 
-// prose compresses better the more is made of it.
+// prose returns text that compresses better at higher compression levels.
 func prose() []byte {
 	var text []byte
 	for i := range 4000 {
@@ -20,7 +20,7 @@ func prose() []byte {
 	return text
 }
 
-func TestLevelsOfCompressionCount(t *testing.T) {
+func TestHigherCompressionLevelProducesSmallerOutput(t *testing.T) {
 	size := func(s string, flags ...kgo.CompressFlag) int {
 		t.Helper()
 		c, err := parseCompressor(s)
@@ -33,22 +33,22 @@ func TestLevelsOfCompressionCount(t *testing.T) {
 		}
 		back, err := compress.Decompress(nil, compress.Codec(codec), packed, 1<<20)
 		if err != nil || !bytes.Equal(back, prose()) {
-			t.Errorf("%s does not come back: %v", s, err)
+			t.Errorf("%s does not round-trip: %v", s, err)
 		}
 		return len(packed)
 	}
-	// 9 is the default of lz4, and as in Java the only level that is fast.
+	// For lz4, level 9 is the default and, as in Java, the only level that uses the fast algorithm.
 	for codec, levels := range map[string][2]int{"gzip": {1, 9}, "lz4": {9, 17}, "zstd": {1, 19}} {
 		low, high := size(fmt.Sprintf("%s:%d", codec, levels[0])), size(fmt.Sprintf("%s:%d", codec, levels[1]))
 		if high >= low {
-			t.Errorf("%s makes %d bytes of it at level %d, and %d at level %d", codec, low, levels[0], high, levels[1])
+			t.Errorf("%s: got %d bytes at level %d and %d at level %d, want fewer at the higher level", codec, low, levels[0], high, levels[1])
 		}
 	}
 	if size("snappy") <= 0 {
 		t.Error("snappy compresses nothing")
 	}
 	if size("none") >= 0 || size("zstd", kgo.CompressDisableZstd) >= 0 {
-		t.Error("something is compressed that must not be")
+		t.Error("got compressed output although compression is disabled")
 	}
 }
 

@@ -20,7 +20,7 @@ import (
 	"moldau.dev/moldau/internal/client/browse"
 )
 
-// consumeCommand is the command line of consume.
+// consumeCommand holds the flags of 'moldau consume'.
 type consumeCommand struct {
 	printFlags
 	conn *cmdline.Connection
@@ -39,56 +39,56 @@ type consumeCommand struct {
 	expression    string
 	quiet         bool
 
-	// watchEvery is how often to look for new partitions and topics.
+	// watchEvery is the interval between checks for new partitions and topics.
 	watchEvery time.Duration
 }
 
-// watchEvery is how soon new partitions and topics are seen while following.
+// watchEvery is the default interval between checks for new partitions and topics in follow mode.
 const watchEvery = 5 * time.Second
 
 func newConsume(env *cmdline.Env, watchEvery time.Duration) *cobra.Command {
 	c := &consumeCommand{watchEvery: watchEvery}
 	cmd := &cobra.Command{
 		Use:   "consume TOPIC...",
-		Short: "Read records of topics",
-		Long: `Read records of topics and print them, from the start of each partition, and wait
-for more until interrupted. --to, -n or --follow=false stop.
+		Short: "Read records from topics",
+		Long: `Print the records of one or more topics. By default the command starts at the
+beginning of each partition and waits for new records until it is interrupted.
+Use --to, -n or --follow=false to stop earlier.
 
---from and --to take:
+--from and --to accept:
 ` + indent(browse.PositionHelp) + `
---to is where each partition stops: the first offset, or the first record of that
-time, that is no longer printed; end is where it ends when the command starts.
+--to is exclusive: the record at that offset, or the first record at that time, is
+not printed. 'end' is the end offset at the time when the command starts.
 
-With -g the command is a member of a consumer group: it starts where the group
-has committed, and --from counts only where it has not. It commits what it has
-printed or passed over by --key, --grep or --filter. For a share group there is
-'moldau share consume'.
+With -g, the command joins a consumer group and starts at the committed offsets.
+--from then applies only to partitions without a committed offset. The command
+commits the records that it printed, and those that --key, --grep or --filter
+skipped. For a share group, use 'moldau share consume'.
 
-Records of a partition come in their order, those of different partitions as
-they arrive. Standard output gets the records, standard error all the rest.
+Records are printed in order within each partition, but not across partitions.
+Records go to standard output, and messages go to standard error.
 
 Output (-o):
-  text    the value of each record, or what -f says
-  full    all of a record on a line
-  json    a JSON document of each record; on a terminal over several lines
+  text    the value of each record, or the format given with -f
+  full    all fields of each record on one line
+  json    one JSON document per record, indented on a terminal
   jsonl   the same, always on one line
 
 Format (-f):
 ` + formatHelp + `
 
-Bytes that would do something to a terminal are shown there as \x1b and the like,
-and written as they are elsewhere. Records of __consumer_offsets,
-__transaction_state and __share_group_state are shown as JSON of what they mean;
---value-as raw shows them as they are.`,
-		Example: `  moldau consume events                            # all there is, and what comes
-  moldau consume events --from end                 # only what comes
+On a terminal, control characters are escaped, as in \x1b. Otherwise bytes are
+written unchanged. Records of __consumer_offsets, __transaction_state and
+__share_group_state are decoded to JSON, unless you pass --value-as raw.`,
+		Example: `  moldau consume events                            # existing and new records
+  moldau consume events --from end                 # only new records
   moldau consume events --from -10 --to end        # the last ten of each partition
   moldau consume events --from 10m -o full         # since ten minutes ago
-  moldau consume events -f '%p@%o %d %k: %v\n'     # as you like it
-  moldau consume --regex 'logs\..*' --grep ERROR   # of several topics
-  moldau consume events -g billing -n 100          # a hundred for a group
+  moldau consume events -f '%p@%o %d %k: %v\n'     # a custom format
+  moldau consume --regex 'logs\..*' --grep ERROR   # search several topics
+  moldau consume events -g billing -n 100          # 100 records as a group member
   moldau consume orders --value-as schema          # Avro or Protobuf, as JSON
-  moldau consume events -o json | jq .value        # for programs`,
+  moldau consume events -o json | jq .value        # JSON for other programs`,
 		Args: cmdline.Args(1, cmdline.Many),
 		RunE: c.run,
 	}
@@ -96,21 +96,21 @@ __transaction_state and __share_group_state are shown as JSON of what they mean;
 	c.addFlags(env, cmd, c.conn)
 	flags := cmd.Flags()
 	flags.StringVarP(&c.group, "group", "g", "", "consume as a member of this `group`")
-	flags.StringVar(&c.groupProtocol, "group-protocol", classicProtocol, "the `protocol` of -g: classic, or consumer, in which the broker assigns (KIP-848)")
-	flags.BoolVar(&c.regex, "regex", false, "take the arguments as regular expressions of whole names")
+	flags.StringVar(&c.groupProtocol, "group-protocol", classicProtocol, "group `protocol` for -g: classic, or consumer (KIP-848)")
+	flags.BoolVar(&c.regex, "regex", false, "treat the arguments as regular expressions that match whole topic names")
 	flags.StringVar(&c.from, "from", "start", "the `position` to start at")
 	flags.StringVar(&c.to, "to", "", "the `position` to stop at")
 	flags.Int64VarP(&c.number, "number", "n", 0, "stop after this `number` of records")
-	flags.BoolVar(&c.follow, "follow", true, "wait for more at the end; --follow=false is --to end")
+	flags.BoolVar(&c.follow, "follow", true, "wait for new records at the end; --follow=false means --to end")
 	c.partitions = cmdline.NewPartitions(env, cmd)
-	flags.StringVar(&c.isolation, "isolation", "read_uncommitted", "`level`: read_uncommitted, or read_committed without open and aborted transactions")
-	flags.StringVar(&c.key, "key", "", "only records with this key")
-	flags.StringVar(&c.expression, "filter", "", "only records of text, JSON or the encoding schema for which an `expression` holds, as value.amount > 100")
-	flags.StringVar(&c.grep, "grep", "", "only records whose value matches this regular `expression`")
-	flags.BoolVarP(&c.quiet, "quiet", "q", false, "no notes and no summary")
+	flags.StringVar(&c.isolation, "isolation", "read_uncommitted", "`level`: read_uncommitted, or read_committed to skip open and aborted transactions")
+	flags.StringVar(&c.key, "key", "", "print only records with this key")
+	flags.StringVar(&c.expression, "filter", "", "print only text, JSON or schema records that match an `expression`, such as value.amount > 100")
+	flags.StringVar(&c.grep, "grep", "", "print only records whose value matches this regular `expression`")
+	flags.BoolVarP(&c.quiet, "quiet", "q", false, "do not print notes or the summary")
 	cmdline.AllowEmpty(flags, "key")
 	cmdline.OnlyWith(cmd, "group", "group-protocol")
-	// The flags were added above, so that these registrations cannot fail.
+	// Registration fails only for an unknown flag.
 	_ = cmd.RegisterFlagCompletionFunc("group", func(cmd *cobra.Command, _ []string, toComplete string) ([]string, cobra.ShellCompDirective) {
 		return c.conn.CompleteGroups(cmd, nil, toComplete)
 	})
@@ -119,7 +119,7 @@ __transaction_state and __share_group_state are shown as JSON of what they mean;
 	_ = cmd.RegisterFlagCompletionFunc("isolation", cobra.FixedCompletions([]string{"read_uncommitted", "read_committed"}, cobra.ShellCompDirectiveNoFileComp))
 	env.CompleteFlag(cmd, "group-protocol", cobra.FixedCompletions([]string{classicProtocol, consumerProtocol}, cobra.ShellCompDirectiveNoFileComp))
 	cmd.ValidArgsFunction = c.conn.CompleteTopics
-	flags.BoolVar(&c.fromBeginning, "from-beginning", false, "") // Of kafka-console-consumer.
+	flags.BoolVar(&c.fromBeginning, "from-beginning", false, "") // This flag exists for users of kafka-console-consumer.
 	_ = flags.MarkHidden("from-beginning")
 	cmdline.NamedBy(cmd, "topic")
 	return cmd
@@ -127,8 +127,8 @@ __transaction_state and __share_group_state are shown as JSON of what they mean;
 
 func indent(s string) string { return "  " + strings.ReplaceAll(s, "\n", "\n  ") }
 
-// consumption is what a command line asks for.
-type consumption struct {
+// consumeOptions holds the parsed flags and arguments of 'moldau consume'.
+type consumeOptions struct {
 	selector   selector
 	from, to   browse.Position
 	bounded    bool
@@ -143,8 +143,8 @@ func (c *consumeCommand) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	// A pipe whose reader is gone, as head leaves it, is an error of a write: the
-	// group must still be told what was printed.
+	// Turn a closed pipe, as with "| head", into a write error instead of a fatal signal, so that the command can still
+	// commit the offsets of the printed records.
 	signal.Ignore(syscall.SIGPIPE)
 	ctx, cancel := context.WithCancelCause(cmd.Context())
 	defer cancel(nil)
@@ -154,7 +154,7 @@ func (c *consumeCommand) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	defer client.Close()
-	s := &session{command: c, want: want, client: client, admin: kadm.NewClient(client)}
+	s := &session{command: c, options: want, client: client, admin: kadm.NewClient(client)}
 	if err := s.prepare(ctx); err != nil {
 		return c.conn.Explain(err)
 	}
@@ -162,7 +162,7 @@ func (c *consumeCommand) run(cmd *cobra.Command, args []string) error {
 	if flushErr := want.printer.flush(); err == nil {
 		err = flushErr
 	}
-	if err != nil && isEnd(cmd.Context(), err) {
+	if err != nil && isNormalExit(cmd.Context(), err) {
 		err = nil
 	}
 	if err == nil {
@@ -171,16 +171,15 @@ func (c *consumeCommand) run(cmd *cobra.Command, args []string) error {
 	return c.conn.Explain(err)
 }
 
-// isEnd reports whether an error is only how a command ends: it has done what it
-// was asked for, nobody reads its output any more, or it was interrupted, which
-// is how following ends.
-func isEnd(ctx context.Context, err error) bool {
+// isNormalExit reports whether err is a normal way for a consumer to stop: it has reached its limit, its output pipe
+// was closed, or it was interrupted.
+func isNormalExit(ctx context.Context, err error) bool {
 	return errors.Is(err, errStop) || errors.Is(err, syscall.EPIPE) || ctx.Err() != nil && errors.Is(err, context.Canceled)
 }
 
-// parse reads the flags.
-func (c *consumeCommand) parse(args []string) (*consumption, error) {
-	want := &consumption{selector: selector{names: args}}
+// parse validates the flags and arguments.
+func (c *consumeCommand) parse(args []string) (*consumeOptions, error) {
+	want := &consumeOptions{selector: selector{names: args}}
 	var err error
 	if c.regex {
 		if want.selector.patterns, err = compileWhole(args); err != nil {
@@ -214,10 +213,10 @@ func (c *consumeCommand) parse(args []string) (*consumption, error) {
 	return want, err
 }
 
-func (c *consumeCommand) parseRange(want *consumption) (err error) {
+func (c *consumeCommand) parseRange(want *consumeOptions) (err error) {
 	now := c.env.Now()
 	if c.fromBeginning && c.flags.Changed("from") {
-		return cmdline.Usagef("--from-beginning is --from start: give one of them")
+		return cmdline.Usagef("--from-beginning is the same as --from start: pass only one of them")
 	}
 	if want.from, err = browse.ParsePosition(c.from, now); err != nil {
 		return cmdline.Usagef("--from: %w", err)
@@ -234,7 +233,7 @@ func (c *consumeCommand) parseRange(want *consumption) (err error) {
 		return cmdline.Usagef("--to: %w", err)
 	}
 	if at, ok := want.to.Time(); ok && at.After(now) {
-		return cmdline.Usagef("--to %s: that time is yet to come; --to end stops at the end there is now", c.to)
+		return cmdline.Usagef("--to %s: that time is in the future; use --to end to stop at the current end", c.to)
 	}
 	return nil
 }
@@ -257,37 +256,37 @@ func (c *consumeCommand) parseFilter() (f filter, err error) {
 	return f, nil
 }
 
-// directOptions are those of a client that reads partitions.
-func (c *consumeCommand) directOptions(want *consumption) []kgo.Opt {
+// directOptions returns the fetch options of the consumer's client.
+func (c *consumeCommand) directOptions(want *consumeOptions) []kgo.Opt {
 	opts := []kgo.Opt{
-		// Markers of transactions say how far a partition has been read.
+		// Transaction markers occupy offsets, so the cursors need them to reach the end of a partition.
 		kgo.KeepControlRecords(),
-		// Records that retention takes away while they are read are passed over.
+		// Skip records that retention deletes before they are read.
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
-		// A partition that is offline must not look like one without records.
+		// Report retriable errors, so that an offline partition does not look empty.
 		kgo.KeepRetryableFetchErrors(),
 		kgo.WithDecompressor(decompressor{kgo.DefaultDecompressor()}),
 		kgo.FetchMaxWait(time.Second),
-		// Measured on one partition: with 4 MiB a third faster than with 1 MiB, with
-		// 16 MiB no faster.
+		// In a measurement with one partition, 4 MiB was a third faster than 1 MiB, and 16 MiB was no faster than 4
+		// MiB.
 		kgo.FetchMaxPartitionBytes(4 << 20),
 	}
 	if want.isolation == 1 {
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
 	if c.number > 0 && c.number <= 1000 {
-		opts = append(opts, kgo.FetchMaxBytes(1<<20)) // Few records need no megabytes ahead.
+		opts = append(opts, kgo.FetchMaxBytes(1<<20)) // Do not prefetch many megabytes for a few records.
 	}
 	return opts
 }
 
-// selector says which topics are meant.
+// selector selects topics by name or by regular expression.
 type selector struct {
 	names    []string
-	patterns []*regexp.Regexp // With --regex, of the names.
+	patterns []*regexp.Regexp // patterns holds the compiled names if --regex is set.
 }
 
-// compileWhole compiles expressions that match whole names, as Kafka's do.
+// compileWhole compiles regular expressions that must match a whole topic name, as in Kafka.
 func compileWhole(expressions []string) ([]*regexp.Regexp, error) {
 	var patterns []*regexp.Regexp
 	for _, e := range expressions {
@@ -300,8 +299,8 @@ func compileWhole(expressions []string) ([]*regexp.Regexp, error) {
 	return patterns, nil
 }
 
-// list returns the topics there are. Names that are not there are an error;
-// patterns may match none, and match no internal topic.
+// list returns the selected topics. A named topic that does not exist is an error. Patterns may match no topic, and
+// never match internal topics.
 func (s selector) list(ctx context.Context, admin *kadm.Client) (kadm.TopicDetails, error) {
 	if s.patterns == nil {
 		return findTopics(ctx, admin, s.names)
@@ -319,7 +318,7 @@ func (s selector) list(ctx context.Context, admin *kadm.Client) (kadm.TopicDetai
 	return topics, nil
 }
 
-// describe names the topics for a message.
+// describe returns a description of the selected topics for messages.
 func (s selector) describe() string {
 	if s.patterns == nil && len(s.names) > 3 {
 		return human.Count(len(s.names), "topic")
@@ -327,13 +326,13 @@ func (s selector) describe() string {
 	return strings.Join(s.names, ", ")
 }
 
-// session is one run of consume.
+// session holds the state of one run of 'moldau consume'.
 type session struct {
 	command *consumeCommand
-	want    *consumption
+	options *consumeOptions
 	client  *kgo.Client
 	admin   *kadm.Client
-	member  *kgo.Client // The group's; its callbacks' alone.
+	member  *kgo.Client // member is the group's client. Only the rebalance callbacks use this field.
 
 	topics     kadm.TopicDetails
 	partitions []partitionID
@@ -344,26 +343,26 @@ type session struct {
 
 // prepare finds the topics and resolves the positions.
 func (s *session) prepare(ctx context.Context) (err error) {
-	if s.topics, err = s.want.selector.list(ctx, s.admin); err != nil {
+	if s.topics, err = s.options.selector.list(ctx, s.admin); err != nil {
 		return err
 	}
 	if len(s.topics) == 0 {
-		if s.want.bounded {
-			return cmdline.WithHint(fmt.Errorf("no topic matches %s", s.want.selector.describe()), "'moldau topics list' lists the topics")
+		if s.options.bounded {
+			return cmdline.WithHint(fmt.Errorf("no topic matches %s", s.options.selector.describe()), "'moldau topics list' lists the topics")
 		}
-		s.note("no topic matches %s yet; waiting for one", s.want.selector.describe())
+		s.note("no topic matches %s yet; waiting for one", s.options.selector.describe())
 	}
-	if s.partitions, err = partitionsOf(s.topics, s.want.partitions); err != nil {
+	if s.partitions, err = partitionsOf(s.topics, s.options.partitions); err != nil {
 		return cmdline.WithHint(err, "'moldau topics describe' shows the partitions")
 	}
-	s.resolver = &browse.Resolver{Client: s.client, Isolation: s.want.isolation}
-	if s.from, err = s.resolver.Resolve(ctx, s.want.from, s.partitions); err == nil {
-		s.to, err = s.resolver.Resolve(ctx, s.want.to, s.partitions)
+	s.resolver = &browse.Resolver{Client: s.client, Isolation: s.options.isolation}
+	if s.from, err = s.resolver.Resolve(ctx, s.options.from, s.partitions); err == nil {
+		s.to, err = s.resolver.Resolve(ctx, s.options.to, s.partitions)
 	}
 	return explainRead(err)
 }
 
-// note tells a person something that no program wants to know.
+// note prints an informational message if standard error is a terminal and -q is not set.
 func (s *session) note(format string, args ...any) {
 	if !s.command.quiet && s.command.env.ErrIsTerminal() {
 		s.command.env.Notef(format, args...)
@@ -371,22 +370,22 @@ func (s *session) note(format string, args ...any) {
 }
 
 func (s *session) consume(ctx context.Context, cancel context.CancelCauseFunc) error {
-	patience, err := s.command.conn.RequestTimeout()
+	timeout, err := s.command.conn.RequestTimeout()
 	if err != nil {
 		return err
 	}
 	s.reader = &reader{
-		env: s.command.env, client: s.client, codec: s.command.codec, printer: s.want.printer, filter: s.want.filter, limit: s.command.number,
-		bounded: s.want.bounded, group: s.command.group != "", patience: patience, cursors: newCursors(),
+		env: s.command.env, client: s.client, codec: s.command.codec, printer: s.options.printer, filter: s.options.filter, limit: s.command.number,
+		bounded: s.options.bounded, group: s.command.group != "", retryTimeout: timeout, cursors: newCursors(),
 	}
 	if s.reader.group {
 		return s.consumeGroup(ctx)
 	}
 	s.reader.prober = s.prober(s.client)
-	s.reader.atEnd = func() { s.note("-- end of %s; waiting for more, Ctrl-C stops", s.want.selector.describe()) }
+	s.reader.atEnd = func() { s.note("-- end of %s; waiting for more, Ctrl-C stops", s.options.selector.describe()) }
 	s.assign(s.partitions)
-	if !s.want.bounded {
-		w := &watcher{env: s.command.env, admin: s.admin, selector: s.want.selector, every: s.command.watchEvery, found: s.extend}
+	if !s.options.bounded {
+		w := &watcher{env: s.command.env, admin: s.admin, selector: s.options.selector, every: s.command.watchEvery, found: s.extend}
 		watched := make(chan struct{})
 		watchCtx, stop := context.WithCancel(ctx)
 		defer func() { stop(); <-watched }()
@@ -400,11 +399,10 @@ func (s *session) prober(client *kgo.Client) *prober {
 	for name, topic := range s.topics {
 		ids[name] = topic.ID
 	}
-	return &prober{client: client, topicIDs: ids, isolation: s.want.isolation}
+	return &prober{client: client, topicIDs: ids, isolation: s.options.isolation}
 }
 
-// assign starts to read partitions at the offsets that were resolved for them,
-// or at their start.
+// assign starts reading partitions at their resolved offsets, or at the log start offset if they have none.
 func (s *session) assign(partitions []partitionID) {
 	offsets := map[string]map[int32]kgo.Offset{}
 	s.reader.mu.Lock()
@@ -412,7 +410,7 @@ func (s *session) assign(partitions []partitionID) {
 	for _, id := range partitions {
 		from, known := s.from[id]
 		s.reader.cursors.add(id, from, s.to[id])
-		if known && from >= s.to[id] && s.want.bounded {
+		if known && from >= s.to[id] && s.options.bounded {
 			continue
 		}
 		if offsets[id.Topic] == nil {
@@ -426,32 +424,32 @@ func (s *session) assign(partitions []partitionID) {
 	s.client.AddConsumePartitions(offsets)
 }
 
-// extend starts to read partitions that were not there before.
+// extend starts reading newly created partitions.
 func (s *session) extend(topics kadm.TopicDetails) {
-	if len(s.want.partitions) > 0 {
+	if len(s.options.partitions) > 0 {
 		return
 	}
 	all, err := partitionsOf(topics, nil)
 	if err != nil {
-		return // It is about chosen partitions, of which there are none.
+		return // This cannot happen, because partitionsOf fails only for explicitly chosen partitions.
 	}
-	var fresh []partitionID
+	var added []partitionID
 	s.reader.mu.Lock()
 	for _, id := range all {
 		if _, ok := s.reader.cursors.all[id]; !ok {
-			fresh = append(fresh, id)
+			added = append(added, id)
 		}
 	}
 	s.reader.mu.Unlock()
-	if len(fresh) > 0 {
-		s.assign(fresh)
+	if len(added) > 0 {
+		s.assign(added)
 	}
 }
 
-// summarize tells what was read, to a person, and where the command ended by
-// itself to whoever reads standard error.
+// summarize prints the number of records that were read. If standard error is not a terminal, it does so only for a run
+// with an end position or a record limit.
 func (s *session) summarize() {
-	if s.command.quiet || !s.want.bounded && s.command.number == 0 && !s.command.env.ErrIsTerminal() {
+	if s.command.quiet || !s.options.bounded && s.command.number == 0 && !s.command.env.ErrIsTerminal() {
 		return
 	}
 	r := s.reader
@@ -461,5 +459,5 @@ func (s *session) summarize() {
 	if passed := r.seen - r.printer.printed; passed > 0 {
 		line += fmt.Sprintf(" of %d", r.seen)
 	}
-	s.command.env.Notef("%s from %s", line, s.want.selector.describe())
+	s.command.env.Notef("%s from %s", line, s.options.selector.describe())
 }

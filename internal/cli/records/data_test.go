@@ -22,12 +22,12 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// patience bounds what waits for a broker; it only ends what hangs.
-const patience = 2 * time.Minute
+// testTimeout limits waits for the broker. It expires only if a test hangs.
+const testTimeout = 2 * time.Minute
 
-// output is what a command writes, for a test that reads it meanwhile.
+// output is a buffer that a test can read while a command writes to it.
 type output struct {
-	mu   sync.Mutex // Guards text.
+	mu   sync.Mutex // mu guards text.
 	text bytes.Buffer
 }
 
@@ -43,22 +43,22 @@ func (o *output) String() string {
 	return o.text.String()
 }
 
-// await waits until the output has a text.
+// await waits until the output contains want.
 func (o *output) await(t *testing.T, want string) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !strings.Contains(o.String(), want); time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); !strings.Contains(o.String(), want); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("no %q in %q", want, o.String())
 		}
 	}
 }
 
-// command is a run of the commands of this package against a broker.
+// command runs the commands of this package against a test broker.
 type command struct {
 	broker   *moldautest.Broker
 	in       io.Reader
 	out, err output
-	to       io.Writer // Instead of out, if not nil.
+	to       io.Writer // If to is not nil, it replaces out as standard output.
 }
 
 func (c *command) run(ctx context.Context, args ...string) error {
@@ -85,7 +85,7 @@ func (c *command) run(ctx context.Context, args ...string) error {
 	return root.ExecuteContext(ctx)
 }
 
-// values consumes all there is of a topic, its values with commas between.
+// values returns all record values of a topic, each followed by a comma.
 func values(t *testing.T, b *moldautest.Broker, topic string) string {
 	t.Helper()
 	c := command{broker: b}
@@ -95,7 +95,7 @@ func values(t *testing.T, b *moldautest.Broker, topic string) string {
 	return c.out.String()
 }
 
-func TestProduceWritesWhatItReadWhenInterrupted(t *testing.T) {
+func TestProduceFlushesBufferedRecordsOnInterrupt(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
@@ -103,8 +103,8 @@ func TestProduceWritesWhatItReadWhenInterrupted(t *testing.T) {
 	c := command{broker: b, in: r}
 	done := make(chan error, 1)
 	go func() { done <- c.run(ctx, "produce", "t", "-X", "linger.ms=60000") }()
-	// The second write returns when the input is read again, so that the first
-	// line has become a record by then. It lingers.
+	// The second write returns only when the command reads again, so the first line is a record by then. The long
+	// linger time keeps that record in the client's buffer.
 	for _, line := range []string{"a\n", "b\n"} {
 		if _, err := io.WriteString(w, line); err != nil {
 			t.Fatal(err)
@@ -120,12 +120,12 @@ func TestProduceWritesWhatItReadWhenInterrupted(t *testing.T) {
 	}
 }
 
-func TestProduceGivesUpWhenNobodyAcknowledges(t *testing.T) {
+func TestProduceFailsAfterDeliveryTimeout(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	b.Inject(moldautest.Fault{Error: "NOT_LEADER_OR_FOLLOWER"}, "Produce")
 	c := command{broker: b}
 	err := c.run(t.Context(), "produce", "t", "x", "y", "-X", "delivery.timeout.ms=1000")
-	if !errors.Is(err, errStalled) || !strings.Contains(err.Error(), "of 2 records, 0 are written for sure") {
+	if !errors.Is(err, errStalled) || !strings.Contains(err.Error(), "of 2 records, 0 are confirmed as written") {
 		t.Errorf("got %v", err)
 	}
 	if hint, _ := cmdline.Hint(err); !strings.Contains(hint, "delivery.timeout.ms") {
@@ -133,8 +133,8 @@ func TestProduceGivesUpWhenNobodyAcknowledges(t *testing.T) {
 	}
 }
 
-// The client tries again and tells nobody why: whoever waits must learn it.
-func TestProduceTellsWhyItTriesAgain(t *testing.T) {
+// The client retries silently, so the command must report the cause of the retries.
+func TestProduceReportsCauseOfRetries(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	b.FillDisk()
 	c := command{broker: b}
@@ -155,8 +155,8 @@ func TestProduceTellsWhyItTriesAgain(t *testing.T) {
 	}
 }
 
-// Old timestamps must not be taken for records that have waited for years.
-func TestProduceRetriesRecordsOfOldTimes(t *testing.T) {
+// The delivery timeout must not be measured from a record's timestamp, which may be years old.
+func TestProduceRetriesRecordsWithOldTimestamps(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	b.Inject(moldautest.Fault{Error: "NOT_LEADER_OR_FOLLOWER", Times: 2}, "Produce")
 	c := command{broker: b}
@@ -168,7 +168,7 @@ func TestProduceRetriesRecordsOfOldTimes(t *testing.T) {
 	}
 }
 
-func TestProduceWritesOnceThoughAnswersAreLost(t *testing.T) {
+func TestProduceIsIdempotentWhenResponsesAreLost(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	lost := b.Inject(moldautest.Fault{DropResponse: true, Times: 3}, "Produce")
 	var in, want strings.Builder
@@ -184,14 +184,14 @@ func TestProduceWritesOnceThoughAnswersAreLost(t *testing.T) {
 		t.Errorf("the topic has %d bytes, want %d", len(got), want.Len())
 	}
 	if lost.Hits() == 0 {
-		t.Error("no answer was lost")
+		t.Error("no response was dropped")
 	}
 	if got := c.err.String(); got != "1000 records to t, 2.8 KiB\n" {
 		t.Errorf("the summary is %q", got)
 	}
 }
 
-func TestProduceTellsTheFirstOfSeveralFailures(t *testing.T) {
+func TestProduceReportsFirstOfSeveralFailures(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	b.Inject(moldautest.Fault{Error: "INVALID_RECORD"}, "Produce")
 	c := command{broker: b}
@@ -201,7 +201,7 @@ func TestProduceTellsTheFirstOfSeveralFailures(t *testing.T) {
 	}
 }
 
-func TestConsumeFollows(t *testing.T) {
+func TestConsumeFollowsNewPartitionsAndTopics(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
@@ -229,7 +229,7 @@ func TestConsumeFollows(t *testing.T) {
 	if _, err := admin.CreatePartitions(ctx, 1, "t"); err != nil {
 		t.Fatal(err)
 	}
-	// A broker may know of a partition later than the controller.
+	// The broker may learn about the new partition later than the controller.
 	for c := (&command{broker: b}); c.run(ctx, "produce", "t", "new", "-p", "1") != nil; time.Sleep(5 * time.Millisecond) {
 		if t.Context().Err() != nil {
 			t.Fatal("no partition 1")
@@ -246,12 +246,12 @@ func TestConsumeFollows(t *testing.T) {
 	interrupt()
 	for range 2 {
 		if err := <-done; err != nil {
-			t.Errorf("an interrupted command that follows ends with %v", err)
+			t.Errorf("got %v after an interrupt in follow mode, want nil", err)
 		}
 	}
 }
 
-func TestConsumeEndsWhenItsTopicIsGone(t *testing.T) {
+func TestConsumeFailsWhenTopicIsDeleted(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	c := command{broker: b}
 	done := make(chan error, 1)
@@ -269,12 +269,12 @@ func TestConsumeEndsWhenItsTopicIsGone(t *testing.T) {
 	if _, err := kadm.NewClient(client).DeleteTopics(t.Context(), "t"); err != nil {
 		t.Fatal(err)
 	}
-	if err := <-done; err == nil || !strings.Contains(err.Error(), "topic t is gone") {
+	if err := <-done; err == nil || !strings.Contains(err.Error(), "topic t was deleted") {
 		t.Errorf("got %v", err)
 	}
 }
 
-// closedPipe is a pipe whose reader went away after some bytes.
+// closedPipe simulates a pipe whose reader exits after some bytes.
 type closedPipe struct{ left int }
 
 func (p *closedPipe) Write(b []byte) (int, error) {
@@ -284,7 +284,7 @@ func (p *closedPipe) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func TestConsumeGroupCommitsOnlyWhatWasWritten(t *testing.T) {
+func TestConsumeGroupCommitsOnlyPrintedRecords(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	p := command{broker: b}
 	if err := p.run(t.Context(), "produce", "t", "one", "two", "three"); err != nil {
@@ -292,7 +292,7 @@ func TestConsumeGroupCommitsOnlyWhatWasWritten(t *testing.T) {
 	}
 	gone := command{broker: b, to: &closedPipe{}}
 	if err := gone.run(t.Context(), "consume", "t", "-g", "g"); err != nil {
-		t.Errorf("a pipe that nobody reads is an error: %v", err)
+		t.Errorf("got %v for a closed pipe, want nil", err)
 	}
 	first := command{broker: b}
 	if err := first.run(t.Context(), "consume", "t", "-g", "g", "-n", "1"); err != nil {
@@ -307,8 +307,8 @@ func TestConsumeGroupCommitsOnlyWhatWasWritten(t *testing.T) {
 	}
 }
 
-// A member that ends before the first record has told the group where it began.
-func TestConsumeGroupRemembersWhereItBegan(t *testing.T) {
+// A group member commits its start offset even if it exits before the first record.
+func TestConsumeGroupCommitsInitialOffset(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	write := func(value string) {
 		t.Helper()
@@ -332,36 +332,36 @@ func TestConsumeGroupRemembersWhereItBegan(t *testing.T) {
 	}
 }
 
-// An error that passes is told once when it lasts, and ends a command only if that has an end.
-func TestReaderIsPatientWithErrorsThatPass(t *testing.T) {
+// A persistent retriable error is reported once, and fails only a bounded reader.
+func TestReaderRetriesTransientErrors(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := command{}
 		env := cmdline.NewEnv(strings.NewReader(""), io.Discard, &c.err)
-		r := &reader{env: env, patience: 30 * time.Second}
+		r := &reader{env: env, retryTimeout: 30 * time.Second}
 		offline := kgo.Fetches{{Topics: []kgo.FetchTopic{{Topic: "t", Partitions: []kgo.FetchPartition{{Err: kerr.KafkaStorageError}}}}}}
 		for range 600 {
-			if err := r.failure(offline); err != nil || !r.troubles.pace {
-				t.Fatalf("a reader that follows got %v", err)
+			if err := r.failure(offline); err != nil || !r.retriable.backOff {
+				t.Fatalf("unbounded reader: got %v, want nil and a back-off", err)
 			}
-			time.Sleep(troublePause)
+			time.Sleep(retryBackoff)
 		}
 		if got := c.err.String(); strings.Count(got, "consume t-0: the partition is offline") != 1 || !strings.Contains(got, "; trying again\n") || !strings.Contains(got, "moldau log repair") {
 			t.Errorf("standard error has %q", got)
 		}
 		r.bounded = true
 		if err := r.failure(offline); !errors.Is(err, kerr.KafkaStorageError) {
-			t.Errorf("a reader with an end got %v", err)
+			t.Errorf("bounded reader: got %v, want KAFKA_STORAGE_ERROR", err)
 		}
-		r.troubles = troubles{}
+		r.retriable = errorTracker{}
 		offline[0].Topics[0].Partitions[0].Err = kerr.CorruptMessage
 		if err := r.failure(offline); !errors.Is(err, kerr.CorruptMessage) {
-			t.Errorf("damage does not pass: %v", err)
+			t.Errorf("got %v, want CORRUPT_MESSAGE to be fatal", err)
 		}
 	})
 }
 
-// Two members share a topic's partitions; each record is printed by one of them.
-func TestConsumeGroupShares(t *testing.T) {
+// Two members share a topic's partitions, and each record is printed by exactly one of them.
+func TestConsumeGroupMembersSplitPartitions(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("t", 4))
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
@@ -385,7 +385,7 @@ func TestConsumeGroupShares(t *testing.T) {
 		if err := c.run(ctx, "produce", "t", "-K", ":"); err != nil {
 			t.Fatal(err)
 		}
-		for deadline := time.Now().Add(patience); strings.Count(both(), "\n") < i+100; time.Sleep(5 * time.Millisecond) {
+		for deadline := time.Now().Add(testTimeout); strings.Count(both(), "\n") < i+100; time.Sleep(5 * time.Millisecond) {
 			if time.Now().After(deadline) {
 				t.Fatalf("%d records are printed", strings.Count(both(), "\n"))
 			}

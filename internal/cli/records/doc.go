@@ -1,20 +1,18 @@
-// Package records is the commands that move records: produce writes them to topics
-// and consume reads them.
+// Package records implements the commands that write and read records: produce, consume, share consume, find and
+// compare.
 //
-// produce is a pipeline: an input (lines, JSON documents, arguments) makes
-// records, a sender gives them to the client and waits for the brokers'
-// acknowledgements. consume resolves --from and --to to an offset in every
-// partition, and a cursor per partition tells when it has been read; a printer
-// writes what passes the filters.
+// The produce command is a pipeline. An input parses lines, JSON documents or arguments into records, and a sender
+// passes them to the client and waits for the acknowledgements. The consume command resolves --from and --to to offsets
+// and tracks its position in each partition with a cursor. A printer writes the records that pass the filters.
 //
-// What always holds: the order of the input is the order in each partition, and
-// the order of a partition is the order of the output. What consume -o json
-// writes, produce -i json reads back to the same bytes. A null is never taken
-// for an empty value. consume -g commits a record only when it has been written
-// to standard output. A number in a summary counts what brokers have
-// acknowledged.
+// The commands maintain these invariants:
 //
-// It knows no schemas, and it is no benchmark: that is a command of its own. In
-// Apache Kafka: ConsoleProducer, ConsoleConsumer, LineMessageReader,
-// DefaultMessageFormatter, OffsetsMessageFormatter.
+//   - Within a partition, records are written in input order and printed in offset order.
+//   - "produce -i json" reads the output of "consume -o json" back to the same bytes.
+//   - Null is never confused with an empty value.
+//   - "consume -g" commits a record's offset only after writing the record to standard output.
+//   - The summary of produce counts only acknowledged records.
+//
+// The counterparts in Apache Kafka are ConsoleProducer, ConsoleConsumer, LineMessageReader, DefaultMessageFormatter and
+// OffsetsMessageFormatter.
 package records

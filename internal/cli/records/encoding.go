@@ -13,15 +13,14 @@ import (
 	"strings"
 )
 
-// encoding is how the bytes of a key or a value are written as text. It is the
-// value of a flag. The numbers and the UUID are those of Kafka's serializers:
-// big-endian, and of a fixed length.
+// encoding is the text representation of a key or value, as selected by a flag. Numbers and UUIDs use the fixed-length,
+// big-endian formats of Kafka's serializers.
 type encoding string
 
 const (
-	// encodingText is the bytes as they are; on a terminal what would harm it is escaped.
+	// encodingText leaves bytes unchanged, except that control characters are escaped on a terminal.
 	encodingText encoding = "text"
-	// encodingRaw is the bytes as they are, wherever they go.
+	// encodingRaw leaves bytes unchanged, even on a terminal.
 	encodingRaw     encoding = "raw"
 	encodingHex     encoding = "hex"
 	encodingBase64  encoding = "base64"
@@ -32,7 +31,8 @@ const (
 	encodingFloat   encoding = "float"
 	encodingDouble  encoding = "double"
 	encodingUUID    encoding = "uuid"
-	// encodingSchema is JSON on one line, which a codec makes of the bytes and back. Only its flags take it.
+	// encodingSchema is single-line JSON that a codec converts to and from a schema's wire format. Only the flags of a
+	// codec accept it.
 	encodingSchema encoding = "schema"
 )
 
@@ -43,10 +43,10 @@ var encodings = []encoding{
 
 func (e *encoding) String() string { return string(*e) }
 
-// Type names the value in the help.
+// Type implements pflag.Value.
 func (e *encoding) Type() string { return "encoding" }
 
-// Set takes the flag's value.
+// Set implements pflag.Value.
 func (e *encoding) Set(s string) error {
 	if !slices.Contains(encodings, encoding(s)) {
 		return fmt.Errorf("want one of %s", encodingNames())
@@ -63,7 +63,7 @@ func encodingNames() string {
 	return strings.Join(names, ", ")
 }
 
-// size is the length in bytes that the encoding asks for, 0 if any will do.
+// size returns the length in bytes that the encoding requires, or 0 if it accepts any length.
 func (e encoding) size() int {
 	switch e {
 	case encodingShort:
@@ -89,15 +89,14 @@ func (e encoding) isNumber() bool {
 	}
 }
 
-// fits reports whether b can be written in the encoding, so that parse gives b
-// back.
+// fits reports whether b has a valid length for the encoding.
 func (e encoding) fits(b []byte) bool {
 	size := e.size()
 	return size == 0 || len(b) == size
 }
 
-// append appends the text of b. What does not fit the encoding is written in
-// hexadecimal digits after 0x.
+// append appends the text form of b to dst. If b has the wrong length for the encoding, it is written in hexadecimal
+// with the prefix 0x.
 func (e encoding) append(dst, b []byte) []byte {
 	if !e.fits(b) {
 		return hex.AppendEncode(append(dst, "0x"...), b)
@@ -136,8 +135,7 @@ func appendUUID(dst, b []byte) []byte {
 	return dst
 }
 
-// appendIndented appends a JSON document over several lines, and anything else
-// as it is.
+// appendIndented appends b as indented JSON, or unchanged if it is not valid JSON.
 func appendIndented(dst, b []byte) []byte {
 	buf := bytes.NewBuffer(dst)
 	if err := json.Indent(buf, b, "", "  "); err != nil {
@@ -146,8 +144,7 @@ func appendIndented(dst, b []byte) []byte {
 	return buf.Bytes()
 }
 
-// parse returns the bytes that text stands for. The result may share memory with
-// text.
+// parse converts text in this encoding to bytes. The result may share memory with text.
 func (e encoding) parse(text []byte) ([]byte, error) {
 	switch e {
 	case encodingHex:
@@ -157,7 +154,7 @@ func (e encoding) parse(text []byte) ([]byte, error) {
 	case encodingSchema:
 		var compact bytes.Buffer
 		if json.Compact(&compact, text) != nil {
-			return nil, fmt.Errorf("%s is not JSON, of which a schema makes the bytes", quoteShort(text))
+			return nil, fmt.Errorf("%s is not JSON, which the encoding schema requires", quoteShort(text))
 		}
 		return compact.Bytes(), nil
 	case encodingJSON:
@@ -169,25 +166,25 @@ func (e encoding) parse(text []byte) ([]byte, error) {
 		bits := e.size() * 8
 		n, err := strconv.ParseInt(string(text), 10, bits)
 		if err != nil {
-			return nil, fmt.Errorf("%s is no %s: want a whole number of %d bits", quoteShort(text), e, bits)
+			return nil, fmt.Errorf("%s is not a valid %s: want a whole number of %d bits", quoteShort(text), e, bits)
 		}
 		return binary.BigEndian.AppendUint64(nil, uint64(n))[8-e.size():], nil
 	case encodingFloat:
 		f, err := strconv.ParseFloat(string(text), 32)
 		if err != nil {
-			return nil, fmt.Errorf("%s is no float", quoteShort(text))
+			return nil, fmt.Errorf("%s is not a valid float", quoteShort(text))
 		}
 		return binary.BigEndian.AppendUint32(nil, math.Float32bits(float32(f))), nil
 	case encodingDouble:
 		f, err := strconv.ParseFloat(string(text), 64)
 		if err != nil {
-			return nil, fmt.Errorf("%s is no double", quoteShort(text))
+			return nil, fmt.Errorf("%s is not a valid double", quoteShort(text))
 		}
 		return binary.BigEndian.AppendUint64(nil, math.Float64bits(f)), nil
 	case encodingUUID:
 		b, err := hex.DecodeString(strings.ReplaceAll(string(text), "-", ""))
 		if err != nil || len(b) != 16 {
-			return nil, fmt.Errorf("%s is no UUID", quoteShort(text))
+			return nil, fmt.Errorf("%s is not a valid UUID", quoteShort(text))
 		}
 		return b, nil
 	default:
@@ -198,13 +195,13 @@ func (e encoding) parse(text []byte) ([]byte, error) {
 func wrapParse(e encoding, text []byte) func([]byte, error) ([]byte, error) {
 	return func(b []byte, err error) ([]byte, error) {
 		if err != nil {
-			return nil, fmt.Errorf("%s is no %s", quoteShort(text), e)
+			return nil, fmt.Errorf("%s is not valid %s", quoteShort(text), e)
 		}
 		return b, nil
 	}
 }
 
-// maxQuoted bounds in bytes what an error quotes of a record.
+// maxQuoted is the maximum number of record bytes that an error message quotes.
 const maxQuoted = 60
 
 func quoteShort(text []byte) string {

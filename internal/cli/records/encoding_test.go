@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestEncodingWritesAndReadsBack(t *testing.T) {
+func TestEncodingRoundTrip(t *testing.T) {
 	for _, c := range []struct {
 		as    encoding
 		bytes string
@@ -32,7 +32,7 @@ func TestEncodingWritesAndReadsBack(t *testing.T) {
 	}
 }
 
-func TestEncodingOfOtherLengthIsHex(t *testing.T) {
+func TestEncodingFallsBackToHexForWrongLength(t *testing.T) {
 	if got := string(encodingLong.append(nil, []byte("abc"))); got != "0x616263" {
 		t.Errorf("a long of three bytes is written as %q", got)
 	}
@@ -41,20 +41,20 @@ func TestEncodingOfOtherLengthIsHex(t *testing.T) {
 	}
 }
 
-func TestEncodingRefuses(t *testing.T) {
+func TestEncodingRejectsInvalidText(t *testing.T) {
 	for _, c := range []struct {
 		as   encoding
 		text string
 		err  string
 	}{
-		{encodingHex, "0g", `"0g" is no hex`},
-		{encodingBase64, "A", `"A" is no base64`},
+		{encodingHex, "0g", `"0g" is not valid hex`},
+		{encodingBase64, "A", `"A" is not valid base64`},
 		{encodingShort, "32768", "whole number of 16 bits"},
 		{encodingInteger, "1.5", "whole number of 32 bits"},
 		{encodingLong, "", "whole number of 64 bits"},
-		{encodingDouble, "x", "no double"},
-		{encodingFloat, "1e999", "no float"},
-		{encodingUUID, "123e4567", "no UUID"},
+		{encodingDouble, "x", "not a valid double"},
+		{encodingFloat, "1e999", "not a valid float"},
+		{encodingUUID, "123e4567", "not a valid UUID"},
 		{encodingJSON, "{", "is not JSON"},
 		{encodingJSON, strings.Repeat("x", 1000), "…"},
 	} {
@@ -64,11 +64,11 @@ func TestEncodingRefuses(t *testing.T) {
 	}
 	var e encoding
 	if err := e.Set("utf16"); err == nil {
-		t.Error("an unknown encoding is taken")
+		t.Error("Set accepted an unknown encoding")
 	}
 }
 
-// Whatever an encoding writes, it reads back to the same bytes.
+// Every encoding must parse its own output back to the original bytes.
 func FuzzEncoding(f *testing.F) {
 	f.Add([]byte("\x00\x01"), uint8(0))
 	f.Add([]byte("12345678"), uint8(7))

@@ -6,9 +6,7 @@ import (
 	"unicode/utf8"
 )
 
-// unescape returns the bytes that a separator, a delimiter or a literal of a
-// format stands for: \n, \r, \t, \0, \\, \a, \e and \xHH are one byte each, all
-// else stands for itself.
+// unescape expands the escape sequences \n, \r, \t, \0, \\, \a, \e and \xHH in a separator or delimiter.
 func unescape(s string) ([]byte, error) {
 	out := make([]byte, 0, len(s))
 	for i := 0; i < len(s); i++ {
@@ -16,7 +14,7 @@ func unescape(s string) ([]byte, error) {
 			out = append(out, s[i])
 			continue
 		}
-		b, width, err := escaped(s[i+1:])
+		b, width, err := parseEscape(s[i+1:])
 		if err != nil {
 			return nil, err
 		}
@@ -26,9 +24,9 @@ func unescape(s string) ([]byte, error) {
 	return out, nil
 }
 
-// escaped returns the byte of the escape sequence whose text after the backslash
-// s begins with, and how many bytes of s belong to it.
-func escaped(s string) (b byte, width int, err error) {
+// parseEscape parses the escape sequence at the start of s, which follows a backslash. It returns the resulting byte
+// and the number of bytes consumed.
+func parseEscape(s string) (b byte, width int, err error) {
 	if s == "" {
 		return 0, 0, fmt.Errorf(`a lone backslash at the end; write \\ for a backslash`)
 	}
@@ -57,7 +55,7 @@ func escaped(s string) (b byte, width int, err error) {
 			return high<<4 | low, 3, nil
 		}
 	}
-	return 0, 0, fmt.Errorf(`\%c is no escape sequence; known are \n \r \t \0 \a \e \\ and \xHH`, firstRune(s))
+	return 0, 0, fmt.Errorf(`\%c is not an escape sequence; want \n \r \t \0 \a \e \\ or \xHH`, firstRune(s))
 }
 
 func firstRune(s string) rune {
@@ -79,12 +77,11 @@ func hexDigit(c byte) (byte, bool) {
 
 const hexDigits = "0123456789abcdef"
 
-// appendPrintable appends b as text that does nothing to a terminal: control
-// characters other than newline and tab, characters that turn the direction of
-// writing, and bytes that are no UTF-8 become escape sequences.
+// appendPrintable appends b in a form that is safe for a terminal. It escapes invalid UTF-8, bidirectional control
+// characters, and control characters other than newline and tab.
 func appendPrintable(dst, b []byte) []byte {
 	for len(b) > 0 {
-		// The plain run is by far the commonest.
+		// Copy runs of printable ASCII first, because they are by far the most common input.
 		n := 0
 		for n < len(b) && (b[n] >= ' ' && b[n] < 0x7f || b[n] == '\n' || b[n] == '\t') {
 			n++
@@ -99,7 +96,7 @@ func appendPrintable(dst, b []byte) []byte {
 		case r == utf8.RuneError && size <= 1, r < ' ':
 			dst = append(dst, '\\', 'x', hexDigits[b[0]>>4], hexDigits[b[0]&15])
 			size = 1
-		case unicode.IsControl(r) || isDirection(r):
+		case unicode.IsControl(r) || isBidiControl(r):
 			dst = fmt.Appendf(dst, `\u%04x`, r)
 		default:
 			dst = append(dst, b[:size]...)
@@ -109,8 +106,8 @@ func appendPrintable(dst, b []byte) []byte {
 	return dst
 }
 
-// isDirection reports whether r embeds, overrides or isolates a direction of
-// writing, by which a text can look like another one.
-func isDirection(r rune) bool {
+// isBidiControl reports whether r is a bidirectional embedding, override or isolate character. These characters can
+// disguise text.
+func isBidiControl(r rune) bool {
 	return r >= 0x202a && r <= 0x202e || r >= 0x2066 && r <= 0x2069
 }

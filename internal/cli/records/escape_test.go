@@ -13,10 +13,10 @@ func TestUnescape(t *testing.T) {
 		{in: `a\x00\xFfb`, want: "a\x00\xffb"},
 		{in: `é`, want: "é"},
 		{in: `\`, err: "lone backslash"},
-		{in: `\q`, err: `\q is no escape sequence`},
-		{in: `\é`, err: `\é is no escape sequence`},
-		{in: `\x4`, err: `\x is no escape`},
-		{in: `\x4g`, err: `\x is no escape`},
+		{in: `\q`, err: `\q is not an escape sequence`},
+		{in: `\é`, err: `\é is not an escape sequence`},
+		{in: `\x4`, err: `\x is not an escape`},
+		{in: `\x4g`, err: `\x is not an escape`},
 	} {
 		got, err := unescape(c.in)
 		if c.err != "" {

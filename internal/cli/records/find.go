@@ -97,7 +97,7 @@ func (c *findCommand) run(ctx context.Context, topic, keyText string) error {
 		return err
 	})
 	if err == nil && p.printed == 0 {
-		return cmdline.WithHint(fmt.Errorf("%s has no record with the key %s", topic, quoteShort([]byte(keyText))), "a key that is not text needs --key-as")
+		return cmdline.WithHint(fmt.Errorf("%s has no record with the key %s", topic, quoteShort([]byte(keyText))), "if the key is not text, set --key-as")
 	}
 	return explainRead(err)
 }
@@ -112,7 +112,7 @@ func (c *findCommand) save(index *browse.Index, file string) {
 	}
 }
 
-// connectTo reaches a topic, which has to exist. The caller closes the connection.
+// connectTo connects to a cluster and checks that the topic exists. The caller must close the connection.
 func connectTo(ctx context.Context, browser *browse.Browser, to *cmdline.Connection, topic string, more ...kgo.Opt) (browse.Side, error) {
 	conn, err := browser.Connect(func(opts ...kgo.Opt) (*kgo.Client, error) { return to.Client(ctx, slices.Concat(more, opts)...) })
 	if err != nil {

@@ -9,13 +9,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// format writes a record as its format string says; formatHelp has the verbs.
-// Verbs that kcat has mean here what they mean there.
+// format is a parsed -f format string. The verbs are listed in formatHelp, and those that kcat also has mean the same
+// as in kcat.
 type format struct {
 	pieces []piece
 }
 
-// piece is one verb, or a literal if verb is 0.
+// piece is an element of a format: a verb, or a literal if verb is 0.
 type piece struct {
 	verb    byte
 	literal []byte
@@ -23,7 +23,7 @@ type piece struct {
 	time    timeStyle
 }
 
-// timeStyle is how %d writes a timestamp.
+// timeStyle selects how the verb %d prints a timestamp.
 type timeStyle string
 
 const (
@@ -38,17 +38,16 @@ const formatHelp = `  %t topic   %p partition   %o offset   %e leader epoch   %i
   %T timestamp in milliseconds          %d as a date; %d{local} in local time, %d{s} in seconds
   %k{hex} and %v{...} take an encoding: ` + "text, raw, hex, base64, json, short,\n" +
 	`  integer, long, float, double or uuid. %% is a percent sign, \n a newline, \t a tab,
-  \0 a NUL, \xHH any byte. A brace that follows a verb literally is \x7b.`
+  \0 a NUL, \xHH any byte. Write \x7b for a literal brace after a verb.`
 
-// parseFormat reads a format string. keyAs and valueAs are the encodings of
-// verbs that name none.
+// parseFormat parses a format string. keyAs and valueAs are the default encodings for %k and %v.
 func parseFormat(s string, keyAs, valueAs encoding) (*format, error) {
 	f := &format{}
 	var literal []byte
 	for i := 0; i < len(s); i++ {
 		switch s[i] {
 		case '\\':
-			b, width, err := escaped(s[i+1:])
+			b, width, err := parseEscape(s[i+1:])
 			if err != nil {
 				return nil, err
 			}
@@ -83,8 +82,8 @@ func parseFormat(s string, keyAs, valueAs encoding) (*format, error) {
 	return f, nil
 }
 
-// parseVerb reads the verb that s begins with after the percent sign, and says
-// how many bytes of s belong to it.
+// parseVerb parses the verb at the start of s, which follows a percent sign. It also returns the number of bytes
+// consumed.
 func parseVerb(s string, keyAs, valueAs encoding) (piece, int, error) {
 	p := piece{verb: s[0]}
 	switch p.verb {
@@ -103,7 +102,7 @@ func parseVerb(s string, keyAs, valueAs encoding) (piece, int, error) {
 	case 'd':
 		p.time = timeUTC
 	default:
-		return p, 0, fmt.Errorf("%%%c is no verb; known are %%t %%p %%o %%e %%i %%k %%v %%s %%h %%K %%V %%S %%T %%d and %%%%", firstRune(s))
+		return p, 0, fmt.Errorf("%%%c is not a verb; want %%t %%p %%o %%e %%i %%k %%v %%s %%h %%K %%V %%S %%T %%d or %%%%", firstRune(s))
 	}
 	if !strings.HasPrefix(s[1:], "{") {
 		return p, 1, nil
@@ -127,14 +126,13 @@ func parseVerb(s string, keyAs, valueAs encoding) (piece, int, error) {
 	}
 }
 
-// text is how bytes become text: what null is written as, and whether a
-// terminal reads it.
+// text holds the settings for printing keys and values: the placeholder for null, and whether the output is a terminal.
 type text struct {
 	null     string
 	terminal bool
 }
 
-// append appends a key or a value, null if b is nil.
+// append appends a key or value, or the null placeholder if b is nil.
 func (t text) append(dst, b []byte, as encoding) []byte {
 	switch {
 	case b == nil:
@@ -146,7 +144,7 @@ func (t text) append(dst, b []byte, as encoding) []byte {
 	}
 }
 
-// append appends the record; number counts the records written, from 1.
+// append appends the formatted record. number is the record's position in the output, starting at 1.
 func (f *format) append(dst []byte, r *kgo.Record, number int64, text text) []byte {
 	for i := range f.pieces {
 		p := &f.pieces[i]
@@ -201,7 +199,7 @@ func appendHeaders(dst []byte, headers []kgo.RecordHeader, text text) []byte {
 	return dst
 }
 
-// rfc3339Milli is RFC 3339 to Kafka's millisecond.
+// rfc3339Milli is RFC 3339 with millisecond precision, like Kafka's timestamps.
 const rfc3339Milli = "2006-01-02T15:04:05.000Z07:00"
 
 func appendTime(dst []byte, t time.Time, style timeStyle) []byte {

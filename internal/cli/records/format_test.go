@@ -37,12 +37,12 @@ func TestFormat(t *testing.T) {
 			continue
 		}
 		if got := string(f.append(nil, sampleRecord(), 5, text{null: "null"})); got != want {
-			t.Errorf("%q gives %q, want %q", format, got, want)
+			t.Errorf("%q: got %q, want %q", format, got, want)
 		}
 	}
 }
 
-func TestFormatTellsNullFromEmpty(t *testing.T) {
+func TestFormatDistinguishesNullFromEmpty(t *testing.T) {
 	f, err := parseFormat("[%k] %K [%v] %V", encodingHex, encodingText)
 	if err != nil {
 		t.Fatal(err)
@@ -64,17 +64,17 @@ func TestFormatEscapesForTerminal(t *testing.T) {
 	}
 }
 
-func TestFormatRefuses(t *testing.T) {
+func TestParseFormatRejectsInvalidFormats(t *testing.T) {
 	for format, want := range map[string]string{
 		`%`:          "lone %",
-		`%z`:         "%z is no verb",
-		`%ü`:         "%ü is no verb",
+		`%z`:         "%z is not a verb",
+		`%ü`:         "%ü is not a verb",
 		`%k{`:        `is not closed`,
 		`%k{nothex}`: "want one of text",
 		`%d{5}`:      "want utc, local or s",
 		`%o{hex}`:    "takes no {...}",
 		`\`:          "lone backslash",
-		`%v\y`:       `\y is no escape`,
+		`%v\y`:       `\y is not an escape`,
 	} {
 		if _, err := parseFormat(format, encodingText, encodingText); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: error %v, want %q", format, err, want)
@@ -82,7 +82,7 @@ func TestFormatRefuses(t *testing.T) {
 	}
 }
 
-// No format string and no record make trouble.
+// Formatting must not panic for any format string or record.
 func FuzzFormat(f *testing.F) {
 	f.Add(`%t %p %o %e %i %k %v %s %h %K %V %S %T %d{local} %%\n`, []byte("k"), []byte("v"))
 	f.Add(`%k{uuid}%v{json}\x00\xzz%d{`, []byte{}, []byte("\xff{"))

@@ -11,14 +11,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// maxRecordSize bounds what is kept of one record, in bytes: no broker takes a
-// request above socket.request.max.bytes, which is this by default.
+// maxRecordSize limits the size of one input record in bytes. It is the default of socket.request.max.bytes, above
+// which brokers reject a request.
 const maxRecordSize = 100 << 20
 
-// inputBatch bounds how many records an input gives at once.
+// inputBatch is the maximum number of records that one read of an input returns.
 const inputBatch = 1024
 
-// inputFormat is how records stand in the input. It is the value of a flag.
+// inputFormat is the value of --input.
 type inputFormat string
 
 const (
@@ -29,10 +29,10 @@ const (
 
 func (f *inputFormat) String() string { return string(*f) }
 
-// Type names the value in the help.
+// Type implements pflag.Value.
 func (f *inputFormat) Type() string { return "format" }
 
-// Set takes the flag's value.
+// Set implements pflag.Value.
 func (f *inputFormat) Set(s string) error {
 	switch format := inputFormat(s); format {
 	case inputLines, inputJSON, inputWhole:
@@ -43,25 +43,25 @@ func (f *inputFormat) Set(s string) error {
 	}
 }
 
-// input gives records in the order they are to be written. An error comes with
-// the records before it; the last one is io.EOF.
+// input is a source of records in write order. If read returns an error, it also returns the records that precede the
+// error. At the end of the input, the error is io.EOF.
 type input interface {
 	read() ([]*kgo.Record, error)
 }
 
-// template makes records of text: the parts of a record that flags give for all
-// of them, and how to read the rest.
+// template converts text to records. It holds the fields that flags set for all records, and the rules for parsing the
+// text.
 type template struct {
-	key            []byte // For records that have none of their own, if hasKey.
+	key            []byte // key is the key of all records if hasKey is set.
 	hasKey         bool
-	keySeparator   []byte // Empty: text is a value without a key.
+	keySeparator   []byte // If keySeparator is empty, the text is only a value.
 	keyAs, valueAs encoding
-	null           string // Text that stands for null, if hasNull.
+	null           string // null is the text that represents null if hasNull is set.
 	hasNull        bool
-	tombstone      bool // Values are null, and text is keys.
+	tombstone      bool // If tombstone is set, the text is a key and the value is null.
 }
 
-// fill makes r of a piece of text, which it keeps.
+// fill sets the key and value of r from text. The record may share memory with text.
 func (t *template) fill(r *kgo.Record, text []byte) error {
 	r.Partition = anyPartition
 	if t.tombstone {
@@ -75,7 +75,7 @@ func (t *template) fill(r *kgo.Record, text []byte) error {
 			return fmt.Errorf("there is no key separator %q in %s", t.keySeparator, quoteShort(text))
 		}
 		var err error
-		// Clipped, so that nobody appends to the key into the value.
+		// Limit the key's capacity, so that an append to the key cannot overwrite the value.
 		if r.Key, err = t.field("key", key[:len(key):len(key)], t.keyAs); err != nil {
 			return err
 		}
@@ -97,12 +97,12 @@ func (t *template) field(name string, text []byte, as encoding) ([]byte, error) 
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	if b == nil {
-		b = []byte{} // Nil would be null, and text is never null by itself.
+		b = []byte{} // Empty text is an empty value, whereas nil would mean null.
 	}
 	return b, nil
 }
 
-// texts is an input of pieces of text that are at hand.
+// texts is an input that reads records from command-line arguments.
 type texts struct {
 	template *template
 	pieces   []string
@@ -120,25 +120,23 @@ func (t *texts) read() ([]*kgo.Record, error) {
 	return records, io.EOF
 }
 
-// keyOnly is an input of one record that has no more than a key: the tombstone
-// of a key that a flag names.
+// keyOnly is an input with a single tombstone for the key given by -k.
 type keyOnly struct{ key []byte }
 
 func (k keyOnly) read() ([]*kgo.Record, error) {
 	return []*kgo.Record{{Key: k.key, Partition: anyPartition}}, io.EOF
 }
 
-// lines is an input of text with delimiters.
+// lines is an input that reads delimited text.
 type lines struct {
 	template *template
 	splitter *splitter
 	n        int64
 }
 
-// read gives what can be had without waiting, but at least one record.
+// read waits for one record and returns it with all further records that are available without blocking.
 func (l *lines) read() ([]*kgo.Record, error) {
-	// Records are allocated in slabs that grow, so that neither a slow input nor
-	// a fast one costs much for each.
+	// Allocate records in slabs of growing size, which keeps the cost per record low for both slow and fast inputs.
 	var slab []kgo.Record
 	var records []*kgo.Record
 	for more := true; more && len(records) < inputBatch; {
@@ -161,13 +159,13 @@ func (l *lines) read() ([]*kgo.Record, error) {
 	return records, nil
 }
 
-// documents is an input of JSON documents.
+// documents is an input that reads JSON documents.
 type documents struct {
 	reader *jsonReader
 	n      int64
 }
 
-// read gives what can be had without waiting, but at least one record.
+// read waits for one record and returns it with all further records that are available without blocking.
 func (d *documents) read() ([]*kgo.Record, error) {
 	var records []*kgo.Record
 	for {
@@ -186,7 +184,7 @@ func (d *documents) read() ([]*kgo.Record, error) {
 	}
 }
 
-// whole is an input of one record, which is all there is to read.
+// whole is an input that reads an entire stream as one record.
 type whole struct {
 	template *template
 	r        io.Reader
@@ -207,15 +205,14 @@ func (w *whole) read() ([]*kgo.Record, error) {
 	return []*kgo.Record{r}, io.EOF
 }
 
-// files is an input of several files, one after the other; "-" is standard
-// input.
+// files is an input that reads several files in sequence. The name "-" means standard input.
 type files struct {
 	stdin io.Reader
 	names []string
 	open  func(io.Reader) input
 
 	current input
-	file    *os.File // Nil for standard input.
+	file    *os.File // file is nil while standard input is read.
 }
 
 func (f *files) read() ([]*kgo.Record, error) {
@@ -231,7 +228,7 @@ func (f *files) read() ([]*kgo.Record, error) {
 			return records, nil
 		}
 		if f.file != nil {
-			// It was only read from, so that closing it loses nothing.
+			// The file is read-only, so a close error loses no data.
 			_ = f.file.Close()
 		}
 		f.current, f.file, f.names = nil, nil, f.names[1:]
@@ -260,7 +257,7 @@ func (f *files) next(name string) error {
 	return nil
 }
 
-// newInput returns the input that reads a stream in a format.
+// newInput returns a function that creates an input for a stream in the given format.
 func newInput(format inputFormat, delimiter []byte, t *template, now func() time.Time) func(io.Reader) input {
 	return func(r io.Reader) input {
 		switch format {

@@ -28,7 +28,7 @@ func readAll(in input) (all []*kgo.Record, err error) {
 	}
 }
 
-// show writes keys and values so that null, empty and text differ.
+// show formats keys and values so that null and empty values are distinguishable.
 func show(records []*kgo.Record) string {
 	var b strings.Builder
 	text := func(bytes []byte) string {
@@ -43,24 +43,24 @@ func show(records []*kgo.Record) string {
 	return strings.TrimSpace(b.String())
 }
 
-func TestTemplate(t *testing.T) {
+func TestTemplateParsesKeysAndValues(t *testing.T) {
 	for name, c := range map[string]struct {
 		template template
 		in       string
 		want     string
 		err      string
 	}{
-		"values":                     {in: "a\n\nb", want: `null="a" null="" null="b"`},
-		"a key for all":              {template: template{key: []byte("k"), hasKey: true}, in: "a\nb", want: `"k"="a" "k"="b"`},
-		"a null key for all":         {template: template{hasKey: true}, in: "a", want: `null="a"`},
-		"keys split at the first":    {template: template{keySeparator: []byte(":")}, in: "k:a:b\n:v\nk:", want: `"k"="a:b" ""="v" "k"=""`},
-		"no separator":               {template: template{keySeparator: []byte(":")}, in: "k:v\nx", want: `"k"="v"`, err: `record 2: there is no key separator ":" in "x"`},
-		"null by its text":           {template: template{keySeparator: []byte(":"), null: "NULL", hasNull: true}, in: "NULL:v\nk:NULL\nk:null", want: `null="v" "k"=null "k"="null"`},
-		"empty as null":              {template: template{keySeparator: []byte(":"), hasNull: true}, in: "k:", want: `"k"=null`},
-		"tombstones":                 {template: template{tombstone: true}, in: "a\nb", want: `"a"=null "b"=null`},
-		"values in an encoding":      {template: template{valueAs: encodingShort}, in: "1", want: `null="\x00\x01"`},
-		"not in the value's":         {template: template{valueAs: encodingShort}, in: "1\nx", want: `null="\x00\x01"`, err: `record 2: value: "x" is no short: want a whole number of 16 bits`},
-		"keys and tombstones in hex": {template: template{tombstone: true, keyAs: encodingHex}, in: "ff", want: `"\xff"=null`},
+		"values":                         {in: "a\n\nb", want: `null="a" null="" null="b"`},
+		"a key for all":                  {template: template{key: []byte("k"), hasKey: true}, in: "a\nb", want: `"k"="a" "k"="b"`},
+		"a null key for all":             {template: template{hasKey: true}, in: "a", want: `null="a"`},
+		"split at the first separator":   {template: template{keySeparator: []byte(":")}, in: "k:a:b\n:v\nk:", want: `"k"="a:b" ""="v" "k"=""`},
+		"no separator":                   {template: template{keySeparator: []byte(":")}, in: "k:v\nx", want: `"k"="v"`, err: `record 2: there is no key separator ":" in "x"`},
+		"null placeholder":               {template: template{keySeparator: []byte(":"), null: "NULL", hasNull: true}, in: "NULL:v\nk:NULL\nk:null", want: `null="v" "k"=null "k"="null"`},
+		"empty as null":                  {template: template{keySeparator: []byte(":"), hasNull: true}, in: "k:", want: `"k"=null`},
+		"tombstones":                     {template: template{tombstone: true}, in: "a\nb", want: `"a"=null "b"=null`},
+		"values in an encoding":          {template: template{valueAs: encodingShort}, in: "1", want: `null="\x00\x01"`},
+		"value invalid for its encoding": {template: template{valueAs: encodingShort}, in: "1\nx", want: `null="\x00\x01"`, err: `record 2: value: "x" is not a valid short: want a whole number of 16 bits`},
+		"keys and tombstones in hex":     {template: template{tombstone: true, keyAs: encodingHex}, in: "ff", want: `"\xff"=null`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := readAll(&lines{template: &c.template, splitter: newSplitter(strings.NewReader(c.in), []byte("\n"))})
@@ -79,8 +79,8 @@ func TestTemplate(t *testing.T) {
 	}
 }
 
-// Records of one portion stand in shared slabs; none may be another's.
-func TestLinesGiveRecordsOfTheirOwn(t *testing.T) {
+// Records are allocated from shared slabs, and must not overwrite each other.
+func TestLinesReturnsDistinctRecords(t *testing.T) {
 	var in strings.Builder
 	const n = 10_000
 	for i := range n {
@@ -97,7 +97,7 @@ func TestLinesGiveRecordsOfTheirOwn(t *testing.T) {
 	}
 }
 
-func TestFilesAreReadOneAfterTheOther(t *testing.T) {
+func TestFilesAreReadInSequence(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string) string {
 		path := filepath.Join(dir, name)
@@ -113,7 +113,7 @@ func TestFilesAreReadOneAfterTheOther(t *testing.T) {
 		t.Errorf("got %s, %v; want %s", show(got), err, want)
 	}
 	if _, err := readAll(&files{names: []string{filepath.Join(dir, "none")}, open: open}); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a file that is not there: %v", err)
+		t.Errorf("missing file: got %v, want ErrNotExist", err)
 	}
 	whole := newInput(inputWhole, nil, &template{}, time.Now)
 	got, err = readAll(&files{names: []string{one, empty}, open: whole})
@@ -126,13 +126,13 @@ func TestFilesAreReadOneAfterTheOther(t *testing.T) {
 	}
 }
 
-func TestPartitionerIsKafkas(t *testing.T) {
+func TestPartitionerMatchesJavaClient(t *testing.T) {
 	p := client.NewPartitioner().ForTopic("t")
 	backup, ok := p.(kgo.TopicBackupPartitioner)
 	if !ok {
-		t.Fatal("the partitioner does not know of backups")
+		t.Fatal("the partitioner does not implement kgo.TopicBackupPartitioner")
 	}
-	// The hashes are those of the Java client's own test, modulo 1000.
+	// The hashes come from the Java client's murmur2 test. The topic has 1000 partitions.
 	for key, hash := range map[string]int32{
 		"21": -973932308, "foobar": -790332482, "a-little-bit-long-string": -985981536, "a-little-bit-longer-string": -1486304829, "abc": 479470107,
 	} {
@@ -146,6 +146,6 @@ func TestPartitionerIsKafkas(t *testing.T) {
 		t.Errorf("a record that names partition 7 goes to %d", got)
 	}
 	if p.RequiresConsistency(&kgo.Record{Partition: anyPartition}) {
-		t.Error("a record without key or partition insists on a partition")
+		t.Error("a record without key or partition requires a consistent partition")
 	}
 }

@@ -19,17 +19,17 @@ import (
 	"moldau.dev/moldau/internal/client"
 )
 
-// This file has the JSON form of a record, which consume writes and produce
-// reads: what the one writes, the other reads back to the same bytes.
+// This file implements the JSON form of a record. The consume command writes it, and the produce command reads it back
+// to the same bytes.
 //
 //	{"topic": "users", "partition": 0, "offset": 12, "timestamp": 1767225600000,
 //	 "key": "alice", "value": "hello", "headers": [{"key": "trace", "value": "7f"}]}
 //
-// A null key, value or header is null. Bytes that are no UTF-8 stand in base64
-// under keyBase64 and valueBase64 instead.
+// A null key, value or header value is JSON null. Bytes that are not valid UTF-8 are stored as base64 in keyBase64 or
+// valueBase64.
 
-// jsonRecord is the JSON form as produce reads it. RawMessage tells null, which
-// is the text null, from a field that is missing, which is nil.
+// jsonRecord is a record as produce reads it from JSON. The RawMessage fields distinguish JSON null from a missing
+// field, which is nil.
 type jsonRecord struct {
 	Topic         *string         `json:"topic"`
 	Partition     *int32          `json:"partition"`
@@ -40,24 +40,23 @@ type jsonRecord struct {
 	Value         json.RawMessage `json:"value"`
 	ValueBase64   *string         `json:"valueBase64"`
 	Headers       json.RawMessage `json:"headers"`
-	// What the log says of a record that was consumed means nothing for a new one.
+	// Offset and LeaderEpoch are accepted but ignored, because the broker assigns them to a new record.
 	Offset      json.RawMessage `json:"offset"`
 	LeaderEpoch json.RawMessage `json:"leaderEpoch"`
 }
 
 const jsonFields = "topic, partition, timestamp, key, keyBase64, value, valueBase64 and headers"
 
-// anyPartition says that the partitioner chooses.
+// anyPartition indicates that the partitioner chooses the partition.
 const anyPartition = client.AnyPartition
 
-// jsonReader reads records from JSON documents one after the other, or in one
-// array.
+// jsonReader reads records from a sequence of JSON documents or from a JSON array.
 type jsonReader struct {
 	decoder        *json.Decoder
 	buffered       *bufio.Reader
 	keyAs, valueAs encoding
 	now            func() time.Time
-	array, begun   bool
+	array, started bool
 }
 
 func newJSONReader(r io.Reader, keyAs, valueAs encoding, now func() time.Time) *jsonReader {
@@ -67,11 +66,11 @@ func newJSONReader(r io.Reader, keyAs, valueAs encoding, now func() time.Time) *
 	return &jsonReader{decoder: decoder, buffered: buffered, keyAs: keyAs, valueAs: valueAs, now: now}
 }
 
-// read returns the next record, or io.EOF. Its partition is anyPartition and its
-// topic empty if the document names none.
+// read returns the next record, or io.EOF. If the document omits them, the partition is anyPartition and the topic is
+// empty.
 func (j *jsonReader) read() (*kgo.Record, error) {
-	if !j.begun {
-		j.begun = true
+	if !j.started {
+		j.started = true
 		first, err := firstByte(j.buffered)
 		if err != nil {
 			return nil, err
@@ -99,20 +98,19 @@ func (j *jsonReader) read() (*kgo.Record, error) {
 	return doc.record(j.keyAs, j.valueAs, j.now())
 }
 
-// more reports whether another document can be had without waiting, as far as that
-// is sure: the rest of a line is at hand.
+// more reports whether another complete line is buffered, so that the next document can be read without blocking.
 func (j *jsonReader) more() bool {
 	rest, ok := j.decoder.Buffered().(*bytes.Reader)
 	if !ok || rest.Len() < 2 {
 		return false
 	}
-	// After the newline that ended the last document.
+	// Skip the newline that ended the previous document.
 	var head [512]byte
 	n, _ := rest.ReadAt(head[:], 1)
 	return bytes.IndexByte(head[:n], '\n') >= 0
 }
 
-// firstByte returns the first byte that is no white space and leaves it in r.
+// firstByte returns the first byte of r that is not white space, without consuming it.
 func firstByte(r *bufio.Reader) (byte, error) {
 	for {
 		b, err := r.ReadByte()
@@ -125,7 +123,7 @@ func firstByte(r *bufio.Reader) (byte, error) {
 	}
 }
 
-// jsonError says for a person what encoding/json says for a programmer.
+// jsonError rewrites an error of encoding/json as a message for users.
 func jsonError(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.EOF
@@ -133,11 +131,11 @@ func jsonError(err error) error {
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		return errors.New("the JSON document is not complete")
 	}
-	if wrong := (*json.UnmarshalTypeError)(nil); errors.As(err, &wrong) {
-		if wrong.Field == "" {
-			return fmt.Errorf("a JSON %s is no record: want an object with %s", wrong.Value, jsonFields)
+	if typeErr := (*json.UnmarshalTypeError)(nil); errors.As(err, &typeErr) {
+		if typeErr.Field == "" {
+			return fmt.Errorf("a JSON %s is not a record: want an object with %s", typeErr.Value, jsonFields)
 		}
-		return fmt.Errorf("%s cannot be a JSON %s", wrong.Field, wrong.Value)
+		return fmt.Errorf("%s cannot be a JSON %s", typeErr.Field, typeErr.Value)
 	}
 	message := strings.TrimPrefix(err.Error(), "json: ")
 	if strings.HasPrefix(message, "unknown field") {
@@ -175,8 +173,8 @@ func (d *jsonRecord) record(keyAs, valueAs encoding, now time.Time) (*kgo.Record
 
 func isNull(raw json.RawMessage) bool { return len(raw) == 0 || raw[0] == 'n' }
 
-// parseJSONBytes returns the bytes of a key, a value or a header: of a string its
-// text in the encoding, of any other document the document without spaces.
+// parseJSONBytes returns the bytes of a key, value or header value. It parses the content of a JSON string, or the
+// compact form of any other JSON value, in the given encoding.
 func parseJSONBytes(field string, raw json.RawMessage, inBase64 *string, as encoding) ([]byte, error) {
 	if inBase64 != nil {
 		if raw != nil {
@@ -184,7 +182,7 @@ func parseJSONBytes(field string, raw json.RawMessage, inBase64 *string, as enco
 		}
 		b, err := base64.StdEncoding.DecodeString(*inBase64)
 		if err != nil {
-			return nil, fmt.Errorf("%sBase64: %s is no base64", field, quoteShort([]byte(*inBase64)))
+			return nil, fmt.Errorf("%sBase64: %s is not valid base64", field, quoteShort([]byte(*inBase64)))
 		}
 		return b, nil
 	}
@@ -194,7 +192,7 @@ func parseJSONBytes(field string, raw json.RawMessage, inBase64 *string, as enco
 	text := []byte(nil)
 	switch {
 	case raw[0] == '"' && bytes.IndexByte(raw, '\\') < 0 && utf8.Valid(raw):
-		text = raw[1 : len(raw)-1] // The commonest, and without a copy.
+		text = raw[1 : len(raw)-1] // A string without escapes is the most common case and needs no copy.
 	case raw[0] == '"':
 		var s string
 		if err := json.Unmarshal(raw, &s); err != nil {
@@ -215,7 +213,8 @@ func parseJSONBytes(field string, raw json.RawMessage, inBase64 *string, as enco
 	return b, nil
 }
 
-// parseJSONTime reads milliseconds since 1970 or a time as text; zero for none.
+// parseJSONTime parses a timestamp in Unix milliseconds or as text. It returns the zero time if the field is missing or
+// null.
 func parseJSONTime(raw json.RawMessage, now time.Time) (time.Time, error) {
 	if isNull(raw) {
 		return time.Time{}, nil
@@ -234,7 +233,7 @@ func parseJSONTime(raw json.RawMessage, now time.Time) (time.Time, error) {
 	return t, nil
 }
 
-// jsonHeader is a header as produce reads it.
+// jsonHeader is a record header as produce reads it from JSON.
 type jsonHeader struct {
 	Key         *string         `json:"key"`
 	Value       json.RawMessage `json:"value"`
@@ -322,8 +321,8 @@ func (j jsonWriter) append(dst []byte, r *kgo.Record) []byte {
 	return append(dst, '}')
 }
 
-// appendJSONBytes appends a field with the bytes in the encoding, or in base64
-// under the field's other name if as text they would not come back.
+// appendJSONBytes appends a JSON field with b in the given encoding. If that encoding would lose data, it writes base64
+// and adds the suffix "Base64" to the field name.
 func appendJSONBytes(dst []byte, field string, b []byte, as encoding) []byte {
 	dst = append(dst, '"')
 	dst = append(dst, field...)
@@ -335,11 +334,11 @@ func appendJSONBytes(dst []byte, field string, b []byte, as encoding) []byte {
 		dst = base64.StdEncoding.AppendEncode(dst, b)
 		return append(dst, '"')
 	case (as == encodingJSON || as == encodingSchema) && isJSONContainer(b):
-		// Only objects and arrays: a number or a string would be read back as its
-		// text, and a document with spaces loses no more than these.
+		// Embed only objects and arrays, which lose nothing but white space. An embedded string or number would be read
+		// back as plain text.
 		dst = append(dst, `":`...)
 		compact := bytes.NewBuffer(dst)
-		_ = json.Compact(compact, b) // It is valid.
+		_ = json.Compact(compact, b) // Compact cannot fail, because isJSONContainer has validated b.
 		return compact.Bytes()
 	}
 	dst = append(dst, `":`...)
@@ -349,7 +348,7 @@ func appendJSONBytes(dst []byte, field string, b []byte, as encoding) []byte {
 		if json.Valid(text) {
 			return append(dst, text...)
 		}
-		return appendJSONString(dst, text) // NaN and the infinities.
+		return appendJSONString(dst, text) // JSON has no numbers for NaN and the infinities.
 	case as == encodingText || as == encodingRaw || as == encodingJSON || as == encodingSchema:
 		return appendJSONString(dst, b)
 	default:
@@ -364,8 +363,8 @@ func isJSONContainer(b []byte) bool {
 	return len(trimmed) > 0 && (trimmed[0] == '{' || trimmed[0] == '[') && json.Valid(b)
 }
 
-// appendJSONString appends valid UTF-8 as a JSON string, with only the escape
-// sequences that JSON asks for. Bytes that are no UTF-8 become U+FFFD.
+// appendJSONString appends s as a JSON string with only the escapes that JSON requires. Invalid UTF-8 is replaced by
+// U+FFFD.
 func appendJSONString[T string | []byte](dst []byte, s T) []byte {
 	dst = append(dst, '"')
 	start := 0

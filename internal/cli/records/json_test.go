@@ -77,18 +77,18 @@ func TestReadJSON(t *testing.T) {
 	}
 }
 
-func TestReadJSONRefuses(t *testing.T) {
+func TestReadJSONRejectsInvalidInput(t *testing.T) {
 	for name, c := range map[string]struct{ in, want string }{
 		"a typo":             {`{"vlaue":"v"}`, `unknown field "vlaue": want topic, partition`},
 		"no value":           {`{"key":"k"}`, "there is no value"},
 		"two values":         {`{"value":"v","valueBase64":""}`, "exclude each other"},
-		"not an object":      {`"v"`, "a JSON string is no record"},
+		"not an object":      {`"v"`, "a JSON string is not a record"},
 		"not JSON":           {`hello`, "not JSON"},
 		"half a document":    {`{"value":"v"`, "not complete"},
 		"half an array":      {`[{"value":"v"}`, "not complete"},
 		"wrong type":         {`{"value":"v","partition":"one"}`, "partition cannot be a JSON string"},
 		"negative partition": {`{"value":"v","partition":-2}`, "partition -2 is negative"},
-		"bad base64":         {`{"valueBase64":"?"}`, `valueBase64: "?" is no base64`},
+		"bad base64":         {`{"valueBase64":"?"}`, `valueBase64: "?" is not valid base64`},
 		"bad time":           {`{"value":"v","timestamp":"soon"}`, "timestamp:"},
 		"bad time type":      {`{"value":"v","timestamp":{}}`, "neither milliseconds"},
 		"bad headers":        {`{"value":"v","headers":7}`, "want an array or an object"},
@@ -104,7 +104,7 @@ func TestReadJSONRefuses(t *testing.T) {
 	}
 }
 
-func TestReadJSONGivesRecordsBeforeAnError(t *testing.T) {
+func TestReadJSONReturnsRecordsBeforeAnError(t *testing.T) {
 	got, err := readJSON(`{"value":"1"}`+"\n"+`{"value":"2"}`+"\n"+`oops`, encodingText, encodingText)
 	if err == nil || len(got) != 2 {
 		t.Errorf("got %d records and %v, want 2 and an error", len(got), err)
@@ -132,7 +132,7 @@ func TestWriteJSON(t *testing.T) {
 	}
 }
 
-// What consume writes, produce reads back to the same bytes.
+// The JSON reader must parse the JSON writer's output back to the original bytes.
 func FuzzJSONRoundTrip(f *testing.F) {
 	f.Add([]byte("k"), []byte("v"), []byte("h"), int64(1), false, uint8(0))
 	f.Add([]byte("\xff\x00"), []byte("\"\\\u2028\x7f"), []byte{}, int64(0), true, uint8(2))
@@ -140,7 +140,7 @@ func FuzzJSONRoundTrip(f *testing.F) {
 	f.Fuzz(func(t *testing.T, key, value, header []byte, ms int64, null bool, which uint8) {
 		as := encodings[int(which)%len(encodings)]
 		if as == encodingJSON {
-			as = encodingText // It drops white space of documents, and says so.
+			as = encodingText // The JSON encoding removes white space, so it does not round-trip exactly.
 		}
 		r := &kgo.Record{Topic: "t", Partition: 1, Timestamp: time.UnixMilli(ms % (1 << 50)), Key: key, Value: value, Headers: []kgo.RecordHeader{{Key: "h", Value: header}}}
 		if r.Key == nil {
@@ -160,7 +160,7 @@ func FuzzJSONRoundTrip(f *testing.F) {
 			t.Fatalf("%s: %v", line, err)
 		}
 		if bytes.Contains(line, []byte("NaN")) {
-			return // Not every NaN is the same.
+			return // NaN has many bit patterns, so it does not round-trip exactly.
 		}
 		if !got[0].Timestamp.Equal(r.Timestamp) {
 			t.Fatalf("%s: timestamp %v", line, got[0].Timestamp)
@@ -172,7 +172,7 @@ func FuzzJSONRoundTrip(f *testing.F) {
 	})
 }
 
-// No input makes a panic or an endless loop.
+// The JSON reader must not panic or hang on any input.
 func FuzzReadJSON(f *testing.F) {
 	f.Add(`{"value":"v","headers":{"a":[{}]}}[`)
 	f.Add(`[{"key":1,"value":{}},{"value":null}]{}`)

@@ -6,20 +6,20 @@ import (
 	"io"
 )
 
-// chunkSize is how much of the input is read at a time, in bytes.
+// chunkSize is the size in bytes of the buffers into which the input is read.
 const chunkSize = 256 << 10
 
-// errRecordTooLong says that no broker would take what has no end yet.
+// errRecordTooLong indicates that an input record exceeds maxRecordSize.
 var errRecordTooLong = errors.New("the record is longer than 100 MiB; is the delimiter (-d) right?")
 
-// splitter splits what it reads at a delimiter. The pieces share the memory of
-// the chunk that they were read into, which nobody writes to again.
+// splitter splits a stream at a delimiter. The returned pieces point into the read buffer, and those bytes are never
+// overwritten.
 type splitter struct {
 	r         io.Reader
 	delimiter []byte
 
-	// buf is the current chunk; buf[start:end] is read and not split, and
-	// searched up to the last bytes that may begin a delimiter.
+	// buf is the current chunk. buf[start:end] has been read but not yet returned, and no delimiter begins in
+	// buf[start:searched].
 	buf                  []byte
 	start, searched, end int
 	err                  error
@@ -29,9 +29,8 @@ func newSplitter(r io.Reader, delimiter []byte) *splitter {
 	return &splitter{r: r, delimiter: delimiter}
 }
 
-// next returns the next piece without its delimiter. The last one need not have a
-// delimiter, but it is none if it is empty. more reports whether the piece after
-// it can be had without waiting.
+// next returns the next piece without its delimiter. The last piece needs no delimiter, but is omitted if it is empty.
+// more reports whether another piece is available without blocking.
 func (s *splitter) next() (piece []byte, more bool, err error) {
 	for {
 		if i := bytes.Index(s.buf[s.searched:s.end], s.delimiter); i >= 0 {
@@ -59,19 +58,19 @@ func (s *splitter) next() (piece []byte, more bool, err error) {
 	}
 }
 
-// fill reads once, into a new chunk if this one is full.
+// fill performs one read. It allocates a new chunk if the current one is full.
 func (s *splitter) fill() {
 	if s.end == len(s.buf) {
-		rest := s.buf[s.start:s.end]
-		// A piece longer than a chunk doubles it, so that reading stays linear.
+		pending := s.buf[s.start:s.end]
+		// Double the buffer for a long piece, so that the total copying time stays linear.
 		size := chunkSize
-		if len(rest) >= chunkSize/2 {
-			size = 2 * len(rest)
+		if len(pending) >= chunkSize/2 {
+			size = 2 * len(pending)
 		}
 		buf := make([]byte, max(size, chunkSize))
-		copy(buf, rest)
+		copy(buf, pending)
 		s.searched -= s.start
-		s.buf, s.start, s.end = buf, 0, len(rest)
+		s.buf, s.start, s.end = buf, 0, len(pending)
 	}
 	n, err := s.r.Read(s.buf[s.end:])
 	s.end += n

@@ -52,8 +52,8 @@ func TestSplitter(t *testing.T) {
 	}
 }
 
-// Pieces must stay what they were while reading goes on.
-func TestSplitterNeverWritesToAPieceAgain(t *testing.T) {
+// Later reads must not overwrite the pieces that the splitter has already returned.
+func TestSplitterDoesNotOverwriteReturnedPieces(t *testing.T) {
 	var in bytes.Buffer
 	for i := range 3 * chunkSize / 10 {
 		in.WriteString(strings.Repeat(string(rune('a'+i%26)), 9) + "\n")
@@ -74,7 +74,7 @@ func TestSplitterNeverWritesToAPieceAgain(t *testing.T) {
 	}
 }
 
-func TestSplitterDoesNotWaitForMoreThanAsked(t *testing.T) {
+func TestSplitterDoesNotBlockOnIncompleteLine(t *testing.T) {
 	r, w := io.Pipe()
 	go func() { _, _ = io.WriteString(w, "a\nb\nhalf") }()
 	s := newSplitter(r, []byte("\n"))
@@ -82,11 +82,11 @@ func TestSplitterDoesNotWaitForMoreThanAsked(t *testing.T) {
 		t.Fatalf("got %q, %v, %v", piece, more, err)
 	}
 	if piece, more, err := s.next(); string(piece) != "b" || more || err != nil {
-		t.Fatalf("got %q, %v, %v: half a line is none", piece, more, err)
+		t.Fatalf("got %q, %v, %v; want more = false for an incomplete line", piece, more, err)
 	}
 }
 
-func TestSplitterGivesUpOnWhatHasNoEnd(t *testing.T) {
+func TestSplitterRejectsOversizedRecord(t *testing.T) {
 	s := newSplitter(endless{}, []byte("\n"))
 	if _, _, err := s.next(); !errors.Is(err, errRecordTooLong) {
 		t.Errorf("got %v", err)
@@ -97,7 +97,7 @@ type endless struct{}
 
 func (endless) Read(p []byte) (int, error) { return len(p), nil }
 
-func TestSplitterKeepsTheErrorOfReading(t *testing.T) {
+func TestSplitterReturnsReadError(t *testing.T) {
 	broken := errors.New("broken")
 	got, err := split(io.MultiReader(strings.NewReader("a\nb"), iotest.ErrReader(broken)), "\n")
 	if !errors.Is(err, broken) || !slices.Equal(got, []string{"a"}) {

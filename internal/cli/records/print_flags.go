@@ -8,7 +8,7 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-// printFlags are the flags that say how records are printed.
+// printFlags holds the flags that control how records are printed.
 type printFlags struct {
 	env    *cmdline.Env
 	output *cmdline.Output
@@ -53,7 +53,7 @@ func (c *printFlags) parsePrinter() (*printer, error) {
 	if config.output != formatText {
 		for _, flag := range []string{"format", "key-separator", "delimiter"} {
 			if c.flags.Changed(flag) {
-				return nil, cmdline.Usagef("--%s is about -o text, not -o %s", flag, config.output)
+				return nil, cmdline.Usagef("--%s applies only to -o text, not to -o %s", flag, config.output)
 			}
 		}
 		return newPrinter(c.env.Out, config), nil
@@ -64,7 +64,7 @@ func (c *printFlags) parsePrinter() (*printer, error) {
 	}
 	if c.flags.Changed("format") {
 		if c.flags.Changed("key-separator") || c.flags.Changed("delimiter") {
-			return nil, cmdline.Usagef("-f says all of the output: -K and -d do not go with it")
+			return nil, cmdline.Usagef("-f defines the whole output and cannot be combined with -K or -d")
 		}
 		if config.format, err = parseFormat(c.format, c.keyAs, c.valueAs); err != nil {
 			return nil, cmdline.Usagef("-f: %w", err)

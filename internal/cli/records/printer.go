@@ -13,32 +13,33 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-// Forms of consume's result, beside JSON.
+// These are the output formats of consume, in addition to JSON.
 const (
-	// formatText is the value, or what a format string says.
+	// formatText prints the value of each record, or applies the -f format.
 	formatText cmdline.Format = "text"
-	// formatFull is all there is to a record, on a line for people.
+	// formatFull prints all fields of each record on one line.
 	formatFull cmdline.Format = "full"
 )
 
-// filter tells which records are wanted.
+// filter selects the records to print.
 type filter struct {
-	key    []byte // Nil wants any.
+	key    []byte // key is the required key, unless anyKey is set.
 	anyKey bool
-	value  *regexp.Regexp // Nil wants any.
+	value  *regexp.Regexp // If value is nil, every record value matches.
 
-	expression func(*kgo.Record) (bool, error) // Nil wants any.
+	expression func(*kgo.Record) (bool, error) // If expression is nil, no expression is evaluated.
 }
 
-// holds is wants, and the expression, which may run out of its budget.
-func (f *filter) holds(r *kgo.Record) (bool, error) {
-	if wanted := f.wants(r); !wanted || f.expression == nil {
+// matches reports whether r passes all conditions of the filter. It returns an error if the expression exceeds its
+// evaluation budget.
+func (f *filter) matches(r *kgo.Record) (bool, error) {
+	if wanted := f.matchesKeyAndValue(r); !wanted || f.expression == nil {
 		return wanted, nil
 	}
 	return f.expression(r)
 }
 
-func (f *filter) wants(r *kgo.Record) bool {
+func (f *filter) matchesKeyAndValue(r *kgo.Record) bool {
 	if !f.anyKey && (r.Key == nil || !bytes.Equal(r.Key, f.key)) {
 		return false
 	}
@@ -49,20 +50,20 @@ func (f *filter) wants(r *kgo.Record) bool {
 type printer struct {
 	w       *bufio.Writer
 	append  func(dst []byte, r *kgo.Record, number int64) []byte
-	decode  bool // Internal topics are shown as what they mean.
+	decode  bool // decode enables the decoding of records of internal topics.
 	buf     []byte
 	printed int64
 }
 
-// printerConfig is how records are written.
+// printerConfig controls how a printer formats records.
 type printerConfig struct {
 	output         cmdline.Format
-	format         *format // For formatText.
+	format         *format // format is used only with formatText.
 	keyAs, valueAs encoding
 	null           string
 	terminal       bool
 	colored        bool
-	raw            bool // Keys and values of internal topics are not decoded.
+	raw            bool // raw disables the decoding of records of internal topics.
 }
 
 func newPrinter(w io.Writer, c printerConfig) *printer {
@@ -82,7 +83,7 @@ func newPrinter(w io.Writer, c printerConfig) *printer {
 	return p
 }
 
-// shown returns the record as it is to be filtered and printed.
+// shown returns the form of r that is filtered and printed. Records of internal topics are decoded.
 func (p *printer) shown(r *kgo.Record) *kgo.Record {
 	if p.decode && isInternal(r.Topic) {
 		return decodeInternal(r)
@@ -90,7 +91,7 @@ func (p *printer) shown(r *kgo.Record) *kgo.Record {
 	return r
 }
 
-// print writes a record; it may stay in the buffer until flush.
+// print writes a record to the output buffer. Call flush to write the buffer out.
 func (p *printer) print(r *kgo.Record) error {
 	p.printed++
 	p.buf = p.append(p.buf[:0], r, p.printed)
@@ -100,8 +101,7 @@ func (p *printer) print(r *kgo.Record) error {
 
 func (p *printer) flush() error { return p.w.Flush() }
 
-// jsonAppender writes JSON documents: a line each, or for a person over several
-// lines.
+// jsonAppender returns a function that appends a record as a JSON document, either indented or on one line.
 func jsonAppender(c printerConfig, indented bool) func([]byte, *kgo.Record, int64) []byte {
 	plain := jsonWriter{keyAs: c.keyAs, valueAs: c.valueAs}
 	decoded := plain
@@ -130,7 +130,7 @@ func jsonAppender(c printerConfig, indented bool) func([]byte, *kgo.Record, int6
 	}
 }
 
-// fullLine is a record on a line: where and when, key, headers, value.
+// fullLine formats a record on one line with its position, timestamp, key, headers and value.
 type fullLine struct {
 	text           text
 	keyAs, valueAs encoding

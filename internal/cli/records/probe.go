@@ -9,25 +9,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// probeAfter is how long a reader with an end waits for records before it looks
-// itself at what is left of the partitions.
+// probeAfter is how long a bounded reader waits for records before it probes the remaining offsets.
 const probeAfter = 500 * time.Millisecond
 
-// probeBytes bounds what a probe reads at once, but for a batch that is larger.
+// probeBytes is the fetch size of a probe. The broker exceeds it only for a larger batch.
 const probeBytes = 1 << 20
 
-// prober moves cursors over offsets that hold no record for a consumer: aborted
-// transactions, and batches of which compaction has left nothing. The client
-// skips those without a word, so that a reader would wait for their end forever.
+// prober advances cursors over offsets that have no visible record, such as aborted transactions and batches emptied by
+// compaction. The client skips these offsets silently, so a bounded reader would otherwise never reach its end offset.
 type prober struct {
 	client    *kgo.Client
 	topicIDs  map[string][16]byte
 	isolation int8
 }
 
-// advance moves a cursor to the first offset with a record, or to its end. What
-// fails is no failure of the command: the client meets it too, and tells or
-// retries.
+// advance moves a cursor to the next visible record or to its end offset. It ignores errors, because the consuming
+// client encounters the same errors and reports or retries them.
 func (p *prober) advance(ctx context.Context, cursors *cursors, cur *cursor) {
 	for !cur.done {
 		leader, _, err := p.client.PartitionLeader(cur.id.Topic, cur.id.Partition)
@@ -38,7 +35,7 @@ func (p *prober) advance(ctx context.Context, cursors *cursors, cur *cursor) {
 		if err != nil {
 			return
 		}
-		answer, ok := partitionAnswer(resp)
+		partition, ok := partitionResponse(resp)
 		if !ok {
 			return
 		}
@@ -48,7 +45,7 @@ func (p *prober) advance(ctx context.Context, cursors *cursors, cur *cursor) {
 		}
 		fetched, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{
 			Offset: cur.next, IsolationLevel: level, Topic: cur.id.Topic, Partition: cur.id.Partition,
-		}, answer, decompressor{kgo.DefaultDecompressor()}, nil)
+		}, partition, decompressor{kgo.DefaultDecompressor()}, nil)
 		if fetched.Err != nil || len(fetched.Records) > 0 || next <= cur.next {
 			return
 		}
@@ -60,7 +57,7 @@ func (p *prober) request(cur *cursor) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.MinBytes, req.MaxBytes = 1, probeBytes
 	req.IsolationLevel = p.isolation
-	req.SessionEpoch = -1 // No session.
+	req.SessionEpoch = -1 // Epoch -1 requests a fetch without a fetch session.
 	topic := kmsg.NewFetchRequestTopic()
 	topic.Topic, topic.TopicID = cur.id.Topic, p.topicIDs[cur.id.Topic]
 	partition := kmsg.NewFetchRequestTopicPartition()
@@ -70,7 +67,7 @@ func (p *prober) request(cur *cursor) *kmsg.FetchRequest {
 	return req
 }
 
-func partitionAnswer(resp kmsg.Response) (*kmsg.FetchResponseTopicPartition, bool) {
+func partitionResponse(resp kmsg.Response) (*kmsg.FetchResponseTopicPartition, bool) {
 	fetch, ok := resp.(*kmsg.FetchResponse)
 	if !ok || kerr.ErrorForCode(fetch.ErrorCode) != nil || len(fetch.Topics) != 1 || len(fetch.Topics[0].Partitions) != 1 {
 		return nil, false

@@ -17,18 +17,18 @@ import (
 	"moldau.dev/moldau/internal/client/browse"
 )
 
-// Forms of produce's result.
+// These are the output formats of produce, in addition to JSON.
 const (
-	// formatSummary is one line on standard error.
+	// formatSummary prints only a summary line on standard error.
 	formatSummary cmdline.Format = "summary"
-	// formatOffsets is topic-partition@offset of each record.
+	// formatOffsets prints topic-partition@offset for each record.
 	formatOffsets cmdline.Format = "offsets"
 )
 
-// defaultDeliveryTimeout is Kafka's delivery.timeout.ms.
+// defaultDeliveryTimeout is Kafka's default for delivery.timeout.ms.
 const defaultDeliveryTimeout = 2 * time.Minute
 
-// produceCommand is the command line of produce.
+// produceCommand holds the flags of 'moldau produce'.
 type produceCommand struct {
 	env    *cmdline.Env
 	conn   *cmdline.Connection
@@ -70,27 +70,27 @@ func newProduce(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "produce [TOPIC] [VALUE...]",
 		Short: "Write records to a topic",
-		Long: `Write records to a topic: the values given as arguments, or else what files (-f)
-or standard input hold.
+		Long: `Write records to a topic. The values come from the arguments, from files (-f), or
+from standard input.
 
 Input formats (-i):
-  lines   a record a line; -d sets another delimiter, '\0' for what find -print0
-          and the like write, and -K splits keys from values
-  json    JSON documents, as 'moldau consume -o json' writes them, or an array:
+  lines   One record per line. -d sets another delimiter, such as '\0' for the
+          output of find -print0. -K splits each line into key and value.
+  json    JSON documents as printed by 'moldau consume -o json', or an array:
           {"key": "a", "value": "b", "headers": {"h": "1"}, "partition": 0,
            "timestamp": "2026-01-31T18:00:00Z", "topic": "t"}
-          Only value is needed, and null for a tombstone. An object or an array
-          as a key or a value is written as its JSON text; keyBase64 and
-          valueBase64 hold binary. Without TOPIC each record names its own.
-  whole   all of each file is one record
+          Only value is required; null writes a tombstone. A key or value that
+          is an object or array is written as JSON text. Use keyBase64 and
+          valueBase64 for binary data. Without TOPIC, each record needs a topic.
+  whole   Each file is one record.
 
-Records go to partitions as Kafka's own producer sends them: by the hash of the
-key, or else in batches to the partitions in turns. The first record that is
-refused ends the command; what came before it is written. When interrupted, the
-command writes what it has read.
+Records are partitioned as by Kafka's Java producer: by the hash of the key, or
+batch by batch if there is no key. The command stops at the first rejected record,
+and earlier records stay written. If it is interrupted, it still writes the
+records that it has already read.
 
-With --transactional-id all of the input is one transaction: read_committed
-consumers get every record, or after any failure or an interrupt none.`,
+With --transactional-id, the whole input is one transaction. Consumers with
+read_committed see all records, or none after a failure or an interrupt.`,
 		Example: `  moldau produce events hello world               # two records
   moldau produce users -k alice '{"age": 7}'      # one with a key
   moldau produce users -k alice --tombstone       # a null value, which deletes the key
@@ -107,24 +107,24 @@ consumers get every record, or after any failure or an interrupt none.`,
 	c.flags = flags
 	flags.StringArrayVarP(&c.files, "file", "f", nil, "read records from a `file`, - for standard input (repeatable)")
 	flags.VarP(&c.format, "input", "i", "`format` of the input: lines, json or whole")
-	flags.StringVarP(&c.delimiter, "delimiter", "d", `\n`, "the `text` that ends a record of lines (default \\n)")
+	flags.StringVarP(&c.delimiter, "delimiter", "d", `\n`, "the `text` that ends each record with -i lines (default \\n)")
 	flags.StringVarP(&c.keySeparator, "key-separator", "K", "", "the `text` between key and value")
 	flags.StringVarP(&c.key, "key", "k", "", "the key of all records")
 	c.codec = newCodec(cmd, c.conn, &c.keyAs, &c.valueAs, "that keys are given in", "that values are given in")
-	flags.StringArrayVarP(&c.headers, "header", "H", nil, "a header of all records, as `name=value` (repeatable)")
+	flags.StringArrayVarP(&c.headers, "header", "H", nil, "add a header to all records, as `name=value` (repeatable)")
 	flags.Int32VarP(&c.partition, "partition", "p", anyPartition, "the `partition` of all records (default by key)")
 	cmdline.HideDefault(flags, "partition", "delimiter")
-	flags.StringVar(&c.timestamp, "timestamp", "", "the `time` of all records: 2026-01-31T18:00:00Z, 10m (ago) or @ and milliseconds since 1970 (default now)")
-	flags.StringVar(&c.null, "null", "", "the `text` of a key or value that stands for null")
-	flags.BoolVar(&c.tombstone, "tombstone", false, "write null values; the input, if there is any, is keys")
-	flags.StringVarP(&c.compression, "compression", "z", "none", "`codec`: none, gzip, snappy, lz4 or zstd, and a level as in zstd:9")
-	flags.StringVar(&c.acks, "acks", "all", "`who` acknowledges: all in-sync replicas, 1 for the leader, 0 for nobody")
-	flags.StringVar(&c.transactionalID, "transactional-id", "", "write all records or none, as the producer with this `id`")
-	flags.BoolVar(&c.create, "create", false, "create a topic that is not there, with the brokers' defaults")
+	flags.StringVar(&c.timestamp, "timestamp", "", "`time` of all records: 2026-01-31T18:00:00Z, 10m (ago) or @UNIX_MILLIS (default now)")
+	flags.StringVar(&c.null, "null", "", "the `text` that represents a null key or value")
+	flags.BoolVar(&c.tombstone, "tombstone", false, "write null values, and read the input as keys")
+	flags.StringVarP(&c.compression, "compression", "z", "none", "`codec`: none, gzip, snappy, lz4 or zstd, with an optional level as in zstd:9")
+	flags.StringVar(&c.acks, "acks", "all", "required `acks`: all (in-sync replicas), 1 (the leader) or 0 (none)")
+	flags.StringVar(&c.transactionalID, "transactional-id", "", "write all records in one transaction with this transactional `ID`")
+	flags.BoolVar(&c.create, "create", false, "create the topic with the brokers' defaults if it does not exist")
 	flags.BoolVar(&c.repartition, "repartition", false, "ignore the partitions of JSON records")
-	flags.BoolVarP(&c.quiet, "quiet", "q", false, "no summary and no progress")
+	flags.BoolVarP(&c.quiet, "quiet", "q", false, "do not print progress or the summary")
 	c.addRules(cmd)
-	// The flags were added above, so that these registrations cannot fail.
+	// Registration fails only for an unknown flag.
 	_ = cmd.RegisterFlagCompletionFunc("input", cobra.FixedCompletions([]string{"lines", "json", "whole"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("compression", cobra.FixedCompletions([]string{"none", "gzip", "snappy", "lz4", "zstd"}, cobra.ShellCompDirectiveNoFileComp))
 	_ = cmd.RegisterFlagCompletionFunc("acks", cobra.FixedCompletions([]string{"all", "1", "0"}, cobra.ShellCompDirectiveNoFileComp))
@@ -159,13 +159,13 @@ func completeEncodings(cmd *cobra.Command, names string, flags ...string) {
 	}
 }
 
-// properties are the producer's that are worth a change and have no flag.
+// properties returns the producer properties that -X accepts because they have no flag.
 func (c *produceCommand) properties() []cmdline.Property {
-	duration := func(to *time.Duration, least int64) func(string) ([]kgo.Opt, error) {
+	duration := func(to *time.Duration, minimum int64) func(string) ([]kgo.Opt, error) {
 		return func(value string) ([]kgo.Opt, error) {
 			ms, err := strconv.ParseInt(value, 10, 32)
-			if err != nil || ms < least {
-				return nil, fmt.Errorf("want milliseconds, at least %d", least)
+			if err != nil || ms < minimum {
+				return nil, fmt.Errorf("want milliseconds, at least %d", minimum)
 			}
 			*to = time.Duration(ms) * time.Millisecond
 			return nil, nil
@@ -175,7 +175,7 @@ func (c *produceCommand) properties() []cmdline.Property {
 		{Name: "delivery.timeout.ms", Doc: "how long a record may wait for its acknowledgement (default 120000)", Options: duration(&c.deliveryTimeout, 1000)},
 		{Name: "linger.ms", Doc: "how long to wait for more records to fill a batch (default 10)", Options: duration(&c.linger, 0)},
 		{Name: "transaction.timeout.ms", Doc: "how long a transaction may stay open (default 60000)", Options: duration(&c.transactionTimeout, 1)},
-		{Name: "enable.idempotence", Doc: "false lets a retry write a record twice (default true, with acks=all)", Options: func(value string) ([]kgo.Opt, error) {
+		{Name: "enable.idempotence", Doc: "if false, a retry may write a duplicate (default true with acks=all)", Options: func(value string) ([]kgo.Opt, error) {
 			on, err := strconv.ParseBool(value)
 			c.notIdempotent = !on
 			return nil, err
@@ -185,10 +185,10 @@ func (c *produceCommand) properties() []cmdline.Property {
 
 func (c *produceCommand) run(cmd *cobra.Command, args []string) error {
 	if c.format == inputJSON && len(args) > 0 && strings.ContainsAny(args[0][:min(1, len(args[0]))], "{[") {
-		// A document, and no topic, whose name has no braces.
+		// The first argument is a JSON document, because a topic name cannot start with a brace or bracket.
 		args = append([]string{""}, args...)
 	}
-	stamp, err := c.stamp(args)
+	stamp, err := c.parseOverrides(args)
 	if err != nil {
 		return err
 	}
@@ -216,11 +216,11 @@ func (c *produceCommand) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	defer client.Close()
-	writing, giveUp := context.WithCancelCause(context.WithoutCancel(cmd.Context()))
-	defer giveUp(nil)
+	writing, cancelWrites := context.WithCancelCause(context.WithoutCancel(cmd.Context()))
+	defer cancelWrites(nil)
 	s.connect(writing, client)
-	if stamp.topic != "" { // Before the first record is waited for: there may be none.
-		if _, err := s.meet(cmd.Context(), stamp.topic); err != nil {
+	if stamp.topic != "" { // Check the topic now, because the input may block or be empty.
+		if _, err := s.prepareTopic(cmd.Context(), stamp.topic); err != nil {
 			return c.conn.Explain(err)
 		}
 	}
@@ -230,16 +230,16 @@ func (c *produceCommand) run(cmd *cobra.Command, args []string) error {
 		}
 	}
 	watched := make(chan struct{})
-	go func() { defer close(watched); s.watch(writing, cmd.Context(), c.deliveryTimeout, giveUp) }()
+	go func() { defer close(watched); s.watch(writing, cmd.Context(), c.deliveryTimeout, cancelWrites) }()
 	err = c.pump(cmd.Context(), s, in)
-	giveUp(nil)
+	cancelWrites(nil)
 	<-watched
 	return c.conn.Explain(err)
 }
 
-// stamp reads what the flags say about every record.
-func (c *produceCommand) stamp(args []string) (stamp, error) {
-	s := stamp{partition: c.partition, repartition: c.repartition}
+// parseOverrides parses the flags that apply to every record.
+func (c *produceCommand) parseOverrides(args []string) (recordOverrides, error) {
+	s := recordOverrides{partition: c.partition, repartition: c.repartition}
 	switch {
 	case len(args) > 0 && (args[0] != "" || c.format == inputJSON):
 		s.topic = args[0]
@@ -270,7 +270,7 @@ func (c *produceCommand) stamp(args []string) (stamp, error) {
 	return s, nil
 }
 
-// template reads how text becomes records.
+// template parses the flags that control how text is converted to records.
 func (c *produceCommand) template() (*template, error) {
 	t := &template{keyAs: c.keyAs, valueAs: c.valueAs, null: c.null, hasNull: c.flags.Changed("null"), tombstone: c.tombstone}
 	var err error
@@ -283,15 +283,15 @@ func (c *produceCommand) template() (*template, error) {
 		}
 	}
 	if t.hasKey && len(t.keySeparator) > 0 {
-		return nil, cmdline.Usagef("-k and -K exclude each other: the key is the same for all records, or stands in each")
+		return nil, cmdline.Usagef("-k and -K exclude each other: -k sets one key for all records, and -K reads a key from each record")
 	}
 	if t.tombstone && len(t.keySeparator) > 0 {
-		return nil, cmdline.Usagef("--tombstone and -K exclude each other: with --tombstone a line is a key; --null '' makes a tombstone of a line with an empty value")
+		return nil, cmdline.Usagef("--tombstone and -K exclude each other: with --tombstone, each line is a key; use --null '' to turn empty values into tombstones")
 	}
 	return t, nil
 }
 
-// input gives what the records are read from.
+// input returns the source of the records.
 func (c *produceCommand) input(t *template, args []string) (input, error) {
 	values := args[min(1, len(args)):]
 	delimiter, err := unescape(c.delimiter)
@@ -301,7 +301,7 @@ func (c *produceCommand) input(t *template, args []string) (input, error) {
 	case len(values) > 0 && len(c.files) > 0:
 		return nil, cmdline.Usagef("values as arguments and -f exclude each other")
 	case c.format == inputJSON && (t.hasKey || t.hasNull || t.tombstone || len(t.keySeparator) > 0):
-		return nil, cmdline.Usagef("-i json has key, value and null in each record: -k, -K, --null and --tombstone do not go with it")
+		return nil, cmdline.Usagef("-i json cannot be combined with -k, -K, --null or --tombstone, because each record has its own key and value")
 	case c.tombstone && t.hasKey && (len(values) > 0 || len(c.files) > 0):
 		return nil, cmdline.Usagef("--tombstone with -k takes no values: it deletes that key")
 	case c.tombstone && t.hasKey:
@@ -310,24 +310,22 @@ func (c *produceCommand) input(t *template, args []string) (input, error) {
 		return &texts{template: t, pieces: values}, nil
 	}
 	open := newInput(c.format, delimiter, t, c.env.Now)
-	if len(values) > 0 { // JSON documents as arguments.
+	if len(values) > 0 { // The arguments are JSON documents.
 		return open(strings.NewReader(strings.Join(values, "\n"))), nil
 	}
 	names := c.files
 	if len(names) == 0 {
 		names = []string{"-"}
 		if c.env.InIsTerminal() && !c.quiet {
-			c.env.Notef("a record a line; Ctrl-D ends the input")
+			c.env.Notef("Enter one record per line. Press Ctrl-D to finish")
 		}
 	}
 	return &files{stdin: c.env.In, names: names, open: open}, nil
 }
 
-// options are the client's, but for those its sender gives. They come before
-// properties are resolved, which Client does, so that what those set is read by
-// optionsOfProperties.
+// options returns the producer options that result from the flags and properties. The sender adds further options.
 func (c *produceCommand) options() ([]kgo.Opt, error) {
-	// Resolves the properties, whose fields are read below.
+	// Options parses the properties, which sets the fields of c that are read below.
 	if _, err := c.conn.Options(); err != nil {
 		return nil, err
 	}
@@ -337,8 +335,8 @@ func (c *produceCommand) options() ([]kgo.Opt, error) {
 	}
 	opts := []kgo.Opt{
 		kgo.WithCompressor(compressor),
-		// A topic was looked for before its first record, so that one that a
-		// broker does not know is new to that broker.
+		// The sender checks that a topic exists before its first record. An unknown-topic error therefore means that a
+		// broker's metadata is stale, so retry it.
 		kgo.UnknownTopicRetries(20),
 	}
 	if c.linger >= 0 {
@@ -349,9 +347,9 @@ func (c *produceCommand) options() ([]kgo.Opt, error) {
 		return nil, cmdline.Usagef("--acks %s: want all, 1 or 0", c.acks)
 	}
 	if c.acks == "0" && c.output.Format() != formatSummary {
-		return nil, cmdline.Usagef("--acks 0: nobody tells offsets, so that -o %s has nothing to show", c.output.Format())
+		return nil, cmdline.Usagef("--acks 0: brokers return no offsets, so -o %s has nothing to show", c.output.Format())
 	}
-	// Idempotence rests on acks=all.
+	// Idempotence requires acks=all.
 	switch idempotent := !c.notIdempotent && acks == kgo.AllISRAcks(); {
 	case c.flags.Changed("transactional-id"):
 		if !idempotent || c.transactionalID == "" {
@@ -364,24 +362,24 @@ func (c *produceCommand) options() ([]kgo.Opt, error) {
 	return append(opts, kgo.RequiredAcks(acks)), nil
 }
 
-// portion is what an input gave at once.
-type portion struct {
+// readResult is the result of one read from an input.
+type readResult struct {
 	records []*kgo.Record
 	err     error
 }
 
-// pump moves records from the input to the sender until the input ends, a record
-// fails, or ctx ends, and then waits for the acknowledgements.
+// pump passes records from the input to the sender until the input ends, a record fails, or ctx is canceled. It then
+// waits for the outstanding acknowledgements.
 func (c *produceCommand) pump(ctx context.Context, s *sender, in input) error {
-	portions, stop := make(chan portion, 4), make(chan struct{})
+	results, stop := make(chan readResult, 4), make(chan struct{})
 	defer close(stop)
-	// Nobody waits for this goroutine: a read of standard input cannot be ended
-	// when the command is interrupted, but the process is about to.
+	// pump does not wait for this goroutine, because a read from standard input cannot be interrupted. The goroutine
+	// ends when the process exits.
 	go func() {
 		for {
 			records, err := in.read()
 			select {
-			case portions <- portion{records, err}:
+			case results <- readResult{records, err}:
 			case <-stop:
 				return
 			}
@@ -390,10 +388,10 @@ func (c *produceCommand) pump(ctx context.Context, s *sender, in input) error {
 			}
 		}
 	}()
-	begun := c.env.Now()
-	show := c.show(s, begun)
-	err := c.sendAll(ctx, s, portions, show)
-	// A record that was refused says more than what came of it.
+	start := c.env.Now()
+	show := c.newDisplay(s, start)
+	err := c.sendAll(ctx, s, results, show)
+	// Prefer the sender's error, because a rejected record is the cause of any later error.
 	if failure := s.finish(); failure != nil {
 		err = failure
 	}
@@ -404,26 +402,26 @@ func (c *produceCommand) pump(ctx context.Context, s *sender, in input) error {
 		}
 	}
 	if !c.quiet && (s.total.records > 0 || err == nil) {
-		c.env.Notef("%s", s.summary(c.env.Now().Sub(begun), c.acks != "0"))
+		c.env.Notef("%s", s.summary(c.env.Now().Sub(start), c.acks != "0"))
 	}
 	return err
 }
 
-func (c *produceCommand) sendAll(ctx context.Context, s *sender, portions <-chan portion, show *display) error {
+func (c *produceCommand) sendAll(ctx context.Context, s *sender, results <-chan readResult, show *display) error {
 	tick := time.NewTicker(redrawEvery)
 	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
-			return c.drain(ctx, s, portions)
+			return c.drain(ctx, s, results)
 		case <-s.failed:
-			return nil // finish tells.
+			return nil // sender.finish returns the error.
 		case <-tick.C:
 			if err := show.tick(); err != nil {
 				return err
 			}
-		case p := <-portions:
-			if err := c.sendPortion(s, p); err != nil {
+		case p := <-results:
+			if err := c.sendResult(s, p); err != nil {
 				if errors.Is(err, io.EOF) {
 					return nil
 				}
@@ -433,8 +431,8 @@ func (c *produceCommand) sendAll(ctx context.Context, s *sender, portions <-chan
 	}
 }
 
-// sendPortion sends what was read and then returns the input's error.
-func (c *produceCommand) sendPortion(s *sender, p portion) error {
+// sendResult sends the records of one read and then returns the error of that read.
+func (c *produceCommand) sendResult(s *sender, p readResult) error {
 	for _, r := range p.records {
 		if err := s.send(r); err != nil {
 			return err
@@ -443,12 +441,12 @@ func (c *produceCommand) sendPortion(s *sender, p portion) error {
 	return p.err
 }
 
-// drain sends what has been read when ctx ends, and returns its error.
-func (c *produceCommand) drain(ctx context.Context, s *sender, portions <-chan portion) error {
+// drain sends the records that were read before ctx was canceled, and returns the context's error.
+func (c *produceCommand) drain(ctx context.Context, s *sender, results <-chan readResult) error {
 	for {
 		select {
-		case p := <-portions:
-			if err := c.sendPortion(s, p); err != nil && !errors.Is(err, io.EOF) {
+		case p := <-results:
+			if err := c.sendResult(s, p); err != nil && !errors.Is(err, io.EOF) {
 				return err
 			}
 		default:
@@ -457,42 +455,40 @@ func (c *produceCommand) drain(ctx context.Context, s *sender, portions <-chan p
 	}
 }
 
-// redrawEvery is how often acknowledgements are written out and progress is
-// looked at.
+// redrawEvery is the interval at which acknowledgements are flushed and progress is updated.
 const redrawEvery = 100 * time.Millisecond
 
-// display shows how far a sender has come.
+// display shows the progress of a sender.
 type display struct {
 	env    *cmdline.Env
 	sender *sender
-	begun  time.Time
+	start  time.Time
 	quiet  bool
 }
 
-func (c *produceCommand) show(s *sender, begun time.Time) *display {
-	// Somebody who types wants no line that is redrawn below.
+func (c *produceCommand) newDisplay(s *sender, start time.Time) *display {
+	// Do not redraw a progress line while the user types records.
 	quiet := c.quiet || c.env.InIsTerminal()
-	return &display{env: c.env, sender: s, begun: begun, quiet: quiet}
+	return &display{env: c.env, sender: s, start: start, quiet: quiet}
 }
 
 func (d *display) tick() error {
 	if !d.quiet {
 		records, bytes := d.sender.progress()
-		seconds := max(d.env.Now().Sub(d.begun).Seconds(), 0.001)
+		seconds := max(d.env.Now().Sub(d.start).Seconds(), 0.001)
 		d.sender.line.Update("%s, %s, %s/s", human.Count(records, "record"), human.Bytes(bytes), human.Bytes(int64(float64(bytes)/seconds)))
 	}
 	return d.sender.flushAcks()
 }
 
-// rateFrom is the time from which a summary gives rates: below it they would say
-// how long a connection takes.
-const rateFrom = time.Second
+// minRateDuration is the minimum run time for which the summary includes rates. In shorter runs, connection setup would
+// dominate them.
+const minRateDuration = time.Second
 
-// summary is one line on what was written. It is called when nothing is under
-// way any more.
+// summary returns a one-line summary of the written records. Call it only when no records are in flight.
 func (s *sender) summary(elapsed time.Duration, acknowledged bool) string {
 	t := &s.total
-	where := s.stamp.topic
+	where := s.overrides.topic
 	if len(t.topics) > 1 {
 		where = human.Count(len(t.topics), "topic")
 	} else if t.last != nil {
@@ -507,7 +503,7 @@ func (s *sender) summary(elapsed time.Duration, acknowledged bool) string {
 		return line + ", not acknowledged"
 	case t.records == 1:
 		return fmt.Sprintf("%s, partition %d, offset %d", line, t.last.Partition, t.last.Offset)
-	case elapsed >= rateFrom:
+	case elapsed >= minRateDuration:
 		seconds := elapsed.Seconds()
 		return fmt.Sprintf("%s, %s in %s (%.0f records/s, %s/s)", line, human.Bytes(t.bytes), human.Duration(elapsed),
 			float64(t.records)/seconds, human.Bytes(int64(float64(t.bytes)/seconds)))

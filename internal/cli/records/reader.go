@@ -16,8 +16,8 @@ import (
 	"moldau.dev/moldau/internal/client/browse"
 )
 
-// reader polls records and prints those that are wanted, until every partition
-// has been read to its end, enough records are printed, or its context ends.
+// reader polls records and prints those that pass the filter. It stops when all partitions have reached their end
+// offsets, when the record limit is reached, or when its context is canceled.
 type reader struct {
 	env     *cmdline.Env
 	client  *kgo.Client
@@ -25,32 +25,31 @@ type reader struct {
 	printer *printer
 	filter  filter
 	prober  *prober
-	limit   int64 // How many records to print, 0 for any number.
-	bounded bool  // Partitions have an end where reading stops.
+	limit   int64 // limit is the number of records to print, or 0 for no limit.
+	bounded bool  // bounded is true if reading stops at end offsets.
 	group   bool
-	// patience is how long a partition may give nothing but errors that pass before a
-	// reader with an end gives up.
-	patience time.Duration
-	troubles troubles
+	// retryTimeout is how long a partition may return only retriable errors before a bounded reader fails.
+	retryTimeout time.Duration
+	retriable    errorTracker
 
-	// atEnd is called once, when all partitions have been read to where they
-	// ended at the start.
+	// atEnd is called once, when all partitions have reached the end offsets that they had at startup.
 	atEnd func()
-	// settled, if it is not nil, must also say that no more partitions are to come.
+	// settled, if not nil, reports whether the group's assignment is complete. The reader does not stop before then.
 	settled func(context.Context) (bool, error)
 
-	mu      sync.Mutex // Guards the fields below: a group's callbacks change them too. Held while printing.
+	mu      sync.Mutex // mu guards the fields below, which the rebalance callbacks also change. It is held while printing.
 	cursors *cursors
-	// assigned tells that the group has said which partitions are this member's.
+	// assigned is true once the member has received its assignment.
 	assigned bool
-	seen     int64 // Records read, printed or not.
+	seen     int64 // seen counts all records read, including those that the filter skipped.
 	marks    []*kgo.Record
 }
 
-// errStop says that the reader has done all it was asked for.
+// errStop indicates that the reader has finished successfully.
 var errStop = errors.New("done")
 
-// run reads. It returns nil when done, the error of ctx, or what went wrong.
+// run reads and prints records. It returns nil at the end offsets, errStop at the record limit, and otherwise the error
+// that stopped it.
 func (r *reader) run(ctx context.Context) error {
 	for {
 		if r.finished() {
@@ -65,14 +64,14 @@ func (r *reader) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		err = r.take(fetches)
+		err = r.process(fetches)
 		r.release()
 		if err != nil {
 			return err
 		}
-		if r.troubles.pace {
-			// The client asks again as soon as its errors are taken.
-			_ = pause.For(ctx, troublePause) // The next poll tells of ctx.
+		if r.retriable.backOff {
+			// Back off, because the client fetches again as soon as its errors have been polled.
+			_ = pause.For(ctx, retryBackoff) // The next poll reports a canceled context.
 		}
 		if fetches.Empty() && r.bounded {
 			r.probe(ctx)
@@ -80,7 +79,7 @@ func (r *reader) run(ctx context.Context) error {
 	}
 }
 
-// poll waits for records. A reader with an end waits only so long.
+// poll waits for records. A bounded reader waits at most probeAfter.
 func (r *reader) poll(ctx context.Context) (kgo.Fetches, error) {
 	pollCtx := ctx
 	if r.bounded {
@@ -96,15 +95,15 @@ func (r *reader) poll(ctx context.Context) (kgo.Fetches, error) {
 	return fetches, nil
 }
 
-// release lets the group rebalance, which polling has forbidden.
+// release allows rebalances again, which the last poll has blocked.
 func (r *reader) release() {
 	if r.group {
 		r.client.AllowRebalance()
 	}
 }
 
-// finished reports whether every partition has been read to its end, and says so
-// once where reading goes on.
+// finished reports whether a bounded reader has reached the end of all partitions. For an unbounded reader, it calls
+// atEnd once at that point and returns false.
 func (r *reader) finished() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -118,9 +117,8 @@ func (r *reader) finished() bool {
 	return r.bounded
 }
 
-// take prints what is wanted of fetches, and marks for commit what has been
-// written.
-func (r *reader) take(fetches kgo.Fetches) error {
+// process prints the fetched records that pass the filter, and marks the processed records for commit.
+func (r *reader) process(fetches kgo.Fetches) error {
 	if err := r.failure(fetches); err != nil {
 		return err
 	}
@@ -130,13 +128,13 @@ func (r *reader) take(fetches kgo.Fetches) error {
 	var stop error
 	fetches.EachPartition(func(p kgo.FetchTopicPartition) {
 		if stop == nil {
-			stop = r.takePartition(p)
+			stop = r.processPartition(p)
 		}
 	})
 	if stop != nil && !errors.Is(stop, errStop) {
 		return stop
 	}
-	// Only what has been written may be committed.
+	// Flush first, because only records that have been written may be committed.
 	if err := r.printer.flush(); err != nil {
 		return err
 	}
@@ -146,7 +144,7 @@ func (r *reader) take(fetches kgo.Fetches) error {
 	return stop
 }
 
-func (r *reader) takePartition(p kgo.FetchTopicPartition) error {
+func (r *reader) processPartition(p kgo.FetchTopicPartition) error {
 	id := partitionID{Topic: p.Topic, Partition: p.Partition}
 	cur, tracked := r.cursors.all[id]
 	if !tracked {
@@ -170,7 +168,7 @@ func (r *reader) takePartition(p kgo.FetchTopicPartition) error {
 				return err
 			}
 			shown := r.printer.shown(record)
-			wanted, err := r.filter.holds(shown)
+			wanted, err := r.filter.matches(shown)
 			if wanted {
 				err = r.printer.print(shown)
 			}
@@ -189,11 +187,11 @@ func (r *reader) takePartition(p kgo.FetchTopicPartition) error {
 	return nil
 }
 
-// failure is the error among fetches that ends the command. The client goes on
-// after others, so that the person is only told.
+// failure returns the first fatal error in fetches. The client retries other errors, so they are only reported to the
+// user.
 func (r *reader) failure(fetches kgo.Fetches) error {
 	var failure error
-	r.troubles.pace = false
+	r.retriable.backOff = false
 	fetches.EachError(func(topic string, partition int32, err error) {
 		var loss *kgo.ErrDataLoss
 		var session *kgo.ErrGroupSession
@@ -202,34 +200,34 @@ func (r *reader) failure(fetches kgo.Fetches) error {
 		switch {
 		case failure != nil, errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		case errors.As(err, &loss):
-			r.env.Notef("%s-%d: records from offset %d on were lost; reading goes on at %d", topic, partition, loss.ConsumedTo, loss.ResetTo)
+			r.env.Notef("%s-%d: records from offset %d on were lost; continuing at offset %d", topic, partition, loss.ConsumedTo, loss.ResetTo)
 		case errors.As(err, &session) && (!known || code.Retriable):
-			r.env.Notef("the group does not hear this member: %v; trying again", session.Err)
+			r.env.Notef("the group session failed: %v; trying again", session.Err)
 		case topic == "":
 			failure = cmdline.KafkaError(err, "")
 		case !known || code == kerr.CorruptMessage || !code.Retriable:
 			failure = explainFetch(topic, partition, err)
 		default:
-			failure = r.trouble(topic, partition, code)
+			failure = r.handleRetriable(topic, partition, code)
 		}
 	})
 	return failure
 }
 
-// trouble takes note of an error that may pass, and gives it back if it has not for too long.
-func (r *reader) trouble(topic string, partition int32, code *kerr.Error) error {
-	since, tell := r.troubles.note(partitionID{Topic: topic, Partition: partition}, time.Now())
+// handleRetriable records a retriable fetch error. It returns the error if it has persisted for too long.
+func (r *reader) handleRetriable(topic string, partition int32, code *kerr.Error) error {
+	since, report := r.retriable.record(partitionID{Topic: topic, Partition: partition}, time.Now())
 	err := explainFetch(topic, partition, code)
 	switch {
-	case r.bounded && since >= r.patience, code == kerr.UnknownTopicID && since >= recreatedAfter:
+	case r.bounded && since >= r.retryTimeout, code == kerr.UnknownTopicID && since >= recreatedAfter:
 		return err
-	case tell:
+	case report:
 		r.env.Report(fmt.Errorf("%w; trying again", err))
 	}
 	return nil
 }
 
-// explainRead is explainFetch for the errors of package browse.
+// explainRead applies explainFetch to the partition errors of package browse.
 func explainRead(err error) error {
 	if e, ok := errors.AsType[*browse.PartitionError](err); ok {
 		return explainFetch(e.Topic, e.Partition, e.Err)
@@ -237,21 +235,21 @@ func explainRead(err error) error {
 	return err
 }
 
-// explainFetch says why there are no records of a partition, and the hint.
+// explainFetch adds the partition, the cause and a hint to a fetch error.
 func explainFetch(topic string, partition int32, err error) error {
 	where := topic
-	if partition >= 0 { // Else it is about the whole topic.
+	if partition >= 0 { // A negative partition means that the error applies to the whole topic.
 		where = fmt.Sprintf("%s-%d", topic, partition)
 	}
-	const repair = "stop the broker: 'moldau log verify' then shows the damage in its log directories, and 'moldau log repair' repairs it"
+	const repair = "stop the broker, run 'moldau log verify' to find the corruption, and run 'moldau log repair' to repair it"
 	known := (*kerr.Error)(nil)
 	switch {
 	case errors.Is(err, kerr.KafkaStorageError):
 		text := "the partition is offline: its disk has failed, or its log is damaged"
-		return cmdline.WithHint(fmt.Errorf("consume %s: %w", where, cmdline.KafkaError(err, text)), "the broker's /readyz and its log say which. If it is damage, %s", repair)
+		return cmdline.WithHint(fmt.Errorf("consume %s: %w", where, cmdline.KafkaError(err, text)), "check the broker's /readyz and its log for the cause. If the log is damaged, %s", repair)
 	case errors.Is(err, kerr.CorruptMessage):
 		return cmdline.WithHint(fmt.Errorf("consume %s: %w", where, cmdline.KafkaError(err, "the records are damaged on the broker's disk")), repair)
-	case !errors.As(err, &known): // The client cannot read what came.
+	case !errors.As(err, &known): // An error without a Kafka error code means that the client could not parse the records.
 		return cmdline.WithHint(fmt.Errorf("consume %s: the records are damaged: %w", where, err), repair)
 	default:
 		return fmt.Errorf("consume %s: %w", where, cmdline.KafkaError(err, ""))
@@ -259,71 +257,68 @@ func explainFetch(topic string, partition int32, err error) error {
 }
 
 const (
-	// troublePause is between two attempts to read a partition that gives errors.
-	troublePause = 100 * time.Millisecond
-	// troubleOver is how long after its last error a partition is taken to be well.
-	troubleOver = 5 * time.Second
-	// recreatedAfter is how long a topic may be unknown by its id, as a new one is, before
-	// it is taken to have been deleted, and created anew under its name.
+	// retryBackoff is the delay between fetches after a retriable error.
+	retryBackoff = 100 * time.Millisecond
+	// recoveredAfter is the time without errors after which a partition counts as recovered.
+	recoveredAfter = 5 * time.Second
+	// recreatedAfter is how long a topic ID may be unknown, which is normal for a new topic, before the reader
+	// concludes that the topic was deleted and re-created.
 	recreatedAfter = 3 * time.Second
 )
 
-// troubles are the partitions that give errors that may pass. They belong to the goroutine
-// that reads.
-type troubles struct {
-	pace bool // The latest fetch had such an error.
-	all  map[partitionID]*trouble
+// errorTracker tracks the partitions that return retriable errors. Only the reading goroutine uses it.
+type errorTracker struct {
+	backOff bool // backOff is true if the latest fetch had a retriable error.
+	all     map[partitionID]*errorStreak
 }
 
-type trouble struct {
+type errorStreak struct {
 	first, last time.Time
-	told        bool
+	reported    bool
 }
 
-// note tells for how long a partition has given nothing but errors, and whether the
-// person is to be told, once.
-func (ts *troubles) note(id partitionID, now time.Time) (since time.Duration, tell bool) {
-	ts.pace = true
+// record notes a retriable error. It returns how long the partition has been failing, and whether to report the error
+// now. Each streak of errors is reported once.
+func (ts *errorTracker) record(id partitionID, now time.Time) (since time.Duration, report bool) {
+	ts.backOff = true
 	t := ts.all[id]
-	if t == nil || now.Sub(t.last) > troubleOver {
+	if t == nil || now.Sub(t.last) > recoveredAfter {
 		if ts.all == nil {
-			ts.all = map[partitionID]*trouble{}
+			ts.all = map[partitionID]*errorStreak{}
 		}
-		t = &trouble{first: now}
+		t = &errorStreak{first: now}
 		ts.all[id] = t
 	}
 	t.last = now
 	since = now.Sub(t.first)
-	tell = !t.told && since >= tellAfter
-	t.told = t.told || tell
-	return since, tell
+	report = !t.reported && since >= reportAfter
+	t.reported = t.reported || report
+	return since, report
 }
 
-// probe looks at partitions of which nothing has come.
+// probe advances the cursors of unfinished partitions over offsets without visible records.
 func (r *reader) probe(ctx context.Context) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, cur := range r.cursors.all {
 		if !cur.done && ctx.Err() == nil {
-			// Requests are made under the lock, which only a rebalance of the group
-			// waits for.
+			// It is safe to send requests while holding the lock, because only a rebalance waits for it.
 			r.prober.advance(ctx, r.cursors, cur)
 		}
 	}
 }
 
-// watcher looks for topics and partitions that are new while a reader follows,
-// and for topics that are gone.
+// watcher detects new topics, new partitions and deleted topics in follow mode.
 type watcher struct {
 	env      *cmdline.Env
 	admin    *kadm.Client
 	selector selector
-	every    time.Duration // How often to look.
-	// found is called with all topics there are of those selected.
+	every    time.Duration // every is the polling interval.
+	// found is called with all existing topics that the selector matches.
 	found func(kadm.TopicDetails)
 }
 
-// run watches until ctx ends, and calls fail when a topic is gone.
+// run polls the topic metadata until ctx is canceled. It calls fail if a topic has been deleted.
 func (w *watcher) run(ctx context.Context, fail func(error)) {
 	missing, lost := 0, false
 	for {
@@ -336,19 +331,19 @@ func (w *watcher) run(ctx context.Context, fail func(error)) {
 		case ctx.Err() != nil:
 			return
 		case errors.As(err, &unknown):
-			// A broker that has just started may not know a topic yet.
+			// Require two misses, because a broker that has just started may not know the topic yet.
 			if missing++; missing >= 2 {
-				fail(fmt.Errorf("topic %s is gone: somebody has deleted it", unknown.name))
+				fail(fmt.Errorf("topic %s was deleted", unknown.name))
 				return
 			}
 		case err != nil:
 			if !lost {
-				w.env.Notef("the cluster does not answer: %v; trying again", err)
+				w.env.Notef("the cluster does not respond: %v; trying again", err)
 			}
 			lost = true
 		default:
 			if lost {
-				w.env.Notef("the cluster answers again")
+				w.env.Notef("the cluster responds again")
 			}
 			missing, lost = 0, false
 			w.found(topics)

@@ -12,19 +12,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// retries hears why the client sends records again, which it tells nobody but its log. It
-// listens only while a sender waits: what the client would say of every batch costs time.
-// Its methods are safe for concurrent use.
-type retries struct {
-	next      kgo.Logger // What the person asked for, nil for nothing.
+// retryLogger is a kgo.Logger that extracts the cause of produce retries from the client's log, because franz-go
+// exposes it nowhere else. It captures only while the sender is stalled, because debug logging for every batch is
+// expensive. It is safe for concurrent use.
+type retryLogger struct {
+	next      kgo.Logger // next is the logger that -v selects, or nil.
 	listening atomic.Bool
 
-	mu     sync.Mutex // Guards latest.
+	mu     sync.Mutex // mu guards latest.
 	latest error
 }
 
-// listen begins to listen, or ends it and forgets what was heard.
-func (r *retries) listen(on bool) {
+// listen starts or stops capturing. Stopping clears the captured cause.
+func (r *retryLogger) listen(on bool) {
 	if r.listening.Swap(on) && !on {
 		r.mu.Lock()
 		r.latest = nil
@@ -32,31 +32,31 @@ func (r *retries) listen(on bool) {
 	}
 }
 
-// cause is the latest reason for a retry, nil if none was heard.
-func (r *retries) cause() error {
+// cause returns the latest captured cause of a retry, or nil.
+func (r *retryLogger) cause() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.latest
 }
 
-// Level is the client's question what to log.
-func (r *retries) Level() kgo.LogLevel {
+// Level implements kgo.Logger.
+func (r *retryLogger) Level() kgo.LogLevel {
 	if r.listening.Load() {
 		return kgo.LogLevelDebug
 	}
-	return r.asked()
+	return r.nextLevel()
 }
 
-func (r *retries) asked() kgo.LogLevel {
+func (r *retryLogger) nextLevel() kgo.LogLevel {
 	if r.next == nil {
 		return kgo.LogLevelNone
 	}
 	return r.next.Level()
 }
 
-// Log takes a line of the client's.
-func (r *retries) Log(level kgo.LogLevel, message string, pairs ...any) {
-	if r.asked() >= level {
+// Log implements kgo.Logger.
+func (r *retryLogger) Log(level kgo.LogLevel, message string, pairs ...any) {
+	if r.nextLevel() >= level {
 		r.next.Log(level, message, pairs...)
 	}
 	if !r.listening.Load() {
@@ -69,16 +69,16 @@ func (r *retries) Log(level kgo.LogLevel, message string, pairs ...any) {
 	}
 }
 
-// retried is how the client writes, for each partition of an answer, that its batch is sent
-// again: orders[0{retrying@-1,1(KAFKA_STORAGE_ERROR: ...)}].
+// retried matches the client's log text for a partition whose batch is retried, such as
+// orders[0{retrying@-1,1(KAFKA_STORAGE_ERROR: ...)}].
 var retried = regexp.MustCompile(`\{retrying@[^(]*\(([A-Z0-9_]+)`)
 
-// causeIn finds the reason for a retry in a line of the client's log.
+// causeIn returns the cause of a retry from the key-value pairs of a log line, or nil.
 func causeIn(pairs []any) error {
 	for i := 1; i < len(pairs); i += 2 {
 		switch value := pairs[i].(type) {
 		case error:
-			if pairs[i-1] == "err" && fromOutside(value) {
+			if pairs[i-1] == "err" && isRemoteError(value) {
 				return value
 			}
 		case string:
@@ -90,19 +90,19 @@ func causeIn(pairs []any) error {
 	return nil
 }
 
-// fromOutside tells answers of brokers and troubles of connections from what the client says
-// about itself, such as that it gives records up.
-func fromOutside(err error) bool {
-	var answer *kerr.Error
+// isRemoteError reports whether err is a broker error or a connection error, as opposed to an internal error of the
+// client.
+func isRemoteError(err error) bool {
+	var brokerErr *kerr.Error
 	var connection net.Error
 	var closed *kgo.ErrFirstReadEOF
-	return errors.As(err, &answer) || errors.As(err, &connection) || errors.As(err, &closed) || errors.Is(err, io.EOF)
+	return errors.As(err, &brokerErr) || errors.As(err, &connection) || errors.As(err, &closed) || errors.Is(err, io.EOF)
 }
 
-// errorNamed returns an error of Kafka's by its name, nil if there is none.
+// errorNamed returns the Kafka error with the given name, or nil.
 func errorNamed(name string) error {
-	const newest = 200 // Codes are dense, and there are fewer.
-	for code := range int16(newest) {
+	const maxCode = 200 // Kafka's error codes are consecutive and below this limit.
+	for code := range int16(maxCode) {
 		if err := (*kerr.Error)(nil); errors.As(kerr.ErrorForCode(code), &err) && err.Message == name {
 			return err
 		}

@@ -8,23 +8,23 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-func TestRetriesHearOnlyWhileTheyListen(t *testing.T) {
-	r := &retries{}
+func TestRetryLoggerCapturesOnlyWhileEnabled(t *testing.T) {
+	r := &retryLogger{}
 	produced := []any{"broker", "1", "to", "orders[0{0=>1}, 1{retrying@-1,3(KAFKA_STORAGE_ERROR: Disk error.)}]"}
 	if r.Log(kgo.LogLevelDebug, "produced", produced...); r.cause() != nil || r.Level() != kgo.LogLevelNone {
-		t.Errorf("heard %v at level %v without listening", r.cause(), r.Level())
+		t.Errorf("got cause %v at level %v while disabled, want none", r.cause(), r.Level())
 	}
 	r.listen(true)
 	if r.Log(kgo.LogLevelDebug, "produced", produced...); !errors.Is(r.cause(), kerr.KafkaStorageError) {
-		t.Errorf("heard %v", r.cause())
+		t.Errorf("got cause %v, want KAFKA_STORAGE_ERROR", r.cause())
 	}
 	r.Log(kgo.LogLevelInfo, "produce request failed", "err", kerr.NotEnoughReplicas)
 	r.Log(kgo.LogLevelDebug, "read Metadata", "err", nil)
 	r.Log(kgo.LogLevelInfo, "producer ID failed due to a produce error", "id", 7, "err", errors.New("producer id needs reloading"))
 	if !errors.Is(r.cause(), kerr.NotEnoughReplicas) {
-		t.Errorf("heard %v", r.cause())
+		t.Errorf("got cause %v, want NOT_ENOUGH_REPLICAS", r.cause())
 	}
 	if r.listen(false); r.cause() != nil {
-		t.Errorf("remembers %v", r.cause())
+		t.Errorf("got cause %v after disabling, want nil", r.cause())
 	}
 }

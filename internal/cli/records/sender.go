@@ -20,69 +20,67 @@ import (
 	"moldau.dev/moldau/internal/client"
 )
 
-// defaultMaxBatch is what a batch may be at most where the topic cannot be asked
-// for its max.message.bytes, in bytes.
+// defaultMaxBatch is the maximum batch size in bytes if the topic's max.message.bytes cannot be read.
 const defaultMaxBatch = 1_000_012
 
-// maxBuffered bounds the records that wait for an acknowledgement, in number and
-// in bytes; reading waits at the bound.
+// These constants limit the number and total size of unacknowledged records. Reading blocks at the limit.
 const (
 	maxBufferedRecords = 100_000
-	maxBufferedBytes   = 128 << 20 // More than any one record, which could never be sent else.
+	maxBufferedBytes   = 128 << 20 // The byte limit must exceed maxRecordSize, or the largest records could never be sent.
 )
 
-// stamp is what flags say about every record.
-type stamp struct {
-	topic       string // Empty: each record names its own.
+// recordOverrides holds the fields that flags set on every record.
+type recordOverrides struct {
+	topic       string // If topic is empty, each record must have its own topic.
 	headers     []kgo.RecordHeader
-	partition   int32     // anyPartition: as the record says.
-	timestamp   time.Time // Zero: as the record says.
-	repartition bool      // Not as the record says, but by its key.
+	partition   int32     // If partition is anyPartition, each record keeps its partition.
+	timestamp   time.Time // If timestamp is zero, each record keeps its timestamp.
+	repartition bool      // repartition ignores the partitions in the input and lets the partitioner choose.
 }
 
-// sender writes records to topics. One goroutine calls send and then finish; the
-// client calls done from its own.
+// sender writes records to topics. One goroutine calls send and then finish. The client calls done from its own
+// goroutine.
 type sender struct {
-	env      *cmdline.Env
-	client   *kgo.Client
-	admin    *kadm.Client
-	stamp    stamp
-	create   bool
-	codec    *codec
-	refusals client.Rejections
-	// explain makes errors of the connection readable.
+	env        *cmdline.Env
+	client     *kgo.Client
+	admin      *kadm.Client
+	overrides  recordOverrides
+	create     bool
+	codec      *codec
+	rejections client.Rejections
+	// explain adds a cause and a hint to connection errors.
 	explain func(error) error
-	retries retries
+	retries retryLogger
 	line    *cmdline.Progress
 
-	topics map[string]int // How many partitions the topics have that were seen.
+	topics map[string]int // topics maps each topic seen so far to its partition count.
 	sent   int64
 	limits limits
 
-	// writing ends when brokers have acknowledged nothing for too long, but not when
-	// the command is interrupted: what has been read is written.
+	// writing is canceled when the delivery timeout expires. An interrupt does not cancel it, so that records that were
+	// already read are still written.
 	writing context.Context
-	failed  chan struct{} // Closed with the first failure.
+	failed  chan struct{} // failed is closed when the first record fails.
 
-	mu       sync.Mutex // Guards the fields below; no call to the client is made under it.
+	mu       sync.Mutex // mu guards the fields below. The client is never called while it is held.
 	acks     ackWriter
 	total    tally
 	topicIDs map[string][16]byte
-	// firstFailure is about the first record that brokers refused, of failures.
+	// firstFailure is the error of the first failed record, and failures counts all failed records.
 	firstFailure error
 	failures     int64
 }
 
-// tally is what brokers have acknowledged.
+// tally summarizes the acknowledged records.
 type tally struct {
 	records, bytes int64
 	topics         map[string]bool
 	last           *kgo.Record
 }
 
-// limits are the max.message.bytes of topics, which the client asks for.
+// limits holds the max.message.bytes of each topic, which the client uses as its batch size limit.
 type limits struct {
-	mu      sync.Mutex // Guards byTopic.
+	mu      sync.Mutex // mu guards byTopic.
 	byTopic map[string]int32
 }
 
@@ -101,26 +99,26 @@ func (l *limits) set(topic string, limit int32) {
 	l.byTopic[topic] = limit
 }
 
-func newSender(env *cmdline.Env, conn *cmdline.Connection, stamp stamp, acks ackWriter) *sender {
+func newSender(env *cmdline.Env, conn *cmdline.Connection, stamp recordOverrides, acks ackWriter) *sender {
 	return &sender{
-		env:      env,
-		stamp:    stamp,
-		explain:  conn.Explain,
-		retries:  retries{next: conn.Logger()},
-		line:     env.NewProgress(),
-		topics:   map[string]int{},
-		limits:   limits{byTopic: map[string]int32{}},
-		failed:   make(chan struct{}),
-		acks:     acks,
-		topicIDs: map[string][16]byte{},
-		total:    tally{topics: map[string]bool{}},
+		env:       env,
+		overrides: stamp,
+		explain:   conn.Explain,
+		retries:   retryLogger{next: conn.Logger()},
+		line:      env.NewProgress(),
+		topics:    map[string]int{},
+		limits:    limits{byTopic: map[string]int32{}},
+		failed:    make(chan struct{}),
+		acks:      acks,
+		topicIDs:  map[string][16]byte{},
+		total:     tally{topics: map[string]bool{}},
 	}
 }
 
-// options are what the client must know of its sender.
+// options returns the client options that the sender requires.
 func (s *sender) options(dial client.Dial) []kgo.Opt {
 	return []kgo.Opt{
-		s.refusals.Intercept(dial),
+		s.rejections.Intercept(dial),
 		kgo.WithLogger(&s.retries),
 		kgo.RecordPartitioner(client.NewPartitioner()),
 		kgo.ProducerBatchMaxBytesFn(s.limits.get),
@@ -129,14 +127,13 @@ func (s *sender) options(dial client.Dial) []kgo.Opt {
 	}
 }
 
-// connect returns the sender its client. writing ends when there is no hope of an
-// acknowledgement any more.
+// connect sets the sender's client and the context for its writes.
 func (s *sender) connect(writing context.Context, client *kgo.Client) {
 	s.writing, s.client, s.admin = writing, client, kadm.NewClient(client)
 }
 
-// send returns a record to the client, and waits while too many are under way. An
-// error is about this record, which is not sent.
+// send passes a record to the client, and blocks while too many records are in flight. If it returns an error, the
+// record was not sent.
 func (s *sender) send(r *kgo.Record) error {
 	s.sent++
 	if err := s.apply(r); err != nil {
@@ -145,35 +142,37 @@ func (s *sender) send(r *kgo.Record) error {
 	partitions, ok := s.topics[r.Topic]
 	if !ok {
 		var err error
-		if partitions, err = s.meet(s.writing, r.Topic); err != nil {
+		if partitions, err = s.prepareTopic(s.writing, r.Topic); err != nil {
 			return err
 		}
 	}
 	if int(r.Partition) >= partitions {
 		err := fmt.Errorf("record %d: %w", s.sent, noPartition(r.Topic, r.Partition, partitions))
-		return cmdline.WithHint(err, "'moldau topics add-partitions' adds some; --repartition ignores the partitions of JSON records")
+		return cmdline.WithHint(err, "add partitions with 'moldau topics add-partitions', or pass --repartition to ignore the partitions of JSON records")
 	}
 	number := s.sent
 	s.client.Produce(s.writing, r, func(r *kgo.Record, err error) { s.done(number, r, err) })
 	return nil
 }
 
-// watch calls stalled when records have waited for an acknowledgement as long as
-// timeout and none has come, until ctx ends; once command has ended, the person at the
-// keyboard waits. Long before that it tells why the client tries again. The client's own
-// time-out does not do: it counts from the timestamp of a record, which may be years ago.
+// watch calls stalled if records are outstanding and none has completed within timeout. It runs until ctx is canceled.
+// After the context command is canceled, it uses the shorter interruptedTimeout. While records are stalled, it reports
+// the cause of the retries.
+//
+// The client's own delivery timeout is unsuitable, because it counts from the record's timestamp, which may be years in
+// the past.
 func (s *sender) watch(ctx, command context.Context, timeout time.Duration, stalled func(error)) {
-	last, since, told := int64(-1), time.Now(), ""
+	last, since, reported := int64(-1), time.Now(), ""
 	for pause.For(ctx, redrawEvery) == nil {
 		s.mu.Lock()
 		settled, failures := s.total.records+s.failures, s.failures
 		s.mu.Unlock()
 		if settled != last || s.client.BufferedProduceRecords() == 0 {
-			if told != "" && failures == 0 {
+			if reported != "" && failures == 0 {
 				s.note("records are acknowledged again")
 			}
 			s.retries.listen(false)
-			last, since, told = settled, time.Now(), ""
+			last, since, reported = settled, time.Now(), ""
 			continue
 		}
 		if command.Err() != nil {
@@ -184,12 +183,12 @@ func (s *sender) watch(ctx, command context.Context, timeout time.Duration, stal
 			stalled(errStalled)
 			return
 		}
-		s.retries.listen(waited >= tellAfter)
+		s.retries.listen(waited >= reportAfter)
 		if cause := s.retries.cause(); cause != nil {
-			if why := s.explain(cause); why.Error() != told {
-				told = why.Error()
+			if explained := s.explain(cause); explained.Error() != reported {
+				reported = explained.Error()
 				s.line.Done()
-				s.env.Report(fmt.Errorf("%w; trying again", why))
+				s.env.Report(fmt.Errorf("%w; trying again", explained))
 			}
 		}
 	}
@@ -200,40 +199,41 @@ func (s *sender) note(text string) {
 	s.env.Notef("%s", text)
 }
 
-// tellAfter is how long a partition may give nothing but errors that pass before the
-// person is told: leaders move, and new topics take a moment.
-const tellAfter = time.Second
+// reportAfter is how long retriable errors may persist before they are reported. Brief errors are normal after a leader
+// change or topic creation.
+const reportAfter = time.Second
 
 // interruptedTimeout is how long an interrupted command waits for an acknowledgement.
 const interruptedTimeout = time.Second
 
-// errStalled says that brokers have not acknowledged anything for too long.
-var errStalled = errors.New("no broker acknowledges anything")
+// errStalled indicates that no record was acknowledged within the delivery timeout.
+var errStalled = errors.New("timed out waiting for acknowledgements")
 
 func (s *sender) apply(r *kgo.Record) error {
-	if s.stamp.topic != "" {
-		r.Topic = s.stamp.topic
+	if s.overrides.topic != "" {
+		r.Topic = s.overrides.topic
 	}
 	if r.Topic == "" {
-		return errors.New(`it names no topic: give one as the argument, or "topic" in each JSON record`)
+		return errors.New(`the record has no topic: pass one as an argument, or set "topic" in each JSON record`)
 	}
-	if s.stamp.repartition {
+	if s.overrides.repartition {
 		r.Partition = anyPartition
 	}
-	if s.stamp.partition != anyPartition {
-		r.Partition = s.stamp.partition
+	if s.overrides.partition != anyPartition {
+		r.Partition = s.overrides.partition
 	}
-	if !s.stamp.timestamp.IsZero() {
-		r.Timestamp = s.stamp.timestamp
+	if !s.overrides.timestamp.IsZero() {
+		r.Timestamp = s.overrides.timestamp
 	}
-	if len(s.stamp.headers) > 0 {
-		r.Headers = append(r.Headers[:len(r.Headers):len(r.Headers)], s.stamp.headers...)
+	if len(s.overrides.headers) > 0 {
+		r.Headers = append(r.Headers[:len(r.Headers):len(r.Headers)], s.overrides.headers...)
 	}
 	return s.codec.encode(r)
 }
 
-// meet learns of a topic what there is to know before its first record.
-func (s *sender) meet(ctx context.Context, topic string) (partitions int, err error) {
+// prepareTopic loads the partition count, ID and size limit of a topic before its first record is sent. With --create,
+// it creates the topic first.
+func (s *sender) prepareTopic(ctx context.Context, topic string) (partitions int, err error) {
 	if s.create {
 		created, err := s.admin.CreateTopic(ctx, -1, -1, nil, topic)
 		switch {
@@ -257,8 +257,8 @@ func (s *sender) meet(ctx context.Context, topic string) (partitions int, err er
 	return s.topics[topic], nil
 }
 
-// maxMessageBytes asks for what the topic takes at most. Who may write to a
-// topic need not be allowed to read its configuration.
+// maxMessageBytes returns the topic's max.message.bytes. It falls back to a default on errors, because a producer may
+// not have permission to describe the configuration.
 func (s *sender) maxMessageBytes(ctx context.Context, topic string) int32 {
 	configs, err := s.admin.DescribeTopicConfigs(ctx, topic)
 	if err != nil || len(configs) != 1 || configs[0].Err != nil {
@@ -269,21 +269,21 @@ func (s *sender) maxMessageBytes(ctx context.Context, topic string) int32 {
 			continue
 		}
 		if n, err := strconv.ParseInt(*c.Value, 10, 32); err == nil {
-			// The client's own bounds for a batch, and for a request.
+			// Clamp the value to the client's limits for a batch and a request.
 			return int32(min(max(n, 512), maxRecordSize-4096))
 		}
 	}
 	return defaultMaxBatch
 }
 
-// done takes an acknowledgement.
+// done handles the result of a produced record.
 func (s *sender) done(number int64, r *kgo.Record, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil {
 		s.failures++
 		if s.firstFailure == nil {
-			s.firstFailure = s.refusalLocked(number, r, err)
+			s.firstFailure = s.rejectionLocked(number, r, err)
 			close(s.failed)
 		}
 		return
@@ -297,21 +297,21 @@ func (s *sender) done(number int64, r *kgo.Record, err error) {
 	s.acks.write(r)
 }
 
-// progress is what has been acknowledged so far.
+// progress returns the number of records and bytes acknowledged so far.
 func (s *sender) progress() (records, bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.total.records, s.total.bytes
 }
 
-// flushAcks writes the acknowledgements that have come.
+// flushAcks writes the buffered acknowledgements to the output.
 func (s *sender) flushAcks() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.acks.flush()
 }
 
-// finish waits for what is under way, and says what became of it.
+// finish waits for all records in flight and returns an error if any of them failed.
 func (s *sender) finish() error {
 	flushErr := s.client.Flush(s.writing)
 	s.mu.Lock()
@@ -331,47 +331,46 @@ func (s *sender) finish() error {
 	}
 }
 
-// stalledLocked says what is known of records that nobody has acknowledged.
+// stalledLocked returns the error for a delivery timeout, including the last cause of a retry.
 func (s *sender) stalledLocked() error {
-	err := fmt.Errorf("%w: of %s, %d are written for sure", errStalled, human.Count(s.sent, "record"), s.total.records)
+	err := fmt.Errorf("%w: of %s, %d are confirmed as written", errStalled, human.Count(s.sent, "record"), s.total.records)
 	hint := "'moldau topics describe' shows whether the partitions have leaders"
 	if cause := s.retries.cause(); cause != nil {
-		why := s.explain(cause)
-		err = fmt.Errorf("%w. The last answer was: %w", err, why)
-		if hint, ok := cmdline.Hint(why); ok {
-			hint = hint
+		explained := s.explain(cause)
+		err = fmt.Errorf("%w. The last error was: %w", err, explained)
+		if causeHint, ok := cmdline.Hint(explained); ok {
+			hint = causeHint
 		}
 	}
-	return cmdline.WithHint(err, "%s; -X delivery.timeout.ms waits longer", hint)
+	return cmdline.WithHint(err, "%s; raise -X delivery.timeout.ms to wait longer", hint)
 }
 
 func hintOf(err error) string {
 	hint, ok := cmdline.Hint(err)
 	if !ok {
-		return "what was acknowledged is written; the records after the last one are not"
+		return "the acknowledged records are written, but later records are not"
 	}
 	return hint
 }
 
-// refusalLocked says why a record was refused, and the hint.
-func (s *sender) refusalLocked(number int64, r *kgo.Record, err error) error {
+// rejectionLocked returns the error for a rejected record, with its cause and a hint.
+func (s *sender) rejectionLocked(number int64, r *kgo.Record, err error) error {
 	where := fmt.Sprintf("record %d to %s", number, r.Topic)
 	size := recordSize(r)
-	switch sentence := s.refusals.Message(r, s.topicIDs[r.Topic], err); {
+	switch reason := s.rejections.Message(r, s.topicIDs[r.Topic], err); {
 	case errors.Is(err, kerr.MessageTooLarge):
 		limit := s.limits.get(r.Topic)
-		text := fmt.Sprintf("%s are more than the topic takes: max.message.bytes is %d", human.Bytes(size), limit)
+		text := fmt.Sprintf("the record (%s) is too large for the topic: max.message.bytes is %d", human.Bytes(size), limit)
 		return cmdline.WithHint(fmt.Errorf("%s: %w", where, cmdline.KafkaError(kerr.MessageTooLarge, text)),
-			"'moldau configs set topic %s max.message.bytes=%d' lets it in", r.Topic, size+batchOverhead)
-	case sentence != "":
-		return fmt.Errorf("%s: %w", where, cmdline.KafkaError(err, "the broker refuses the batch that begins with it: "+sentence))
+			"raise the limit with 'moldau configs set topic %s max.message.bytes=%d'", r.Topic, size+batchOverhead)
+	case reason != "":
+		return fmt.Errorf("%s: %w", where, cmdline.KafkaError(err, "the broker rejected the batch that starts with this record: "+reason+reason))
 	default:
 		return fmt.Errorf("%s: %w", where, cmdline.KafkaError(err, ""))
 	}
 }
 
-// batchOverhead is what a batch of one record adds to its key, value and headers
-// at most, in bytes.
+// batchOverhead is the maximum number of bytes that a single-record batch adds to the key, value and headers.
 const batchOverhead = 61 + 2 + 5*10
 
 func recordSize(r *kgo.Record) int64 {
@@ -393,7 +392,7 @@ func newAckWriter(w io.Writer, format cmdline.Format) ackWriter {
 	return ackWriter{w: bufio.NewWriterSize(w, 64<<10), format: format}
 }
 
-// write writes one; an error stays in the writer until flush.
+// write buffers the acknowledgement of one record. A write error is returned by flush.
 func (a *ackWriter) write(r *kgo.Record) {
 	switch a.format {
 	case formatOffsets:

@@ -14,19 +14,19 @@ import (
 	"moldau.dev/moldau/internal/schema/serde"
 )
 
-// parseExpression reads a filter as the REST proxy and the console take it.
+// parseExpression compiles a filter expression in the syntax of the REST proxy and the console.
 func parseExpression(text string) (func(*kgo.Record) (bool, error), error) {
 	filter, err := serde.NewFilter(text)
 	return func(r *kgo.Record) (bool, error) {
-		// The budget of one record is short enough for a command to wait for.
+		// No cancellation is needed, because the evaluation budget for one record is small.
 		return filter.Matches(context.Background(), new(serde.View).Show(r))
 	}, err
 }
 
-// schemas does the work of a codec.
+// schemas encodes and decodes record fields for a codec by using the schema registry.
 type schemas struct {
 	*serde.Schemas
-	// latest has the id of each subject as it was when it was first needed.
+	// latest caches the latest schema ID of each subject as of its first use.
 	latest map[string]int32
 }
 
@@ -35,9 +35,9 @@ func newSchemas(ctx context.Context, registry *cmdline.Registry) *schemas {
 }
 
 func (s *schemas) decode(r *kgo.Record, p *part) error {
-	alone := kgo.Record{Topic: r.Topic, Headers: r.Headers}
-	*p.of(&alone) = *p.of(r)
-	shown := (&serde.View{Schemas: s.Schemas}).Show(&alone)
+	single := kgo.Record{Topic: r.Topic, Headers: r.Headers}
+	*p.field(&single) = *p.field(r)
+	shown := (&serde.View{Schemas: s.Schemas}).Show(&single)
 	d, header := shown.Value, schema.ValueIDHeader
 	if d == nil {
 		d, header = shown.Key, schema.KeyIDHeader
@@ -45,8 +45,8 @@ func (s *schemas) decode(r *kgo.Record, p *part) error {
 	if d.Problem != "" {
 		return errors.New(d.Problem)
 	}
-	// The id goes with the bytes that it was about, whether it was in front or in a header.
-	*p.of(r), r.Headers = d.Bytes, slices.DeleteFunc(r.Headers, func(h kgo.RecordHeader) bool { return h.Key == header })
+	// Remove the schema ID, whether it was a prefix or a header, because it does not describe the decoded bytes.
+	*p.field(r), r.Headers = d.Bytes, slices.DeleteFunc(r.Headers, func(h kgo.RecordHeader) bool { return h.Key == header })
 	return nil
 }
 
@@ -60,12 +60,12 @@ func (s *schemas) encode(r *kgo.Record, p *part) error {
 		}
 		id, s.latest[subject] = version.ID, version.ID
 	}
-	by, err := s.ByID(schema.ID{Number: id}, subject)
+	writer, err := s.ByID(schema.ID{Number: id}, subject)
 	if err != nil {
 		return err
 	}
-	if *p.of(r), err = by.Encode(id, *p.of(r)); err != nil {
-		return cmdline.WithHint(fmt.Errorf("it does not fit schema %d: %w", id, err), "'moldau schemas show --id %d' prints that", id)
+	if *p.field(r), err = writer.Encode(id, *p.field(r)); err != nil {
+		return cmdline.WithHint(fmt.Errorf("the data does not match schema %d: %w", id, err), "'moldau schemas show --id %d' prints the schema", id)
 	}
 	return nil
 }

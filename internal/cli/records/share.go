@@ -21,15 +21,16 @@ import (
 )
 
 const (
-	// shareAtOnce bounds the records of one fetch.
-	shareAtOnce = 500
-	// shareMaxWait is short because brokers are asked in turn: one without records holds up the others.
+	// shareMaxRecords is the maximum number of records in one share fetch.
+	shareMaxRecords = 500
+	// shareMaxWait is short because the client fetches from brokers in sequence, so a broker without records delays the
+	// others.
 	shareMaxWait = 100 * time.Millisecond
-	// shareLookEvery is how often a member without records looks whether to stop.
-	shareLookEvery = 250 * time.Millisecond
+	// sharePollTimeout is the interval at which an idle member checks whether to stop.
+	sharePollTimeout = 250 * time.Millisecond
 )
 
-// shareCommand is the command line of share consume.
+// shareCommand holds the flags of 'moldau share consume'.
 type shareCommand struct {
 	printFlags
 	conn   *cmdline.Connection
@@ -39,23 +40,26 @@ type shareCommand struct {
 	quiet  bool
 }
 
-// NewShareConsume returns the verb consume of the noun share.
+// NewShareConsume returns the command 'moldau share consume'.
 func NewShareConsume(env *cmdline.Env) *cobra.Command {
 	c := new(shareCommand)
 	cmd := &cobra.Command{
 		Use:   "consume GROUP TOPIC...",
-		Short: "Take records from a queue, as a member of a share group",
-		Long: `Take records as a member of a share group, print them, and then acknowledge them, until
-interrupted. -n or --idle stop. What was taken and not printed goes back to the group,
-with one delivery more. What a pipe has taken counts as printed: use -n, not head.
+		Short: "Read records as a member of a share group",
+		Long: `Read records as a member of a share group, print them, and then acknowledge them. The command
+runs until it is interrupted, or until -n or --idle stops it. Records that were acquired but not
+printed are released, and their delivery count increases. Records written to a pipe count as
+printed, so use -n instead of head.
 
-A new group gets only the records that come from now on; 'moldau share reset' makes one
-that starts elsewhere. Output is as that of 'moldau consume'; -o full also tells the
-delivery count. It grows with --ack release too, and at its limit a record is given up:
-so that stops after one fetch.`,
+By default a new group receives only new records. Use 'moldau share reset' to create a group that
+starts at another position. The output is the same as for 'moldau consume', and -o full also shows
+the delivery count.
+
+With --ack release, the command stops after one fetch. Each release increases the delivery count,
+and a record that reaches the limit is not delivered again.`,
 		Example: `  moldau share consume workers jobs                     # run it twice: they share the work
   moldau share consume workers jobs --idle 10s          # until the queue is empty
-  moldau share consume workers jobs -n 1 --ack reject   # give one up`,
+  moldau share consume workers jobs -n 1 --ack reject   # reject one record`,
 		Args: cmdline.Args(2, cmdline.Many),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.conn.Explain(c.run(cmd.Context(), args[0], args[1:]))
@@ -71,9 +75,9 @@ so that stops after one fetch.`,
 	c.addFlags(env, cmd, c.conn)
 	flags := cmd.Flags()
 	flags.Int64VarP(&c.number, "number", "n", 0, "stop after this `number` of records")
-	flags.StringVar(&c.ack, "ack", "accept", "`what` to do with a printed record: accept, release (deliver it again) or reject (give it up)")
-	flags.DurationVar(&c.idle, "idle", 0, "stop when the brokers have had no record for so `long`")
-	flags.BoolVarP(&c.quiet, "quiet", "q", false, "no notes and no summary")
+	flags.StringVar(&c.ack, "ack", "accept", "acknowledgement `type`: accept, release (deliver again) or reject (never deliver again)")
+	flags.DurationVar(&c.idle, "idle", 0, "stop when no record has been available for this `duration`")
+	flags.BoolVarP(&c.quiet, "quiet", "q", false, "do not print notes or the summary")
 	env.CompleteFlag(cmd, "ack", cobra.FixedCompletions([]string{"accept", "release", "reject"}, cobra.ShellCompDirectiveNoFileComp))
 	return cmd
 }
@@ -94,38 +98,39 @@ func (c *shareCommand) run(ctx context.Context, group string, topics []string) e
 	if err != nil {
 		return err
 	}
-	patience, err := c.conn.RequestTimeout()
+	timeout, err := c.conn.RequestTimeout()
 	if err != nil {
 		return err
 	}
 	if err := c.check(ctx, group, topics); err != nil {
 		return err
 	}
-	signal.Ignore(syscall.SIGPIPE) // See consume.
+	signal.Ignore(syscall.SIGPIPE) // Turn a closed pipe into a write error, so that the printed records are still acknowledged.
 	c.codec.open(ctx)
-	quiet := &lull{heard: time.Now()}
-	var refused atomic.Pointer[error]
-	// Taking a record counts as a delivery, so the client fetches only during a poll, and for no more than -n.
-	member, err := c.conn.Client(ctx, kgo.ShareGroup(group), kgo.ConsumeTopics(topics...), kgo.ShareMaxRecordsStrict(), kgo.ShareMaxRecords(int32(min(cmp.Or(c.number, shareAtOnce), shareAtOnce))),
+	quiet := &idleTracker{last: time.Now()}
+	var ackErr atomic.Pointer[error]
+	// Acquiring a record counts as a delivery, so the client fetches only during a poll, and never more than -n
+	// records.
+	member, err := c.conn.Client(ctx, kgo.ShareGroup(group), kgo.ConsumeTopics(topics...), kgo.ShareMaxRecordsStrict(), kgo.ShareMaxRecords(int32(min(cmp.Or(c.number, shareMaxRecords), shareMaxRecords))),
 		kgo.FetchMaxWait(shareMaxWait), kgo.WithHooks(quiet), kgo.WithDecompressor(decompressor{kgo.DefaultDecompressor()}),
 		kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
 			if err := results.Error(); err != nil {
-				refused.Store(&err)
+				ackErr.Store(&err)
 			}
 		}))
 	if err != nil {
 		return err
 	}
 	defer member.Close()
-	err = c.consume(ctx, &reader{env: c.env, client: member, codec: c.codec, printer: printer, patience: patience}, ack, quiet)
-	farewell, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
+	err = c.consume(ctx, &reader{env: c.env, client: member, codec: c.codec, printer: printer, retryTimeout: timeout}, ack, quiet)
+	exitCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
-	unsent := member.FlushAcks(farewell)
-	if !isEnd(ctx, err) {
+	flushErr := member.FlushAcks(exitCtx)
+	if !isNormalExit(ctx, err) {
 		return err
 	}
-	if err := *cmp.Or(refused.Load(), &unsent); err != nil {
-		return cmdline.WithHint(fmt.Errorf("acknowledge records of group %s: %w", group, cmdline.KafkaError(err, "")), "the group will get some of these records again")
+	if err := *cmp.Or(ackErr.Load(), &flushErr); err != nil {
+		return cmdline.WithHint(fmt.Errorf("acknowledge records of group %s: %w", group, cmdline.KafkaError(err, "")), "the group will receive some of these records again")
 	}
 	if !c.quiet {
 		c.env.Notef("%s from %s", human.Count(printer.printed, "record"), selector{names: topics}.describe())
@@ -133,7 +138,8 @@ func (c *shareCommand) run(ctx context.Context, group string, topics []string) e
 	return nil
 }
 
-// check says what a member would wait for in vain.
+// check returns an error for conditions under which the member would wait forever: a missing topic, a cluster without
+// share groups, or a group of another type.
 func (c *shareCommand) check(ctx context.Context, group string, topics []string) error {
 	cl, err := c.conn.Client(ctx)
 	if err != nil {
@@ -143,38 +149,38 @@ func (c *shareCommand) check(ctx context.Context, group string, topics []string)
 	if _, err := findTopics(ctx, kadm.NewClient(cl), topics); err != nil {
 		return err
 	}
-	if err := served(ctx, cl, kmsg.ShareFetch, "share groups"); err != nil {
+	if err := requireAPI(ctx, cl, kmsg.ShareFetch, "share groups"); err != nil {
 		return err
 	}
 	groups, err := client.ListGroups(ctx, cl)
 	switch g := groups[group]; {
 	case g != nil && g.Type != client.ShareGroup:
-		return cmdline.WithHint(fmt.Errorf("%q is a %s group, not a share group", group, g.Type), "groups of all types have one space of names: take another")
-	case g == nil && err == nil && !c.quiet: // Without the list it goes on all the same.
-		c.env.Notef("group %s is new: by default it gets only what comes from now on; 'moldau share reset' starts it elsewhere", group)
+		return cmdline.WithHint(fmt.Errorf("%q is a %s group, not a share group", group, g.Type), "all group types share one namespace: choose another group ID")
+	case g == nil && err == nil && !c.quiet: // A failure to list the groups is not fatal.
+		c.env.Notef("group %s is new, so by default it receives only new records; use 'moldau share reset' to start at another position", group)
 	}
 	return nil
 }
 
-// consume ends with an error; see isEnd.
-func (c *shareCommand) consume(ctx context.Context, r *reader, ack kgo.AckStatus, quiet *lull) error {
+// consume polls and prints records. It always returns an error, for which isNormalExit is true after a normal stop.
+func (c *shareCommand) consume(ctx context.Context, r *reader, ack kgo.AckStatus, quiet *idleTracker) error {
 	for c.number == 0 || r.printer.printed < c.number {
-		polling, cancel := context.WithTimeout(ctx, shareLookEvery)
+		polling, cancel := context.WithTimeout(ctx, sharePollTimeout)
 		fetches := r.client.PollRecords(polling, int(max(0, c.number-r.printer.printed)))
 		cancel()
 		if err := cmp.Or(r.deliver(fetches.Records(), ack), r.failure(fetches), ctx.Err()); err != nil {
 			return err
 		}
-		switch empty, silent := quiet.lengths(); {
+		switch empty, silent := quiet.durations(); {
 		case !fetches.Empty() && ack == kgo.AckRelease:
-			return errStop // The same records would come again and again, until they are given up.
+			return errStop // Stop, or the released records would be redelivered until they reach the delivery limit.
 		case !fetches.Empty():
-			quiet.begin()
+			quiet.reset()
 		case c.idle > 0 && empty >= c.idle:
 			return errStop
-		case c.idle > 0 && silent >= c.idle+r.patience:
-			return cmdline.WithHint(fmt.Errorf("no broker has said for %v whether the queue is empty", silent.Round(time.Second)),
-				"'moldau cluster status' shows whether they are there, 'moldau share members' whether members get partitions")
+		case c.idle > 0 && silent >= c.idle+r.retryTimeout:
+			return cmdline.WithHint(fmt.Errorf("no broker has responded to a share fetch for %v", silent.Round(time.Second)),
+				"check the brokers with 'moldau cluster status', and the assignment with 'moldau share members'")
 		}
 	}
 	return errStop
@@ -201,36 +207,38 @@ func (r *reader) deliver(records []*kgo.Record, ack kgo.AckStatus) (err error) {
 	return err
 }
 
-// lull is the time since a member's last record. As a hook of its client it tells a queue that is
-// empty from one that has not been asked: while the member joins, or the brokers are down.
-type lull struct {
-	mu sync.Mutex // Guards the fields below; leaf lock.
-	// heard is when the lull began, or a fetch was last answered. first is the first answer in it.
-	heard, first time.Time
-	// empty ends at the answer before the last, whose records may be on their way to the poll.
+// idleTracker measures the time since a member's last record. It is a client hook, so that it can distinguish an empty
+// queue from missing fetch responses while the member joins or the brokers are down.
+type idleTracker struct {
+	mu sync.Mutex // mu guards the fields below. It is a leaf lock.
+	// last is the time of the latest fetch response, or the start of the idle period. first is the time of the first
+	// response in that period.
+	last, first time.Time
+	// empty is how long fetches have returned no records. It excludes the latest response, whose records may not have
+	// been polled yet.
 	empty time.Duration
 }
 
-func (l *lull) begin() {
+func (l *idleTracker) reset() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.heard, l.first, l.empty = time.Now(), time.Time{}, 0
+	l.last, l.first, l.empty = time.Now(), time.Time{}, 0
 }
 
-// OnBrokerE2E is the hook.
-func (l *lull) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, e2e kgo.BrokerE2E) {
+// OnBrokerE2E implements kgo.HookBrokerE2E.
+func (l *idleTracker) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, e2e kgo.BrokerE2E) {
 	if key != kmsg.ShareFetch.Int16() || e2e.Err() != nil {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.first = cmp.Or(l.first, time.Now())
-	l.empty, l.heard = l.heard.Sub(l.first), time.Now()
+	l.empty, l.last = l.last.Sub(l.first), time.Now()
 }
 
-// lengths tells for how long fetches have come back empty, and for how long none has come back.
-func (l *lull) lengths() (empty, silent time.Duration) {
+// durations returns how long fetches have been empty, and the time since the last fetch response.
+func (l *idleTracker) durations() (empty, silent time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.empty, time.Since(l.heard)
+	return l.empty, time.Since(l.last)
 }

@@ -15,15 +15,15 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-// A broker may learn of a topic some time after the controller has created it,
-// so that one that is not there is asked for again, so often and so long.
+// A broker may learn about a topic some time after the controller has created it, so the lookup of an unknown topic is
+// retried with these settings.
 const (
 	unknownTopicTries = 4
 	unknownTopicPause = 100 * time.Millisecond
 )
 
-// findTopics returns the topics of these names, or an error that names the one
-// that is not there and what to do.
+// findTopics returns the details of the named topics. If a topic does not exist, it returns an unknownTopicError with a
+// hint.
 func findTopics(ctx context.Context, admin *kadm.Client, names []string) (kadm.TopicDetails, error) {
 	for try := 1; ; try++ {
 		details, err := admin.ListTopicsWithInternal(ctx, names...)
@@ -51,26 +51,26 @@ func findTopics(ctx context.Context, admin *kadm.Client, names []string) (kadm.T
 	}
 }
 
-// unknownTopicError says that a topic is not there.
+// unknownTopicError indicates that a topic does not exist.
 type unknownTopicError struct {
 	name string
-	near string // The closest name there is, or empty.
+	near string // near is the most similar existing topic name, or empty.
 }
 
 func (e *unknownTopicError) Error() string { return "there is no topic " + strconv.Quote(e.name) }
 
-// hint says what to do about it, and what else creates the topic.
+// hint returns advice for the missing topic. alternative names another way to create it, or is empty.
 func (e *unknownTopicError) hint(alternative string) string {
 	create := fmt.Sprintf("'moldau topics create %s'%s creates it", e.name, alternative)
 	if e.near != "" {
 		return fmt.Sprintf("did you mean %s? Otherwise %s", e.near, create)
 	}
-	return create + ", 'moldau topics list' lists those there are"
+	return create + ", and 'moldau topics list' lists the existing topics"
 }
 
 func unknownTopic(ctx context.Context, admin *kadm.Client, name string) error {
 	err := &unknownTopicError{name: name}
-	// Whatever fails here, the person learns of the missing topic.
+	// The suggestion is optional, so ignore a failure to list the topics.
 	if all, listErr := admin.ListTopics(ctx); listErr == nil {
 		if near, ok := cmdline.Nearest(name, all.Names()); ok {
 			err.near = near
@@ -89,7 +89,7 @@ func partitionNumbers(topic kadm.TopicDetail) []int32 {
 	return numbers
 }
 
-// noPartition says that a topic has no such partition.
+// noPartition returns the error for a partition that does not exist.
 func noPartition(topic string, partition int32, count int) error {
 	if count == 1 {
 		return fmt.Errorf("topic %s has no partition %d, only partition 0", topic, partition)

@@ -14,13 +14,14 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-// defaultTransactionTimeout is Kafka's transaction.timeout.ms.
+// defaultTransactionTimeout is Kafka's default for transaction.timeout.ms.
 const defaultTransactionTimeout = time.Minute
 
-// abortTimeout bounds the wait for an abort, which the coordinator does by itself otherwise.
+// abortTimeout limits the wait for an abort. If the abort fails, the coordinator aborts the transaction when it times
+// out.
 const abortTimeout = 5 * time.Second
 
-// beginTransaction fences whoever has the transactional id.
+// beginTransaction fences any earlier producer with the same transactional ID and begins a transaction.
 func (c *produceCommand) beginTransaction(ctx context.Context, client *kgo.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, c.deliveryTimeout)
 	defer cancel()
@@ -34,14 +35,16 @@ func (c *produceCommand) beginTransaction(ctx context.Context, client *kgo.Clien
 	return nil
 }
 
-// endTransaction commits unless there was a failure, and gives the error of the command.
+// endTransaction commits the transaction, or aborts it after a failure or an interrupt. It returns the error of the
+// command.
 func (c *produceCommand) endTransaction(ctx context.Context, client *kgo.Client, failure error) error {
-	// An interrupt also ends the program that feeds a pipe, which looks like the end of the input.
+	// Check ctx too, because Ctrl-C also stops the program that feeds the pipe, which looks like a normal end of the
+	// input.
 	if failure = cmp.Or(failure, ctx.Err()); failure != nil {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 		defer cancel()
 		if client.AbortBufferedRecords(ctx) == nil {
-			_ = client.EndTransaction(ctx, kgo.TryAbort) // See abortTimeout.
+			_ = client.EndTransaction(ctx, kgo.TryAbort) // If the abort fails, the coordinator aborts the transaction when it times out.
 		}
 		c.env.Notef("nothing is committed")
 		return failure
@@ -55,7 +58,7 @@ func (c *produceCommand) endTransaction(ctx context.Context, client *kgo.Client,
 		return fmt.Errorf("commit: %w", cmdline.KafkaError(err, ""))
 	default:
 		return cmdline.WithHint(fmt.Errorf("commit: %w", cmdline.KafkaError(err, "")),
-			"all records are committed or none: 'moldau transactions describe %s' tells which",
+			"either all records or none are committed: check with 'moldau transactions describe %s'",
 			human.ShellQuote(c.transactionalID))
 	}
 }

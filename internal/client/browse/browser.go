@@ -12,44 +12,45 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 )
 
-// MaxReaders is how many readers of a browser may be open.
+// MaxReaders is the maximum number of open readers per Browser.
 const MaxReaders = 256
 
 const (
-	// usualSize bounds, in bytes, a response and an unpacked batch, and largeSize those of the one
-	// reader whose turn it is to have large ones.
-	usualSize, largeSize = 4 << 20, 256 << 20
-	// turnTimeout is how long to wait for what only one may do at a time.
-	turnTimeout       = 15 * time.Second
+	// normalSize limits the size in bytes of a fetch response and of a decompressed batch. largeSize is the limit for
+	// the single reader that holds the large-batch lease.
+	normalSize, largeSize = 4 << 20, 256 << 20
+	// leaseTimeout is the maximum wait for the large-batch lease or a comparison lease.
+	leaseTimeout      = 15 * time.Second
 	arrivalsPerSecond = 200
-	// largeTurnTime is how long a reader may keep a large batch while another client waits. It is below turnTimeout.
-	largeTurnTime = 10 * time.Second
+	// largeLeaseTime is how long a reader may keep a large batch while another client waits. It is less than
+	// leaseTimeout.
+	largeLeaseTime = 10 * time.Second
 	// maxComparisons is the smallest pool in which one client can neither block nor stop the comparison of another.
 	// A time limit would let any client stop all long comparisons.
 	maxComparisons = 2
 )
 
-// Browser is what all reads of a process share. It is safe for concurrent use.
+// Browser holds the limits that all reads of a process share. It is safe for concurrent use.
 type Browser struct {
 	// Index remembers where keys are not.
 	Index Index
 
 	quota, arrivals *rate.Limiter
-	// admitting is the queue in front of arrivals, which by itself would serve clients in order of arrival.
-	admitting                             *fair.Pool
-	readers, processors, large, comparing *fair.Pool
+	// admitting is a fair queue in front of the arrivals rate limiter, which alone would serve clients in FIFO order.
+	admitting                       *fair.Pool
+	readers, cpus, large, comparing *fair.Pool
 }
 
-// New returns a browser whose readers together go through so many bytes a second; 0 is any number.
+// New returns a Browser whose readers together scan at most bytesPerSecond. Zero means no limit.
 func New(bytesPerSecond int64) *Browser {
 	b := &Browser{
-		arrivals:   rate.NewLimiter(arrivalsPerSecond, arrivalsPerSecond/20),
-		admitting:  fair.NewPool(fair.Limit{Name: "new reads", Size: 1}),
-		readers:    fair.NewPool(fair.Limit{Name: "reads", Size: MaxReaders, Revocable: true}),
-		processors: fair.NewPool(fair.Limit{Name: "record scans", Size: int64(max(1, runtime.GOMAXPROCS(0)/4))}),
-		comparing:  fair.NewPool(fair.Limit{Name: "topic comparisons", Size: maxComparisons, Revocable: true}),
+		arrivals:  rate.NewLimiter(arrivalsPerSecond, arrivalsPerSecond/20),
+		admitting: fair.NewPool(fair.Limit{Name: "new reads", Size: 1}),
+		readers:   fair.NewPool(fair.Limit{Name: "reads", Size: MaxReaders, Revocable: true}),
+		cpus:      fair.NewPool(fair.Limit{Name: "record scans", Size: int64(max(1, runtime.GOMAXPROCS(0)/4))}),
+		comparing: fair.NewPool(fair.Limit{Name: "topic comparisons", Size: maxComparisons, Revocable: true}),
 		large: fair.NewPool(fair.Limit{
-			Name: "reads of large batches", Size: 1, Revocable: true, Turn: largeTurnTime,
+			Name: "reads of large batches", Size: 1, Revocable: true, Turn: largeLeaseTime,
 		}),
 	}
 	if bytesPerSecond > 0 {
@@ -61,14 +62,14 @@ func New(bytesPerSecond int64) *Browser {
 // Admit limits the rate of new reads, before they incur the cost of their connections. It returns a *fair.Error if
 // the client of ctx would not get a reader.
 func (b *Browser) Admit(ctx context.Context) error {
-	turn, err := b.admitting.Acquire(ctx, 1)
+	lease, err := b.admitting.Acquire(ctx, 1)
 	if err != nil {
 		return err
 	}
-	defer turn.Release()
+	defer lease.Release()
 	arrival := b.arrivals.Reserve()
 	if err := pause.For(ctx, arrival.Delay()); err != nil {
-		arrival.Cancel() // Otherwise requests that are abandoned at once would delay all later reads.
+		arrival.Cancel() // Return the token, or abandoned requests would delay all later reads.
 		return err
 	}
 	reader, err := b.readers.TryAcquire(fair.FromContext(ctx), 1)
@@ -76,18 +77,18 @@ func (b *Browser) Admit(ctx context.Context) error {
 	return err
 }
 
-// compute runs work on records, whose cost clients choose, on the browser's share of the
-// processors. The error is that of work, or of ctx.
+// compute runs work, whose cost depends on client input, within the Browser's share of the CPUs. It returns the error
+// of work or of ctx.
 //
-// The work starts only when the quota has no debt, so the fair queue for the processors also divides the quota.
-// Otherwise all readers of one client could add to the debt at once, and other clients would wait for the sum.
+// The work starts only when the quota has no debt, so the fair queue for the CPUs also divides the quota. Otherwise all
+// readers of one client could add to the debt at once, and other clients would wait for the sum.
 func (b *Browser) compute(ctx context.Context, work func() error) error {
-	turn, err := b.processors.Acquire(ctx, 1)
+	lease, err := b.cpus.Acquire(ctx, 1)
 	if err != nil {
 		return err
 	}
-	defer turn.Release()
-	if debt := time.Until(b.pay(0)); debt > 0 {
+	defer lease.Release()
+	if debt := time.Until(b.charge(0)); debt > 0 {
 		if err := pause.For(ctx, debt); err != nil {
 			return err
 		}
@@ -95,9 +96,9 @@ func (b *Browser) compute(ctx context.Context, work func() error) error {
 	return work()
 }
 
-// pay takes bytes that have been read from the quota, and tells when the next may be read. The
-// debt stays if the reader goes.
-func (b *Browser) pay(size int) time.Time {
+// charge deducts size bytes from the quota and returns the earliest time for the next read. The debt remains after the
+// reader is closed.
+func (b *Browser) charge(size int) time.Time {
 	now := time.Now()
 	if b.quota == nil {
 		return now
@@ -108,13 +109,13 @@ func (b *Browser) pay(size int) time.Time {
 	return now.Add(b.quota.ReserveN(now, size).DelayFrom(now))
 }
 
-func awaitTurn(ctx context.Context, pool *fair.Pool) (*fair.Lease, error) {
-	ctx, cancel := context.WithTimeout(ctx, turnTimeout)
+func acquireLease(ctx context.Context, pool *fair.Pool) (*fair.Lease, error) {
+	ctx, cancel := context.WithTimeout(ctx, leaseTimeout)
 	defer cancel()
 	return pool.Acquire(ctx, 1)
 }
 
-// Conn is one user's way to the cluster, for one reader at a time.
+// Conn is one user's connection to the cluster. It supports one Reader at a time.
 type Conn struct {
 	// Client may be used for other requests.
 	Client *kgo.Client
@@ -124,9 +125,9 @@ type Conn struct {
 	connect func(...kgo.Opt) (*kgo.Client, error)
 }
 
-// Connect makes a connection of the clients that a function gives. The caller closes it.
+// Connect returns a Conn that creates its clients with the given function. The caller must close the Conn.
 func (b *Browser) Connect(connect func(...kgo.Opt) (*kgo.Client, error)) (*Conn, error) {
-	client, err := connect(kgo.BrokerMaxReadBytes(usualSize), kgo.FetchMaxBytes(fetchSize))
+	client, err := connect(kgo.BrokerMaxReadBytes(normalSize), kgo.FetchMaxBytes(fetchSize))
 	if err != nil {
 		return nil, err
 	}

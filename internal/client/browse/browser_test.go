@@ -19,17 +19,17 @@ func requestOf(t *testing.T, principal string) context.Context {
 func TestSlowReaderLosesItsLargeBatchOnlyToAnotherClient(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b, slow := New(0), requestOf(t, "eve")
-		_, _ = awaitTurn(slow, b.large)
-		if _, err := awaitTurn(requestOf(t, "eve"), b.large); err == nil || slow.Err() != nil {
+		_, _ = acquireLease(slow, b.large)
+		if _, err := acquireLease(requestOf(t, "eve"), b.large); err == nil || slow.Err() != nil {
 			t.Fatal("a client revoked its own read")
 		}
 		next := requestOf(t, "alice")
-		if _, err := awaitTurn(next, b.large); err != nil || slow.Err() == nil {
-			t.Fatalf("the slow reader kept its turn: %v", err)
+		if _, err := acquireLease(next, b.large); err != nil || slow.Err() == nil {
+			t.Fatalf("the slow reader kept its lease: %v", err)
 		}
 		began := time.Now()
-		if _, err := awaitTurn(requestOf(t, "eve"), b.large); err != nil || time.Since(began) != largeTurnTime {
-			t.Errorf("the next turn lasted %v: %v", time.Since(began), err)
+		if _, err := acquireLease(requestOf(t, "eve"), b.large); err != nil || time.Since(began) != largeLeaseTime {
+			t.Errorf("acquiring the next lease took %v: %v", time.Since(began), err)
 		}
 	})
 }
@@ -39,11 +39,11 @@ func TestOneClientCanNeitherBlockNorStopAComparison(t *testing.T) {
 		b, honest := New(0), requestOf(t, "alice")
 		fill := func() {
 			for range maxComparisons + 1 {
-				_, _ = awaitTurn(requestOf(t, "eve"), b.comparing)
+				_, _ = acquireLease(requestOf(t, "eve"), b.comparing)
 			}
 		}
 		fill()
-		if _, err := awaitTurn(honest, b.comparing); err != nil {
+		if _, err := acquireLease(honest, b.comparing); err != nil {
 			t.Fatal(err)
 		}
 		if fill(); honest.Err() != nil {
@@ -54,16 +54,16 @@ func TestOneClientCanNeitherBlockNorStopAComparison(t *testing.T) {
 
 func TestManyReadersOfOneClientDoNotTakeTheWholeQuota(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		b := New(fetchSize) // One fetch per second.
-		b.processors = fair.NewPool(fair.Limit{Size: 1})
+		b := New(fetchSize) // The quota allows one fetch per second.
+		b.cpus = fair.NewPool(fair.Limit{Size: 1})
 		// fetch uses the quota as a Reader does.
 		fetch := func(ctx context.Context) error {
-			if err := pause.For(ctx, time.Until(b.pay(0))); err != nil {
+			if err := pause.For(ctx, time.Until(b.charge(0))); err != nil {
 				return err
 			}
-			time.Sleep(time.Millisecond) // The round trip to the broker.
+			time.Sleep(time.Millisecond) // Simulate the round trip to the broker.
 			return b.compute(ctx, func() error {
-				b.pay(fetchSize)
+				b.charge(fetchSize)
 				return nil
 			})
 		}
@@ -80,6 +80,6 @@ func TestManyReadersOfOneClientDoNotTakeTheWholeQuota(t *testing.T) {
 			t.Errorf("the fetch of another client took %v: %v", time.Since(began), err)
 		}
 		cancel()
-		time.Sleep(time.Second) // Lets the greedy readers end.
+		time.Sleep(time.Second) // Wait for the greedy readers to exit.
 	})
 }

@@ -16,43 +16,44 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Side is one of two topics that are compared; they may be of different clusters.
+// Side is one of the two topics in a comparison. The topics may be in different clusters.
 type Side struct {
 	Conn  *Conn
 	Topic string
 }
 
-// Comparison is how two topics differ.
+// Comparison describes the differences between two topics.
 type Comparison struct {
-	// Settings are the configurations that differ, and "partitions" and "replication.factor".
+	// Settings lists the differing topic configurations, including "partitions" and "replication.factor".
 	Settings []Setting `json:"settings"`
-	// These count keys.
+	// Equal, Changed, OnlyLeft and OnlyRight count the keys in each category.
 	Equal     int64 `json:"equal"`
 	Changed   int64 `json:"changed"`
 	OnlyLeft  int64 `json:"onlyLeft"`
 	OnlyRight int64 `json:"onlyRight"`
-	// Keyless counts the records of either side that have no key, and so are not compared.
+	// Keyless counts the records without a key in the left and right topic. They are not compared.
 	Keyless [2]int64 `json:"keyless"`
-	// Differences are some of the keys that are not equal, in the order of their bytes.
+	// Differences is a sample of the differing keys, sorted by key.
 	Differences []Difference `json:"differences"`
 }
 
-// Setting is one that differs.
+// Setting is a configuration whose value differs between the two topics.
 type Setting struct {
 	Name  string `json:"name"`
 	Left  string `json:"left"`
 	Right string `json:"right"`
 }
 
-// Difference is a key with its newest record on either side, nil where it has none.
+// Difference is a differing key and the location of its latest record in each topic. A location is nil if that topic
+// has no value for the key.
 type Difference struct {
-	// Key is cut to 4 KiB; it is nil if the record has gone meanwhile.
+	// Key is truncated to 4 KiB. It is nil if the record was deleted during the comparison.
 	Key   []byte `json:"keyBase64"`
 	Left  *Place `json:"left"`
 	Right *Place `json:"right"`
 }
 
-// Kind is "changed", "only left" or "only right".
+// Kind returns "changed", "only left" or "only right".
 func (d Difference) Kind() string {
 	switch {
 	case d.Right == nil:
@@ -64,28 +65,28 @@ func (d Difference) Kind() string {
 	}
 }
 
-// Place is that of a record in its topic.
+// Place is the partition and offset of a record.
 type Place struct {
 	Partition int32 `json:"partition"`
 	Offset    int64 `json:"offset"`
 }
 
-// maxKeys is how many keys are compared in one pass, in about 100 MB.
+// maxKeys is the number of keys that one pass compares, which takes about 100 MB of memory.
 const maxKeys = 800_000
 
-// Compare compares the settings of two topics, and for each key its newest committed value, as
-// compaction would leave them: a tombstone is no record. It lists up to limit differences. The
-// topics are read once for every 400,000 to 800,000 keys; two comparisons run at a time.
+// Compare compares the settings of two topics and the latest committed value of each key. As after compaction, a key
+// with a tombstone counts as absent. The result lists up to limit differences. The topics are read once for every
+// 400,000 to 800,000 keys. At most two comparisons run at a time.
 func Compare(ctx context.Context, left, right Side, limit int) (*Comparison, error) {
 	return compare(ctx, [2]Side{left, right}, limit, maxKeys)
 }
 
 func compare(ctx context.Context, sides [2]Side, limit, maxKeys int) (*Comparison, error) {
-	turn, err := awaitTurn(ctx, sides[0].Conn.browser.comparing)
+	lease, err := acquireLease(ctx, sides[0].Conn.browser.comparing)
 	if err != nil {
 		return nil, err
 	}
-	defer turn.Release()
+	defer lease.Release()
 	c := &Comparison{Settings: []Setting{}, Differences: []Difference{}}
 	if err := c.compareSettings(ctx, sides); err != nil {
 		return nil, err
@@ -94,7 +95,7 @@ func compare(ctx context.Context, sides [2]Side, limit, maxKeys int) (*Compariso
 	for {
 		t.newest, t.keyless = map[[2]uint64][2]version{}, [2]int64{}
 		for i, side := range sides {
-			if err := side.Conn.visit(ctx, Query{Topic: side.Topic}, func(r *kgo.Record) { t.note(i, r) }); err != nil {
+			if err := side.Conn.visit(ctx, Query{Topic: side.Topic}, func(r *kgo.Record) { t.add(i, r) }); err != nil {
 				return nil, err
 			}
 		}
@@ -106,7 +107,7 @@ func compare(ctx context.Context, sides [2]Side, limit, maxKeys int) (*Compariso
 	}
 }
 
-// visit calls fn with the records of a query, in the order of each partition.
+// visit calls fn for each record of a query, in offset order within each partition.
 func (c *Conn) visit(ctx context.Context, q Query, fn func(*kgo.Record)) error {
 	var counted []byte
 	if q.Limit > 0 {
@@ -153,8 +154,8 @@ func (c *Comparison) compareSettings(ctx context.Context, sides [2]Side) error {
 	return nil
 }
 
-// table has the newest records of the keys whose hashes are from first to last. When it is full,
-// it leaves half of that range to later passes.
+// table holds the latest record of each key whose hash is between first and last. When it is full, it halves that range
+// and leaves the upper half to a later pass.
 type table struct {
 	seeds       [2]maphash.Seed
 	first, last uint64
@@ -170,7 +171,7 @@ type version struct {
 	seen, present       bool
 }
 
-func (t *table) note(side int, r *kgo.Record) {
+func (t *table) add(side int, r *kgo.Record) {
 	if r.Key == nil {
 		t.keyless[side]++
 		return
@@ -219,7 +220,7 @@ func (c *Comparison) count(t *table, limit int) {
 	}
 }
 
-// findKeys reads the keys of the differences, of which the table had only hashes.
+// findKeys fetches the keys of the differences, because the table stores only their hashes.
 func (c *Comparison) findKeys(ctx context.Context, sides [2]Side) error {
 	for i, d := range c.Differences {
 		side, place := sides[0], d.Left

@@ -7,13 +7,13 @@ import (
 	"math"
 )
 
-// Cursor is where a reader of one topic stands, as text for URLs. In Base64:
+// Cursor is the position of a reader in one topic, as URL-safe text. It is the Base64 encoding of:
 //
-//	the first 4 bytes of the topic's id | (partition, next offset) as unsigned varints ...
+//	the first 4 bytes of the topic ID | (partition, next offset) as unsigned varints ...
 type Cursor string
 
-// ErrCursor is the error of a cursor that no reader of the topic has given.
-var ErrCursor = errors.New("the cursor is damaged, or of another topic, or the topic has been created anew: begin without it")
+// ErrCursor indicates that a cursor is malformed or belongs to a different topic.
+var ErrCursor = errors.New("the cursor is invalid, belongs to another topic, or the topic was re-created: start again without it")
 
 const cursorIDSize = 4
 

@@ -1,15 +1,17 @@
-// Package browse reads topics the way people look at them: without a group, from an offset or a
-// time, merged by time, by key, or two side by side. It speaks only Kafka's protocol.
+// Package browse reads topics for interactive use, without a consumer group. It can start at an offset or a time, merge
+// partitions by timestamp, search for a key, and compare two topics. It uses only the Kafka protocol.
 //
-// A Browser holds what all reads of a process share: their bounds, and the Index of keys. A Conn is
-// one user's way to the cluster. A Reader goes through the partitions of a Query and gives what the
-// query has made of each record; its Cursor lets another reader, anywhere, go on from there.
+// A Browser holds the limits that all reads of a process share. A Conn is one user's connection to the cluster. A
+// Reader scans the partitions of a Query and returns the rendered records. Its Cursor lets another reader, in any
+// process, resume at the same position.
 //
-// What always holds: a cursor is neither ahead of a record that was not given nor behind one that
-// was; no reader waits for offsets that hold no record; a reader that is not asked fetches nothing
-// and holds a few MiB, but for the one whose turn it is to have large records; together they take at
-// most their quota of bytes, and a quarter of the processors.
+// The package maintains these invariants:
 //
-// It does not know what records mean (serde). In Apache Kafka: KafkaConsumer after assign, and
-// CompletedFetch.
+//   - Resuming from a cursor neither skips nor repeats a result.
+//   - A reader never waits for offsets that contain no record.
+//   - An idle reader fetches nothing and holds only a few MiB. Only one reader at a time may hold large batches.
+//   - All readers together use at most the byte quota and a quarter of the CPUs.
+//
+// The package does not decode records; see package serde. Its counterparts in Apache Kafka are KafkaConsumer with
+// manual assignment, and CompletedFetch.
 package browse

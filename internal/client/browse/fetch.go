@@ -17,23 +17,24 @@ import (
 	"moldau.dev/moldau/internal/kafka/compress"
 )
 
-// A partition is asked for firstFetchSize bytes, and for more while all of them are of use.
+// The fetch size of a partition starts at firstFetchSize and grows up to fetchSize while the reader uses all fetched
+// data.
 const firstFetchSize, fetchSize = 32 << 10, 1 << 20
 
-// answer is what has come of a fetch.
-type answer struct {
+// fetchResult is the outcome of one fetch request.
+type fetchResult struct {
 	broker int32
 	large  bool
-	// offsets are those that were asked for.
+	// offsets holds the requested fetch offsets.
 	offsets map[*partition]int64
 	resp    *kmsg.FetchResponse
 	err     error
 }
 
-// advance asks the brokers that have something to tell, and takes one answer.
-func (r *Reader) advance(patience time.Duration) error {
+// advance sends fetches to the brokers whose partitions need data, and processes at most one response.
+func (r *Reader) advance(timeout time.Duration) error {
 	if len(r.wantsLarge) == 0 {
-		r.leaveLarge() // Large results are given out before anything is fetched.
+		r.leaveLarge() // All large results have been returned by now, so release the lease.
 	}
 	if r.query.Key != nil {
 		r.conn.browser.Index.skip(r.partitions, r.query.Key)
@@ -49,14 +50,14 @@ func (r *Reader) advance(patience time.Duration) error {
 			return err
 		}
 	}
-	r.askAll(patience)
-	// A broker that waits as long should be first: to leave its fetch costs the connection.
-	timer := time.NewTimer(patience + 50*time.Millisecond)
+	r.sendFetches(timeout)
+	// Wait slightly longer than the broker's maximum wait, because abandoning a fetch closes its connection.
+	timer := time.NewTimer(timeout + 50*time.Millisecond)
 	defer timer.Stop()
 	select {
-	case a := <-r.answers:
-		delete(r.asked, a.broker)
-		return r.take(a)
+	case a := <-r.results:
+		delete(r.inFlight, a.broker)
+		return r.handleResult(a)
 	case <-timer.C:
 		return nil
 	case <-r.ctx.Done():
@@ -64,7 +65,7 @@ func (r *Reader) advance(patience time.Duration) error {
 	}
 }
 
-func (r *Reader) askAll(wait time.Duration) {
+func (r *Reader) sendFetches(wait time.Duration) {
 	wanted, behind, merging := map[int32][]*partition{}, map[int32]bool{}, map[int32]bool{}
 	for _, p := range r.partitions {
 		switch {
@@ -76,38 +77,39 @@ func (r *Reader) askAll(wait time.Duration) {
 		}
 	}
 	for broker, partitions := range wanted {
-		// A fetch that waits would be in the way of a partition whose queue is about to run empty.
-		if !r.asked[broker] && (behind[broker] || !merging[broker]) {
-			r.ask(broker, partitions, wait)
+		// Skip a long poll while another partition of the broker has queued results, because it would delay that
+		// partition's next fetch.
+		if !r.inFlight[broker] && (behind[broker] || !merging[broker]) {
+			r.sendFetch(broker, partitions, wait)
 		}
 	}
 	for broker := range r.wantsLarge {
-		if !r.asked[broker] {
+		if !r.inFlight[broker] {
 			delete(r.wantsLarge, broker)
 		}
 	}
 }
 
-func (r *Reader) ask(broker int32, partitions []*partition, wait time.Duration) {
-	// A response is filled in order, and the merge waits for those that are furthest behind.
+func (r *Reader) sendFetch(broker int32, partitions []*partition, wait time.Duration) {
+	// The broker fills a response in request order, so put first the partitions that the merge is waiting for.
 	slices.SortStableFunc(partitions, func(a, b *partition) int { return cmp.Compare(a.clock, b.clock) })
 	req := kmsg.NewPtrFetchRequest()
 	req.MinBytes, req.MaxBytes, req.MaxWaitMillis, req.SessionEpoch = 1, fetchSize, int32(max(0, wait.Milliseconds())), -1
 	req.IsolationLevel = r.resolver().Isolation
-	a := answer{broker: broker, large: r.wantsLarge[broker], offsets: map[*partition]int64{}}
+	a := fetchResult{broker: broker, large: r.wantsLarge[broker], offsets: map[*partition]int64{}}
 	for _, p := range partitions {
 		if len(req.Topics) == 0 || req.Topics[len(req.Topics)-1].Topic != p.id.Topic {
 			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: p.id.Topic, TopicID: p.topicID})
 		}
-		one, topic := kmsg.NewFetchRequestTopicPartition(), &req.Topics[len(req.Topics)-1]
-		one.Partition, one.CurrentLeaderEpoch, one.FetchOffset, one.PartitionMaxBytes = p.id.Partition, p.leaderEpoch, p.next, p.fetchSize
-		topic.Partitions, a.offsets[p] = append(topic.Partitions, one), p.next
+		part, topic := kmsg.NewFetchRequestTopicPartition(), &req.Topics[len(req.Topics)-1]
+		part.Partition, part.CurrentLeaderEpoch, part.FetchOffset, part.PartitionMaxBytes = p.id.Partition, p.leaderEpoch, p.next, p.fetchSize
+		topic.Partitions, a.offsets[p] = append(topic.Partitions, part), p.next
 	}
 	client, delay := r.conn.Client, time.Until(r.notBefore)
 	if a.large {
 		client = r.conn.large
 	}
-	r.asked[broker] = true
+	r.inFlight[broker] = true
 	r.fetchers.Go(func() {
 		select {
 		case <-time.After(delay):
@@ -118,13 +120,13 @@ func (r *Reader) ask(broker int32, partitions []*partition, wait time.Duration) 
 			a.resp, a.err = req.RequestWith(r.ctx, client.Broker(int(broker)))
 		}
 		select {
-		case r.answers <- a:
+		case r.results <- a:
 		case <-r.ctx.Done():
 		}
 	})
 }
 
-func (r *Reader) take(a answer) error {
+func (r *Reader) handleResult(a fetchResult) error {
 	delete(r.wantsLarge, a.broker)
 	if a.err == nil {
 		a.err = kerr.ErrorForCode(a.resp.ErrorCode)
@@ -137,41 +139,40 @@ func (r *Reader) take(a answer) error {
 	} else if err := r.conn.browser.compute(r.ctx, func() error { return r.scanAll(a, failures) }); err != nil {
 		failures, a.err = nil, err
 	}
-	// The client has no error of its own for a response beyond its bound.
+	// franz-go has no error value for an oversized response, so match the message.
 	if a.err != nil && !a.large && (errors.Is(a.err, compress.ErrTooLarge) || strings.Contains(a.err.Error(), "large response size")) {
 		return r.enterLarge(a.broker)
 	}
 	if len(failures) == 0 {
 		return a.err
 	}
-	return r.mend(failures)
+	return r.handleFailures(failures)
 }
 
-// scanAll looks at the records of an answer, for one turn at a processor, and notes which
-// partitions have an error.
-func (r *Reader) scanAll(a answer, failures map[*partition]error) error {
-	// Old versions answer with the topic's name, new ones with its id.
+// scanAll scans the records of a response for one time slice, and adds partition errors to failures.
+func (r *Reader) scanAll(a fetchResult, failures map[*partition]error) error {
+	// Old Fetch versions identify a topic by name, and new versions by ID.
 	type name struct {
 		topic     string
 		topicID   [16]byte
 		partition int32
 	}
-	asked := make(map[name]*partition, 2*len(a.offsets))
+	requested := make(map[name]*partition, 2*len(a.offsets))
 	for p, offset := range a.offsets {
-		if p.next == offset { // Else a new leader, or the index, was faster.
-			asked[name{topic: p.id.Topic, partition: p.id.Partition}], asked[name{topicID: p.topicID, partition: p.id.Partition}] = p, p
+		if p.next == offset { // Ignore the data of a partition whose position has changed since the request was sent.
+			requested[name{topic: p.id.Topic, partition: p.id.Partition}], requested[name{topicID: p.topicID, partition: p.id.Partition}] = p, p
 		}
 	}
-	s, fetched := scan{Reader: r, maxUnpacked: usualSize}, 0
+	s, fetched := scan{Reader: r, maxDecompressed: normalSize}, 0
 	if a.large {
-		s.maxUnpacked = largeSize
+		s.maxDecompressed = largeSize
 	}
-	defer func() { r.notBefore = r.conn.browser.pay(max(fetched, s.size)) }()
+	defer func() { r.notBefore = r.conn.browser.charge(max(fetched, s.size)) }()
 	for _, topic := range a.resp.Topics {
 		for i := range topic.Partitions {
 			got := &topic.Partitions[i]
 			fetched += len(got.RecordBatches)
-			switch p := asked[name{topic.Topic, topic.TopicID, got.Partition}]; {
+			switch p := requested[name{topic.Topic, topic.TopicID, got.Partition}]; {
 			case p == nil:
 			case got.ErrorCode != 0:
 				failures[p] = kerr.ErrorForCode(got.ErrorCode)
@@ -186,14 +187,14 @@ func (r *Reader) scanAll(a answer, failures map[*partition]error) error {
 	return nil
 }
 
-// mend prepares another attempt, or gives the error that ends the reader.
-func (r *Reader) mend(failures map[*partition]error) error {
+// handleFailures prepares a retry of the failed partitions, or returns the error that stops the reader.
+func (r *Reader) handleFailures(failures map[*partition]error) error {
 	for p, err := range failures {
 		if p.stuckSince.IsZero() {
 			p.stuckSince = time.Now()
 		}
 		code, _ := errors.AsType[*kerr.Error](err)
-		if code != nil && !code.Retriable && code != kerr.OffsetOutOfRange || time.Since(p.stuckSince) > leaderPatience {
+		if code != nil && !code.Retriable && code != kerr.OffsetOutOfRange || time.Since(p.stuckSince) > leaderTimeout {
 			return &PartitionError{p.id, err}
 		}
 		if code == kerr.OffsetOutOfRange {
@@ -205,7 +206,7 @@ func (r *Reader) mend(failures map[*partition]error) error {
 			p.next, p.end, p.keys = nearest[p.id], min(p.end, resolver.ends[p.id]), keyRun{}
 		}
 	}
-	if err := pause.For(r.ctx, retryPause); err != nil {
+	if err := pause.For(r.ctx, retryBackoff); err != nil {
 		return err
 	}
 	return r.describe()
@@ -217,16 +218,16 @@ func (r *Reader) enterLarge(broker int32) (err error) {
 			return err
 		}
 	}
-	if r.largeTurn == nil {
-		if r.largeTurn, err = awaitTurn(r.ctx, r.conn.browser.large); err != nil {
+	if r.largeLease == nil {
+		if r.largeLease, err = acquireLease(r.ctx, r.conn.browser.large); err != nil {
 			return err
 		}
 	}
-	r.wantsLarge[broker], r.notBefore = true, r.conn.browser.pay(0)
+	r.wantsLarge[broker], r.notBefore = true, r.conn.browser.charge(0)
 	return nil
 }
 
 func (r *Reader) leaveLarge() {
-	r.largeTurn.Release()
-	r.largeTurn = nil
+	r.largeLease.Release()
+	r.largeLease = nil
 }

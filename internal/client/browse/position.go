@@ -11,13 +11,13 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 )
 
-// Position is a place in every partition at once, as --from and --to name it. The zero
-// value is the start.
+// Position identifies an offset in every partition of a topic, as given by --from or --to. The zero value is the log
+// start.
 type Position struct {
 	kind positionKind
-	// n is the offset, or how many records before the end.
+	// n is the offset for atOffset, or the number of records for beforeEnd.
 	n int64
-	// at is the timestamp.
+	// at is the timestamp for atTime.
 	at time.Time
 }
 
@@ -26,23 +26,23 @@ type positionKind int
 const (
 	// atStart is the log start offset.
 	atStart positionKind = iota
-	// atEnd is the end of what a consumer of its isolation level can read.
+	// atEnd is the high watermark, or the last stable offset with read_committed.
 	atEnd
 	// atOffset is an offset, the same in each partition.
 	atOffset
 	// beforeEnd is n records before the end of each partition.
 	beforeEnd
-	// atTime is the first record whose timestamp is not before a time.
+	// atTime is the first record whose timestamp is at or after a given time.
 	atTime
 )
 
-// PositionHelp lists, in lines, what ParsePosition reads.
+// PositionHelp is the multi-line help text for the syntax of ParsePosition.
 const PositionHelp = `start, end, an offset (12), a number before the end of each partition (-5),
 how long ago (10m, 2h30m, 7d), a time (2026-01-31T18:00:00Z, "2026-01-31 18:00",
 18:00) or @ and milliseconds since 1970`
 
-// ParsePosition reads a position; now and its time zone complete what the text
-// leaves out.
+// ParsePosition parses a position. Relative times, and times without a date or time zone, are interpreted relative to
+// now.
 func ParsePosition(s string, now time.Time) (Position, error) {
 	switch s {
 	case "start", "beginning", "earliest":
@@ -76,16 +76,16 @@ func ParsePosition(s string, now time.Time) (Position, error) {
 	return Position{kind: atTime, at: at}, nil
 }
 
-// End is the end of what can be read.
+// End returns the position after the last readable record.
 func End() Position { return Position{kind: atEnd} }
 
-// Since is the first record whose timestamp is not before a time.
+// Since returns the position of the first record whose timestamp is at or after t.
 func Since(t time.Time) Position { return Position{kind: atTime, at: t} }
 
-// Time returns the time of a position that is one.
+// Time returns the timestamp of p and reports whether p is a time-based position.
 func (p Position) Time() (time.Time, bool) { return p.at, p.kind == atTime }
 
-// String is the position for messages.
+// String formats the position for messages.
 func (p Position) String() string {
 	switch p.kind {
 	case atStart:
@@ -101,8 +101,7 @@ func (p Position) String() string {
 	}
 }
 
-// ForGroup is the position as the client takes it for partitions of a group
-// without committed offsets.
+// ForGroup converts p to the start offset that a group consumer uses for partitions without a committed offset.
 func (p Position) ForGroup() kgo.Offset {
 	switch p.kind {
 	case atEnd:

@@ -18,39 +18,40 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Query says what to read. Offsets outside a log are moved to its nearer end.
+// Query describes the records to read. Offsets outside a log are clamped to its start or end.
 type Query struct {
-	// Topic is read in Partitions, or in all that it has or gets, from Cursor or else From.
+	// Topic is the topic to read. If Partitions is empty, all partitions are read, including those added later. Reading
+	// starts at Cursor if it is set, and at From otherwise.
 	Topic      string
 	Partitions []int32
 	From       Position
 	Cursor     Cursor
-	// Offsets, in place of the four above, are where to begin in partitions of any topics.
+	// Offsets, if set, replaces the four fields above with start offsets for partitions of any topics.
 	Offsets map[kafka.TopicPartition]int64
 
-	// Key, if not nil, leaves out records with other keys, and uses and fills the Index.
+	// Key, if not nil, selects only the records with this key.
 	Key []byte
-	// Uncommitted also reads open and aborted transactions.
+	// Uncommitted includes the records of open and aborted transactions.
 	Uncommitted bool
-	// Follow goes on beyond where the partitions ended at the beginning.
+	// Follow continues to read past the initial end offsets.
 	Follow bool
-	// Limit, if positive, ends the read after so many results.
+	// Limit, if positive, is the maximum number of results.
 	Limit int
-	// Render makes the result of a record, or nil to leave it out. The record's memory is valid only
-	// during the call, which comes from Next. The reader ends with an error when its record is due.
+	// Render converts a record to a result, or returns nil to skip the record. It is called from Next, and the record's
+	// memory is valid only during the call. If Render fails, Next returns the error in place of that record's result.
 	Render func(*kgo.Record) ([]byte, error)
 }
 
 const (
-	// queueSize is how many bytes of results a reader keeps to merge them. Beyond twice that,
-	// which takes large records or thousands of partitions, it gives them out of order.
+	// queueSize is the number of result bytes that a reader buffers for merging. Above twice this size, which takes
+	// large records or thousands of partitions, results are returned out of timestamp order.
 	queueSize = 512 << 10
-	// metadataAge is how soon a reader that follows sees new partitions.
+	// metadataAge is the interval at which a reader refreshes metadata and discovers new partitions.
 	metadataAge = 30 * time.Second
 )
 
-// Reader returns the results of a query: those of a partition in its order, those of different ones
-// by their timestamps. It is for one goroutine.
+// Reader returns the results of a query. Results are in offset order within a partition, and merged by timestamp across
+// partitions. A Reader is not safe for concurrent use.
 type Reader struct {
 	conn  *Conn
 	query Query
@@ -61,26 +62,27 @@ type Reader struct {
 	partitions []*partition
 	described  time.Time
 
-	// asked has the brokers that owe an answer.
-	asked    map[int32]bool
-	answers  chan answer
+	// inFlight holds the brokers with an outstanding fetch.
+	inFlight map[int32]bool
+	results  chan fetchResult
 	fetchers sync.WaitGroup
 	// notBefore is when the quota allows the next fetch.
 	notBefore time.Time
-	// largeTurn is not nil while this reader may have large records. wantsLarge names the broker that has some.
-	largeTurn  *fair.Lease
+	// largeLease is not nil while this reader may fetch large batches. wantsLarge holds the brokers that have such a
+	// batch.
+	largeLease *fair.Lease
 	wantsLarge map[int32]bool
 
-	queued, given int
-	scanned       int64
+	queued, returned int
+	scanned          int64
 }
 
-// partition is a reader's state of one.
+// partition is a reader's state for one partition.
 type partition struct {
 	id                  kafka.TopicPartition
 	topicID             [16]byte
 	leader, leaderEpoch int32
-	// next is the first offset that has not been looked at, and clock the timestamp before it.
+	// next is the first offset that has not been scanned, and clock is the timestamp of the last scanned record.
 	start, next, end, clock int64
 	queue                   []result
 	fetchSize               int32
@@ -95,7 +97,7 @@ type result struct {
 	err                 error
 }
 
-// position is the first offset whose result has not been given.
+// position returns the first offset whose result has not been returned to the caller.
 func (p *partition) position() int64 {
 	if len(p.queue) > 0 {
 		return p.queue[0].offset
@@ -103,14 +105,14 @@ func (p *partition) position() int64 {
 	return p.next
 }
 
-// Open finds where to begin. The reader lives until ctx ends, and the caller closes it. Errors are
-// a *fair.Error, ErrCursor, or of the cluster, often in a *PartitionError.
+// Open resolves the start offsets and returns a Reader that is valid until ctx is canceled. The caller must close it.
+// The error is a *fair.Error, ErrCursor, or a cluster error, which is often wrapped in a *PartitionError.
 func (c *Conn) Open(ctx context.Context, q Query) (*Reader, error) {
 	slot, err := c.browser.readers.TryAcquire(fair.FromContext(ctx), 1)
 	if err != nil {
 		return nil, err
 	}
-	r := &Reader{conn: c, query: q, asked: map[int32]bool{}, wantsLarge: map[int32]bool{}, answers: make(chan answer), notBefore: c.browser.pay(0)}
+	r := &Reader{conn: c, query: q, inFlight: map[int32]bool{}, wantsLarge: map[int32]bool{}, results: make(chan fetchResult), notBefore: c.browser.charge(0)}
 	r.slot = slot
 	r.ctx, r.stop = context.WithCancel(ctx)
 	if err := r.begin(); err != nil {
@@ -159,7 +161,7 @@ func (r *Reader) resolver() *Resolver {
 	return &Resolver{Client: r.conn.Client, Isolation: 1}
 }
 
-// describe learns the partitions and their leaders.
+// describe refreshes the reader's partitions and their leaders.
 func (r *Reader) describe() error {
 	topics := map[string]bool{}
 	for id := range r.query.Offsets {
@@ -185,8 +187,8 @@ func (r *Reader) describe() error {
 		if err := kerr.ErrorForCode(t.ErrorCode); err != nil {
 			return &PartitionError{kafka.TopicPartition{Topic: *t.Topic, Partition: -1}, err}
 		}
-		for _, told := range t.Partitions {
-			id := kafka.TopicPartition{Topic: *t.Topic, Partition: told.Partition}
+		for _, meta := range t.Partitions {
+			id := kafka.TopicPartition{Topic: *t.Topic, Partition: meta.Partition}
 			if !r.query.wants(id) {
 				continue
 			}
@@ -198,10 +200,10 @@ func (r *Reader) describe() error {
 			if p.topicID != t.TopicID {
 				return &PartitionError{id, kerr.UnknownTopicID}
 			}
-			if p.leaderEpoch != told.LeaderEpoch {
+			if p.leaderEpoch != meta.LeaderEpoch {
 				p.keys = keyRun{}
 			}
-			p.leader, p.leaderEpoch = told.Leader, told.LeaderEpoch
+			p.leader, p.leaderEpoch = meta.Leader, meta.LeaderEpoch
 		}
 	}
 	return nil
@@ -215,15 +217,15 @@ func (q *Query) wants(id kafka.TopicPartition) bool {
 	return len(q.Partitions) == 0 || slices.Contains(q.Partitions, id.Partition)
 }
 
-// Next returns the next result; io.EOF at the end or the limit. If none is ready it waits for one
-// answer of a broker, for about patience at most, and may then give nil.
-func (r *Reader) Next(patience time.Duration) ([]byte, error) {
-	if r.query.Limit > 0 && r.given >= r.query.Limit {
+// Next returns the next result, or io.EOF at the end of the data or at the limit. If no result is ready, it waits up to
+// about timeout for one fetch response, and may then return nil without an error.
+func (r *Reader) Next(timeout time.Duration) ([]byte, error) {
+	if r.query.Limit > 0 && r.returned >= r.query.Limit {
 		return nil, io.EOF
 	}
 	p := r.due()
 	if p == nil {
-		if err := r.advance(patience); err != nil {
+		if err := r.advance(timeout); err != nil {
 			return nil, err
 		}
 		if p = r.due(); p == nil {
@@ -235,11 +237,11 @@ func (r *Reader) Next(patience time.Duration) ([]byte, error) {
 		return nil, first.err
 	}
 	p.queue[0] = result{}
-	p.queue, r.queued, r.given = p.queue[1:], r.queued-len(first.rendered), r.given+1
+	p.queue, r.queued, r.returned = p.queue[1:], r.queued-len(first.rendered), r.returned+1
 	return first.rendered, nil
 }
 
-// Each calls fn with all results, until the end.
+// Each calls fn for every remaining result.
 func (r *Reader) Each(fn func([]byte) error) error {
 	for {
 		rendered, err := r.Next(time.Second)
@@ -254,7 +256,7 @@ func (r *Reader) Each(fn func([]byte) error) error {
 	}
 }
 
-// Ready returns the size of the result that Next would give without waiting.
+// Ready reports whether Next can return a result without waiting, and the size of that result.
 func (r *Reader) Ready() (size int, ok bool) {
 	if p := r.due(); p != nil {
 		return len(p.queue[0].rendered), true
@@ -262,7 +264,8 @@ func (r *Reader) Ready() (size int, ok bool) {
 	return 0, false
 }
 
-// due returns the partition with the oldest result, unless another may yet have an older one.
+// due returns the partition with the oldest queued result. It returns nil if another partition may still produce an
+// older one.
 func (r *Reader) due() *partition {
 	var oldest *partition
 	horizon := int64(math.MaxInt64)
@@ -280,7 +283,7 @@ func (r *Reader) due() *partition {
 	return oldest
 }
 
-// Offsets returns the first offset of each partition whose result has not been given.
+// Offsets returns, for each partition, the first offset whose result Next has not yet returned.
 func (r *Reader) Offsets() map[kafka.TopicPartition]int64 {
 	offsets := make(map[kafka.TopicPartition]int64, len(r.partitions))
 	for _, p := range r.partitions {
@@ -289,13 +292,13 @@ func (r *Reader) Offsets() map[kafka.TopicPartition]int64 {
 	return offsets
 }
 
-// Cursor is Offsets for a query of one topic.
+// Cursor returns the reader's offsets as a Cursor. It is valid only for a query of one topic.
 func (r *Reader) Cursor() Cursor { return newCursor(r.partitions) }
 
-// Scanned is how many records have been looked at; not those that the index has spared.
+// Scanned returns the number of records that the reader has examined.
 func (r *Reader) Scanned() int64 { return r.scanned }
 
-// Remaining is how many offsets lie between the cursor and the known ends.
+// Remaining returns the number of offsets between the reader's position and the known end offsets.
 func (r *Reader) Remaining() (n int64) {
 	for _, p := range r.partitions {
 		n += max(0, p.end-p.position())
@@ -303,7 +306,7 @@ func (r *Reader) Remaining() (n int64) {
 	return n
 }
 
-// Close ends the fetches and waits for them.
+// Close cancels the outstanding fetches and waits for them to finish.
 func (r *Reader) Close() {
 	r.stop()
 	r.fetchers.Wait()

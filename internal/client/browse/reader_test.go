@@ -40,7 +40,7 @@ func produce(t *testing.T, by *kgo.Client, records ...*kgo.Record) {
 	}
 }
 
-// read returns the values of the topic t without their padding, and the reader, closed.
+// read runs a query on topic "t". It returns the values without their padding, and the closed reader.
 func read(t *testing.T, c *Conn, q Query) (values []string, r *Reader) {
 	t.Helper()
 	q.Topic, q.Render = "t", func(r *kgo.Record) ([]byte, error) { return slices.Clone(r.Value), nil }
@@ -58,7 +58,7 @@ func read(t *testing.T, c *Conn, q Query) (values []string, r *Reader) {
 	return values, r
 }
 
-// numbered are records of 1,000 bytes in the order of their times, in partitions by chance.
+// numbered returns n records with 1,000-byte values, increasing timestamps and random partitions.
 func numbered(n int, partitions int32) (records []*kgo.Record, values []string) {
 	random, now := rand.New(rand.NewPCG(1, 2)), time.Now().Add(-time.Hour)
 	for i := range n {
@@ -70,7 +70,7 @@ func numbered(n int, partitions int32) (records []*kgo.Record, values []string) 
 	return records, values
 }
 
-func TestPagesAreMergedByTimeWithoutGapOrRepetition(t *testing.T) {
+func TestPagesAreMergedByTimeWithoutGapsOrDuplicates(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("t", 7))
 	c := connect(t, New(0), b.Addr())
 	records, want := numbered(5000, 7)
@@ -84,15 +84,15 @@ func TestPagesAreMergedByTimeWithoutGapOrRepetition(t *testing.T) {
 			got, q.Cursor, remaining = append(got, page...), r.Cursor(), r.Remaining()
 		}
 		if !slices.Equal(got, want) {
-			t.Errorf("pages of %d give %d records, not all in order", limit, len(got))
+			t.Errorf("page size %d: got %d records, want all records in order", limit, len(got))
 		}
 	}
 }
 
-func TestTransactionsAndLargeBatches(t *testing.T) {
+func TestReaderHandlesTransactionsAndLargeBatches(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
-	writer := b.Client(kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchMaxBytes(2*usualSize), kgo.ProducerBatchCompression(kgo.ZstdCompression()))
-	for _, value := range []string{"a", "B", "c" + strings.Repeat(" ", usualSize), "D", "open"} {
+	writer := b.Client(kgo.TransactionalID("x"), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchMaxBytes(2*normalSize), kgo.ProducerBatchCompression(kgo.ZstdCompression()))
+	for _, value := range []string{"a", "B", "c" + strings.Repeat(" ", normalSize), "D", "open"} {
 		if err := writer.BeginTransaction(); err != nil {
 			t.Fatal(err)
 		}
@@ -109,12 +109,12 @@ func TestTransactionsAndLargeBatches(t *testing.T) {
 		want  string
 	}{{Query{}, "[a c]"}, {Query{Uncommitted: true}, "[a B c D open]"}, {Query{Key: []byte("B")}, "[]"}, {Query{Key: []byte("B"), Uncommitted: true}, "[B]"}} {
 		if got, _ := read(t, c, test.query); fmt.Sprint(got) != test.want {
-			t.Errorf("%+v gives %v, want %s", test.query, got, test.want)
+			t.Errorf("%+v: got %v, want %s", test.query, got, test.want)
 		}
 	}
 }
 
-func TestOffsetsThatCompactionHasEmptiedArePassed(t *testing.T) {
+func TestScanSkipsOffsetsRemovedByCompaction(t *testing.T) {
 	builder := record.NewBuilder(record.NewOptions(10))
 	builder.AppendAt(12, 1, nil, nil)
 	builder.SetLastOffset(19)
@@ -173,7 +173,7 @@ func TestIndexNeverHidesAKey(t *testing.T) {
 	}
 }
 
-func TestCompareInOnePassAndInMany(t *testing.T) {
+func TestCompareWithSingleAndMultiplePasses(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("t", 3), moldautest.WithTopic("u", 1, "retention.ms=-1"))
 	c := connect(t, New(0), b.Addr())
 	left, _ := numbered(100, 3)
@@ -203,7 +203,7 @@ func TestQuotaAndReadersAreShared(t *testing.T) {
 	c := connect(t, New(1), b.Addr())
 	records, _ := numbered(1, 1)
 	produce(t, c.Client, records...)
-	read(t, c, Query{}) // That is the quota of a quarter of an hour.
+	read(t, c, Query{}) // This read uses up about 15 minutes of quota.
 	for i := range MaxReaders {
 		r, err := c.Open(t.Context(), Query{Topic: "t"})
 		if err != nil {

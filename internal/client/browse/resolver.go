@@ -15,26 +15,24 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// The timestamps that ListOffsets takes for the ends of a log.
+// These are the special ListOffsets timestamps for the end and the start of a log.
 const (
 	listEnd   = -1
 	listStart = -2
 )
 
-// leaderPatience bounds how long to wait for partitions whose leader is moving
-// or new.
-const leaderPatience = 15 * time.Second
+// leaderTimeout limits the wait for a partition whose leader is changing or not yet elected.
+const leaderTimeout = 15 * time.Second
 
 // Resolver turns positions into offsets.
 type Resolver struct {
 	Client    *kgo.Client
-	Isolation int8 // 0 reads uncommitted, 1 reads committed.
+	Isolation int8 // Isolation is 0 for read_uncommitted and 1 for read_committed.
 
-	starts, ends map[kafka.TopicPartition]int64 // Filled by the first need.
+	starts, ends map[kafka.TopicPartition]int64 // starts and ends are loaded on first use.
 }
 
-// Resolve returns the offset of a position in each of the partitions. It is within
-// the log: an offset outside is moved to the nearer end.
+// Resolve returns the offset of a position in each partition. Offsets outside a log are clamped to its start or end.
 func (r *Resolver) Resolve(ctx context.Context, p Position, partitions []kafka.TopicPartition) (map[kafka.TopicPartition]int64, error) {
 	if err := r.load(ctx, partitions); err != nil {
 		return nil, err
@@ -56,9 +54,9 @@ func (r *Resolver) Resolve(ctx context.Context, p Position, partitions []kafka.T
 		case atOffset:
 			offset = p.n
 		case beforeEnd:
-			offset = end - min(p.n, end) // No overflow: end is not negative.
+			offset = end - min(p.n, end) // The subtraction cannot overflow, because end is not negative.
 		case atTime:
-			if found := at[id]; found >= 0 { // -1: no record is as young.
+			if found := at[id]; found >= 0 { // The broker returns -1 if all records are older than the timestamp.
 				offset = found
 			}
 		}
@@ -67,8 +65,7 @@ func (r *Resolver) Resolve(ctx context.Context, p Position, partitions []kafka.T
 	return offsets, nil
 }
 
-// load learns where the logs start and end, once: every position is about the
-// same moment.
+// load fetches the start and end offsets once, so that all positions refer to the same snapshot.
 func (r *Resolver) load(ctx context.Context, partitions []kafka.TopicPartition) (err error) {
 	if r.starts != nil {
 		return nil
@@ -80,10 +77,10 @@ func (r *Resolver) load(ctx context.Context, partitions []kafka.TopicPartition) 
 	return err
 }
 
-// list asks the leaders for offsets, and again where a leader is only moving.
+// list sends ListOffsets requests to the leaders, and retries partitions with retriable errors.
 func (r *Resolver) list(ctx context.Context, timestamp int64, partitions []kafka.TopicPartition) (map[kafka.TopicPartition]int64, error) {
 	found := make(map[kafka.TopicPartition]int64, len(partitions))
-	deadline := time.Now().Add(leaderPatience)
+	deadline := time.Now().Add(leaderTimeout)
 	for wanted := partitions; ; {
 		again, err := r.listOnce(ctx, timestamp, wanted, found)
 		if err == nil {
@@ -92,16 +89,15 @@ func (r *Resolver) list(ctx context.Context, timestamp int64, partitions []kafka
 		if len(again) == 0 || time.Now().After(deadline) {
 			return nil, err
 		}
-		if err := pause.For(ctx, retryPause); err != nil {
+		if err := pause.For(ctx, retryBackoff); err != nil {
 			return nil, err
 		}
 		wanted = again
 	}
 }
 
-// listOnce asks once, adds the answers to found, and gives the partitions that
-// are worth another attempt with the error of the last of them. An error
-// without partitions is final.
+// listOnce sends one round of ListOffsets requests and adds the offsets to found. It returns the partitions to retry
+// and the last error. An error without partitions is fatal.
 func (r *Resolver) listOnce(ctx context.Context, timestamp int64, partitions []kafka.TopicPartition, found map[kafka.TopicPartition]int64) ([]kafka.TopicPartition, error) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.IsolationLevel = r.Isolation
@@ -153,7 +149,7 @@ func (r *Resolver) listOnce(ctx context.Context, timestamp int64, partitions []k
 	return again, last
 }
 
-// PartitionError is why a partition cannot be read; with a negative number, a whole topic.
+// PartitionError is an error in reading a partition. A negative partition number means the whole topic.
 type PartitionError struct {
 	kafka.TopicPartition
 	Err error
@@ -168,5 +164,5 @@ func (e *PartitionError) Error() string {
 
 func (e *PartitionError) Unwrap() error { return e.Err }
 
-// retryPause is the time before something is asked again.
-const retryPause = 100 * time.Millisecond
+// retryBackoff is the delay before a failed request is retried.
+const retryBackoff = 100 * time.Millisecond

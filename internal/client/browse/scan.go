@@ -13,18 +13,18 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// turn is how long a reader renders before others get the processor.
-const turn = 50 * time.Millisecond
+// timeSlice is how long a reader may render records before it yields the CPU to other readers.
+const timeSlice = 50 * time.Millisecond
 
-// scan is one turn of a reader at the records of an answer. It reads them in place; what it does
-// not get to is fetched again.
+// scan processes the records of one fetch response in place, for at most one time slice. Records that it does not reach
+// are fetched again.
 type scan struct {
 	*Reader
-	maxUnpacked int
-	// size is the bytes that were looked at, and share what the current partition may still queue.
+	maxDecompressed int
+	// size is the number of bytes scanned. share is the number of bytes that the current partition may still queue.
 	size, share int
-	began       time.Time
-	over        bool
+	started     time.Time
+	done        bool
 	record      kgo.Record
 }
 
@@ -36,32 +36,32 @@ func (s *scan) partition(p *partition, got *kmsg.FetchResponseTopicPartition) er
 	}
 	s.share = max(1, queueSize/len(s.partitions))
 	aborts := newAborts(got.AbortedTransactions)
-	for rest := got.RecordBatches; len(rest) >= record.PeekLen; {
-		if !s.goesOn(p) {
+	for remaining := got.RecordBatches; len(remaining) >= record.PeekLen; {
+		if !s.shouldContinue(p) {
 			return nil
 		}
-		head, err := record.Peek(rest)
-		if err == nil && head.Size > len(rest) {
-			break // A response may end anywhere.
+		head, err := record.Peek(remaining)
+		if err == nil && head.Size > len(remaining) {
+			break // A fetch response may end with a partial batch.
 		}
 		if err == nil && head.Magic == record.Magic {
-			err = s.batch(p, rest[:head.Size], &aborts)
+			err = s.batch(p, remaining[:head.Size], &aborts)
 		} else if err == nil {
-			err = s.messageSet(p, rest[:head.Size])
+			err = s.messageSet(p, remaining[:head.Size])
 		}
 		if err != nil {
 			return err
 		}
-		rest = rest[head.Size:]
+		remaining = remaining[head.Size:]
 	}
-	if len(got.RecordBatches) > 0 && s.goesOn(p) {
+	if len(got.RecordBatches) > 0 && s.shouldContinue(p) {
 		p.fetchSize = min(4*p.fetchSize, fetchSize)
 	}
 	return nil
 }
 
-func (s *scan) goesOn(p *partition) bool {
-	return !s.over && s.share > 0 && p.next < p.end && s.size < 8*usualSize
+func (s *scan) shouldContinue(p *partition) bool {
+	return !s.done && s.share > 0 && p.next < p.end && s.size < 8*normalSize
 }
 
 func (s *scan) batch(p *partition, data []byte, aborts *aborts) error {
@@ -69,8 +69,8 @@ func (s *scan) batch(p *partition, data []byte, aborts *aborts) error {
 	if err != nil || !batch.HasValidChecksum() {
 		return kerr.CorruptMessage
 	}
-	hidden := aborts.cover(batch) || batch.IsControl()
-	for r, err := range batch.Records(s.maxUnpacked) {
+	hidden := aborts.isAborted(batch) || batch.IsControl()
+	for r, err := range batch.Records(s.maxDecompressed) {
 		if err != nil {
 			return err
 		}
@@ -78,7 +78,7 @@ func (s *scan) batch(p *partition, data []byte, aborts *aborts) error {
 		if offset < p.next {
 			continue
 		}
-		if !s.goesOn(p) {
+		if !s.shouldContinue(p) {
 			return nil
 		}
 		if s.pass(p, offset, batch.Timestamp(&r), r.Key, len(r.Value)) && !hidden {
@@ -93,11 +93,11 @@ func (s *scan) batch(p *partition, data []byte, aborts *aborts) error {
 	return nil
 }
 
-// messageSet reads a message of the formats before Kafka 0.11.
+// messageSet scans a message in one of the formats before Kafka 0.11.
 func (s *scan) messageSet(p *partition, data []byte) error {
 	got, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Offset: p.next}, &kmsg.FetchResponseTopicPartition{RecordBatches: data}, kgo.DefaultDecompressor(), nil)
 	for _, r := range got.Records {
-		if !s.goesOn(p) {
+		if !s.shouldContinue(p) {
 			return nil
 		}
 		if s.pass(p, r.Offset, max(r.Timestamp.UnixMilli(), record.NoTimestamp), r.Key, len(r.Value)) {
@@ -108,10 +108,9 @@ func (s *scan) messageSet(p *partition, data []byte) error {
 	return got.Err
 }
 
-// pass moves over a record, and reports whether its key is wanted. Aborted records are in the index
-// too, which so holds for both levels of isolation.
+// pass advances past a record and reports whether the record matches the query's key.
 func (s *scan) pass(p *partition, offset, timestampMs int64, key []byte, valueSize int) bool {
-	const overhead = 8 // Of the smallest record.
+	const overhead = 8 // overhead is the size in bytes of an empty record.
 	s.passTo(p, offset+1)
 	if offset >= p.end {
 		return false
@@ -135,26 +134,26 @@ func (s *scan) passTo(p *partition, next int64) {
 	p.next = next
 }
 
-// render queues the result of the record that was passed last.
+// render renders the most recently scanned record and queues the result.
 func (s *scan) render(p *partition, r *kgo.Record) {
-	if s.began.IsZero() {
-		s.began = time.Now()
+	if s.started.IsZero() {
+		s.started = time.Now()
 	}
 	r.Topic, r.Partition, r.Offset, r.Timestamp = p.id.Topic, p.id.Partition, p.next-1, time.UnixMilli(p.clock)
 	if rendered, err := s.query.Render(r); rendered != nil || err != nil {
 		p.queue = append(p.queue, result{r.Offset, p.clock, rendered, err})
 		s.queued, s.share = s.queued+len(rendered), s.share-len(rendered)
-		if err != nil || len(p.queue) == s.query.Limit-s.given {
+		if err != nil || len(p.queue) == s.query.Limit-s.returned {
 			s.share = 0
 		}
 	}
-	s.over = s.queued >= 2*queueSize || time.Since(s.began) > turn
+	s.done = s.queued >= 2*queueSize || time.Since(s.started) > timeSlice
 }
 
-// aborts follows the aborted transactions of a response through its batches.
+// aborts tracks the aborted transactions while the batches of a response are scanned.
 type aborts struct {
 	ahead []kmsg.FetchResponseTopicPartitionAbortedTransaction
-	open  map[int64]bool // By producer id.
+	open  map[int64]bool // open holds the producer IDs whose current transaction is aborted.
 }
 
 func newAborts(all []kmsg.FetchResponseTopicPartitionAbortedTransaction) aborts {
@@ -164,8 +163,8 @@ func newAborts(all []kmsg.FetchResponseTopicPartitionAbortedTransaction) aborts 
 	return aborts{all, map[int64]bool{}}
 }
 
-// cover reports whether the next batch is of an aborted transaction.
-func (a *aborts) cover(b record.Batch) bool {
+// isAborted reports whether b belongs to an aborted transaction. It must be called for each batch in order.
+func (a *aborts) isAborted(b record.Batch) bool {
 	for ; len(a.ahead) > 0 && a.ahead[0].FirstOffset <= int64(b.LastOffset()); a.ahead = a.ahead[1:] {
 		a.open[a.ahead[0].ProducerID] = true
 	}

@@ -1,12 +1,12 @@
-// Package lag says why a consumer group is behind: one sentence, its evidence, and a hint.
+// Package lag explains why a consumer group is behind. Each finding has a one-sentence summary, evidence and a hint.
 //
-// Explain is a pure function of what the brokers have observed. A partition is behind if its oldest
-// uncommitted record has waited longer than a tolerance; how many records wait says little. Each such
-// partition goes to the first cause that accounts for it, so that an effect (no commits) is not told
-// beside its cause (an open transaction).
+// Explain is a pure function of the brokers' observations. A partition is behind if its oldest uncommitted record has
+// waited longer than a tolerance, because the number of waiting records alone means little. Each such partition is
+// attributed to the first matching cause, so that a symptom (no commits) is not reported next to its cause (an open
+// transaction).
 //
-// A broker sees fetches and commits, not what a client does in between. Fetches are tied to members
-// by client id and host; where several readers have the same, the one that fits the commits is taken.
+// A broker sees fetches and commits, but not what a client does in between. Fetches are matched to members by client ID
+// and host. If several readers match, the one that is consistent with the commits is chosen.
 package lag
 
 import (
@@ -19,52 +19,52 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// DefaultTolerance is a little more than the longest usual pause between commits, Kafka Streams' 30 s.
+// DefaultTolerance is slightly longer than the longest common commit interval, which is 30 s in Kafka Streams.
 const DefaultTolerance = 40 * time.Second
 
-// Group is all that is known of a group.
+// Group holds everything that is known about a group.
 type Group struct {
 	observed.Group
 	Name string
-	// Share says that it is a share group.
+	// Share is true for a share group.
 	Share bool
-	// Missing are topics that it wants, and that are not there.
+	// Missing lists the topics that the group needs but that do not exist.
 	Missing []string
-	// State is as ListGroups names it.
+	// State is the group state as reported by ListGroups.
 	State   string
 	Members []observed.Client
-	// Partitions are all those of the topics that it reads.
+	// Partitions lists all partitions of the topics that the group reads.
 	Partitions []*Partition
 }
 
-// Partition is what its leader has seen, with the readers of all replicas.
+// Partition holds the leader's observations of a partition, and the readers seen by all its replicas.
 type Partition struct {
 	observed.Partition
 	Topic string
 	Index int32
-	// Committed is negative if nothing is.
+	// Committed is the committed offset, or negative if there is none.
 	Committed int64
-	// Owner is the member that it is assigned to; nil if there is none.
+	// Owner is the member to which the partition is assigned, or nil.
 	Owner *observed.Client
-	// StoredLag is that of a share group by its coordinator, for want of a Queue; else nil.
+	// StoredLag is a share group's lag as reported by its coordinator. It is set only if Queue is nil.
 	StoredLag *int64
-	// Holder is the client behind Queue.Holder; zero if it is not known.
+	// Holder is the client of the member Queue.Holder, or the zero value if it is unknown.
 	Holder observed.Client
-	// Problem says why nothing is known of it; mostly empty.
+	// Problem explains why the partition could not be observed. It is normally empty.
 	Problem string
-	// Producer is the one whose transaction holds the last stable offset; TransactionalID is empty if
-	// its name is not known.
+	// Producer is the ID of the producer whose open transaction holds back the last stable offset. TransactionalID is
+	// empty if it is unknown.
 	Producer        int64
 	TransactionalID string
-	// Keys counts the keys among the newest Sampled records, if they have been looked at.
+	// Keys counts each key among the newest Sampled records, if the partition was sampled.
 	Keys    map[string]int
 	Sampled int
 }
 
-// Cause names a reason for lag, for programs.
+// Cause is a machine-readable reason for lag.
 type Cause string
 
-// The causes.
+// These are the causes of lag.
 const (
 	Retention       Cause = "retention"
 	Unavailable     Cause = "unavailable"
@@ -90,53 +90,53 @@ type Finding struct {
 	Sentence string   `json:"sentence"`
 	Evidence []string `json:"evidence"`
 	Hint     string   `json:"hint"`
-	// Command is for a shell, and goes with the hint; it may be empty.
+	// Command is an optional shell command that accompanies the hint.
 	Command string `json:"command,omitempty"`
-	// Topic, Partition and Offset are the first unread record of the partition that shows it best.
+	// Topic, Partition and Offset identify the first unread record of the most affected partition.
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	Offset    int64  `json:"offset"`
 }
 
-// Explanation is the answer for a group.
+// Explanation is the result of Explain for one group.
 type Explanation struct {
-	// Sentence is that of the first finding, or says that all is well.
+	// Sentence is the summary of the first finding, or states that the group keeps up.
 	Sentence string `json:"sentence"`
-	// Lag counts unread offsets; WaitedMs is for how long the oldest has been there.
+	// Lag is the number of unread offsets. WaitedMs is how long the oldest of them has waited, in milliseconds.
 	Lag      int64 `json:"lag"`
 	WaitedMs int64 `json:"waitedMs"`
-	// Findings are empty for a group that keeps up; the most pressing is the first.
+	// Findings are sorted by urgency. The list is empty if the group keeps up.
 	Findings []Finding `json:"findings"`
 }
 
-// inquiry is a group while it is explained.
-type inquiry struct {
+// analysis holds a group and the values that Explain derives from it.
+type analysis struct {
 	*Group
 	tolerance time.Duration
-	// rebalances and departures are the group's events of these kinds.
+	// rebalances holds the recent rebalance events, and departures holds the events in which a member left.
 	rebalances, departures []observed.Event
-	// settled is for how long the members have had their partitions.
+	// settled is how long the current assignment has been in effect.
 	settled time.Duration
-	// known are the members, and those that were.
+	// known holds the current and former members.
 	known  map[observed.Client]bool
 	topics map[string]traffic
 }
 
-// Explain says why a group is behind, if records have waited for longer than tolerance, or will
-// clearly do so.
+// Explain returns the reasons why a group is behind. It reports partitions whose records have waited longer than
+// tolerance, or clearly will.
 func Explain(g *Group, tolerance time.Duration) Explanation {
-	q := newInquiry(g, tolerance)
-	open := where(g.Partitions, func(p *Partition) bool { return p.lag() > 0 || p.Problem != "" })
+	q := newAnalysis(g, tolerance)
+	open := filter(g.Partitions, func(p *Partition) bool { return p.lag() > 0 || p.Problem != "" })
 	slices.SortStableFunc(open, func(a, b *Partition) int { return cmp.Compare(b.lag(), a.lag()) })
 	e := Explanation{Lag: total(open), WaitedMs: longestWait(open).Milliseconds(), Findings: []Finding{}}
-	tell := func(ps []*Partition, words func([]*Partition) Finding) {
+	report := func(ps []*Partition, describe func([]*Partition) Finding) {
 		if len(ps) > 0 {
-			f := words(ps)
+			f := describe(ps)
 			f.Topic, f.Partition, f.Offset = ps[0].Topic, ps[0].Index, ps[0].Unread
 			e.Findings = append(e.Findings, f)
 		}
 	}
-	tell(where(g.Partitions, q.endangered), q.retention) // A danger, beside whatever leads to it.
+	report(filter(g.Partitions, q.endangered), q.retention) // Report a retention risk in addition to the cause of the lag.
 	causes, verb := q.causes(), "commit"
 	if g.Share {
 		causes, verb = q.queueCauses(), "acknowledge"
@@ -144,26 +144,26 @@ func Explain(g *Group, tolerance time.Duration) Explanation {
 		causes, e.Findings = nil, append(e.Findings, q.notReady())
 	}
 	for _, c := range causes {
-		tell(where(open, c.holds), c.words)
-		open = slices.DeleteFunc(open, c.holds)
+		report(filter(open, c.matches), c.describe)
+		open = slices.DeleteFunc(open, c.matches)
 	}
 	switch {
 	case len(e.Findings) > 0:
 		e.Sentence = e.Findings[0].Sentence
 	case len(g.Partitions) == 0:
-		e.Sentence = "It has no partitions to read, and has committed nothing."
+		e.Sentence = "The group has no partitions to read and no committed offsets."
 	case e.Lag == 0:
-		e.Sentence = "It keeps up: there is nothing to read."
+		e.Sentence = "The group keeps up: there is nothing to read."
 	default:
-		e.Sentence = fmt.Sprintf("It keeps up: %s to %s, none older than %s.", human.Count(e.Lag, "record"), verb, span(longestWait(open)))
+		e.Sentence = fmt.Sprintf("The group keeps up: %s to %s, none older than %s.", human.Count(e.Lag, "record"), verb, formatDuration(longestWait(open)))
 	}
 	return e
 }
 
-func newInquiry(g *Group, tolerance time.Duration) *inquiry {
-	q := &inquiry{Group: g, tolerance: tolerance, settled: cmp.Or(g.InState, forever), known: map[observed.Client]bool{}, topics: map[string]traffic{}}
-	q.rebalances = where(g.Events, func(e observed.Event) bool { return e.Kind == observed.Rebalance && e.Ago < lately })
-	q.departures = where(g.Events, func(e observed.Event) bool { return e.Kind.Departure() })
+func newAnalysis(g *Group, tolerance time.Duration) *analysis {
+	q := &analysis{Group: g, tolerance: tolerance, settled: cmp.Or(g.InState, forever), known: map[observed.Client]bool{}, topics: map[string]traffic{}}
+	q.rebalances = filter(g.Events, func(e observed.Event) bool { return e.Kind == observed.Rebalance && e.Ago < recentWindow })
+	q.departures = filter(g.Events, func(e observed.Event) bool { return e.Kind.Departure() })
 	for _, m := range g.Members {
 		q.known[m] = true
 	}
@@ -177,6 +177,6 @@ func newInquiry(g *Group, tolerance time.Duration) *inquiry {
 	return q
 }
 
-func where[T any](all []T, holds func(T) bool) []T {
-	return slices.DeleteFunc(slices.Clone(all), func(v T) bool { return !holds(v) })
+func filter[T any](all []T, matches func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(all), func(v T) bool { return !matches(v) })
 }

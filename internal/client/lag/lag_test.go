@@ -15,7 +15,7 @@ func at(secondsAgo int, offset int64) observed.Mark {
 	return observed.Mark{Ago: time.Duration(secondsAgo) * time.Second, Offset: offset}
 }
 
-// stuck is a group whose member neither fetches nor commits since two minutes, at offset 100 of 220.
+// stuck returns a group whose only member has neither fetched nor committed for two minutes, at offset 100 of 220.
 func stuck() (*Group, *Partition) {
 	p := &Partition{Topic: "t", Committed: 100, Owner: &worker, Partition: observed.Partition{
 		HighWatermark: 220, LastStableOffset: 220, Unread: 100, UnreadAge: 2 * time.Minute, Growth: []observed.Mark{at(120, 100)},
@@ -44,63 +44,63 @@ func committing(g *Group, p *Partition, perMinute int64) {
 	g.Commits["t"][0], p.Readers[0].Last = []observed.Mark{at(61, 100-perMinute), at(1, 100)}, at(1, 110)
 }
 
-func TestCausesAreToldApart(t *testing.T) {
+func TestExplainIdentifiesCauseOfLag(t *testing.T) {
 	for _, c := range []struct {
-		name   string
-		change func(*Group, *Partition)
-		says   string
-		want   []Cause
+		name     string
+		change   func(*Group, *Partition)
+		sentence string
+		want     []Cause
 	}{
-		{"neither fetches nor commits", func(*Group, *Partition) {}, "worker at 10.0.0.1 has been busy with the records from offset 100 of t-0 for 2m.", []Cause{BusyMember}},
-		{"another group's client of the same name reads on", func(_ *Group, p *Partition) {
+		{"member neither fetches nor commits", func(*Group, *Partition) {}, "worker at 10.0.0.1 has been busy with the records from offset 100 of t-0 for 2m.", []Cause{BusyMember}},
+		{"client of another group has the same ID", func(_ *Group, p *Partition) {
 			p.Readers = append(p.Readers, observed.Reader{Client: worker, Start: at(3600, 0), Last: at(0, 220)})
 		}, "busy", []Cause{BusyMember}},
-		{"it reads on over a new connection", func(_ *Group, p *Partition) {
+		{"member continues on a new connection", func(_ *Group, p *Partition) {
 			p.Readers = append(p.Readers, observed.Reader{Client: worker, Start: at(118, 101), Last: at(0, 220)})
 		}, "nothing new for 2m", []Cause{NoCommits}},
-		{"it never fetched", func(_ *Group, p *Partition) { p.Readers = nil }, "does not fetch", []Cause{BusyMember}},
-		{"it is lost in a crowd", func(_ *Group, p *Partition) { p.Readers, p.Crowded = nil, true }, "not yet seen enough", []Cause{Unknown}},
-		{"only markers are left", func(_ *Group, p *Partition) { p.Unread = 220 }, "nothing to read", nil},
+		{"member never fetched", func(_ *Group, p *Partition) { p.Readers = nil }, "does not fetch", []Cause{BusyMember}},
+		{"too many readers to track", func(_ *Group, p *Partition) { p.Readers, p.Crowded = nil, true }, "not yet seen enough", []Cause{Unknown}},
+		{"only transaction markers remain", func(_ *Group, p *Partition) { p.Unread = 220 }, "nothing to read", nil},
 		{"new records have old timestamps", func(_ *Group, p *Partition) { p.Growth = []observed.Mark{at(5, 100)} }, "none older than 5s", nil},
 		{"old records have no timestamps", func(_ *Group, p *Partition) { p.UnreadAge, p.Growth = 0, []observed.Mark{at(90, 130)} }, "busy", []Cause{BusyMember}},
-		{"it crashes at a record", func(g *Group, p *Partition) { restarted(g, p, observed.SessionEnded) }, "Record 100 of t-0", []Cause{PoisonRecord}},
-		{"it crashes before it gets to its other partition", func(g *Group, p *Partition) {
+		{"member crashes at a record", func(g *Group, p *Partition) { restarted(g, p, observed.SessionEnded) }, "Record 100 of t-0", []Cause{PoisonRecord}},
+		{"member crashes before reading its other partition", func(g *Group, p *Partition) {
 			restarted(g, p, observed.Left)
 			g.Partitions = append(g.Partitions, &Partition{Partition: p.Partition, Topic: "t", Index: 1, Committed: 100})
 		}, "each time: 100 of t-0, or 100 of t-1,", []Cause{PoisonRecord}},
-		{"it seeks back to a record", func(_ *Group, p *Partition) {
+		{"member seeks back to a record", func(_ *Group, p *Partition) {
 			p.Readers[0] = observed.Reader{Client: worker, Start: at(1, 100), Starts: 9, Last: at(1, 220)}
 		}, "Record 100 of t-0", []Cause{PoisonRecord}},
-		{"it is thrown out for being slow", func(g *Group, p *Partition) { restarted(g, p, observed.TooLate) }, "5 times in 1m40s", []Cause{Rebalances}},
-		{"a deployment is over", func(g *Group, _ *Partition) { rebalanced(g, observed.Left, 800, 300, 290, 280, 270) }, "busy", []Cause{BusyMember}},
+		{"member is removed for slow polling", func(g *Group, p *Partition) { restarted(g, p, observed.TooLate) }, "5 times in 1m40s", []Cause{Rebalances}},
+		{"rebalances ended after a deployment", func(g *Group, _ *Partition) { rebalanced(g, observed.Left, 800, 300, 290, 280, 270) }, "busy", []Cause{BusyMember}},
 		{"one rebalance does not end", func(g *Group, _ *Partition) { g.State = "PreparingRebalance" }, "waiting for a member for 1h", []Cause{Rebalances}},
 		{"there are no members", func(g *Group, p *Partition) {
 			g.State, g.Members, p.Owner = "Empty", nil, nil
 			rebalanced(g, observed.SessionEnded, 70)
 		}, "for 1m10s, since the last member, worker at 10.0.0.1, sent no heartbeat", []Cause{NobodyReads}},
-		{"it reads without being a member", func(g *Group, p *Partition) {
+		{"client reads without membership", func(g *Group, p *Partition) {
 			g.State, g.Members, p.Owner, p.UnreadAge = "Empty", nil, nil, time.Second
 			committing(g, p, 60)
 		}, "keeps up", nil},
-		{"the topic is no longer subscribed", func(_ *Group, p *Partition) { p.Owner = nil }, "Nobody reads t-0", []Cause{NobodyReads}},
+		{"the topic is no longer subscribed", func(_ *Group, p *Partition) { p.Owner = nil }, "No member reads t-0", []Cause{NobodyReads}},
 		{"a transaction is open", func(_ *Group, p *Partition) {
 			p.LastStableOffset, p.Producer, p.Readers[0].ReadCommitted = 100, 7, true
 		}, "of producer 7", []Cause{OpenTransaction}},
-		{"a transaction is nothing to read_uncommitted", func(_ *Group, p *Partition) { p.LastStableOffset = 100 }, "busy", []Cause{BusyMember}},
-		{"it waits out a quota", func(_ *Group, p *Partition) {
+		{"open transaction does not block read_uncommitted", func(_ *Group, p *Partition) { p.LastStableOffset = 100 }, "busy", []Cause{BusyMember}},
+		{"member is throttled", func(_ *Group, p *Partition) {
 			p.Readers[0].Throttle, p.Readers[0].ThrottledAgo = 3*time.Minute, 2*time.Minute
 		}, "quota", []Cause{Quota}},
-		{"it is slower than producers", func(g *Group, p *Partition) { committing(g, p, 30) }, "with 1 member it reads 0.5 records/s", []Cause{TooFewMembers}},
-		{"its other partition is idle", func(g *Group, p *Partition) {
+		{"member is slower than producers", func(g *Group, p *Partition) { committing(g, p, 30) }, "with 1 member it reads 0.5 records/s", []Cause{TooFewMembers}},
+		{"other partition is idle", func(g *Group, p *Partition) {
 			committing(g, p, 30)
 			g.Partitions, p.Keys, p.Sampled = append(g.Partitions, &Partition{Topic: "t", Index: 1}), map[string]int{"eu": 6, "us": 4}, 10
 		}, `gets 100 % of the records of t; key "eu" alone 60 %.`, []Cause{Skew}},
-		{"it is faster than producers", func(g *Group, p *Partition) { committing(g, p, 90) }, "done in about 4m", []Cause{CatchingUp}},
-		{"time runs out", func(_ *Group, p *Partition) { p.Retention.Time = 150 * time.Second }, "in 30s", []Cause{Retention, BusyMember}},
-		{"room runs out", func(_ *Group, p *Partition) { p.Retention.Bytes, p.Retention.SizeBytes = 130, 220 }, "retention.bytes", []Cause{Retention, BusyMember}},
-		{"it was overtaken", func(_ *Group, p *Partition) { p.LogStartOffset, p.Unread = 220, 220 }, "120 records of t-0 were deleted", []Cause{Retention}},
+		{"member is faster than producers", func(g *Group, p *Partition) { committing(g, p, 90) }, "done in about 4m", []Cause{CatchingUp}},
+		{"retention.ms is nearly reached", func(_ *Group, p *Partition) { p.Retention.Time = 150 * time.Second }, "in 30s", []Cause{Retention, BusyMember}},
+		{"retention.bytes is nearly reached", func(_ *Group, p *Partition) { p.Retention.Bytes, p.Retention.SizeBytes = 130, 220 }, "retention.bytes", []Cause{Retention, BusyMember}},
+		{"retention deleted unread records", func(_ *Group, p *Partition) { p.LogStartOffset, p.Unread = 220, 220 }, "120 records of t-0 were deleted", []Cause{Retention}},
 		{"there is no leader", func(_ *Group, p *Partition) { *p = Partition{Topic: "t", Problem: "none"} }, "No leader", []Cause{Unavailable}},
-		{"its name steers terminals", func(_ *Group, p *Partition) { p.Owner = &observed.Client{ID: "\x1b[2J"} }, `"\x1b[2J"`, []Cause{BusyMember}},
+		{"client ID contains control characters", func(_ *Group, p *Partition) { p.Owner = &observed.Client{ID: "\x1b[2J"} }, `"\x1b[2J"`, []Cause{BusyMember}},
 	} {
 		g, p := stuck()
 		c.change(g, p)
@@ -111,8 +111,8 @@ func TestCausesAreToldApart(t *testing.T) {
 				t.Errorf("%s: evidence or hint is missing: %+v", c.name, f)
 			}
 		}
-		if !slices.Equal(got, c.want) || !strings.Contains(e.Sentence, c.says) {
-			t.Errorf("%s: %v, %q; want %v, %q", c.name, got, e.Sentence, c.want, c.says)
+		if !slices.Equal(got, c.want) || !strings.Contains(e.Sentence, c.sentence) {
+			t.Errorf("%s: %v, %q; want %v, %q", c.name, got, e.Sentence, c.want, c.sentence)
 		}
 	}
 }

@@ -8,13 +8,13 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// traffic is that of a topic.
+// traffic holds a topic's partition count and its produce rate in records per second.
 type traffic struct {
 	partitions int
 	inflow     float64
 }
 
-// String names the partition as Kafka does.
+// String returns the partition's name in Kafka's topic-partition form.
 func (p *Partition) String() string { return fmt.Sprintf("%s-%d", p.Topic, p.Index) }
 
 func (p *Partition) lag() int64 {
@@ -25,10 +25,11 @@ func (p *Partition) lag() int64 {
 	return min(unread, *cmp.Or(p.StoredLag, &unread))
 }
 
-// position is where a member would begin.
+// position returns the offset at which a new member would start to read.
 func (p *Partition) position() int64 { return max(p.Committed, p.LogStartOffset) }
 
-// lost counts the offsets that were deleted unread. A single one is mostly a transaction's marker.
+// lost returns the number of offsets that were deleted before they were committed. A single offset is ignored, because
+// it is usually a transaction marker.
 func (p *Partition) lost() int64 {
 	if n := p.LogStartOffset - p.Committed; p.Committed >= 0 && n > 1 {
 		return n
@@ -36,8 +37,8 @@ func (p *Partition) lost() int64 {
 	return 0
 }
 
-// waited is for how long the first unread record has been there. Producers may give it any
-// timestamp, so what the broker has seen of the high watermark goes first.
+// waited returns how long the first unread record has been in the log. Producers can set any timestamp, so the observed
+// history of the high watermark takes precedence.
 func (p *Partition) waited() time.Duration {
 	if p.lag() == 0 {
 		return 0
@@ -53,25 +54,25 @@ func (p *Partition) waited() time.Duration {
 	return waited
 }
 
-// blocks reports whether a reader has all that an open transaction lets it have.
+// blocks reports whether an open transaction prevents r from reading further.
 func (p *Partition) blocks(r observed.Reader) bool {
 	return r.ReadCommitted && p.LastStableOffset < p.HighWatermark && r.Last.Offset >= p.LastStableOffset
 }
 
 func (p *Partition) expiresByTime() bool {
-	return p.Retention.Time > 0 && float64(p.UnreadAge) > nearlyAll*float64(p.Retention.Time)
+	return p.Retention.Time > 0 && float64(p.UnreadAge) > retentionWarnRatio*float64(p.Retention.Time)
 }
 
 func (p *Partition) expiresBySize() bool {
-	return p.Retention.Bytes > 0 && p.unreadBytes() > nearlyAll*float64(p.Retention.Bytes)
+	return p.Retention.Bytes > 0 && p.unreadBytes() > retentionWarnRatio*float64(p.Retention.Bytes)
 }
 
-// unreadBytes takes all records to be of one size.
+// unreadBytes estimates the size of the unread records by assuming that all records have the same size.
 func (p *Partition) unreadBytes() float64 {
 	return float64(p.Retention.SizeBytes) * float64(p.lag()) / float64(max(1, p.HighWatermark-p.LogStartOffset))
 }
 
-// inflow is in records a second, over the last minutes.
+// inflow returns the produce rate over the last few minutes, in records per second.
 func (p *Partition) inflow() float64 {
 	if len(p.Growth) == 0 {
 		return 0
@@ -85,9 +86,9 @@ func (p *Partition) inflow() float64 {
 	return rate(from, observed.Mark{Offset: p.HighWatermark})
 }
 
-// outflow is what the present members commit, in records a second; 0 if that is not known.
-func (q *inquiry) outflow(p *Partition) float64 {
-	marks := where(q.Commits[p.Topic][p.Index], func(m observed.Mark) bool { return m.Ago <= q.settled })
+// outflow returns the commit rate of the current members in records per second, or 0 if it is unknown.
+func (q *analysis) outflow(p *Partition) float64 {
+	marks := filter(q.Commits[p.Topic][p.Index], func(m observed.Mark) bool { return m.Ago <= q.settled })
 	if len(marks) == 0 || q.stalled(p) {
 		return 0
 	}
@@ -101,23 +102,23 @@ func rate(from, to observed.Mark) float64 {
 	return float64(max(0, to.Offset-from.Offset)) / (from.Ago - to.Ago).Seconds()
 }
 
-// share is the partition's part, from 0 to 1, of what comes into its topic.
-func (q *inquiry) share(p *Partition) float64 {
+// share returns the fraction of the topic's incoming records that go to p.
+func (q *analysis) share(p *Partition) float64 {
 	if all := q.topics[p.Topic].inflow; all > 0 {
 		return p.inflow() / all
 	}
 	return 0
 }
 
-// sinceCommit is for how long the committed offset has stood still.
-func (q *inquiry) sinceCommit(p *Partition) time.Duration {
+// sinceCommit returns the time since the committed offset last changed.
+func (q *analysis) sinceCommit(p *Partition) time.Duration {
 	if marks := q.Commits[p.Topic][p.Index]; len(marks) > 0 {
 		return marks[len(marks)-1].Ago
 	}
 	return forever
 }
 
-func (q *inquiry) flows(ps []*Partition) (in, out float64) {
+func (q *analysis) flows(ps []*Partition) (in, out float64) {
 	for _, p := range ps {
 		in, out = in+p.inflow(), out+q.outflow(p)
 	}

@@ -8,13 +8,13 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 )
 
-// queueCauses are those of a share group. Its leaders know of each record who has it, so that
-// nothing need be guessed from fetches and commits.
-func (q *inquiry) queueCauses() []cause {
+// queueCauses returns the causes for a share group in order of precedence. Partition leaders know which member holds
+// each record, so nothing has to be inferred from fetches and commits.
+func (q *analysis) queueCauses() []cause {
 	return []cause{
 		{func(p *Partition) bool { return p.Problem != "" }, q.unavailable},
 		{func(p *Partition) bool { return p.Owner == nil && !q.subscribes(p.Topic) }, q.nobodyReads},
-		{q.behind(func(p *Partition) bool { return p.Owner == nil }), q.unknown}, // It is about to be assigned.
+		{q.behind(func(p *Partition) bool { return p.Owner == nil }), q.unknown}, // A member subscribes to the topic, so the partition is about to be assigned.
 		{q.behind(func(p *Partition) bool { return p.redelivers() && p.Queue.Expired > p.Queue.Released }), q.locksExpire},
 		{q.behind((*Partition).redelivers), q.released},
 		{q.behind(q.held), q.heldRecord},
@@ -29,20 +29,20 @@ func (q *inquiry) queueCauses() []cause {
 	}
 }
 
-func (q *inquiry) subscribes(topic string) bool {
+func (q *analysis) subscribes(topic string) bool {
 	return len(q.Members) > 0 && slices.Contains(q.Topics, topic)
 }
 
-// redelivers reports whether the oldest record has come back, or most do: then the oldest may just
-// have been given up.
+// redelivers reports whether the oldest record, or most records, are being redelivered. The second test is needed
+// because the oldest record may just have reached the delivery limit.
 func (p *Partition) redelivers() bool {
 	s := p.Queue
 	return s != nil && (s.Deliveries > 1 || s.Expired+s.Released > s.Accepted+s.Rejected)
 }
 
-// held reports whether a member has the oldest record, while nothing is acknowledged, or nearly all
-// that came after it has been.
-func (q *inquiry) held(p *Partition) bool {
+// held reports whether a member holds the oldest record while either nothing is being acknowledged or nearly all later
+// records have been acknowledged.
+func (q *analysis) held(p *Partition) bool {
 	if p.Queue == nil {
 		return false
 	}
@@ -50,58 +50,58 @@ func (q *inquiry) held(p *Partition) bool {
 	return p.Queue.Holder != "" && (p.Queue.AcknowledgedAgo > q.tolerance || done > 10*p.Queue.Acquired)
 }
 
-func (q *inquiry) noFetches(ps []*Partition) Finding {
+func (q *analysis) noFetches(ps []*Partition) Finding {
 	return Finding{
-		Cause: BusyMember, Sentence: fmt.Sprintf("%s has %s, but does not fetch from it.", q.who(ps[0]), ps[0]),
+		Cause: BusyMember, Sentence: fmt.Sprintf("%s is assigned %s but does not fetch from it.", q.consumerName(ps[0]), ps[0]),
 		Evidence: append(each(ps, deliveries), waiting(ps)),
-		Hint:     "Look at what the member waits for (a thread dump). It must also be allowed to read the topic, and reach its leader.",
+		Hint:     "Take a thread dump to see what the member is waiting for. Check that it has permission to read the topic and can reach the leader.",
 	}
 }
 
-func (q *inquiry) locksExpire(ps []*Partition) Finding {
+func (q *analysis) locksExpire(ps []*Partition) Finding {
 	return Finding{
-		Cause: LocksExpire, Sentence: fmt.Sprintf("Locks on records of %s run out before they are acknowledged, so that the work is done again.", names(ps)),
+		Cause: LocksExpire, Sentence: fmt.Sprintf("Locks on records of %s expire before the records are acknowledged, so they are processed again.", names(ps)),
 		Evidence: append(each(ps, deliveries), waiting(ps)),
-		Hint:     "Take fewer at a time (max.poll.records with share.acquire.mode=record_limit), renew the locks, or give them more time.",
+		Hint:     "Fetch fewer records at a time (max.poll.records with share.acquire.mode=record_limit), renew the locks, or increase the lock duration.",
 		Command:  "moldau configs describe group " + human.ShellQuote(q.Name) + " share.record.lock.duration.ms",
 	}
 }
 
-func (q *inquiry) released(ps []*Partition) Finding {
-	p, sentence := ps[0], fmt.Sprintf("Members give most records of %s back.", names(ps))
+func (q *analysis) released(ps []*Partition) Finding {
+	p, sentence := ps[0], fmt.Sprintf("Members release most records of %s.", names(ps))
 	if p.Queue.Deliveries > 1 {
-		sentence = fmt.Sprintf("Members give record %d of %s back: it has been delivered %d times.", p.Queue.StartOffset, p, p.Queue.Deliveries)
+		sentence = fmt.Sprintf("Members release record %d of %s: it has been delivered %d times.", p.Queue.StartOffset, p, p.Queue.Deliveries)
 	}
 	return Finding{
 		Cause: Released, Sentence: sentence,
 		Evidence: append(each(ps, deliveries), latest(q.departures)...),
-		Hint:     "Look at the record and at the members' logs. Reject what cannot succeed; by itself it is given up at share.delivery.count.limit.",
+		Hint:     "Check the record and the members' logs. Reject records that cannot be processed. Otherwise they are redelivered until share.delivery.count.limit.",
 		Command:  fmt.Sprintf("moldau consume %s -p %d --from %d -n 1 -o full", p.Topic, p.Index, p.Queue.StartOffset),
 	}
 }
 
-func (q *inquiry) heldRecord(ps []*Partition) Finding {
+func (q *analysis) heldRecord(ps []*Partition) Finding {
 	p := ps[0]
 	f := Finding{
 		Cause: BusyMember, Sentence: fmt.Sprintf("%s holds record %d of %s, and does not acknowledge it.", name(cmp.Or(p.Holder, *p.Owner)), p.Queue.StartOffset, p),
 		Evidence: append(each(ps, deliveries), waiting(ps)),
-		Hint:     "Look at what the member waits for (a thread dump). Another gets the record when the lock runs out, unless it is renewed.",
+		Hint:     "Take a thread dump to see what the member is waiting for. Another member gets the record when the lock expires, unless it is renewed.",
 	}
 	if p.full() {
-		f.Hint += " Until then nobody gets new ones: raise share.partition.max.record.locks of the group."
+		f.Hint += " Until then no member gets new records: raise the group's share.partition.max.record.locks."
 	}
 	return f
 }
 
-func (q *inquiry) backlog(ps []*Partition) Finding {
+func (q *analysis) backlog(ps []*Partition) Finding {
 	f := Finding{
 		Cause:    TooFewMembers,
-		Sentence: fmt.Sprintf("With %s it works on records that have waited for %s.", human.Count(len(q.Members), "member"), span(longestWait(ps))),
+		Sentence: fmt.Sprintf("With %s, the group is processing records that have waited for %s.", human.Count(len(q.Members), "member"), formatDuration(longestWait(ps))),
 		Evidence: append(each(ps, deliveries), waiting(ps)),
-		Hint:     "If that time does not shrink, add members: a share group may have more of them than there are partitions.",
+		Hint:     "If that time does not decrease, add members. A share group can have more members than partitions.",
 	}
 	if ps[0].full() {
-		f.Hint += " Raise share.partition.max.record.locks of the group first, or they get nothing."
+		f.Hint += " Raise the group's share.partition.max.record.locks first, or the new members get no records."
 	}
 	return f
 }
@@ -114,5 +114,5 @@ func deliveries(p *Partition) string {
 		return fmt.Sprintf("the start offset is %d; no member fetches from its leader", p.Committed)
 	}
 	return fmt.Sprintf("from offset %d, %d of at most %d are in flight and %d with members; in %s: %d accepted, %d released, %d rejected, %d timed out",
-		s.StartOffset, s.EndOffset-s.StartOffset, s.MaxInFlight, s.Acquired, span(s.Age), s.Accepted, s.Released, s.Rejected, s.Expired)
+		s.StartOffset, s.EndOffset-s.StartOffset, s.MaxInFlight, s.Acquired, formatDuration(s.Age), s.Accepted, s.Released, s.Rejected, s.Expired)
 }

@@ -8,24 +8,24 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-func TestWhyAShareGroupLags(t *testing.T) {
+func TestExplainShareGroupLag(t *testing.T) {
 	for sentence, change := range map[string]func(*Group, *Partition){
-		"With 1 member it works on":              func(*Group, *Partition) {},
-		"It keeps up: 90 records to acknowledge": func(_ *Group, p *Partition) { p.UnreadAge = time.Second },
-		"It keeps up: there is nothing":          func(_ *Group, p *Partition) { p.Queue.Lag = 0 },
-		"Nobody reads":                           func(g *Group, p *Partition) { g.Members, p.Owner, p.Queue = nil, nil, nil },
-		"w at h has jobs-0, but":                 func(_ *Group, p *Partition) { p.Queue = nil },
-		"w at h has jobs-0":                      func(_ *Group, p *Partition) { p.Queue.FetchedAgo = time.Hour },
-		"Locks on records of jobs-0":             func(_ *Group, p *Partition) { p.Queue.Deliveries, p.Queue.Expired = 2, 5 },
-		"Members give record 10":                 func(_ *Group, p *Partition) { p.Queue.Deliveries, p.Queue.Released = 3, 2 },
-		"Members give most":                      func(_ *Group, p *Partition) { p.Queue.Released = 80 },
-		"w at h holds record 10":                 func(_ *Group, p *Partition) { p.Queue.Holder, p.Queue.AcknowledgedAgo = "m", time.Hour },
+		"With 1 member, the group is processing":        func(*Group, *Partition) {},
+		"The group keeps up: 90 records to acknowledge": func(_ *Group, p *Partition) { p.UnreadAge = time.Second },
+		"The group keeps up: there is nothing":          func(_ *Group, p *Partition) { p.Queue.Lag = 0 },
+		"No consumer is reading":                        func(g *Group, p *Partition) { g.Members, p.Owner, p.Queue = nil, nil, nil },
+		"w at h is assigned jobs-0 but":                 func(_ *Group, p *Partition) { p.Queue = nil },
+		"w at h is assigned jobs-0":                     func(_ *Group, p *Partition) { p.Queue.FetchedAgo = time.Hour },
+		"Locks on records of jobs-0":                    func(_ *Group, p *Partition) { p.Queue.Deliveries, p.Queue.Expired = 2, 5 },
+		"Members release record 10":                     func(_ *Group, p *Partition) { p.Queue.Deliveries, p.Queue.Released = 3, 2 },
+		"Members release most":                          func(_ *Group, p *Partition) { p.Queue.Released = 80 },
+		"w at h holds record 10":                        func(_ *Group, p *Partition) { p.Queue.Holder, p.Queue.AcknowledgedAgo = "m", time.Hour },
 		"x at h holds record 10": func(_ *Group, p *Partition) {
 			p.Queue.Holder, p.Holder, p.Queue.Acquired, p.Queue.Lag = "m", observed.NewClient("x", "h"), 1, 1
 		},
-		"An open transaction": func(_ *Group, p *Partition) { p.LastStableOffset, p.UnstableAge = 10, time.Hour },
-		"It is behind in":     func(g *Group, p *Partition) { g.Topics, p.Owner, p.Queue = []string{"jobs"}, nil, nil }, // It has just joined.
-		"It is behind":        func(_ *Group, p *Partition) { p.Queue.Accepted = 0 },
+		"An open transaction":    func(_ *Group, p *Partition) { p.LastStableOffset, p.UnstableAge = 10, time.Hour },
+		"The group is behind in": func(g *Group, p *Partition) { g.Topics, p.Owner, p.Queue = []string{"jobs"}, nil, nil }, // The member has just joined and has no assignment yet.
+		"The group is behind":    func(_ *Group, p *Partition) { p.Queue.Accepted = 0 },
 	} {
 		member := observed.NewClient("w", "h")
 		p := &Partition{Topic: "jobs", Committed: 10, Owner: &member, Partition: observed.Partition{
@@ -40,7 +40,7 @@ func TestWhyAShareGroupLags(t *testing.T) {
 	}
 }
 
-func TestStatesOfTheNewerGroupsAreUnderstood(t *testing.T) {
+func TestExplainHandlesConsumerAndStreamsGroupStates(t *testing.T) {
 	for state, cause := range map[string]Cause{"Reconciling": Rebalances, "Assigning": Rebalances, "NotReady": NotReady} {
 		g := &Group{State: state, Group: observed.Group{InState: time.Hour}, Members: make([]observed.Client, 1), Partitions: []*Partition{
 			{Partition: observed.Partition{HighWatermark: 5, UnreadAge: time.Hour}},

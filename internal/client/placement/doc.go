@@ -1,12 +1,14 @@
-// Package placement works out on which brokers replicas should be. Move empties brokers and
-// changes how many replicas partitions have; Balance spreads replicas and leaders. Both are
-// functions of what is there, and change nothing: their result is a list of Changes, for
+// Package placement computes replica assignments. Move drains brokers and changes the replication factor, and Balance
+// spreads replicas and leaders evenly. Both are pure functions that return a list of changes for
 // AlterPartitionReassignments.
 //
-// What always holds: a partition has no broker twice, and as many replicas as before unless
-// asked otherwise; no change puts two of its replicas into one rack that were apart; as few
-// replicas move as the aim allows; the same cluster gives the same plan. Replicas count, not
-// their sizes.
+// Every plan has these properties:
 //
-// In Apache Kafka: the plans of ReassignPartitionsCommand --generate, which move everything.
+//   - No partition has two replicas on one broker, and its replication factor changes only on request.
+//   - Replicas that were in different racks stay in different racks, if a suitable broker exists.
+//   - As few replicas as possible are moved.
+//   - The same input produces the same plan.
+//
+// Load is measured by the number of replicas, not by their size. The counterpart in Apache Kafka is
+// ReassignPartitionsCommand --generate, which reassigns all replicas.
 package placement

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// spreadLeaders evens out the preferred leaders of each topic, and then of all together. It
-// only reorders replicas, which moves no data.
+// spreadLeaders balances the preferred leaders within each topic, and then across all topics. It only reorders
+// replicas, which moves no data.
 func (p *plan) spreadLeaders() {
 	all, ofTopic := load{}, map[string]load{}
 	byTopic := map[string][]int{}
@@ -47,33 +47,34 @@ func (p *plan) spreadLeaders() {
 	}
 }
 
-// handover is a partition whose leader may become another of its replicas.
-type handover struct {
+// leaderMove is a possible transfer of a partition's preferred leadership away from the broker from.
+type leaderMove struct {
 	partition int
 	from      int32
 }
 
-// shiftLeader takes one leader from a broker and gives one to another that has at least two
-// fewer. The two may have no partition in common: then those between them hand one on each.
-func (p *plan) shiftLeader(partitions []int, of load, may func(i int, to int32) bool, lead func(i int, to int32)) bool {
-	led := map[int32][]int{} // By their leader.
+// shiftLeader moves one leadership from a broker to another that leads at least two fewer partitions, and reports
+// whether it found such a move. If the two brokers share no partition, a breadth-first search finds a chain of brokers
+// that each pass on one leadership.
+func (p *plan) shiftLeader(partitions []int, counts load, allowed func(i int, to int32) bool, lead func(i int, to int32)) bool {
+	led := map[int32][]int{} // led maps each broker to the partitions that it leads.
 	for _, i := range partitions {
 		leader := p.partitions[i].Replicas[0]
 		led[leader] = append(led[leader], i)
 	}
-	order := slices.Clone(p.takers)
-	slices.SortStableFunc(order, func(a, b int32) int { return cmp.Compare(of[b], of[a]) })
+	order := slices.Clone(p.eligible)
+	slices.SortStableFunc(order, func(a, b int32) int { return cmp.Compare(counts[b], counts[a]) })
 	for _, most := range order {
-		reached := map[int32]handover{most: {}}
+		reached := map[int32]leaderMove{most: {}}
 		for queue := []int32{most}; len(queue) > 0; queue = queue[1:] {
 			from := queue[0]
 			for _, i := range led[from] {
 				for _, to := range p.partitions[i].Replicas[1:] {
-					if _, again := reached[to]; again || !slices.Contains(p.takers, to) || !may(i, to) {
+					if _, again := reached[to]; again || !slices.Contains(p.eligible, to) || !allowed(i, to) {
 						continue
 					}
-					reached[to] = handover{i, from}
-					if of[most]-of[to] < 2 {
+					reached[to] = leaderMove{i, from}
+					if counts[most]-counts[to] < 2 {
 						queue = append(queue, to)
 						continue
 					}

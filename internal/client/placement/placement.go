@@ -10,48 +10,48 @@ import (
 // Broker is a broker of the cluster.
 type Broker struct {
 	ID int32
-	// Rack is broker.rack; empty if the broker is in none.
+	// Rack is the broker's broker.rack, or empty if it has none.
 	Rack string
-	// Eligible says that the broker may get replicas: it is up, and wanted.
+	// Eligible indicates that the broker is up and may receive replicas.
 	Eligible bool
-	// Draining says that it is to have none.
+	// Draining indicates that all replicas must be moved off the broker.
 	Draining bool
 }
 
-// Partition is where a partition has its replicas, the preferred leader first.
+// Partition is the replica assignment of a partition. The first replica is the preferred leader.
 type Partition struct {
 	Topic    string
 	ID       int32
 	Replicas []int32
-	// Fixed partitions stay where they are, and count.
+	// Fixed partitions are never moved, but count toward the load of their brokers.
 	Fixed bool
 }
 
-// Cluster is what there is.
+// Cluster is the current set of brokers and replica assignments.
 type Cluster struct {
 	Brokers    []Broker
 	Partitions []Partition
 }
 
-// Change is the new place of a partition.
+// Change is the reassignment of one partition.
 type Change struct {
 	Topic    string
 	ID       int32
 	From, To []int32
 }
 
-// Added are the brokers that get a replica.
+// Added returns the brokers that gain a replica.
 func (c *Change) Added() []int32 { return without(c.To, c.From) }
 
-// Removed are the brokers that lose one.
+// Removed returns the brokers that lose a replica.
 func (c *Change) Removed() []int32 { return without(c.From, c.To) }
 
 func without(ids, gone []int32) []int32 {
 	return slices.DeleteFunc(slices.Clone(ids), func(id int32) bool { return slices.Contains(gone, id) })
 }
 
-// Move takes all replicas from the brokers that are to have none, and gives each partition
-// that many replicas; 0 leaves the number as it is.
+// Move moves all replicas off the draining brokers and sets the replication factor of each partition to replicas. If
+// replicas is 0, the replication factor is unchanged. Move returns an error if there are too few eligible brokers.
 func Move(c Cluster, replicas int) ([]Change, error) {
 	p := newPlan(c)
 	for i := range p.partitions {
@@ -65,8 +65,8 @@ func Move(c Cluster, replicas int) ([]Change, error) {
 	return p.changes(), nil
 }
 
-// Balance spreads the replicas and the preferred leaders of each topic, and then of all
-// topics together, evenly over the brokers that take replicas, and keeps the racks apart.
+// Balance spreads replicas and preferred leaders evenly over the eligible brokers, first within each topic and then
+// across all topics. It places the replicas of a partition in different racks where possible.
 func Balance(c Cluster) []Change {
 	p := newPlan(c)
 	p.separateRacks()
@@ -75,34 +75,34 @@ func Balance(c Cluster) []Change {
 	return p.changes()
 }
 
-// load counts something per broker.
+// load counts replicas or leaders per broker.
 type load map[int32]int
 
-// plan is a cluster on its way to a better one.
+// plan holds the original and the proposed assignment while a reassignment is computed.
 type plan struct {
 	before     []Partition
 	partitions []Partition
 	racks      map[int32]string
-	takers     []int32 // The brokers that may get replicas, sorted.
-	leaves     map[int32]bool
+	eligible   []int32 // eligible lists the brokers that may receive replicas, sorted by ID.
+	draining   map[int32]bool
 	replicas   load
-	ofTopic    map[string]load // Replicas by topic.
+	ofTopic    map[string]load // ofTopic holds the replica counts of each topic.
 }
 
 func newPlan(c Cluster) *plan {
 	p := &plan{
 		before: slices.Clone(c.Partitions), partitions: slices.Clone(c.Partitions),
-		racks: map[int32]string{}, leaves: map[int32]bool{}, replicas: load{}, ofTopic: map[string]load{},
+		racks: map[int32]string{}, draining: map[int32]bool{}, replicas: load{}, ofTopic: map[string]load{},
 	}
 	slices.SortFunc(p.before, compare)
 	slices.SortFunc(p.partitions, compare)
 	for _, b := range c.Brokers {
-		p.racks[b.ID], p.leaves[b.ID] = b.Rack, b.Draining
+		p.racks[b.ID], p.draining[b.ID] = b.Rack, b.Draining
 		if b.Eligible && !b.Draining {
-			p.takers = append(p.takers, b.ID)
+			p.eligible = append(p.eligible, b.ID)
 		}
 	}
-	slices.Sort(p.takers)
+	slices.Sort(p.eligible)
 	for i := range p.partitions {
 		partition := &p.partitions[i]
 		partition.Replicas = slices.Clone(partition.Replicas)
@@ -125,36 +125,36 @@ func (p *plan) count(i int, broker int32, n int) {
 	p.ofTopic[p.partitions[i].Topic][broker] += n
 }
 
-// replace puts another broker into a place among the replicas of a partition.
-func (p *plan) replace(i, place int, broker int32) {
-	p.count(i, p.partitions[i].Replicas[place], -1)
-	p.partitions[i].Replicas[place] = broker
+// replace assigns the replica at index slot of partition i to broker.
+func (p *plan) replace(i, slot int, broker int32) {
+	p.count(i, p.partitions[i].Replicas[slot], -1)
+	p.partitions[i].Replicas[slot] = broker
 	p.count(i, broker, 1)
 }
 
-// neighbours counts the replicas of a partition that share a broker's rack, but for the one in
-// that place; place -1 is none.
-func (p *plan) neighbours(i, place int, broker int32) int {
+// sameRack counts the replicas of partition i that are in the rack of broker, excluding the replica at index slot. A
+// slot of -1 excludes none.
+func (p *plan) sameRack(i, slot int, broker int32) int {
 	count := 0
 	for other, id := range p.partitions[i].Replicas {
-		if other != place && p.racks[id] != "" && p.racks[id] == p.racks[broker] {
+		if other != slot && p.racks[id] != "" && p.racks[id] == p.racks[broker] {
 			count++
 		}
 	}
 	return count
 }
 
-// best returns the broker that a replica of the partition is best put on instead of the one in
-// that place: in a rack of its own, then where the fewest others are.
-func (p *plan) best(i, place int) (int32, bool) {
+// best returns the best broker for the replica at index slot of partition i. It prefers a rack without other replicas
+// of the partition, and then the broker with the fewest replicas.
+func (p *plan) best(i, slot int) (int32, bool) {
 	topic := p.ofTopic[p.partitions[i].Topic]
 	best, found := int32(0), false
-	for _, id := range p.takers {
+	for _, id := range p.eligible {
 		if slices.Contains(p.partitions[i].Replicas, id) {
 			continue
 		}
 		if !found || cmp.Or(
-			cmp.Compare(p.neighbours(i, place, id), p.neighbours(i, place, best)),
+			cmp.Compare(p.sameRack(i, slot, id), p.sameRack(i, slot, best)),
 			cmp.Compare(topic[id], topic[best]), cmp.Compare(p.replicas[id], p.replicas[best]),
 		) < 0 {
 			best, found = id, true
@@ -169,19 +169,19 @@ func (p *plan) move(i, replicas int) error {
 		replicas = len(partition.Replicas)
 	}
 	for len(partition.Replicas) > replicas {
-		place := p.leastNeeded(i)
-		p.count(i, partition.Replicas[place], -1)
-		partition.Replicas = slices.Delete(partition.Replicas, place, place+1)
+		slot := p.leastNeeded(i)
+		p.count(i, partition.Replicas[slot], -1)
+		partition.Replicas = slices.Delete(partition.Replicas, slot, slot+1)
 	}
-	for place, id := range partition.Replicas {
-		if !p.leaves[id] {
+	for slot, id := range partition.Replicas {
+		if !p.draining[id] {
 			continue
 		}
-		other, ok := p.best(i, place)
+		other, ok := p.best(i, slot)
 		if !ok {
 			return p.tooFew(replicas)
 		}
-		p.replace(i, place, other)
+		p.replace(i, slot, other)
 	}
 	for len(partition.Replicas) < replicas {
 		other, ok := p.best(i, -1)
@@ -195,20 +195,20 @@ func (p *plan) move(i, replicas int) error {
 }
 
 func (p *plan) tooFew(replicas int) error {
-	return fmt.Errorf("%d replicas need as many brokers, and only %d may have them", replicas, len(p.takers))
+	return fmt.Errorf("%d replicas need as many brokers, but only %d are eligible", replicas, len(p.eligible))
 }
 
-// leastNeeded returns the place of the replica that is best given up: one that has to go anyway,
-// then one that shares its rack, then one on the fullest broker; the preferred leader last.
+// leastNeeded returns the index of the replica to remove first. It prefers a replica on a draining broker, then one
+// that shares its rack, and then one on the most loaded broker. The preferred leader is removed last.
 func (p *plan) leastNeeded(i int) int {
 	replicas, least := p.partitions[i].Replicas, 0
-	for place, id := range replicas {
-		if place > 0 && (least == 0 && !p.leaves[replicas[0]] || cmp.Or(
-			compareBool(p.leaves[id], p.leaves[replicas[least]]),
-			cmp.Compare(p.neighbours(i, place, id), p.neighbours(i, least, replicas[least])),
+	for slot, id := range replicas {
+		if slot > 0 && (least == 0 && !p.draining[replicas[0]] || cmp.Or(
+			compareBool(p.draining[id], p.draining[replicas[least]]),
+			cmp.Compare(p.sameRack(i, slot, id), p.sameRack(i, least, replicas[least])),
 			cmp.Compare(p.replicas[id], p.replicas[replicas[least]]),
 		) > 0) {
-			least = place
+			least = slot
 		}
 	}
 	return least
@@ -225,8 +225,7 @@ func compareBool(a, b bool) int {
 	}
 }
 
-// separateRacks moves replicas that share a rack with another of their partition while there
-// is a rack with fewer.
+// separateRacks moves replicas that share a rack with another replica of their partition to racks with fewer of them.
 func (p *plan) separateRacks() {
 	for i := range p.partitions {
 		if p.partitions[i].Fixed {
@@ -239,28 +238,28 @@ func (p *plan) separateRacks() {
 
 func (p *plan) separate(i int) bool {
 	replicas, crowded := p.partitions[i].Replicas, -1
-	for place, id := range replicas {
-		if !slices.Contains(p.takers, id) || p.neighbours(i, place, id) == 0 {
-			continue // Who is down comes back.
+	for slot, id := range replicas {
+		if !slices.Contains(p.eligible, id) || p.sameRack(i, slot, id) == 0 {
+			continue // Leave replicas on offline brokers in place, because those brokers are expected to return.
 		}
-		if crowded < 0 || cmp.Or(cmp.Compare(p.neighbours(i, place, id), p.neighbours(i, crowded, replicas[crowded])),
+		if crowded < 0 || cmp.Or(cmp.Compare(p.sameRack(i, slot, id), p.sameRack(i, crowded, replicas[crowded])),
 			cmp.Compare(p.replicas[id], p.replicas[replicas[crowded]])) > 0 {
-			crowded = place
+			crowded = slot
 		}
 	}
 	if crowded < 0 {
 		return false
 	}
 	other, ok := p.best(i, crowded)
-	if !ok || p.neighbours(i, crowded, other) >= p.neighbours(i, crowded, replicas[crowded]) {
+	if !ok || p.sameRack(i, crowded, other) >= p.sameRack(i, crowded, replicas[crowded]) {
 		return false
 	}
 	p.replace(i, crowded, other)
 	return true
 }
 
-// spreadReplicas evens out each topic, and then the sum. The second step moves replicas only
-// from where their topic has more of them, so that it undoes nothing of the first.
+// spreadReplicas balances the replicas of each topic, and then the totals. The second step moves a replica only to a
+// broker with fewer replicas of that topic, so it preserves the result of the first.
 func (p *plan) spreadReplicas() {
 	for first := 0; first < len(p.partitions); {
 		end := first
@@ -279,23 +278,23 @@ func (p *plan) spreadReplicas() {
 	}
 }
 
-// shiftReplica moves one replica of some partitions from a broker to one with at least two
-// fewer.
-func (p *plan) shiftReplica(first, end int, of load, may func(i int, from, to int32) bool) bool {
-	order := slices.Clone(p.takers)
+// shiftReplica moves one replica of the partitions in [first, end) to a broker with at least two fewer replicas, and
+// reports whether it found such a move.
+func (p *plan) shiftReplica(first, end int, counts load, allowed func(i int, from, to int32) bool) bool {
+	order := slices.Clone(p.eligible)
 	slices.SortStableFunc(order, func(a, b int32) int {
-		return cmp.Or(cmp.Compare(of[a], of[b]), cmp.Compare(p.replicas[a], p.replicas[b]))
+		return cmp.Or(cmp.Compare(counts[a], counts[b]), cmp.Compare(p.replicas[a], p.replicas[b]))
 	})
 	for _, from := range slices.Backward(order) {
 		for _, to := range order {
-			if of[from]-of[to] < 2 {
+			if counts[from]-counts[to] < 2 {
 				break
 			}
 			for i := first; i < end; i++ {
-				place := slices.Index(p.partitions[i].Replicas, from)
-				if place >= 0 && !p.partitions[i].Fixed && !slices.Contains(p.partitions[i].Replicas, to) && may(i, from, to) &&
-					p.neighbours(i, place, to) <= p.neighbours(i, place, from) {
-					p.replace(i, place, to)
+				slot := slices.Index(p.partitions[i].Replicas, from)
+				if slot >= 0 && !p.partitions[i].Fixed && !slices.Contains(p.partitions[i].Replicas, to) && allowed(i, from, to) &&
+					p.sameRack(i, slot, to) <= p.sameRack(i, slot, from) {
+					p.replace(i, slot, to)
 					return true
 				}
 			}
@@ -304,7 +303,7 @@ func (p *plan) shiftReplica(first, end int, of load, may func(i int, from, to in
 	return false
 }
 
-// changes gives what is not as it was.
+// changes returns the partitions whose assignment differs from the original.
 func (p *plan) changes() []Change {
 	var changes []Change
 	for i, partition := range p.partitions {

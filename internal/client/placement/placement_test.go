@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// brokers reads "1 2/rack -3 4!": -3 leaves, 4! is down.
+// brokers parses a list such as "1 2/rack -3 4!", in which broker 3 is draining and broker 4 is down.
 func brokers(text string) []Broker {
 	var all []Broker
 	for word := range strings.FieldsSeq(text) {
@@ -22,8 +22,8 @@ func brokers(text string) []Broker {
 	return all
 }
 
-// partitions reads "a:1,2 a:2,3 =b:1": topics with the replicas of one partition after the
-// other; = fixes one.
+// partitions parses a list such as "a:1,2 a:2,3 =b:1". Each word is the topic and replicas of one partition, and "="
+// marks a fixed partition.
 func partitions(text string) []Partition {
 	var all []Partition
 	next := map[string]int32{}
@@ -56,18 +56,18 @@ func TestMove(t *testing.T) {
 		want                string
 	}{
 		"nothing to do": {"1 2 3", "a:1,2 a:2,3", 0, ""},
-		"a drained broker is replaced in its place": {"1 2 -3 4", "a:3,1 a:1,2 a:2,3", 0, "a0:4,1 a2:2,4"},
-		"its replicas go to several":                {"-1 2 3 4", "a:1 a:1 a:1", 0, "a0:2 a1:3 a2:4"},
-		"a fixed partition stays":                   {"-1 2", "a:1 =a:1", 0, "a0:2"},
-		"a broker that is down gets nothing":        {"-1 2! 3", "a:1 a:1", 0, "a0:3 a1:3"},
-		"a broker that is down keeps what it has":   {"-1 2! 3", "a:1,2", 0, "a0:3,2"},
-		"racks are kept apart":                      {"-1/x 2/y 3/y 4/x", "a:1,2 b:3,1", 0, "a0:4,2 b0:3,4"},
-		"unless there is no other":                  {"-1/x 2/y 3/y", "a:1,2", 0, "a0:3,2"},
-		"too few are left":                          {"-1 2", "a:1,2", 0, "a-0: 2 replicas need as many brokers, and only 1 may have them"},
-		"more replicas":                             {"1/x 2/x 3/y", "a:1 a:3", 2, "a0:1,3 a1:3,2"},
-		"fewer replicas, and the same leaders":      {"1 2 3", "a:1,2,3 a:1,2,3 a:3,2,1", 2, "a0:1,3 a1:1,2 a2:3,2"},
-		"those that go are given up first":          {"-1 2 3", "a:1,2,3 a:2,1,3", 2, "a0:2,3 a1:2,3"},
-		"more replicas than brokers":                {"1 2", "a:1", 3, "a-0: 3 replicas need as many brokers, and only 2 may have them"},
+		"a drained broker is replaced at the same index":   {"1 2 -3 4", "a:3,1 a:1,2 a:2,3", 0, "a0:4,1 a2:2,4"},
+		"drained replicas are spread over several brokers": {"-1 2 3 4", "a:1 a:1 a:1", 0, "a0:2 a1:3 a2:4"},
+		"a fixed partition stays":                          {"-1 2", "a:1 =a:1", 0, "a0:2"},
+		"a broker that is down gets nothing":               {"-1 2! 3", "a:1 a:1", 0, "a0:3 a1:3"},
+		"a broker that is down keeps its replicas":         {"-1 2! 3", "a:1,2", 0, "a0:3,2"},
+		"racks are kept apart":                             {"-1/x 2/y 3/y 4/x", "a:1,2 b:3,1", 0, "a0:4,2 b0:3,4"},
+		"a rack is shared if there is no alternative":      {"-1/x 2/y 3/y", "a:1,2", 0, "a0:3,2"},
+		"too few brokers remain":                           {"-1 2", "a:1,2", 0, "a-0: 2 replicas need as many brokers, but only 1 are eligible"},
+		"more replicas":                                    {"1/x 2/x 3/y", "a:1 a:3", 2, "a0:1,3 a1:3,2"},
+		"fewer replicas, and the same leaders":             {"1 2 3", "a:1,2,3 a:1,2,3 a:3,2,1", 2, "a0:1,3 a1:1,2 a2:3,2"},
+		"replicas on draining brokers are removed first":   {"-1 2 3", "a:1,2,3 a:2,1,3", 2, "a0:2,3 a1:2,3"},
+		"more replicas than brokers":                       {"1 2", "a:1", 3, "a-0: 3 replicas need as many brokers, but only 2 are eligible"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			changes, err := Move(Cluster{brokers(test.brokers), partitions(test.partitions)}, test.replicas)
@@ -84,20 +84,20 @@ func TestMove(t *testing.T) {
 
 func TestBalance(t *testing.T) {
 	for name, test := range map[string]struct{ brokers, partitions, want string }{
-		"balanced already":                            {"1 2 3", "a:1,2 a:2,3 a:3,1", ""},
-		"one more than another is balanced":           {"1 2", "a:1 a:2 a:1", ""},
-		"a new broker gets its share, and no more":    {"1 2 3", "a:1 a:2 a:1 a:2 a:1 a:2", "a0:3 a1:3"},
-		"each topic is spread":                        {"1 2", "a:1 a:1 b:2 b:2", "a0:2 b0:1"},
-		"topics of one partition are, together":       {"1 2", "a:1 b:1 c:1 d:1", "a0:2 b0:2"},
-		"leaders move without data":                   {"1 2 3", "a:1,2,3 a:1,2,3 a:1,2,3", "a0:2,1,3 a1:3,2,1"},
-		"leaders are handed on":                       {"1 2 3", "a:1,2 b:1,2 =c:1,3 d:2,3 =e:3,1 =f:2,3", "a0:2,1 d0:3,2"},
-		"replicas of a rack are separated":            {"1/x 2/x 3/y", "a:1,2", "a0:3,2"},
-		"evenness gives way to racks":                 {"1/x 2/x 3/y", "a:1,3 a:2,3 a:3,1 a:3,2", ""},
-		"a broker that is down is left alone":         {"1 2 3!", "a:3,1 a:3,2 a:3,1", ""},
-		"a fixed partition stays, and counts":         {"1 2", "=a:1 =a:1 a:1 a:1", "a2:2 a3:2"},
-		"a broker that has to be empty gets no more":  {"1 2 -3", "a:1 a:1 a:1 a:2", "a0:2"},
-		"nothing is moved where there is one broker":  {"1", "a:1 a:1 b:1", ""},
-		"a partition whose brokers are all known not": {"1 2", "a:8,9", ""},
+		"balanced already":                             {"1 2 3", "a:1,2 a:2,3 a:3,1", ""},
+		"a difference of one is balanced":              {"1 2", "a:1 a:2 a:1", ""},
+		"a new broker gets its share, and no more":     {"1 2 3", "a:1 a:2 a:1 a:2 a:1 a:2", "a0:3 a1:3"},
+		"each topic is spread":                         {"1 2", "a:1 a:1 b:2 b:2", "a0:2 b0:1"},
+		"single-partition topics are spread":           {"1 2", "a:1 b:1 c:1 d:1", "a0:2 b0:2"},
+		"leaders move without data":                    {"1 2 3", "a:1,2,3 a:1,2,3 a:1,2,3", "a0:2,1,3 a1:3,2,1"},
+		"leadership moves along a chain":               {"1 2 3", "a:1,2 b:1,2 =c:1,3 d:2,3 =e:3,1 =f:2,3", "a0:2,1 d0:3,2"},
+		"replicas of a rack are separated":             {"1/x 2/x 3/y", "a:1,2", "a0:3,2"},
+		"rack awareness takes precedence over balance": {"1/x 2/x 3/y", "a:1,3 a:2,3 a:3,1 a:3,2", ""},
+		"a broker that is down is left alone":          {"1 2 3!", "a:3,1 a:3,2 a:3,1", ""},
+		"a fixed partition stays, and counts":          {"1 2", "=a:1 =a:1 a:1 a:1", "a2:2 a3:2"},
+		"a draining broker gets no replicas":           {"1 2 -3", "a:1 a:1 a:1 a:2", "a0:2"},
+		"nothing is moved where there is one broker":   {"1", "a:1 a:1 b:1", ""},
+		"all replicas are on unknown brokers":          {"1 2", "a:8,9", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := describe(Balance(Cluster{brokers(test.brokers), partitions(test.partitions)})); got != test.want {
@@ -107,14 +107,14 @@ func TestBalance(t *testing.T) {
 	}
 }
 
-// Whatever the cluster looks like: after Balance it is even, nothing is left for a second time,
-// and no partition is worse off.
-func TestBalanceOfAnyCluster(t *testing.T) {
+// For random clusters, Balance must produce an even, valid and rack-aware assignment that a second call does not
+// change.
+func TestBalanceRandomClusters(t *testing.T) {
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		c := Cluster{}
 		racks := 1 + random.IntN(3)
-		size := racks * (1 + random.IntN(3)) // Racks of one size, else evenness and racks exclude each other.
+		size := racks * (1 + random.IntN(3)) // Use racks of equal size, because balance and rack awareness would otherwise conflict.
 		for id := range size {
 			c.Brokers = append(c.Brokers, Broker{ID: int32(id), Rack: fmt.Sprint("r", id%racks), Eligible: true})
 		}
@@ -146,7 +146,7 @@ func TestBalanceOfAnyCluster(t *testing.T) {
 			}
 		}
 		if again := Balance(after); len(again) > 0 {
-			t.Fatalf("seed %d: a second time %s", seed, describe(again))
+			t.Fatalf("seed %d: a second Balance made changes: %s", seed, describe(again))
 		}
 		count, leaders := load{}, load{}
 		for _, p := range after.Partitions {
@@ -155,7 +155,7 @@ func TestBalanceOfAnyCluster(t *testing.T) {
 				count[id]++
 			}
 		}
-		// Leaders that are even within each topic may be off by one more in the sum.
+		// Balancing leaders within each topic can increase the difference between the totals by one.
 		for what, l := range map[string]load{"replicas": count, "leaders": leaders} {
 			low, high := l[0], l[0]
 			for _, b := range c.Brokers {
@@ -170,7 +170,7 @@ func TestBalanceOfAnyCluster(t *testing.T) {
 
 func BenchmarkBalance(b *testing.B) {
 	c := Cluster{Brokers: brokers("1/a 2/b 3/c 4/a 5/b 6/c")}
-	for i := range int32(10_000) { // All on the first three.
+	for i := range int32(10_000) { // All replicas start on the first three brokers.
 		c.Partitions = append(c.Partitions, Partition{Topic: fmt.Sprint("t", i/10), ID: i % 10, Replicas: []int32{1 + i%3, 1 + (i+1)%3, 1 + (i+2)%3}})
 	}
 	for b.Loop() {
