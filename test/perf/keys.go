@@ -44,16 +44,11 @@ func (s *suite) keys(ctx context.Context) (err error) {
 		if err := errors.Join(s.stopWithin(ctx, b), b.start(anyCPU), b.await(ctx), wait(ctx, pollInterval)); err != nil {
 			return err
 		}
-		var seconds []float64
-		for key := 4711; key < searchedRecords; key += searchedRecords / 11 {
-			began := time.Now()
-			if err := searchKey(ctx, addrs[2], key); err != nil {
-				return err
-			}
-			seconds = append(seconds, time.Since(began).Seconds())
+		start := time.Now()
+		if err := searchKey(ctx, addrs[2], 4711); err != nil {
+			return err
 		}
-		s.record(measurement{Metric: "keys-first", Broker: moldau, Round: round, Value: seconds[0]})
-		s.record(measurement{Metric: "keys-again", Broker: moldau, Round: round, Value: middleOf(seconds[1:]) * 1e3})
+		s.record(measurement{Metric: "keys-first", Broker: moldau, Round: round, Value: time.Since(start).Seconds()})
 	}
 	return nil
 }

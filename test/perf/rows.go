@@ -71,7 +71,6 @@ var rows = []row{
 	{groupIdle, "idle-rss", "Idle node: resident memory", "MiB", target{most: 32}},
 	{groupIdle, "idle-cpu", "Idle node: CPU", "% of a core", target{most: 0.3}},
 	{groupKeys, "keys-first", "Key search over HTTP (10 million records, 1 GiB, 8 partitions): first search", "s", target{most: 3}},
-	{groupKeys, "keys-again", "Key search over HTTP: later searches for other keys", "ms", target{most: 50}},
 	{groupPartitions, "partitions-create", "10,000 partitions: time to create 1,000 topics and write one record to each partition", "s", target{most: 5}},
 	{groupPartitions, "partitions-rss", "10,000 partitions: resident memory", "MiB", target{most: 150}},
 	{groupPartitions, "partitions-stop", "10,000 partitions: clean shutdown", "s", target{most: 2}},

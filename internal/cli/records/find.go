@@ -2,11 +2,8 @@ package records
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -24,7 +21,6 @@ type findCommand struct {
 	from           string
 	keyAs, valueAs encoding
 	codec          *codec
-	noCache        bool
 }
 
 func newFind(env *cmdline.Env) *cobra.Command {
@@ -32,12 +28,9 @@ func newFind(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "find TOPIC KEY",
 		Short: "Print the history of a key",
-		Long: `Print the committed records of a topic that have a key, the oldest first, in
-whichever partition they are. The exit code is 1 if there is none.
-
-The first search reads the topic. It leaves 2 bytes for each record, at most
-64 MiB, in moldau/keys of the user's cache directory, which may be deleted. With
-them the next search, for any key, reads only what is new or may have that key.`,
+		Long: `Print all committed records of a topic that have the given key, oldest first. The
+command reads every partition, so it works with any partitioner. Use --from to
+search only part of a large topic. The exit code is 1 if no record has the key.`,
 		Example: `  moldau find orders order-4711
   moldau find balances 42 --key-as long --from 7d -o jsonl`,
 		Args: cmdline.Args(2, 2),
@@ -49,7 +42,9 @@ them the next search, for any key, reads only what is new or may have that key.`
 	flags := cmd.Flags()
 	flags.StringVar(&c.from, "from", "start", "the `position` to start at, as for consume")
 	c.codec = newCodec(cmd, c.conn, &c.keyAs, &c.valueAs, "of the key", "to print values in")
-	flags.BoolVar(&c.noCache, "no-cache", false, "neither use nor leave anything in the cache directory")
+	// Earlier versions kept a cache of keys. The flag remains so that existing scripts keep working.
+	flags.Bool("no-cache", false, "has no effect")
+	_ = flags.MarkDeprecated("no-cache", "it has no effect, because find no longer uses a cache")
 	onlyDecoded(cmd, &c.codec.value)
 	return cmd
 }
@@ -65,19 +60,11 @@ func (c *findCommand) run(ctx context.Context, topic, keyText string) error {
 	if err := c.codec.encode(&wanted); err != nil {
 		return err
 	}
-	browser := browse.New(0)
-	side, err := connectTo(ctx, browser, c.conn, topic)
+	side, err := connectTo(ctx, browse.New(0), c.conn, topic)
 	if err != nil {
 		return err
 	}
 	defer side.Conn.Close()
-	if folder, err := os.UserCacheDir(); err == nil && !c.noCache {
-		brokers, _ := c.conn.Brokers() // They have been reached.
-		file := filepath.Join(folder, "moldau", "keys", fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, brokers, topic))))
-		cached, _ := os.ReadFile(file)            // A cache may be missing,
-		_ = browser.Index.UnmarshalBinary(cached) // or be written at this moment.
-		defer c.save(&browser.Index, file)
-	}
 	p := newPrinter(c.env.Out, printerConfig{
 		output: c.output.Format(), keyAs: c.keyAs, valueAs: c.valueAs, null: "null", terminal: c.env.OutIsTerminal(), colored: c.env.Colored(),
 	})
@@ -100,16 +87,6 @@ func (c *findCommand) run(ctx context.Context, topic, keyText string) error {
 		return cmdline.WithHint(fmt.Errorf("%s has no record with the key %s", topic, quoteShort([]byte(keyText))), "if the key is not text, set --key-as")
 	}
 	return explainRead(err)
-}
-
-func (c *findCommand) save(index *browse.Index, file string) {
-	data, err := index.MarshalBinary()
-	if err == nil {
-		err = errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, data, 0o600))
-	}
-	if err != nil {
-		c.env.Notef("the next search will read all again: %v", err)
-	}
 }
 
 // connectTo connects to a cluster and checks that the topic exists. The caller must close the connection.

@@ -32,9 +32,6 @@ const (
 
 // Browser holds the limits that all reads of a process share. It is safe for concurrent use.
 type Browser struct {
-	// Index remembers where keys are not.
-	Index Index
-
 	quota, arrivals *rate.Limiter
 	// admitting is a fair queue in front of the arrivals rate limiter, which alone would serve clients in FIFO order.
 	admitting                       *fair.Pool

@@ -36,12 +36,6 @@ func (r *Reader) advance(timeout time.Duration) error {
 	if len(r.wantsLarge) == 0 {
 		r.leaveLarge() // All large results have been returned by now, so release the lease.
 	}
-	if r.query.Key != nil {
-		r.conn.browser.Index.skip(r.partitions, r.query.Key)
-		if r.due() != nil {
-			return nil
-		}
-	}
 	if !r.query.Follow && r.Remaining() == 0 {
 		return io.EOF
 	}
@@ -203,7 +197,8 @@ func (r *Reader) handleFailures(failures map[*partition]error) error {
 			if err != nil {
 				return err
 			}
-			p.next, p.end, p.keys = nearest[p.id], min(p.end, resolver.ends[p.id]), keyRun{}
+			p.next = nearest[p.id]
+			p.end = min(p.end, resolver.ends[p.id])
 		}
 	}
 	if err := pause.For(r.ctx, retryBackoff); err != nil {

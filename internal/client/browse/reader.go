@@ -88,7 +88,6 @@ type partition struct {
 	fetchSize               int32
 	// stuckSince is zero unless the last fetch has failed.
 	stuckSince time.Time
-	keys       keyRun
 }
 
 type result struct {
@@ -200,9 +199,6 @@ func (r *Reader) describe() error {
 			if p.topicID != t.TopicID {
 				return &PartitionError{id, kerr.UnknownTopicID}
 			}
-			if p.leaderEpoch != meta.LeaderEpoch {
-				p.keys = keyRun{}
-			}
 			p.leader, p.leaderEpoch = meta.Leader, meta.LeaderEpoch
 		}
 	}
@@ -310,9 +306,6 @@ func (r *Reader) Remaining() (n int64) {
 func (r *Reader) Close() {
 	r.stop()
 	r.fetchers.Wait()
-	for _, p := range r.partitions {
-		r.conn.browser.Index.seal(p)
-	}
 	r.leaveLarge()
 	r.slot.Release()
 }

@@ -120,18 +120,11 @@ func (s *scan) pass(p *partition, offset, timestampMs int64, key []byte, valueSi
 	if s.query.Key == nil {
 		return true
 	}
-	if p.keys.add(key, size); p.keys.isFull(len(s.partitions)) {
-		s.conn.browser.Index.seal(p)
-	}
 	return key != nil && bytes.Equal(key, s.query.Key)
 }
 
 func (s *scan) passTo(p *partition, next int64) {
-	next = max(p.next, min(next, p.end))
-	if s.query.Key != nil {
-		p.keys.extend(p.next, next)
-	}
-	p.next = next
+	p.next = max(p.next, min(next, p.end))
 }
 
 // render renders the most recently scanned record and queues the result.
