@@ -6,6 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/kafka"
 )
 
 func TestCursors(t *testing.T) {
@@ -75,15 +77,15 @@ func TestDecodeInternal(t *testing.T) {
 		wantKey, wantValue string
 	}{
 		"an offset": {
-			&kgo.Record{Topic: consumerOffsets, Key: offsetKey.AppendTo(nil), Value: offsetValue.AppendTo(nil)},
-			`{"type":"offset","group":"g","topic":"t","partition":3}`, `{"offset":42,"leaderEpoch":5,"metadata":"m","commitTimestamp":7}`,
+			&kgo.Record{Topic: kafka.ConsumerOffsetsTopic, Key: offsetKey.AppendTo(nil), Value: offsetValue.AppendTo(nil)},
+			`{"type":"OffsetCommit","group":"g","topic":"t","partition":3}`, `{"offset":42,"leaderEpoch":5,"metadata":"m","commitTimestamp":7}`,
 		},
-		"a tombstone":             {&kgo.Record{Topic: consumerOffsets, Key: groupKey.AppendTo(nil)}, `{"type":"group","group":"g"}`, "<nil>"},
-		"a transaction":           {&kgo.Record{Topic: transactionState, Key: transactionKey.AppendTo(nil)}, `{"type":"transaction","transactionalId":"x"}`, "<nil>"},
-		"a newer kind":            {&kgo.Record{Topic: consumerOffsets, Key: []byte{0, 9}, Value: []byte("v")}, "\x00\x09", "v"},
-		"half a key":              {&kgo.Record{Topic: consumerOffsets, Key: []byte{0, 1, 0}, Value: []byte("v")}, "\x00\x01\x00", "v"},
-		"a value of newer fields": {&kgo.Record{Topic: consumerOffsets, Key: offsetKey.AppendTo(nil), Value: []byte{0, 1}}, `{"type":"offset","group":"g","topic":"t","partition":3}`, "\x00\x01"},
-		"no key":                  {&kgo.Record{Topic: consumerOffsets, Value: []byte("v")}, "<nil>", "v"},
+		"a tombstone":         {&kgo.Record{Topic: kafka.ConsumerOffsetsTopic, Key: groupKey.AppendTo(nil)}, `{"type":"GroupMetadata","group":"g"}`, "<nil>"},
+		"a transaction":       {&kgo.Record{Topic: kafka.TransactionStateTopic, Key: transactionKey.AppendTo(nil)}, `{"type":"TransactionLog","transactionalId":"x"}`, "<nil>"},
+		"unknown record type": {&kgo.Record{Topic: kafka.ConsumerOffsetsTopic, Key: []byte{0, 9}, Value: []byte("v")}, "\x00\x09", "v"},
+		"truncated key":       {&kgo.Record{Topic: kafka.ConsumerOffsetsTopic, Key: []byte{0, 1, 0}, Value: []byte("v")}, "\x00\x01\x00", "v"},
+		"undecodable value":   {&kgo.Record{Topic: kafka.ConsumerOffsetsTopic, Key: offsetKey.AppendTo(nil), Value: []byte{0, 1}}, `{"type":"OffsetCommit","group":"g","topic":"t","partition":3}`, "\x00\x01"},
+		"no key":              {&kgo.Record{Topic: kafka.ConsumerOffsetsTopic, Value: []byte("v")}, "<nil>", "v"},
 	} {
 		got := decodeInternal(c.record)
 		key, value := string(got.Key), string(got.Value)
