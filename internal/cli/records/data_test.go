@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/moldautest"
 )
@@ -96,6 +97,7 @@ func values(t *testing.T, b *moldautest.Broker, topic string) string {
 }
 
 func TestProduceFlushesBufferedRecordsOnInterrupt(t *testing.T) {
+	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
@@ -121,6 +123,7 @@ func TestProduceFlushesBufferedRecordsOnInterrupt(t *testing.T) {
 }
 
 func TestProduceFailsAfterDeliveryTimeout(t *testing.T) {
+	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	b.Inject(moldautest.Fault{Error: "NOT_LEADER_OR_FOLLOWER"}, "Produce")
 	c := command{broker: b}
@@ -135,6 +138,8 @@ func TestProduceFailsAfterDeliveryTimeout(t *testing.T) {
 
 // The client retries silently, so the command must report the cause of the retries.
 func TestProduceReportsCauseOfRetries(t *testing.T) {
+	testtier.RequireFull(t)
+	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	b.FillDisk()
 	c := command{broker: b}
@@ -157,6 +162,7 @@ func TestProduceReportsCauseOfRetries(t *testing.T) {
 
 // The delivery timeout must not be measured from a record's timestamp, which may be years old.
 func TestProduceRetriesRecordsWithOldTimestamps(t *testing.T) {
+	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	b.Inject(moldautest.Fault{Error: "NOT_LEADER_OR_FOLLOWER", Times: 2}, "Produce")
 	c := command{broker: b}
@@ -169,6 +175,7 @@ func TestProduceRetriesRecordsWithOldTimestamps(t *testing.T) {
 }
 
 func TestProduceIsIdempotentWhenResponsesAreLost(t *testing.T) {
+	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	lost := b.Inject(moldautest.Fault{DropResponse: true, Times: 3}, "Produce")
 	var in, want strings.Builder
@@ -192,6 +199,7 @@ func TestProduceIsIdempotentWhenResponsesAreLost(t *testing.T) {
 }
 
 func TestProduceReportsFirstOfSeveralFailures(t *testing.T) {
+	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	b.Inject(moldautest.Fault{Error: "INVALID_RECORD"}, "Produce")
 	c := command{broker: b}
@@ -202,6 +210,7 @@ func TestProduceReportsFirstOfSeveralFailures(t *testing.T) {
 }
 
 func TestConsumeFollowsNewPartitionsAndTopics(t *testing.T) {
+	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
@@ -252,6 +261,7 @@ func TestConsumeFollowsNewPartitionsAndTopics(t *testing.T) {
 }
 
 func TestConsumeFailsWhenTopicIsDeleted(t *testing.T) {
+	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	c := command{broker: b}
 	done := make(chan error, 1)
@@ -285,6 +295,7 @@ func (p *closedPipe) Write(b []byte) (int, error) {
 }
 
 func TestConsumeGroupCommitsOnlyPrintedRecords(t *testing.T) {
+	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	p := command{broker: b}
 	if err := p.run(t.Context(), "produce", "t", "one", "two", "three"); err != nil {
@@ -309,6 +320,7 @@ func TestConsumeGroupCommitsOnlyPrintedRecords(t *testing.T) {
 
 // A group member commits its start offset even if it exits before the first record.
 func TestConsumeGroupCommitsInitialOffset(t *testing.T) {
+	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 1))
 	write := func(value string) {
 		t.Helper()
@@ -362,6 +374,7 @@ func TestReaderRetriesTransientErrors(t *testing.T) {
 
 // Two members share a topic's partitions, and each record is printed by exactly one of them.
 func TestConsumeGroupMembersSplitPartitions(t *testing.T) {
+	t.Parallel()
 	b := moldautest.Start(t, moldautest.WithTopic("t", 4))
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
