@@ -317,7 +317,7 @@ func (n *localNode) launch(ended chan<- *localNode, flags []string) error {
 	}
 	defer func() { _ = log.Close() }() // The child process has its own file descriptor.
 	// Do not use CommandContext, which would kill the node. The node is stopped cleanly with SIGTERM.
-	cmd := exec.Command(program, append([]string{"start", n.file()}, flags...)...) //nolint:noctx // As above.
+	cmd := exec.Command(program, append([]string{"start", n.file()}, flags...)...) //nolint:noctx // The node must stop cleanly.
 	cmd.Args[0] = os.Args[0]
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, childProcAttr()
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { // Remove the variables that would change the node's configuration.

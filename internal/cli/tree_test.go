@@ -327,7 +327,7 @@ func TestSuggestedCommandsNameTheCluster(t *testing.T) {
 		{nil, "cluster" + b + " api-versions --broker 7", "'moldau cluster nodes" + b + "'"},
 		{nil, "groups explain g --tolerance 1ns" + b, "moldau groups delete g" + b + "\n"},
 		{nil, "compare orders orders --right-brokers " + other + b, "'moldau topics list -b " + other + "'"},
-		{nil, "topics list -b 127.0.0.1:1", "'moldau start' runs one"},
+		{nil, "topics list -b 127.0.0.1:1", "Start one with 'moldau start',"},
 	} {
 		if out, _ := test.sh.run(t, test.line); !strings.Contains(out, test.want) {
 			t.Errorf("%v moldau %s:\n%swant %s", test.sh, test.line, out, test.want)

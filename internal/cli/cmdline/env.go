@@ -12,7 +12,7 @@ import (
 	"golang.org/x/term"
 )
 
-// Env gives a command access to the standard streams, the environment variables and the clock. All commands of a
+// Env provides commands with access to the standard streams, the environment variables and the clock. All commands of a
 // command tree share one Env. Its fields do not change while a command runs.
 type Env struct {
 	// In, Out and Err are the standard streams.

@@ -62,7 +62,7 @@ type scenarios map[lag.Cause]struct {
 }
 
 var groupScenarios = scenarios{
-	"healthy": {"It keeps up", func(s groupFixture) { s.consume(s.join("worker"), unlimited, unlimited) }},
+	"healthy": {"The group keeps up", func(s groupFixture) { s.consume(s.join("worker"), unlimited, unlimited) }},
 	lag.NobodyReads: {"since the last member, worker at", func(s groupFixture) {
 		cl := s.join("worker")
 		s.consume(cl, unlimited, 10)
@@ -152,9 +152,9 @@ func (s groupFixture) ackAfter(d time.Duration, ack kgo.AckStatus) func(*kgo.Cli
 }
 
 var shareScenarios = scenarios{
-	"healthy":         {"It keeps up", func(s groupFixture) { s.consumeShared(500, s.ackAfter(time.Second, kgo.AckAccept)) }},
-	lag.TooFewMembers: {"With 1 member it works on", func(s groupFixture) { s.consumeShared(4, s.ackAfter(time.Second, kgo.AckAccept)) }},
-	lag.LocksExpire:   {"run out before they are acknowledged", func(s groupFixture) { s.consumeShared(500, s.ackAfter(32*time.Second, kgo.AckAccept)) }},
+	"healthy":         {"The group keeps up", func(s groupFixture) { s.consumeShared(500, s.ackAfter(time.Second, kgo.AckAccept)) }},
+	lag.TooFewMembers: {"With 1 member, the group is processing", func(s groupFixture) { s.consumeShared(4, s.ackAfter(time.Second, kgo.AckAccept)) }},
+	lag.LocksExpire:   {"expire before the records are acknowledged", func(s groupFixture) { s.consumeShared(500, s.ackAfter(32*time.Second, kgo.AckAccept)) }},
 	lag.Released:      {"back", func(s groupFixture) { s.consumeShared(4, s.ackAfter(time.Second, kgo.AckRelease)) }},
 	lag.BusyMember: {"does not fetch", func(s groupFixture) {
 		began := time.Now()

@@ -38,7 +38,7 @@ func (q *analysis) causes() []cause {
 		{func(p *Partition) bool { return p.Problem != "" }, q.unavailable},
 		{q.poisoned, q.poisonRecord},
 		{q.behind(func(*Partition) bool { return unstable }), q.endlessRebalances},
-		{func(p *Partition) bool { return !returns && q.abandoned(p) }, q.nobodyReads},
+		{func(p *Partition) bool { return !returns && q.abandoned(p) }, q.noConsumer},
 		{q.behind(q.heldBack), q.openTransaction},
 		{q.behind(q.throttled), q.quota},
 		{q.behind(q.busy), q.busyMember},

@@ -135,7 +135,7 @@ func (q *analysis) endlessRebalances(ps []*Partition) Finding {
 	return f
 }
 
-func (q *analysis) nobodyReads(ps []*Partition) Finding {
+func (q *analysis) noConsumer(ps []*Partition) Finding {
 	f := Finding{Cause: NobodyReads, Evidence: append([]string{waiting(ps)}, each(ps, q.commit)...)}
 	if len(q.Members) > 0 {
 		f.Sentence = fmt.Sprintf("No member reads %s: the members are assigned other partitions.", names(ps))

@@ -13,7 +13,7 @@ import (
 func (q *analysis) queueCauses() []cause {
 	return []cause{
 		{func(p *Partition) bool { return p.Problem != "" }, q.unavailable},
-		{func(p *Partition) bool { return p.Owner == nil && !q.subscribes(p.Topic) }, q.nobodyReads},
+		{func(p *Partition) bool { return p.Owner == nil && !q.subscribes(p.Topic) }, q.noConsumer},
 		{q.behind(func(p *Partition) bool { return p.Owner == nil }), q.unknown}, // A member subscribes to the topic, so the partition is about to be assigned.
 		{q.behind(func(p *Partition) bool { return p.redelivers() && p.Queue.Expired > p.Queue.Released }), q.locksExpire},
 		{q.behind((*Partition).redelivers), q.released},

@@ -70,7 +70,7 @@ func TestListsShowChangesImmediately(t *testing.T) {
 	want("GET topics/describe?arg=d", 404, "there is no topic")
 	want("GET groups/reset?arg=g&topic=a&to-earliest=true&dry-run=true", 200, "would be moved")
 	want(`POST groups/reset?arg=g&from-file=- {"input":"a,1,0"}`, 200, `"moved"`)
-	want("GET groups/explain?arg=g", 200, "It keeps up")
+	want("GET groups/explain?arg=g", 200, "The group keeps up")
 	want("GET groups?topic=a", 200, `"group":"g"`)
 	want("GET groups?topic=b", 200, `"total":0`)
 	want("POST topics/delete?arg=c", 200, "deleted")
