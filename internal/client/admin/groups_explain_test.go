@@ -155,7 +155,7 @@ var shareScenarios = scenarios{
 	"healthy":         {"The group keeps up", func(s groupFixture) { s.consumeShared(500, s.ackAfter(time.Second, kgo.AckAccept)) }},
 	lag.TooFewMembers: {"With 1 member, the group is processing", func(s groupFixture) { s.consumeShared(4, s.ackAfter(time.Second, kgo.AckAccept)) }},
 	lag.LocksExpire:   {"expire before the records are acknowledged", func(s groupFixture) { s.consumeShared(500, s.ackAfter(32*time.Second, kgo.AckAccept)) }},
-	lag.Released:      {"back", func(s groupFixture) { s.consumeShared(4, s.ackAfter(time.Second, kgo.AckRelease)) }},
+	lag.Released:      {"Members release", func(s groupFixture) { s.consumeShared(4, s.ackAfter(time.Second, kgo.AckRelease)) }},
 	lag.BusyMember: {"does not fetch", func(s groupFixture) {
 		began := time.Now()
 		s.consumeShared(500, func(cl *kgo.Client) {

@@ -204,7 +204,7 @@ const steps = {
     await open("Groups");
     await checkPage("groups");
     await activate("analytics");
-    await expectText("It keeps up", "counter", /^consumer$/);
+    await expectText("The group keeps up", "counter", /^consumer$/);
     await checkPage("healthy");
     await open("Groups", "billing");
     await expectText("Record 12 of orders-1", "order-37");
@@ -226,10 +226,10 @@ const steps = {
 
   async shareGroups() {
     await open("Groups", "archive");
-    await expectText(/^share$/, /^Start offset$/, "It keeps up", "archiver", "clicks: 0");
+    await expectText(/^share$/, /^Start offset$/, "The group keeps up", "archiver", "clicks: 0");
     await checkPage("queue");
     await open("Groups", "packers");
-    await expectText("Nobody reads");
+    await expectText("No consumer is reading");
     await activate("Reset offsets");
     await activate("Preview");
     await expectText("45 records will be read again");
