@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -123,6 +124,8 @@ The exit code is 0 on success, 1 if any operation failed, 2 for a usage error
 	root.SetErr(env.Err)
 	env.AddFlags(root.PersistentFlags())
 	_ = root.RegisterFlagCompletionFunc("color", cobra.FixedCompletions([]string{"auto", "always", "never"}, cobra.ShellCompDirectiveNoFileComp))
+	// Wrap the descriptions of flags at 100 columns, like the rest of the help.
+	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), ".FlagUsages ", ".FlagUsagesWrapped 100 "))
 	root.SetFlagErrorFunc(cmdline.FlagError)
 	root.Flags().Bool("version", false, "print the version") // Cobra's default version flag would claim the shorthand -v.
 	root.Version = newVersions().String()

@@ -28,7 +28,7 @@ func TestRecordsWithSchemas(t *testing.T) {
 		{"schemas register t-key -", `"string"`, "ID 2"},
 		{`produce t -k "a" {"n":9007199254740993} --key-as schema --value-as schema`, "", "offset 0"},
 		{`produce t --input json {"keyBase64":"Yg==","value":"{\"n\":2}","headers":[{"key":"h","valueBase64":null}]} --value-as schema:1`, "", "offset 1"},
-		{`produce t {"n":"x"} --value-as schema`, "", "failed: record 1: value: it does not fit schema 1"},
+		{`produce t {"n":"x"} --value-as schema`, "", "failed: record 1: value: the data does not match schema 1"},
 		{"produce t -i json", `{"valueBase64":"AgY=","headers":[{"key":"__value_schema_id","valueBase64":"AAAAAAE="}]} {"value":null}`, "2 records"},
 		{"consume t --to end -K = --key-as schema --value-as schema", "", `(?m)^"a"={"n":9007199254740993}\nb={"n":2}\nnull={"n":3}\nnull=null\n`},
 		{"consume t --to end --value-as schema --filter value.n==3 -o jsonl", "", `"value":{"n":3}}\n1 record`},

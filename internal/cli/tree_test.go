@@ -287,7 +287,7 @@ func TestFlagsWithoutEffectAreRejected(t *testing.T) {
 		"consume t --to end --value-as schema:7":        "the ID has no effect",
 		"find t k --value-as schema:7":                  "the ID has no effect",
 		"compare a b -o json --key-as hex":              "--key-as has no effect",
-		"bench produce -d 1ms --warmup 0s --replicas 0": "--replicas 0: want 1",
+		"bench produce -d 1ms --warmup 0s --replicas 0": "--replicas 0: want at least 1",
 	} {
 		if out, _ := sh.run(t, line); !strings.Contains(out, want) {
 			t.Errorf("moldau %s:\n%swant %s", line, out, want)

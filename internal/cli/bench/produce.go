@@ -33,7 +33,7 @@ func newProduce(env *cmdline.Env) *cobra.Command {
 		Short: "Measure producer throughput",
 		Long: `Measure producer throughput. Each connection sends pre-encoded batches and keeps
 several Produce requests in flight.`,
-		Example: `  moldau bench produce                                  # 64 KiB batches of 1 KiB records into 8 partitions
+		Example: `  moldau bench produce                                  # 64 KiB batches, 8 partitions
   moldau bench produce -p 64 -c 8 -z zstd
   moldau bench produce --transaction 100ms              # exactly once
   moldau bench produce --rate 100000                    # latency at 100,000 records per second`,
@@ -56,7 +56,7 @@ func newRequests(env *cmdline.Env) *cobra.Command {
 		Short: "Measure the rate and latency of single-record requests",
 		Long: `Measure the rate and latency of Produce requests with one record each. Such
 requests are typical of clients that wait for each record or write rarely.`,
-		Example: `  moldau bench requests                                 # 64 connections, one request in flight on each
+		Example: `  moldau bench requests                                 # 64 connections, no pipelining
   moldau bench requests -c 1                            # the time of one request
   moldau bench requests --rate 20000                    # latency at 20,000 requests per second
   moldau bench requests --config flush.messages=1       # each synced to the disk`,

@@ -70,7 +70,7 @@ func NewConnection(env *Env, cmd *cobra.Command, extra ...Property) *Connection 
 	flags.StringSliceVarP(&c.brokers, "brokers", "b", nil,
 		"bootstrap servers, as comma-separated `host:port` (default $"+BrokersVariable+", or "+defaultBrokers+")")
 	flags.StringArrayVarP(&c.pairs, "property", "X", nil, "set a Kafka client property, as `key=value` (repeatable; -X list shows all)")
-	flags.StringVar(&c.file, "command-config", "", "`file` with Kafka client properties; -X takes precedence (default $"+ConfigVariable+")"+ConfigVariable+" says)")
+	flags.StringVar(&c.file, "command-config", "", "`file` with Kafka client properties; -X takes precedence (default $"+ConfigVariable+")")
 	flags.CountVarP(&c.verbosity, "verbose", "v", "log the client's activity to standard error; -vv adds debug output")
 	cmd.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		env.root, env.conn = cmd.Root(), c

@@ -37,7 +37,7 @@ func NewOutput(env *Env, cmd *cobra.Command, formats ...Format) *Output {
 		formats = []Format{FormatTable, FormatJSON}
 	}
 	o := &Output{env: env, format: formats[0], formats: formats}
-	cmd.PersistentFlags().VarP(o, "output", "o", "output `format`: "+o.list()+o.list())
+	cmd.PersistentFlags().VarP(o, "output", "o", "output `format`: "+o.list())
 	env.CompleteFlag(cmd, "output", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 		var names []string
 		for _, f := range o.formats {

@@ -186,7 +186,7 @@ func (c *Connection) noteIgnored(keys []string) {
 // correction returns a hint with the property that an unknown key probably stands for.
 func (c *Connection) correction(key string) (hint string, ok bool) {
 	if ours, ok := librdkafkaNames[key]; ok {
-		return "that is a librdkafka property, but this command uses the Java names: set " + ours + ours, true
+		return "that is a librdkafka property, but this command uses the Java names: set " + ours, true
 	}
 	near, ok := Nearest(key, c.propertyNames())
 	return "did you mean " + near + "?", ok

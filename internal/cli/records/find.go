@@ -34,7 +34,12 @@ search only part of a large topic. The exit code is 1 if no record has the key.`
 		Example: `  moldau find orders order-4711
   moldau find balances 42 --key-as long --from 7d -o jsonl`,
 		Args: cmdline.Args(2, 2),
-		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args[0], args[1]) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if cmd.Flags().Changed("no-cache") {
+				env.Notef("--no-cache is deprecated and has no effect, because find no longer uses a cache")
+			}
+			return c.run(cmd.Context(), args[0], args[1])
+		},
 	}
 	c.conn = cmdline.NewConnection(env, cmd)
 	c.output = cmdline.NewOutput(env, cmd, formatFull, cmdline.FormatJSON, cmdline.FormatJSONL)
@@ -43,8 +48,8 @@ search only part of a large topic. The exit code is 1 if no record has the key.`
 	flags.StringVar(&c.from, "from", "start", "the `position` to start at, as for consume")
 	c.codec = newCodec(cmd, c.conn, &c.keyAs, &c.valueAs, "of the key", "to print values in")
 	// Earlier versions kept a cache of keys. The flag remains so that existing scripts keep working.
-	flags.Bool("no-cache", false, "has no effect")
-	_ = flags.MarkDeprecated("no-cache", "it has no effect, because find no longer uses a cache")
+	flags.Bool("no-cache", false, "deprecated; has no effect")
+	_ = flags.MarkHidden("no-cache") // MarkDeprecated would print its warning among the records.
 	onlyDecoded(cmd, &c.codec.value)
 	return cmd
 }

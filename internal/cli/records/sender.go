@@ -364,7 +364,7 @@ func (s *sender) rejectionLocked(number int64, r *kgo.Record, err error) error {
 		return cmdline.WithHint(fmt.Errorf("%s: %w", where, cmdline.KafkaError(kerr.MessageTooLarge, text)),
 			"raise the limit with 'moldau configs set topic %s max.message.bytes=%d'", r.Topic, size+batchOverhead)
 	case reason != "":
-		return fmt.Errorf("%s: %w", where, cmdline.KafkaError(err, "the broker rejected the batch that starts with this record: "+reason+reason))
+		return fmt.Errorf("%s: %w", where, cmdline.KafkaError(err, "the broker rejected the batch that starts with this record: "+reason))
 	default:
 		return fmt.Errorf("%s: %w", where, cmdline.KafkaError(err, ""))
 	}

@@ -288,7 +288,7 @@ func (q *analysis) fetchAndCommit(p *Partition) string {
 	case r != nil:
 		return fmt.Sprintf("%s last fetched at offset %d of %d, %s ago; %s", q.consumerName(p), r.Last.Offset, p.HighWatermark, formatDuration(r.Last.Ago), q.commit(p))
 	case p.Crowded:
-		return "the partition has more readers than the broker tracks; " + q.commit(p) + q.commit(p)
+		return "the partition has more readers than the broker tracks; " + q.commit(p)
 	default:
 		return "no fetch was seen; " + q.commit(p)
 	}

@@ -64,7 +64,7 @@ func TestProducerHandlesTopicChanges(t *testing.T) {
 	u.want("DELETE "+v3+"/topics/t", 204)
 	u.createTopic("t", 1)
 	u.want(`POST /topics/t {"records":[{"value":1}]}`, 200, `"offset":0`)
-	u.want("GET "+records+"?cursor="+cursor, 400, "created anew")
+	u.want("GET "+records+"?cursor="+cursor, 400, "re-created")
 
 	large := `POST /topics/t {"records":[{"value":"` + strings.Repeat("x", 5<<20) + `"}]}`
 	u.want(large, 200, "50002", "MESSAGE_TOO_LARGE")
