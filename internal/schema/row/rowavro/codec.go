@@ -23,6 +23,7 @@ package rowavro
 import (
 	"errors"
 	"math"
+	"strconv"
 	"strings"
 	"time"
 
@@ -49,6 +50,8 @@ type node struct {
 	isStructUnion bool
 	// fieldIndex is the position of a union branch in that struct.
 	fieldIndex int
+	// nullIndex is the position of the null branch in a nullable union.
+	nullIndex int
 }
 
 // NewCodec returns the codec for an Avro schema. The error wraps row.ErrRecursive or row.ErrTypeTooLarge if the schema
@@ -57,7 +60,7 @@ func NewCodec(s *schema.Schema) (*Codec, error) {
 	if s.Type() != schema.Avro {
 		return nil, errors.New("the schema is not an Avro schema")
 	}
-	var b builder
+	b := builder{names: map[*schema.AvroType]typeNames{}}
 	root, err := b.build(s.AvroType())
 	if err != nil {
 		return nil, err
@@ -76,6 +79,27 @@ type builder struct {
 	expansion codec.Expansion
 	// defaults limits the total size of all defaults in the schema.
 	defaults codec.Budget
+	// names caches the names of types, so that the many expansions of a type share the memory.
+	names map[*schema.AvroType]typeNames
+}
+
+// typeNames holds the full name of a type, and the short and long name of its field if it is a union branch.
+type typeNames struct {
+	full, short, long string
+}
+
+func (b *builder) namesOf(avro *schema.AvroType) typeNames {
+	names, ok := b.names[avro]
+	if !ok {
+		branch := avro.String()
+		names = typeNames{
+			full:  avro.FullName(),
+			short: branch[strings.LastIndexByte(branch, '.')+1:],
+			long:  strings.ReplaceAll(branch, ".", "_"),
+		}
+		b.names[avro] = names
+	}
+	return names
 }
 
 func (b *builder) build(avro *schema.AvroType) (*node, error) {
@@ -93,19 +117,19 @@ func (b *builder) build(avro *schema.AvroType) (*node, error) {
 	case "array", "map":
 		err = b.buildCollection(n)
 	case "enum":
-		n.typ = &row.Type{Kind: row.Enum, Name: avro.FullName(), Symbols: avro.Symbols}
+		n.typ = &row.Type{Kind: row.Enum, Name: b.namesOf(avro).full, Symbols: avro.Symbols}
 		n.symbolIndex = make(map[string]int, len(avro.Symbols))
 		for i, symbol := range avro.Symbols {
 			n.symbolIndex[symbol] = i
 		}
 	default:
-		n.typ = scalarType(avro)
+		n.typ = b.scalarType(avro)
 	}
 	return n, err
 }
 
 func (b *builder) buildRecord(n *node) error {
-	n.typ = &row.Type{Kind: row.Struct, Name: n.avro.FullName()}
+	n.typ = &row.Type{Kind: row.Struct, Name: b.namesOf(n.avro).full}
 	for _, f := range n.avro.Fields {
 		child, err := b.build(f.Type)
 		if err != nil {
@@ -155,6 +179,7 @@ func (b *builder) buildUnion(n *node) error {
 	for _, branch := range n.avro.Parts {
 		if branch.Kind == "null" {
 			nullable = true
+			n.nullIndex = len(n.children)
 			n.children = append(n.children, &node{avro: branch})
 			continue
 		}
@@ -162,12 +187,15 @@ func (b *builder) buildUnion(n *node) error {
 		if err != nil {
 			return err
 		}
-		// A branch is named after its type. The namespace is included only to resolve a conflict.
-		name := branch.String()
-		if short := name[strings.LastIndexByte(name, '.')+1:]; !used[short] {
-			name = short
+		// A branch is named after its type. The namespace, and then a number, are added only to resolve a conflict.
+		names := b.namesOf(branch)
+		name := names.short
+		if used[name] {
+			name = names.long
 		}
-		name = strings.ReplaceAll(name, ".", "_")
+		for i := len(fields); used[name]; i++ {
+			name = names.long + strconv.Itoa(i)
+		}
 		used[name] = true
 		child.fieldIndex = len(fields)
 		n.children = append(n.children, child)
@@ -221,7 +249,7 @@ var primitiveTypes = [...]struct {
 }
 
 // scalarType returns the row type of a primitive or fixed Avro type.
-func scalarType(avro *schema.AvroType) *row.Type {
+func (b *builder) scalarType(avro *schema.AvroType) *row.Type {
 	logical := avro.StringAttribute("logicalType")
 	for _, l := range logicalTypes {
 		if l.name == logical && l.avroKind == avro.Kind {
@@ -238,7 +266,7 @@ func scalarType(avro *schema.AvroType) *row.Type {
 	case logical == "uuid" && avro.Kind == "fixed" && avro.Size == 16:
 		return &row.Type{Kind: row.UUID}
 	case avro.Kind == "fixed":
-		return &row.Type{Kind: row.Fixed, Name: avro.FullName(), Size: avro.Size}
+		return &row.Type{Kind: row.Fixed, Name: b.namesOf(avro).full, Size: avro.Size}
 	case avro.Kind == "int" && (connectType == "int8" || connectType == "int16"):
 		return codec.ParseScalar(connectType)
 	}

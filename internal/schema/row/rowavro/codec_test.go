@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"math"
 	"math/big"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -110,6 +112,73 @@ func TestUnionBecomesStructWithExactlyOneValue(t *testing.T) {
 	} {
 		_, err := c.Append(nil, value)
 		rowtest.CheckError(t, err, want)
+	}
+}
+
+func TestUnionBranchesGetUniqueNames(t *testing.T) {
+	c := codecOf("[" + record("a.E", "") + "," + record("E", "") + "]")
+	rowtest.CheckType(t, c.Type(), "struct<E: struct<>?, E1: struct<>?>")
+}
+
+func TestSchemaReplacesReservedAndLongNames(t *testing.T) {
+	for _, name := range []string{"string", "null", strings.Repeat("n", 1100)} {
+		typ := rowtest.Struct()
+		typ.Name = name
+		rowtest.CheckType(t, generatedCodec(typ).Type(), typ.String())
+	}
+}
+
+func TestSchemaRejectsRepeatedTextsEarly(t *testing.T) {
+	rowtest.CheckRepeatedTexts(t, Schema)
+
+	// A default repeats the names of its fields for each element.
+	element := rowtest.Struct(&row.Type{Kind: row.Boolean})
+	element.Fields[0].Name = strings.Repeat("n", row.MaxNameSize)
+	typ := rowtest.Struct(&row.Type{Kind: row.List, Elem: element})
+	typ.Fields[0].Default = slices.Repeat([]any{[]any{true}}, 10_000)
+	typ.Fields[0].HasDefault = true
+	rowtest.CheckAllocation(t, 1<<20, func() {
+		_, err := Schema(typ)
+		rowtest.CheckError(t, err, "too large")
+	})
+}
+
+func TestExpansionsOfTypeShareItsName(t *testing.T) {
+	fields := `{"name":"f","type":` + record("E", "") + "}"
+	for i := range 5000 {
+		fields += fmt.Sprintf(`,{"name":"f%d","type":"E"}`, i)
+	}
+	parsed := rowtest.Parse(schema.Avro, record(strings.Repeat("n", 1000)+".R", fields))
+	rowtest.CheckAllocation(t, 5<<20, func() { rowtest.Must(NewCodec(parsed)) })
+}
+
+// wideUnion returns a nullable union of n records with the given fields.
+func wideUnion(n int, fields string) string {
+	var text strings.Builder
+	for i := range n {
+		text.WriteString(record(fmt.Sprint("B", i), fields) + ",")
+	}
+	return "[" + text.String() + `"null"]`
+}
+
+func TestMapDefaultIsChargedForEachUnionBranch(t *testing.T) {
+	var members []string
+	for i := range 1000 {
+		members = append(members, fmt.Sprintf(`"%s%d":1`, strings.Repeat("k", 500), i))
+	}
+	union := wideUnion(200, `{"name":"m","type":{"type":"map","values":"null"}}`)
+	text := record("R", `{"name":"f","type":`+union+`,"default":{"m":{`+strings.Join(members, ",")+"}}}")
+	if _, err := NewCodec(rowtest.Parse(schema.Avro, text)); !errors.Is(err, row.ErrValueTooLarge) {
+		t.Errorf("got %v, want ErrValueTooLarge", err)
+	}
+}
+
+func TestNullDoesNotVisitOtherUnionBranches(t *testing.T) {
+	c := codecOf(wideUnion(2, ""))
+	// Visiting one of these branches now panics.
+	clear(c.root.children[:2])
+	if got := rowtest.Must(c.Append(nil, nil)); string(got) != "\x04" {
+		t.Errorf("got %x, want 04", got)
 	}
 }
 

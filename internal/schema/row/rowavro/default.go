@@ -138,6 +138,12 @@ func (e *defaultEncoder) encodeArray(n *node, elements []any) bool {
 }
 
 func (e *defaultEncoder) encodeMap(n *node, members map[string]any) bool {
+	// Each branch of a union can try the same map, so the keys are charged before they are sorted.
+	for key := range members {
+		if e.budget.Spend(2*codec.ValueOverhead+len(key)) != nil {
+			return false
+		}
+	}
 	for _, key := range slices.Sorted(maps.Keys(members)) {
 		e.out = appendWithLength(binary.AppendVarint(e.out, 1), key)
 		if !e.encode(n.children[0], members[key]) {

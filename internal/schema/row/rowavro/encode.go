@@ -66,6 +66,10 @@ func (n *node) appendRecord(dst []byte, values []any) (_ []byte, err error) {
 }
 
 func (n *node) appendUnion(dst []byte, value any) ([]byte, error) {
+	// A null value is small, so it must not cost a search through all branches.
+	if value == nil && n.typ.Nullable && n.children[n.nullIndex].typ == nil {
+		return binary.AppendVarint(dst, int64(n.nullIndex)), nil
+	}
 	matches := 0
 	var index int
 	var branchValue any
@@ -74,7 +78,7 @@ func (n *node) appendUnion(dst []byte, value any) ([]byte, error) {
 		if n.isStructUnion && value != nil && branch.typ != nil {
 			v = value.([]any)[branch.fieldIndex]
 		}
-		if branch.typ == nil && value == nil || branch.typ != nil && v != nil {
+		if branch.typ != nil && v != nil {
 			matches++
 			index = i
 			branchValue = v

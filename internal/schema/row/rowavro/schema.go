@@ -14,10 +14,14 @@ import (
 // invalid and duplicate type names are replaced. Field names and enum symbols must be valid in Avro, and defaults
 // must not be NaN or infinite.
 func Schema(t *row.Type) (*schema.Schema, error) {
-	if err := t.Check(); err != nil {
+	if err := codec.CheckGenerable(t, true); err != nil {
 		return nil, err
 	}
-	g := generator{names: map[string]bool{}}
+	// A named type must not have the name of a built-in type, because unions identify their branches by name.
+	g := generator{names: map[string]bool{"null": true, "array": true, "map": true}}
+	for _, p := range primitiveTypes {
+		g.names[p.avroKind] = true
+	}
 	tree, err := g.nullable(t, nil)
 	if err != nil {
 		return nil, err
@@ -33,7 +37,7 @@ type object = map[string]any
 
 // generator builds the JSON tree of an Avro schema.
 type generator struct {
-	// names contains the names of the types that are already defined.
+	// names contains the names of the built-in types and of the types that are already defined.
 	names map[string]bool
 }
 
@@ -119,7 +123,7 @@ func (g *generator) field(f row.Field) (field object, err error) {
 // name returns an unused name for a type. It is t.Name or fallback, with a number appended if necessary.
 func (g *generator) name(t *row.Type, fallback string) string {
 	base := t.Name
-	if !codec.IsFullName(base) {
+	if !codec.IsTypeName(base) {
 		base = fallback
 	}
 	// A name without a namespace inherits the namespace of its parent, so compare names without namespaces.

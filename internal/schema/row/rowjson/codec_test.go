@@ -62,18 +62,25 @@ func TestNamesDocsAndDefaultsSurviveSchemaGeneration(t *testing.T) {
 
 func TestTypeOfHandwrittenSchemas(t *testing.T) {
 	for text, want := range map[string]string{
-		`true`:                                   "json",
-		`{"type":["integer","null"]}`:            "int64?",
-		`{"type":["integer","string"]}`:          "json",
-		`{"type":"object"}`:                      "json",
-		`{"enum":["a",null]}`:                    "enum(a)?",
-		`{"type":"integer","enum":[1]}`:          "int64",
-		`{"type":"string","format":"date-time"}`: "timestamptz(ns)",
-		`{"anyOf":[{"type":"null"},{"type":"number"},{"type":"string"}]}`:             "json?",
-		`{"allOf":[{"$ref":"#/$defs/a"}],"$defs":{"a":{"type":"number"}}}`:            "float64",
-		`{"type":"array","items":[{"type":"number"}]}`:                                "json",
-		`{"properties":{"z":{"type":"string"},"next":{"$ref":"#"}},"required":["z"]}`: "struct<z: string, next: json?>",
-		`{"properties":{"a":{"type":"string","default":1}}}`:                          "struct<a: string?>",
+		`true`:                          "json",
+		`{"type":["integer","null"]}`:   "int64?",
+		`{"type":["integer","string"]}`: "json",
+		`{"type":"integer","maximum":18446744073709551615}`: "decimal(20,0)",
+		`{"type":"integer","maximum":9223372036854775807}`:  "int64",
+		`{"type":"object"}`:                                                                  "json",
+		`{"enum":["a",null]}`:                                                                "enum(a)?",
+		`{"type":"integer","enum":[1]}`:                                                      "int64",
+		`{"type":"string","format":"date-time"}`:                                             "timestamptz(ns)",
+		`{"anyOf":[{"type":"null"},{"type":"number"},{"type":"string"}]}`:                    "json?",
+		`{"allOf":[{"$ref":"#/$defs/a"}],"$defs":{"a":{"type":"number"}}}`:                   "float64",
+		`{"type":"array","items":[{"type":"number"}]}`:                                       "json",
+		`{"properties":{"z":{"type":"string"},"next":{"$ref":"#"}},"required":["z"]}`:        "struct<z: string, next: json?>",
+		`{"type":"object","properties":{},"additionalProperties":{"type":"string"}}`:         "map<string, string>",
+		`{"type":"object","properties":{"a":{}},"allOf":[{"properties":{"b":{}}}]}`:          "json",
+		`{"type":["object","null"],"properties":{"a":{}},"oneOf":[{"properties":{"b":{}}}]}`: "json?",
+		`{"type":"object","properties":{"a":{}},"anyOf":[{"required":["a"]}]}`:               "struct<a: json?>",
+		`{"type":"object","allOf":[{"properties":{"a":{}}}]}`:                                "struct<a: json?>",
+		`{"properties":{"a":{"type":"string","default":1}}}`:                                 "struct<a: string?>",
 	} {
 		rowtest.CheckType(t, codecOf(text).Type(), want)
 	}
@@ -91,6 +98,7 @@ func TestDecodeAcceptsAlternativeForms(t *testing.T) {
 		{"float32", `"-Infinity"`, float32(math.Inf(-1))},
 		{"float64", `"NaN"`, math.NaN()},
 		{"timestamptz(ms)", `"1970-01-01T01:00:00+01:00"`, time.Unix(0, 0).UTC()},
+		{"timestamptz(ms)", `"1970-01-01t00:00:00z"`, time.Unix(0, 0).UTC()},
 		{"json", `{ "a": 1.10 }`, `{"a":1.10}`},
 	} {
 		c := rowtest.Must(NewCodec(codec.ParseScalar(test.typ)))
@@ -118,6 +126,17 @@ func TestDecodeErrorsNameTheField(t *testing.T) {
 		rowtest.CheckError(t, err, test.want)
 	}
 }
+
+func TestConnectDecimalAcceptsBothFormats(t *testing.T) {
+	c := codecOf(`{"type":"number","title":"org.apache.kafka.connect.data.Decimal","connect.type":"bytes",
+		"connect.parameters":{"scale":"2"}}`)
+	for _, document := range []string{`-12.30`, `"+zI="`} {
+		got, err := c.Decode([]byte(document))
+		rowtest.CheckValue(t, got, err, document)
+	}
+}
+
+func TestSchemaRejectsRepeatedTextsEarly(t *testing.T) { rowtest.CheckRepeatedTexts(t, Schema) }
 
 func TestRepeatedDefaultsCountTowardsSizeLimit(t *testing.T) {
 	c := codecOf(`{"type":"array","items":{"properties":{"a":{"default":"` + strings.Repeat("a", 100_000) + `"}}}}`)

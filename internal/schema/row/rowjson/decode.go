@@ -217,7 +217,8 @@ func parseTime(t *row.Type, text string) (any, error) {
 	const maxFractionDigits = 9
 	_, fraction, _ := strings.Cut(strings.ReplaceAll(text, ",", "."), ".")
 	fraction = fraction[:len(fraction)-len(strings.TrimLeft(fraction, "0123456789"))]
-	parsed, err := time.ParseInLocation(layout(t.Kind), text, time.UTC)
+	// RFC 3339 allows the letters T and Z in lower case.
+	parsed, err := time.ParseInLocation(layout(t.Kind), strings.ToUpper(text), time.UTC)
 	parsed = parsed.UTC()
 	switch {
 	case err != nil || len(strings.TrimRight(fraction, "0")) > maxFractionDigits || !hasFourDigitYear(parsed):

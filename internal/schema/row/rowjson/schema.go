@@ -11,7 +11,7 @@ import (
 // Schema returns a JSON Schema for the documents that the codec of t writes. TypeOf returns the same type for that
 // schema, except for the names of fixed types. The schema does not accept the strings for NaN and infinity.
 func Schema(t *row.Type) (*schema.Schema, error) {
-	if err := t.Check(); err != nil {
+	if err := codec.CheckGenerable(t, true); err != nil {
 		return nil, err
 	}
 	tree, err := generate(t)

@@ -19,16 +19,20 @@ const keyTypeKey = "moldau.key.type"
 //
 //	JSON Schema                                   Row
 //	boolean, integer, number, string              boolean, int64, float64, string
+//	integer with the maximum of uint64            decimal(20,0)
 //	string with the format uuid, date, date-time  uuid, date, timestamptz(ns)
 //	string with the contentEncoding base64        bytes
 //	enum of strings                               enum
 //	object with properties                        struct; other properties are dropped
 //	object with only additionalProperties         map
+//	object with properties in allOf or a union    json, unless allOf has a single schema and the object adds none
 //	array with one schema for all items           list
 //	null and one other type                       the nullable form of that type
 //	anything else, or a recursive $ref            json
 //
 // The annotations "moldau.type" and "connect.type" select another scalar type, such as "decimal(9,2)" or "int8". A
+// decimal of Kafka Connect becomes json, because its records hold either a number or Base64, depending on the setting
+// decimal.format of the producer. A
 // property is nullable if it is neither required nor has a valid default. The error wraps row.ErrTypeTooLarge if the
 // type exceeds a limit.
 func TypeOf(s *schema.Schema) (*row.Type, error) {
@@ -59,6 +63,9 @@ func (b *builder) build(s schema.JSONNode) (*row.Type, error) {
 	branches := cmp.Or(s.Get("oneOf"), s.Get("anyOf")).Children()
 	all := s.Get("allOf").Children()
 	size := len(types) + len(symbols) + len(branches) + len(all) + len(s.Get("required").Children())
+	for _, part := range slices.Concat(branches, all) {
+		size += len(part.Get("properties").Children())
+	}
 	if err := b.expansion.Enter(s, size); errors.Is(err, row.ErrRecursive) {
 		return &row.Type{Kind: row.JSON}, nil
 	} else if err != nil {
@@ -76,10 +83,12 @@ func (b *builder) build(s schema.JSONNode) (*row.Type, error) {
 	switch {
 	case s.Target().Exists():
 		inner = []schema.JSONNode{s.Target()}
-	case s.Get("type").Exists():
-		// A type next to a union describes all its alternatives, so the union can be ignored.
+	case s.Get("type").Exists() && (typeName != "object" || !addsProperties(s, slices.Concat(branches, all))):
+		// A type next to a union describes all its alternatives, so the union can be ignored unless it adds properties.
 	case len(branches) > 0:
-		inner, nullable = withoutNull(branches, func(n schema.JSONNode) bool { return n.Get("type").Text() == "null" })
+		var hasNullBranch bool
+		inner, hasNullBranch = withoutNull(branches, func(n schema.JSONNode) bool { return n.Get("type").Text() == "null" })
+		nullable = nullable || hasNullBranch
 	case len(all) > 0:
 		inner = all
 	}
@@ -100,6 +109,16 @@ func (b *builder) build(s schema.JSONNode) (*row.Type, error) {
 	return t, nil
 }
 
+// addsProperties reports whether one of the parts may declare a property that s does not declare.
+func addsProperties(s schema.JSONNode, parts []schema.JSONNode) bool {
+	return slices.ContainsFunc(parts, func(part schema.JSONNode) bool {
+		return cmp.Or(part.Target(), part.Get("allOf"), part.Get("oneOf"), part.Get("anyOf")).Exists() ||
+			slices.ContainsFunc(part.Get("properties").Children(), func(property schema.JSONNode) bool {
+				return !s.Get("properties").Get(property.Key()).Exists()
+			})
+	})
+}
+
 // withoutNull removes the nodes for which isNull is true, and reports whether there were any.
 func withoutNull(nodes []schema.JSONNode, isNull func(schema.JSONNode) bool) ([]schema.JSONNode, bool) {
 	others := slices.DeleteFunc(nodes, isNull)
@@ -108,6 +127,9 @@ func withoutNull(nodes []schema.JSONNode, isNull func(schema.JSONNode) bool) ([]
 
 // buildSingle returns the type of a schema that has at most one JSON type besides null.
 func (b *builder) buildSingle(s schema.JSONNode, typeName string, symbols []schema.JSONNode) (*row.Type, error) {
+	if typeName == "number" && s.Get(codec.ConnectTypeKey).Text() == "bytes" {
+		return &row.Type{Kind: row.JSON}, nil
+	}
 	if t := codec.ParseScalar(cmp.Or(s.Get(codec.TypeKey), s.Get(codec.ConnectTypeKey)).Text()); t != nil {
 		return t, nil
 	}
@@ -116,11 +138,13 @@ func (b *builder) buildSingle(s schema.JSONNode, typeName string, symbols []sche
 		return t, nil
 	}
 	additional, items := s.Get("additionalProperties"), s.Get("items")
+	isMap := typeName == "object" && additional.Type() == "object" && !s.Get("patternProperties").Exists() &&
+		len(s.Get("properties").Children()) == 0
 	switch {
 	case typeName == "boolean":
 		return &row.Type{Kind: row.Boolean}, nil
 	case typeName == "integer":
-		return &row.Type{Kind: row.Int64}, nil
+		return integerType(s), nil
 	case typeName == "number":
 		return &row.Type{Kind: row.Float64}, nil
 	case typeName == "string":
@@ -128,9 +152,9 @@ func (b *builder) buildSingle(s schema.JSONNode, typeName string, symbols []sche
 	case typeName == "array" && items.Type() == "object" && !s.Get("prefixItems").Exists():
 		elem, err := b.build(items)
 		return &row.Type{Kind: row.List, Elem: elem}, row.InField("element", err)
-	case (typeName == "object" || typeName == "") && s.Get("properties").Exists():
+	case (typeName == "object" || typeName == "") && s.Get("properties").Exists() && !isMap:
 		return b.buildStruct(s)
-	case typeName == "object" && additional.Type() == "object" && !s.Get("patternProperties").Exists():
+	case isMap:
 		key := cmp.Or(codec.ParseScalar(s.Get(keyTypeKey).Text()), &row.Type{Kind: row.String})
 		elem, err := b.build(additional)
 		return &row.Type{Kind: row.Map, Key: key, Elem: elem}, row.InField("value", err)
@@ -148,6 +172,17 @@ func enumOf(symbols []schema.JSONNode) *row.Type {
 		return nil
 	}
 	return t
+}
+
+// integerType returns int64, or a decimal if the maximum of the schema is that of a type such as uint64.
+func integerType(s schema.JSONNode) *row.Type {
+	const maxUint64Digits = 20
+	if maximum := s.Get("maximum"); maximum.Type() == "number" {
+		if n, err := row.ParseDecimal(maximum.JSON(), maxUint64Digits, 0); err == nil && !n.IsInt64() {
+			return &row.Type{Kind: row.Decimal, Precision: maxUint64Digits}
+		}
+	}
+	return &row.Type{Kind: row.Int64}
 }
 
 func stringType(s schema.JSONNode) *row.Type {

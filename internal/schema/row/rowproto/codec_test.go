@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"math/big"
+	"strings"
 	"testing"
 	"time"
 
@@ -68,6 +69,22 @@ func TestMetaOptionsApplyInPackagesThatContainConfluent(t *testing.T) {
 	sample.Type.Name = "io.confluent.examples.Order"
 	rowtest.CheckType(t, generatedCodec(sample.Type).Type(), sample.Type.String())
 }
+
+func TestSchemaReplacesConflictingNames(t *testing.T) {
+	for _, name := range []string{"google", "confluent", "confluent.Meta", "google.protobuf.Timestamp", strings.Repeat("n", 1100)} {
+		typ := rowtest.Struct(&row.Type{Kind: row.Timestamp, Unit: time.Millisecond},
+			&row.Type{Kind: row.Enum, Name: name, Symbols: []string{"Symbol"}})
+		typ.Name = name
+		rowtest.CheckType(t, generatedCodec(typ).Type(), typ.String())
+	}
+}
+
+func TestSchemaNamesEnumSymbolThatIsKeyword(t *testing.T) {
+	_, err := Schema(rowtest.Struct(&row.Type{Kind: row.Enum, Symbols: []string{"free", "reserved"}}))
+	rowtest.CheckError(t, err, `f0: the enum symbol "reserved" is a keyword`)
+}
+
+func TestSchemaRejectsRepeatedTextsEarly(t *testing.T) { rowtest.CheckRepeatedTexts(t, Schema) }
 
 func TestEncodingMatchesLibrary(t *testing.T) {
 	for _, test := range []struct {

@@ -20,15 +20,16 @@ import (
 // Fields and enum symbols are numbered by position, so a later version of the type stays compatible only if it adds
 // them at the end. Their names must be valid in Protobuf, and an enum needs at least one symbol.
 func Schema(t *row.Type) (*schema.Schema, error) {
-	if err := t.Check(); err != nil {
+	if err := codec.CheckGenerable(t, false); err != nil {
 		return nil, err
 	}
 	if t.Kind != row.Struct || t.Nullable {
 		return nil, errors.New("the top-level type of a Protobuf schema must be a struct that is not nullable")
 	}
-	g := generator{imports: map[string]bool{}, names: map[string]bool{}}
+	// A message must not have the name of an imported package.
+	g := generator{imports: map[string]bool{}, names: map[string]bool{"google": true, "confluent": true}}
 	text := `syntax = "proto3";`
-	if i := strings.LastIndexByte(t.Name, '.'); i >= 0 && codec.IsFullName(t.Name) {
+	if i := strings.LastIndexByte(t.Name, '.'); i >= 0 && codec.IsTypeName(t.Name) && !isImportedPackage(t.Name[:i]) {
 		g.packagePrefix = t.Name[:i+1]
 		text += "package " + t.Name[:i] + ";"
 	}
@@ -39,6 +40,12 @@ func Schema(t *row.Type) (*schema.Schema, error) {
 		text += "import " + strconv.Quote(file) + ";"
 	}
 	return schema.Parse(schema.Source{Type: schema.Protobuf, Text: text + strings.Join(g.messages, "\n")})
+}
+
+// isImportedPackage reports whether a generated file may import declarations of the package. A message in such a package
+// could conflict with them, or be mistaken for a well-known type.
+func isImportedPackage(name string) bool {
+	return slices.Contains([]string{"google", "google.protobuf", "google.type", "confluent", "confluent.type"}, name)
 }
 
 // generator builds the text of a .proto file. It declares all messages at the top level, and leaves the formatting to
@@ -53,7 +60,7 @@ type generator struct {
 // declare reserves an unused message name and a position in the file. It returns the name and the position.
 func (g *generator) declare(preferred, fallback string) (string, int) {
 	base := preferred[strings.LastIndexByte(preferred, '.')+1:]
-	if !codec.IsIdentifier(base) {
+	if !codec.IsTypeName(base) {
 		base = fallback
 	}
 	name := base
@@ -156,10 +163,18 @@ func (g *generator) enum(t *row.Type) (string, error) {
 	name, position := g.declare(t.Name, "Enum")
 	var body strings.Builder
 	for i, symbol := range t.Symbols {
+		if symbol == "option" || symbol == "reserved" {
+			return "", fmt.Errorf("the enum symbol %q is a keyword in Protobuf: rename the symbol", symbol)
+		}
 		fmt.Fprintf(&body, "%s = %d;", symbol, i)
 	}
-	g.messages[position] = "message " + name + " { enum Symbol {" + body.String() + "} }"
-	return "." + g.packagePrefix + name + ".Symbol", codec.CheckIdentifiers(t.Symbols...)
+	// The enum is in the same scope as its symbols.
+	enum := "Symbol"
+	for slices.Contains(t.Symbols, enum) {
+		enum += "_"
+	}
+	g.messages[position] = "message " + name + " { enum " + enum + " {" + body.String() + "} }"
+	return "." + g.packagePrefix + name + "." + enum, codec.CheckIdentifiers(t.Symbols...)
 }
 
 // imported adds the import for a well-known message, and returns the absolute name of the message.

@@ -2,9 +2,12 @@
 package rowtest
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"math/big"
+	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -192,6 +195,31 @@ func RoundTrip(t testing.TB, c Codec, value any) []byte {
 	decoded, err := c.Decode(encoded)
 	CheckValue(t, decoded, err, value)
 	return encoded
+}
+
+// CheckAllocation fails the test if the process allocates more than limit bytes while f runs.
+func CheckAllocation(t testing.TB, limit uint64, f func()) {
+	t.Helper()
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	f()
+	runtime.ReadMemStats(&after)
+	if got := after.TotalAlloc - before.TotalAlloc; got > limit {
+		t.Errorf("allocated %d bytes, want at most %d", got, limit)
+	}
+}
+
+// CheckRepeatedTexts checks that generate rejects a type that uses a long text many times, before it repeats the text.
+func CheckRepeatedTexts(t testing.TB, generate func(*row.Type) (*schema.Schema, error)) {
+	t.Helper()
+	shared := Struct(&row.Type{Kind: row.Boolean})
+	shared.Fields[0].Doc = strings.Repeat("d", 100_000)
+	typ := Struct(slices.Repeat([]*row.Type{shared}, 100)...)
+	CheckAllocation(t, 1<<20, func() {
+		if _, err := generate(typ); !errors.Is(err, schema.ErrTooLarge) {
+			t.Errorf("got %v, want ErrTooLarge", err)
+		}
+	})
 }
 
 // Fuzz checks that every input either fails to decode, or decodes to a valid value that survives a round trip. It uses
