@@ -39,7 +39,7 @@ func filesWithoutMetadataLog(t *testing.T) (*memfs.FS, *history) {
 
 func adopt(t *testing.T, fs vfs.FS) error {
 	t.Helper()
-	a, err := findAdoption(t, prepareNodeOn(t, fs, synced, rolling, "offsets.topic.num.partitions=1").cfg)
+	a, err := findAdoption(t, prepareNodeOn(t, fs, syncEveryWrite, rollSegmentsOften, "offsets.topic.num.partitions=1").cfg)
 	if err != nil {
 		return err
 	}
@@ -126,7 +126,7 @@ func TestAdoptionRaisesLeaderEpochsAndProducerIDs(t *testing.T) {
 		t.Errorf("the next producer id is %d, and was %d", b, a)
 	}
 	n.produce("t", 3, 3)
-	checkDense(t, "t", n.consume("t", 6), 6)
+	checkContiguous(t, "t", n.consume("t", 6), 6)
 }
 
 // A node refuses to create a new cluster beside existing data, and does not change any file.
@@ -162,12 +162,12 @@ func TestRejectedStartChangesNoFiles(t *testing.T) {
 		if err := prepare(fs); err != nil {
 			t.Fatal(err)
 		}
-		before := tree(t, fs, "/")
+		before := readFileTree(t, fs, "/")
 		_, err := Start(t.Context(), prepareNodeOn(t, fs).cfg)
 		if err == nil || !strings.Contains(err.Error(), "metadata.log.dir") {
 			t.Errorf("%s: got %v, want an error that names metadata.log.dir", name, err)
 		}
-		after := tree(t, fs, "/")
+		after := readFileTree(t, fs, "/")
 		for _, lock := range []string{"/a/.lock", "/b/.lock"} {
 			delete(before, lock)
 			delete(after, lock)

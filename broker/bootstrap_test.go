@@ -29,7 +29,8 @@ const (
 type virtualNode struct {
 	t   *testing.T
 	cfg Config
-	// The fields below describe the last run. node and err may be read when started is closed.
+	// The fields below describe the node's most recent start. node and err may be read after the started channel is
+	// closed.
 	cancel  context.CancelFunc
 	started chan struct{}
 	node    *Node
@@ -72,8 +73,8 @@ func (v *virtualNode) makeBrokerOnly() {
 	p["process.roles"], p["controller.quorum.auto.join.enable"] = "broker", "false"
 }
 
-// launch starts the nodes, and lets the cluster settle.
-func launch(nodes ...*virtualNode) {
+// startNodes starts the nodes, and waits long enough for the cluster to elect a leader and add its voters.
+func startNodes(nodes ...*virtualNode) {
 	for _, v := range nodes {
 		var ctx context.Context
 		ctx, v.cancel = context.WithCancel(context.Background())
@@ -93,7 +94,7 @@ func (v *virtualNode) stop() {
 	v.cancel()
 	<-v.started
 	if v.node != nil {
-		(&testNode{Node: v.node}).abandon()
+		(&testNode{Node: v.node}).stopAbruptly()
 	}
 	v.cancel = nil
 }
@@ -128,8 +129,8 @@ func wantState(want string, nodes ...*virtualNode) {
 	}
 }
 
-// createMarker creates a topic by which the original cluster is recognized.
-func (v *virtualNode) createMarker() {
+// createMarkerTopic creates a topic by which the original cluster is recognized.
+func (v *virtualNode) createMarkerTopic() {
 	v.t.Helper()
 	v.createTopic("marker", 1)
 }
@@ -169,8 +170,8 @@ func grownCluster(t *testing.T, size, voters int) []*virtualNode {
 	for _, v := range nodes[voters:] {
 		v.makeBrokerOnly()
 	}
-	launch(nodes...)
-	nodes[0].createMarker()
+	startNodes(nodes...)
+	nodes[0].createMarkerTopic()
 	wantOriginalCluster(nodes...)
 	if got := len(nodes[0].node.controller.quorum.Voters()); got != voters {
 		t.Fatalf("%d voters, want %d", got, voters)
@@ -196,7 +197,7 @@ func TestControllerWithEmptyDiskRejoins(t *testing.T) {
 				nodes := grownCluster(t, 3, 3)
 				nodes[0].replaceDisk()
 				change(&nodes[0].cfg)
-				launch(nodes[0])
+				startNodes(nodes[0])
 				wantOriginalCluster(nodes...)
 			})
 		})
@@ -214,10 +215,10 @@ func TestControllerWithEmptyDiskRejoinsWithSCRAM(t *testing.T) {
 			"listener.name.controller.scram-sha-256.sasl.jaas.config": "org.apache.kafka.common.security.scram." +
 				`ScramLoginModule required username="node" password="secret";`,
 		})
-		launch(nodes...)
-		nodes[0].createMarker()
+		startNodes(nodes...)
+		nodes[0].createMarkerTopic()
 		nodes[0].replaceDisk()
-		launch(nodes[0])
+		startNodes(nodes[0])
 		wantOriginalCluster(nodes...)
 	})
 }
@@ -231,7 +232,7 @@ func TestControllerRejoinsWithItsPartitionsAfterLosingTheMetadataLog(t *testing.
 			t.Fatal(err)
 		}
 		nodes[0].cfg.Properties["metadata.log.dir"] = "/new-disk"
-		launch(nodes[0])
+		startNodes(nodes[0])
 		wantOriginalCluster(nodes...)
 	})
 }
@@ -241,14 +242,14 @@ func TestControllerRejoinsWithItsPartitionsAfterLosingTheMetadataLog(t *testing.
 func TestNewControllerJoinsBootstrapServerOnItsAdvertisedHost(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		nodes := newVirtualNodes(t, 2, map[string]string{bootstrapKey: "node1:9093"})
-		launch(nodes[0])
-		nodes[0].createMarker()
+		startNodes(nodes[0])
+		nodes[0].createMarkerTopic()
 		maps.Copy(nodes[1].cfg.Properties, map[string]string{
 			"listeners":                      "PLAINTEXT://node2:9092,OUTSIDE://node2:9094,CONTROLLER://node2:9093",
 			"advertised.listeners":           "PLAINTEXT://node2:9092,OUTSIDE://node1:29094",
 			"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,OUTSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT",
 		})
-		launch(nodes[1])
+		startNodes(nodes[1])
 		wantOriginalCluster(nodes...)
 	})
 }
@@ -256,7 +257,7 @@ func TestNewControllerJoinsBootstrapServerOnItsAdvertisedHost(t *testing.T) {
 func TestEmptyControllersWithSharedDNSNameDoNotBootstrap(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		nodes := newVirtualNodes(t, 3, map[string]string{bootstrapKey: "controllers:9093"})
-		launch(nodes...)
+		startNodes(nodes...)
 		wantState("starting", nodes...)
 	})
 }
@@ -267,10 +268,10 @@ func TestOnlyControllerWithEmptyDiskRefusesToStartWhileBrokersRun(t *testing.T) 
 			bubble.Test(t, func(t *testing.T) {
 				nodes := newVirtualNodes(t, 2, map[string]string{key: value})
 				nodes[1].makeBrokerOnly()
-				launch(nodes...)
-				nodes[0].createMarker()
+				startNodes(nodes...)
+				nodes[0].createMarkerTopic()
 				nodes[0].replaceDisk()
-				launch(nodes[0])
+				startNodes(nodes[0])
 				wantState("node 2 of the existing cluster", nodes[0])
 				wantOriginalCluster(nodes[1])
 			})
@@ -285,25 +286,25 @@ func TestSecondClusterStopsWhenOriginalQuorumReturns(t *testing.T) {
 		first, broker := nodes[0], nodes[3]
 		stopAll(nodes...)
 		first.replaceDisk()
-		launch(first)
+		startNodes(first)
 
 		// The second cluster keeps running, because a voter without a majority and a broker may be left over from an
 		// abandoned cluster.
-		launch(nodes[1], broker)
+		startNodes(nodes[1], broker)
 		wantState("serving", first)
 		wantState("starting", nodes[1], broker)
 
-		launch(nodes[2])
+		startNodes(nodes[2])
 		wantState("belongs to a second cluster", first)
 		wantOriginalCluster(nodes[1:3]...)
 
 		stopAll(nodes...)
-		launch(first)
+		startNodes(first)
 		wantState("belongs to a second cluster", first)
 
-		launch(nodes[1:3]...)
+		startNodes(nodes[1:3]...)
 		first.replaceDisk()
-		launch(first, broker)
+		startNodes(first, broker)
 		wantOriginalCluster(nodes...)
 	})
 }
@@ -314,8 +315,8 @@ func TestSecondClusterOfTwoNodesStops(t *testing.T) {
 		stopAll(nodes...)
 		nodes[0].replaceDisk()
 		nodes[1].replaceDisk()
-		launch(nodes[:2]...)
-		launch(nodes[2:]...)
+		startNodes(nodes[:2]...)
+		startNodes(nodes[2:]...)
 		wantState("belongs to a second cluster", nodes[:2]...)
 		wantOriginalCluster(nodes[2:]...)
 	})
@@ -325,14 +326,14 @@ func TestStaticVotersWithEmptyDisksWaitForAllVoters(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const voters = "1@node1:9093,2@node2:9093,3@node3:9093"
 		nodes := newVirtualNodes(t, 3, map[string]string{"controller.quorum.voters": voters})
-		launch(nodes...)
-		nodes[0].createMarker()
+		startNodes(nodes...)
+		nodes[0].createMarkerTopic()
 		stopAll(nodes...)
 		nodes[0].replaceDisk()
 		nodes[1].replaceDisk()
-		launch(nodes[:2]...)
+		startNodes(nodes[:2]...)
 		wantState("starting", nodes[:2]...)
-		launch(nodes[2])
+		startNodes(nodes[2])
 		wantOriginalCluster(nodes...)
 	})
 }

@@ -31,7 +31,7 @@ func (b *brokerServer) serve(context.Context) error {
 	handlers.Cluster.Cleaner = b.cleaner.Load()
 	handlers.Cluster.AlterLogDir = b.replicas.AlterLogDir
 	handlers.Cluster.Relayed = s.gateway.HandleRelayed
-	handlers.Topics.AwaitLeaders = b.meta.failures.Watcher.Settle
+	handlers.Topics.AwaitLeaders = b.meta.failureDetector.Watcher.Settle
 	if s.static.Broker.AutoCreateTopicsEnable {
 		handlers.Topics.Creator = b.creator
 	}

@@ -42,17 +42,17 @@ type brokerServer struct {
 	shared *sharedServer
 	meta   *metadataLayer
 
-	// The steps of startBrokerServer set these fields, in this order.
+	// The steps of startBrokerServer initialize the following fields in the order of their declaration.
 	lifecycle *lifecycle.Lifecycle
 	logs      *storage.Manager
 	replicas  *replica.Manager
 	creator   *topics.Creator
 	shares    *share.Service
 	groups    *group.Service
-	// producerIDs serves idempotent producers and the transaction coordinator.
+	// producerIDs allocates producer IDs for idempotent producers and for the transaction coordinator.
 	producerIDs  *records.ProducerIDs
 	transactions *txn.Service
-	// cleaner is atomic because it is set after the follower has started to use the broker.
+	// cleaner is an atomic pointer because the metadata publisher may already be reading it when it is set.
 	cleaner    atomic.Pointer[cleaner.Cleaner]
 	auditTopic audit.Topic
 
@@ -70,7 +70,7 @@ func startBrokerServer(ctx context.Context, s *sharedServer, m *metadataLayer) (
 		loading    = "loading partitions and groups"
 		accepting  = "starting to accept clients"
 	)
-	return b, s.runSteps(ctx, []step{
+	return b, s.runSteps(ctx, []startupStep{
 		{"waiting for the active controller to register this broker", b.register},
 		{recovering, m.loadACLs}, // A combined node has all committed metadata only after its registration.
 		{recovering, b.openLogs},
@@ -110,7 +110,7 @@ func (b *brokerServer) register(ctx context.Context) error {
 		PreviousBrokerEpoch: s.dirs.PreviousBrokerEpoch(c.LogDirs),
 		Controller:          b.meta.controller,
 		Metadata:            b.meta.metadata,
-		Stalled:             b.meta.role.stalled,
+		Stalled:             b.meta.role.stallReason,
 		HeartbeatInterval:   c.BrokerHeartbeatInterval,
 		SessionTimeout:      c.BrokerSessionTimeout,
 		RegistrationTimeout: c.InitialBrokerRegistrationTimeout,
@@ -134,9 +134,9 @@ func (b *brokerServer) openLogs(ctx context.Context) (err error) {
 	c := s.static.Broker
 	b.configureProducers()
 	s.metrics.SetState(metrics.Recovery)
-	s.metrics.Attach(func(m *metrics.Sources) { m.Loading = &s.loading })
+	s.metrics.Attach(func(m *metrics.Sources) { m.Loading = &s.loadProgress })
 	b.logs, err = storage.Open(ctx, storage.Options{
-		Loading:                &s.loading,
+		Loading:                &s.loadProgress,
 		FS:                     s.cfg.hooks.FS,
 		Dirs:                   c.LogDirs,
 		Locked:                 true,
@@ -235,7 +235,7 @@ func (b *brokerServer) startCoordinators(context.Context) error {
 	b.startShareCoordinator()
 	b.startGroupCoordinator()
 	b.startTransactionCoordinator()
-	b.meta.follower.attach(b)
+	b.meta.publisher.attach(b)
 	b.logs.ReportStrays()
 	return nil
 }
@@ -329,8 +329,8 @@ func (b *brokerServer) startCleaner(context.Context) error {
 // partition leaders and the coordinators that result from the unfencing.
 func (b *brokerServer) unfence(ctx context.Context) error { return b.lifecycle.Unfence(ctx) }
 
-// openAuditTopic runs before serve, so that the shutdown flushes the audit trail once more after the last client has
-// disconnected.
+// openAuditTopic prepares the writer of the audit topic. It runs before the broker serves clients, so that the shutdown
+// flushes the audit trail once more after the last client has disconnected.
 func (b *brokerServer) openAuditTopic(context.Context) error {
 	s := b.shared
 	name := s.static.Broker.AuditTopic
@@ -356,8 +356,9 @@ func (b *brokerServer) openAuditTopic(context.Context) error {
 	return nil
 }
 
-// startAuditTopic runs after enableControlledShutdown, so that the shutdown flushes the audit trail before the broker
-// releases its partitions. The last broker of a cluster could not write it afterwards.
+// startAuditTopic starts writing the audit trail to its topic. It runs after enableControlledShutdown, so that the
+// shutdown flushes the audit trail before the broker releases its partitions. The last broker of a cluster could not
+// write the trail afterwards.
 func (b *brokerServer) startAuditTopic(context.Context) error {
 	s := b.shared
 	if s.static.Broker.AuditTopic == "" {
@@ -407,7 +408,8 @@ func (b *brokerServer) enableControlledShutdown(context.Context) error {
 	return nil
 }
 
-// startHTTPServices is the last step, because the services are clients of the broker and must also stop first.
+// startHTTPServices starts the HTTP services. It is the last startup step, because the services are clients of the
+// broker and must also stop first.
 func (b *brokerServer) startHTTPServices(context.Context) error {
 	s := b.shared
 	s.tasks.OnClose(s.gateway.StopServices)

@@ -118,7 +118,7 @@ func (c *testCluster) start(nodes ...int) {
 		for _, index := range nodes {
 			if n := c.nodes[index]; n != nil {
 				c.nodes[index] = nil
-				stopping.Go(func() { n.abandon() })
+				stopping.Go(func() { n.stopAbruptly() })
 			}
 		}
 		stopping.Wait()
@@ -128,15 +128,15 @@ func (c *testCluster) start(nodes ...int) {
 	}
 }
 
-// abandon stops a node at once, without a controlled shutdown.
-func (n *testNode) abandon() {
+// stopAbruptly stops a node at once, without a controlled shutdown.
+func (n *testNode) stopAbruptly() {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	_ = n.Shutdown(ctx) // The error only lists the shutdown steps that were skipped.
 }
 
-// active waits until a node is the active controller, and returns its index.
-func (c *testCluster) active() (index int) {
+// awaitActiveController waits until a node is the active controller, and returns its index.
+func (c *testCluster) awaitActiveController() (index int) {
 	c.t.Helper()
 	eventually(c.t, "a controller is active", func() bool {
 		for i, n := range c.nodes {
@@ -192,11 +192,11 @@ func TestClusterSurvivesControllerFailure(t *testing.T) {
 	if _, err := admin.CreateTopic(t.Context(), 3, 1, nil, "before"); err != nil {
 		t.Fatal(err)
 	}
-	first := c.active()
+	first := c.awaitActiveController()
 	gone := c.nodes[first]
 	c.nodes[first] = nil
-	gone.abandon()
-	if second := c.active(); second == first {
+	gone.stopAbruptly()
+	if second := c.awaitActiveController(); second == first {
 		t.Fatal("no other node became the active controller")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -249,8 +249,8 @@ func TestControllersJoinARunningCluster(t *testing.T) {
 	})
 	first := c.nodes[0]
 	c.nodes[0] = nil
-	first.abandon()
-	c.active()
+	first.stopAbruptly()
+	c.awaitActiveController()
 	if _, err := kadm.NewClient(c.client()).CreateTopic(t.Context(), 1, 1, nil, "after"); err != nil {
 		t.Fatal(err)
 	}

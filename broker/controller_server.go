@@ -41,7 +41,7 @@ func startControllerServer(ctx context.Context, s *sharedServer) (*controllerSer
 		kraftVersion:       c.quorum.KRaftVersion,
 		controllerAddress:  c.controllerAddress,
 		noControllerReason: c.member.NoControllerReason,
-		stalled:            c.quorum.Stalled,
+		stallReason:        c.quorum.Stalled,
 		hasAllACLs:         c.hasAllACLs,
 	})
 	s.tasks.Go("quorum", c.quorum.Run)
@@ -154,14 +154,14 @@ func (c *controllerServer) serve(m *metadataLayer) {
 		Quorum:  c.quorum,
 		Local:   m.localController(),
 		Raft:    c.member.Channel,
-		Inbound: m.failures.Inbound,
+		Inbound: m.failureDetector.Inbound,
 		Endpoint: func(id kafka.NodeID, listener string) (quorum.Endpoint, bool) {
 			return membership.ControllerEndpoint(c.quorum, id, listener)
 		},
 		FetchMaxBytes:    b.ControllerQuorumFetchMaxBytes,
 		SnapshotMaxBytes: b.ControllerQuorumFetchSnapshotMaxBytes,
 	}
-	own.Local.RecentlyDisconnected = m.failures.BrokerDisconnected
+	own.Local.RecentlyDisconnected = m.failureDetector.BrokerDisconnected
 	handlers := m.commonHandlers(own.Forward, m.metadata.Image)
 	handlers.Controllers = own
 	c.shared.startServer(api.Controller, handlers, m.quotas, nil)

@@ -17,11 +17,11 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 )
 
-// synced is a setting that makes a node sync records and offset commits before it acknowledges them.
-const synced = "log.flush.interval.messages=1"
+// syncEveryWrite is a setting that makes a node sync records and offset commits before it acknowledges them.
+const syncEveryWrite = "log.flush.interval.messages=1"
 
-// rolling is a setting that makes logs roll to a new segment often.
-const rolling = "log.roll.ms=30"
+// rollSegmentsOften is a setting that makes logs roll to a new segment often.
+const rollSegmentsOften = "log.roll.ms=30"
 
 // crash is the state of a file system after a power failure, with the writes that were acknowledged before the failure.
 type crash struct {
@@ -69,7 +69,7 @@ func (c *crasher) hook(op faultfs.Op) {
 	}
 }
 
-func (c *crasher) taken() []crash {
+func (c *crasher) recordedCrashes() []crash {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.crashes
@@ -100,7 +100,7 @@ func crashesUnderLoad(t *testing.T, seed uint64, limit int) []crash {
 	c := &crasher{mem: mem, history: h, rng: rng, next: 1 + rng.IntN(300), limit: limit, enough: make(chan struct{})}
 	faulty := faultfs.New(mem)
 	faulty.SetHook(c.hook)
-	n := startNodeOn(t, faulty, synced, rolling, "offsets.topic.num.partitions=3")
+	n := startNodeOn(t, faulty, syncEveryWrite, rollSegmentsOften, "offsets.topic.num.partitions=3")
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	if _, err := n.admin().CreateTopic(ctx, crashPartitions, 1, nil, crashTopic); err != nil {
@@ -128,7 +128,7 @@ func crashesUnderLoad(t *testing.T, seed uint64, limit int) []crash {
 	cancel()
 	wg.Wait()
 	n.stop()
-	return c.taken()
+	return c.recordedCrashes()
 }
 
 // checkCrash starts a node on the files of a crash, verifies its data, restarts it and verifies the data again. The
@@ -139,7 +139,7 @@ func checkCrash(t *testing.T, c crash, depth int) {
 	recovery := &crasher{mem: c.fsys, history: c.history.snapshot(), rng: rng, next: 1 + rng.IntN(600), limit: 1, enough: make(chan struct{})}
 	faulty := faultfs.New(c.fsys)
 	faulty.SetHook(recovery.hook)
-	n := startNodeOn(t, faulty, synced, rolling, "offsets.topic.num.partitions=3")
+	n := startNodeOn(t, faulty, syncEveryWrite, rollSegmentsOften, "offsets.topic.num.partitions=3")
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	topics, err := n.admin().ListTopics(ctx, crashTopic)
@@ -163,7 +163,7 @@ func checkCrash(t *testing.T, c crash, depth int) {
 	n.restart()
 	c.history.check(t, n)
 	n.stop()
-	for _, next := range recovery.taken() {
+	for _, next := range recovery.recordedCrashes() {
 		if depth > 0 {
 			checkCrash(t, next, depth-1)
 		}

@@ -67,8 +67,8 @@ const (
 
 var damagedPartition = kafka.TopicPartition{Topic: damagedTopic}
 
-func damageNode(t *testing.T, fs vfs.FS) *testNode {
-	n := prepareNodeOn(t, fs, "log.dirs=/a", "log.roll.ms=3500", "log.index.interval.bytes=0", synced,
+func startDamageTestNode(t *testing.T, fs vfs.FS) *testNode {
+	n := prepareNodeOn(t, fs, "log.dirs=/a", "log.roll.ms=3500", "log.index.interval.bytes=0", syncEveryWrite,
 		"log.flush.offset.checkpoint.interval.ms=20", "log.flush.start.offset.checkpoint.interval.ms=20")
 	return n
 }
@@ -77,7 +77,7 @@ func damageNode(t *testing.T, fs vfs.FS) *testNode {
 // its records.
 func intactDisks(t *testing.T) map[string]*memfs.FS {
 	mem := memfs.New()
-	n := damageNode(t, mem)
+	n := startDamageTestNode(t, mem)
 	n.start()
 	n.createTopic(damagedTopic, 2, nil)
 	c := n.raw()
@@ -111,8 +111,8 @@ func intactDisks(t *testing.T) map[string]*memfs.FS {
 	return map[string]*memfs.FS{"killed": killed, "stopped": mem}
 }
 
-// tree returns the contents of all files below a directory, by path.
-func tree(t *testing.T, fs vfs.FS, dir string) map[string]string {
+// readFileTree returns the contents of all files below a directory, by path.
+func readFileTree(t *testing.T, fs vfs.FS, dir string) map[string]string {
 	t.Helper()
 	files := map[string]string{}
 	entries, err := fs.ReadDir(dir)
@@ -122,7 +122,7 @@ func tree(t *testing.T, fs vfs.FS, dir string) map[string]string {
 	for _, e := range entries {
 		path := filepath.Join(dir, e.Name())
 		if e.IsDir() {
-			maps.Copy(files, tree(t, fs, path))
+			maps.Copy(files, readFileTree(t, fs, path))
 			continue
 		}
 		data, err := vfs.ReadFile(fs, path)
@@ -154,7 +154,7 @@ func TestDamagedFilesCauseNoSilentDataLoss(t *testing.T) {
 	disks := intactDisks(t)
 	for _, how := range slices.Sorted(maps.Keys(disks)) {
 		fs := disks[how]
-		files := tree(t, fs, "/a")
+		files := readFileTree(t, fs, "/a")
 		for _, path := range slices.Sorted(maps.Keys(files)) {
 			if strings.HasPrefix(path, "/a/events-1") || filepath.Base(path) == logdirs.LockFile {
 				continue
@@ -187,16 +187,16 @@ func TestLostMetadataLogDoesNotCreateNewCluster(t *testing.T) {
 	if err := fs.RemoveAll("/a/" + damagedMetadata); err != nil {
 		t.Fatal(err)
 	}
-	before := storedRecords(tree(t, fs, "/a"))
+	before := storedRecords(readFileTree(t, fs, "/a"))
 	for _, override := range []string{"node.id=1", "node.id=1", "controller.quorum.voters=1@localhost:9093"} {
-		cfg := damageNode(t, fs).cfg
+		cfg := startDamageTestNode(t, fs).cfg
 		cfg.Overrides = append(cfg.Overrides, override)
 		_, err := Start(t.Context(), cfg)
 		if err == nil || !strings.Contains(err.Error(), "restore the directory "+damagedMetadata) {
 			t.Fatalf("start with %s: got %v, want a hint to restore the metadata log", override, err)
 		}
 	}
-	if !maps.Equal(storedRecords(tree(t, fs, "/a")), before) {
+	if !maps.Equal(storedRecords(readFileTree(t, fs, "/a")), before) {
 		t.Error("the files were changed")
 	}
 }
@@ -208,10 +208,10 @@ func TestStartErrorNamesMisplacedMetadataLog(t *testing.T) {
 	for name, override := range map[string]string{"bootstrap servers": "node.id=1", "static voters": "controller.quorum.voters=1@localhost:9093"} {
 		t.Run(name, func(t *testing.T) {
 			fs := memfs.New()
-			n := damageNode(t, fs)
+			n := startDamageTestNode(t, fs)
 			n.start()
 			n.stop()
-			cfg := damageNode(t, fs).cfg
+			cfg := startDamageTestNode(t, fs).cfg
 			cfg.Overrides = append(cfg.Overrides, "log.dirs=/new,/a", override)
 			_, err := Start(t.Context(), cfg)
 			if err == nil || !strings.Contains(err.Error(), "set metadata.log.dir=/a") {
@@ -229,8 +229,8 @@ func TestStartErrorNamesMisplacedMetadataLog(t *testing.T) {
 }
 
 func checkDamage(t *testing.T, fs *memfs.FS, damaged string) {
-	before := storedRecords(tree(t, fs, "/a"))
-	n := damageNode(t, fs)
+	before := storedRecords(readFileTree(t, fs, "/a"))
+	n := startDamageTestNode(t, fs)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	node, err := Start(ctx, n.cfg)
@@ -245,7 +245,7 @@ func checkDamage(t *testing.T, fs *memfs.FS, damaged string) {
 	} else if strings.HasPrefix(damaged, "/a/events-0") || strings.Contains(damaged, "checkpoint") && !strings.Contains(damaged, damagedMetadata) {
 		t.Errorf("the node does not start: %v", err)
 	}
-	after := storedRecords(tree(t, fs, "/a"))
+	after := storedRecords(readFileTree(t, fs, "/a"))
 	for path, content := range before {
 		if after[path] != content {
 			t.Errorf("%s had %d bytes and has %d", path, len(content), len(after[path]))
@@ -303,7 +303,7 @@ func TestDamagedPartitionCanBeDeleted(t *testing.T) {
 	if err := fs.Remove("/a/events-0/00000000000000000004.log"); err != nil {
 		t.Fatal(err)
 	}
-	n := damageNode(t, fs)
+	n := startDamageTestNode(t, fs)
 	n.start()
 	c := n.raw()
 	if err := c.produce(damagedTopic, 0); !errors.Is(err, kerr.KafkaStorageError) {

@@ -192,7 +192,7 @@ func alertQueries(t *testing.T) []string {
 			if !slices.Contains([]string{"critical", "warning", "info"}, r.Labels["severity"]) {
 				t.Errorf("%s has the severity %q", r.Alert, r.Labels["severity"])
 			}
-			// The summary must have the form "problem: hint".
+			// An alert's summary must have the form "problem: hint".
 			if wrong, hint, _ := strings.Cut(r.Annotations["summary"], ": "); len(wrong) < 20 || len(hint) < 20 {
 				t.Errorf("%s: the summary %q has no hint", r.Alert, r.Annotations["summary"])
 			}

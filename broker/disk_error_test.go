@@ -23,7 +23,7 @@ import (
 // acknowledged write.
 func TestAnyDiskErrorLosesNoAcknowledgedWrite(t *testing.T) {
 	t.Parallel()
-	step := testtier.Pick(23, 3) // The order of operations varies between runs, so repeated runs cover all of them.
+	step := testtier.Pick(23, 3) // The order of file system operations varies between runs, so repeated runs make each of them fail eventually.
 	n := 1
 	for hit := true; hit; n += step {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
@@ -59,7 +59,7 @@ func TestAnyDiskErrorLosesNoAcknowledgedWrite(t *testing.T) {
 func runNodeOnce(workloadCtx context.Context, t *testing.T, fsys *faultfs.FS) (h *history, err error) {
 	t.Helper()
 	h = newHistory()
-	cfg := prepareNodeOn(t, fsys, synced, rolling, "offsets.topic.num.partitions=1").cfg
+	cfg := prepareNodeOn(t, fsys, syncEveryWrite, rollSegmentsOften, "offsets.topic.num.partitions=1").cfg
 	cfg.Logger = nil
 	node, err := Start(t.Context(), cfg)
 	if err != nil {
@@ -125,7 +125,7 @@ func (n *testNode) runWorkload(ctx context.Context, h *history) error {
 // checkRecovery starts a node on fsys and verifies that it has the acknowledged writes of h.
 func checkRecovery(t *testing.T, fsys *faultfs.FS, h *history) {
 	t.Helper()
-	n := prepareNodeOn(t, fsys, synced, rolling, "offsets.topic.num.partitions=1")
+	n := prepareNodeOn(t, fsys, syncEveryWrite, rollSegmentsOften, "offsets.topic.num.partitions=1")
 	n.cfg.Logger = nil
 	node, err := Start(t.Context(), n.cfg)
 	if err != nil {

@@ -32,7 +32,7 @@ func TestNodesInOneProcessAreIndependent(t *testing.T) {
 	}
 	wg.Wait()
 	for i, n := range nodes {
-		checkDense(t, "t", n.consume("t", 10*(i+1)), 10*(i+1))
+		checkContiguous(t, "t", n.consume("t", 10*(i+1)), 10*(i+1))
 		if n.ClusterID() == nodes[(i+1)%len(nodes)].ClusterID() {
 			t.Error("two nodes have the same cluster ID")
 		}
@@ -77,9 +77,9 @@ func TestHandlerServesHealth(t *testing.T) {
 	}
 }
 
-// TestIdleNodeIsDurablyBlocked runs a node with Kafka's default intervals in a synctest bubble. If any of the node's
+// TestIdleNodeDoesNotBlockVirtualTime runs a node with Kafka's default intervals in a synctest bubble. If any of the node's
 // goroutines waited for an event outside the bubble, virtual time would not advance.
-func TestIdleNodeIsDurablyBlocked(t *testing.T) {
+func TestIdleNodeDoesNotBlockVirtualTime(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		network := simnet.New()
 		n := prepareNodeOn(t, memfs.New())

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestEpollSettingSelectsNetworkPath(t *testing.T) {
+func TestEpollSettingSelectsNetworkImplementation(t *testing.T) {
 	if runtime.GOMAXPROCS(0) == 1 {
 		t.Skip("a node has no pollers if GOMAXPROCS is 1")
 	}
@@ -24,7 +24,7 @@ func TestEpollSettingSelectsNetworkPath(t *testing.T) {
 			}
 			n.createTopic("events", 1, nil)
 			n.produce("events", 0, 10)
-			checkDense(t, "events", n.consume("events", 10), 10)
+			checkContiguous(t, "events", n.consume("events", 10), 10)
 		})
 	}
 }

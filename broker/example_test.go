@@ -14,8 +14,8 @@ import (
 	"moldau.dev/moldau/broker"
 )
 
-// local returns the configuration of a node that stores its data in dir and listens on free ports of localhost.
-func local(dir string) broker.Config {
+// localConfig returns the configuration of a node that stores its data in dir and listens on free ports of localhost.
+func localConfig(dir string) broker.Config {
 	return broker.Config{
 		Overrides: []string{
 			"log.dirs=" + dir,
@@ -26,7 +26,7 @@ func local(dir string) broker.Config {
 	}
 }
 
-func checkQuery(err error) {
+func check(err error) {
 	if err != nil {
 		panic(err)
 	}
@@ -37,22 +37,22 @@ func checkQuery(err error) {
 func ExampleStart() {
 	ctx := context.Background()
 	dir, err := os.MkdirTemp("", "kafka")
-	checkQuery(err)
+	check(err)
 	defer os.RemoveAll(dir)
 
-	node, err := broker.Start(ctx, local(dir))
-	checkQuery(err) // When Start returns without an error, the node is serving clients.
+	node, err := broker.Start(ctx, localConfig(dir))
+	check(err) // When Start returns without an error, the node is serving clients.
 	defer func() {
 		ctx, cancel := context.WithTimeout(ctx, time.Minute)
 		defer cancel()
-		checkQuery(node.Shutdown(ctx))
+		check(node.Shutdown(ctx))
 	}()
 
 	cl, err := kgo.NewClient(kgo.SeedBrokers(node.Addr("PLAINTEXT").String()),
 		kgo.AllowAutoTopicCreation(), kgo.ConsumeTopics("greetings"))
-	checkQuery(err)
+	check(err)
 	defer cl.Close()
-	checkQuery(cl.ProduceSync(ctx, &kgo.Record{Topic: "greetings", Value: []byte("ahoj")}).FirstErr())
+	check(cl.ProduceSync(ctx, &kgo.Record{Topic: "greetings", Value: []byte("ahoj")}).FirstErr())
 	for _, record := range cl.PollFetches(ctx).Records() {
 		fmt.Printf("%s\n", record.Value)
 	}
@@ -62,10 +62,10 @@ func ExampleStart() {
 // This example serves the node's health and metrics endpoints on the program's own HTTP server.
 func ExampleNode_Handler() {
 	dir, err := os.MkdirTemp("", "kafka")
-	checkQuery(err)
+	check(err)
 	defer os.RemoveAll(dir)
-	node, err := broker.Start(context.Background(), local(dir))
-	checkQuery(err)
+	node, err := broker.Start(context.Background(), localConfig(dir))
+	check(err)
 	defer node.Shutdown(context.Background())
 
 	mux := http.NewServeMux()
@@ -74,8 +74,8 @@ func ExampleNode_Handler() {
 	defer server.Close()
 
 	resp, err := server.Client().Get(server.URL + "/kafka/readyz")
-	checkQuery(err)
-	checkQuery(resp.Body.Close())
+	check(err)
+	check(resp.Body.Close())
 	fmt.Println(resp.Status)
 	// Output: 200 OK
 }
@@ -84,12 +84,12 @@ func ExampleNode_Handler() {
 // program decides how to react.
 func ExampleNode_Done() {
 	dir, err := os.MkdirTemp("", "kafka")
-	checkQuery(err)
+	check(err)
 	defer os.RemoveAll(dir)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Millisecond)
 	defer cancel()
-	node, err := broker.Start(context.WithoutCancel(ctx), local(dir))
-	checkQuery(err)
+	node, err := broker.Start(context.WithoutCancel(ctx), localConfig(dir))
+	check(err)
 
 	select {
 	case <-node.Done():

@@ -6,24 +6,24 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 )
 
-// follower applies each committed metadata change to the node. It updates the settings first, then the logs and the
-// partition leaders, and then the coordinators, because each of them depends on the previous one. It corresponds to
-// Kafka's BrokerMetadataPublisher.
-type follower struct {
+// metadataPublisher applies each committed metadata change to the node. It updates the settings first, then the logs
+// and the partition leaders, and then the coordinators, because each of them depends on the previous one. It
+// corresponds to Kafka's BrokerMetadataPublisher.
+type metadataPublisher struct {
 	shared *sharedServer
 
 	mu sync.Mutex // Guards the fields below, and is held while a change is applied.
-	// latest is the most recent image.
+	// latest is the most recent metadata image.
 	latest *metadata.Image
 	// broker is nil until attach is called, and always on a node without the broker role.
 	broker *brokerServer
-	// removed holds the replicas that were moved away from this broker before attach, as far back as the local metadata
+	// removedReplicas holds the replicas that were moved away from this broker before attach, as far back as the local metadata
 	// log goes. Their directories may still exist.
-	removed map[metadata.Replica]struct{}
+	removedReplicas map[metadata.Replica]struct{}
 }
 
-// follow is a metadata subscriber.
-func (f *follower) follow(delta *metadata.Delta, image *metadata.Image) {
+// publish applies a committed metadata change to the node. It is registered as a metadata subscriber.
+func (f *metadataPublisher) publish(delta *metadata.Delta, image *metadata.Image) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s := f.shared
@@ -38,26 +38,26 @@ func (f *follower) follow(delta *metadata.Delta, image *metadata.Image) {
 		return
 	}
 	for r := range delta.RemovedReplicas(s.nodeID()) {
-		if f.removed == nil {
-			f.removed = map[metadata.Replica]struct{}{}
+		if f.removedReplicas == nil {
+			f.removedReplicas = map[metadata.Replica]struct{}{}
 		}
-		f.removed[r] = struct{}{}
+		f.removedReplicas[r] = struct{}{}
 	}
 }
 
 // attach applies the latest image to a broker whose replicas and coordinators have just been created. It first removes
 // the logs that no longer belong to the broker, because their topics may have been re-created with the same names.
-func (f *follower) attach(b *brokerServer) {
+func (f *metadataPublisher) attach(b *brokerServer) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	b.replicas.RemoveStrays(f.latest, f.removed)
+	b.replicas.RemoveStrays(f.latest, f.removedReplicas)
 	f.broker = b
-	f.removed = nil
+	f.removedReplicas = nil
 	f.applyLocked(metadata.Diff(metadata.EmptyImage(), f.latest), f.latest, nil, false)
 }
 
 // applyLocked applies a change to the broker. changedTopics and brokerChanged are the results of Settings.Follow.
-func (f *follower) applyLocked(delta *metadata.Delta, image *metadata.Image, changedTopics []string, brokerChanged bool) {
+func (f *metadataPublisher) applyLocked(delta *metadata.Delta, image *metadata.Image, changedTopics []string, brokerChanged bool) {
 	b := f.broker
 	current := f.shared.settings
 	// Set the replication quotas before Apply starts the replicas that they throttle.

@@ -176,7 +176,7 @@ func TestNodeStartsWithZeroBytesFree(t *testing.T) {
 	for name, cleanly := range map[string]bool{"clean stop": true, "power failure": false} {
 		t.Run(name, func(t *testing.T) {
 			mem := memfs.New()
-			n := startNodeOn(t, mem, "log.dirs=/a", synced, "offsets.topic.num.partitions=1")
+			n := startNodeOn(t, mem, "log.dirs=/a", syncEveryWrite, "offsets.topic.num.partitions=1")
 			n.createTopic("t", 3, nil)
 			c := n.raw()
 			for p := range int32(3) {
@@ -198,7 +198,7 @@ func TestNodeStartsWithZeroBytesFree(t *testing.T) {
 				full = mem.CrashClone(memfs.CrashOptions{KeepPercent: 50, TearPercent: 50, Seed: 1})
 			}
 			full.SetCapacity(0)
-			n2 := startNodeOn(t, full, "log.dirs=/a", synced, "offsets.topic.num.partitions=1")
+			n2 := startNodeOn(t, full, "log.dirs=/a", syncEveryWrite, "offsets.topic.num.partitions=1")
 			c2 := n2.raw()
 			c2.history = c.history
 			c2.wantFullDisk("t", 3)

@@ -151,10 +151,10 @@ func TestReadinessReportsUnregisteredBroker(t *testing.T) {
 	}
 	n.restart()
 	n.produce("events", 10, 10)
-	checkDense(t, "events", n.consume("events", 20), 20)
+	checkContiguous(t, "events", n.consume("events", 20), 20)
 }
 
-func TestProfilesAreOffUnlessConfigured(t *testing.T) {
+func TestPprofIsDisabledUnlessConfigured(t *testing.T) {
 	t.Parallel()
 	for setting, want := range map[string]int{"false": http.StatusNotFound, "true": http.StatusOK} {
 		n := startNode(t, "moldau.http.listener=localhost:0", "moldau.http.pprof="+setting)
@@ -198,7 +198,7 @@ func TestRepeatedLogLinesAreRateLimited(t *testing.T) {
 	eventually(t, "both problems are logged", func() bool { return garbage.Load() >= 1 && topics.Load() >= 20 })
 	// The rate limit allows one more line per elapsed second.
 	most := int64(20 + time.Since(begun)/time.Second + 30)
-	if garbage.Load() > 4 || topics.Load() > most { // The limit for garbage is lower, because all of it comes from one address.
+	if garbage.Load() > 4 || topics.Load() > most { // The limit for malformed traffic is lower, because all of it comes from one address.
 		t.Errorf("%d and %d lines of 200 each, want 4 and %d at most", garbage.Load(), topics.Load(), most)
 	}
 }

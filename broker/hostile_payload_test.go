@@ -18,8 +18,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// bomb returns a valid batch of a few KiB or MiB that holds one record of 150 MiB.
-func bomb(codec compress.Codec) []byte {
+// decompressionBomb returns a valid batch of a few KiB or MiB that holds one record of 150 MiB.
+func decompressionBomb(codec compress.Codec) []byte {
 	o := record.NewOptions(0)
 	o.Codec = codec
 	b := record.NewBuilder(o)
@@ -27,8 +27,8 @@ func bomb(codec compress.Codec) []byte {
 	return b.Build()
 }
 
-// bombsPerTopic is the number of bombs that are produced concurrently to each of two topics. The total exceeds the
-// number of batches that the broker decompresses at once.
+// bombsPerTopic is the number of decompression bombs that are produced concurrently to each of two topics. The total
+// exceeds the number of batches that the broker decompresses at once.
 const bombsPerTopic = 2
 
 // TestDecompressionBombsAreRejected concurrently produces batches that would exhaust the memory if they were fully
@@ -45,8 +45,8 @@ func TestDecompressionBombsAreRejected(t *testing.T) {
 			if codec != compress.LZ4 {
 				testtier.RequireFull(t)
 			}
-			batch := bomb(codec)
-			before, peak := heap(), peakHeap()
+			batch := decompressionBomb(codec)
+			before, peak := heapInUse(), peakHeap()
 			var wg sync.WaitGroup
 			for _, topic := range []string{"t", "recompressed"} {
 				for range testtier.Pick(1, bombsPerTopic) {
@@ -81,7 +81,7 @@ func TestGroupCoordinatorEnforcesSizeLimits(t *testing.T) {
 	join := kmsg.NewPtrJoinGroupRequest()
 	join.Group, join.ProtocolType, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = "g", "consumer", 10_000, 500
 	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: []byte{0, 1}}}
-	c.memberID(join)
+	c.obtainMemberID(join)
 
 	commit := kmsg.NewPtrOffsetCommitRequest()
 	commit.Group, commit.Generation = "offsets", -1
@@ -134,9 +134,9 @@ func TestGroupCoordinatorEnforcesSizeLimits(t *testing.T) {
 	// Join with member metadata that is larger than the maximum record size of __consumer_offsets.
 	big := *join
 	big.Group = "big"
-	big.MemberID = c.memberID(&big)
+	big.MemberID = c.obtainMemberID(&big)
 	big.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: make([]byte, 2*mib)}}
-	before := heap()
+	before := heapInUse()
 	joined := sendRequest[*kmsg.JoinGroupResponse](c, &big)
 	sync := kmsg.NewPtrSyncGroupRequest()
 	sync.Group, sync.MemberID, sync.Generation = "big", joined.MemberID, joined.Generation
@@ -149,17 +149,17 @@ func TestGroupCoordinatorEnforcesSizeLimits(t *testing.T) {
 			t.Error("an assignment that fits no record was acknowledged")
 		}
 	}
-	t.Logf("join with giant metadata: %v; heap %d MiB before, %d after", kerr.ErrorForCode(joined.ErrorCode), before/mib, heap()/mib)
+	t.Logf("join with giant metadata: %v; heap %d MiB before, %d after", kerr.ErrorForCode(joined.ErrorCode), before/mib, heapInUse()/mib)
 	n.produce("t", 0, 10)
 }
 
-// TestFetchSessionsAreBounded opens far more sessions than there are slots.
+// TestFetchSessionsAreBounded opens far more fetch sessions than the session cache can hold.
 func TestFetchSessionsAreBounded(t *testing.T) {
 	n := startNodeOn(t, memfs.New(), "max.incremental.fetch.session.cache.slots=50")
 	n.createTopic("t", 50, nil)
 	c := n.raw()
 	id := c.topicID("t")
-	before := heap()
+	before := heapInUse()
 	cached := map[int32]bool{}
 	for range 2000 {
 		fetch := kmsg.NewPtrFetchRequest()
@@ -176,7 +176,7 @@ func TestFetchSessionsAreBounded(t *testing.T) {
 			cached[resp.SessionID] = true
 		}
 	}
-	if grown := heap() - before; grown > 20*mib {
+	if grown := heapInUse() - before; grown > 20*mib {
 		t.Errorf("2000 sessions of 50 partitions: the heap grew by %d MiB", grown/mib)
 	}
 	if len(cached) == 0 || len(cached) > 50 {

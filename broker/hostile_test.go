@@ -58,8 +58,8 @@ func readFrame(conn net.Conn) ([]byte, error) {
 	return body, err
 }
 
-// heap returns the heap and stack bytes in use after a garbage collection.
-func heap() int64 {
+// heapInUse returns the heap and stack bytes in use after a garbage collection.
+func heapInUse() int64 {
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
@@ -124,7 +124,7 @@ func TestHostileFramesDoNotAffectOtherClients(t *testing.T) {
 	n := startNodeOn(t, memfs.New(), "group.initial.rebalance.delay.ms=0")
 	n.createTopic("good", 2, nil)
 	n.createTopic("victim", 2, nil)
-	before, peak := heap(), peakHeap()
+	before, peak := heapInUse(), peakHeap()
 	ctx, cancel := context.WithTimeout(t.Context(), testtier.Pick(time.Second, 3*time.Second))
 	defer cancel()
 	var sent atomic.Int64
@@ -133,10 +133,10 @@ func TestHostileFramesDoNotAffectOtherClients(t *testing.T) {
 		f := hostile.NewFrames(seed + uint64(i))
 		wg.Go(func() { sent.Add(int64(attackWith(ctx, f, n.Addr(listener).String()))) })
 	}
-	good := n.wellBehaved(ctx)
+	good := n.runWellBehavedClient(ctx)
 	wg.Wait()
 	top := peak()
-	t.Logf("%d hostile frames, %d records of the good client; heap %d MiB before, %d at its peak, %d after", sent.Load(), good, before/mib, top/mib, heap()/mib)
+	t.Logf("%d hostile frames, %d records of the good client; heap %d MiB before, %d at its peak, %d after", sent.Load(), good, before/mib, top/mib, heapInUse()/mib)
 	if sent.Load() < 100 || good < 10 {
 		t.Error("too few frames or records for a meaningful test")
 	}
@@ -146,9 +146,9 @@ func TestHostileFramesDoNotAffectOtherClients(t *testing.T) {
 	n.produce("good", 1_000_000, 10)
 }
 
-// wellBehaved produces and fetches until ctx is canceled, and fails the test if a round trip fails or takes over 10
+// runWellBehavedClient produces and fetches until ctx is canceled, and fails the test if a round trip fails or takes over 10
 // seconds. It returns the number of round trips.
-func (n *testNode) wellBehaved(ctx context.Context) (records int) {
+func (n *testNode) runWellBehavedClient(ctx context.Context) (records int) {
 	n.t.Helper()
 	cl := n.client(kgo.DefaultProduceTopic("good"), kgo.ConsumeTopics("good"), kgo.ProducerLinger(0), kgo.FetchMaxWait(100*time.Millisecond))
 	defer cl.Close()
@@ -179,7 +179,7 @@ func TestAnnouncedFrameSizeAllocatesNoMemory(t *testing.T) {
 			t.Errorf("size %d: %v, want the connection closed", size, err)
 		}
 	}
-	before, peak := heap(), peakHeap()
+	before, peak := heapInUse(), peakHeap()
 	conns := make([]net.Conn, 50)
 	for i := range conns {
 		conns[i] = n.dial("PLAINTEXT")
@@ -214,7 +214,7 @@ func TestClientsThatNeverReadGetBackpressure(t *testing.T) {
 	fetch.Topics = []kmsg.FetchRequestTopic{{Topic: "good", TopicID: id, Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 50 * mib, CurrentLeaderEpoch: -1}}}}
 	metadata := kmsg.NewPtrMetadataRequest()
 	metadata.Version = 12
-	before, peak := heap(), peakHeap()
+	before, peak := heapInUse(), peakHeap()
 	for i := range testtier.Pick(8, 40) {
 		frame := frameOf(fetch, 1)
 		if i%2 == 0 {
@@ -230,7 +230,7 @@ func TestClientsThatNeverReadGetBackpressure(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
-	n.wellBehaved(ctx)
+	n.runWellBehavedClient(ctx)
 	if top := peak(); top > before+200*mib {
 		t.Errorf("clients that do not read: the heap grew from %d to %d MiB", before/mib, top/mib)
 	}
@@ -240,7 +240,7 @@ func TestClientsThatNeverReadGetBackpressure(t *testing.T) {
 func TestIdleConnectionsUseLittleMemory(t *testing.T) {
 	const connections = 2000
 	n := startNodeOn(t, memfs.New())
-	before := heap()
+	before := heapInUse()
 	frame := frameOf(kmsg.NewPtrMetadataRequest(), 1)
 	for range connections {
 		conn := n.dial("PLAINTEXT")
@@ -251,7 +251,7 @@ func TestIdleConnectionsUseLittleMemory(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	each := (heap() - before) / connections
+	each := (heapInUse() - before) / connections
 	t.Logf("%d bytes for each connection and its client", each)
 	if each > 40<<10 {
 		t.Errorf("an idle connection costs %d bytes", each)

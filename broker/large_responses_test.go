@@ -33,7 +33,7 @@ func TestLargeResponsesUseBoundedMemory(t *testing.T) {
 	if err := n.admin().CommitAllOffsets(t.Context(), "t", offsets); err != nil {
 		t.Fatal(err)
 	}
-	for _, key := range n.advertised() {
+	for _, key := range n.advertisedAPIs() {
 		switch kmsg.Key(key.ApiKey) {
 		case kmsg.UnregisterBroker, kmsg.JoinGroup, kmsg.Produce, kmsg.Fetch: // These APIs name only one item or have their own tests.
 			continue
@@ -69,7 +69,7 @@ func (n *testNode) checkMemory(what string, frame []byte) {
 	n.t.Helper()
 	conn := n.dial("PLAINTEXT")
 	defer func() { _ = conn.Close() }()
-	before, peak := heap(), peakHeap()
+	before, peak := heapInUse(), peakHeap()
 	_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
 	if _, err := conn.Write(frame); err != nil {
 		n.t.Errorf("%s: %v", what, err)

@@ -39,7 +39,7 @@ func TestLogDirFailureAffectsOnlyItsPartitions(t *testing.T) {
 			}
 			mem := memfs.New()
 			faulty := faultfs.New(mem)
-			n := startNodeOn(t, faulty, synced, rolling, "log.flush.offset.checkpoint.interval.ms=50", "log.index.interval.bytes=0")
+			n := startNodeOn(t, faulty, syncEveryWrite, rollSegmentsOften, "log.flush.offset.checkpoint.interval.ms=50", "log.index.interval.bytes=0")
 			n.createTopic("t", 8, nil)
 			c := n.raw()
 			for p := range int32(8) {
@@ -132,7 +132,7 @@ func TestNodeStopsWithoutWorkingLogDir(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			faulty := faultfs.New(memfs.New())
-			n := prepareNodeOn(t, faulty, synced)
+			n := prepareNodeOn(t, faulty, syncEveryWrite)
 			node, err := Start(t.Context(), n.cfg)
 			if err != nil {
 				t.Fatal(err)

@@ -24,9 +24,9 @@ import (
 
 var moved = kafka.TopicPartition{Topic: "moved"}
 
-// withThreeDisks starts a node with three log directories and one partition. The partition is in /b, because
+// startNodeWithThreeDisks starts a node with three log directories and one partition. The partition is in /b, because
 // AlterReplicaLogDirs requested that directory before the topic was created.
-func withThreeDisks(t *testing.T) (*testNode, *faultfs.FS) {
+func startNodeWithThreeDisks(t *testing.T) (*testNode, *faultfs.FS) {
 	t.Helper()
 	disks := faultfs.New(memfs.New())
 	n := prepareNodeOn(t, disks, "log.dirs=/a,/b,/c", "alter.log.dirs.replication.quota.window.size.seconds=3600", "num.replica.alter.log.dirs.threads=1")
@@ -34,7 +34,7 @@ func withThreeDisks(t *testing.T) (*testNode, *faultfs.FS) {
 	n.alterLogDir("/b", kerr.UnknownTopicOrPartition)
 	n.createTopic(moved.Topic, 1, map[string]*string{"internal.segment.bytes": new("2000")})
 	n.produce(moved.Topic, 0, 500, kgo.ProducerBatchMaxBytes(1000), kgo.ProducerBatchCompression(kgo.NoCompression()))
-	n.awaitIn("/b")
+	n.awaitReplicaInDirs("/b")
 	return n, disks
 }
 
@@ -46,9 +46,9 @@ func (n *testNode) alterLogDir(dir string, want error) {
 	}
 }
 
-// awaitIn waits until the replica has a leader and both DescribeLogDirs and the metadata place it in dirs[0]. Further
+// awaitReplicaInDirs waits until the replica has a leader and both DescribeLogDirs and the metadata place it in dirs[0]. Further
 // elements of dirs describe the expected future replicas.
-func (n *testNode) awaitIn(dirs ...string) {
+func (n *testNode) awaitReplicaInDirs(dirs ...string) {
 	n.t.Helper()
 	admin := n.admin()
 	eventually(n.t, "the replica is in the expected log directories", func() bool {
@@ -76,38 +76,38 @@ func (n *testNode) throttleMoves(rate int64) {
 		n.t.Fatal(err)
 	}
 	eventually(n.t, "the throttle is applied", func() bool {
-		n.meta.follower.mu.Lock()
-		defer n.meta.follower.mu.Unlock()
+		n.meta.publisher.mu.Lock()
+		defer n.meta.publisher.mu.Unlock()
 		return n.shared.settings.Broker().ReplicaAlterLogDirsIOMaxBytesPerSecond == rate
 	})
 }
 
 func TestThrottledMoveCanBeCanceledAndResumesAfterRestart(t *testing.T) {
 	t.Parallel()
-	n, _ := withThreeDisks(t)
+	n, _ := startNodeWithThreeDisks(t)
 	n.throttleMoves(0)
 	n.alterLogDir("/d", kerr.LogDirNotFound)
 	n.alterLogDir("/a", nil)
-	n.awaitIn("/b", "/a begun=true behind=true")
+	n.awaitReplicaInDirs("/b", "/a begun=true behind=true")
 	n.alterLogDir("/b", nil)
-	n.awaitIn("/b")
+	n.awaitReplicaInDirs("/b")
 	n.alterLogDir("/c", nil)
-	n.awaitIn("/b", "/c begun=false behind=true")
+	n.awaitReplicaInDirs("/b", "/c begun=false behind=true")
 	n.restart()
-	n.awaitIn("/b", "/c begun=true behind=true")
+	n.awaitReplicaInDirs("/b", "/c begun=true behind=true")
 	n.throttleMoves(1 << 30)
-	n.awaitIn("/c")
-	checkDense(t, moved.Topic, n.consume(moved.Topic, 500), 500)
+	n.awaitReplicaInDirs("/c")
+	checkContiguous(t, moved.Topic, n.consume(moved.Topic, 500), 500)
 }
 
 // During a move, the checkpoints of the destination name a partition that has only a future directory there. The
 // shutdown must still count as clean.
-func TestShutdownDuringAMoveIsClean(t *testing.T) {
+func TestShutdownDuringLogDirMoveIsClean(t *testing.T) {
 	t.Parallel()
-	n, _ := withThreeDisks(t)
+	n, _ := startNodeWithThreeDisks(t)
 	n.throttleMoves(0)
 	n.alterLogDir("/a", nil)
-	n.awaitIn("/b", "/a begun=true behind=true")
+	n.awaitReplicaInDirs("/b", "/a begun=true behind=true")
 	dirs, want := n.shared.dirs, n.broker.lifecycle.BrokerEpoch()
 	n.stop()
 	if got := dirs.PreviousBrokerEpoch([]string{"/a", "/b", "/c"}); got != want {
@@ -133,7 +133,7 @@ func TestLogDirMoveSurvivesDiskFaults(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			n, disks := withThreeDisks(t)
+			n, disks := startNodeWithThreeDisks(t)
 			injected := disks.Inject(test.fault)
 			if strings.HasSuffix(name, "source is full") {
 				disks.Inject(faultfs.Fault{Kinds: writes, Path: "/b/*/*", Err: syscall.ENOSPC})
@@ -145,15 +145,15 @@ func TestLogDirMoveSurvivesDiskFaults(t *testing.T) {
 				disks.Clear()
 				n.restart()
 			}
-			n.awaitIn(cmp.Or(test.in, "/c"))
+			n.awaitReplicaInDirs(cmp.Or(test.in, "/c"))
 			n.produce(moved.Topic, 500, 10, kgo.MetadataMinAge(10*time.Millisecond))
-			checkDense(t, moved.Topic, n.consume(moved.Topic, 510), 510)
+			checkContiguous(t, moved.Topic, n.consume(moved.Topic, 510), 510)
 		})
 	}
 }
 
 // All replicas move back and forth between log directories while a client produces and the leader changes.
-func TestReplicasMoveUnderLoad(t *testing.T) {
+func TestReplicasMoveBetweenLogDirsUnderLoad(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, staticVoters, "log.dirs=/a,/b")
 	c.start(0, 1, 2)
@@ -189,13 +189,13 @@ func TestReplicasMoveUnderLoad(t *testing.T) {
 			_, _ = admin.ElectLeaders(t.Context(), kadm.ElectPreferredReplica, nil)
 		}
 		for _, n := range c.nodes {
-			n.awaitIn(dir)
+			n.awaitReplicaInDirs(dir)
 		}
 	}
 	stop.Store(true)
 	producing.Wait()
 	count := int(produced.Load())
-	checkDense(t, moved.Topic, c.nodes[0].consume(moved.Topic, count), count)
+	checkContiguous(t, moved.Topic, c.nodes[0].consume(moved.Topic, count), count)
 	eventually(t, "all replicas are identical", func() bool {
 		first, _ := c.nodes[0].broker.logs.Log(moved)
 		return !slices.ContainsFunc(c.nodes, func(n *testNode) bool {

@@ -46,7 +46,7 @@ func TestSCRAMOnlyClusterSurvivesFullRestart(t *testing.T) {
 		if c.nodes[i] = nil; i == 2 {
 			n.stop()
 		} else {
-			n.abandon()
+			n.stopAbruptly()
 		}
 	}
 	c.start(0, 1, 2)

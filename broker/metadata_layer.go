@@ -31,15 +31,15 @@ import (
 type raftRole struct {
 	loader *loader.Loader
 	raft   metrics.Raft
-	// quorum is nil for an observer.
+	// quorum is nil on a node without the controller role.
 	quorum       *quorum.Quorum
 	kraftVersion func() int16
 	// controllerAddress returns the host:port of a controller.
 	controllerAddress func(kafka.NodeID) (string, bool)
 	// noControllerReason returns the reason why no controller is active, or nil if one is.
 	noControllerReason func() error
-	// stalled returns the reason why the node cannot keep up with the cluster's metadata, or nil if it can.
-	stalled func() error
+	// stallReason returns the reason why the node cannot keep up with the cluster's metadata, or nil if it can.
+	stallReason func() error
 	// hasAllACLs, if not nil, reports whether an image contains all ACLs that were committed before the node started.
 	hasAllACLs func(*metadata.Image) bool
 }
@@ -47,13 +47,13 @@ type raftRole struct {
 // metadataLayer holds the components that every node has once its metadata log is open. They follow the metadata, and
 // both the controller server and the broker server use them.
 type metadataLayer struct {
-	shared    *sharedServer
-	role      raftRole
-	metadata  *loader.Loader
-	quotas    *quota.Manager
-	telemetry *clientmetrics.Manager
-	follower  *follower
-	failures  *membership.FailureDetector
+	shared          *sharedServer
+	role            raftRole
+	metadata        *loader.Loader
+	quotas          *quota.Manager
+	telemetry       *clientmetrics.Manager
+	publisher       *metadataPublisher
+	failureDetector *membership.FailureDetector
 	// controller sends requests to the active controller, which may be in this node.
 	controller channel.Controller
 }
@@ -67,15 +67,15 @@ func newMetadataLayer(s *sharedServer, role raftRole) *metadataLayer {
 	m.followTelemetrySubscriptions()
 	m.metadata.Subscribe(m.followCredentials)
 	m.metadata.Subscribe(m.followACLs)
-	m.follower = &follower{shared: s, latest: m.metadata.Image()}
-	m.metadata.Subscribe(m.follower.follow)
+	m.publisher = &metadataPublisher{shared: s, latest: m.metadata.Image()}
+	m.metadata.Subscribe(m.publisher.publish)
 	s.metrics.Attach(func(sources *metrics.Sources) {
 		sources.ClusterID = s.dirs.ClusterID
 		sources.Raft = role.raft
 		sources.Metadata = m.metadata
 	})
-	// The failure detector subscribes after the follower, so a request that waits for new leaders finds their replicas
-	// up to date when it resumes.
+	// The failure detector subscribes after the metadata publisher, so a request that waits for new leaders finds their
+	// replicas up to date when it resumes.
 	m.startFailureDetector()
 	m.openControllerChannel()
 	return m
@@ -166,10 +166,10 @@ func (m *metadataLayer) loadACLs(ctx context.Context) error {
 
 func (m *metadataLayer) startFailureDetector() {
 	s := m.shared
-	m.failures = membership.NewFailureDetector(s.static.Broker, m.role.quorum, s.cfg.Dial)
-	s.tasks.OnClose(m.failures.Watcher.Close)
-	m.failures.Follow(m.metadata.Image())
-	m.metadata.Subscribe(func(_ *metadata.Delta, image *metadata.Image) { m.failures.Follow(image) })
+	m.failureDetector = membership.NewFailureDetector(s.static.Broker, m.role.quorum, s.cfg.Dial)
+	s.tasks.OnClose(m.failureDetector.Watcher.Close)
+	m.failureDetector.Follow(m.metadata.Image())
+	m.metadata.Subscribe(func(_ *metadata.Delta, image *metadata.Image) { m.failureDetector.Follow(image) })
 }
 
 func (m *metadataLayer) openControllerChannel() {

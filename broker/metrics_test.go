@@ -224,7 +224,7 @@ func TestGroupLagMetricsMatchCommits(t *testing.T) {
 	if _, err := n.admin().DeleteRecords(t.Context(), offsetsOf("events", 30)); err != nil {
 		t.Fatal(err)
 	}
-	check(40, old.Add(30*time.Minute)) // The age is that of the oldest record that has not been deleted.
+	check(40, old.Add(30*time.Minute)) // The lag age is the age of the oldest record that has not been deleted.
 	commit(records)
 	s := n.scrape()
 	s.want(0, "moldau_group_lag", labels...)

@@ -143,9 +143,9 @@ func (n *testNode) consume(topic string, count int, opts ...kgo.Opt) map[int32][
 	return byPartition
 }
 
-// checkDense fails the test unless the offsets of each partition are contiguous from 0, and all values from "topic/0"
+// checkContiguous fails the test unless the offsets of each partition are contiguous from 0, and all values from "topic/0"
 // to "topic/count-1" are present.
-func checkDense(t *testing.T, topic string, byPartition map[int32][]*kgo.Record, count int) {
+func checkContiguous(t *testing.T, topic string, byPartition map[int32][]*kgo.Record, count int) {
 	t.Helper()
 	seen := map[string]bool{}
 	for p, records := range byPartition {
@@ -184,12 +184,12 @@ func TestEveryCodecRoundTripsAndSurvivesARestart(t *testing.T) {
 	for name, codec := range codecs {
 		n.createTopic(name, 3, nil)
 		n.produce(name, 0, 1000, kgo.ProducerBatchCompression(codec))
-		checkDense(t, name, n.consume(name, 1000), 1000)
+		checkContiguous(t, name, n.consume(name, 1000), 1000)
 	}
 	n.restart()
 	for name := range codecs {
 		n.produce(name, 1000, 10)
-		checkDense(t, name, n.consume(name, 1010), 1010)
+		checkContiguous(t, name, n.consume(name, 1010), 1010)
 	}
 }
 
@@ -199,7 +199,7 @@ func TestBatchesAreRecompressedToTopicCodec(t *testing.T) {
 	n.createTopic("z", 1, map[string]*string{"compression.type": kadm.StringPtr("zstd")})
 	n.produce("z", 0, 500, kgo.ProducerBatchCompression(kgo.GzipCompression()))
 	records := n.consume("z", 500)
-	checkDense(t, "z", records, 500)
+	checkContiguous(t, "z", records, 500)
 	for _, r := range records[0] {
 		if got := r.Attrs.CompressionType(); got != 4 {
 			t.Fatalf("record %d has codec %d, want zstd", r.Offset, got)
@@ -211,7 +211,7 @@ func TestTopicIsCreatedOnFirstUse(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	n.produce("fresh", 0, 5, kgo.AllowAutoTopicCreation())
-	checkDense(t, "fresh", n.consume("fresh", 5), 5)
+	checkContiguous(t, "fresh", n.consume("fresh", 5), 5)
 }
 
 func TestConsumerGroupKeepsItsOffsetsAcrossRestart(t *testing.T) {
@@ -389,7 +389,7 @@ func TestProduceWithFlushAfterEveryMessage(t *testing.T) {
 	n := startNodeOnDisk(t)
 	n.createTopic("f", 2, map[string]*string{"flush.messages": kadm.StringPtr("1")})
 	n.produce("f", 0, 200, kgo.MaxBufferedRecords(50))
-	checkDense(t, "f", n.consume("f", 200), 200)
+	checkContiguous(t, "f", n.consume("f", 200), 200)
 }
 
 // TestLeaderRecoversAfterACrash starts a second node on a copy of a running node's directory. The copy has no
@@ -400,7 +400,7 @@ func TestLeaderRecoversAfterACrash(t *testing.T) {
 	n.createTopic("t", 3, nil)
 	n.produce("t", 0, 30)
 	crashed := startNodeOnDisk(t, "log.dirs="+copyDir(t, n.dir))
-	checkDense(t, "t", crashed.consume("t", 30), 30)
+	checkContiguous(t, "t", crashed.consume("t", 30), 30)
 	deadline := time.Now().Add(20 * time.Second)
 	for p := range int32(3) {
 		for crashed.broker.replicas.Image().Topic("t").Partition(p).LeaderRecoveryState != metadata.LeaderRecovered {
@@ -467,7 +467,7 @@ func TestUnusableLogDirectoryLeavesTheOthersServing(t *testing.T) {
 	n := startNodeOnDisk(t, "log.dirs="+good+","+broken)
 	n.createTopic("t", 4, nil)
 	n.produce("t", 0, 20)
-	checkDense(t, "t", n.consume("t", 20), 20)
+	checkContiguous(t, "t", n.consume("t", 20), 20)
 	cfg := n.cfg
 	cfg.Overrides = append(cfg.Overrides, "log.dirs="+broken)
 	if _, err := Start(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "cannot be used") {
@@ -496,14 +496,14 @@ func TestRecreatedTopicDoesNotReuseOldLog(t *testing.T) {
 	}
 	n.start()
 	n.produce("t", 0, 3)
-	checkDense(t, "t", n.consume("t", 3), 3)
+	checkContiguous(t, "t", n.consume("t", 3), 3)
 	strays, err := filepath.Glob(n.dir + "/t-0.*-stray")
 	if err != nil || len(strays) != 0 { // The old directory is deleted rather than renamed to -stray, because the metadata records the deletion.
 		t.Fatalf("stray directories: %v, %v", strays, err)
 	}
 }
 
-func TestUnreachableAdvertisedListenerIsExplained(t *testing.T) {
+func TestUnreachableAdvertisedListenerIsLoggedWithHint(t *testing.T) {
 	t.Parallel()
 	address := reservePorts(t, 1)[0]
 	warnings := &warningLog{seen: make(chan string, 16)}

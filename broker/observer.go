@@ -23,7 +23,7 @@ func startObserver(ctx context.Context, s *sharedServer) (*metadataLayer, error)
 		kraftVersion:       o.KRaftVersion,
 		controllerAddress:  o.Address,
 		noControllerReason: o.LeaderError,
-		stalled:            o.Stalled,
+		stallReason:        o.Stalled,
 	})
 	s.tasks.Go("metadata observer", o.Run)
 	s.health.SetBlocker(o.LeaderError)

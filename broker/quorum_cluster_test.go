@@ -48,7 +48,7 @@ func TestNewControllerIsObserverUntilAdded(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "both voters have caught up", func() bool {
-		s, _ := c.nodes[c.active()].controller.quorum.Status(t.Context())
+		s, _ := c.nodes[c.awaitActiveController()].controller.quorum.Status(t.Context())
 		return len(s.Observers) == 0 && len(s.Voters) == 2 && !s.Voters[0].LastCaughtUp.IsZero() && !s.Voters[1].LastCaughtUp.IsZero()
 	})
 }
@@ -96,7 +96,7 @@ func TestNodeWithoutMajorityReportsUnavailableVoters(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 2, staticVoters)
 	c.start(0, 1)
-	c.nodes[1].abandon()
+	c.nodes[1].stopAbruptly()
 	c.nodes[1] = nil
 	reports := func(text string) func() bool {
 		return func() bool { return strings.Contains(fmt.Sprint(c.nodes[0].shared.health.Readiness()), text) }

@@ -23,7 +23,7 @@ func TestConsumerFetchesFromFollowerInItsRack(t *testing.T) {
 	c.createTopic(c.client(), "events", 1, nil)
 	leader := c.leaderOf("events")
 	near := (leader + 1) % 3
-	if near == c.active() {
+	if near == c.awaitActiveController() {
 		near = (leader + 2) % 3 // Avoid the active controller, because this test is not about controller failover.
 	}
 	producer := c.client(kgo.DefaultProduceTopic("events"))
@@ -55,6 +55,6 @@ func TestConsumerFetchesFromFollowerInItsRack(t *testing.T) {
 	}
 	gone := c.nodes[near]
 	c.nodes[near] = nil
-	gone.abandon()
+	gone.stopAbruptly()
 	consume()
 }

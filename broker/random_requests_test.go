@@ -29,7 +29,7 @@ func TestRandomRequestsDoNotCrashNode(t *testing.T) {
 	n := startNode(t, "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=2")
 	n.createTopic("t", 2, nil)
 	seed := seedOf(t)
-	versions, id := n.advertised(), n.raw().topicID("t")
+	versions, id := n.advertisedAPIs(), n.raw().topicID("t")
 	duration := cmp.Or(*robustness, testtier.Pick(250*time.Millisecond, time.Second))
 	var clients sync.WaitGroup
 	for i := range uint64(8) {
@@ -37,12 +37,12 @@ func TestRandomRequestsDoNotCrashNode(t *testing.T) {
 		clients.Go(func() { s.run(versions, time.Now().Add(duration)) })
 	}
 	clients.Wait()
-	if len(n.advertised()) == 0 {
+	if len(n.advertisedAPIs()) == 0 {
 		t.Error("the node no longer responds")
 	}
 }
 
-func (n *testNode) advertised() []kmsg.ApiVersionsResponseApiKey {
+func (n *testNode) advertisedAPIs() []kmsg.ApiVersionsResponseApiKey {
 	n.t.Helper()
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName, req.ClientSoftwareVersion = "test", "1"

@@ -54,7 +54,7 @@ func TestLeaderFailureLosesNoAcknowledgedRecord(t *testing.T) {
 	leader := c.leaderOf("events")
 	gone := c.nodes[leader]
 	c.nodes[leader] = nil
-	gone.abandon()
+	gone.stopAbruptly()
 	more()
 	eventually(t, "another node is the leader", func() bool { // The queried broker may learn of the election later than the new leader.
 		next := c.leaderOf("events")

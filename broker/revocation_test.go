@@ -25,8 +25,6 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// TestRevocation in package rest covers all combinations of credential, revocation and entry point.
-
 func roundTripperOn(conn net.Conn) sasl.RoundTrip {
 	return func(req kmsg.Request) (kmsg.Response, error) {
 		_, _ = conn.Write(frameOf(req, 1)) // The following read reports any error.

@@ -51,7 +51,7 @@ func (s *sharedServer) startServer(kind api.Listener, handlers api.Handlers, quo
 		table[i].Handle = s.audit.Changes(table[i].Handle)
 	}
 	node := request.Node{ID: s.nodeID(), SelfHost: s.selfHost, Quotas: quotas, Logger: s.logger}
-	if s.authorizer != nil { // The interface must be nil if there is no authorizer.
+	if s.authorizer != nil { // Avoid storing a nil pointer in the interface, which must be nil if there is no authorizer.
 		node.Authorizer = s.authorizer
 	}
 	handler := s.gateUntilACLsLoaded(api.NewServer(kind, table, api.ServerOptions{Node: node, CountErrors: s.metrics.CountErrors}))

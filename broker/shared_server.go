@@ -40,17 +40,17 @@ type sharedServer struct {
 	static *config.Static
 	logger *slog.Logger
 
-	// newSharedServer sets these fields.
+	// newSharedServer initializes the following fields.
 	tasks     *supervisor.Supervisor
 	settings  *settings.Settings
 	fileLimit settings.FileLimit
 	metrics   *metrics.Exporter
 	health    *health.Monitor
 	gateway   *httpgateway.Gateway
-	// loading holds the progress of log recovery.
-	loading storage.LoadProgress
+	// loadProgress holds the progress of log recovery.
+	loadProgress storage.LoadProgress
 
-	// start sets these fields, in this order.
+	// The start method initializes the following fields in the order of their declaration.
 	keyring *certs.Keyring
 	logins  *authn.Logins
 	dirs    *logdirs.Dirs
@@ -87,7 +87,7 @@ func newSharedServer(cfg *resolvedConfig) *sharedServer {
 		Roles:  roleNames(b),
 		Limits: metrics.Limits{Topics: b.MetricsMaxTopics, Partitions: b.MetricsMaxPartitions, Groups: b.MetricsMaxGroups},
 	})
-	s.health = health.NewMonitor(s.tasks.Err, s.metrics, &s.loading)
+	s.health = health.NewMonitor(s.tasks.Err, s.metrics, &s.loadProgress)
 	s.gateway = httpgateway.New(httpgateway.Options{
 		Static:         cfg.static,
 		Services:       cfg.hooks.Services,
@@ -113,14 +113,14 @@ func roleNames(b *config.Broker) string {
 
 func (s *sharedServer) nodeID() kafka.NodeID { return s.static.Broker.NodeID }
 
-// step is one step of the startup. /readyz reports its phase while it runs.
-type step struct {
+// startupStep is one step of the startup. /readyz reports its phase while it runs.
+type startupStep struct {
 	phase string
 	run   func(context.Context) error
 }
 
 // runSteps runs the steps in order, and stops at the first error.
-func (s *sharedServer) runSteps(ctx context.Context, steps []step) error {
+func (s *sharedServer) runSteps(ctx context.Context, steps []startupStep) error {
 	for _, step := range steps {
 		s.health.SetPhase(step.phase)
 		if err := step.run(ctx); err != nil {
@@ -133,7 +133,7 @@ func (s *sharedServer) runSteps(ctx context.Context, steps []step) error {
 // start prepares the disks and the ports. Formatting comes last, so that a mistake in the security settings or a port
 // that is in use leaves the log directories unchanged.
 func (s *sharedServer) start(ctx context.Context) error {
-	return s.runSteps(ctx, []step{
+	return s.runSteps(ctx, []startupStep{
 		{"loading certificates", s.openKeyring},
 		{"reading the SASL settings", s.openLogins},
 		{"locking the log directories", s.lockLogDirs},
@@ -247,7 +247,8 @@ func (s *sharedServer) openListeners(ctx context.Context) (err error) {
 	return nil
 }
 
-// openHTTPPorts runs before the slow steps of the startup, so that /readyz can report their progress.
+// openHTTPPorts opens the HTTP listeners. It runs before the slow steps of the startup, so that /readyz can report
+// their progress.
 func (s *sharedServer) openHTTPPorts(ctx context.Context) error {
 	s.tasks.OnClose(s.gateway.Close)
 	return s.gateway.Listen(ctx)
@@ -280,7 +281,7 @@ func (s *sharedServer) formatLogDirs(ctx context.Context) error {
 	return s.dirs.Format()
 }
 
-// probe returns the argument of nodehooks.Hooks.OnReady.
+// probe returns the view of the node's internals that is passed to nodehooks.Hooks.OnReady.
 func (s *sharedServer) probe() nodehooks.Probe {
 	return nodehooks.Probe{
 		ServiceURL: s.gateway.ServiceURL,

@@ -80,8 +80,8 @@ func TestFailedStartReleasesResources(t *testing.T) {
 	}
 }
 
-// memberID obtains a new member ID from the group coordinator.
-func (c *rawClient) memberID(join *kmsg.JoinGroupRequest) string {
+// obtainMemberID obtains a new member ID from the group coordinator.
+func (c *rawClient) obtainMemberID(join *kmsg.JoinGroupRequest) string {
 	c.t.Helper()
 	find := kmsg.NewPtrFindCoordinatorRequest()
 	find.CoordinatorKeys = []string{join.Group}
@@ -124,7 +124,7 @@ func TestShutdownIsNotDelayedByBlockedRequests(t *testing.T) {
 	join := kmsg.NewPtrJoinGroupRequest()
 	join.Group, join.ProtocolType, join.SessionTimeoutMillis, join.RebalanceTimeoutMillis = "g", "consumer", 45_000, 300_000
 	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: []byte{0, 1}}}
-	join.MemberID = c.memberID(join)
+	join.MemberID = c.obtainMemberID(join)
 	fetch := kmsg.NewPtrFetchRequest()
 	fetch.MaxWaitMillis, fetch.MinBytes, fetch.MaxBytes, fetch.SessionEpoch = 60_000, 1, 1<<20, -1
 	fetch.Topics = []kmsg.FetchRequestTopic{{Topic: "t", TopicID: id, Partitions: []kmsg.FetchRequestTopicPartition{{PartitionMaxBytes: 1 << 20, CurrentLeaderEpoch: -1}}}}
@@ -169,5 +169,5 @@ func TestShutdownWithCanceledContextKeepsRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.start()
-	checkDense(t, "t", n.consume("t", 100), 100)
+	checkContiguous(t, "t", n.consume("t", 100), 100)
 }

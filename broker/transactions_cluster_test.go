@@ -50,7 +50,7 @@ func TestTransactionsSurviveCoordinatorFailure(t *testing.T) {
 		}
 		if round == 2 {
 			index := c.leaderOf(kafka.TransactionStateTopic)
-			c.nodes[index].abandon()
+			c.nodes[index].stopAbruptly()
 			c.nodes[index] = nil
 		}
 		for _, p := range producers {

@@ -26,9 +26,9 @@ type API struct {
 	// Remote indicates that Handle spends most of its time waiting for the controller, for group members or for records
 	// to be committed. Metrics report that time as remote time.
 	Remote bool
-	// Advertised reports whether ApiVersions currently lists the API. If it is nil, the API is always listed. An
+	// IsAdvertised reports whether ApiVersions currently lists the API. If it is nil, the API is always listed. An
 	// unlisted API is still served, because clients may have seen it advertised earlier.
-	Advertised func() bool
+	IsAdvertised func() bool
 	// Exactly one of Handle and Raw is set. Raw decodes the request and sends the response itself, possibly after it
 	// has returned, so it receives its own copy of the request context.
 	Handle request.Handler

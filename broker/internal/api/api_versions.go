@@ -36,7 +36,7 @@ func (v *apiVersions) ApiVersions(_ context.Context, rc *request.Context, req *k
 		listener = Controller
 	}
 	for i := range v.table {
-		if api := &v.table[i]; api.Listeners&listener != 0 && (api.Advertised == nil || api.Advertised()) {
+		if api := &v.table[i]; api.Listeners&listener != 0 && (api.IsAdvertised == nil || api.IsAdvertised()) {
 			resp.ApiKeys = append(resp.ApiKeys, keyOf(api))
 		}
 	}
@@ -49,7 +49,7 @@ func (v *apiVersions) ApiVersions(_ context.Context, rc *request.Context, req *k
 // node.
 func (v *apiVersions) check(rc *request.Context, req *kmsg.ApiVersionsRequest) error {
 	switch {
-	case req.Version >= 3 && (!validSoftware(req.ClientSoftwareName) || !validSoftware(req.ClientSoftwareVersion)):
+	case req.Version >= 3 && (!isValidSoftwareName(req.ClientSoftwareName) || !isValidSoftwareName(req.ClientSoftwareVersion)):
 		return kerr.InvalidRequest
 	case req.Version < 5 || rc.FromController: // The cluster ID and node ID are checked only on broker listeners.
 		return nil
@@ -93,9 +93,9 @@ func keyOf(api *API) kmsg.ApiVersionsResponseApiKey {
 	return key
 }
 
-// validSoftware reports whether s is a valid client software name or version. Kafka allows letters, digits, dots and
+// isValidSoftwareName reports whether s is a valid client software name or version. Kafka allows letters, digits, dots and
 // dashes, and the first and last characters must be letters or digits.
-func validSoftware(s string) bool {
+func isValidSoftwareName(s string) bool {
 	for i := range len(s) {
 		c := s[i]
 		alphanumeric := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'

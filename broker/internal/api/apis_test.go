@@ -93,8 +93,8 @@ func (a kafkaAPI) access(t *testing.T) kmsg.ACLOperation {
 	return op
 }
 
-// stable returns the newest version that Kafka offers without unstable.api.versions.enable.
-func (a kafkaAPI) stable() int16 {
+// newestStableVersion returns the newest version that Kafka offers without unstable.api.versions.enable.
+func (a kafkaAPI) newestStableVersion() int16 {
 	if strings.HasSuffix(a.versions, "!") {
 		return a.last - 1
 	}
@@ -125,7 +125,7 @@ func tableByKey(t *testing.T) map[int16]API {
 	return byKey
 }
 
-func TestTableMatchesKafka(t *testing.T) {
+func TestAPIVersionsPermissionsAndQuotasMatchKafka(t *testing.T) {
 	kafka := kafkaAPIs(t)
 	for key, a := range tableByKey(t) {
 		if int(key) >= len(kafka) || kafka[key].removed {
@@ -194,7 +194,7 @@ func countCurrentAPIs(kafka []kafkaAPI) (n int) {
 
 func statusOf(a API, k kafkaAPI) string {
 	var gaps []string
-	if a.Min > k.first || a.Max < k.stable() {
+	if a.Min > k.first || a.Max < k.newestStableVersion() {
 		gaps = append(gaps, "versions")
 	}
 	if missing := k.listener &^ a.Listeners; missing != 0 {

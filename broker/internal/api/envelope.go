@@ -40,7 +40,7 @@ func (e *envelopeHandler) Envelope(ctx context.Context, rc *request.Context, req
 	if err != nil { // The broker closes the client's connection when it receives UNSUPPORTED_VERSION.
 		return nil, kafka.Errorf(kerr.UnsupportedVersion, "The enveloped request cannot be read: %v.", err)
 	}
-	api := e.find(header)
+	api := e.findForwardable(header)
 	if api == nil {
 		return nil, kafka.Errorf(kerr.InvalidRequest, "%s version %d cannot be forwarded.", protocol.KeyName(header.Key), header.Version)
 	}
@@ -60,9 +60,9 @@ func (e *envelopeHandler) Envelope(ctx context.Context, rc *request.Context, req
 	return resp, nil
 }
 
-// find returns the table entry for a request if brokers may forward it, and nil otherwise. An API can be forwarded if
+// findForwardable returns the table entry for a request if brokers may forward it, and nil otherwise. An API can be forwarded if
 // both listener types offer it and it is marked as Remote.
-func (e *envelopeHandler) find(h protocol.Header) *API {
+func (e *envelopeHandler) findForwardable(h protocol.Header) *API {
 	for i := range e.table {
 		a := &e.table[i]
 		if a.Key.Int16() == h.Key && a.Listeners == Broker|Controller && a.Remote && h.Version >= a.Min && h.Version <= a.Max {

@@ -11,8 +11,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// enveloped wraps a request in an Envelope, as an Apache Kafka broker does for the client "cli" at 127.0.0.1.
-func enveloped(req kmsg.Request) *kmsg.EnvelopeRequest {
+// wrapInEnvelope wraps a request in an Envelope, as an Apache Kafka broker does for the client "cli" at 127.0.0.1.
+func wrapInEnvelope(req kmsg.Request) *kmsg.EnvelopeRequest {
 	e := kmsg.NewPtrEnvelopeRequest()
 	e.RequestData = kmsg.NewRequestFormatter(kmsg.FormatterClientID("cli")).AppendRequest(nil, req, 42)[4:]
 	e.RequestPrincipal = []byte("\x00\x00\x05User\x06alice\x00\x00")
@@ -20,7 +20,7 @@ func enveloped(req kmsg.Request) *kmsg.EnvelopeRequest {
 	return e
 }
 
-func TestEnvelope(t *testing.T) {
+func TestEnvelopeServesOnlyValidForwardedRequests(t *testing.T) {
 	var gotContext request.Context
 	newHandler := func(err error) *envelopeHandler {
 		serve := func(_ context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
@@ -39,11 +39,11 @@ func TestEnvelope(t *testing.T) {
 	elect := kmsg.NewPtrElectLeadersRequest()
 	elect.Version = 2
 	join, describe := kmsg.NewPtrJoinGroupRequest(), kmsg.NewPtrDescribeClusterRequest()
-	broken := enveloped(elect)
+	broken := wrapInEnvelope(elect)
 	broken.RequestData = broken.RequestData[:12]
-	badPrincipal := enveloped(elect)
+	badPrincipal := wrapInEnvelope(elect)
 	badPrincipal.RequestPrincipal = []byte("\x00\x00\x05Us")
-	badAddress := enveloped(elect)
+	badAddress := wrapInEnvelope(elect)
 	badAddress.ClientHostAddress = []byte{1, 2, 3}
 	for name, test := range map[string]struct {
 		req   *kmsg.EnvelopeRequest
@@ -51,11 +51,11 @@ func TestEnvelope(t *testing.T) {
 		outer *kerr.Error
 		inner *kerr.Error
 	}{
-		"served":                       {req: enveloped(elect)},
-		"rejected":                     {req: enveloped(elect), err: kerr.PolicyViolation, inner: kerr.PolicyViolation},
-		"another controller is active": {req: enveloped(elect), err: kerr.NotController, outer: kerr.NotController},
-		"broker-only API":              {req: enveloped(join), outer: kerr.InvalidRequest},
-		"API that cannot be forwarded": {req: enveloped(describe), outer: kerr.InvalidRequest},
+		"served":                       {req: wrapInEnvelope(elect)},
+		"rejected":                     {req: wrapInEnvelope(elect), err: kerr.PolicyViolation, inner: kerr.PolicyViolation},
+		"another controller is active": {req: wrapInEnvelope(elect), err: kerr.NotController, outer: kerr.NotController},
+		"broker-only API":              {req: wrapInEnvelope(join), outer: kerr.InvalidRequest},
+		"API that cannot be forwarded": {req: wrapInEnvelope(describe), outer: kerr.InvalidRequest},
 		"truncated request":            {req: broken, outer: kerr.UnsupportedVersion},
 		"truncated principal":          {req: badPrincipal, outer: kerr.PrincipalDeserializationFailure},
 		"invalid address":              {req: badAddress, outer: kerr.InvalidRequest},

@@ -15,7 +15,7 @@ import (
 // in the response. If the controller has already set a longer throttle time in the response, that time is used.
 // decoding is the time it took to decode the request.
 func (a *API) throttle(rc *request.Context, r *network.Request, decoding time.Duration, resp kmsg.Response) (wait time.Duration) {
-	if !a.exempt(rc) {
+	if !a.isExemptFromQuotas(rc) {
 		busy := time.Since(r.ReceivedAt) - rc.Waited
 		if a.Remote {
 			busy = 2 * decoding // Working time cannot be separated from waiting time, so assume that the response costs as much as decoding the request.
@@ -32,12 +32,12 @@ func (a *API) throttle(rc *request.Context, r *network.Request, decoding time.Du
 	return wait
 }
 
-// exempt reports whether a request is exempt from quotas. On a broker listener, a request that failed cluster
+// isExemptFromQuotas reports whether a request is exempt from quotas. On a broker listener, a request that failed cluster
 // authorization is never exempt.
 //
 // Differs from Kafka: quotas never delay inter-node requests, such as broker heartbeats. They also do not delay
 // ApiVersions requests of anonymous clients, because every client is anonymous before it authenticates.
-func (a *API) exempt(rc *request.Context) bool {
+func (a *API) isExemptFromQuotas(rc *request.Context) bool {
 	if errors.Is(rc.Rejected, kerr.ClusterAuthorizationFailed) && !rc.FromController {
 		return false
 	}

@@ -43,7 +43,7 @@ func decode(req *kmsg.PushTelemetryRequest, s *subscription, maxBytes int) (*otl
 	}
 	data.ResourceMetrics = slices.DeleteFunc(data.ResourceMetrics, func(r *otlp.ResourceMetrics) bool {
 		r.ScopeMetrics = slices.DeleteFunc(r.ScopeMetrics, func(scope *otlp.ScopeMetrics) bool {
-			scope.Metrics = slices.DeleteFunc(scope.Metrics, func(m *otlp.Metric) bool { return m.Data == nil || !s.wants(m.Name) })
+			scope.Metrics = slices.DeleteFunc(scope.Metrics, func(m *otlp.Metric) bool { return m.Data == nil || !s.includes(m.Name) })
 			return len(scope.Metrics) == 0
 		})
 		return len(r.ScopeMetrics) == 0

@@ -23,7 +23,7 @@ func (f receiverFunc) RoundTrip(r *http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: f(r), Body: http.NoBody, Header: http.Header{"Retry-After": {"3"}, "Location": {"http://elsewhere"}}}, nil
 }
 
-func forwarding(receive receiverFunc) (*Manager, *Forwarder) {
+func newForwardingManager(receive receiverFunc) (*Manager, *Forwarder) {
 	f := NewForwarder(Receiver{URL: "http://receiver/v1/metrics", Transport: receive, NodeID: 3}, slog.New(slog.DiscardHandler))
 	return newManager(0, f), f
 }
@@ -31,7 +31,7 @@ func forwarding(receive receiverFunc) (*Manager, *Forwarder) {
 func TestForwardedMetricsIdentifyTheClient(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var got otlp.MetricsData
-		m, f := forwarding(func(r *http.Request) int {
+		m, f := newForwardingManager(func(r *http.Request) int {
 			plain, _ := gzip.NewReader(r.Body)
 			body, _ := io.ReadAll(plain)
 			want(t, proto.Unmarshal(body, &got), nil)
@@ -43,7 +43,7 @@ func TestForwardedMetricsIdentifyTheClient(t *testing.T) {
 		synctest.Wait()
 		attrs := map[string]string{}
 		for _, a := range got.ResourceMetrics[0].Resource.Attributes {
-			attrs[a.Key] += text(a.Value)
+			attrs[a.Key] += formatAttribute(a.Value)
 		}
 		want(t, []string{attrs["client_id"], attrs["principal"], attrs["node_id"], attrs["group.id"]}, []string{"app", "User:alice", "3", "g"})
 		want(t, []int{len(got.ResourceMetrics), len(got.ResourceMetrics[0].ScopeMetrics), int(m.Snapshot().Forwarded)}, []int{2, 3, 2})
@@ -56,7 +56,7 @@ func TestForwarderRetriesOnlyTransientErrors(t *testing.T) {
 	} {
 		bubble.Test(t, func(t *testing.T) {
 			began, times := time.Now(), []time.Duration{}
-			m, f := forwarding(func(*http.Request) int {
+			m, f := newForwardingManager(func(*http.Request) int {
 				times = append(times, time.Since(began))
 				return statuses[len(times)-1]
 			})
@@ -72,7 +72,7 @@ func TestForwarderRetriesOnlyTransientErrors(t *testing.T) {
 
 func TestFullForwardQueueDropsPushes(t *testing.T) {
 	for room, payload := range map[int]string{16: gauge("org." + strings.Repeat("x", 1_000_000)), maxQueuedPushes: gauges(1)} {
-		m, _ := forwarding(nil)
+		m, _ := newForwardingManager(nil)
 		for range room + 2 {
 			newPusher(t, m).push(payload, "NONE")
 		}
@@ -86,7 +86,7 @@ func TestOnePushCannotFillTheQueue(t *testing.T) {
 		scopes := []*otlp.ScopeMetrics{{Metrics: []*otlp.Metric{{Name: "org.", Data: &otlp.Metric_Gauge{}}}}}
 		data.ResourceMetrics = append(data.ResourceMetrics, &otlp.ResourceMetrics{SchemaUrl: fmt.Sprint(i), ScopeMetrics: scopes})
 	}
-	_, f := forwarding(nil)
+	_, f := newForwardingManager(nil)
 	f.add(&data, &Client{ID: strings.Repeat("x", 160)})
 	want(t, []int64{f.queuedBytes.Load(), f.lost.Load()}, []int64{0, 1})
 }

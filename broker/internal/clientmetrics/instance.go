@@ -12,7 +12,7 @@ import (
 // Report holds the metrics that a client pushed most recently.
 type Report struct {
 	Client Client
-	// Series must not be modified.
+	// Series holds the client's time series. The caller must not modify the slice.
 	Series []Series
 	// Omitted counts the series that were dropped because of limits.
 	Omitted int

@@ -20,11 +20,11 @@ import (
 const (
 	// maxInstances is the maximum number of tracked client instances. Kafka has the same limit.
 	maxInstances = 16384
-	// maxSeriesEach limits the series per instance, so that one client cannot use up the overall limit.
-	maxSeriesEach = 2000
-	// maxWait limits how long a push waits for other pushes to be decoded, because it delays later requests on the
+	// maxSeriesPerInstance limits the series per instance, so that one client cannot use up the overall limit.
+	maxSeriesPerInstance = 2000
+	// maxDecodeWait limits how long a push waits for other pushes to be decoded, because it delays later requests on the
 	// client's connection.
-	maxWait = 50 * time.Millisecond
+	maxDecodeWait = 50 * time.Millisecond
 )
 
 // Options configures a Manager.
@@ -51,7 +51,7 @@ type Manager struct {
 	mu        sync.Mutex // mu guards the following fields and the instances. No other lock is acquired while it is held.
 	instances map[kafka.UUID]*instance
 	series    int
-	swept     time.Time
+	lastSweep time.Time
 }
 
 // New returns a Manager without subscriptions.
@@ -106,7 +106,7 @@ func (m *Manager) Push(ctx context.Context, c Client, req *kmsg.PushTelemetryReq
 	select {
 	case m.decoding <- struct{}{}:
 		defer func() { <-m.decoding }()
-	case <-time.After(maxWait):
+	case <-time.After(maxDecodeWait):
 		return kerr.ThrottlingQuotaExceeded // The client pushes again after its interval.
 	case <-ctx.Done():
 		return ctx.Err()
@@ -116,7 +116,7 @@ func (m *Manager) Push(ctx context.Context, c Client, req *kmsg.PushTelemetryReq
 		m.options.Logger.Warn("Rejected the metrics of a client", "client", c.ID, "address", c.Address, "software", c.SoftwareName, "error", err)
 		return err
 	}
-	series, omitted := seriesOf(data, &c, min(maxSeriesEach, m.options.MaxSeries))
+	series, omitted := seriesOf(data, &c, min(maxSeriesPerInstance, m.options.MaxSeries))
 	m.storeSeries(c.InstanceID, series, omitted)
 	if f := m.options.Forwarder; f != nil && len(data.ResourceMetrics) > 0 {
 		f.add(data, &c)
@@ -130,14 +130,14 @@ func (m *Manager) Push(ctx context.Context, c Client, req *kmsg.PushTelemetryReq
 // Differs from Kafka: a client instance ID belongs to the first user that uses it, so other users cannot terminate or
 // forge its metrics.
 func (m *Manager) admit(c *Client, decide func(*pacer, time.Time) error) (subscription, error) {
-	s, now := subscribe(c, *m.subscriptions.Load()), time.Now()
+	s, now := subscriptionFor(c, *m.subscriptions.Load()), time.Now()
 	c.ID, c.SoftwareName, c.SoftwareVersion = observed.Clip(c.ID), observed.Clip(c.SoftwareName), observed.Clip(c.SoftwareVersion)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.sweepLocked(now)
 	in := m.instances[c.InstanceID]
 	if in == nil {
-		m.makeRoomLocked()
+		m.evictIfFullLocked()
 		in = new(instance)
 		m.instances[c.InstanceID] = in
 	} else if in.Client.Principal != c.Principal {
@@ -177,16 +177,16 @@ func (m *Manager) storeSeries(id kafka.UUID, series []Series, omitted int) {
 
 func (m *Manager) setSeriesLocked(in *instance, series []Series, omitted int) {
 	m.series -= len(in.Series)
-	n := min(len(series), maxSeriesEach, m.options.MaxSeries-m.series)
+	n := min(len(series), maxSeriesPerInstance, m.options.MaxSeries-m.series)
 	in.Series, in.Omitted = slices.Concat(series[:n]), omitted+len(series)-n // Copy the series, so that the dropped ones can be garbage collected.
 	m.series += n
 }
 
 func (m *Manager) sweepLocked(now time.Time) {
-	if now.Sub(m.swept) < time.Second {
+	if now.Sub(m.lastSweep) < time.Second {
 		return
 	}
-	m.swept = now
+	m.lastSweep = now
 	for _, in := range m.instances {
 		if now.After(in.expires) {
 			m.removeLocked(in)
@@ -194,10 +194,10 @@ func (m *Manager) sweepLocked(now time.Time) {
 	}
 }
 
-// makeRoomLocked evicts an instance if the limit is reached. It samples a few instances and evicts the one with the
+// evictIfFullLocked evicts an instance if the limit is reached. It samples a few instances and evicts the one with the
 // fewest series, so a flood of new IDs mostly evicts its own entries. An evicted client is tracked again with its next
 // push.
-func (m *Manager) makeRoomLocked() {
+func (m *Manager) evictIfFullLocked() {
 	if len(m.instances) < maxInstances {
 		return
 	}

@@ -107,7 +107,7 @@ func (p *pusher) push(payload, code string) {
 func TestMatchingSubscriptionsAreMerged(t *testing.T) {
 	all := subscriptions("b,a 2000 client_id=app.*", "a,c 1000 client_id=app-1,client_source_port=1", "* 900000 client_id=.*all")
 	for id, wanted := range map[string]string{"other": "[] 5m0s", "my-app": "[] 5m0s", "app-12": "[a b] 2s", "app-1": "[a b c] 1s", "all": "[*] 5m0s", "app-all": "[*] 2s"} {
-		s := subscribe(&Client{ID: id, Port: "1"}, all)
+		s := subscriptionFor(&Client{ID: id, Port: "1"}, all)
 		want(t, fmt.Sprint(s.prefixes, s.interval), wanted)
 	}
 }
@@ -177,17 +177,17 @@ func TestPushedNamesAndLabelsAreSanitized(t *testing.T) {
 
 func TestSeriesAndInstancesAreBounded(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		m := newManager(maxSeriesEach+5, nil)
+		m := newManager(maxSeriesPerInstance+5, nil)
 		first := newPusher(t, m)
-		first.push(gauges(maxSeriesEach+100), "NONE")
+		first.push(gauges(maxSeriesPerInstance+100), "NONE")
 		newPusher(t, m).push(gauges(8), "NONE")
 		for range maxInstances + 1000 {
 			m.Subscribe(Client{})
 		}
 		time.Sleep(time.Second)
-		first.push(gauges(maxSeriesEach+10), "NONE")
+		first.push(gauges(maxSeriesPerInstance+10), "NONE")
 		s := m.Snapshot()
-		want(t, []int{s.Instances, len(s.Reports), s.Omitted, m.series}, []int{maxInstances, 2, 13, maxSeriesEach + 5})
+		want(t, []int{s.Instances, len(s.Reports), s.Omitted, m.series}, []int{maxInstances, 2, 13, maxSeriesPerInstance + 5})
 	})
 }
 

@@ -67,23 +67,23 @@ func newSeries(m *otlp.Metric, point *otlp.NumberDataPoint, resource []*common.K
 		return Series{}, false
 	}
 	for _, a := range slices.Concat(point.Attributes, resource) {
-		value := text(a.Value)
+		value := formatAttribute(a.Value)
 		if size += len(a.Key) + len(value); size > maxSeriesBytes {
 			return Series{}, false
 		}
 		// Prometheus reserves label names that begin with underscores, and treats an empty value as a missing label.
-		label := strings.TrimLeft(identifier(a.Key), "_0123456789")
+		label := strings.TrimLeft(sanitizeName(a.Key), "_0123456789")
 		if i, twice := slices.BinarySearch(s.Labels, label); !twice && label != "" && value != "" && label != "client_id" && label != "client_instance_id" {
 			s.Labels, s.Values = slices.Insert(s.Labels, i, label), slices.Insert(s.Values, i, value)
 		}
 	}
-	s.Name = Prefix + identifier(strings.TrimPrefix(m.Name, "org.apache.kafka."))
+	s.Name = Prefix + sanitizeName(strings.TrimPrefix(m.Name, "org.apache.kafka."))
 	s.Value = point.GetAsDouble() + float64(point.GetAsInt()) // Only one of the two values is set, and the other is zero.
 	s.Counter = m.GetSum().GetIsMonotonic() && m.GetSum().GetAggregationTemporality() == otlp.AggregationTemporality_AGGREGATION_TEMPORALITY_CUMULATIVE
 	return s, true
 }
 
-func identifier(name string) string {
+func sanitizeName(name string) string {
 	return strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' {
 			return r
@@ -92,8 +92,8 @@ func identifier(name string) string {
 	}, name)
 }
 
-// text formats a scalar attribute value. It returns "" for other values.
-func text(v *common.AnyValue) string {
+// formatAttribute formats a scalar attribute value. It returns "" for other values.
+func formatAttribute(v *common.AnyValue) string {
 	switch scalar := v.GetValue().(type) {
 	case *common.AnyValue_IntValue:
 		return strconv.FormatInt(scalar.IntValue, 10)

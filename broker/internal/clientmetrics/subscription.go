@@ -44,7 +44,7 @@ type subscription struct {
 	interval time.Duration
 }
 
-func subscribe(c *Client, all []*config.ClientMetrics) subscription {
+func subscriptionFor(c *Client, all []*config.ClientMetrics) subscription {
 	s, attributes := subscription{interval: longestInterval}, c.attributes()
 	for _, one := range all {
 		if matches(one, attributes) {
@@ -77,6 +77,6 @@ func matches(s *config.ClientMetrics, attributes map[string]string) bool {
 	return true
 }
 
-func (s *subscription) wants(metric string) bool {
+func (s *subscription) includes(metric string) bool {
 	return slices.ContainsFunc(s.prefixes, func(prefix string) bool { return prefix == allMetrics || strings.HasPrefix(metric, prefix) })
 }

@@ -34,7 +34,7 @@ func (p *partition[S, R]) write(now time.Time, r Result[R], done func(error)) {
 		}
 		return
 	}
-	if err := p.writable(); err != nil {
+	if err := p.checkWritable(); err != nil {
 		p.complete(now, w, err)
 		return
 	}
@@ -44,8 +44,8 @@ func (p *partition[S, R]) write(now time.Time, r Result[R], done func(error)) {
 // maxUncommitted limits the size of the journal while the high watermark is not advancing.
 const maxUncommitted = 1 << 17
 
-// writable returns an error if the partition cannot accept a write now.
-func (p *partition[S, R]) writable() error {
+// checkWritable returns an error if the partition cannot accept a write now.
+func (p *partition[S, R]) checkWritable() error {
 	if p.env.Journal.Len() >= maxUncommitted {
 		return fmt.Errorf("%d changes are waiting to be committed: %w", maxUncommitted, kerr.CoordinatorNotAvailable)
 	}
@@ -82,32 +82,32 @@ func (p *partition[S, R]) append(now time.Time, r Result[R], w waiter) {
 		p.complete(now, w, err)
 		return
 	}
-	if transactional || atomic && !p.roomFor(size) {
+	if transactional || atomic && !p.hasRoomFor(size) {
 		if err := p.flush(now); err != nil {
 			p.complete(now, w, err)
 			return
 		}
 	}
 	for i, kv := range encoded {
-		if !atomic && !p.roomFor(kv.size()) {
+		if !atomic && !p.hasRoomFor(kv.size()) {
 			if err := p.flush(now); err != nil {
 				p.complete(now, w, err)
 				return
 			}
 		}
 		if p.batch.builder.Count() == 0 {
-			p.begin(now, producer)
+			p.beginBatch(now, producer)
 			p.batch.proof = r.Proof
 		}
 		if err := p.recoverPanic(func() { p.shard.Replay(p.batch.builder.NextOffset(), producer, r.Records[i]) }); err != nil {
 			p.batch.waiters = append(p.batch.waiters, w)
-			p.abort(now, err)
+			p.abortBatch(now, err)
 			return
 		}
 		p.batch.builder.Append(now.UnixMilli(), kv.key, kv.value)
 	}
 	p.batch.waiters = append(p.batch.waiters, w)
-	if transactional || p.rt.settings().AppendLinger == 0 || !p.roomFor(0) {
+	if transactional || p.rt.settings().AppendLinger == 0 || !p.hasRoomFor(0) {
 		// flush reports a failure to every waiter of the batch.
 		_ = p.flush(now)
 	}
@@ -163,12 +163,12 @@ func (p *partition[S, R]) checkBatch(now time.Time, records []keyValue, reserve,
 	return nil
 }
 
-func (p *partition[S, R]) roomFor(size int) bool {
+func (p *partition[S, R]) hasRoomFor(size int) bool {
 	return p.batch.builder.Len()+size < p.rt.opts.Log.MaxBatchSize(p.tp)
 }
 
-// begin opens a new batch at the end of the log.
-func (p *partition[S, R]) begin(now time.Time, producer Producer) {
+// beginBatch opens a new batch at the end of the log.
+func (p *partition[S, R]) beginBatch(now time.Time, producer Producer) {
 	o := record.NewOptions(p.lastWritten)
 	o.Codec = p.rt.settings().Compression
 	o.BaseSequence = 0 // Kafka uses base sequence 0 even for batches without a producer.
@@ -191,14 +191,14 @@ func (p *partition[S, R]) flush(now time.Time) error {
 	end, err := p.appendBatch(p.batch.builder.Build())
 	switch {
 	case err == nil && end != want:
-		err = p.diverged(now, end, want)
+		err = p.reloadAfterDivergence(now, end, want)
 	case err != nil:
-		if !notLeader(err) && !isProducerError(err) {
+		if !isNotLeaderError(err) && !isProducerError(err) {
 			p.log.Error("Could not append to the coordinator's log", "error", err)
 		}
-		p.abort(now, err)
+		p.abortBatch(now, err)
 	default:
-		p.appended(now, end)
+		p.parkBatchWaiters(now, end)
 	}
 	return err
 }
@@ -210,10 +210,10 @@ func (p *partition[S, R]) appendBatch(b record.Batch) (kafka.Offset, error) {
 	return p.rt.opts.Log.Append(p.tp, p.epoch, b)
 }
 
-// appended parks the batch's waiters until the high watermark reaches end.
-func (p *partition[S, R]) appended(now time.Time, end kafka.Offset) {
+// parkBatchWaiters parks the batch's waiters until the high watermark reaches end.
+func (p *partition[S, R]) parkBatchWaiters(now time.Time, end kafka.Offset) {
 	p.lastWritten = end
-	p.written = append(p.written, mark{end: end, position: p.env.Journal.End()})
+	p.written = append(p.written, commitPoint{end: end, position: p.env.Journal.End()})
 	for _, w := range p.batch.waiters {
 		p.parked = append(p.parked, parked{waiter: w, offset: end})
 	}
@@ -221,12 +221,12 @@ func (p *partition[S, R]) appended(now time.Time, end kafka.Offset) {
 	p.batch.waiters = p.batch.waiters[:0]
 	p.resetBatch()
 	p.raiseHighWatermark(p.rt.opts.Log.HighWatermark(p.tp))
-	p.release(now)
+	p.commitToHighWatermark(now)
 }
 
-// diverged reloads the shard after an append returned an unexpected end offset, which means that another writer has
+// reloadAfterDivergence reloads the shard after an append returned an unexpected end offset, which means that another writer has
 // appended to the log.
-func (p *partition[S, R]) diverged(now time.Time, end, want kafka.Offset) error {
+func (p *partition[S, R]) reloadAfterDivergence(now time.Time, end, want kafka.Offset) error {
 	p.log.Error("The coordinator's log has an unexpected end offset; reloading the state", "end", int64(end), "want", int64(want))
 	p.reload(now)
 	return fmt.Errorf("the log ends at offset %d, but the coordinator expected %d: %w", end, want, kerr.NotCoordinator)
@@ -241,8 +241,8 @@ func (p *partition[S, R]) resetBatch() {
 	p.batch.builder.Reset(record.NewOptions(p.lastWritten))
 }
 
-// abort rolls back the changes of the open batch and fails its waiters.
-func (p *partition[S, R]) abort(now time.Time, err error) {
+// abortBatch rolls back the changes of the open batch and fails its waiters.
+func (p *partition[S, R]) abortBatch(now time.Time, err error) {
 	if p.batch.builder.Count() == 0 && len(p.batch.waiters) == 0 {
 		return
 	}
@@ -259,7 +259,7 @@ func (p *partition[S, R]) abort(now time.Time, err error) {
 type Marker struct {
 	Producer
 	Committed bool
-	// CoordinatorEpoch is the epoch of the transaction coordinator.
+	// CoordinatorEpoch is the epoch of the transaction coordinator that sent the marker.
 	CoordinatorEpoch int32
 	// TransactionVersion and IfUnchanged are passed to the log in producerstate.Append.
 	TransactionVersion int16
@@ -277,7 +277,7 @@ func (m Marker) Batch(now time.Time) (record.Batch, producerstate.Append) {
 func (p *partition[S, R]) endTransaction(now time.Time, m Marker, done func(error)) {
 	err := p.checkActive()
 	if err == nil {
-		err = p.writable()
+		err = p.checkWritable()
 	}
 	if err == nil {
 		err = p.flush(now)
@@ -289,7 +289,7 @@ func (p *partition[S, R]) endTransaction(now time.Time, m Marker, done func(erro
 	marker, appendOpts := m.Batch(now)
 	end, err := p.rt.opts.Log.AppendAs(p.tp, p.epoch, marker, appendOpts)
 	if err == nil && end != p.lastWritten+1 {
-		err = p.diverged(now, end, p.lastWritten+1)
+		err = p.reloadAfterDivergence(now, end, p.lastWritten+1)
 	}
 	if err != nil {
 		done(err)
@@ -301,5 +301,5 @@ func (p *partition[S, R]) endTransaction(now time.Time, m Marker, done func(erro
 		return
 	}
 	p.batch.waiters = append(p.batch.waiters, waiter{done: done, deadline: now.Add(p.rt.settings().WriteTimeout)})
-	p.appended(now, end)
+	p.parkBatchWaiters(now, end)
 }

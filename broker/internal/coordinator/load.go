@@ -50,7 +50,7 @@ func (p *partition[S, R]) startLoad() {
 		}
 		p.loop.post(func(now time.Time) {
 			if p.attempt == attempt && !p.closed {
-				p.loaded(now, &l, err, start)
+				p.finishLoad(now, &l, err, start)
 			}
 		})
 	}()
@@ -63,12 +63,12 @@ func (p *partition[S, R]) cancelLoad() {
 	}
 }
 
-// loaded installs the shard that the loader has built. Reads treat all loaded records as committed. The log contains
+// finishLoad installs the shard that the loader has built. Reads treat all loaded records as committed. The log contains
 // every write that the previous leader acknowledged, and these cannot be distinguished from unacknowledged writes until
 // the high watermark is known (KIP-207).
-func (p *partition[S, R]) loaded(now time.Time, l *loader[S, R], err error, start time.Time) {
+func (p *partition[S, R]) finishLoad(now time.Time, l *loader[S, R], err error, start time.Time) {
 	if err != nil {
-		p.loadFailed(now, err)
+		p.handleLoadFailure(now, err)
 		return
 	}
 	p.rt.recordLoadTime(max(now.Sub(start), 0))
@@ -112,13 +112,13 @@ func (p *partition[S, R]) lifecycleLogLevel() slog.Level {
 	return slog.LevelInfo
 }
 
-// loadFailed handles a failed load, which leaves the partition without a coordinator.
+// handleLoadFailure handles a failed load, which leaves the partition without a coordinator.
 //
 // Differs from Kafka: the load is retried unless another broker has become the leader. In Kafka the groups stay
 // unavailable until the next leader election, which never happens on a single broker.
-func (p *partition[S, R]) loadFailed(now time.Time, err error) {
+func (p *partition[S, R]) handleLoadFailure(now time.Time, err error) {
 	p.state = failed
-	if notLeader(err) {
+	if isNotLeaderError(err) {
 		p.log.Info("Could not load the coordinator's state: not the leader", "epoch", int32(p.epoch))
 		return
 	}

@@ -58,7 +58,7 @@ type partition[S Shard[R], R any] struct {
 	lastWritten kafka.Offset
 	batch       batch[R]
 	// written has one entry for each batch that is appended but not yet committed.
-	written []mark
+	written []commitPoint
 	// parked holds the operations that wait for the high watermark. Their offsets and deadlines are in non-decreasing
 	// order.
 	parked []parked
@@ -74,8 +74,8 @@ type partition[S Shard[R], R any] struct {
 	hwQueued      atomic.Bool
 }
 
-// mark maps the end offset of a batch to the journal position that is committed with that batch.
-type mark struct {
+// commitPoint maps the end offset of a batch to the journal position that is committed with that batch.
+type commitPoint struct {
 	end      kafka.Offset
 	position int
 }
@@ -150,7 +150,7 @@ func (p *partition[S, R]) reload(now time.Time) {
 // dropShard discards the shard and fails its pending operations with err.
 func (p *partition[S, R]) dropShard(now time.Time, err error) {
 	p.cancelListener()
-	p.abort(now, err)
+	p.abortBatch(now, err)
 	waiting, reads := p.parked, p.reads
 	p.parked, p.reads, p.written = nil, nil, nil
 	for _, w := range waiting {
@@ -246,8 +246,8 @@ func (p *partition[S, R]) follow(now time.Time, topics []metadata.TopicChange, i
 // maxExpired limits the timers fired per loop iteration, so that requests are not starved.
 const maxExpired = 1000
 
-// retryTimer is the delay before a timer fires again after its records could not be written.
-const retryTimer = time.Second
+// timerRetryDelay is the delay before a timer fires again after its records could not be written.
+const timerRetryDelay = time.Second
 
 // fireTimers fires the timers that had expired at cutoff. It does not use the current time, because after a stall (such
 // as a slow disk write) the queue may hold requests that arrived in time to reset the timers.
@@ -260,14 +260,14 @@ func (p *partition[S, R]) fireTimers(now, cutoff time.Time) {
 		}
 		p.execute(now, func(s S, now time.Time) (Result[R], error) { return s.Expire(now, key), nil }, func(err error) {
 			if err != nil && !timers.Armed(key) {
-				timers.Set(key, time.Now(), retryTimer)
+				timers.Set(key, time.Now(), timerRetryDelay)
 			}
 		})
 	}
 }
 
-// release commits the journal up to the high watermark and completes the operations that waited for it.
-func (p *partition[S, R]) release(now time.Time) {
+// commitToHighWatermark commits the journal up to the high watermark and completes the operations that waited for it.
+func (p *partition[S, R]) commitToHighWatermark(now time.Time) {
 	highWatermark := kafka.Offset(p.highWatermark.Load())
 	passed := 0
 	for passed < len(p.written) && p.written[passed].end <= highWatermark {
@@ -298,7 +298,7 @@ func (p *partition[S, R]) onHighWatermark(highWatermark kafka.Offset) {
 		p.loop.post(func(now time.Time) {
 			p.hwQueued.Store(false)
 			if p.state == active {
-				p.release(now)
+				p.commitToHighWatermark(now)
 			}
 		})
 	}
@@ -327,11 +327,11 @@ func (p *partition[S, R]) tick(now, cutoff time.Time) (next time.Time, scheduled
 		_ = p.flush(now)
 	}
 	p.completeParked(now, kerr.RequestTimedOut, func(w *parked) bool { return !w.deadline.After(cutoff) })
-	return p.next()
+	return p.nextTickTime()
 }
 
-// next returns the earliest time at which tick has work to do.
-func (p *partition[S, R]) next() (next time.Time, scheduled bool) {
+// nextTickTime returns the earliest time at which tick has work to do.
+func (p *partition[S, R]) nextTickTime() (next time.Time, scheduled bool) {
 	earliest := func(at time.Time) {
 		if !scheduled || at.Before(next) {
 			next, scheduled = at, true
@@ -352,8 +352,8 @@ func (p *partition[S, R]) next() (next time.Time, scheduled bool) {
 	return next, scheduled
 }
 
-// notLeader reports whether err indicates that this broker no longer leads the partition.
-func notLeader(err error) bool {
+// isNotLeaderError reports whether err indicates that this broker no longer leads the partition.
+func isNotLeaderError(err error) bool {
 	return errors.Is(err, kerr.NotLeaderForPartition) || errors.Is(err, kerr.FencedLeaderEpoch) ||
 		errors.Is(err, kerr.UnknownTopicOrPartition)
 }

@@ -26,7 +26,7 @@ type Options[S Shard[R], R any] struct {
 	DefaultPartitions int32
 	NodeID            kafka.NodeID
 	Log               Log
-	// Codec must be safe for concurrent use.
+	// Codec encodes and decodes the records of the topic. It must be safe for concurrent use.
 	Codec Codec[R]
 	// NewShard returns an empty state machine for a partition.
 	NewShard func(tp kafka.TopicPartition, env Env) S
@@ -138,7 +138,7 @@ func (rt *Runtime[S, R]) Follow(delta *metadata.Delta, image *metadata.Image) {
 		}
 		if change.New != nil && change.New.Name == rt.opts.Topic {
 			for _, id := range change.Partitions {
-				rt.elect(rt.topicPartition(id), change.New.Partition(id))
+				rt.applyLeaderChange(rt.topicPartition(id), change.New.Partition(id))
 			}
 		}
 	}
@@ -151,7 +151,7 @@ func (rt *Runtime[S, R]) Follow(delta *metadata.Delta, image *metadata.Image) {
 	}
 }
 
-func (rt *Runtime[S, R]) elect(tp kafka.TopicPartition, p *metadata.Partition) {
+func (rt *Runtime[S, R]) applyLeaderChange(tp kafka.TopicPartition, p *metadata.Partition) {
 	if p.Leader == rt.opts.NodeID {
 		rt.load(tp, p.LeaderEpoch)
 	} else {

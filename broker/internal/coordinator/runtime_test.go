@@ -538,7 +538,7 @@ func (f *fixture) setTimer(id string, after time.Duration) {
 	}), nil)
 }
 
-func TestTimersFire(t *testing.T) {
+func TestTimersFireAtTheirDeadlines(t *testing.T) {
 	run(t, nil, func(f *fixture) {
 		f.setTimer("late", time.Hour)
 		f.setTimer("early", time.Minute)
@@ -626,7 +626,7 @@ func TestShutdownFailsPendingOperations(t *testing.T) {
 	wantErr(t, got, kerr.CoordinatorNotAvailable)
 }
 
-func TestResponseError(t *testing.T) {
+func TestResponseErrorMapsLogErrorsToCoordinatorErrors(t *testing.T) {
 	for from, want := range map[error]error{
 		kerr.NetworkException:          kerr.CoordinatorLoadInProgress,
 		kerr.UnknownTopicOrPartition:   kerr.CoordinatorNotAvailable,

@@ -86,7 +86,7 @@ func BenchmarkHeartbeatDuringLargeRequests(b *testing.B) {
 		{"DeleteGroups", func(s *Service) { s.DeleteGroups(b.Context(), ids) }},
 	} {
 		b.Run(large.name, func(b *testing.B) {
-			service, stop := loaded(b, coordinatortest.NewLog(), kafka.ConsumerOffsetsTopic)
+			service, stop := startLoadedService(b, coordinatortest.NewLog(), kafka.ConsumerOffsetsTopic)
 			defer stop()
 			done := make(chan struct{})
 			var background sync.WaitGroup
@@ -118,12 +118,12 @@ func BenchmarkHeartbeatDuringLargeRequests(b *testing.B) {
 
 // load starts a coordinator and stops it once it has loaded the partition.
 func load(b *testing.B, log *coordinatortest.Log, tp kafka.TopicPartition) {
-	_, stop := loaded(b, log, tp.Topic)
+	_, stop := startLoadedService(b, log, tp.Topic)
 	stop()
 }
 
-// loaded returns a coordinator that has loaded its only partition.
-func loaded(b *testing.B, log *coordinatortest.Log, topic string) (service *Service, stop func()) {
+// startLoadedService returns a coordinator that has loaded its only partition.
+func startLoadedService(b *testing.B, log *coordinatortest.Log, topic string) (service *Service, stop func()) {
 	loaded := make(chan struct{})
 	service = NewService(Options{
 		NodeID: 1, Log: log, Logger: slog.New(&loadedHandler{loaded: loaded}),

@@ -33,8 +33,8 @@ const minRecordOverhead = 7
 
 // add adds an offset to the commit and returns the error code for its partition.
 func (c *commit) add(topic string, topicID kafka.UUID, partition int32, at int64, epoch int32, metadata *string) int16 {
-	if c.tooLarge() {
-		return 0 // The whole request will be rejected.
+	if c.isTooLarge() {
+		return 0 // The commit is too large, so the whole request will be rejected.
 	}
 	r := OffsetCommit{Key: offset.Key{Group: c.group, Topic: topic, Partition: partition}, Value: &offset.Committed{
 		Offset: kafka.Offset(at), LeaderEpoch: kafka.LeaderEpoch(epoch), CommitTimestamp: c.at.UnixMilli(), ExpireTimestamp: c.expire, TopicID: topicID,
@@ -71,5 +71,5 @@ func utf16Len(s string) int {
 	return n
 }
 
-// tooLarge reports whether the records do not fit into one batch.
-func (c *commit) tooLarge() bool { return c.limit > 0 && c.size > c.limit }
+// isTooLarge reports whether the records do not fit into one batch.
+func (c *commit) isTooLarge() bool { return c.limit > 0 && c.size > c.limit }

@@ -67,8 +67,8 @@ func (r *consumerHarness) nextID() string {
 	return fmt.Sprint(r.ids)
 }
 
-// replayed returns a new shard that has replayed the records after an encoding round trip.
-func (r *consumerHarness) replayed(records []Record) *Shard {
+// replayIntoNewShard returns a new shard that has replayed the records after an encoding round trip.
+func (r *consumerHarness) replayIntoNewShard(records []Record) *Shard {
 	log := slog.New(slog.NewTextHandler(&r.errors, &slog.HandlerOptions{Level: slog.LevelError}))
 	s := newShard(func() Config { return ConfigOf(r.broker) }, log, coordinator.Env{Journal: &coordinator.Journal{}, Timers: &coordinator.Timers{}}, r.nextID)
 	s.newMemberID = r.nextID
@@ -83,7 +83,7 @@ func (r *consumerHarness) replayed(records []Record) *Shard {
 	return s
 }
 
-func (r *consumerHarness) load() { r.Shard = r.replayed(r.stored) }
+func (r *consumerHarness) load() { r.Shard = r.replayIntoNewShard(r.stored) }
 
 // failover loads the log into a new shard. The first surviving pending results are included in the log.
 func (r *consumerHarness) failover(surviving int) {
@@ -202,7 +202,7 @@ func (r *consumerHarness) topic(name string, id kafka.UUID, partitions int) {
 func (r *consumerHarness) resolve() {
 	for _, q := range r.queries {
 		q.Resolve(func(topic string) bool { return !strings.Contains(topic, "secret") }, func() bool { return false })
-		res, err := r.resolved(r.now, q)
+		res, err := r.storeResolvedRegex(r.now, q)
 		r.submit(res, err, func(error) {})
 	}
 	r.queries = nil

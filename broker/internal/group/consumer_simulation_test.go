@@ -20,7 +20,7 @@ import (
 	"moldau.dev/moldau/internal/base/testtier"
 )
 
-var consumerSeeds = flag.Uint64("consumer-seeds", 0, "number of seeds for TestConsumerSimulation; 0 selects the default of the test tier")
+var consumerSeeds = flag.Uint64("consumer-seeds", 0, "number of seeds for the consumer group simulation; 0 selects the default of the test tier")
 
 // consumerSim simulates one group with clients of both protocols. Clients join, leave, crash and lose responses, while
 // topics change, writes fail, and the coordinator fails over with a compacted log.
@@ -43,7 +43,7 @@ type consumerSim struct {
 // The test checks that no partition ever has two owners and that the log matches the coordinator's state. After faults
 // stop, the group must become stable with an owner for every partition, and must leave no records behind when it
 // expires.
-func TestConsumerSimulation(t *testing.T) {
+func TestConsumerGroupKeepsInvariantsUnderRandomFaults(t *testing.T) {
 	for seed := range cmp.Or(*consumerSeeds, testtier.Pick[uint64](20, 100)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			sim := &consumerSim{t: t, Rand: rand.New(rand.NewPCG(seed, 0)), deleted: map[string]byte{}}
@@ -74,7 +74,7 @@ func TestConsumerSimulation(t *testing.T) {
 func TestConsumerGroupStabilizesQuicklyAfterMassJoin(t *testing.T) {
 	sim := &consumerSim{t: t, consumerHarness: newConsumerHarness(nil), faultsStopped: true}
 	sim.topic("t0", idOfName("t0"), 1000)
-	for start := sim.now; len(sim.consumers) < 500 || sim.unsettled() != ""; sim.advance(50 * time.Millisecond) {
+	for start := sim.now; len(sim.consumers) < 500 || sim.unstableReason() != ""; sim.advance(50 * time.Millisecond) {
 		for range min(50, 500-len(sim.consumers)) {
 			sim.consumers = append(sim.consumers, &modelConsumer{sim: sim, id: sim.nextID(), topics: []string{"t0"}, timeoutMs: 60_000, needsResync: true})
 		}
@@ -85,7 +85,7 @@ func TestConsumerGroupStabilizesQuicklyAfterMassJoin(t *testing.T) {
 		}
 		sim.storeAll()
 		if sim.checkOwners(); sim.now.Sub(start) > 2*time.Second {
-			sim.fail("%s", sim.unsettled())
+			sim.fail("%s", sim.unstableReason())
 		}
 	}
 	for _, c := range sim.consumers {
@@ -263,7 +263,7 @@ func (sim *consumerSim) checkLog() {
 	var live string
 	sim.journal.Read(func() { live = view(sim.Shard) })
 	for _, log := range [][]Record{sim.stored, sim.compacted(func() bool { return true })} {
-		if read := view(sim.replayed(log)); read != live {
+		if read := view(sim.replayIntoNewShard(log)); read != live {
 			sim.fail("the coordinator has\n%sand its log\n%s", live, read)
 		}
 	}
@@ -287,13 +287,13 @@ func (sim *consumerSim) stopFaults() {
 		sim.checkOwners()
 		sim.advance(time.Second)
 	}
-	if sim.storeAll(); len(sim.consumers) > 0 && sim.unsettled() != "" {
-		sim.fail("no progress: %s", sim.unsettled())
+	if sim.storeAll(); len(sim.consumers) > 0 && sim.unstableReason() != "" {
+		sim.fail("no progress: %s", sim.unstableReason())
 	}
 }
 
-// unsettled returns the reason why the group is not yet stable, or "" if it is.
-func (sim *consumerSim) unsettled() string {
+// unstableReason returns the reason why the group is not yet stable, or "" if it is.
+func (sim *consumerSim) unstableReason() string {
 	if g := sim.groups["g"]; g.state() != "Stable" || g.size() != len(sim.consumers) {
 		return fmt.Sprintf("the %s group is %s with %d members", g.groupType(), g.state(), g.size())
 	}

@@ -46,8 +46,7 @@ type OffsetCommit struct {
 	encoded struct{ key, value []byte }
 }
 
-// Metadata is one stored generation of a classic group; a nil Value is a
-// tombstone.
+// Metadata is the record of one generation of a classic group. A nil Value is a tombstone.
 type Metadata struct {
 	Group string
 	Value *kmsg.GroupMetadataValue

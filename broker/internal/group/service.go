@@ -76,7 +76,7 @@ func NewService(opts Options) *Service {
 	})}
 }
 
-// Run serves until ctx ends.
+// Run runs the coordinator's event loops and background jobs until ctx is done.
 func (s *Service) Run(ctx context.Context) error {
 	var background sync.WaitGroup
 	defer background.Wait()
@@ -249,11 +249,11 @@ func (s *Service) LeaveGroup(ctx context.Context, req *kmsg.LeaveGroupRequest) *
 
 // errorResponse returns the response to a request that has failed as a whole.
 func errorResponse[Resp kmsg.Response](s *Service, req kmsg.Request, err error) Resp {
-	return protocol.ErrorResponse(req, s.code(kmsg.Key(req.Key()), err)).(Resp)
+	return protocol.ErrorResponse(req, s.clientError(kmsg.Key(req.Key()), err)).(Resp)
 }
 
-// code maps an error to the error code that the client receives.
-func (s *Service) code(api kmsg.Key, err error) *kerr.Error {
+// clientError maps an error to the error code that the client receives.
+func (s *Service) clientError(api kmsg.Key, err error) *kerr.Error {
 	var code *kerr.Error
 	switch {
 	case errors.As(coordinator.ResponseError(err), &code):

@@ -70,7 +70,7 @@ func (s *Service) describeGroups(ctx context.Context, ids []string, version int1
 		}
 		for _, id := range idsOf[i] {
 			d := kmsg.NewDescribeGroupsResponseGroup()
-			d.Group, d.ErrorCode = id, s.code(kmsg.DescribeGroups, err).Code
+			d.Group, d.ErrorCode = id, s.clientError(kmsg.DescribeGroups, err).Code
 			described = append(described, d)
 		}
 	}
@@ -89,7 +89,7 @@ func (s *Service) Observe(ctx context.Context, id string) (observed.Group, error
 		seen.Commits = shard.offsets.Observe(now, id)
 	})
 	if errs[0] != nil {
-		return observed.Group{}, s.code(kmsg.DescribeGroups, errs[0])
+		return observed.Group{}, s.clientError(kmsg.DescribeGroups, errs[0])
 	}
 	return seen, nil
 }
@@ -110,14 +110,14 @@ func (s *Service) ListGroups(ctx context.Context, states, types []string) ([]kms
 		case errors.Is(err, kerr.NotCoordinator):
 			// The partition has moved, and another broker lists its groups.
 		default:
-			return nil, s.code(kmsg.ListGroups, err)
+			return nil, s.clientError(kmsg.ListGroups, err)
 		}
 	}
 	return list, nil
 }
 
-// DeleteGroups deletes groups without members, with their offsets. ids must be
-// distinct; the empty group id is allowed.
+// DeleteGroups deletes groups that have no members, together with their offsets. The IDs must be distinct. The empty
+// group ID is allowed.
 func (s *Service) DeleteGroups(ctx context.Context, ids []string) []kmsg.DeleteGroupsResponseGroup {
 	responses := make([]kmsg.DeleteGroupsResponseGroup, 0, len(ids))
 	for chunk := range slices.Chunk(ids, groupsPerChunk) {
@@ -148,7 +148,7 @@ func (s *Service) deleteGroups(ctx context.Context, ids []string) []kmsg.DeleteG
 		}
 		for _, id := range idsOf[i] {
 			d := kmsg.NewDeleteGroupsResponseGroup()
-			d.Group, d.ErrorCode = id, s.code(kmsg.DeleteGroups, err).Code
+			d.Group, d.ErrorCode = id, s.clientError(kmsg.DeleteGroups, err).Code
 			responses = append(responses, d)
 		}
 	}
@@ -167,7 +167,7 @@ func (s *Service) newCommit(group string) *commit {
 //
 // Differs from Kafka: Kafka returns UNKNOWN_SERVER_ERROR for an offset commit that does not fit in one batch.
 func (s *Service) store(ctx context.Context, c *commit, op func(*Shard, now) (result, error)) error {
-	if c.tooLarge() {
+	if c.isTooLarge() {
 		s.opts.Logger.Warn("Rejected an offset commit that exceeds the maximum batch size", "group", c.group, "max.message.bytes", c.limit,
 			"hint", "commit fewer partitions at once, or raise max.message.bytes of "+kafka.ConsumerOffsetsTopic)
 		return kerr.InvalidCommitOffsetSize
@@ -250,7 +250,7 @@ func (s *Service) fetchOffsets(ctx context.Context, groups []kmsg.OffsetFetchReq
 		var rejected error
 		fetch := func(shard *Shard) {
 			if rejected = shard.validateFetch(&groups[i]); rejected == nil {
-				found[i] = shard.lookUp(groups[i].Group, groups[i].Topics, requireStable)
+				found[i] = shard.lookUpOffsets(groups[i].Group, groups[i].Topics, requireStable)
 			}
 		}
 		if !requireStable {
@@ -274,7 +274,7 @@ func (s *Service) fetchOffsets(ctx context.Context, groups []kmsg.OffsetFetchReq
 		}
 		responses[i] = kmsg.NewOffsetFetchResponseGroup()
 		responses[i].Group = groups[i].Group
-		responses[i].ErrorCode = s.code(kmsg.OffsetFetch, err).Code
+		responses[i].ErrorCode = s.clientError(kmsg.OffsetFetch, err).Code
 	}
 	return responses
 }

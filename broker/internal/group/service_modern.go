@@ -25,7 +25,7 @@ func (s *Service) codeAndMessage(api kmsg.Key, err error) (code int16, message *
 	if kafkaErr, ok := errors.AsType[*kafka.Error](err); ok {
 		message = &kafkaErr.Message
 	}
-	return s.code(api, err).Code, message
+	return s.clientError(api, err).Code, message
 }
 
 // errorResponseWithMessage is like errorResponse but includes the error's message, if it has one.

@@ -26,7 +26,7 @@ func (s *Service) ShareGroupHeartbeat(ctx context.Context, c Client, req *kmsg.S
 	resp, err := req.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse), share.Validate(req)
 	if err == nil {
 		err = s.decide(ctx, req.GroupID, func(shard *Shard, at now) error {
-			g, err := open[*share.Group](shard, share.Kind, req.GroupID, req.MemberEpoch)
+			g, err := findOrCreate[*share.Group](shard, share.Kind, req.GroupID, req.MemberEpoch)
 			if err != nil {
 				return err
 			}
@@ -57,7 +57,7 @@ func (s *Service) runShareJobs(ctx context.Context) {
 			return
 		case job := <-s.shareJobs:
 			running.Go(func() error {
-				if outcome, err := s.doShareJob(ctx, job); err == nil && outcome.Err() != nil {
+				if outcome, err := s.executeShareJob(ctx, job); err == nil && outcome.Err() != nil {
 					s.opts.Logger.Warn("Could not initialize the state of a share group", "group", job.Group, "error", outcome.Err(),
 						"hint", "the broker will retry; make sure that "+kafka.ShareGroupStateTopic+" can be created and has enough in-sync replicas")
 				}
@@ -67,7 +67,7 @@ func (s *Service) runShareJobs(ctx context.Context) {
 	}
 }
 
-func (s *Service) doShareJob(ctx context.Context, job *share.Job) (share.Outcome, error) {
+func (s *Service) executeShareJob(ctx context.Context, job *share.Job) (share.Outcome, error) {
 	outcome := s.persist(ctx, job)
 	return outcome, s.decide(ctx, job.Group, func(shard *Shard, now now) error {
 		g, err := find[*share.Group](shard, share.Kind, job.Group)
@@ -98,7 +98,7 @@ func (s *Service) SharePartitions(ctx context.Context, id string) (common.Assign
 		}
 	})
 	if errs[0] != nil {
-		return nil, s.code(kmsg.DescribeShareGroupOffsets, errs[0])
+		return nil, s.clientError(kmsg.DescribeShareGroupOffsets, errs[0])
 	}
 	return partitions, nil
 }
@@ -126,7 +126,7 @@ func (s *Service) changeShareState(ctx context.Context, api kmsg.Key, id string,
 	err = s.decide(ctx, id, func(shard *Shard, at now) error {
 		g, err := find[*share.Group](shard, share.Kind, id)
 		if api == kmsg.AlterShareGroupOffsets {
-			g, err = open[*share.Group](shard, share.Kind, id, common.JoinEpoch)
+			g, err = findOrCreate[*share.Group](shard, share.Kind, id, common.JoinEpoch)
 		}
 		if err != nil {
 			return err
@@ -140,7 +140,7 @@ func (s *Service) changeShareState(ctx context.Context, api kmsg.Key, id string,
 		return err
 	})
 	if err == nil && job != nil {
-		outcome, err = s.doShareJob(ctx, job)
+		outcome, err = s.executeShareJob(ctx, job)
 	}
 	if err != nil {
 		return nil, errorOf(s.codeAndMessage(api, err))
@@ -156,6 +156,6 @@ func (s *Service) deleteShareGroup(ctx context.Context, resp *kmsg.DeleteGroupsR
 	case err == nil:
 		*resp = s.deleteGroups(ctx, []string{resp.Group})[0]
 	case !errors.Is(err, kerr.GroupIDNotFound):
-		resp.ErrorCode = s.code(kmsg.DeleteGroups, err).Code
+		resp.ErrorCode = s.clientError(kmsg.DeleteGroups, err).Code
 	}
 }

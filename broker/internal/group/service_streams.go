@@ -15,7 +15,7 @@ func (s *Service) StreamsGroupHeartbeat(ctx context.Context, c Client, req *kmsg
 	resp, err := req.ResponseKind().(*kmsg.StreamsGroupHeartbeatResponse), streams.Validate(req)
 	if err == nil {
 		err = s.decide(ctx, req.Group, func(shard *Shard, now now) error {
-			g, err := open[*streams.Group](shard, streams.Kind, req.Group, req.MemberEpoch)
+			g, err := findOrCreate[*streams.Group](shard, streams.Kind, req.Group, req.MemberEpoch)
 			if err == nil {
 				topics, err = g.Heartbeat(now, c.ID, c.Host, req, resp)
 			}

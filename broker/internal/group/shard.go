@@ -24,9 +24,9 @@ import (
 
 type result = coordinator.Result[Record]
 
-// soft is the result of a classic group operation that writes no record. It completes immediately, so members are
+// softResult is the result of a classic group operation that writes no record. It completes immediately, so members are
 // unaffected if the high watermark stalls.
-var soft = result{Soft: true}
+var softResult = result{Soft: true}
 
 // Shard is the state machine of one partition of __consumer_offsets. It holds the groups that hash to the partition and
 // their offsets, and implements coordinator.Shard.
@@ -43,8 +43,8 @@ type Shard struct {
 	rebalances map[*common.Kind]*atomic.Int64
 	// draft accumulates the result of the decide call in progress.
 	draft result
-	// following is set after the first call to Follow.
-	following bool
+	// hasMetadata is set after the first call to Follow.
+	hasMetadata bool
 
 	// groups and offsets are the persistent state. For a classic group, the journal tracks only its existence, because
 	// such a group changes immediately and is stored afterwards.
@@ -130,7 +130,7 @@ const cleanUpTimer coordinator.TimerKind = -1
 
 // Loaded implements coordinator.Shard.
 func (s *Shard) Loaded(now time.Time) {
-	s.setCleanUp(now)
+	s.scheduleCleanUp(now)
 	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
 		if g, ok := s.groups[id].(classicGroup); ok {
 			g.StartSessions(now)
@@ -140,7 +140,7 @@ func (s *Shard) Loaded(now time.Time) {
 	}
 }
 
-func (s *Shard) setCleanUp(now time.Time) {
+func (s *Shard) scheduleCleanUp(now time.Time) {
 	s.timers.Set(coordinator.TimerKey{Kind: cleanUpTimer}, now, s.config().OffsetsRetentionCheckInterval)
 }
 
@@ -156,8 +156,8 @@ func (s *Shard) Unloaded(now time.Time, err error) {
 // Follow implements coordinator.Shard. It deletes the committed offsets of deleted topics.
 func (s *Shard) Follow(now time.Time, topics []metadata.TopicChange, image *metadata.Image) result {
 	s.modern.Follow(topics, image)
-	if !s.following { // Sessions start here rather than in Loaded, because their timeouts come from the metadata.
-		s.following = true
+	if !s.hasMetadata { // Sessions start here rather than in Loaded, because their timeouts come from the metadata.
+		s.hasMetadata = true
 		s.eachModern(func(g common.Group) { g.Loaded(now) })
 	}
 	deleted := make(map[string]kafka.UUID)
@@ -179,7 +179,7 @@ func (s *Shard) Follow(now time.Time, topics []metadata.TopicChange, image *meta
 // Expire implements coordinator.Shard.
 func (s *Shard) Expire(now time.Time, key coordinator.TimerKey) result {
 	if key.Kind == cleanUpTimer {
-		s.setCleanUp(now)
+		s.scheduleCleanUp(now)
 		return s.cleanUp(now)
 	}
 	if key.Kind >= common.SessionTimer {
@@ -207,7 +207,7 @@ func (s *Shard) updateClassic(now time.Time, g *classic.Group, f func() *classic
 	}()
 	store := f()
 	if store == nil {
-		return soft, nil
+		return softResult, nil
 	}
 	return result{
 		Records: []Record{Metadata{Group: g.ID(), Value: store.Value, live: g}},
@@ -325,7 +325,7 @@ func (s *Shard) heartbeat(now time.Time, req *kmsg.HeartbeatRequest) (result, er
 	if err := g.Heartbeat(now, req); err != nil {
 		return result{}, err
 	}
-	return soft, nil
+	return softResult, nil
 }
 
 // leaveGroup handles LeaveGroup.

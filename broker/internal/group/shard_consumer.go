@@ -18,7 +18,7 @@ func (s *Shard) consumerHeartbeat(now time.Time, h consumer.Heartbeat, resp *kms
 	if upgrade = upgrade && h.MemberEpoch == common.JoinEpoch && !old.isEmpty(); upgrade {
 		s.write(old.tombstones()...)
 	}
-	g, err := open[*consumer.Group](s, consumer.Kind, h.Group, h.MemberEpoch)
+	g, err := findOrCreate[*consumer.Group](s, consumer.Kind, h.Group, h.MemberEpoch)
 	if err == nil && upgrade {
 		err = g.Upgrade(now, old.Roster())
 	}
@@ -40,8 +40,8 @@ func (s *Shard) consumerHeartbeat(now time.Time, h consumer.Heartbeat, resp *kms
 	return g.Query(now, h.MemberID), nil
 }
 
-// resolved stores the topics that a regular expression matched.
-func (s *Shard) resolved(now time.Time, q *consumer.Query) (result, error) {
+// storeResolvedRegex stores the topics that a regular expression matched.
+func (s *Shard) storeResolvedRegex(now time.Time, q *consumer.Query) (result, error) {
 	return s.decide(func() error {
 		if g := s.consumerGroup(q.Group); g != nil {
 			g.StoreResolved(now, q)

@@ -106,9 +106,9 @@ func find[G common.Group](s *Shard, kind *common.Kind, id string) (G, error) {
 	}
 }
 
-// open is like find, but creates the group if memberEpoch indicates a join. It must be called inside decide. The new
-// group persists only if a record is written for it.
-func open[G common.Group](s *Shard, kind *common.Kind, id string, memberEpoch int32) (G, error) {
+// findOrCreate is like find, but creates the group if memberEpoch indicates a join. It must be called inside decide.
+// The new group persists only if a record is written for it.
+func findOrCreate[G common.Group](s *Shard, kind *common.Kind, id string, memberEpoch int32) (G, error) {
 	if g, ok := s.groups[id].(classicGroup); ok && memberEpoch == common.JoinEpoch && kind.Offsets && g.isEmpty() {
 		s.write(g.tombstones()...)
 	}

@@ -84,9 +84,9 @@ type topicOffsets struct {
 	unstable map[int32]bool
 }
 
-// lookUp returns the offsets that an OffsetFetch request wants from a group, or all of the group's offsets if topics is
+// lookUpOffsets returns the offsets that an OffsetFetch request wants from a group, or all of the group's offsets if topics is
 // nil. Its cost is bounded by the number of stored offsets, however many partitions the request lists.
-func (s *Shard) lookUp(group string, topics []kmsg.OffsetFetchRequestGroupTopic, requireStable bool) []topicOffsets {
+func (s *Shard) lookUpOffsets(group string, topics []kmsg.OffsetFetchRequestGroupTopic, requireStable bool) []topicOffsets {
 	if topics == nil {
 		for _, topic := range s.offsets.Topics(group) {
 			t := kmsg.NewOffsetFetchRequestGroupTopic()

@@ -36,8 +36,8 @@ type simulation struct {
 	// loaded is the log end offset at the last load. All records below it count as committed.
 	loaded kafka.Offset
 	offset int64
-	// bugs is the number of upcoming joins that will panic.
-	bugs atomic.Int32
+	// pendingPanics is the number of upcoming joins that will panic.
+	pendingPanics atomic.Int32
 
 	mu   sync.Mutex // mu guards open, which both the event loop and callers update.
 	open map[string]int
@@ -48,9 +48,9 @@ var simulated = kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic}
 // instances lists the instance IDs of static members. The nil entry stands for a dynamic member.
 var instances = []*string{kmsg.StringPtr("i"), kmsg.StringPtr("j"), nil}
 
-// TestCoordinatorSimulation checks three properties under write failures. Reads return exactly the committed state without
+// TestCoordinatorMatchesModelUnderWriteFailures checks three properties under write failures. Reads return exactly the committed state without
 // waiting, every request receives a response, and the coordinator never hangs.
-func TestCoordinatorSimulation(t *testing.T) {
+func TestCoordinatorMatchesModelUnderWriteFailures(t *testing.T) {
 	for range testtier.Pick(3, 20) { // Use a new bubble for each round, because a bubble is limited to one day of virtual time.
 		busy := time.AfterFunc(time.Minute, func() { panic("the coordinator's event loop is stuck") })
 		bubble.Test(t, func(t *testing.T) {
@@ -103,7 +103,7 @@ func simulate(t *rapid.T) {
 				return r, err
 			})
 		},
-		"inject a panic": func(*rapid.T) { s.bugs.Add(1) },
+		"inject a panic": func(*rapid.T) { s.pendingPanics.Add(1) },
 		"hold commits":   func(*rapid.T) { s.log.HoldCommits() },
 		"commit the log": func(*rapid.T) { s.log.Commit(simulated) },
 		"reject writes":  func(*rapid.T) { s.log.FailCheck(kerr.NotEnoughReplicas) },
@@ -131,8 +131,8 @@ func simulate(t *rapid.T) {
 }
 
 func (s *simulation) memberIDSuffix() string {
-	if s.bugs.Load() > 0 {
-		s.bugs.Add(-1)
+	if s.pendingPanics.Load() > 0 {
+		s.pendingPanics.Add(-1)
 		panic("a bug")
 	}
 	return randomSuffix()

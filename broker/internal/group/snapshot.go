@@ -13,7 +13,7 @@ import (
 
 // Snapshot describes the groups that this broker coordinates, for metrics.
 type Snapshot struct {
-	// Groups are sorted by id.
+	// Groups holds the state of each group, sorted by group ID.
 	Groups []Info
 	// Active, Loading and Failed count the partitions of __consumer_offsets by state. Groups includes only the groups
 	// of active partitions.

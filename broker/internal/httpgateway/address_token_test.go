@@ -58,8 +58,8 @@ func newGateway(t *testing.T, brokers peer.Options) *Gateway {
 	return g
 }
 
-// Without this check, text from an unauthenticated client would reach the services of another broker with this
-// broker's permissions.
+// A malformed address token must be rejected locally. Otherwise text from an unauthenticated client would reach the
+// services of another broker with this broker's permissions.
 func TestMalformedAddressTokenIsNotRelayed(t *testing.T) {
 	g := newGateway(t, peer.Options{})
 	mac := strings.Repeat("0", 32)

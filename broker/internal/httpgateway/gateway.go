@@ -71,7 +71,7 @@ type Gateway struct {
 	addrs map[service.Name]net.Addr
 	// rejections counts the connections and requests that the ports and the services have rejected at their limits.
 	rejections fair.Stats
-	// host is nil until StartServices.
+	// host runs the HTTP services. It is nil until StartServices is called.
 	host   atomic.Pointer[service.Host]
 	relay  *relay
 	tokens addressTokens
@@ -206,7 +206,7 @@ func (g *Gateway) serveMetrics(w http.ResponseWriter, r *http.Request) {
 	var err error
 	compress := strings.Contains(r.Header.Get("Accept-Encoding"), "gzip")
 	if compress {
-		compressed, _ := gzip.NewWriterLevel(&body, gzip.BestSpeed) // The compression level is valid.
+		compressed, _ := gzip.NewWriterLevel(&body, gzip.BestSpeed) // The error is ignored because the compression level is a valid constant.
 		if err = g.options.Metrics.Write(ctx, compressed); err == nil {
 			err = compressed.Close()
 		}

@@ -14,7 +14,8 @@ import (
 type ackResult struct {
 	name kafka.TopicPartition
 	err  error
-	// The acknowledgements are durable once core has saved version. p is nil if there is nothing to wait for.
+	// The acknowledgements are durable once the share partition has saved this version of its state. p is nil if there
+	// is nothing to wait for.
 	p       *partition
 	core    *sharepartition.Partition
 	version sharepartition.Version
@@ -25,7 +26,7 @@ func (s *Service) acknowledge(ctx context.Context, req *Request, resp *Response)
 	results := make([]ackResult, len(named))
 	for i, n := range named {
 		r := &results[i]
-		if r.name, r.err = s.readable(req, n.Partition); r.err == nil && len(n.Acknowledgements) > 0 {
+		if r.name, r.err = s.resolveReadable(req, n.Partition); r.err == nil && len(n.Acknowledgements) > 0 {
 			r.err = s.apply(req, n, r)
 		}
 	}
@@ -36,7 +37,7 @@ func (s *Service) acknowledge(ctx context.Context, req *Request, resp *Response)
 		if r.p != nil {
 			r.err = r.await(ctx)
 		}
-		resp.of(named[i].Partition, r.name).AcknowledgeErr = r.err
+		resp.outcomeFor(named[i].Partition, r.name).AcknowledgeErr = r.err
 		stats := s.opts.Replicas.StatsFor(r.name.Topic)
 		if stats.ShareAcknowledgements.Add(1); r.err != nil {
 			stats.FailedShareAcknowledgements.Add(1)
@@ -71,7 +72,7 @@ func (s *Service) apply(req *Request, n Named, r *ackResult) error {
 		return err
 	}
 	s.mu.Lock()
-	p := s.partitions[n.of(req.Group)]
+	p := s.partitions[n.stateKey(req.Group)]
 	s.mu.Unlock()
 	if p == nil {
 		return sharepartition.ErrNotAcquired
@@ -94,7 +95,7 @@ func (s *Service) apply(req *Request, n Named, r *ackResult) error {
 	p.activity.Released += tally[sharepartition.Release]
 	p.activity.Rejected += tally[sharepartition.Reject]
 	r.p, r.core, r.version = p, p.core, p.core.Version()
-	p.offerLocked()
+	p.wakeWaiterLocked()
 	return nil
 }
 

@@ -50,7 +50,7 @@ func (c *Coordinator) Serve(ctx context.Context, req kmsg.Request) kmsg.Response
 	if m := messageOf(req); m.GroupID == "" || slices.ContainsFunc(m.Topics, func(t messageTopic) bool { return len(t.Partitions) == 0 }) {
 		return req.ResponseKind() // Kafka also returns an empty response here.
 	}
-	return respond(req, func(all []sharestate.Request) []stateResult { return gather(ctx, all, c.submit) })
+	return respond(req, func(all []sharestate.Request) []stateResult { return runAll(ctx, all, c.submit) })
 }
 
 func (c *Coordinator) submit(req sharestate.Request, done func(stateResult)) {
@@ -67,8 +67,8 @@ func (c *Coordinator) submit(req sharestate.Request, done func(stateResult)) {
 	})
 }
 
-// gather starts all requests and waits until they complete or ctx is done.
-func gather(ctx context.Context, all []sharestate.Request, begin func(sharestate.Request, func(stateResult))) []stateResult {
+// runAll starts all requests and waits until they complete or ctx is done.
+func runAll(ctx context.Context, all []sharestate.Request, begin func(sharestate.Request, func(stateResult))) []stateResult {
 	arriving, results := make([]stateResult, len(all)), make([]stateResult, len(all))
 	for i, err := range coordinator.Each(ctx, len(all), func(i int, done func(error)) {
 		begin(all[i], func(a stateResult) {

@@ -18,19 +18,19 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// deadLetterChunk limits the size of one write to a dead-letter queue, and maxDecompressedSize limits the decompressed
+// maxDLQWriteSize limits the size of one write to a dead-letter queue, and maxDecompressedSize limits the decompressed
 // size of a source batch. Both are in bytes.
 const (
-	deadLetterChunk     = 1 << 20
+	maxDLQWriteSize     = 1 << 20
 	maxDecompressedSize = 128 << 20
 )
 
 // dlqWriter writes records to their group's dead-letter queue (KIP-1191).
 type dlqWriter struct {
 	*partition
-	// dead lists the source records that have not been added to a batch yet. All dead letters below the source offset
-	// written are committed.
-	dead          []sharepartition.DeadLetters
+	// pending lists the source records that have not been added to a batch yet. written is the source offset below
+	// which all dead letters are committed.
+	pending       []sharepartition.DeadLetters
 	written, next kafka.Offset
 	queue         *metadata.Topic
 	maxBatchSize  int
@@ -49,7 +49,7 @@ func (p *partition) writeToDLQ(dead []sharepartition.DeadLetters) {
 	for {
 		var err error
 		retry(p.ctx, func() bool {
-			err = b.attempt(dead)
+			err = b.tryWrite(dead)
 			return !kerr.IsRetriable(err)
 		})
 		if err == nil || p.ctx.Err() != nil {
@@ -69,15 +69,15 @@ func (p *partition) writeToDLQ(dead []sharepartition.DeadLetters) {
 	}
 }
 
-// attempt writes the dead letters, resuming where the previous attempt failed.
-func (b *dlqWriter) attempt(dead []sharepartition.DeadLetters) error {
+// tryWrite writes the dead letters, resuming where the previous attempt failed.
+func (b *dlqWriter) tryWrite(dead []sharepartition.DeadLetters) error {
 	group := b.opts.GroupConfig(b.key.Group)
 	if err := b.findQueue(group.DeadLetterQueueTopicName); err != nil {
 		return err
 	}
 	defer func() { b.batch = record.Builder{} }() // Release the buffer, because the next attempt may be much later.
-	b.dead = dead
-	for b.seek(b.written); len(b.dead) > 0; {
+	b.pending = dead
+	for b.seek(b.written); len(b.pending) > 0; {
 		b.batch.Reset(record.NewOptions(0))
 		for b.full = false; b.canAdd(); {
 			if !group.DeadLetterQueueCopyRecordEnable {
@@ -94,7 +94,7 @@ func (b *dlqWriter) attempt(dead []sharepartition.DeadLetters) error {
 }
 
 // canAdd reports whether a source record remains and the batch is not full.
-func (b *dlqWriter) canAdd() bool { return len(b.dead) > 0 && !b.full }
+func (b *dlqWriter) canAdd() bool { return len(b.pending) > 0 && !b.full }
 
 func (b *dlqWriter) findQueue(name string) error {
 	broker := b.opts.Config()
@@ -124,11 +124,11 @@ func (b *dlqWriter) findQueue(name string) error {
 
 // seek sets next to the first dead record at or after offset.
 func (b *dlqWriter) seek(offset kafka.Offset) {
-	for len(b.dead) > 0 && b.dead[0].LastOffset < offset {
-		b.dead = b.dead[1:]
+	for len(b.pending) > 0 && b.pending[0].LastOffset < offset {
+		b.pending = b.pending[1:]
 	}
-	if b.next = offset; len(b.dead) > 0 {
-		b.next = max(offset, b.dead[0].FirstOffset)
+	if b.next = offset; len(b.pending) > 0 {
+		b.next = max(offset, b.pending[0].FirstOffset)
 	}
 }
 
@@ -177,7 +177,7 @@ func (b *dlqWriter) addHeadersOnly(end kafka.Offset) {
 func (b *dlqWriter) add(key, value []byte) {
 	const framing = 80 // This is an upper bound on the length and delta fields of a record with six headers.
 	cause := "Offset delivery count exceeded the threshold."
-	if b.dead[0].Rejected {
+	if b.pending[0].Rejected {
 		cause = "Offset rejected by client."
 	}
 	headers, size := []record.Header{
@@ -185,7 +185,7 @@ func (b *dlqWriter) add(key, value []byte) {
 		{Key: "__dlq.errors.partition", Value: strconv.AppendInt(nil, int64(b.key.Partition), 10)},
 		{Key: "__dlq.errors.offset", Value: strconv.AppendInt(nil, int64(b.next), 10)},
 		{Key: "__dlq.errors.group", Value: []byte(b.key.Group)},
-		{Key: "__dlq.errors.delivery.count", Value: strconv.AppendInt(nil, int64(b.dead[0].DeliveryCount), 10)},
+		{Key: "__dlq.errors.delivery.count", Value: strconv.AppendInt(nil, int64(b.pending[0].DeliveryCount), 10)},
 		{Key: "__dlq.errors.message", Value: []byte(cause)},
 	}, framing
 	for _, h := range headers {
@@ -194,7 +194,7 @@ func (b *dlqWriter) add(key, value []byte) {
 	if record.HeaderSize+size+len(key)+len(value) > b.maxBatchSize {
 		key, value = nil, nil
 	}
-	if b.full = b.batch.Count() > 0 && b.batch.Len()+size+len(key)+len(value) > min(b.maxBatchSize, deadLetterChunk); b.full {
+	if b.full = b.batch.Count() > 0 && b.batch.Len()+size+len(key)+len(value) > min(b.maxBatchSize, maxDLQWriteSize); b.full {
 		return
 	}
 	b.batch.Append(time.Now().UnixMilli(), key, value, headers...)
@@ -249,7 +249,7 @@ func (b *dlqWriter) appendLocal(tp kafka.TopicPartition, batch record.Batch, tim
 		return err
 	}
 	replicated := newSignal()
-	b.opts.Replicas.Await([]replica.Appended{appended}, timeout, func(bool) { replicated.raise() })
+	b.opts.Replicas.Await([]replica.Appended{appended}, timeout, func(bool) { replicated.notify() })
 	select {
 	case <-replicated:
 	case <-b.ctx.Done():

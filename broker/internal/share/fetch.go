@@ -20,18 +20,18 @@ import (
 // fetchState is the state of one request that acquires records. Its MaxRecords and MaxBytes hold the remaining limits.
 type fetchState struct {
 	Fetch
-	session *session
-	sources []source
-	waiter  waiter
+	session    *session
+	partitions []fetchPartition
+	waiter     waiter
 	// gotRecords is set once records were acquired. failed is set once a partition has an error that must be returned
 	// without waiting.
 	gotRecords, failed bool
-	// ready is set once a source is loaded and has a free record lock, even if it has no records.
+	// ready is set once a partition is loaded and has a free record lock, even if it has no records.
 	ready bool
 }
 
-// source is one partition of a fetch.
-type source struct {
+// fetchPartition is one partition of a fetch.
+type fetchPartition struct {
 	entry *entry
 	name  kafka.TopicPartition
 	// partitionRef has a nil partition if err was set before the fetch started.
@@ -42,21 +42,21 @@ type source struct {
 }
 
 func (s *Service) fetch(ctx context.Context, sn *session, req *Request, deadline time.Time, resp *Response) {
-	f := fetchState{Fetch: *req.Fetch, session: sn, sources: s.sources(sn, req)}
+	f := fetchState{Fetch: *req.Fetch, session: sn, partitions: s.fetchPartitions(sn, req)}
 	f.MinBytes = min(f.MinBytes, f.MaxBytes)
 	f.waiter = waiter{newSignal(), f.MinBytes > 1 || f.MaxRecords < 0}
-	if ctx.Err() == nil && !f.try() && slices.ContainsFunc(f.sources, func(src source) bool { return src.err == nil }) {
+	if ctx.Err() == nil && !f.tryAcquire() && slices.ContainsFunc(f.partitions, func(src fetchPartition) bool { return src.err == nil }) {
 		resp.Waited += f.await(ctx, deadline)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for i := range f.sources {
-		src := &f.sources[i]
-		if src.err == nil && src.acquired == nil && src.entry.quiet {
+	for i := range f.partitions {
+		src := &f.partitions[i]
+		if src.err == nil && src.acquired == nil && src.entry.mayOmit {
 			continue
 		}
-		src.entry.quiet = src.err == nil
-		o := resp.of(src.entry.Partition, src.name)
+		src.entry.mayOmit = src.err == nil
+		o := resp.outcomeFor(src.entry.Partition, src.name)
 		o.FetchErr, o.Records, o.Acquired = src.err, src.records, src.acquired
 		stats := s.opts.Replicas.StatsFor(src.name.Topic)
 		stats.BytesOut.Add(int64(src.records.Size))
@@ -66,25 +66,25 @@ func (s *Service) fetch(ctx context.Context, sn *session, req *Request, deadline
 	}
 }
 
-// sources returns the partitions of a session, rotated so that each fetch starts with a different one. If the request
-// fetches no records, sources returns only the partitions with an error, such as an unknown topic, and loads none.
-func (s *Service) sources(sn *session, req *Request) []source {
+// fetchPartitions returns the partitions of a session, rotated so that each fetch starts with a different one. If the
+// request fetches no records, it returns only the partitions with an error, such as an unknown topic, and loads none.
+func (s *Service) fetchPartitions(sn *session, req *Request) []fetchPartition {
 	s.mu.Lock()
 	entries, turn := sn.entries, sn.fetchCount
 	sn.fetchCount++
 	s.mu.Unlock()
-	sources, invalid := make([]source, len(entries)), req.Fetch.validate()
+	sources, invalid := make([]fetchPartition, len(entries)), req.Fetch.validate()
 	for i := range sources {
 		src := &sources[i]
 		src.entry = entries[(turn+i)%len(entries)]
-		if src.name, src.err = s.readable(req, src.entry.Partition); src.err == nil {
+		if src.name, src.err = s.resolveReadable(req, src.entry.Partition); src.err == nil {
 			src.err = invalid
 		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	sources = slices.DeleteFunc(sources, func(src source) bool {
-		return sn.byName[src.entry.Partition] != src.entry || src.err == nil && !req.Fetch.acquires()
+	sources = slices.DeleteFunc(sources, func(src fetchPartition) bool {
+		return sn.byName[src.entry.Partition] != src.entry || src.err == nil && !req.Fetch.mayAcquire()
 	})
 	for i := range sources {
 		src, e := &sources[i], sources[i].entry
@@ -92,7 +92,7 @@ func (s *Service) sources(sn *session, req *Request) []source {
 			e.dropLocked()
 		}
 		if src.err == nil && e.p == nil {
-			e.partitionRef, src.err = s.useLocked(e.of(sn.Group), src.name)
+			e.partitionRef, src.err = s.referencePartitionLocked(e.stateKey(sn.Group), src.name)
 		}
 		src.partitionRef = e.partitionRef
 	}
@@ -102,15 +102,15 @@ func (s *Service) sources(sn *session, req *Request) []source {
 // await retries the fetch whenever records may be available, and once more at the deadline. It returns the time spent
 // waiting.
 func (f *fetchState) await(ctx context.Context, deadline time.Time) (waited time.Duration) {
-	for i := range f.sources {
-		if p := f.sources[i].p; p != nil {
-			p.waiting.join(f.waiter)
-			defer p.leave(f.waiter)
+	for i := range f.partitions {
+		if p := f.partitions[i].p; p != nil {
+			p.waiting.add(f.waiter)
+			defer p.removeWaiter(f.waiter)
 		}
 	}
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
-	for last := false; ctx.Err() == nil && !f.try() && !last; {
+	for last := false; ctx.Err() == nil && !f.tryAcquire() && !last; {
 		startTime := time.Now()
 		select {
 		case <-f.waiter.signal:
@@ -125,38 +125,38 @@ func (f *fetchState) await(ctx context.Context, deadline time.Time) (waited time
 	return waited
 }
 
-func (p *partition) leave(w waiter) {
-	if others := p.waiting.leave(w); others {
+func (p *partition) removeWaiter(w waiter) {
+	if others := p.waiting.remove(w); others {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.offerLocked()
+		p.wakeWaiterLocked()
 	}
 }
 
-// try acquires the available records if they satisfy MinBytes, and reports whether the request is complete.
-func (f *fetchState) try() bool {
+// tryAcquire acquires the available records if they satisfy MinBytes, and reports whether the request is complete.
+func (f *fetchState) tryAcquire() bool {
 	if f.MinBytes > 1 && !f.hasEnough() {
 		return f.failed
 	}
-	f.each(f.acquireLocked)
+	f.forEachAvailable(f.acquireLocked)
 	return f.gotRecords || f.failed || f.ready && f.MinBytes <= 0
 }
 
-// hasEnough reports whether the sources have MinBytes, or one of them would not return more after a wait.
+// hasEnough reports whether the partitions have MinBytes available, or one of them would not return more after a wait.
 func (f *fetchState) hasEnough() bool {
 	size, endsEarly := 0, false
-	f.each(func(_ *source, got *replica.Fetched) {
+	f.forEachAvailable(func(_ *fetchPartition, got *replica.Fetched) {
 		size += got.Records.Size
 		endsEarly = endsEarly || got.EndsEarly
 	})
 	return size >= f.MinBytes || endsEarly
 }
 
-// each calls visit with the available records of each source, holding the partition's lock. It releases the records
-// unless visit takes ownership of them.
-func (f *fetchState) each(visit func(*source, *replica.Fetched)) {
-	for i := 0; i < len(f.sources) && f.MaxRecords > 0; i++ {
-		src := &f.sources[i]
+// forEachAvailable calls visit with the available records of each partition, holding the partition's lock. It releases
+// the records unless visit takes ownership of them.
+func (f *fetchState) forEachAvailable(visit func(*fetchPartition, *replica.Fetched)) {
+	for i := 0; i < len(f.partitions) && f.MaxRecords > 0; i++ {
+		src := &f.partitions[i]
 		if src.err != nil {
 			continue
 		}
@@ -186,7 +186,7 @@ func (f *fetchState) readLocked(u partitionRef) (replica.Fetched, error) {
 	got, err := p.replica.ReadAsLeader(p.leaderEpoch, p.isolation, from, f.MaxBytes)
 	switch {
 	case errors.Is(err, kerr.OffsetOutOfRange): // Retention has deleted the records in the meantime.
-		f.waiter.raise()
+		f.waiter.notify()
 		return replica.Fetched{}, nil
 	case f.gotRecords && got.Records.Size > f.MaxBytes:
 		got.Records.Size = 0
@@ -194,7 +194,7 @@ func (f *fetchState) readLocked(u partitionRef) (replica.Fetched, error) {
 	return got, err
 }
 
-func (f *fetchState) acquireLocked(src *source, got *replica.Fetched) {
+func (f *fetchState) acquireLocked(src *fetchPartition, got *replica.Fetched) {
 	p, now, before := src.p, time.Now(), src.p.core.Version()
 	var seen []segment.Extent
 	var err error
@@ -207,14 +207,14 @@ func (f *fetchState) acquireLocked(src *source, got *replica.Fetched) {
 			for len(got.Aborted) > 0 && got.Aborted[0].LastOffset < e.First { // Drop the aborted transactions that are already passed, to avoid quadratic work.
 				got.Aborted = got.Aborted[1:]
 			}
-			return yield(sharepartition.LogBatch{First: e.First, End: e.End, Void: !e.HasData || aborted(e, got.Aborted)})
+			return yield(sharepartition.LogBatch{First: e.First, End: e.End, Void: !e.HasData || isAborted(e, got.Aborted)})
 		})
 	})
 	if len(src.acquired) == 0 {
 		if err != nil {
 			src.err = kafka.Errorf(kerr.KafkaStorageError, "cannot read the log of %v; check it with moldau log verify", src.name)
 		} else if p.core.Version() != before {
-			f.waiter.raise() // More records may follow the ones that were just archived.
+			f.waiter.notify() // More records may follow the ones that were just archived.
 		}
 		return
 	}
@@ -227,11 +227,11 @@ func (f *fetchState) acquireLocked(src *source, got *replica.Fetched) {
 		f.MaxRecords -= int(b.Len())
 	}
 	if p.nextExpiry.IsZero() || now.Add(p.core.Config.LockDuration).Before(p.nextExpiry) {
-		p.work.raise()
+		p.work.notify()
 	}
 }
 
-func aborted(e segment.Extent, all []producerstate.AbortedTxn) bool {
+func isAborted(e segment.Extent, all []producerstate.AbortedTxn) bool {
 	for _, t := range all {
 		if t.ProducerID == e.Transaction && t.FirstOffset <= e.First && e.First <= t.LastOffset {
 			return true

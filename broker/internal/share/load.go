@@ -19,7 +19,7 @@ import (
 // that this partition last wrote.
 func (p *partition) load(tickets int) error {
 	startTime, core := time.Now(), p.core
-	diverging, err := p.divergence()
+	diverging, err := p.findDivergence()
 	if err != nil {
 		return err
 	}
@@ -34,7 +34,7 @@ func (p *partition) load(tickets int) error {
 		p.stateEpoch = stored.StateEpoch
 		switch end := min(diverging, p.replica.Log().LogEndOffset()); {
 		case stored.StartOffset < 0:
-			stored.StartOffset, err = p.chooseStart()
+			stored.StartOffset, err = p.chooseStartOffset()
 		case stored.End() > end:
 			stored, err = p.rewind(stored, end)
 		}
@@ -48,7 +48,7 @@ func (p *partition) load(tickets int) error {
 	defer p.mu.Unlock()
 	if p.confirmed = tickets; core != p.core {
 		p.core, p.isolation, p.activity = core, isolation, Activity{LoadedAt: time.Now()}
-		p.progressedLocked()
+		p.notifyProgressLocked()
 	}
 	p.waiting.wakeAll()
 	return nil
@@ -58,14 +58,14 @@ func (p *partition) load(tickets int) error {
 // number.
 func countComplete(s sharestate.State) int32 { return s.Below(s.End()).DeliveryCompleteCount }
 
-// divergence returns the offset from which the stored state describes records that the log has lost and may have
+// findDivergence returns the offset from which the stored state describes records that the log has lost and may have
 // replaced. It returns math.MaxInt64 if it finds no such offset.
 //
 // The check needs the epoch of the leader that wrote the state, which this leader's first read overwrites. Epoch 0 is
 // inconclusive, because an operator's reset also writes it. Any other epoch proves only that this leader did not write
 // the state. An Apache Kafka broker keeps writing the epoch of its first fetch for as long as it leads, even after a
 // reassignment has bumped the epoch.
-func (p *partition) divergence() (kafka.Offset, error) {
+func (p *partition) findDivergence() (kafka.Offset, error) {
 	const noDivergence = math.MaxInt64
 	if p.core != nil {
 		return noDivergence, nil
@@ -109,11 +109,11 @@ func (p *partition) rewind(stored sharestate.State, end kafka.Offset) (sharestat
 	return stored, nil
 }
 
-// chooseStart resolves share.auto.offset.reset to a start offset, and then stores and returns that offset.
+// chooseStartOffset resolves share.auto.offset.reset to a start offset, and then stores and returns that offset.
 //
 // Differs from Kafka: the start offset that share.auto.offset.reset selects is stored before any record is delivered.
 // In Kafka the next leader selects it again, which skips records if the setting is latest.
-func (p *partition) chooseStart() (start kafka.Offset, err error) {
+func (p *partition) chooseStartOffset() (start kafka.Offset, err error) {
 	timestamps := []int64{replica.LatestTimestamp}
 	switch reset, back, _ := config.ParseOffsetReset(p.opts.GroupConfig(p.key.Group).ShareAutoOffsetReset); reset {
 	case config.ResetEarliest:

@@ -28,10 +28,10 @@ type partition struct {
 	cancel context.CancelCauseFunc
 	work   signal
 	// waiting holds the fetches that found no records.
-	waiting queue
+	waiting waitQueue
 
-	// users is the number of sessions that use the partition, and tickets is the number that have ever used it.
-	// Service.mu guards both.
+	// users is the number of sessions that use the partition. tickets is the number of sessions that have ever used it,
+	// and each session gets the next number as its ticket. Service.mu guards both fields.
 	users, tickets int
 	// stateEpoch, storedStart and storedComplete mirror the coordinator's state. Only the partition's goroutine
 	// accesses them.
@@ -41,10 +41,11 @@ type partition struct {
 	// mu guards the fields below. It is held while batch headers are read, so that the next fetch continues after those
 	// batches.
 	mu sync.Mutex
-	// core is nil until it is loaded.
+	// core is the state machine of the share partition. It is nil until the state has been loaded.
 	core      *sharepartition.Partition
 	isolation replica.Isolation
-	// confirmed is the last ticket that was issued before the stored state was last read.
+	// confirmed is the highest session ticket that was issued before the stored state was last read. A session with a
+	// higher ticket receives no records until the state has been read again.
 	confirmed int
 	// progress is closed and replaced whenever state is saved or core is replaced.
 	progress chan struct{}
@@ -61,8 +62,8 @@ type partitionRef struct {
 	ticket int
 }
 
-// useLocked returns a new reference to a share partition, which is loaded in the background.
-func (s *Service) useLocked(key sharestate.Key, tp kafka.TopicPartition) (partitionRef, error) {
+// referencePartitionLocked returns a new reference to a share partition, which is loaded in the background.
+func (s *Service) referencePartitionLocked(key sharestate.Key, tp kafka.TopicPartition) (partitionRef, error) {
 	r, epoch, err := s.leaderReplica(key.TopicID, tp)
 	if err != nil {
 		return partitionRef{}, err
@@ -82,7 +83,7 @@ func (s *Service) useLocked(key sharestate.Key, tp kafka.TopicPartition) (partit
 	}
 	p.users++
 	p.tickets++
-	p.work.raise()
+	p.work.notify()
 	return partitionRef{p, p.tickets}, nil
 }
 
@@ -91,7 +92,7 @@ func (u *partitionRef) dropLocked() {
 		return
 	}
 	if u.p.users--; u.p.users == 0 {
-		u.p.work.raise()
+		u.p.work.notify()
 	}
 	u.p = nil
 }
@@ -108,13 +109,13 @@ func (p *partition) lock() {
 // unlock unlocks the partition and wakes its goroutine if there are unsaved changes.
 func (p *partition) unlock() {
 	if p.core != nil && !p.core.IsSaved(p.core.Version()) {
-		p.work.raise()
+		p.work.notify()
 	}
 	p.mu.Unlock()
 }
 
 func (p *partition) configuration() (sharepartition.Config, replica.Isolation) {
-	const minDLQShareVersion = 2 // KIP-1191
+	const minDLQShareVersion = 2 // Dead-letter queues (KIP-1191) require share.version 2.
 	g, isolation := p.opts.GroupConfig(p.key.Group), replica.ReadUncommitted
 	if g.ShareIsolationLevel == "read_committed" {
 		isolation = replica.ReadCommitted
@@ -126,8 +127,8 @@ func (p *partition) configuration() (sharepartition.Config, replica.Isolation) {
 	}, isolation
 }
 
-// offerLocked wakes a waiting fetch if records are available.
-func (p *partition) offerLocked() {
+// wakeWaiterLocked wakes a waiting fetch if records are available.
+func (p *partition) wakeWaiterLocked() {
 	if p.core == nil {
 		return
 	}
@@ -177,7 +178,7 @@ func (p *partition) step(timer *time.Timer) error {
 		return err
 	}
 	if idle := p.scheduleWork(timer); idle && users == 0 {
-		p.retire(tickets)
+		p.stopIfUnused(tickets)
 	}
 	return nil
 }
@@ -188,8 +189,9 @@ func (p *partition) usage() (users, tickets int) {
 	return p.users, p.tickets
 }
 
-// retire stops the partition unless a new session has used it since tickets was read.
-func (p *partition) retire(tickets int) {
+// stopIfUnused stops the partition unless a new session has started to use it since the caller read the tickets
+// counter.
+func (p *partition) stopIfUnused(tickets int) {
 	p.Service.mu.Lock()
 	defer p.Service.mu.Unlock()
 	if p.tickets == tickets {
@@ -214,12 +216,12 @@ func (p *partition) save() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.core.Saved(version)
-	p.progressedLocked()
-	p.offerLocked()
+	p.notifyProgressLocked()
+	p.wakeWaiterLocked()
 	return nil
 }
 
-func (p *partition) progressedLocked() {
+func (p *partition) notifyProgressLocked() {
 	close(p.progress)
 	p.progress = make(chan struct{})
 }
@@ -244,7 +246,7 @@ func (p *partition) scheduleWork(timer *time.Timer) (idle bool) {
 			if p.dlqWriteInFlight = false; p.ctx.Err() == nil {
 				core.Archive(dead)
 			}
-			p.work.raise()
+			p.work.notify()
 		})
 	}
 	return summary.Acquired == 0 && summary.Archiving == 0 && core.IsSaved(core.Version())
@@ -274,7 +276,7 @@ func (p *partition) persistAs(leaderEpoch kafka.LeaderEpoch, api kmsg.Key, state
 			return a.State, kafka.Errorf(kerr.UnknownServerError, "%v", a.err) // Consumers treat unexpected error codes as fatal.
 		}
 		if users, tickets := p.usage(); users == 0 && p.core == nil {
-			p.retire(tickets)
+			p.stopIfUnused(tickets)
 		}
 	}
 }

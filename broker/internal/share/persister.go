@@ -84,11 +84,11 @@ func (p *Persister) execute(ctx context.Context, all ...sharestate.Request) []st
 	retry(ctx, func() bool {
 		send := p.send
 		if err := p.ensureTopic(ctx); err != nil {
-			send = func(_ sharestate.Request, done func(stateResult)) { done(unavailable(err)) }
+			send = func(_ sharestate.Request, done func(stateResult)) { done(unavailableResult(err)) }
 		}
 		sent, at := all, indexes
 		all, indexes = nil, nil
-		for i, a := range gather(ctx, sent, send) {
+		for i, a := range runAll(ctx, sent, send) {
 			if results[at[i]] = a; p.isTransient(sent[i].Key, a.err) {
 				all, indexes = append(all, sent[i]), append(indexes, at[i])
 			}
@@ -126,7 +126,7 @@ func (p *Persister) ensureTopic(ctx context.Context) error {
 func (p *Persister) send(req sharestate.Request, done func(stateResult)) {
 	switch log := p.opts.Replicas.Image().Partition(p.local.runtime.PartitionOf(req.Key.String())); {
 	case log == nil || log.Leader == kafka.NoNode:
-		done(unavailable(errors.New("its partition of " + kafka.ShareGroupStateTopic + " has no leader")))
+		done(unavailableResult(errors.New("its partition of " + kafka.ShareGroupStateTopic + " has no leader")))
 	case log.Leader == p.opts.NodeID:
 		p.local.submit(req, done)
 	default:
@@ -134,7 +134,7 @@ func (p *Persister) send(req sharestate.Request, done func(stateResult)) {
 		sender.Send(log.Leader, req.Key, req, func(results map[Partition]stateResult, err error) {
 			a, ok := results[Partition{req.Key.TopicID, req.Key.Partition}]
 			if err != nil {
-				a = unavailable(err)
+				a = unavailableResult(err)
 			} else if !ok {
 				a.err = kafka.Errorf(kerr.InvalidRequest, "the share coordinator rejected the group ID %q", req.Key.Group)
 			}
@@ -143,6 +143,6 @@ func (p *Persister) send(req sharestate.Request, done func(stateResult)) {
 	}
 }
 
-func unavailable(cause error) stateResult {
+func unavailableResult(cause error) stateResult {
 	return stateResult{err: kafka.Errorf(kerr.CoordinatorNotAvailable, "no share coordinator is available: %v", cause)}
 }

@@ -10,16 +10,16 @@ type signal chan struct{}
 
 func newSignal() signal { return make(signal, 1) }
 
-func (s signal) raise() {
+func (s signal) notify() {
 	select {
 	case s <- struct{}{}:
 	default:
 	}
 }
 
-// queue holds the fetches that wait for a share partition, oldest first. Each record goes to only one member, so only
+// waitQueue holds the fetches that wait for a share partition, oldest first. Each record goes to only one member, so only
 // one fetch is woken. When that fetch leaves, it wakes the next one if records remain.
-type queue struct {
+type waitQueue struct {
 	mu      sync.Mutex // mu guards waiters. No other lock is acquired while it is held.
 	waiters []waiter
 }
@@ -30,33 +30,33 @@ type waiter struct {
 	mayKeepWaiting bool
 }
 
-func (q *queue) join(w waiter) {
+func (q *waitQueue) add(w waiter) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waiters = append(q.waiters, w)
 }
 
-func (q *queue) leave(w waiter) (others bool) {
+func (q *waitQueue) remove(w waiter) (others bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waiters = slices.DeleteFunc(q.waiters, func(other waiter) bool { return other == w })
 	return len(q.waiters) > 0
 }
 
-func (q *queue) wakeNext() {
+func (q *waitQueue) wakeNext() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, w := range q.waiters {
-		if w.raise(); !w.mayKeepWaiting {
+		if w.notify(); !w.mayKeepWaiting {
 			return
 		}
 	}
 }
 
-func (q *queue) wakeAll() {
+func (q *waitQueue) wakeAll() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, w := range q.waiters {
-		w.raise()
+		w.notify()
 	}
 }

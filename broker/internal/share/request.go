@@ -17,7 +17,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Request is a ShareFetch or a ShareAcknowledge.
+// Request holds a ShareFetch or ShareAcknowledge request.
 type Request struct {
 	Member
 	Epoch int32
@@ -73,8 +73,8 @@ const (
 	RecordLimit
 )
 
-// acquires reports whether the request may acquire any records.
-func (f *Fetch) acquires() bool { return f.MaxRecords != 0 && f.MaxBytes != 0 }
+// mayAcquire reports whether the request may acquire any records.
+func (f *Fetch) mayAcquire() bool { return f.MaxRecords != 0 && f.MaxBytes != 0 }
 
 // validate returns INVALID_REQUEST, the error for each partition, if MaxBytes is negative or Mode is unknown.
 //
@@ -90,15 +90,15 @@ func (f *Fetch) validate() error {
 	return nil
 }
 
-// Acknowledges reports whether there is any acknowledgement.
-func (r *Request) Acknowledges() bool {
+// HasAcknowledgements reports whether the request contains any acknowledgement.
+func (r *Request) HasAcknowledgements() bool {
 	return slices.ContainsFunc(r.Named, func(n Named) bool { return len(n.Acknowledgements) > 0 })
 }
 
 // Response is the response to a Request.
 type Response struct {
 	LockDuration time.Duration
-	// Outcomes has each partition at most once.
+	// Outcomes holds the result for each partition, and lists no partition twice.
 	Outcomes []Outcome
 	// Waited is the time that the request spent waiting rather than working.
 	Waited time.Duration
@@ -109,7 +109,7 @@ type Response struct {
 // Outcome is the part of a response for one partition.
 type Outcome struct {
 	Partition
-	// Name is empty if the topic is not known.
+	// Name holds the topic name and partition. It is empty if the topic is unknown.
 	Name                     kafka.TopicPartition
 	FetchErr, AcknowledgeErr error
 	// Records holds the whole batches that contain the Acquired ranges. The caller must release it.
@@ -117,8 +117,8 @@ type Outcome struct {
 	Acquired []sharestate.Batch
 }
 
-// of returns a partition's outcome, which is valid until the next call.
-func (r *Response) of(p Partition, name kafka.TopicPartition) *Outcome {
+// outcomeFor returns a partition's outcome. The pointer is valid until the next call.
+func (r *Response) outcomeFor(p Partition, name kafka.TopicPartition) *Outcome {
 	if _, ok := r.index[p]; !ok {
 		r.index[p] = len(r.Outcomes)
 		r.Outcomes = append(r.Outcomes, Outcome{Partition: p, Name: name})
@@ -142,7 +142,7 @@ func (s *Service) Serve(ctx context.Context, req *Request) (*Response, error) {
 	case req.Renews && f != nil && (f.MaxWait != 0 || f.MinBytes != 0 || f.MaxBytes != 0 || f.MaxRecords != 0):
 		return nil, kafka.Errorf(kerr.InvalidRequest, "a request that renews locks cannot fetch records; its wait time, byte limits and record limit must be 0")
 	}
-	sn, err := s.begin(ctx, req)
+	sn, err := s.findOrOpenSession(ctx, req)
 	if errors.Is(err, kerr.ShareSessionLimitReached) {
 		_ = pause.For(ctx, min(f.MaxWait, retryTimeout)) // Delay the error, because clients retry immediately.
 	}
@@ -150,21 +150,21 @@ func (s *Service) Serve(ctx context.Context, req *Request) (*Response, error) {
 		return nil, err
 	}
 	resp := &Response{LockDuration: s.opts.GroupConfig(req.Group).ShareRecordLockDuration, index: map[Partition]int{}}
-	if req.Acknowledges() {
+	if req.HasAcknowledgements() {
 		s.acknowledge(ctx, req, resp)
 	}
 	switch {
 	case req.Epoch == FinalEpoch:
-		s.close(sn)
+		s.closeSession(sn)
 	case f != nil && !req.Renews:
 		s.fetch(ctx, sn, req, startTime.Add(f.MaxWait), resp)
 	}
 	return resp, nil
 }
 
-// readable resolves a partition's topic name. It returns an error if the partition does not exist or the client may not
+// resolveReadable resolves a partition's topic name. It returns an error if the partition does not exist or the client may not
 // read it.
-func (s *Service) readable(req *Request, p Partition) (kafka.TopicPartition, error) {
+func (s *Service) resolveReadable(req *Request, p Partition) (kafka.TopicPartition, error) {
 	tp, err := p.Resolve(s.opts.Replicas.Image())
 	if tp.Topic != "" {
 		if err := req.Authorize(tp.Topic); err != nil {

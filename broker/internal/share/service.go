@@ -54,7 +54,7 @@ func (p Partition) Resolve(image *metadata.Image) (kafka.TopicPartition, error) 
 	return tp, nil
 }
 
-func (p Partition) of(group string) sharestate.Key {
+func (p Partition) stateKey(group string) sharestate.Key {
 	return sharestate.Key{Group: group, TopicID: p.TopicID, Partition: p.Partition}
 }
 
@@ -100,14 +100,14 @@ func (s *Service) Coordinator() *Coordinator { return s.coordinator }
 // Persister returns the client for all share coordinators in the cluster.
 func (s *Service) Persister() *Persister { return s.persister }
 
-// Run serves until ctx ends.
+// Run runs the share coordinator and the background tasks until ctx is done.
 func (s *Service) Run(ctx context.Context) error {
 	s.tasks.Go(func() { s.coordinator.pruneLoop(ctx) })
 	err := s.coordinator.runtime.Run(ctx)
 	s.mu.Lock()
 	s.stopped = true
 	s.mu.Unlock()
-	for _, p := range s.all() {
+	for _, p := range s.allPartitions() {
 		p.cancel(kerr.NotLeaderForPartition)
 	}
 	for _, c := range s.clients {
@@ -129,14 +129,14 @@ func (s *Service) Follow(delta *metadata.Delta, image *metadata.Image) {
 	if len(delta.Topics()) == 0 {
 		return
 	}
-	for _, p := range s.all() {
+	for _, p := range s.allPartitions() {
 		if _, epoch, leads := p.replica.Leadership(); !leads || epoch != p.leaderEpoch {
 			p.cancel(kerr.NotLeaderForPartition)
 		}
 	}
 }
 
-func (s *Service) all() []*partition {
+func (s *Service) allPartitions() []*partition {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Collect(maps.Values(s.partitions))

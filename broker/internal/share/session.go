@@ -38,23 +38,23 @@ type session struct {
 type entry struct {
 	Partition
 	partitionRef
-	// quiet is set if the last response reported no error for the partition. Later responses may then omit it.
-	quiet bool
+	// mayOmit is set if the last response reported no error for the partition. Later responses may then omit it.
+	mayOmit bool
 }
 
-// maxUnknown is the number of partitions that a session may have beyond the partition count in this broker's metadata.
-const maxUnknown = 1000
+// maxUnknownPartitions is the number of partitions that a session may have beyond the partition count in this broker's metadata.
+const maxUnknownPartitions = 1000
 
-// begin finds or opens the request's session and advances its epoch. ctx is the context of the client's connection. A
+// findOrOpenSession finds or opens the request's session and advances its epoch. ctx is the context of the client's connection. A
 // session ends when the connection that opened it closes.
-func (s *Service) begin(ctx context.Context, req *Request) (*session, error) {
+func (s *Service) findOrOpenSession(ctx context.Context, req *Request) (*session, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sn := s.sessions[req.Member]
 	switch {
 	case req.Epoch == InitialEpoch && req.Fetch == nil:
 		return nil, kerr.InvalidShareSessionEpoch
-	case req.Epoch == InitialEpoch && req.Acknowledges():
+	case req.Epoch == InitialEpoch && req.HasAcknowledgements():
 		return nil, kerr.InvalidRequest
 	case req.Epoch == InitialEpoch:
 		if sn != nil {
@@ -75,7 +75,7 @@ func (s *Service) begin(ctx context.Context, req *Request) (*session, error) {
 	if req.Fetch == nil {
 		return sn, nil
 	}
-	limit := s.opts.Replicas.Image().NumPartitions() + maxUnknown
+	limit := s.opts.Replicas.Image().NumPartitions() + maxUnknownPartitions
 	for _, n := range req.Named {
 		if sn.byName[n.Partition] != nil {
 			continue
@@ -94,7 +94,7 @@ func (s *Service) begin(ctx context.Context, req *Request) (*session, error) {
 func (s *Service) openLocked(ctx context.Context, m Member) *session {
 	sn := &session{Member: m, byName: map[Partition]*entry{}, ended: make(chan struct{})}
 	sn.unwatch = context.AfterFunc(ctx, func() {
-		if s.close(sn) {
+		if s.closeSession(sn) {
 			s.Stats.Evictions.Add(1)
 		}
 	})
@@ -123,8 +123,8 @@ func (sn *session) hasEnded() bool {
 	}
 }
 
-// close ends a session and releases its member's records. It returns false if the session had already ended.
-func (s *Service) close(sn *session) bool {
+// closeSession ends a session and releases its member's records. It returns false if the session had already ended.
+func (s *Service) closeSession(sn *session) bool {
 	s.mu.Lock()
 	open := !sn.hasEnded()
 	if open {
@@ -134,7 +134,7 @@ func (s *Service) close(sn *session) bool {
 	if !open {
 		return false
 	}
-	for _, p := range s.all() { // Check all partitions, because the member may hold records of partitions that it removed from the session.
+	for _, p := range s.allPartitions() { // Check all partitions, because the member may hold records of partitions that it removed from the session.
 		if p.key.Group == sn.Group {
 			p.releaseAll(sn.ID)
 		}

@@ -38,7 +38,7 @@ type PartitionInfo struct {
 	TopicPartition kafka.TopicPartition
 	// Lag counts the offsets below the high watermark that are not complete.
 	Lag int64
-	// MaxInFlight is share.partition.max.record.locks.
+	// MaxInFlight is the limit on in-flight records (share.partition.max.record.locks).
 	MaxInFlight int
 	sharepartition.Summary
 	Activity
@@ -46,7 +46,7 @@ type PartitionInfo struct {
 
 // Snapshot returns the share partitions, sorted by group and partition.
 func (s *Service) Snapshot() (all []PartitionInfo) {
-	for _, p := range s.all() {
+	for _, p := range s.allPartitions() {
 		p.mu.Lock()
 		if p.core != nil {
 			summary := p.core.Summary()

@@ -71,7 +71,7 @@ func respond(req kmsg.Request, handle func([]sharestate.Request) []stateResult) 
 	var all []sharestate.Request
 	for _, t := range m.Topics {
 		for _, p := range t.Partitions {
-			all = append(all, sharestate.Request{API: kmsg.Key(req.Key()), Key: Partition{t.TopicID, p.Partition}.of(m.GroupID), State: p.State})
+			all = append(all, sharestate.Request{API: kmsg.Key(req.Key()), Key: Partition{t.TopicID, p.Partition}.stateKey(m.GroupID), State: p.State})
 		}
 	}
 	results := handle(all)

@@ -21,11 +21,13 @@ type bug struct {
 
 var cores = []string{"./cores", "-seeds=0:5000"}
 
-var consumers = []string{"../group", "-run=TestConsumerSimulation", "-consumer-seeds=3000"}
+var consumers = []string{"../group", "-run=TestConsumerGroupKeepsInvariantsUnderRandomFaults", "-consumer-seeds=3000"}
 
 func nodes(faults string) []string { return []string{"./nodes", "-seeds=0:60", "-faults=" + faults} }
 
-func groups(kind string) []string { return []string{"../group/" + kind, "-seeds=500"} }
+func groups(kind string) []string {
+	return []string{"../group/" + kind, "-run=KeepsInvariantsUnderRandomFaults", "-seeds=500"}
+}
 
 const (
 	lost       = "lost|acknowledged with offset|went back"
@@ -108,7 +110,7 @@ var bugs = []bug{
 	{
 		name:       "keep topics that were deleted while the broker was down",
 		file:       "../follower.go",
-		right:      "b.replicas.RemoveStrays(f.latest, f.removed)",
+		right:      "b.replicas.RemoveStrays(f.latest, f.removedReplicas)",
 		wrong:      "",
 		simulation: nodes("kill"),
 		violation:  "stray directory|recreated",
@@ -140,15 +142,15 @@ var bugs = []bug{
 	{
 		name:       "commit the transaction of a fenced producer",
 		file:       "txn/txnstate/requests.go",
-		right:      "t.decided(now, Abort, V2)",
-		wrong:      "t.decided(now, Commit, V2)",
+		right:      "t.prepared(now, Abort, V2)",
+		wrong:      "t.prepared(now, Commit, V2)",
 		simulation: nodes("kill"),
 		violation:  "aborted read|zombie",
 	},
 	{
 		name:       "drop open transactions on failover",
 		file:       "txn/txnstate/shard.go",
-		right:      "return t.State == Ongoing || t.ending()",
+		right:      "return t.State == Ongoing || t.isEnding()",
 		wrong:      "return false",
 		simulation: nodes("kill"),
 		violation:  "stuck last stable offset|has not completed an operation|UNSTABLE",
@@ -356,7 +358,7 @@ var bugs = []bug{
 	{
 		name:       "treat an omitted partition list as a revocation",
 		file:       "group/consumer/reconcile.go",
-		right:      "!r.given || r.partitions",
+		right:      "!r.present || r.partitions",
 		wrong:      "r.partitions",
 		simulation: consumers,
 		violation:  "both own|may not commit",

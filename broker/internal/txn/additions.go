@@ -77,7 +77,7 @@ func (s *Service) sendToCoordinator(ctx context.Context, a Addition) Failures {
 		switch {
 		case p == nil || p.Leader == kafka.NoNode:
 			return FailAll(a.Partitions, kerr.CoordinatorNotAvailable)
-		case p.Leader == s.opts.NodeID || !validID(a.TransactionalID): // An invalid ID is rejected locally, so that it cannot fail a request shared with other producers.
+		case p.Leader == s.opts.NodeID || !isValidID(a.TransactionalID): // An invalid ID is rejected locally, so that it cannot fail a request shared with other producers.
 			return s.addOrVerify(ctx, a, c.AddPartitionsToTxnRetryBackoffMax)
 		}
 		sentAt := time.Now()

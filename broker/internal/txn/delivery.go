@@ -33,12 +33,12 @@ func (s *Service) newShard(tp kafka.TopicPartition, env coordinator.Env) *shard 
 		Logger: s.opts.Logger.With("coordinator", "TransactionCoordinator", "partition", tp.String()),
 		SendMarkers: func(id string, t *txnstate.Transaction) {
 			epoch := env.LeaderEpoch()
-			s.spawn(func() { s.finish(ctx, tp, epoch, id, t) })
+			s.spawn(func() { s.completeTransaction(ctx, tp, epoch, id, t) })
 		},
 	})}
 }
 
-func (sh *shard) ended(id string) <-chan struct{} {
+func (sh *shard) markersWrittenChan(id string) <-chan struct{} {
 	if sh.waiting[id] == nil {
 		sh.waiting[id] = make(chan struct{})
 	}
@@ -73,9 +73,9 @@ var markerBackoff = backoff.Policy{Min: 5 * time.Millisecond, Max: 250 * time.Mi
 // warnInterval is the time between warnings about markers that cannot be delivered.
 const warnInterval = 30 * time.Second
 
-// finish delivers the markers of a committed or aborted transaction and then completes it. It stops early if ctx is
+// completeTransaction delivers the markers of a committed or aborted transaction and then completes it. It stops early if ctx is
 // done.
-func (s *Service) finish(ctx context.Context, tp kafka.TopicPartition, epoch kafka.LeaderEpoch, id string, t *txnstate.Transaction) {
+func (s *Service) completeTransaction(ctx context.Context, tp kafka.TopicPartition, epoch kafka.LeaderEpoch, id string, t *txnstate.Transaction) {
 	s.Stats.Ending.Add(1)
 	defer s.Stats.Ending.Add(-1)
 	m := Markers{Partitions: t.Partitions, Marker: coordinator.Marker{
@@ -83,7 +83,7 @@ func (s *Service) finish(ctx context.Context, tp kafka.TopicPartition, epoch kaf
 	}}
 	quietSince := time.Now()
 	for retry := 0; ; retry++ {
-		missing := s.deliver(ctx, m)
+		missing := s.deliverMarkers(ctx, m)
 		if len(missing) == 0 {
 			break
 		}
@@ -113,12 +113,12 @@ func (s *Service) finish(ctx context.Context, tp kafka.TopicPartition, epoch kaf
 	}, func(error) {}) // If the write fails, this shard or the next coordinator retries it.
 }
 
-// deliver makes one attempt to send markers to the partition leaders, and returns the partitions that still need a
+// deliverMarkers makes one attempt to send markers to the partition leaders, and returns the partitions that still need a
 // marker.
 //
 // Differs from Kafka: a partition that has seen a newer producer epoch counts as done. In Kafka the transactional ID
 // stays stuck forever.
-func (s *Service) deliver(ctx context.Context, m Markers) (missing Failures) {
+func (s *Service) deliverMarkers(ctx context.Context, m Markers) (missing Failures) {
 	image := s.opts.Replicas.Image()
 	byLeader := map[kafka.NodeID][]kafka.TopicPartition{}
 	for _, tp := range m.Partitions {

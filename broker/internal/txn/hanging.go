@@ -24,16 +24,16 @@ type openTxn struct {
 	offset kafka.Offset
 }
 
-// lateAfter is the margin that Kafka adds to transaction.max.timeout.ms before it counts a transaction as late.
-const lateAfter = 5 * time.Minute
+// lateTransactionMargin is the margin that Kafka adds to transaction.max.timeout.ms before it counts a transaction as late.
+const lateTransactionMargin = 5 * time.Minute
 
-// watchOpen periodically scans the partitions that this broker leads for open transactions. It queries the coordinators
+// scanOpenTransactions periodically scans the partitions that this broker leads for open transactions. It queries the coordinators
 // about any transaction that was also open in the previous scan.
 //
 // Differs from Kafka: the leader ends a hanging transaction, which no coordinator will complete, within
 // transaction.abort.timed.out.transaction.cleanup.interval.ms. In Kafka such a transaction blocks read_committed
 // consumers and compaction until an operator aborts it (KIP-664).
-func (s *Service) watchOpen(ctx context.Context) {
+func (s *Service) scanOpenTransactions(ctx context.Context) {
 	var since map[openTxn]time.Time
 	for speedup := s.waitForScan(ctx, 0); ctx.Err() == nil; speedup = s.waitForScan(ctx, speedup) {
 		now, before := time.Now(), since
@@ -45,7 +45,7 @@ func (s *Service) watchOpen(ctx context.Context) {
 			if first, seen := before[o]; seen {
 				since[o], suspects[o] = first, e
 			}
-			if now.Sub(since[o]) > s.opts.Config().TransactionMaxTimeout+lateAfter {
+			if now.Sub(since[o]) > s.opts.Config().TransactionMaxTimeout+lateTransactionMargin {
 				late[tp] = true
 			}
 		}
@@ -78,10 +78,10 @@ func (s *Service) waitForScan(ctx context.Context, speedup int) int {
 	return max(speedup-1, 0)
 }
 
-// noteElections signals waitForScan when a coordinator partition, or a partition that this broker leads, has changed.
+// signalElections wakes waitForScan when a coordinator partition, or a partition that this broker leads, has changed.
 // It does nothing if verification is disabled, because this broker then needs the full scan interval to learn of the
 // coordinator that a batch belongs to.
-func (s *Service) noteElections(delta *metadata.Delta) {
+func (s *Service) signalElections(delta *metadata.Delta) {
 	isRelevant := func(c metadata.TopicChange) bool {
 		return c.New != nil && (c.New.Name == kafka.TransactionStateTopic ||
 			slices.ContainsFunc(c.Partitions, func(id int32) bool { return c.New.Partition(id).Leader == s.opts.NodeID }))
@@ -142,7 +142,7 @@ func (s *Service) queryCoordinators(ctx context.Context, producers map[kafka.Pro
 	for id := range int32(topic.NumPartitions()) {
 		p := topic.Partition(id)
 		if _, queried := listings[p.Leader]; !queried && p.Leader != kafka.NoNode {
-			l, err := s.listingOf(ctx, p.Leader, producers)
+			l, err := s.fetchListing(ctx, p.Leader, producers)
 			if err != nil {
 				return nil, fmt.Errorf("list the transactions of broker %d: %w", p.Leader, err)
 			}
@@ -163,7 +163,7 @@ func (s *Service) queryCoordinators(ctx context.Context, producers map[kafka.Pro
 	return known, nil
 }
 
-func (s *Service) listingOf(ctx context.Context, broker kafka.NodeID, producers map[kafka.ProducerID]bool) (l Listing, err error) {
+func (s *Service) fetchListing(ctx context.Context, broker kafka.NodeID, producers map[kafka.ProducerID]bool) (l Listing, err error) {
 	if broker == s.opts.NodeID {
 		return s.List(ctx, func(t *txnstate.Transaction) bool { return producers[t.ID] })
 	}

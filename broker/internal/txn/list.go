@@ -17,7 +17,7 @@ import (
 
 // Describe returns the committed state of a transactional ID, or TRANSACTIONAL_ID_NOT_FOUND.
 func (s *Service) Describe(ctx context.Context, id string) (*txnstate.Transaction, error) {
-	if !validID(id) {
+	if !isValidID(id) {
 		return nil, kerr.InvalidRequest
 	}
 	var t *txnstate.Transaction
@@ -34,7 +34,7 @@ func (s *Service) Describe(ctx context.Context, id string) (*txnstate.Transactio
 
 // Listing holds the transactions that one broker coordinates.
 type Listing struct {
-	// Records are sorted by transactional id.
+	// Records holds one record per transaction, sorted by transactional ID.
 	Records []txnstate.Record
 	// LeaderEpochs holds the leader epoch of each __transaction_state partition that the listing covers.
 	LeaderEpochs map[int32]kafka.LeaderEpoch

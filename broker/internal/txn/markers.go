@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// MarkerSender is the format of the client id with which a broker sends markers, as in Apache Kafka.
+// MarkerClientIDFormat is the format of the client ID with which a broker sends markers, as in Apache Kafka.
 const MarkerSender = "broker-%d-txn-marker-sender"
 
 // Markers is a transaction marker and the sorted partitions to write it to.
@@ -85,14 +85,14 @@ func (s *Service) WriteMarkers(ctx context.Context, all []Markers) []Failures {
 // asLeaderError maps a group coordinator error to a partition leader error. Apache Kafka's transaction coordinator
 // handles only the latter.
 func asLeaderError(err error) error {
-	if unavailable(err) || errors.Is(err, context.Canceled) {
+	if isCoordinatorUnavailable(err) || errors.Is(err, context.Canceled) {
 		return kerr.NotLeaderForPartition
 	}
 	return err
 }
 
-// unavailable reports whether err indicates that the coordinator is temporarily unavailable.
-func unavailable(err error) bool {
+// isCoordinatorUnavailable reports whether err indicates that the coordinator is temporarily unavailable.
+func isCoordinatorUnavailable(err error) bool {
 	return errors.Is(err, kerr.NotCoordinator) || errors.Is(err, kerr.CoordinatorNotAvailable) ||
 		errors.Is(err, kerr.CoordinatorLoadInProgress) || errors.Is(err, kerr.NetworkException)
 }

@@ -64,7 +64,7 @@ type Service struct {
 	markers    *batchSender[kafka.ProducerID, Markers]
 	additions  *batchSender[string, Addition]
 	listClient *peer.Client
-	elected    chan struct{} // elected has capacity 1 and is signaled by noteElections.
+	elected    chan struct{} // elected has capacity 1 and is signaled by signalElections.
 
 	mu      sync.Mutex // mu guards stopped, and ensures that no task starts after stopped is set.
 	stopped bool
@@ -94,9 +94,9 @@ func NewService(opts Options) *Service {
 	return s
 }
 
-// Run serves until ctx ends.
+// Run runs the transaction coordinator and the background tasks until ctx is done.
 func (s *Service) Run(ctx context.Context) error {
-	s.spawn(func() { s.watchOpen(ctx) })
+	s.spawn(func() { s.scanOpenTransactions(ctx) })
 	err := s.runtime.Run(ctx)
 	s.mu.Lock()
 	s.stopped = true
@@ -111,7 +111,7 @@ func (s *Service) Run(ctx context.Context) error {
 // Follow applies a metadata update. The replica manager must have applied it first.
 func (s *Service) Follow(delta *metadata.Delta, image *metadata.Image) {
 	s.runtime.Follow(delta, image)
-	s.noteElections(delta)
+	s.signalElections(delta)
 	for _, c := range s.clients() {
 		c.Disconnect(func(node kafka.NodeID) bool { // Disconnect from fenced brokers, so that requests go to the new partition leaders.
 			b := image.Broker(node)
@@ -149,7 +149,7 @@ const clientWaitTimeout = time.Second
 
 // InitProducerID assigns a producer ID and epoch to the producer of a transactional ID.
 func (s *Service) InitProducerID(ctx context.Context, req txnstate.Request, timeoutMs int32) (txnstate.Producer, error) {
-	if maxTimeoutMs := s.opts.Config().TransactionMaxTimeout.Milliseconds(); validID(req.TransactionalID) && (timeoutMs <= 0 || int64(timeoutMs) > maxTimeoutMs) {
+	if maxTimeoutMs := s.opts.Config().TransactionMaxTimeout.Milliseconds(); isValidID(req.TransactionalID) && (timeoutMs <= 0 || int64(timeoutMs) > maxTimeoutMs) {
 		return coordinator.NoProducer, kafka.Errorf(kerr.InvalidTransactionTimeout,
 			"the producer's transaction.timeout.ms is %d, but must be between 1 and transaction.max.timeout.ms (%d)", timeoutMs, maxTimeoutMs)
 	}
@@ -166,15 +166,15 @@ func (s *Service) EndTxn(ctx context.Context, req txnstate.Request, outcome txns
 	})
 }
 
-// validID reports whether a transactional ID is non-empty and fits in a record key.
-func validID(id string) bool { return id != "" && len(id) <= math.MaxInt16 }
+// isValidID reports whether a transactional ID is non-empty and fits in a record key.
+func isValidID(id string) bool { return id != "" && len(id) <= math.MaxInt16 }
 
 // decide runs op on the shard of the request's transactional ID. If op needs a new producer ID, decide allocates one
 // and retries. If the previous transaction is still ending, it waits up to timeout and retries.
 func (s *Service) decide(
 	ctx context.Context, req txnstate.Request, timeout time.Duration, op func(*shard, time.Time, txnstate.Request) txnstate.Decision,
 ) (txnstate.Producer, error) {
-	if !validID(req.TransactionalID) {
+	if !isValidID(req.TransactionalID) {
 		return coordinator.NoProducer, kerr.InvalidRequest
 	}
 	var deadline <-chan time.Time
@@ -183,7 +183,7 @@ func (s *Service) decide(
 		var ended <-chan struct{}
 		err := s.runtime.Write(ctx, s.runtime.PartitionOf(req.TransactionalID), func(sh *shard, now time.Time) (txnstate.Result, error) {
 			if d = op(sh, now, req); errors.Is(d.Err, txnstate.ErrEnding) {
-				ended = sh.ended(req.TransactionalID)
+				ended = sh.markersWrittenChan(req.TransactionalID)
 			}
 			return d.Result, nil
 		})

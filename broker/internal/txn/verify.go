@@ -76,7 +76,7 @@ func (w *Write) produceError(err error) error {
 		return kerr.InvalidProducerEpoch
 	case errors.Is(err, kerr.TransactionAbortable) && !w.KnowsAbortable:
 		return kafka.Errorf(kerr.InvalidTxnState, "Partition was not added to the transaction")
-	case unavailable(err), errors.Is(err, kerr.OperationNotAttempted), errors.Is(err, kerr.ConcurrentTransactions) && w.Version == txnstate.V1:
+	case isCoordinatorUnavailable(err), errors.Is(err, kerr.OperationNotAttempted), errors.Is(err, kerr.ConcurrentTransactions) && w.Version == txnstate.V1:
 		return kafka.Errorf(kerr.NotEnoughReplicas, "The transaction coordinator cannot currently verify that the partition is part of the transaction: %v", err)
 	default:
 		return err

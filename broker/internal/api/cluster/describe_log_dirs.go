@@ -49,15 +49,15 @@ func (h *Handlers) DescribeLogDirs(_ context.Context, rc *request.Context, req *
 		d.IsCordoned = h.isCordoned(info.ID)
 		d.Topics = topicsOf(byDir[info.Path], current)
 		if cleanertag.IsRequested(req) {
-			h.describeCleaning(d.Topics, current)
+			h.addCleanerStatus(d.Topics, current)
 		}
 		resp.Dirs = append(resp.Dirs, d)
 	}
 	return resp, nil
 }
 
-// describeCleaning adds the log cleaner's status to each partition in the response.
-func (h *Handlers) describeCleaning(topics []kmsg.DescribeLogDirsResponseDirTopic, current map[kafka.TopicPartition]*storage.Log) {
+// addCleanerStatus adds the log cleaner's status to each partition in the response.
+func (h *Handlers) addCleanerStatus(topics []kmsg.DescribeLogDirsResponseDirTopic, current map[kafka.TopicPartition]*storage.Log) {
 	for _, t := range topics {
 		for i, p := range t.Partitions {
 			if p.IsFuture {

@@ -132,7 +132,7 @@ func TestDescribeClusterListsRequestedNodeType(t *testing.T) {
 	}
 }
 
-func TestDescribeLogDirs(t *testing.T) {
+func TestDescribeLogDirsListsDirectoriesAndReplicas(t *testing.T) {
 	static, _, err := config.Load(config.Sources{Defaults: config.Defaults()})
 	if err != nil {
 		t.Fatal(err)

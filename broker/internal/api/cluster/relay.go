@@ -19,7 +19,7 @@ import (
 // unknown API.
 const relayTag = extension.RelayTag
 
-// RelayRequest returns a request that delivers message to Handlers.Relayed on another broker.
+// RelayRequest returns a request that delivers message to Handlers.HandleRelayed on another broker.
 func RelayRequest(message []byte) kmsg.Request {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.UnknownTags.Set(relayTag, message)

@@ -55,7 +55,7 @@ func (h *Handlers) IncrementalAlterConfigs(
 	}
 	h.preprocess(rc, alterations, req.ValidateOnly)
 	remaining := *req
-	if remaining.Resources = undecided(alterations, req.Resources); len(remaining.Resources) > 0 {
+	if remaining.Resources = resourcesToForward(alterations, req.Resources); len(remaining.Resources) > 0 {
 		applyResults(alterations, h.Forward(ctx, rc, &remaining).(*kmsg.IncrementalAlterConfigsResponse).Resources)
 	}
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
@@ -79,7 +79,7 @@ func (h *Handlers) AlterConfigs(ctx context.Context, rc *request.Context, req *k
 	}
 	h.preprocess(rc, alterations, req.ValidateOnly)
 	remaining := *req
-	if remaining.Resources = undecided(alterations, req.Resources); len(remaining.Resources) > 0 {
+	if remaining.Resources = resourcesToForward(alterations, req.Resources); len(remaining.Resources) > 0 {
 		var results []resourceResult
 		for _, r := range h.Forward(ctx, rc, &remaining).(*kmsg.AlterConfigsResponse).Resources {
 			results = append(results, resourceResult(r))
@@ -93,8 +93,8 @@ func (h *Handlers) AlterConfigs(ctx context.Context, rc *request.Context, req *k
 	return resp, nil
 }
 
-// undecided returns the resources whose alterations must still be forwarded to the controller.
-func undecided[Resource any](alterations []alteration, resources []Resource) (remaining []Resource) {
+// resourcesToForward returns the resources whose alterations must still be forwarded to the controller.
+func resourcesToForward[Resource any](alterations []alteration, resources []Resource) (remaining []Resource) {
 	for i := range alterations {
 		if !alterations[i].done {
 			remaining = append(remaining, resources[i])
@@ -134,7 +134,7 @@ func (h *Handlers) preprocess(rc *request.Context, alterations []alteration, val
 		switch a.resource.Type {
 		case metadata.ResourceTopic, metadata.ResourceClientMetrics, metadata.ResourceGroup, metadata.ResourceBroker, metadata.ResourceBrokerLogger:
 		default:
-			err = unknownType(rc, a.resource)
+			err = unknownTypeError(rc, a.resource)
 		}
 		if err == nil {
 			err = authorizeAlteration(rc, a.resource)
@@ -170,8 +170,8 @@ func authorizeAlteration(rc *request.Context, resource metadata.ConfigResource) 
 	return rc.Authorize(kmsg.ACLOperationAlterConfigs, aclResourceOf(resource))
 }
 
-// unknownType returns the error for an unknown config resource type. Controllers and brokers use different error codes.
-func unknownType(rc *request.Context, resource metadata.ConfigResource) error {
+// unknownTypeError returns the error for an unknown config resource type. Controllers and brokers use different error codes.
+func unknownTypeError(rc *request.Context, resource metadata.ConfigResource) error {
 	code := kerr.InvalidRequest
 	if rc.FromController {
 		code = kerr.UnsupportedVersion
@@ -207,11 +207,11 @@ func (h *Handlers) checkBroker(image *metadata.Image, a *alteration) error {
 		}
 		return kafka.Errorf(kerr.InvalidRequest, "Unexpected broker id, expected %d, but received %s", h.nodeID(), a.resource.Name)
 	}
-	next, err := a.next(image.Config(a.resource))
+	next, err := a.applyTo(image.Config(a.resource))
 	if err != nil {
 		return err
 	}
-	cluster, node := h.dynamic(image)
+	cluster, node := h.dynamicConfigs(image)
 	if err := config.ValidateBroker(h.Config, cluster, node, perBroker, next); err != nil || !perBroker || h.CheckStores == nil {
 		return err
 	}
@@ -225,8 +225,8 @@ func (h *Handlers) checkBroker(image *metadata.Image, a *alteration) error {
 	return nil
 }
 
-// next returns the broker configs that result from applying the alteration to existing.
-func (a *alteration) next(existing map[string]string) (map[string]string, error) {
+// applyTo returns the broker configs that result from applying the alteration to existing.
+func (a *alteration) applyTo(existing map[string]string) (map[string]string, error) {
 	next := map[string]string{}
 	if !a.legacy {
 		maps.Copy(next, existing)

@@ -55,7 +55,7 @@ type description struct {
 
 // configs returns the named configs of a resource, or all its configs if names is empty.
 func (d *describer) configs(resource metadata.ConfigResource, names []string) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
-	if err := d.check(d.image, resource); err != nil {
+	if err := d.checkResource(d.image, resource); err != nil {
 		return nil, err
 	}
 	key, share := d.cacheKey(resource)
@@ -113,8 +113,8 @@ func dedupResources(resources []kmsg.DescribeConfigsRequestResource) []kmsg.Desc
 	})
 }
 
-// check returns an error if the resource is invalid or cannot be described by this node.
-func (h *Handlers) check(image *metadata.Image, resource metadata.ConfigResource) error {
+// checkResource returns an error if the resource is invalid or cannot be described by this node.
+func (h *Handlers) checkResource(image *metadata.Image, resource metadata.ConfigResource) error {
 	switch resource.Type {
 	case metadata.ResourceTopic:
 		if err := kafka.ValidateTopicName(resource.Name); err != nil {
@@ -150,9 +150,9 @@ func (h *Handlers) check(image *metadata.Image, resource metadata.ConfigResource
 	return nil
 }
 
-// describe returns the configs of a resource that has passed check.
+// describe returns the configs of a resource that checkResource has accepted.
 func (h *Handlers) describe(image *metadata.Image, resource metadata.ConfigResource) []config.Entry {
-	cluster, node := h.dynamic(image)
+	cluster, node := h.dynamicConfigs(image)
 	own := image.Config(resource)
 	switch {
 	case resource.Type == metadata.ResourceTopic:
@@ -188,15 +188,15 @@ func describeEntry(entry config.Entry, req *kmsg.DescribeConfigsRequest) kmsg.De
 	return c
 }
 
-// listable holds the resource types that ListConfigResources supports. Version 0 supports only client metrics
+// listableTypes holds the resource types that ListConfigResources supports. Version 0 supports only client metrics
 // subscriptions.
-var listable = []metadata.ResourceType{
+var listableTypes = []metadata.ResourceType{
 	metadata.ResourceGroup, metadata.ResourceClientMetrics, metadata.ResourceBrokerLogger, metadata.ResourceBroker, metadata.ResourceTopic,
 }
 
 // ListConfigResources lists the resources that have, or may have, configs (KIP-1142).
 func (h *Handlers) ListConfigResources(_ context.Context, rc *request.Context, req *kmsg.ListConfigResourcesRequest) (*kmsg.ListConfigResourcesResponse, error) {
-	supported := listable
+	supported := listableTypes
 	if req.Version == 0 {
 		supported = []metadata.ResourceType{metadata.ResourceClientMetrics}
 	}

@@ -37,8 +37,8 @@ func (h *Handlers) nodeResource() metadata.ConfigResource {
 	return metadata.ConfigResource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(h.nodeID()))}
 }
 
-// dynamic returns the cluster-wide and the per-broker dynamic configs of this node.
-func (h *Handlers) dynamic(image *metadata.Image) (cluster, node map[string]string) {
+// dynamicConfigs returns the cluster-wide and the per-broker dynamic configs of this node.
+func (h *Handlers) dynamicConfigs(image *metadata.Image) (cluster, node map[string]string) {
 	return image.Config(metadata.ConfigResource{Type: metadata.ResourceBroker}), image.Config(h.nodeResource())
 }
 

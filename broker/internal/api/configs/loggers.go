@@ -49,7 +49,7 @@ func (h *Handlers) alterLoggers(a *alteration, validateOnly bool) error {
 	}
 	wanted := make([]slog.Level, 0, len(a.ops))
 	for _, op := range a.ops {
-		level, err := h.wantedLevel(op)
+		level, err := h.requestedLevel(op)
 		if err != nil {
 			return err
 		}
@@ -63,7 +63,7 @@ func (h *Handlers) alterLoggers(a *alteration, validateOnly bool) error {
 	return nil
 }
 
-func (h *Handlers) wantedLevel(op kmsg.IncrementalAlterConfigsRequestResourceConfig) (slog.Level, error) {
+func (h *Handlers) requestedLevel(op kmsg.IncrementalAlterConfigsRequestResourceConfig) (slog.Level, error) {
 	const notAllowed = "is not allowed for the BROKER_LOGGER resource"
 	exists := op.Name == rootLogger && h.LogLevel != nil
 	switch {

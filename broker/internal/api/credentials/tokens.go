@@ -24,7 +24,7 @@ func checkLogin(rc *request.Context) error {
 	return nil
 }
 
-func user(principal string) request.Resource {
+func userResource(principal string) request.Resource {
 	return request.Resource{Type: kmsg.ACLResourceTypeUser, Name: principal}
 }
 
@@ -35,7 +35,7 @@ func (h *Handlers) CreateDelegationToken(ctx context.Context, rc *request.Contex
 	owner, resp := controller.TokenOwner(req, rc.Principal)
 	err := checkLogin(rc)
 	if err == nil && owner != rc.Principal {
-		err = rc.Authorize(kmsg.ACLOperationCreateTokens, user(owner))
+		err = rc.Authorize(kmsg.ACLOperationCreateTokens, userResource(owner))
 	}
 	if err == nil && !rc.FromController {
 		err = controller.CheckRenewers(req)
@@ -87,7 +87,7 @@ func (h *Handlers) DescribeDelegationToken(
 		}
 		if slices.Contains(parties, rc.Principal) ||
 			rc.Allows(kmsg.ACLOperationDescribe, request.Resource{Type: kmsg.ACLResourceTypeDelegationToken, Name: t.TokenID}) ||
-			rc.Allows(kmsg.ACLOperationDescribeTokens, user(t.Owner)) {
+			rc.Allows(kmsg.ACLOperationDescribeTokens, userResource(t.Owner)) {
 			resp.TokenDetails = append(resp.TokenDetails, h.describe(t))
 		}
 	}

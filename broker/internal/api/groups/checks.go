@@ -39,9 +39,9 @@ func authorizeDescribeTopics(rc *request.Context, topics []string) error {
 // topics.
 var errUnauthorizedTopics = kafka.Errorf(kerr.TopicAuthorizationFailed, "The group uses topics that the client may not describe.")
 
-// describable deduplicates group IDs and returns the valid ones that the client may describe. For each other ID, it
+// filterDescribable deduplicates group IDs and returns the valid ones that the client may describe. For each other ID, it
 // returns an error entry built by failed.
-func describable[D any](rc *request.Context, ids []string, failed func(id string, err error) D) (allowed []string, others []D) {
+func filterDescribable[D any](rc *request.Context, ids []string, failed func(id string, err error) D) (allowed []string, others []D) {
 	for _, id := range dedup(ids) {
 		switch {
 		case rc.Authorize(kmsg.ACLOperationDescribe, request.Group(id)) != nil:

@@ -44,7 +44,7 @@ func (h *Handlers) ConsumerGroupDescribe(
 		g.Group, g.ErrorCode, g.ErrorMessage = id, protocol.Code(err), protocol.Message(err)
 		return g
 	}
-	ids, described := describable(rc, req.Groups, failed)
+	ids, described := filterDescribable(rc, req.Groups, failed)
 	for _, g := range h.Groups.ConsumerGroupDescribe(ctx, ids) {
 		switch {
 		case authorizeDescribeTopics(rc, assignedTopics(&g)) != nil:

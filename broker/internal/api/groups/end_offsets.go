@@ -22,8 +22,8 @@ type endOffset struct {
 // endOffsetsTimeout prevents one unresponsive leader from using up the client's whole request timeout.
 const endOffsetsTimeout = 10 * time.Second
 
-// endOffsets fetches the high watermarks of partitions from their leaders in parallel. It sorts partitions in place.
-func (h *Handlers) endOffsets(ctx context.Context, partitions []kafka.TopicPartition) map[kafka.TopicPartition]endOffset {
+// fetchEndOffsets fetches the high watermarks of partitions from their leaders in parallel. It sorts partitions in place.
+func (h *Handlers) fetchEndOffsets(ctx context.Context, partitions []kafka.TopicPartition) map[kafka.TopicPartition]endOffset {
 	slices.SortFunc(partitions, kafka.TopicPartition.Compare)
 	ends, byLeader := map[kafka.TopicPartition]endOffset{}, map[kafka.NodeID][]kafka.TopicPartition{}
 	for _, tp := range partitions {
@@ -45,7 +45,7 @@ func (h *Handlers) endOffsets(ctx context.Context, partitions []kafka.TopicParti
 	)
 	for leader, led := range byLeader {
 		wg.Go(func() {
-			resp, err := h.Brokers.Do(ctx, leader, latestOffsets(led))
+			resp, err := h.Brokers.Do(ctx, leader, latestOffsetsRequest(led))
 			if err != nil {
 				return
 			}
@@ -62,7 +62,7 @@ func (h *Handlers) endOffsets(ctx context.Context, partitions []kafka.TopicParti
 	return ends
 }
 
-func latestOffsets(sorted []kafka.TopicPartition) *kmsg.ListOffsetsRequest {
+func latestOffsetsRequest(sorted []kafka.TopicPartition) *kmsg.ListOffsetsRequest {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Version = req.MaxVersion()
 	for i, tp := range sorted {

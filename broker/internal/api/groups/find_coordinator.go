@@ -36,7 +36,7 @@ var noNode = node{id: -1, port: -1}
 // accept multiple keys.
 func (h *Handlers) FindCoordinator(ctx context.Context, rc *request.Context, req *kmsg.FindCoordinatorRequest) (*kmsg.FindCoordinatorResponse, error) {
 	resp := req.ResponseKind().(*kmsg.FindCoordinatorResponse)
-	f := finder{Handlers: h, rc: rc, keyType: req.CoordinatorType}
+	f := coordinatorFinder{Handlers: h, rc: rc, keyType: req.CoordinatorType}
 	if req.Version < 4 {
 		n, err := f.coordinator(ctx, req.CoordinatorKey)
 		resp.NodeID, resp.Host, resp.Port = n.id, n.host, n.port
@@ -63,42 +63,42 @@ func (h *Handlers) FindCoordinator(ctx context.Context, rc *request.Context, req
 	return resp, nil
 }
 
-// unsupported returns an error message if the node does not support the coordinator type, and "" otherwise.
-func (h *Handlers) unsupported(keyType int8) string {
+// unsupportedTypeMessage returns an error message if the node does not support the coordinator type, and "" otherwise.
+func (h *Handlers) unsupportedTypeMessage(keyType int8) string {
 	if _, ok := h.CoordinatorTopics[keyType]; ok {
 		return ""
 	}
 	return "There is no coordinator of type " + strconv.Itoa(int(keyType)) + "."
 }
 
-// finder looks up the coordinators for one FindCoordinator request.
-type finder struct {
+// coordinatorFinder looks up the coordinators for one FindCoordinator request.
+type coordinatorFinder struct {
 	*Handlers
 	rc      *request.Context
 	keyType int8
 	image   *metadata.Image
-	// topic is the coordinators' internal topic, and missing is the error if that topic does not exist. Both are nil
+	// topic is the coordinators' internal topic, and topicErr is the error if that topic does not exist. Both are nil
 	// until findTopic has run.
-	topic   *metadata.Topic
-	missing error
+	topic    *metadata.Topic
+	topicErr error
 }
 
 // coordinator returns the leader of the internal topic partition that the key maps to.
-func (f *finder) coordinator(ctx context.Context, key string) (node, error) {
+func (f *coordinatorFinder) coordinator(ctx context.Context, key string) (node, error) {
 	if err := authorizeKey(f.rc, f.keyType, key); err != nil {
 		return noNode, err
 	}
-	if reason := f.unsupported(f.keyType); reason != "" {
+	if reason := f.unsupportedTypeMessage(f.keyType); reason != "" {
 		return noNode, kafka.Errorf(kerr.InvalidRequest, "%s", reason)
 	}
-	if f.keyType == ShareKey && (f.rc.Version < 6 || !validShareKey(key)) {
+	if f.keyType == ShareKey && (f.rc.Version < 6 || !isValidShareKey(key)) {
 		return noNode, kerr.InvalidRequest
 	}
-	if f.topic == nil && f.missing == nil {
+	if f.topic == nil && f.topicErr == nil {
 		f.findTopic(ctx, f.CoordinatorTopics[f.keyType])
 	}
-	if f.missing != nil {
-		return noNode, f.missing
+	if f.topicErr != nil {
+		return noNode, f.topicErr
 	}
 	p := f.topic.Partition(kafka.CoordinatorPartition(key, int32(f.topic.NumPartitions())))
 	if p == nil || p.Leader == kafka.NoNode {
@@ -119,7 +119,7 @@ func (f *finder) coordinator(ctx context.Context, key string) (node, error) {
 //
 // Differs from Kafka: the request waits for the topic to be created, so the client need not retry. If creation fails,
 // the response includes the reason.
-func (f *finder) findTopic(ctx context.Context, name string) {
+func (f *coordinatorFinder) findTopic(ctx context.Context, name string) {
 	f.image = f.Image()
 	if f.topic = f.image.Topic(name); f.topic != nil {
 		return
@@ -130,12 +130,12 @@ func (f *finder) findTopic(ctx context.Context, name string) {
 	if f.topic = f.image.Topic(name); f.topic != nil {
 		return
 	}
-	f.missing = kerr.CoordinatorNotAvailable
+	f.topicErr = kerr.CoordinatorNotAvailable
 	if err != nil && ctx.Err() == nil {
 		f.Logger.Warn("Cannot create an internal topic; its coordinators are unavailable", "topic", name, "error", err,
 			"hint", "fix the reported error; creation is retried on the next FindCoordinator request")
 		if reason := protocol.Message(err); reason != nil {
-			f.missing = kafka.Errorf(kerr.CoordinatorNotAvailable, "The internal topic %s could not be created: %s", name, *reason)
+			f.topicErr = kafka.Errorf(kerr.CoordinatorNotAvailable, "The internal topic %s could not be created: %s", name, *reason)
 		}
 	}
 }
@@ -154,8 +154,8 @@ func authorizeKey(rc *request.Context, keyType int8, key string) error {
 	return nil
 }
 
-// validShareKey reports whether key has the form "group:topic-id:partition". The group ID may contain colons.
-func validShareKey(key string) bool {
+// isValidShareKey reports whether key has the form "group:topic-id:partition". The group ID may contain colons.
+func isValidShareKey(key string) bool {
 	rest, partition, ok := cutLast(key)
 	if !ok {
 		return false

@@ -37,8 +37,8 @@ type Handlers struct {
 
 	// RequestTopics creates topics in the background. It returns the error of the most recent failed attempt, if any.
 	RequestTopics func(channel.Caller, []kmsg.CreateTopicsRequestTopic) error
-	// NodeID is the ID of this broker. End offsets come from Replicas for the partitions that this broker leads, and
-	// through Brokers for all others.
+	// NodeID is the ID of this broker. The handlers read the end offsets of partitions that this broker leads from
+	// Replicas, and request all other end offsets through Brokers.
 	NodeID   kafka.NodeID
 	Replicas *replica.Manager
 	Brokers  *peer.Client
@@ -98,17 +98,17 @@ func (h *Handlers) DescribeGroups(ctx context.Context, rc *request.Context, req 
 	// Diagnostics are returned for groups of every type, even though DescribeGroups reports non-classic groups as not
 	// found.
 	if requested, _ := observed.Get[bool](&req.UnknownTags); requested && len(resp.Groups) == 1 && len(ids) == 1 {
-		return resp, h.observe(ctx, rc, &resp.Groups[0])
+		return resp, h.addDiagnostics(ctx, rc, &resp.Groups[0])
 	}
 	return resp, nil
 }
 
-// observe adds the coordinator's diagnostics for a group to the response. It omits topics that the client may not
+// addDiagnostics adds the coordinator's diagnostics for a group to the response. It omits topics that the client may not
 // describe.
 //
 // Differs from Kafka: a client can request a group's recent events and commits in a tagged field. `moldau groups
 // explain` uses this.
-func (h *Handlers) observe(ctx context.Context, rc *request.Context, g *kmsg.DescribeGroupsResponseGroup) error {
+func (h *Handlers) addDiagnostics(ctx context.Context, rc *request.Context, g *kmsg.DescribeGroupsResponseGroup) error {
 	seen, err := h.Groups.Observe(ctx, g.Group)
 	if err != nil {
 		return err

@@ -160,7 +160,7 @@ func TestOffsetCommitRejectsOnlyUnknownPartitions(t *testing.T) {
 	})
 }
 
-func TestOffsetFetchAcrossVersions(t *testing.T) {
+func TestOffsetFetchReturnsOffsetsInEveryVersion(t *testing.T) {
 	serve(t, func(ctx context.Context, h *Handlers) {
 		call(ctx, h.OffsetCommit, commitRequest(9, "t", kafka.UUID{}, 0, 1))
 
@@ -275,7 +275,7 @@ func TestGroupsAreDescribedListedAndDeleted(t *testing.T) {
 	})
 }
 
-func TestFindCoordinator(t *testing.T) {
+func TestFindCoordinatorReturnsLeaderOrTopicCreationError(t *testing.T) {
 	created := 0
 	im := image(t, false)
 	h := &Handlers{

@@ -21,7 +21,7 @@ func (h *Handlers) OffsetCommit(ctx context.Context, rc *request.Context, req *k
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 	known := *req
 	known.Topics = nil
-	var at []int // at holds the index in resp.Topics of each topic in known.
+	var responseIndexes []int // responseIndexes maps each known topic to its index in resp.Topics.
 	for _, t := range req.Topics {
 		topic, err := topicOf(image, req.Version >= 10, t.Topic, t.TopicID)
 		if topic != nil && len(t.Partitions) == 0 {
@@ -53,12 +53,12 @@ func (h *Handlers) OffsetCommit(ctx context.Context, rc *request.Context, req *k
 		resp.Topics = append(resp.Topics, rt)
 		if len(kt.Partitions) > 0 {
 			known.Topics = append(known.Topics, kt)
-			at = append(at, len(resp.Topics)-1)
+			responseIndexes = append(responseIndexes, len(resp.Topics)-1)
 		}
 	}
 	if len(known.Topics) > 0 {
 		for i, t := range h.Groups.OffsetCommit(ctx, &known).Topics {
-			rt := &resp.Topics[at[i]]
+			rt := &resp.Topics[responseIndexes[i]]
 			rt.Partitions = append(rt.Partitions, t.Partitions...)
 		}
 	}

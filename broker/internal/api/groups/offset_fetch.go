@@ -19,11 +19,11 @@ func (h *Handlers) OffsetFetch(ctx context.Context, rc *request.Context, req *km
 		resp.Groups = h.fetchOffsets(ctx, rc, req, dedupGroups(req.Groups))
 		return resp, nil
 	}
-	group := h.fetchOffsets(ctx, rc, req, []kmsg.OffsetFetchRequestGroup{singleGroup(req)})[0]
+	group := h.fetchOffsets(ctx, rc, req, []kmsg.OffsetFetchRequestGroup{toGroupEntry(req)})[0]
 	if group.ErrorCode != 0 {
 		return nil, kerr.ErrorForCode(group.ErrorCode)
 	}
-	resp.Topics = flatten(group.Topics)
+	resp.Topics = toLegacyTopics(group.Topics)
 	return resp, nil
 }
 
@@ -37,14 +37,14 @@ func (h *Handlers) fetchOffsets(
 	image, byID := h.Image(), req.Version >= 10
 	rejected := make([][]kmsg.OffsetFetchResponseGroupTopic, len(groups))
 	for i := range groups {
-		groups[i].Topics, rejected[i] = resolve(rc, image, byID, groups[i].Topics)
+		groups[i].Topics, rejected[i] = resolveTopics(rc, image, byID, groups[i].Topics)
 	}
 	results := h.Groups.OffsetFetch(ctx, groups, req.RequireStable)
 	for i := range results {
 		switch g := &results[i]; {
 		case g.ErrorCode != 0:
 		case groups[i].Topics == nil:
-			g.Topics = visible(rc, image, byID, g.Topics)
+			g.Topics = filterVisibleTopics(rc, image, byID, g.Topics)
 		default:
 			g.Topics = append(g.Topics, rejected[i]...)
 		}
@@ -75,8 +75,8 @@ func dedupGroups(groups []kmsg.OffsetFetchRequestGroup) []kmsg.OffsetFetchReques
 	return unique
 }
 
-// singleGroup converts a request of version 7 or earlier to a group entry of version 8.
-func singleGroup(req *kmsg.OffsetFetchRequest) kmsg.OffsetFetchRequestGroup {
+// toGroupEntry converts a request of version 7 or earlier to a group entry of version 8.
+func toGroupEntry(req *kmsg.OffsetFetchRequest) kmsg.OffsetFetchRequestGroup {
 	g := kmsg.NewOffsetFetchRequestGroup()
 	g.Group = req.Group
 	if req.Topics == nil && req.Version >= 2 {
@@ -90,8 +90,8 @@ func singleGroup(req *kmsg.OffsetFetchRequest) kmsg.OffsetFetchRequestGroup {
 	return g
 }
 
-// flatten converts a group's topics to the response format of version 7 and earlier.
-func flatten(topics []kmsg.OffsetFetchResponseGroupTopic) (flat []kmsg.OffsetFetchResponseTopic) {
+// toLegacyTopics converts a group's topics to the response format of version 7 and earlier.
+func toLegacyTopics(topics []kmsg.OffsetFetchResponseGroupTopic) (flat []kmsg.OffsetFetchResponseTopic) {
 	for _, t := range topics {
 		rt := kmsg.NewOffsetFetchResponseTopic()
 		rt.Topic = t.Topic
@@ -106,12 +106,12 @@ func flatten(topics []kmsg.OffsetFetchResponseGroupTopic) (flat []kmsg.OffsetFet
 	return flat
 }
 
-// resolve fills in the name and current ID of each topic. For unknown topic IDs and unauthorized topics, it returns
+// resolveTopics fills in the name and current ID of each topic. For unknown topic IDs and unauthorized topics, it returns
 // error entries instead. A nil list, which requests all topics, stays nil.
 //
 // Differs from Kafka: Kafka matches topics that are requested by name only by that name. If its coordinator has missed
 // a deletion, it returns the offsets of an earlier topic with the same name.
-func resolve(
+func resolveTopics(
 	rc *request.Context, image *metadata.Image, byID bool, topics []kmsg.OffsetFetchRequestGroupTopic,
 ) (known []kmsg.OffsetFetchRequestGroupTopic, rejected []kmsg.OffsetFetchResponseGroupTopic) {
 	if topics == nil {
@@ -143,9 +143,9 @@ func resolve(
 	return known, rejected
 }
 
-// visible returns the topics that the client may describe, and fills in missing topic IDs. If the response identifies
+// filterVisibleTopics returns the topics that the client may describe, and fills in missing topic IDs. If the response identifies
 // topics by ID, it omits topics whose ID is unknown because they were deleted.
-func visible(rc *request.Context, image *metadata.Image, byID bool, topics []kmsg.OffsetFetchResponseGroupTopic) []kmsg.OffsetFetchResponseGroupTopic {
+func filterVisibleTopics(rc *request.Context, image *metadata.Image, byID bool, topics []kmsg.OffsetFetchResponseGroupTopic) []kmsg.OffsetFetchResponseGroupTopic {
 	known := topics[:0]
 	for _, t := range topics {
 		if topic := image.Topic(t.Topic); topic != nil && kafka.UUID(t.TopicID).IsZero() {

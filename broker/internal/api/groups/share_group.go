@@ -39,7 +39,7 @@ func (h *Handlers) ShareGroupDescribe(ctx context.Context, rc *request.Context, 
 		d.GroupID, d.ErrorCode, d.ErrorMessage = id, protocol.Code(err), protocol.Message(err)
 		return d
 	}
-	ids, described := describable(rc, req.GroupIDs, failed)
+	ids, described := filterDescribable(rc, req.GroupIDs, failed)
 	for _, d := range h.Groups.ShareGroupDescribe(ctx, ids) {
 		var topics []string
 		for _, m := range d.Members {

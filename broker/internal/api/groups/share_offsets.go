@@ -37,7 +37,7 @@ func (h *Handlers) DescribeShareGroupOffsets(ctx context.Context, rc *request.Co
 		g := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: requested.GroupID}
 		err := h.authorizeShareGroup(rc, kmsg.ACLOperationDescribe, g.GroupID)
 		if err == nil && requested.Topics == nil {
-			requested.Topics, err = h.sharedTopics(ctx, rc, g.GroupID)
+			requested.Topics, err = h.shareGroupTopics(ctx, rc, g.GroupID)
 		}
 		if g.ErrorCode, g.ErrorMessage = codeAndMessage(err); err == nil {
 			g.Topics = h.shareOffsets(ctx, rc, &requested)
@@ -47,8 +47,8 @@ func (h *Handlers) DescribeShareGroupOffsets(ctx context.Context, rc *request.Co
 	return resp, nil
 }
 
-// sharedTopics returns the topics of a share group that the client may describe.
-func (h *Handlers) sharedTopics(ctx context.Context, rc *request.Context, id string) (topics []kmsg.DescribeShareGroupOffsetsRequestGroupTopic, err error) {
+// shareGroupTopics returns the topics of a share group that the client may describe.
+func (h *Handlers) shareGroupTopics(ctx context.Context, rc *request.Context, id string) (topics []kmsg.DescribeShareGroupOffsetsRequestGroupTopic, err error) {
 	partitions, err := h.Groups.SharePartitions(ctx, id)
 	for topicID, indexes := range partitions.Topics() {
 		if topic := h.Image().TopicByID(topicID); topic != nil && rc.Allows(kmsg.ACLOperationDescribe, request.Topic(topic.Name)) {
@@ -102,7 +102,7 @@ func (h *Handlers) shareProgress(ctx context.Context, id string, partitions map[
 			started = append(started, partitions[p])
 		}
 	}
-	ends, progress := h.endOffsets(ctx, started), map[common.Partition]shareOffset{}
+	ends, progress := h.fetchEndOffsets(ctx, started), map[common.Partition]shareOffset{}
 	for p, s := range summaries {
 		o := shareOffset{Partition: p.Index, StartOffset: s.StartOffset, LeaderEpoch: s.LeaderEpoch, Lag: -1}
 		switch end, requested := ends[partitions[p]]; {
@@ -118,8 +118,8 @@ func (h *Handlers) shareProgress(ctx context.Context, id string, partitions map[
 	return progress
 }
 
-// readable returns the named topic, or an error if the client may not read it or it does not exist.
-func (h *Handlers) readable(rc *request.Context, name string) (*metadata.Topic, error) {
+// resolveReadableTopic returns the named topic, or an error if the client may not read it or it does not exist.
+func (h *Handlers) resolveReadableTopic(rc *request.Context, name string) (*metadata.Topic, error) {
 	if err := rc.Authorize(kmsg.ACLOperationRead, request.Topic(name)); err != nil {
 		return nil, err
 	}
@@ -140,7 +140,7 @@ func (h *Handlers) AlterShareGroupOffsets(ctx context.Context, rc *request.Conte
 	resp, offsets := req.ResponseKind().(*kmsg.AlterShareGroupOffsetsResponse), map[common.Partition]int64{}
 	for _, t := range req.Topics {
 		rt := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: t.Topic}
-		topic, topicErr := h.readable(rc, t.Topic)
+		topic, topicErr := h.resolveReadableTopic(rc, t.Topic)
 		if topicErr == nil {
 			rt.TopicID = topic.ID
 		}
@@ -180,7 +180,7 @@ func (h *Handlers) DeleteShareGroupOffsets(ctx context.Context, rc *request.Cont
 	resp, chosen := req.ResponseKind().(*kmsg.DeleteShareGroupOffsetsResponse), map[kafka.UUID]bool{}
 	for _, t := range req.Topics {
 		rt := kmsg.DeleteShareGroupOffsetsResponseTopic{Topic: t.Topic}
-		topic, err := h.readable(rc, t.Topic)
+		topic, err := h.resolveReadableTopic(rc, t.Topic)
 		if rt.ErrorCode, rt.ErrorMessage = codeAndMessage(err); err == nil {
 			rt.TopicID, chosen[topic.ID] = topic.ID, true
 		}

@@ -69,7 +69,7 @@ func (h *Handlers) StreamsGroupDescribe(ctx context.Context, rc *request.Context
 		d.Group, d.ErrorCode, d.ErrorMessage = id, protocol.Code(err), protocol.Message(err)
 		return d
 	}
-	ids, described := describable(rc, req.Groups, failed)
+	ids, described := filterDescribable(rc, req.Groups, failed)
 	for _, d := range h.Groups.StreamsGroupDescribe(ctx, ids) {
 		if d.ErrorCode == 0 && authorizeDescribeTopics(rc, topicsOf(d.Topology)) != nil {
 			d = failed(d.Group, errUnauthorizedTopics)

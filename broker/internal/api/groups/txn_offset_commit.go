@@ -28,7 +28,7 @@ func (h *Handlers) TxnOffsetCommit(ctx context.Context, rc *request.Context, req
 	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
 	known := *req
 	known.Topics = nil
-	var at []int // at holds the index in resp.Topics of each topic in known.
+	var responseIndexes []int // responseIndexes maps each known topic to its index in resp.Topics.
 	for _, t := range req.Topics {
 		topic, err := topicOf(image, req.Version >= 6, t.Topic, t.TopicID)
 		if topic != nil {
@@ -45,7 +45,7 @@ func (h *Handlers) TxnOffsetCommit(ctx context.Context, rc *request.Context, req
 			return err == nil && topic.Partition(p.Partition) != nil
 		})
 		if len(t.Partitions) > 0 {
-			known.Topics, at = append(known.Topics, t), append(at, len(resp.Topics))
+			known.Topics, responseIndexes = append(known.Topics, t), append(responseIndexes, len(resp.Topics))
 		}
 		rt := kmsg.TxnOffsetCommitResponseTopic{Topic: t.Topic, TopicID: t.TopicID}
 		for _, p := range rejected {
@@ -63,7 +63,7 @@ func (h *Handlers) TxnOffsetCommit(ctx context.Context, rc *request.Context, req
 			if req.Version < 2 && p.ErrorCode == kerr.CoordinatorLoadInProgress.Code {
 				p.ErrorCode = kerr.CoordinatorNotAvailable.Code // Old clients do not handle COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
 			}
-			resp.Topics[at[i]].Partitions = append(resp.Topics[at[i]].Partitions, p)
+			resp.Topics[responseIndexes[i]].Partitions = append(resp.Topics[responseIndexes[i]].Partitions, p)
 		}
 	}
 	return resp, nil

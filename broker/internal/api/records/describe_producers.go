@@ -36,7 +36,7 @@ func (h *Handlers) DescribeProducers(_ context.Context, rc *request.Context, req
 				seen[tp] = true
 				result := h.describeProducers(tp, topicErr)
 				if requested && topicErr == nil {
-					h.observe(rc, tp, kafka.Offset(fromOffsets[p]), queues[tp], &result.UnknownTags)
+					h.addDiagnostics(rc, tp, kafka.Offset(fromOffsets[p]), queues[tp], &result.UnknownTags)
 				}
 				topic.Partitions = append(topic.Partitions, result)
 			}
@@ -64,12 +64,12 @@ func (h *Handlers) describeProducers(tp kafka.TopicPartition, err error) kmsg.De
 	return result
 }
 
-// observe adds the local replica's consumer diagnostics to the response. Followers report them too, because consumers
+// addDiagnostics adds the local replica's consumer diagnostics to the response. Followers report them too, because consumers
 // can fetch from followers.
 //
 // Differs from Kafka: a client can request the consumers that fetch from a partition in a tagged field. `moldau groups
 // explain` uses this.
-func (h *Handlers) observe(rc *request.Context, tp kafka.TopicPartition, from kafka.Offset, queue *observed.Queue, tags *kmsg.Tags) {
+func (h *Handlers) addDiagnostics(rc *request.Context, tp kafka.TopicPartition, from kafka.Offset, queue *observed.Queue, tags *kmsg.Tags) {
 	r, err := h.Replicas.Replica(tp)
 	if err != nil || r.Log().Offline() != nil {
 		return

@@ -47,8 +47,8 @@ type fetchRequest struct {
 	// failed counts the partitions that have an error.
 	failed int
 	// busy is the time that the handler ran before the request began to wait. It is measured only if a request quota is
-	// set. wait is the throttle time for the client.
-	busy, wait time.Duration
+	// set. throttleTime is the throttle time for the client.
+	busy, throttleTime time.Duration
 	// forbidden indicates that the client claims to be a follower but does not have the CLUSTER_ACTION permission.
 	forbidden bool
 	// refs is a reference count. The response holds one reference, and a delayed fetch holds another.
@@ -56,7 +56,7 @@ type fetchRequest struct {
 	// releaseFunc and forceCompleteFunc are method values that are created once, to avoid an allocation per request.
 	releaseFunc, forceCompleteFunc func()
 
-	// The remaining fields are slices that are reused between requests.
+	// The remaining fields are slices that are reused between requests to avoid allocations.
 	requested []fetchsession.Partition
 	results   []fetchsession.Result
 	included  []int
@@ -73,10 +73,10 @@ func newFetchRequest(h *Handlers, rc request.Context, r *network.Request) *fetch
 	if !ok {
 		f = new(fetchRequest)
 		f.releaseFunc, f.forceCompleteFunc = f.release, f.forceComplete
-		f.fetch.Done, f.fetch.Freed, f.fetch.RefreshWanted = f.respond, f.release, f.refresh
+		f.fetch.Done, f.fetch.Freed, f.fetch.RefreshWanted = f.respond, f.release, f.addChangedPartitions
 	}
 	f.handlers, f.rc, f.request = h, rc, r
-	f.busy, f.wait, f.forbidden = 0, 0, false
+	f.busy, f.throttleTime, f.forbidden = 0, 0, false
 	f.refs.Store(1)
 	return f
 }
@@ -116,13 +116,13 @@ func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Reque
 	f.response.version = f.req.Version
 	r.Release() // Release the request buffer, so that a waiting fetch does not hold it.
 	now := time.Now()
-	f.forbidden = f.fromReplica() && f.rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster) != nil
+	f.forbidden = f.isFromReplica() && f.rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster) != nil
 	if err := h.Sessions.Begin(&f.session, f.sessionRequest(), now); err != nil {
 		f.throttle()
 		f.respondError(err)
 		return
 	}
-	r.FromFollower = f.fromReplica()
+	r.FromFollower = f.isFromReplica()
 	f.buildReads(h.image())
 	f.fetch.FetchParams = f.params()
 	f.fetch.Consumer = fetchstats.Fetcher{
@@ -141,8 +141,8 @@ func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Reque
 	h.Replicas.AwaitFetch(&f.fetch)
 }
 
-// refresh adds the session's partitions that changed while the fetch was waiting, and reports whether there were any.
-func (f *fetchRequest) refresh() bool {
+// addChangedPartitions adds the session's partitions that changed while the fetch was waiting, and reports whether there were any.
+func (f *fetchRequest) addChangedPartitions() bool {
 	if !f.session.Refresh() {
 		return false
 	}
@@ -152,7 +152,7 @@ func (f *fetchRequest) refresh() bool {
 
 func (f *fetchRequest) forceComplete() { f.handlers.Replicas.ForceComplete(&f.fetch) }
 
-func (f *fetchRequest) fromReplica() bool { return f.replicaID() >= 0 }
+func (f *fetchRequest) isFromReplica() bool { return f.replicaID() >= 0 }
 
 func (f *fetchRequest) replicaID() kafka.NodeID {
 	if f.req.Version >= fetchReplicaState {
@@ -164,7 +164,7 @@ func (f *fetchRequest) replicaID() kafka.NodeID {
 func (f *fetchRequest) sessionRequest() fetchsession.Request {
 	r := fetchsession.Request{
 		SessionID: f.req.SessionID, Epoch: f.req.SessionEpoch, Principal: f.rc.Principal,
-		UsesTopicIDs: f.req.Version >= fetchTopicIDs, FromReplica: f.fromReplica() && !f.forbidden, Partitions: f.requested,
+		UsesTopicIDs: f.req.Version >= fetchTopicIDs, FromReplica: f.isFromReplica() && !f.forbidden, Partitions: f.requested,
 	}
 	for i := range f.req.Topics {
 		t := &f.req.Topics[i]
@@ -195,14 +195,14 @@ func epochOf(epoch int32) kafka.LeaderEpoch {
 func (f *fetchRequest) params() replica.FetchParams {
 	maxBytes := min(int(f.req.MaxBytes), f.handlers.FetchMaxBytes, f.quotaMaxBytes())
 	p := replica.FetchParams{
-		Replica: max(f.replicaID(), kafka.NoNode), ReplicaEpoch: -1, LeaderOnly: f.fromReplica() || f.req.Version < fetchFromFollower,
+		Replica: max(f.replicaID(), kafka.NoNode), ReplicaEpoch: -1, LeaderOnly: f.isFromReplica() || f.req.Version < fetchFromFollower,
 		MaxWait: millis(f.req.MaxWaitMillis), MinBytes: min(int(f.req.MinBytes), maxBytes), MaxBytes: maxBytes,
 	}
-	if f.handlers.RackAware && !f.fromReplica() && f.req.Version >= fetchFromFollower {
+	if f.handlers.RackAware && !f.isFromReplica() && f.req.Version >= fetchFromFollower {
 		p.Rack = f.req.Rack
 	}
 	switch {
-	case f.fromReplica():
+	case f.isFromReplica():
 		p.Isolation = replica.ReadLogEnd
 		// Differs from Kafka: a follower's fetch returns as soon as the high watermark or the log start offset changes.
 		// In Kafka, the follower learns of the change only with the next record or when its maximum wait time expires.
@@ -230,7 +230,7 @@ func (f *fetchRequest) buildReads(image *metadata.Image) {
 		p := &partitions[i]
 		w := &f.fetch.Wanted[i]
 		if i == 0 || !sameTopic(&partitions[i-1], p) {
-			name, err = f.readable(image, p)
+			name, err = f.resolveReadableTopic(image, p)
 			err = cmp.Or(forbidden, err)
 		}
 		*w = replica.Wanted{
@@ -248,11 +248,11 @@ func (f *fetchRequest) buildReads(image *metadata.Image) {
 	}
 }
 
-// readable returns the name of a partition's topic, and an error if the topic ID is unknown or the client may not read
+// resolveReadableTopic returns the name of a partition's topic, and an error if the topic ID is unknown or the client may not read
 // the topic.
-func (f *fetchRequest) readable(image *metadata.Image, p *fetchsession.Partition) (string, error) {
+func (f *fetchRequest) resolveReadableTopic(image *metadata.Image, p *fetchsession.Partition) (string, error) {
 	name, err := topicOf(image, f.req.Version >= fetchTopicIDs, p.Topic, p.TopicID)
-	if err == nil && !f.fromReplica() {
+	if err == nil && !f.isFromReplica() {
 		err = f.rc.Authorize(kmsg.ACLOperationRead, request.Topic(name))
 	}
 	return name, err
@@ -261,14 +261,14 @@ func (f *fetchRequest) readable(image *metadata.Image, p *fetchsession.Partition
 // respond sends a response with the partitions that the fetch session selects.
 func (f *fetchRequest) respond() {
 	withheld := f.throttle()
-	if f.wait > 0 {
-		f.fetch.Throttled(f.wait)
+	if f.throttleTime > 0 {
+		f.fetch.Throttled(f.throttleTime)
 	}
 	if withheld {
 		f.respondEmpty(0, f.session.Withhold())
 		return
 	}
-	follower := f.fromReplica()
+	follower := f.isFromReplica()
 	for i := range f.fetch.Results {
 		got := &f.fetch.Results[i]
 		got.Count(follower)
@@ -294,7 +294,7 @@ func (f *fetchRequest) respond() {
 		f.release()
 		return
 	}
-	f.request.Respond(network.Response{Parts: f.parts, Throttle: f.wait, Done: f.releaseFunc})
+	f.request.Respond(network.Response{Parts: f.parts, Throttle: f.throttleTime, Done: f.releaseFunc})
 }
 
 // write encodes the response except for the records. Consecutive partitions of the same topic share one topic entry.
@@ -303,14 +303,14 @@ func (f *fetchRequest) write(sessionID int32) {
 	for rest := f.included; len(rest) > 0; runs++ {
 		rest = rest[f.topicRunLen(rest):]
 	}
-	w.begin(int32(f.wait.Milliseconds()), 0, sessionID, runs)
+	w.begin(int32(f.throttleTime.Milliseconds()), 0, sessionID, runs)
 	partitions := f.session.Partitions()
 	for rest := f.included; len(rest) > 0; {
 		first, n := &partitions[rest[0]], f.topicRunLen(rest)
-		w.topic(first.Topic, first.TopicID, n)
+		w.beginTopic(first.Topic, first.TopicID, n)
 		for _, i := range rest[:n] {
 			p := f.partition(i)
-			w.partition(&p)
+			w.writePartition(&p)
 		}
 		w.endTopic()
 		rest = rest[n:]
@@ -373,7 +373,7 @@ func (f *fetchRequest) fail(p *fetchPartition, i int, err error) {
 	}
 	p.hasLeaderHint, p.leader, p.leaderEpoch = true, leader.id, epoch
 	// Followers need no leader endpoints, because they have them in their metadata.
-	if !f.fromReplica() && !slices.ContainsFunc(f.hints, func(n node) bool { return n.id == leader.id }) {
+	if !f.isFromReplica() && !slices.ContainsFunc(f.hints, func(n node) bool { return n.id == leader.id }) {
 		f.hints = append(f.hints, leader)
 	}
 }
@@ -383,7 +383,7 @@ func (f *fetchRequest) countFailure(topic string, code int16) {
 	stats := f.handlers.Replicas.StatsFor(topic)
 	stats.Fetches.Add(1)
 	stats.FailedFetches.Add(1)
-	f.handlers.countError(kmsg.Fetch, f.fromReplica(), code, 1)
+	f.handlers.countError(kmsg.Fetch, f.isFromReplica(), code, 1)
 }
 
 // buildParts interleaves the encoded response with the records to form the parts that are sent to the network.
@@ -409,16 +409,16 @@ func (f *fetchRequest) buildParts() error {
 
 // respondError sends a response with a top-level error.
 func (f *fetchRequest) respondError(err error) {
-	f.handlers.countError(kmsg.Fetch, f.fromReplica(), protocol.Code(err), 1)
+	f.handlers.countError(kmsg.Fetch, f.isFromReplica(), protocol.Code(err), 1)
 	f.respondEmpty(protocol.Code(err), fetchsession.NoSession)
 }
 
 // respondEmpty sends a response without partitions.
 func (f *fetchRequest) respondEmpty(errorCode int16, sessionID int32) {
-	f.response.begin(int32(f.wait.Milliseconds()), errorCode, sessionID, 0)
+	f.response.begin(int32(f.throttleTime.Milliseconds()), errorCode, sessionID, 0)
 	f.response.end(nil)
 	f.parts = append(f.parts, network.Part{Bytes: f.response.buf})
-	f.request.Respond(network.Response{Parts: f.parts, Throttle: f.wait, Done: f.releaseFunc})
+	f.request.Respond(network.Response{Parts: f.parts, Throttle: f.throttleTime, Done: f.releaseFunc})
 }
 
 // recordsPart returns records as a network part. If they are in an operating system file, the part is a range of that

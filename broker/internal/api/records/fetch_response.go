@@ -78,7 +78,7 @@ func (w *fetchResponse) begin(throttleMs int32, errorCode int16, sessionID int32
 	w.arrayLen(topics)
 }
 
-func (w *fetchResponse) topic(name string, id kafka.UUID, partitions int) {
+func (w *fetchResponse) beginTopic(name string, id kafka.UUID, partitions int) {
 	if w.version >= 13 {
 		w.buf = append(w.buf, id[:]...)
 	} else {
@@ -94,7 +94,7 @@ func (w *fetchResponse) endTopic() {
 	}
 }
 
-func (w *fetchResponse) partition(p *fetchPartition) {
+func (w *fetchResponse) writePartition(p *fetchPartition) {
 	w.int32(p.index)
 	w.int16(p.errorCode)
 	w.int64(int64(p.highWatermark))
@@ -102,7 +102,7 @@ func (w *fetchResponse) partition(p *fetchPartition) {
 	if w.version >= 5 {
 		w.int64(int64(p.logStartOffset))
 	}
-	w.abortedTxns(p.aborted)
+	w.writeAbortedTxns(p.aborted)
 	if w.version >= 11 {
 		w.int32(int32(p.preferredReadReplica))
 	}
@@ -115,11 +115,11 @@ func (w *fetchResponse) partition(p *fetchPartition) {
 		w.gaps = append(w.gaps, gap{at: len(w.buf), size: p.recordsSize})
 	}
 	if w.flexible() {
-		w.partitionTags(p)
+		w.writePartitionTags(p)
 	}
 }
 
-func (w *fetchResponse) abortedTxns(aborted []abortedTxn) {
+func (w *fetchResponse) writeAbortedTxns(aborted []abortedTxn) {
 	if aborted == nil {
 		w.nullArray()
 		return
@@ -134,7 +134,7 @@ func (w *fetchResponse) abortedTxns(aborted []abortedTxn) {
 	}
 }
 
-func (w *fetchResponse) partitionTags(p *fetchPartition) {
+func (w *fetchResponse) writePartitionTags(p *fetchPartition) {
 	tags := byte(0)
 	if p.diverging {
 		tags++

@@ -55,12 +55,12 @@ func TestFetchResponseEncodingMatchesKmsg(t *testing.T) {
 
 			got := fetchResponse{version: version}
 			got.begin(0, 70, 9, 1)
-			got.topic("events", id, 2)
-			got.partition(&fetchPartition{
+			got.beginTopic("events", id, 2)
+			got.writePartition(&fetchPartition{
 				index: 3, highWatermark: 100, lastStableOffset: 90, logStartOffset: 5, preferredReadReplica: 4,
 				recordsSize: len(records), aborted: []abortedTxn{{producerID: 7, firstOffset: 8}},
 			})
-			got.partition(&fetchPartition{
+			got.writePartition(&fetchPartition{
 				index: 4, errorCode: 6, highWatermark: -1, lastStableOffset: -1, logStartOffset: -1, preferredReadReplica: -1,
 				hasLeaderHint: true, leader: 2, leaderEpoch: 11, diverging: true, divergingEpoch: 3, divergingEnd: 44,
 			})

@@ -28,7 +28,7 @@ func partitionsOf(resp *kmsg.FetchResponse) (partitions []int32) {
 	return partitions
 }
 
-func TestFetchSession(t *testing.T) {
+func TestFetchSessionReturnsOnlyChangedPartitions(t *testing.T) {
 	withFixture(t, "", func(t *testing.T, w *fixture) {
 		w.create("events", []kafka.NodeID{1}, []kafka.NodeID{1}, []kafka.NodeID{2})
 		c := w.dial()
@@ -97,7 +97,7 @@ func TestFetchWithStaleSessionEpochIsRejected(t *testing.T) {
 	})
 }
 
-func TestLongPollFetchCompletion(t *testing.T) {
+func TestLongPollFetchWaitsUntilItCanComplete(t *testing.T) {
 	poll := func(w *fixture) *kmsg.FetchRequest {
 		w.create("events", []kafka.NodeID{1}, []kafka.NodeID{1})
 		req := w.fetch(newestFetch, "events", 0, 1)

@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-func TestProducerIDsComeFromBlocks(t *testing.T) {
+func TestProducerIDsAreAllocatedFromControllerBlocks(t *testing.T) {
 	withFixture(t, "", func(t *testing.T, w *fixture) {
 		next, allocations := kafka.ProducerID(7000), 0
 		var failure error
@@ -62,7 +62,7 @@ func TestProducerIDsComeFromBlocks(t *testing.T) {
 	})
 }
 
-func TestListOffsetsVersionsAndDuplicatePartitions(t *testing.T) {
+func TestListOffsetsHandlesOldVersionsAndDuplicatePartitions(t *testing.T) {
 	withFixture(t, "", func(t *testing.T, w *fixture) {
 		w.create("events", []kafka.NodeID{1}, []kafka.NodeID{2})
 		c := w.dial()

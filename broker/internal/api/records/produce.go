@@ -102,7 +102,7 @@ func (p *produceRequest) verify(ctx context.Context) {
 }
 
 func (p *produceRequest) verifyTransaction(ctx context.Context) {
-	if err := p.collectWrite(); err != nil {
+	if err := p.collectTransactionalBatches(); err != nil {
 		p.rejectAll(err)
 		return
 	}
@@ -135,9 +135,9 @@ func (p *produceRequest) resolveTopics() {
 	}
 }
 
-// collectWrite collects the transactional batches for verification. It skips partitions that the client may not write
+// collectTransactionalBatches collects the transactional batches for verification. It skips partitions that the client may not write
 // to, because adding them to the transaction would write a transaction marker to them.
-func (p *produceRequest) collectWrite() error {
+func (p *produceRequest) collectTransactionalBatches() error {
 	w := &p.write
 	if w.Batches == nil {
 		w.Batches = map[kafka.TopicPartition]txn.Batch{}
@@ -215,7 +215,7 @@ func (p *produceRequest) appendAll() {
 		for j := range t.Partitions {
 			part := &t.Partitions[j]
 			tp := kafka.TopicPartition{Topic: name, Partition: part.Partition}
-			a, err := notAppended(), topicErr
+			a, err := rejectedAppend(), topicErr
 			if err == nil {
 				a, err = p.append(tp, t.TopicID, part.Records)
 			} else {
@@ -256,8 +256,8 @@ func (p *produceRequest) isTransactional() bool {
 	return false
 }
 
-// notAppended returns the append result for a batch that was rejected immediately.
-func notAppended() replica.Appended {
+// rejectedAppend returns the append result for a batch that was rejected immediately.
+func rejectedAppend() replica.Appended {
 	return replica.Appended{AppendInfo: storage.AppendInfo{LogStartOffset: kafka.UnknownOffset}}
 }
 
@@ -271,22 +271,22 @@ func (p *produceRequest) append(tp kafka.TopicPartition, topicID kafka.UUID, rec
 		p.handlers.Replicas.StatsFor(tp.Topic).Produces.Add(1)
 	}
 	if errors.Is(missing, kerr.UnknownTopicOrPartition) {
-		return notAppended(), missing
+		return rejectedAppend(), missing
 	}
 	if missing == nil && !topicID.IsZero() && topicID != r.TopicID() {
 		missing = kerr.UnknownTopicID // The topic was deleted and re-created, and the local replica still belongs to the old topic.
 	}
-	batch, proof, err := p.batchOf(tp, records)
+	batch, proof, err := p.parseBatch(tp, records)
 	acks := replica.Acks(p.req.Acks)
 	switch {
 	case err != nil:
-		return notAppended(), err
+		return rejectedAppend(), err
 	case acks < replica.AcksAll || acks > replica.AcksLeader:
-		return notAppended(), kerr.InvalidRequiredAcks
+		return rejectedAppend(), kerr.InvalidRequiredAcks
 	case p.isProtectedTopic(tp.Topic):
-		return notAppended(), kafka.Errorf(kerr.InvalidTopicException, "Cannot append to internal topic %s", tp.Topic)
+		return rejectedAppend(), kafka.Errorf(kerr.InvalidTopicException, "Cannot append to internal topic %s", tp.Topic)
 	case missing != nil:
-		return notAppended(), missing
+		return rejectedAppend(), missing
 	}
 	if bad, err := p.schemaError(r); err != nil {
 		return replica.Appended{AppendInfo: storage.AppendInfo{LogStartOffset: r.Log().LogStartOffset(), RecordErrors: bad}}, err
@@ -319,9 +319,9 @@ func includesLogStart(err error) bool {
 	return true
 }
 
-// batchOf parses the single batch that a Produce request may carry for a partition. For a transactional batch, it also
+// parseBatch parses the single batch that a Produce request may carry for a partition. For a transactional batch, it also
 // returns the verification result.
-func (p *produceRequest) batchOf(tp kafka.TopicPartition, records []byte) (record.Batch, producerstate.Proof, error) {
+func (p *produceRequest) parseBatch(tp kafka.TopicPartition, records []byte) (record.Batch, producerstate.Proof, error) {
 	batch, err := record.ReadProduce(records, p.req.Version)
 	if err != nil || !batch.IsTransactional() {
 		return batch, producerstate.Proof{}, err

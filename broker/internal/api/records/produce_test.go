@@ -80,7 +80,7 @@ func TestPipelinedProduceResponsesAreOrdered(t *testing.T) {
 	sending.Wait()
 	follower := w.dial()
 	for offset := int64(0); offset < 2*rounds; {
-		resp := call[*kmsg.FetchResponse](follower, w.follow("shared", offset))
+		resp := call[*kmsg.FetchResponse](follower, w.followerFetch("shared", offset))
 		if offset = resp.Topics[0].Partitions[0].HighWatermark; offset < 0 {
 			t.Fatalf("%+v", resp)
 		}
@@ -93,7 +93,7 @@ func TestPipelinedProduceResponsesAreOrdered(t *testing.T) {
 			rest, offset = after, int64(batch.NextOffset())
 		}
 	}
-	call[*kmsg.FetchResponse](follower, w.follow("shared", 2*rounds))
+	call[*kmsg.FetchResponse](follower, w.followerFetch("shared", 2*rounds))
 	for i := range rounds {
 		for j, want := range []int64{int64(2 * i), int64(2 * i), int64(2*i + 1)} {
 			resp := readResponse[*kmsg.ProduceResponse](c, w.produce(9, -1, "", nil))
@@ -104,8 +104,8 @@ func TestPipelinedProduceResponsesAreOrdered(t *testing.T) {
 	}
 }
 
-// follow returns a follower Fetch request from broker 2.
-func (w *fixture) follow(topic string, offset int64) *kmsg.FetchRequest {
+// followerFetch returns a follower Fetch request from broker 2.
+func (w *fixture) followerFetch(topic string, offset int64) *kmsg.FetchRequest {
 	req := w.fetch(newestFetch, topic, 0)
 	req.ReplicaState.ID, req.ReplicaState.Epoch = 2, 102
 	req.Topics[0].Partitions[0].FetchOffset, req.Topics[0].Partitions[0].LogStartOffset = offset, 0
@@ -120,7 +120,7 @@ func transactionalBatch(id kafka.ProducerID) record.Batch {
 	return b.Build()
 }
 
-func TestProduceErrors(t *testing.T) {
+func TestInvalidProduceRequestsAreRejected(t *testing.T) {
 	w := newFixture(t)
 	w.create("events", []kafka.NodeID{1}, []kafka.NodeID{2})
 	w.create(kafka.ConsumerOffsetsTopic, []kafka.NodeID{1})

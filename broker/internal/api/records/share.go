@@ -27,17 +27,17 @@ func (h *Handlers) ShareAcknowledge(ctx context.Context, rc *request.Context, re
 	shareReq := &share.Request{Epoch: req.ShareSessionEpoch, Renews: req.IsRenewAck}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			shareReq.Named = append(shareReq.Named, shareNamed(t.TopicID, p.Partition, p.AcknowledgementBatches))
+			shareReq.Named = append(shareReq.Named, toRequestPartition(t.TopicID, p.Partition, p.AcknowledgementBatches))
 		}
 	}
-	got, err := h.share(ctx, rc, req.GroupID, req.MemberID, shareReq)
+	got, err := h.serveShareRequest(ctx, rc, req.GroupID, req.MemberID, shareReq)
 	if err != nil {
 		return nil, err
 	}
 	resp := req.ResponseKind().(*kmsg.ShareAcknowledgeResponse)
 	resp.AcquisitionLockTimeoutMillis = int32(got.LockDuration / time.Millisecond)
 	var hints []node
-	for _, outcomes := range byTopic(got.Outcomes) {
+	for _, outcomes := range groupByTopic(got.Outcomes) {
 		t := kmsg.ShareAcknowledgeResponseTopic{TopicID: outcomes[0].TopicID}
 		for i, o := range outcomes {
 			p := kmsg.ShareAcknowledgeResponseTopicPartition{
@@ -58,7 +58,7 @@ type acknowledgementBatch interface {
 	kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch | kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch
 }
 
-func shareNamed[B acknowledgementBatch](topicID kafka.UUID, partition int32, batches []B) share.Named {
+func toRequestPartition[B acknowledgementBatch](topicID kafka.UUID, partition int32, batches []B) share.Named {
 	n := share.Named{Partition: share.Partition{TopicID: topicID, Partition: partition}}
 	for _, batch := range batches {
 		b := kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch(batch)
@@ -69,9 +69,9 @@ func shareNamed[B acknowledgementBatch](topicID kafka.UUID, partition int32, bat
 	return n
 }
 
-// share checks the client's permission on the group and passes the request to the share service, which authorizes each
+// serveShareRequest checks the client's permission on the group and passes the request to the share service, which authorizes each
 // topic through a callback.
-func (h *Handlers) share(ctx context.Context, rc *request.Context, group, member *string, req *share.Request) (*share.Response, error) {
+func (h *Handlers) serveShareRequest(ctx context.Context, rc *request.Context, group, member *string, req *share.Request) (*share.Response, error) {
 	if group != nil {
 		if err := rc.Authorize(kmsg.ACLOperationRead, request.Group(*group)); err != nil {
 			return nil, err
@@ -91,8 +91,8 @@ func (h *Handlers) share(ctx context.Context, rc *request.Context, group, member
 	return h.Shares.Serve(ctx, req)
 }
 
-// byTopic sorts outcomes by topic ID and splits them into one slice per topic.
-func byTopic(all []share.Outcome) (topics [][]share.Outcome) {
+// groupByTopic sorts outcomes by topic ID and splits them into one slice per topic.
+func groupByTopic(all []share.Outcome) (topics [][]share.Outcome) {
 	slices.SortStableFunc(all, func(a, b share.Outcome) int { return bytes.Compare(a.TopicID[:], b.TopicID[:]) })
 	for first, i := 0, 1; i <= len(all); i++ {
 		if i == len(all) || all[i].TopicID != all[first].TopicID {

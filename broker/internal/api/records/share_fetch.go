@@ -23,7 +23,7 @@ func (h *Handlers) ShareFetch(ctx context.Context, rc request.Context, r *networ
 	}
 	r.Release()
 	req, quotas, decoding := decoded.(*kmsg.ShareFetchRequest), rc.Node.Quotas, time.Since(r.ReceivedAt)
-	got, err := h.share(ctx, &rc, req.GroupID, req.MemberID, shareFetchOf(req, min(h.FetchMaxBytes, quotas.FetchMaxBytes(rc.Client()))))
+	got, err := h.serveShareRequest(ctx, &rc, req.GroupID, req.MemberID, shareFetchOf(req, min(h.FetchMaxBytes, quotas.FetchMaxBytes(rc.Client()))))
 	if err != nil {
 		got = &share.Response{Waited: time.Since(r.ReceivedAt) - decoding}
 	}
@@ -62,7 +62,7 @@ func shareFetchOf(req *kmsg.ShareFetchRequest, maxBytes int) *share.Request {
 	shareReq := &share.Request{Epoch: req.ShareSessionEpoch, Renews: req.IsRenewAck, Fetch: f}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			shareReq.Named = append(shareReq.Named, shareNamed(t.TopicID, p.Partition, p.AcknowledgementBatches))
+			shareReq.Named = append(shareReq.Named, toRequestPartition(t.TopicID, p.Partition, p.AcknowledgementBatches))
 		}
 	}
 	return shareReq
@@ -82,7 +82,7 @@ func (h *Handlers) shareFetchResponse(rc *request.Context, wait time.Duration, g
 		return kbin.AppendCompactNullableString(kbin.AppendInt16(b, protocol.Code(err)), protocol.Message(err))
 	}
 	var hints []node
-	topics := byTopic(got.Outcomes)
+	topics := groupByTopic(got.Outcomes)
 	b := appendError(kbin.AppendInt32(make([]byte, 0, usualSize), int32(wait.Milliseconds())), requestErr)
 	b = kbin.AppendCompactArrayLen(kbin.AppendInt32(b, int32(got.LockDuration.Milliseconds())), len(topics))
 	for _, outcomes := range topics {

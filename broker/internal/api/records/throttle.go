@@ -40,7 +40,7 @@ func (p *produceRequest) throttle(busy time.Duration) int32 {
 
 // quotaMaxBytes returns the maximum number of bytes that the client's quota allows in one fetch.
 func (f *fetchRequest) quotaMaxBytes() int {
-	if f.fromReplica() {
+	if f.isFromReplica() {
 		return math.MaxInt32
 	}
 	return f.rc.Node.Quotas.FetchMaxBytes(f.rc.Client())
@@ -57,7 +57,7 @@ const (
 // the response.
 func (f *fetchRequest) throttle() (withheld bool) {
 	quotas := f.rc.Node.Quotas
-	if !quotas.Has(quota.Fetch) && !quotas.Has(quota.Request) || f.fromReplica() && !f.forbidden {
+	if !quotas.Has(quota.Fetch) && !quotas.Has(quota.Request) || f.isFromReplica() && !f.forbidden {
 		return false
 	}
 	records, overhead := 0, bytesPerResponse
@@ -67,11 +67,11 @@ func (f *fetchRequest) throttle() (withheld bool) {
 		}
 	}
 	client := f.rc.Client()
-	if f.wait, withheld = quotas.Fetch(client, records, overhead); withheld {
+	if f.throttleTime, withheld = quotas.Fetch(client, records, overhead); withheld {
 		records = 0
 	}
 	// Differs from Kafka: exceeding request_percentage throttles the client but does not withhold the records, because
 	// the time to read them has already been spent.
-	f.wait = max(f.wait, quotas.Request(client, f.busy, records))
+	f.throttleTime = max(f.throttleTime, quotas.Request(client, f.busy, records))
 	return withheld
 }

@@ -54,7 +54,7 @@ type Authorizer interface {
 func (rc *Context) Authorize(op kmsg.ACLOperation, resources ...Resource) error {
 	for _, resource := range resources {
 		if !rc.isAuthorized(op, resource, Required) {
-			return rc.denied(op, resource.Type)
+			return rc.authorizationError(op, resource.Type)
 		}
 	}
 	return nil
@@ -101,7 +101,7 @@ func (rc *Context) isAuthorized(op kmsg.ACLOperation, resource Resource, purpose
 	return rc.Node.Authorizer == nil || rc.Node.Authorizer.Authorize(rc, op, resource, purpose)
 }
 
-func (rc *Context) denied(op kmsg.ACLOperation, t kmsg.ACLResourceType) error {
+func (rc *Context) authorizationError(op kmsg.ACLOperation, t kmsg.ACLResourceType) error {
 	switch t {
 	case kmsg.ACLResourceTypeTopic:
 		return kerr.TopicAuthorizationFailed

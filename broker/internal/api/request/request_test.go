@@ -23,7 +23,7 @@ func (r *prefixAuthorizer) Authorize(_ *Context, op kmsg.ACLOperation, resource 
 	return op == kmsg.ACLOperationRead && resource.Type == kmsg.ACLResourceTypeTopic && (resource.Any || strings.HasPrefix(resource.Name, "a"))
 }
 
-func TestAuthorize(t *testing.T) {
+func TestAuthorizeRequiresPermissionOnEveryResource(t *testing.T) {
 	rc := &Context{Key: int16(kmsg.ElectLeaders), Node: Node{Authorizer: &prefixAuthorizer{}}}
 	for name, test := range map[string]struct {
 		op        kmsg.ACLOperation
@@ -70,7 +70,7 @@ func TestAuthorizerReceivesPurposeOfCheck(t *testing.T) {
 }
 
 // An internal error is logged, and the client receives only an error code.
-func TestFailuresAreLogged(t *testing.T) {
+func TestInternalHandlerErrorsAreLogged(t *testing.T) {
 	for name, test := range map[string]struct {
 		err  error
 		code int16

@@ -42,7 +42,7 @@ type failure struct {
 	err error
 }
 
-// failureBackoff is how long RequestAs waits after a failure before it tries to create the topic again.
+// failureBackoff is how long EnqueueWithSettings waits after a failure before it tries to create the topic again.
 const failureBackoff = 10 * time.Second
 
 // creation is a set of topics to create on behalf of one caller.
@@ -58,7 +58,7 @@ func (w creation) names() (names []string) {
 	return names
 }
 
-// NewCreator returns a Creator. Topics that are queued by Request are created only while Run is running.
+// NewCreator returns a Creator. Topics that are queued by Enqueue are created only while Run is running.
 func NewCreator(controller channel.Controller, static *config.Static, logger *slog.Logger) *Creator {
 	return &Creator{
 		controller: controller, config: static, logger: logger,
@@ -108,9 +108,9 @@ func (c *Creator) create(ctx context.Context, w creation) error {
 	return first
 }
 
-// Request queues topics for background creation on behalf of caller, and skips those that are already queued. It never
+// Enqueue queues topics for background creation on behalf of caller, and skips those that are already queued. It never
 // blocks. Topics beyond the maxCreating limit are dropped, because clients that need them will retry.
-func (c *Creator) Request(caller channel.Caller, names ...string) {
+func (c *Creator) Enqueue(caller channel.Caller, names ...string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w := creation{caller: caller}
@@ -122,8 +122,9 @@ func (c *Creator) Request(caller channel.Caller, names ...string) {
 	c.queueLocked(w)
 }
 
-// RequestAs is like Request, but the caller specifies the settings of the topics. If the last attempt to create one of
-// them failed, RequestAs returns that error, and does not retry that topic until failureBackoff has passed.
+// EnqueueWithSettings is like Enqueue, but the caller specifies the settings of the topics. If the last attempt to
+// create one of them failed, EnqueueWithSettings returns that error, and does not retry that topic until failureBackoff
+// has passed.
 func (c *Creator) RequestAs(caller channel.Caller, topics []kmsg.CreateTopicsRequestTopic) (err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

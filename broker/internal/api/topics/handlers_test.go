@@ -135,7 +135,7 @@ func normalize(v any) any {
 	}
 }
 
-func TestMetadataOfUnhealthyPartitions(t *testing.T) {
+func TestMetadataReportsOfflineReplicasAndMissingLeaders(t *testing.T) {
 	id := kafka.UUID{9}
 	partition := func(p int32, leader kafka.NodeID, isr ...kafka.NodeID) metadata.Record {
 		return &metadata.PartitionRecord{PartitionID: p, TopicID: id, Replicas: []kafka.NodeID{1, 2, 3, 4}, ISR: isr, Leader: leader, LeaderEpoch: 7}
@@ -313,7 +313,7 @@ func TestMissingTopicsAreCreated(t *testing.T) {
 	}
 }
 
-func TestCreateReturnsFirstError(t *testing.T) {
+func TestTopicCreatorReturnsFirstError(t *testing.T) {
 	f := &fakeController{respond: func(req *kmsg.CreateTopicsRequest) (*kmsg.CreateTopicsResponse, error) {
 		resp := kmsg.NewPtrCreateTopicsResponse()
 		for i, code := range []int16{0, kerr.TopicAlreadyExists.Code, kerr.InvalidReplicationFactor.Code} {
@@ -334,10 +334,10 @@ func TestTopicsAreCreatedInTheBackgroundOnce(t *testing.T) {
 		f := &fakeController{}
 		c := creator(t, f)
 		for range 3 {
-			c.Request(channel.Caller{}, "x")
+			c.Enqueue(channel.Caller{}, "x")
 		}
 		for i := range maxCreating {
-			c.Request(channel.Caller{}, fmt.Sprint(i), fmt.Sprint("more", i))
+			c.Enqueue(channel.Caller{}, fmt.Sprint(i), fmt.Sprint("more", i))
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() { _ = c.Run(ctx) }()
@@ -345,7 +345,7 @@ func TestTopicsAreCreatedInTheBackgroundOnce(t *testing.T) {
 		if len(f.created) != maxCreating || f.created[0] != "x/-1/-1/0" {
 			t.Errorf("created %d, first %v", len(f.created), f.created[:1])
 		}
-		c.Request(channel.Caller{}, "x")
+		c.Enqueue(channel.Caller{}, "x")
 		synctest.Wait()
 		if len(f.created) != maxCreating+1 {
 			t.Error("a topic cannot be requested again")

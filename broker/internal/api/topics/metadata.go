@@ -21,7 +21,7 @@ import (
 // milliseconds for the new leader. Clients refresh their metadata at exactly that moment, and some retry only after
 // several seconds.
 func (h *Handlers) Metadata(ctx context.Context, rc *request.Context, req *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
-	if !validTopics(req) {
+	if !hasValidTopics(req) {
 		return nil, kerr.InvalidRequest
 	}
 	if h.AwaitLeaders != nil {
@@ -44,7 +44,7 @@ func (h *Handlers) Metadata(ctx context.Context, rc *request.Context, req *kmsg.
 // leadsRequested reports whether the broker leads a partition of a requested topic.
 func leadsRequested(image *metadata.Image, broker kafka.NodeID, req *kmsg.MetadataRequest) bool {
 	topics := image.Topics()
-	if !wantsAll(req) {
+	if !requestsAllTopics(req) {
 		requested := map[*metadata.Topic]bool{} // A request may repeat a large topic many times.
 		for _, t := range req.Topics {
 			topic := image.TopicByID(t.TopicID)
@@ -67,29 +67,29 @@ func leadsRequested(image *metadata.Image, broker kafka.NodeID, req *kmsg.Metada
 	return false
 }
 
-// validTopics reports whether every requested topic is identified by name, or the request uses topic IDs and has
+// hasValidTopics reports whether every requested topic is identified by name, or the request uses topic IDs and has
 // version 12 or later.
-func validTopics(req *kmsg.MetadataRequest) bool {
-	ids := byID(req)
+func hasValidTopics(req *kmsg.MetadataRequest) bool {
+	ids := usesTopicIDs(req)
 	if ids {
 		return req.Version >= 12
 	}
 	return !slices.ContainsFunc(req.Topics, func(t kmsg.MetadataRequestTopic) bool { return t.Topic == nil })
 }
 
-func wantsAll(req *kmsg.MetadataRequest) bool {
+func requestsAllTopics(req *kmsg.MetadataRequest) bool {
 	return req.Topics == nil || req.Version == 0 && len(req.Topics) == 0
 }
 
-// byID reports whether the request identifies topics by ID, in which case topic names are ignored.
-func byID(req *kmsg.MetadataRequest) bool {
+// usesTopicIDs reports whether the request identifies topics by ID, in which case topic names are ignored.
+func usesTopicIDs(req *kmsg.MetadataRequest) bool {
 	return slices.ContainsFunc(req.Topics, func(t kmsg.MetadataRequestTopic) bool { return !kafka.UUID(t.TopicID).IsZero() })
 }
 
 // createMissing queues the missing topics of the request for creation. It returns the missing topics that the client
 // may not create.
 func (h *Handlers) createMissing(rc *request.Context, req *kmsg.MetadataRequest, image *metadata.Image) (forbidden []string) {
-	if h.Creator == nil || wantsAll(req) || byID(req) || req.Version >= 4 && !req.AllowAutoTopicCreation {
+	if h.Creator == nil || requestsAllTopics(req) || usesTopicIDs(req) || req.Version >= 4 && !req.AllowAutoTopicCreation {
 		return nil
 	}
 	var missing []string
@@ -105,7 +105,7 @@ func (h *Handlers) createMissing(rc *request.Context, req *kmsg.MetadataRequest,
 			return rc.Authorize(kmsg.ACLOperationCreate, request.Topic(*name)) == nil
 		})
 	}
-	h.Creator.Request(rc.Caller(), slices.DeleteFunc(missing, func(name string) bool { return kafka.ValidateTopicName(name) != nil })...)
+	h.Creator.Enqueue(rc.Caller(), slices.DeleteFunc(missing, func(name string) bool { return kafka.ValidateTopicName(name) != nil })...)
 	return forbidden
 }
 
@@ -121,7 +121,7 @@ type describer struct {
 
 func (d *describer) topics(req *kmsg.MetadataRequest) []kmsg.MetadataResponseTopic {
 	described := []kmsg.MetadataResponseTopic{}
-	if wantsAll(req) {
+	if requestsAllTopics(req) {
 		for topic := range d.image.Topics() {
 			if d.rc.Allows(kmsg.ACLOperationDescribe, request.Topic(topic.Name)) {
 				described = append(described, d.topic(topic))
@@ -129,7 +129,7 @@ func (d *describer) topics(req *kmsg.MetadataRequest) []kmsg.MetadataResponseTop
 		}
 		return described
 	}
-	ids := byID(req)
+	ids := usesTopicIDs(req)
 	seen := map[topicKey]bool{}
 	for _, t := range req.Topics {
 		key := topicKey{id: t.TopicID}
@@ -204,7 +204,7 @@ func (d *describer) partition(id int32, partition *metadata.Partition) kmsg.Meta
 	p.OfflineReplicas = offlineReplicas(d.image, d.rc.Listener, partition)
 	if d.version == 0 {
 		// Version 0 clients cannot handle replicas that are missing from the broker list.
-		p.Replicas, p.ISR = d.reachable(partition.Replicas), d.reachable(partition.ISR)
+		p.Replicas, p.ISR = d.reachableReplicas(partition.Replicas), d.reachableReplicas(partition.ISR)
 	}
 	leader := d.image.Broker(partition.Leader)
 	switch {
@@ -221,7 +221,7 @@ func (d *describer) partition(id int32, partition *metadata.Partition) kmsg.Meta
 	return p
 }
 
-func (d *describer) reachable(replicas []kafka.NodeID) []int32 {
+func (d *describer) reachableReplicas(replicas []kafka.NodeID) []int32 {
 	ids := []int32{}
 	for _, id := range replicas {
 		if b := d.image.Broker(id); b != nil && !b.Fenced && hasListener(b, d.rc.Listener) {

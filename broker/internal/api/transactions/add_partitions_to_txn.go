@@ -32,7 +32,7 @@ func (h *Handlers) AddPartitionsToTxn(ctx context.Context, rc *request.Context, 
 		}
 	}
 	partitions = txnstate.Sorted(partitions)
-	failures := h.check(partitions, denied)
+	failures := h.checkPartitions(partitions, denied)
 	if failures == nil {
 		if err := h.Transactions.AddPartitions(ctx, rc.Transaction(req.TransactionalID, req.ProducerID, req.ProducerEpoch), partitions); err != nil {
 			return nil, rc.TransactionError(err)
@@ -71,7 +71,7 @@ func (h *Handlers) addForBroker(ctx context.Context, rc *request.Context, req *k
 			a.Partitions = txnstate.AppendTopic(a.Partitions, topic.Topic, topic.Partitions)
 		}
 		a.Partitions = txnstate.Sorted(a.Partitions)
-		if failures := h.check(a.Partitions, nil); failures != nil {
+		if failures := h.checkPartitions(a.Partitions, nil); failures != nil {
 			addResult(a, failures)
 		} else {
 			additions = append(additions, a)
@@ -83,9 +83,9 @@ func (h *Handlers) addForBroker(ctx context.Context, rc *request.Context, req *k
 	return resp, nil
 }
 
-// check returns nil if all partitions may be added to the transaction. Otherwise it returns an error for every
+// checkPartitions returns nil if all partitions may be added to the transaction. Otherwise it returns an error for every
 // partition.
-func (h *Handlers) check(partitions []kafka.TopicPartition, denied map[string]bool) txn.Failures {
+func (h *Handlers) checkPartitions(partitions []kafka.TopicPartition, denied map[string]bool) txn.Failures {
 	image, rejected := h.Image(), txn.Failures{}
 	for _, tp := range partitions {
 		switch {

@@ -9,7 +9,7 @@ import (
 // use. It is safe for concurrent use, and must not be copied.
 type Durations struct {
 	counts [len(durationBounds) + 1]atomic.Uint64
-	sum    atomic.Int64 // sum is in nanoseconds.
+	sum    atomic.Int64 // sum is the total of the observed durations in nanoseconds.
 }
 
 // durationBounds are inclusive upper bounds, in nanoseconds.

@@ -42,8 +42,8 @@ type Handler struct {
 
 // state is shared by all handlers that derive from one call of New.
 type state struct {
-	on  atomic.Bool
-	now func() time.Time
+	enabled atomic.Bool
+	now     func() time.Time
 
 	mu       sync.Mutex // mu guards the fields below. It is a leaf lock.
 	buckets  map[key]*bucket
@@ -78,7 +78,7 @@ func New(next slog.Handler) *Handler {
 }
 
 // Start enables rate limiting.
-func (h *Handler) Start() { h.state.on.Store(true) }
+func (h *Handler) Start() { h.state.enabled.Store(true) }
 
 // Enabled reports whether the wrapped handler is enabled for the level.
 func (h *Handler) Enabled(ctx context.Context, level slog.Level) bool {
@@ -97,7 +97,7 @@ func (h *Handler) WithGroup(name string) slog.Handler {
 
 // Handle forwards the record to the wrapped handler, or counts it as omitted.
 func (h *Handler) Handle(ctx context.Context, r slog.Record) error {
-	if r.Level < slog.LevelInfo || !h.state.on.Load() {
+	if r.Level < slog.LevelInfo || !h.state.enabled.Load() {
 		return h.next.Handle(ctx, r)
 	}
 	pass, omitted, ended := h.state.admit(key{r.Message, sourceOf(r)})
@@ -183,7 +183,7 @@ func (s *state) bucketFor(which key, now time.Time) *bucket {
 		maps.DeleteFunc(s.buckets, func(k key, _ *bucket) bool { return k.source != "" })
 	}
 	if len(s.buckets) >= maxBuckets {
-		clear(s.buckets) // This cannot happen if all messages are constants.
+		clear(s.buckets) // Even the per-message buckets fill the map, which cannot happen if all log messages are constants.
 	}
 	k = &bucket{tokens: which.limit().burst, filled: now}
 	s.buckets[which] = k

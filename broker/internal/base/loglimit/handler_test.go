@@ -51,7 +51,7 @@ func TestRepeatedMessageIsRateLimited(t *testing.T) {
 	f := newFixture()
 	f.Start()
 	other := f.With("part", "x").WithGroup("g")
-	for i := range 10000 { // The loop covers ten seconds.
+	for i := range 10000 { // The loop simulates ten seconds of logging.
 		f.now = f.now.Add(time.Millisecond)
 		f.Warn("closing connection", "connection", i)
 		if i%2000 == 0 {
@@ -113,7 +113,7 @@ func TestOmittedCountIsReportedAfterFloodEnds(t *testing.T) {
 func TestEachSourceHasItsOwnLimit(t *testing.T) {
 	f := newFixture()
 	f.Start()
-	for range 4 * 60 { // The loop covers four minutes.
+	for range 4 * 60 { // The loop simulates four minutes of logging.
 		f.Warn("garbage", "address", Source("10.0.0.1"))
 		f.now = f.now.Add(time.Second)
 	}
@@ -147,7 +147,7 @@ func TestMessageLimitAppliesAcrossSources(t *testing.T) {
 	}
 }
 
-func TestMemoryIsBounded(t *testing.T) {
+func TestNumberOfTokenBucketsIsBounded(t *testing.T) {
 	f := newFixture()
 	f.Start()
 	for i := range 10 * maxBuckets {

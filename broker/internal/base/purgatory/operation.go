@@ -6,7 +6,7 @@ import (
 )
 
 // Operation is a delayed operation. The caller sets the exported fields, passes the operation to Watch, and must not
-// modify it until Freed is called.
+// modify it until the Freed callback is called.
 type Operation struct {
 	// TryComplete checks the operation's condition. If the condition holds, it completes the operation and returns
 	// true. It is never called concurrently, and never after it has returned true or after OnExpire. It runs on the
@@ -45,7 +45,7 @@ const (
 	running  uint32 = 1 << iota // A goroutine is in TryComplete.
 	retry                       // Check was called during TryComplete, which must therefore run again.
 	expiring                    // The deadline passed during TryComplete.
-	listed                      // Watch has added the operation to all lists.
+	listed                      // Watch has added the operation to the watch lists of all its keys.
 	done
 )
 
@@ -78,7 +78,7 @@ func (op *Operation) run() bool {
 		}
 		switch op.stopRunning() {
 		case expiring:
-			op.expired()
+			op.finishExpired()
 			op.finish()
 			return false
 		case 0:
@@ -118,14 +118,14 @@ func (op *Operation) expire() {
 				return
 			}
 		case op.state.CompareAndSwap(state, state|running):
-			op.expired()
+			op.finishExpired()
 			op.finish()
 			return
 		}
 	}
 }
 
-func (op *Operation) expired() {
+func (op *Operation) finishExpired() {
 	if op.OnExpire != nil {
 		op.OnExpire()
 	}

@@ -56,8 +56,8 @@ func (p *Purgatory[K]) Watch(op *Operation, keys ...K) bool {
 		p.timers.remove(op) // Clear the flag of an earlier ForceComplete call.
 		return true
 	}
-	op.pins.Add(1) // This pin belongs to the lists.
-	p.enlist(op, keys)
+	op.pins.Add(1) // The watch lists together hold one reference to the operation.
+	p.addToWatchLists(op, keys)
 	if !op.Deadline.IsZero() && !p.timers.add(op) {
 		op.expire()
 	}
@@ -70,12 +70,12 @@ func (p *Purgatory[K]) Watch(op *Operation, keys ...K) bool {
 // operation, but not later, because the operation may have been reused by then.
 func (p *Purgatory[K]) ForceComplete(op *Operation) { p.timers.expireSoon(op) }
 
-// enlist puts the operation on the list of each key.
-func (p *Purgatory[K]) enlist(op *Operation, keys []K) {
+// addToWatchLists puts the operation on the list of each key.
+func (p *Purgatory[K]) addToWatchLists(op *Operation, keys []K) {
 	p.size.Add(1)
-	w, ok := op.lists.(*watching[K])
+	w, ok := op.lists.(*watchEntries[K])
 	if !ok || w.purgatory != p {
-		w = &watching[K]{purgatory: p}
+		w = &watchEntries[K]{purgatory: p}
 		op.lists = w
 	}
 	w.nodes = slices.Grow(w.nodes[:0], len(keys))[:len(keys)]
@@ -173,13 +173,13 @@ func (s *shard[K]) pin(key K, ops []*Operation) []*Operation {
 	return ops
 }
 
-// watching holds an operation's list nodes, so that the operation can be removed from its lists.
-type watching[K comparable] struct {
+// watchEntries holds an operation's list nodes, so that the operation can be removed from its lists.
+type watchEntries[K comparable] struct {
 	purgatory *Purgatory[K]
 	nodes     []node[K]
 }
 
-func (w *watching[K]) leave(op *Operation) {
+func (w *watchEntries[K]) leave(op *Operation) {
 	for i := range w.nodes {
 		w.nodes[i].shard.remove(&w.nodes[i])
 	}

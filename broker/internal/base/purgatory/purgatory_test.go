@@ -70,7 +70,7 @@ func TestWatchCompletesAtOnceWhenReady(t *testing.T) {
 	expectEmpty(t, p)
 }
 
-func TestCheckCompletesOnAnyKeyOnce(t *testing.T) {
+func TestCheckOfAnyWatchedKeyCompletesOperationOnce(t *testing.T) {
 	p := New[string]("Produce")
 	op := newCountingOp(time.Now().Add(time.Hour))
 	if p.Watch(&op.Operation, "a", "b", "a") {

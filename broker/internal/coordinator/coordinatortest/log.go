@@ -19,8 +19,8 @@ type Log struct {
 	mu         sync.Mutex
 	partitions map[kafka.TopicPartition]*partition
 
-	// manual stops appends from advancing the high watermark.
-	manual bool
+	// holdCommits stops appends from advancing the high watermark.
+	holdCommits bool
 	// checkErr, appendErrs and readErrs are the errors to inject into CheckAppend, Append and Read.
 	checkErr     error
 	appendErrs   []error
@@ -97,8 +97,8 @@ func (l *Log) Append(tp kafka.TopicPartition, epoch kafka.LeaderEpoch, b record.
 	p.end = b.NextOffset()
 	end := p.end
 	call := func() {}
-	if !l.manual {
-		call = p.raise(p.end)
+	if !l.holdCommits {
+		call = p.advanceHighWatermark(p.end)
 	}
 	l.mu.Unlock()
 	call()
@@ -110,8 +110,8 @@ func (l *Log) AppendAs(tp kafka.TopicPartition, epoch kafka.LeaderEpoch, b recor
 	return l.Append(tp, epoch, b)
 }
 
-// raise advances the high watermark and returns a function that notifies the listeners.
-func (p *partition) raise(highWatermark kafka.Offset) (call func()) {
+// advanceHighWatermark advances the high watermark and returns a function that notifies the listeners.
+func (p *partition) advanceHighWatermark(highWatermark kafka.Offset) (call func()) {
 	p.highWatermark = max(p.highWatermark, highWatermark)
 	var fns []func(kafka.Offset)
 	for _, fn := range p.listeners {
@@ -199,14 +199,14 @@ func (l *Log) SetMaxBatchSize(n int) {
 func (l *Log) HoldCommits() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.manual = true
+	l.holdCommits = true
 }
 
 // Commit advances the partition's high watermark to the log end offset.
 func (l *Log) Commit(tp kafka.TopicPartition) {
 	l.mu.Lock()
 	p := l.partition(tp)
-	call := p.raise(p.end)
+	call := p.advanceHighWatermark(p.end)
 	l.mu.Unlock()
 	call()
 }

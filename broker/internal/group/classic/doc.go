@@ -4,7 +4,7 @@
 //
 // A Group is a deterministic state machine that does not read the clock, block or perform I/O. The caller passes in the
 // current time. Timers are set in coordinator.Timers and delivered through Expire. A request that must wait supplies a
-// callback, which is called exactly once, at the latest by Kill. A transition that must be durable returns a Store,
+// callback, which is called exactly once, at the latest by MarkDead. A transition that must be durable returns a Store,
 // which holds the record to write and a completion callback.
 //
 // Invariants:

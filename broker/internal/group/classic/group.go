@@ -34,7 +34,7 @@ type Env struct {
 	Logger       *slog.Logger
 }
 
-// The timers of a group.
+// These are the kinds of timers that a classic group sets.
 const (
 	// HeartbeatTimer fires when a member's session times out.
 	HeartbeatTimer coordinator.TimerKind = iota
@@ -59,12 +59,12 @@ type Group struct {
 	state, previousState State
 	// stateTime is when the state was entered. It is zero if the group was loaded from an old record version.
 	stateTime time.Time
-	// generation counts the rebalances.
+	// generation is the generation ID, which every rebalance increments.
 	generation int32
 	// downgradedIn is the generation in which the group was converted from a consumer group, or 0.
 	downgradedIn int32
-	// protocolType is empty before the first member and for simple groups, which
-	// only store offsets. protocol is set from CompletingRebalance on.
+	// protocolType is empty before the first member joins, and for simple groups, which only store offsets. protocol is
+	// set once the join phase has ended.
 	protocolType, protocol string
 	// leader is the leader's member ID, or empty if the group has no members.
 	leader string
@@ -72,7 +72,7 @@ type Group struct {
 	members map[string]*member
 	// order lists the members in the order in which they joined.
 	order []*member
-	// static maps instance id to member id.
+	// static maps the instance IDs of static members to their member IDs.
 	static map[string]string
 	// pendingJoin holds the IDs that were returned with MEMBER_ID_REQUIRED and have not rejoined yet.
 	pendingJoin map[string]struct{}
@@ -80,7 +80,7 @@ type Group struct {
 	awaitingJoin int
 	// supported counts the members that support each protocol.
 	supported map[string]int
-	// pendingSync are the members of this generation that have not synced.
+	// pendingSync holds the members of this generation that have not sent SyncGroup yet.
 	pendingSync map[string]struct{}
 	// subscribed is the set of topics that the members subscribe to, or nil if it is unknown.
 	subscribed map[string]struct{}
@@ -178,7 +178,7 @@ func (g *Group) shutDown(err *kerr.Error) {
 }
 
 func (g *Group) transitionTo(now time.Time, s State) {
-	invariant.Assert(s.follows(g.state), "group %q goes from %v to %v", g.id, g.state, s)
+	invariant.Assert(s.canFollow(g.state), "group %q goes from %v to %v", g.id, g.state, s)
 	g.previousState, g.state = g.state, s
 	g.stateTime = now
 }
@@ -272,7 +272,7 @@ func (g *Group) replaceStatic(instanceID, newID string) *member {
 }
 
 // countProtocols adds by to the counter of each protocol that m supports. A joining member must have a protocol in
-// common with all other members, which supports checks.
+// common with all other members. The caller checks that with supportsProtocols.
 func (g *Group) countProtocols(m *member, by int) {
 	for _, p := range m.protocols {
 		if g.supported[p.Name] += by; g.supported[p.Name] == 0 {
@@ -307,8 +307,8 @@ func (g *Group) rebalanceTimeout() time.Duration {
 	return longest
 }
 
-// supports reports whether a member with these protocols can be in the group.
-func (g *Group) supports(protocolType string, protocols []Protocol) bool {
+// supportsProtocols reports whether a member with these protocols can be in the group.
+func (g *Group) supportsProtocols(protocolType string, protocols []Protocol) bool {
 	if g.state == Empty {
 		return protocolType != "" && len(protocols) > 0
 	}

@@ -21,13 +21,13 @@ type Client struct {
 func (g *Group) Join(now time.Time, c Client, req *kmsg.JoinGroupRequest, reply JoinReply) *Store {
 	protocols := ProtocolsOf(req)
 	switch {
-	case !g.accepts(req.MemberID):
+	case !g.hasRoomFor(req.MemberID):
 		g.remove(req.MemberID)
 		reply(joinError("", kerr.GroupMaxSizeReached))
 		return g.maybeCompleteJoin(now) // The removed member may be the last one that the join phase was waiting for.
 	case g.state == Dead:
 		reply(joinError(req.MemberID, kerr.CoordinatorNotAvailable))
-	case !g.supports(req.ProtocolType, protocols):
+	case !g.supportsProtocols(req.ProtocolType, protocols):
 		reply(joinError(req.MemberID, kerr.InconsistentGroupProtocol))
 	case req.MemberID == "":
 		return g.joinNew(now, c, req, protocols, reply)
@@ -44,9 +44,9 @@ func (g *Group) StoreNew() *Store {
 	return &Store{Value: value}
 }
 
-// accepts reports whether the group has room for the member. During the join phase it counts only members that have
+// hasRoomFor reports whether the group has room for the member. During the join phase it counts only members that have
 // rejoined, so if group.max.size was lowered, the last members to rejoin are rejected.
-func (g *Group) accepts(memberID string) bool {
+func (g *Group) hasRoomFor(memberID string) bool {
 	m := g.members[memberID]
 	switch g.state {
 	case PreparingRebalance:

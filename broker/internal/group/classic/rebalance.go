@@ -26,7 +26,7 @@ func (g *Group) Expire(now time.Time, t coordinator.TimerKey) *Store {
 // rebalance starts a rebalance. If the group is already in the join phase, it ends that phase once all members have
 // joined. reason and args are logged.
 func (g *Group) rebalance(now time.Time, reason string, args ...any) *Store {
-	if PreparingRebalance.follows(g.state) {
+	if PreparingRebalance.canFollow(g.state) {
 		return g.prepareRebalance(now, reason, args...)
 	}
 	return g.maybeCompleteJoin(now)
@@ -93,8 +93,7 @@ func (g *Group) expireJoin(now time.Time) *Store {
 	return g.completeJoinPhase(now)
 }
 
-// completeJoinPhase begins the next generation with the members that have
-// joined, and the static ones.
+// completeJoinPhase begins the next generation with the members that have rejoined and with all static members.
 func (g *Group) completeJoinPhase(now time.Time) *Store {
 	g.initialDelayDeadline = time.Time{}
 	g.cancelTimer(JoinTimer)
@@ -232,7 +231,7 @@ func (g *Group) syncResponse(m *member) *kmsg.SyncGroupResponse {
 // RebalanceIfOverCapacity begins a rebalance of a group that was loaded with
 // more members than group.max.size, which may have been lowered.
 func (g *Group) RebalanceIfOverCapacity(now time.Time) *Store {
-	if len(g.order) <= g.env.MaxSize || !PreparingRebalance.follows(g.state) {
+	if len(g.order) <= g.env.MaxSize || !PreparingRebalance.canFollow(g.state) {
 		return nil
 	}
 	return g.prepareRebalance(now, "the loaded group is over capacity", "members", len(g.order), "max", g.env.MaxSize)

@@ -12,8 +12,8 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator"
 )
 
-// valueVersion is the version of GroupMetadataValue that is written: brokers
-// before 3.x cannot read the flexible version 4.
+// valueVersion is the version of GroupMetadataValue that Moldau writes. It is 3 because brokers before 3.x cannot read
+// the flexible version 4.
 const valueVersion = 3
 
 func newValue() *kmsg.GroupMetadataValue {

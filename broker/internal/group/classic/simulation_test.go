@@ -75,14 +75,14 @@ var requests = rapid.Custom(func(t *rapid.T) request {
 	return r
 })
 
-// TestClassicGroupSimulation checks these properties for arbitrary requests:
+// TestClassicGroupKeepsInvariantsUnderRandomRequests checks these properties for arbitrary requests:
 //
 //   - Every request receives exactly one response.
 //   - The generation never decreases.
 //   - Members receive only the assignment that was stored for their generation.
 //   - Timers do not keep the coordinator busy.
 //   - Once faults stop, a group with members becomes stable.
-func TestClassicGroupSimulation(t *testing.T) {
+func TestClassicGroupKeepsInvariantsUnderRandomRequests(t *testing.T) {
 	for range testtier.Pick(5, 30) { // Each round runs 100 cases, so the full tier is likely to find a one-in-a-thousand failure.
 		proptest.Check(t, simulate)
 	}
@@ -137,7 +137,7 @@ func simulate(t *rapid.T) {
 		"failover": func(*rapid.T) { s.failover() },
 		"":         func(*rapid.T) { s.check() },
 	})
-	s.settle()
+	s.stopFaults()
 }
 
 func (s *simulation) pick(t *rapid.T) *simMember {
@@ -164,7 +164,7 @@ func (s *simulation) failover() {
 	s.group = classic.FromRecord("g", s.last, s.env)
 	s.highest = s.group.Generation()
 	s.group.StartSessions(s.now)
-	s.keep(s.group.RebalanceIfOverCapacity(s.now))
+	s.queueWrite(s.group.RebalanceIfOverCapacity(s.now))
 }
 
 // once returns a function that must be called exactly once, when the request receives its response.
@@ -199,7 +199,7 @@ func (s *simulation) join(m *simMember) {
 	}
 	m.waiting = true
 	incarnation, done := m.incarnation, s.once("a join of "+m.name)
-	s.keep(s.group.Join(s.now, classic.Client{ID: m.name}, req, func(resp *kmsg.JoinGroupResponse) {
+	s.queueWrite(s.group.Join(s.now, classic.Client{ID: m.name}, req, func(resp *kmsg.JoinGroupResponse) {
 		done()
 		if m.incarnation != incarnation {
 			return
@@ -235,7 +235,7 @@ func (s *simulation) sync(m *simMember) {
 	}
 	m.waiting = true
 	incarnation, done := m.incarnation, s.once("a sync of "+m.name)
-	s.keep(s.group.Sync(s.now, req, func(resp *kmsg.SyncGroupResponse) {
+	s.queueWrite(s.group.Sync(s.now, req, func(resp *kmsg.SyncGroupResponse) {
 		done()
 		if m.incarnation != incarnation {
 			return
@@ -252,7 +252,7 @@ func (s *simulation) sync(m *simMember) {
 		if !ok {
 			s.t.Fatalf("the assignment of generation %d was sent before it was stored", req.Generation)
 		}
-		// A static member may have been given a new id in a stored generation.
+		// A static member may have been given a new member ID in a stored generation.
 		if want, ok := stored[m.id]; ok && want != m.assignment {
 			s.t.Fatalf("%s got %q, stored was %q", m.id, m.assignment, want)
 		}
@@ -278,10 +278,10 @@ func (s *simulation) leave(m *simMember) {
 	l.MemberID, l.InstanceID = m.id, m.instance
 	_, store := s.group.Leave(s.now, []kmsg.LeaveGroupRequestMember{l})
 	m.id = ""
-	s.keep(store)
+	s.queueWrite(store)
 }
 
-func (s *simulation) keep(store *classic.Store) {
+func (s *simulation) queueWrite(store *classic.Store) {
 	if store != nil {
 		s.stores = append(s.stores, store)
 	}
@@ -325,7 +325,7 @@ func (s *simulation) advanceClock(by time.Duration) {
 			s.now = at
 		}
 		key, _ := s.env.Timers.Pop(s.now)
-		s.keep(s.group.Expire(s.now, key))
+		s.queueWrite(s.group.Expire(s.now, key))
 		s.check()
 	}
 	s.now = end
@@ -352,9 +352,9 @@ func (s *simulation) runWellBehaved(seconds int, writesSucceed bool) {
 	}
 }
 
-// settle stops the faults and restarts all members as well-behaved clients. The group must become stable with all
+// stopFaults stops the faults and restarts all members as well-behaved clients. The group must become stable with all
 // members, and every request must receive a response.
-func (s *simulation) settle() {
+func (s *simulation) stopFaults() {
 	s.env.MaxSize = 100 // Leave room for members that crashed without leaving.
 	for _, m := range s.members {
 		m.restart()

@@ -9,13 +9,13 @@ package classic
 // Any state can transition to Dead.
 type State int8
 
-// The states of a group.
+// These are the states of a classic group.
 const (
 	// An Empty group has no members but may have offsets.
 	Empty State = iota
-	// PreparingRebalance waits for the members to join.
+	// In PreparingRebalance, the group waits for its members to join.
 	PreparingRebalance
-	// CompletingRebalance waits for the leader's assignment.
+	// In CompletingRebalance, the group waits for the leader's assignment.
 	CompletingRebalance
 	// A Stable group has a stored assignment.
 	Stable
@@ -23,7 +23,7 @@ const (
 	Dead
 )
 
-// String returns the name as clients see it.
+// String returns the name of the state as it is reported to clients.
 func (s State) String() string {
 	switch s {
 	case Empty:
@@ -39,8 +39,8 @@ func (s State) String() string {
 	}
 }
 
-// follows reports whether a group may transition from the given state to s.
-func (s State) follows(from State) bool {
+// canFollow reports whether a group may transition from the given state to s.
+func (s State) canFollow(from State) bool {
 	switch s {
 	case Empty, CompletingRebalance:
 		return from == PreparingRebalance

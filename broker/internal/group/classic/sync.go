@@ -46,10 +46,10 @@ func (g *Group) validateSync(req *kmsg.SyncGroupRequest) *kerr.Error {
 	if req.Generation != g.generation {
 		return kerr.IllegalGeneration
 	}
-	if inconsistent(req.ProtocolType, g.protocolType) {
+	if isInconsistent(req.ProtocolType, g.protocolType) {
 		return kerr.InconsistentGroupProtocol
 	}
-	if !inconsistent(req.Protocol, g.protocol) {
+	if !isInconsistent(req.Protocol, g.protocol) {
 		return nil
 	}
 	// Differs from Kafka: if a member joined a consumer group that was then downgraded to a classic group with a
@@ -61,8 +61,8 @@ func (g *Group) validateSync(req *kmsg.SyncGroupRequest) *kerr.Error {
 	return kerr.InconsistentGroupProtocol
 }
 
-// inconsistent reports whether both values are set and differ.
-func inconsistent(theirs *string, ours string) bool {
+// isInconsistent reports whether both values are set and differ.
+func isInconsistent(theirs *string, ours string) bool {
 	return theirs != nil && ours != "" && *theirs != ours
 }
 

@@ -16,12 +16,12 @@ type Partition struct {
 	Index   int32
 }
 
-// Compare orders by topic id, then by index.
+// Compare orders partitions by topic ID and then by partition index.
 func (p Partition) Compare(q Partition) int {
 	return cmp.Or(bytes.Compare(p.TopicID[:], q.TopicID[:]), cmp.Compare(p.Index, q.Index))
 }
 
-// Assignment is a set of partitions, in the order of Partition.Compare.
+// Assignment is a set of partitions, sorted by Partition.Compare.
 type Assignment []Partition
 
 // NewAssignment sorts and deduplicates the partitions in place, and returns them as an Assignment.

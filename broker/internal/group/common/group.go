@@ -45,10 +45,11 @@ type Group interface {
 	Loaded(now time.Time)
 	// Expire handles an expired timer, which an earlier group with the same ID may have set.
 	Expire(now time.Time, key coordinator.TimerKey)
-	// ValidateCommit checks an OffsetCommit or TxnOffsetCommit request. It is called only if Kind.Offsets is set.
+	// ValidateCommit checks an OffsetCommit or TxnOffsetCommit request. It is called only if Kind.CommitsOffsets is
+	// set.
 	ValidateCommit(c Commit) error
-	// ValidateFetch checks an OffsetFetch request. It is called only if Kind.Offsets is set and the request has a
-	// member ID or epoch.
+	// ValidateFetch checks an OffsetFetch request. It is called only if Kind.CommitsOffsets is set and the request has
+	// a member ID or epoch.
 	ValidateFetch(memberID string, memberEpoch int32) error
 	// Tombstones returns the records that delete the group from the log.
 	Tombstones() []Record

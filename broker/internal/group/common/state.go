@@ -16,8 +16,8 @@ import (
 // FirstEpoch is the group epoch and the assignment epoch before the first record.
 const FirstEpoch = 1
 
-// Base is the part of a group that all kinds have. M, T and C are the values of a member's
-// three records: its metadata, its target, and its current assignment.
+// Base holds the state that consumer, share and streams groups have in common. M, T and C are the value types of a
+// member's three records: its metadata, its target assignment, and its current assignment.
 type Base[M, T, C Value] struct {
 	ID  string
 	Env *Env
@@ -34,7 +34,7 @@ type Base[M, T, C Value] struct {
 	subscribers map[string]int
 	topics      *topicCache
 
-	// These fields are used only by Observe.
+	// The following fields hold diagnostics, and are used only by Observe.
 	History observed.History
 	phase   string
 	since   time.Time

@@ -39,7 +39,7 @@ func (g *Group) assignor() string {
 
 // assign computes and stores the target assignment for the group epoch.
 func (g *Group) assign(now time.Time) {
-	ids, name, solve := g.MemberIDs(), g.assignor(), uniform
+	ids, name, solve := g.MemberIDs(), g.assignor(), assignUniform
 	if name == "range" {
 		solve = assignRanges
 	}
@@ -68,7 +68,7 @@ func (g *Group) assignorInput(ids []string) *assignorInput {
 		p.members = append(p.members, candidate{text(m.InstanceID), text(m.RackID), g.target(id)})
 		if last == nil || m.Regex != last.Regex || !slices.Equal(m.Topics, last.Topics) {
 			last, topics = m, topics[:0]
-			for _, name := range sorted(slices.Concat(m.Topics, g.resolved[m.Regex].topics())) {
+			for _, name := range sortAndDedup(slices.Concat(m.Topics, g.resolved[m.Regex].topics())) {
 				if t, ok := at[name]; ok {
 					topics = append(topics, t)
 				}

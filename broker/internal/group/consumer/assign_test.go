@@ -12,8 +12,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// homogeneous returns an input in which every member subscribes to every topic. Each partition is in rack 0, 1 or 2.
-func homogeneous(members int, partitions ...int) *assignorInput {
+// homogeneousInput returns an input in which every member subscribes to every topic. Each partition is in rack 0, 1 or 2.
+func homogeneousInput(members int, partitions ...int) *assignorInput {
 	p := &assignorInput{members: make([]candidate, members), racks: func(p common.Partition) []string { return []string{fmt.Sprint(p.Index % 3)} }}
 	for i, n := range partitions {
 		t := subscribedTopic{id: kafka.UUID{byte(i)}, partitions: n}
@@ -41,16 +41,16 @@ func reassign(p *assignorInput, solve func(*assignorInput) [][]common.Partition)
 
 func TestAssignorsGiveEachPartitionToOneSubscriber(t *testing.T) {
 	proptest.Check(t, func(t *rapid.T) {
-		p, n := homogeneous(6), 6
+		p, n := homogeneousInput(6), 6
 		for range 4 {
-			p.topics = homogeneous(n, rapid.SliceOfN(rapid.IntRange(1, 20), 1, 5).Draw(t, "partitions")...).topics
+			p.topics = homogeneousInput(n, rapid.SliceOfN(rapid.IntRange(1, 20), 1, 5).Draw(t, "partitions")...).topics
 			for i := range p.topics {
 				p.topics[i].subscribers = slices.Sorted(slices.Values(rapid.SliceOfNDistinct(rapid.IntRange(0, n-1), 1, n, rapid.ID).Draw(t, "by")))
 				p.members[i].rack = rapid.SampledFrom([]string{"", "0", "1"}).Draw(t, "rack")
 			}
 			even, solve := rapid.Bool().Draw(t, "uniform"), assignRanges
 			if even {
-				solve = uniform
+				solve = assignUniform
 			}
 			if reassign(p, solve); reassign(p, solve) > 0 {
 				t.Fatal("partitions move although nothing has changed")
@@ -78,23 +78,23 @@ func TestAssignorsGiveEachPartitionToOneSubscriber(t *testing.T) {
 	})
 }
 
-func TestUniformMovesOnlyTheNewMembersPartitions(t *testing.T) {
+func TestUniformAssignorMovesPartitionsOnlyToNewMember(t *testing.T) {
 	var members []candidate
 	for n := 1; n < 40; n++ {
-		p := homogeneous(n, 7, 11, 13)
+		p := homogeneousInput(n, 7, 11, 13)
 		copy(p.members[1:], members)
-		if moved := reassign(p, uniform); moved != 31/n {
+		if moved := reassign(p, assignUniform); moved != 31/n {
 			t.Errorf("%d partitions move for member %d", moved, n)
 		}
 		members = p.members
 	}
 }
 
-func TestUniformPrefersTheRacksOfReplicas(t *testing.T) {
-	p := homogeneous(3, 6, 9)
+func TestUniformAssignorPrefersRacksOfReplicas(t *testing.T) {
+	p := homogeneousInput(3, 6, 9)
 	p.members[0].rack, p.members[1].rack, p.members[2].rack = "2", "0", "1"
-	p.members[0].previous = uniform(homogeneous(1, 6, 9))[0]
-	reassign(p, uniform)
+	p.members[0].previous = assignUniform(homogeneousInput(1, 6, 9))[0]
+	reassign(p, assignUniform)
 	for _, m := range p.members {
 		if len(m.previous) != 5 || slices.ContainsFunc(m.previous, func(q common.Partition) bool { return p.racks(q)[0] != m.rack }) {
 			t.Errorf("rack %s has %v", m.rack, m.previous)
@@ -103,7 +103,7 @@ func TestUniformPrefersTheRacksOfReplicas(t *testing.T) {
 }
 
 func TestRangeAssignorCopartitionsTopicsAndOrdersStaticMembersFirst(t *testing.T) {
-	p := homogeneous(3, 5, 5)
+	p := homogeneousInput(3, 5, 5)
 	p.members[1].instanceID, p.members[2].instanceID = "b", "a"
 	reassign(p, assignRanges)
 	for i, want := range [][]int32{{4}, {2, 3}, {0, 1}} {
@@ -116,9 +116,9 @@ func TestRangeAssignorCopartitionsTopicsAndOrdersStaticMembersFirst(t *testing.T
 }
 
 func BenchmarkUniform(b *testing.B) {
-	p := homogeneous(500, slices.Repeat([]int{100}, 100)...)
+	p := homogeneousInput(500, slices.Repeat([]int{100}, 100)...)
 	for b.Loop() {
 		p.members[0].previous = nil
-		reassign(p, uniform)
+		reassign(p, assignUniform)
 	}
 }

@@ -18,7 +18,7 @@ import (
 // member epoch as its generation, and has no leader. newID is used if the request has no member ID.
 func (g *Group) ClassicJoin(now time.Time, client classic.Client, req *kmsg.JoinGroupRequest, newID string) (*kmsg.JoinGroupResponse, error) {
 	id, protocols := cmp.Or(req.MemberID, newID), classic.ProtocolsOf(req)
-	if err := g.checkRoom(id, req.InstanceID); err != nil {
+	if err := g.checkCapacity(id, req.InstanceID); err != nil {
 		return nil, err
 	}
 	isShared := func(p classic.Protocol) bool { return g.protocols[p.Name] == g.classicMembers }
@@ -27,14 +27,14 @@ func (g *Group) ClassicJoin(now time.Time, client classic.Client, req *kmsg.Join
 	}
 	resp := kmsg.NewPtrJoinGroupResponse()
 	resp.MemberID = id
-	switch holder, taken := g.holder(req.InstanceID); {
+	switch holder, taken := g.memberWithInstanceID(req.InstanceID); {
 	case req.MemberID == "" && req.InstanceID == nil && req.Version >= 4:
 		resp.ErrorCode = kerr.MemberIDRequired.Code
 		return resp, nil
 	case req.MemberID == "" && taken:
-		g.replace(now, holder, id)
+		g.replaceStaticMember(now, holder, id)
 	case req.MemberID != "" && req.InstanceID != nil:
-		if err := g.identify(id, req.InstanceID); err != nil {
+		if err := g.validateMember(id, req.InstanceID); err != nil {
 			return nil, err
 		}
 	}
@@ -53,7 +53,7 @@ func (g *Group) ClassicJoin(now time.Time, client classic.Client, req *kmsg.Join
 	if g.current(id).MemberEpoch == common.JoinEpoch {
 		s.owned = nil // Ignore the partitions that a new member claims, because it has no epoch in which to revoke them.
 	}
-	g.step(now, id, m, ownedReport{true, s.owned})
+	g.applyHeartbeat(now, id, m, ownedReport{true, s.owned})
 	g.startRebalanceTimer(now, id)
 	resp.Generation, resp.ProtocolType, resp.Protocol = g.current(id).MemberEpoch, &req.ProtocolType, &protocols[0].Name
 	if g.mayDowngrade(nil) { // This member may have replaced the last KIP-848 member.
@@ -69,7 +69,7 @@ func (g *Group) ClassicJoin(now time.Time, client classic.Client, req *kmsg.Join
 // which is fatal for a consumer.
 func (g *Group) ClassicSync(now time.Time, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
 	id := req.MemberID
-	if err := g.identifyClassic(id, req.InstanceID, req.Generation); err != nil {
+	if err := g.validateClassicMember(id, req.InstanceID, req.Generation); err != nil {
 		return nil, err
 	}
 	protocols, c := g.Members[id].Classic.Protocols, g.current(id)
@@ -94,16 +94,16 @@ func (g *Group) ClassicSync(now time.Time, req *kmsg.SyncGroupRequest) (*kmsg.Sy
 // due. In Kafka partitions stay unassigned until a KIP-848 member sends a heartbeat.
 func (g *Group) ClassicHeartbeat(now time.Time, req *kmsg.HeartbeatRequest) error {
 	id := req.MemberID
-	if err := g.identifyClassic(id, req.InstanceID, req.Generation); err != nil {
+	if err := g.validateClassicMember(id, req.InstanceID, req.Generation); err != nil {
 		return err
 	}
 	g.resetSession(now, id)
 	c := g.current(id)
-	awaited := func(p common.Partition) bool { return g.ownedByAnother(c, p) }
+	awaited := func(p common.Partition) bool { return g.isOwnedByAnother(c, p) }
 	if c.MemberEpoch < g.AssignmentEpoch || c.State == Unrevoked || c.State == Unreleased && !slices.ContainsFunc(g.target(id), awaited) {
 		return g.requestRejoin(now, id)
 	}
-	g.advance(now)
+	g.updateTargetAssignment(now)
 	return nil
 }
 
@@ -127,13 +127,13 @@ func (g *Group) ClassicLeave(now time.Time, leaving []kmsg.LeaveGroupRequestMemb
 		}
 	}
 	if len(ids) > 0 {
-		g.remove(now, observed.Left, sorted(ids)...)
+		g.remove(now, observed.Left, sortAndDedup(ids)...)
 	}
 	return responses
 }
 
-func (g *Group) identifyClassic(id string, instanceID *string, generation int32) error {
-	switch err := g.identify(id, instanceID); {
+func (g *Group) validateClassicMember(id string, instanceID *string, generation int32) error {
+	switch err := g.validateMember(id, instanceID); {
 	case err != nil:
 		return err
 	case g.Members[id].Classic == nil:
@@ -162,25 +162,25 @@ const (
 	// newestConsumerProtocol is the newest known version of the consumer protocol. Later versions start with the same
 	// fields.
 	newestConsumerProtocol = 3
-	// maxEmbedded is the maximum size in bytes of an embedded subscription or assignment that the group parses.
-	maxEmbedded = 4 * maxNamed
+	// maxEmbeddedSize is the maximum size in bytes of an embedded subscription or assignment that the group parses.
+	maxEmbeddedSize = 4 * maxRequestEntries
 )
 
 func (g *Group) readSubscription(metadata []byte) (s subscription, ok bool) {
 	var v kmsg.ConsumerMemberMetadata
-	if len(metadata) > maxEmbedded || v.ReadFrom(metadata) != nil || v.Version < 0 {
+	if len(metadata) > maxEmbeddedSize || v.ReadFrom(metadata) != nil || v.Version < 0 {
 		return s, false
 	}
 	for _, t := range v.OwnedPartitions {
-		s.owned = g.appendNamed(s.owned, t.Topic, t.Partitions)
+		s.owned = g.appendPartitionsByName(s.owned, t.Topic, t.Partitions)
 	}
 	if text(v.Rack) == "" {
 		v.Rack = nil
 	}
-	return subscription{sorted(v.Topics), v.Rack, common.NewAssignment(s.owned)}, true
+	return subscription{sortAndDedup(v.Topics), v.Rack, common.NewAssignment(s.owned)}, true
 }
 
-func (g *Group) appendNamed(to []common.Partition, topic string, indexes []int32) []common.Partition {
+func (g *Group) appendPartitionsByName(to []common.Partition, topic string, indexes []int32) []common.Partition {
 	if t := g.Env.Image.Topic(topic); t != nil {
 		return appendPartitions(to, t.ID, indexes)
 	}

@@ -103,7 +103,7 @@ func (g *Group) countCurrent(c, other *Current, by int) {
 		other = &Current{}
 	}
 	for _, h := range slices.Concat(c.Assigned, c.Revoking) {
-		if _, both := other.holds(h.Partition); !both {
+		if _, both := other.assignmentEpochOf(h.Partition); !both {
 			common.Count(g.Env.Journal, g.owners, h.Partition, by)
 		}
 	}
@@ -189,7 +189,7 @@ func (g *Group) remove(now time.Time, event observed.Kind, ids ...string) {
 	for _, id := range ids {
 		regex := g.Members[id].Regex
 		g.WriteRemoval(id)
-		g.dropUnused(regex)
+		g.dropUnusedRegex(regex)
 	}
 	g.Write(metadataType, "", &Metadata{Epoch: g.Epoch + 1, MetadataHash: g.Hash()})
 	g.SyncEpochIfEmpty()
@@ -218,7 +218,7 @@ func (g *Group) ValidateCommit(commit common.Commit) error {
 		return m.staleEpochError()
 	}
 	for _, p := range commit.Partitions {
-		if since, ok := c.holds(p); !ok || commit.MemberEpoch < since {
+		if since, ok := c.assignmentEpochOf(p); !ok || commit.MemberEpoch < since {
 			return m.staleEpochError()
 		}
 	}

@@ -22,9 +22,9 @@ type Heartbeat struct {
 	owned  ownedReport
 }
 
-// maxNamed limits the topics and partitions in one request. More would not fit in a record of the default maximum size,
+// maxRequestEntries limits the topics and partitions in one request. More would not fit in a record of the default maximum size,
 // and would block other groups.
-const maxNamed = 1 << 18
+const maxRequestEntries = 1 << 18
 
 // NewHeartbeat performs the validation that needs no group state, and takes ownership of req. assignors is the value of
 // group.consumer.assignors. The possible errors are INVALID_REQUEST, UNSUPPORTED_ASSIGNOR and
@@ -33,7 +33,7 @@ func NewHeartbeat(client classic.Client, req *kmsg.ConsumerGroupHeartbeatRequest
 	if err := common.ValidateIDs(req.Group, req.MemberID, req.InstanceID, req.RackID); err != nil {
 		return Heartbeat{}, err
 	}
-	if problem := malformed(req); problem != "" {
+	if problem := malformedReason(req); problem != "" {
 		return Heartbeat{}, common.Invalid("%s", problem)
 	}
 	if a := req.ServerAssignor; a != nil && !slices.Contains(assignors, *a) {
@@ -42,7 +42,7 @@ func NewHeartbeat(client classic.Client, req *kmsg.ConsumerGroupHeartbeatRequest
 	if err := checkRegex(text(req.SubscribedTopicRegex)); err != nil {
 		return Heartbeat{}, err
 	}
-	req.SubscribedTopicNames = sorted(req.SubscribedTopicNames)
+	req.SubscribedTopicNames = sortAndDedup(req.SubscribedTopicNames)
 	var owned []common.Partition
 	for _, t := range req.Topics {
 		owned = appendPartitions(owned, t.TopicID, t.Partitions)
@@ -50,7 +50,7 @@ func NewHeartbeat(client classic.Client, req *kmsg.ConsumerGroupHeartbeatRequest
 	return Heartbeat{req, client, ownedReport{req.Topics != nil, common.NewAssignment(owned)}}, nil
 }
 
-func malformed(req *kmsg.ConsumerGroupHeartbeatRequest) string {
+func malformedReason(req *kmsg.ConsumerGroupHeartbeatRequest) string {
 	named := len(req.SubscribedTopicNames)
 	for _, t := range req.Topics {
 		named += len(t.Partitions)
@@ -66,7 +66,7 @@ func malformed(req *kmsg.ConsumerGroupHeartbeatRequest) string {
 		return "InstanceId can't be null."
 	case req.MemberEpoch < common.AwayEpoch:
 		return "MemberEpoch is invalid."
-	case named > maxNamed:
+	case named > maxRequestEntries:
 		return "The request names too many topics and partitions. Spread them over several groups."
 	}
 	return ""
@@ -86,7 +86,7 @@ func (g *Group) Heartbeat(now time.Time, h Heartbeat, resp *kmsg.ConsumerGroupHe
 	if h.MemberEpoch < 0 {
 		return g.leave(now, h)
 	}
-	if err := g.accept(now, h); err != nil {
+	if err := g.admit(now, h); err != nil {
 		return err
 	}
 	m := g.mergedMember(id, h.client, h.InstanceID, h.RackID)
@@ -101,12 +101,12 @@ func (g *Group) Heartbeat(now time.Time, h Heartbeat, resp *kmsg.ConsumerGroupHe
 		m.Regex = *h.SubscribedTopicRegex
 	}
 	before := g.Current[id]
-	g.step(now, id, m, h.owned)
+	g.applyHeartbeat(now, id, m, h.owned)
 
 	c := g.Current[id]
-	resp.MemberEpoch, resp.HeartbeatIntervalMillis = c.MemberEpoch, int32(g.interval(now, c).Milliseconds())
+	resp.MemberEpoch, resp.HeartbeatIntervalMillis = c.MemberEpoch, int32(g.heartbeatInterval(now, c).Milliseconds())
 	// A member sends a full heartbeat after an error. It may have missed a response, so resend its assignment.
-	full := h.RebalanceTimeoutMillis != -1 && (h.SubscribedTopicNames != nil || h.SubscribedTopicRegex != nil) && h.owned.given
+	full := h.RebalanceTimeoutMillis != -1 && (h.SubscribedTopicNames != nil || h.SubscribedTopicRegex != nil) && h.owned.present
 	if joins || full || before == nil || c != before && !slices.Equal(c.Assigned, before.Assigned) {
 		resp.Assignment = new(kmsg.ConsumerGroupHeartbeatResponseAssignment)
 		for topicID, indexes := range c.Assigned.Partitions().Topics() {
@@ -116,24 +116,24 @@ func (g *Group) Heartbeat(now time.Time, h Heartbeat, resp *kmsg.ConsumerGroupHe
 	return nil
 }
 
-// accept admits a joining member, or validates the ID and epoch of an existing member.
+// admit admits a joining member, or validates the ID and epoch of an existing member.
 //
 // Differs from Kafka: a static member may rejoin with its current member ID, as it does after being fenced or losing a
 // response. Kafka returns UNRELEASED_INSTANCE_ID, which is fatal for a consumer.
-func (g *Group) accept(now time.Time, h Heartbeat) error {
-	if err := cmp.Or(g.checkRoom(h.MemberID, h.InstanceID), g.AdmitTopics(h.SubscribedTopicNames)); err != nil {
+func (g *Group) admit(now time.Time, h Heartbeat) error {
+	if err := cmp.Or(g.checkCapacity(h.MemberID, h.InstanceID), g.AdmitTopics(h.SubscribedTopicNames)); err != nil {
 		return err
 	}
 	if h.MemberEpoch != common.JoinEpoch {
-		if err := g.identify(h.MemberID, h.InstanceID); err != nil {
+		if err := g.validateMember(h.MemberID, h.InstanceID); err != nil {
 			return err
 		}
 		return g.checkEpoch(h)
 	}
-	switch holder, taken := g.holder(h.InstanceID); {
+	switch holder, taken := g.memberWithInstanceID(h.InstanceID); {
 	case !taken:
 	case (holder == h.MemberID || g.Members[h.MemberID] == nil) && (g.current(holder).MemberEpoch == common.AwayEpoch || g.Members[holder].Classic != nil):
-		g.replace(now, holder, h.MemberID)
+		g.replaceStaticMember(now, holder, h.MemberID)
 	case holder != h.MemberID:
 		return kafka.Errorf(kerr.UnreleasedInstanceID, "Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
 			h.MemberID, *h.InstanceID, holder)
@@ -141,24 +141,24 @@ func (g *Group) accept(now time.Time, h Heartbeat) error {
 	return nil
 }
 
-// holder returns the ID of the member that has the instance ID.
-func (g *Group) holder(instanceID *string) (id string, ok bool) {
+// memberWithInstanceID returns the ID of the member that has the instance ID.
+func (g *Group) memberWithInstanceID(instanceID *string) (id string, ok bool) {
 	if instanceID != nil {
 		id, ok = g.instances[*instanceID]
 	}
 	return id, ok
 }
 
-func (g *Group) checkRoom(id string, instanceID *string) error {
-	if _, static := g.holder(instanceID); static || g.Members[id] != nil {
+func (g *Group) checkCapacity(id string, instanceID *string) error {
+	if _, static := g.memberWithInstanceID(instanceID); static || g.Members[id] != nil {
 		return nil
 	}
 	return g.Admit(g.Env.Broker().GroupConsumerMaxSize)
 }
 
-// identify checks that the member exists and, if an instance ID is given, that the member holds it.
-func (g *Group) identify(id string, instanceID *string) error {
-	switch holder, taken := g.holder(instanceID); {
+// validateMember checks that the member exists and, if an instance ID is given, that the member holds it.
+func (g *Group) validateMember(id string, instanceID *string) error {
+	switch holder, taken := g.memberWithInstanceID(instanceID); {
 	case instanceID == nil:
 		_, err := g.Member(id)
 		return err
@@ -174,14 +174,14 @@ func (g *Group) identify(id string, instanceID *string) error {
 // last response.
 func (g *Group) checkEpoch(h Heartbeat) error {
 	c := g.current(h.MemberID)
-	if h.MemberEpoch == c.MemberEpoch || h.MemberEpoch < c.MemberEpoch && h.MemberEpoch == c.PreviousMemberEpoch && h.owned.within(c.Assigned) {
+	if h.MemberEpoch == c.MemberEpoch || h.MemberEpoch < c.MemberEpoch && h.MemberEpoch == c.PreviousMemberEpoch && h.owned.isSubsetOf(c.Assigned) {
 		return nil
 	}
 	return g.Fenced(h.MemberEpoch, c.MemberEpoch)
 }
 
-// replace transfers a static member's metadata and assignment to its new member ID.
-func (g *Group) replace(now time.Time, old, id string) {
+// replaceStaticMember transfers a static member's metadata and assignment to its new member ID.
+func (g *Group) replaceStaticMember(now time.Time, old, id string) {
 	g.recordEvent(now, observed.Restarted, old)
 	m, target, c := g.Members[old], g.target(old), g.current(old)
 	c.MemberEpoch, c.PreviousMemberEpoch = 0, 0
@@ -192,7 +192,7 @@ func (g *Group) replace(now time.Time, old, id string) {
 }
 
 func (g *Group) leave(now time.Time, h Heartbeat) error {
-	if err := g.identify(h.MemberID, h.InstanceID); err != nil {
+	if err := g.validateMember(h.MemberID, h.InstanceID); err != nil {
 		return err
 	}
 	if h.MemberEpoch == common.LeaveEpoch {
@@ -200,7 +200,7 @@ func (g *Group) leave(now time.Time, h Heartbeat) error {
 		return nil
 	}
 	c := g.current(h.MemberID) // A static member keeps its partitions until its session expires.
-	c.MemberEpoch, c.Assigned, c.Revoking = common.AwayEpoch, holdings(c.Assigned.Partitions(), 0), nil
+	c.MemberEpoch, c.Assigned, c.Revoking = common.AwayEpoch, newOwnedPartitions(c.Assigned.Partitions(), 0), nil
 	g.Write(currentType, h.MemberID, &c)
 	g.NoteState(now, g.State(), "a static member is away")
 	return nil
@@ -215,14 +215,14 @@ func (g *Group) mergedMember(id string, client classic.Client, instanceID, rackI
 	return m
 }
 
-// step applies an accepted heartbeat. It updates the member and the group's epochs, reconciles the member, and restarts
+// applyHeartbeat applies an accepted heartbeat. It updates the member and the group's epochs, reconciles the member, and restarts
 // its session.
-func (g *Group) step(now time.Time, id string, m Member, owned ownedReport) {
+func (g *Group) applyHeartbeat(now time.Time, id string, m Member, owned ownedReport) {
 	resubscribed := false
 	if old := g.Members[id]; old == nil || !old.equal(&m) {
 		resubscribed = g.update(now, id, new(m))
 	}
-	g.advance(now)
+	g.updateTargetAssignment(now)
 	g.reconcile(now, id, owned, resubscribed)
 	g.resetSession(now, id)
 }
@@ -234,42 +234,42 @@ func (g *Group) update(now time.Time, id string, m *Member) (resubscribed bool) 
 		old, event = &Member{}, observed.Joined
 	}
 	g.Write(memberType, id, m)
-	g.dropUnused(old.Regex)
+	g.dropUnusedRegex(old.Regex)
 	topics, regex := !slices.Equal(old.Topics, m.Topics), old.Regex != m.Regex
 	if topics || regex || event == observed.Joined {
 		g.recordEvent(now, event, id)
 	}
 	// A new regular expression bumps the group epoch only once it is resolved.
 	if topics || regex && (m.Regex == "" || g.resolved[m.Regex] != nil) || assignor != g.assignor() {
-		g.bump(now, "a member "+string(event))
+		g.bumpEpoch(now, "a member "+string(event))
 	}
 	return topics || regex
 }
 
-// bump increments the group epoch.
-func (g *Group) bump(now time.Time, reason string) {
+// bumpEpoch increments the group epoch.
+func (g *Group) bumpEpoch(now time.Time, reason string) {
 	g.Write(metadataType, "", &Metadata{Epoch: g.Epoch + 1, MetadataHash: g.Hash()})
 	g.NoteState(now, g.State(), reason)
 }
 
-// advance bumps the group epoch if the topic metadata has changed, and computes a new target assignment if one is due.
-func (g *Group) advance(now time.Time) {
+// updateTargetAssignment bumps the group epoch if the topic metadata has changed, and computes a new target assignment if one is due.
+func (g *Group) updateTargetAssignment(now time.Time) {
 	if g.Hash() != g.MetadataHash {
-		g.bump(now, "its topics have changed")
+		g.bumpEpoch(now, "its topics have changed")
 	}
 	if g.AssignmentDue(now, g.Config().ConsumerAssignmentInterval) {
 		g.assign(now)
 	}
 }
 
-// interval returns the time until a member's next heartbeat. It is shorter after a change, because moving a partition
+// heartbeatInterval returns the time until a member's next heartbeat. It is shorter after a change, because moving a partition
 // takes two heartbeats from the old owner and one from the new owner, and changes come in bursts. The shortened
 // interval never makes a group send more than 1,000 heartbeats per second.
 //
 // Differs from Kafka: after a new assignment, the heartbeat interval of a consumer group drops to a tenth of
 // group.consumer.heartbeat.interval.ms and then grows back to the full value. A group that sets
 // consumer.heartbeat.interval.ms always uses exactly that value.
-func (g *Group) interval(now time.Time, c *Current) time.Duration {
+func (g *Group) heartbeatInterval(now time.Time, c *Current) time.Duration {
 	configured, sinceChange := g.Config().ConsumerHeartbeatInterval, now.Sub(time.UnixMilli(g.AssignmentTimestamp))
 	switch {
 	case g.Env.Image.GroupConfig(g.ID)["consumer.heartbeat.interval.ms"] != "":

@@ -12,8 +12,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// allows reports whether group.consumer.migration.policy permits the direction, which is "upgrade" or "downgrade".
-func (g *Group) allows(direction string) bool {
+// allowsMigration reports whether group.consumer.migration.policy permits the direction, which is "upgrade" or "downgrade".
+func (g *Group) allowsMigration(direction string) bool {
 	policy := g.Env.Broker().GroupConsumerMigrationPolicy
 	return policy == direction || policy == "bidirectional"
 }
@@ -25,7 +25,7 @@ func (g *Group) allows(direction string) bool {
 // that it reported as owned. Kafka may immediately assign them to another member.
 func (g *Group) Upgrade(now time.Time, from classic.Roster) error {
 	switch {
-	case !g.allows("upgrade"):
+	case !g.allowsMigration("upgrade"):
 		return g.upgradeError("online upgrade is disabled")
 	case from.ProtocolType != classic.ConsumerProtocolType:
 		return g.upgradeError("the group does not use the consumer embedded protocol")
@@ -70,18 +70,18 @@ func (g *Group) Upgrade(now time.Time, from classic.Roster) error {
 	}
 	g.Write(targetMetadataType, "", &common.TargetMetadata{AssignmentEpoch: epoch})
 	for i, m := range from.Members {
-		g.Write(currentType, m.ID, &Current{MemberEpoch: epoch, PreviousMemberEpoch: epoch, Assigned: holdings(parts[i], epoch)})
+		g.Write(currentType, m.ID, &Current{MemberEpoch: epoch, PreviousMemberEpoch: epoch, Assigned: newOwnedPartitions(parts[i], epoch)})
 		g.Env.Timers.Cancel(g.Timer(common.RebalanceTimer, m.ID)) // Cancel any timer that remains from before a downgrade.
 		g.resetSession(now, m.ID)
 	}
-	if from.Rebalancing || !g.covered() { // Bump the epoch here, because the joining member would not do so if it replaces a static member.
-		g.bump(now, "it was rebalancing when it was upgraded from the classic protocol")
+	if from.Rebalancing || !g.targetsCoverSubscriptions() { // Bump the epoch here, because the joining member would not do so if it replaces a static member.
+		g.bumpEpoch(now, "it was rebalancing when it was upgraded from the classic protocol")
 	}
 	return nil
 }
 
-// covered reports whether the target assignments, which must not overlap, contain exactly the subscribed partitions.
-func (g *Group) covered() bool {
+// targetsCoverSubscriptions reports whether the target assignments, which must not overlap, contain exactly the subscribed partitions.
+func (g *Group) targetsCoverSubscriptions() bool {
 	missing := 0
 	for _, name := range g.Topics() {
 		if t := g.Env.Image.Topic(name); t != nil {
@@ -92,7 +92,7 @@ func (g *Group) covered() bool {
 		return false
 	}
 	for id := range g.Members {
-		missing -= len(g.wanted(id))
+		missing -= len(g.subscribedTarget(id))
 	}
 	return missing == 0
 }
@@ -107,18 +107,18 @@ func (g *Group) readAssignment(assignment []byte) (partitions []common.Partition
 	var v kmsg.ConsumerMemberAssignment
 	switch {
 	case len(assignment) == 0:
-	case len(assignment) > maxEmbedded || v.ReadFrom(assignment) != nil || v.Version < 0:
+	case len(assignment) > maxEmbeddedSize || v.ReadFrom(assignment) != nil || v.Version < 0:
 		return nil, g.upgradeError(malformedProtocol)
 	case len(v.UserData) > 0:
 		return nil, g.upgradeError("an unsupported custom assignor is in use. Its assignments have user data: switch to a default assignor first")
 	}
 	for _, t := range v.Topics {
-		partitions = g.appendNamed(partitions, t.Topic, t.Partitions)
+		partitions = g.appendPartitionsByName(partitions, t.Topic, t.Partitions)
 	}
 	return partitions, nil
 }
 
-// mayDowngrade reports whether the members that remain after leaving has been removed can form a classic group.
+// mayDowngrade reports whether the group can become a classic group once the leaving members are removed.
 func (g *Group) mayDowngrade(leaving []string) bool {
 	staying, classics := g.Size()-len(leaving), g.classicMembers
 	for _, id := range leaving {
@@ -126,7 +126,7 @@ func (g *Group) mayDowngrade(leaving []string) bool {
 			classics--
 		}
 	}
-	return staying > 0 && staying == classics && staying <= g.Env.Broker().GroupMaxSize && g.allows("downgrade")
+	return staying > 0 && staying == classics && staying <= g.Env.Broker().GroupMaxSize && g.allowsMigration("downgrade")
 }
 
 // downgrade replaces the group with a classic group and returns the selected protocol. leaving must be sorted.

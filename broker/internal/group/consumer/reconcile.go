@@ -7,20 +7,20 @@ import (
 	"moldau.dev/moldau/broker/internal/group/common"
 )
 
-// ownedReport is the set of partitions that a member reports as owned. given is false if the heartbeat omits it.
+// ownedReport is the set of partitions that a member reports as owned. present is false if the heartbeat omits the set.
 type ownedReport struct {
-	given      bool
+	present    bool
 	partitions common.Assignment
 }
 
 // mayOwn reports whether the member may still own any of the partitions.
-func (r ownedReport) mayOwn(partitions Holdings) bool {
-	return slices.ContainsFunc(partitions, func(h Holding) bool { return !r.given || r.partitions.Has(h.Partition) })
+func (r ownedReport) mayOwn(partitions OwnedPartitions) bool {
+	return slices.ContainsFunc(partitions, func(h OwnedPartition) bool { return !r.present || r.partitions.Has(h.Partition) })
 }
 
-// within reports whether the member is known to own only partitions in all.
-func (r ownedReport) within(all Holdings) bool {
-	return r.given && !slices.ContainsFunc(r.partitions, func(p common.Partition) bool {
+// isSubsetOf reports whether the member is known to own no partitions other than the given ones.
+func (r ownedReport) isSubsetOf(all OwnedPartitions) bool {
+	return r.present && !slices.ContainsFunc(r.partitions, func(p common.Partition) bool {
 		_, ok := all.find(p)
 		return !ok
 	})
@@ -52,7 +52,7 @@ func (g *Group) reconcile(now time.Time, id string, owned ownedReport, resubscri
 
 // towardsTarget returns the next assignment of a member that has no revocation pending.
 func (g *Group) towardsTarget(id string, c Current, owned ownedReport) Current {
-	target := g.wanted(id)
+	target := g.subscribedTarget(id)
 	next := Current{MemberEpoch: c.MemberEpoch, PreviousMemberEpoch: c.MemberEpoch, State: Unrevoked}
 	if next.Assigned, next.Revoking = c.Assigned.split(target.Has); owned.mayOwn(next.Revoking) {
 		return next
@@ -61,10 +61,10 @@ func (g *Group) towardsTarget(id string, c Current, owned ownedReport) Current {
 	for _, p := range target {
 		switch _, has := c.Assigned.find(p); {
 		case has:
-		case g.ownedByAnother(c, p):
+		case g.isOwnedByAnother(c, p):
 			next.State = Unreleased
 		default:
-			next.Assigned = append(next.Assigned, Holding{p, g.AssignmentEpoch})
+			next.Assigned = append(next.Assigned, OwnedPartition{p, g.AssignmentEpoch})
 		}
 	}
 	next.Assigned.sort()
@@ -86,8 +86,8 @@ func (g *Group) withoutUnsubscribed(id string, c Current, owned ownedReport) Cur
 	return c
 }
 
-// wanted returns a member's target assignment, restricted to its current subscription.
-func (g *Group) wanted(id string) common.Assignment {
+// subscribedTarget returns a member's target assignment, restricted to its current subscription.
+func (g *Group) subscribedTarget(id string) common.Assignment {
 	return slices.DeleteFunc(slices.Clone(g.target(id)), func(p common.Partition) bool { return !g.subscribes(id, p) })
 }
 
@@ -101,7 +101,7 @@ func (g *Group) subscribes(id string, p common.Partition) bool {
 	return named || matched
 }
 
-func (g *Group) ownedByAnother(c Current, p common.Partition) bool {
-	_, own := c.holds(p)
+func (g *Group) isOwnedByAnother(c Current, p common.Partition) bool {
+	_, own := c.assignmentEpochOf(p)
 	return !own && g.owners[p] > 0
 }

@@ -56,7 +56,7 @@ func (*partitionMetadata) Code(*flex.Codec) {}
 type Member struct {
 	InstanceID, RackID   *string
 	ClientID, ClientHost string
-	// Topics are sorted. Regex is empty if there is none.
+	// Topics holds the sorted names of the subscribed topics. Regex is the subscribed regular expression, or empty.
 	Topics             []string
 	Regex              string
 	RebalanceTimeoutMs int32
@@ -68,7 +68,7 @@ type Member struct {
 // Classic holds the JoinGroup fields of a classic-protocol member.
 type Classic struct {
 	SessionTimeoutMs int32
-	// Protocols is never empty.
+	// Protocols lists the protocols that the member supports. It is never empty.
 	Protocols []classic.Protocol
 }
 
@@ -100,7 +100,7 @@ func (v *Member) Code(c *flex.Codec) {
 		c.Tags()
 	}))
 	if c.Decoding() {
-		v.Topics, v.Regex = sorted(v.Topics), text(regex)
+		v.Topics, v.Regex = sortAndDedup(v.Topics), text(regex)
 		if v.Classic != nil && len(v.Classic.Protocols) == 0 {
 			v.Classic = nil
 		}
@@ -123,7 +123,7 @@ func (v *Classic) equal(w *Classic) bool {
 // MemberState is a member's progress towards its target assignment.
 type MemberState int8
 
-// The states of a member.
+// These are the reconciliation states of a member.
 const (
 	// Stable members have the full target assignment of their epoch.
 	Stable MemberState = iota
@@ -139,7 +139,7 @@ type Current struct {
 	State                            MemberState
 	// Assigned holds the member's assigned partitions. Revoking holds the partitions that it must revoke and may still
 	// own.
-	Assigned, Revoking Holdings
+	Assigned, Revoking OwnedPartitions
 }
 
 // Code implements common.Value.
@@ -152,8 +152,8 @@ func (v *Current) Code(c *flex.Codec) {
 	c.Tags()
 }
 
-// holds returns the epoch in which the member received a partition that is assigned or being revoked.
-func (v *Current) holds(p common.Partition) (since int32, ok bool) {
+// assignmentEpochOf returns the epoch in which the member received a partition that is assigned or being revoked.
+func (v *Current) assignmentEpochOf(p common.Partition) (since int32, ok bool) {
 	if since, ok = v.Assigned.find(p); ok {
 		return since, true
 	}
@@ -165,25 +165,25 @@ func (v *Current) all() common.Assignment {
 	return common.NewAssignment(append(v.Assigned.Partitions(), v.Revoking.Partitions()...))
 }
 
-// Holding is a partition together with the member epoch in which it was assigned (KIP-1251).
-type Holding struct {
+// OwnedPartition is a partition together with the member epoch in which it was assigned (KIP-1251).
+type OwnedPartition struct {
 	common.Partition
 	Since int32
 }
 
-// Holdings is a list of holdings sorted by partition.
-type Holdings []Holding
+// OwnedPartitions is a list of owned partitions with their assignment epochs, sorted by partition.
+type OwnedPartitions []OwnedPartition
 
-func holdings(a common.Assignment, since int32) Holdings {
-	h := make(Holdings, len(a))
+func newOwnedPartitions(a common.Assignment, since int32) OwnedPartitions {
+	h := make(OwnedPartitions, len(a))
 	for i, p := range a {
-		h[i] = Holding{p, since}
+		h[i] = OwnedPartition{p, since}
 	}
 	return h
 }
 
 // Partitions returns the partitions without their epochs.
-func (h Holdings) Partitions() common.Assignment {
+func (h OwnedPartitions) Partitions() common.Assignment {
 	a := make(common.Assignment, len(h))
 	for i := range h {
 		a[i] = h[i].Partition
@@ -191,15 +191,15 @@ func (h Holdings) Partitions() common.Assignment {
 	return a
 }
 
-func (h Holdings) find(p common.Partition) (since int32, ok bool) {
-	i, ok := slices.BinarySearchFunc(h, p, Holding.Compare)
+func (h OwnedPartitions) find(p common.Partition) (since int32, ok bool) {
+	i, ok := slices.BinarySearchFunc(h, p, OwnedPartition.Compare)
 	if !ok {
 		return 0, false
 	}
 	return h[i].Since, true
 }
 
-func (h Holdings) split(keep func(common.Partition) bool) (kept, others Holdings) {
+func (h OwnedPartitions) split(keep func(common.Partition) bool) (kept, others OwnedPartitions) {
 	for _, holding := range h {
 		if keep(holding.Partition) {
 			kept = append(kept, holding)
@@ -210,13 +210,13 @@ func (h Holdings) split(keep func(common.Partition) bool) (kept, others Holdings
 	return kept, others
 }
 
-func (h Holdings) sort() {
-	slices.SortFunc(h, func(a, b Holding) int { return a.Compare(b.Partition) })
+func (h OwnedPartitions) sort() {
+	slices.SortFunc(h, func(a, b OwnedPartition) int { return a.Compare(b.Partition) })
 }
 
 // code encodes or decodes []{TopicId, Partitions, <0> AssignmentEpochs}. Records from before KIP-1251 have no
 // assignment epochs, so the member epoch is used instead.
-func (h *Holdings) code(c *flex.Codec, memberEpoch int32) {
+func (h *OwnedPartitions) code(c *flex.Codec, memberEpoch int32) {
 	type topic struct {
 		id              kafka.UUID
 		indexes, epochs []int32
@@ -243,7 +243,7 @@ func (h *Holdings) code(c *flex.Codec, memberEpoch int32) {
 			if len(t.epochs) == len(t.indexes) {
 				since = t.epochs[i]
 			}
-			*h = append(*h, Holding{common.Partition{TopicID: t.id, Index: index}, since})
+			*h = append(*h, OwnedPartition{common.Partition{TopicID: t.id, Index: index}, since})
 		}
 	}
 	h.sort()
@@ -251,7 +251,7 @@ func (h *Holdings) code(c *flex.Codec, memberEpoch int32) {
 
 // Resolved is the list of topics that a regular expression matched.
 type Resolved struct {
-	// Topics are sorted.
+	// Topics holds the sorted names of the matching topics.
 	Topics []string
 	// Version is the offset of the metadata image that was searched. Timestamp is the Unix time of the search in
 	// milliseconds.
@@ -266,7 +266,7 @@ func (v *Resolved) Code(c *flex.Codec) {
 	c.Int64(&v.Timestamp)
 	c.Tags()
 	if c.Decoding() {
-		v.Topics = sorted(v.Topics)
+		v.Topics = sortAndDedup(v.Topics)
 	}
 }
 
@@ -277,8 +277,8 @@ func (v *Resolved) topics() []string {
 	return v.Topics
 }
 
-// sorted sorts and deduplicates names in place. It returns nil for nil.
-func sorted(names []string) []string {
+// sortAndDedup sorts and deduplicates names in place. It returns nil for nil.
+func sortAndDedup(names []string) []string {
 	slices.Sort(names)
 	return slices.Compact(names)
 }

@@ -12,9 +12,9 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// minResolvedAge is the minimum time between two resolutions of a regular expression, even if topics are created or
+// minResolveInterval is the minimum time between two resolutions of a regular expression, even if topics are created or
 // deleted.
-const minResolvedAge = time.Second
+const minResolveInterval = time.Second
 
 func checkRegex(regex string) error {
 	if regex == "" {
@@ -26,7 +26,7 @@ func checkRegex(regex string) error {
 	return nil
 }
 
-// Query is a regular expression to be resolved.
+// Query is a request to find the topics that match a subscription's regular expression.
 type Query struct {
 	Group, Regex string
 	image        *metadata.Image
@@ -46,7 +46,7 @@ func (g *Group) Query(now time.Time, memberID string) *Query {
 		return nil
 	}
 	if r := g.resolved[m.Regex]; r != nil {
-		validFor := minResolvedAge
+		validFor := minResolveInterval
 		if g.Env.SameTopicsSince(r.Version) {
 			validFor = g.Env.Broker().GroupConsumerRegexRefreshInterval // Refresh periodically, because permissions may have changed.
 		}
@@ -87,13 +87,15 @@ func (g *Group) StoreResolved(now time.Time, q *Query) {
 	g.Write(regexType, q.Regex, &Resolved{Topics: q.topics, Version: q.image.Offset(), Timestamp: now.UnixMilli()})
 	// A new expression that matches nothing may have replaced one that matched topics, and update did not bump the
 	// epoch for it.
-	leftOver := func(id string) bool { return g.Members[id].Regex == q.Regex && len(g.wanted(id)) < len(g.target(id)) }
+	leftOver := func(id string) bool {
+		return g.Members[id].Regex == q.Regex && len(g.subscribedTarget(id)) < len(g.target(id))
+	}
 	if !slices.Equal(old.topics(), q.topics) || g.Hash() != g.MetadataHash || old == nil && slices.ContainsFunc(g.MemberIDs(), leftOver) {
-		g.bump(now, "the topics that match a regular expression have changed")
+		g.bumpEpoch(now, "the topics that match a regular expression have changed")
 	}
 }
 
-func (g *Group) dropUnused(regex string) {
+func (g *Group) dropUnusedRegex(regex string) {
 	if regex != "" && g.regexes[regex] == 0 {
 		g.Write(regexType, regex, nil)
 	}

@@ -27,14 +27,14 @@ type memberShare struct {
 // maxRounds limits the balancing passes over the pools. A single pool needs only one pass.
 const maxRounds = 32
 
-// uniform implements the "uniform" assignor. Its goals, in order of priority, are:
+// assignUniform implements the "uniform" assignor. Its goals, in order of priority, are:
 //
 //  1. No member has two partitions more than another member that could take one of them.
 //  2. Partitions stay with their current members.
 //  3. A partition that moves goes to a member in the rack of one of its replicas.
 //
 // Differs from Kafka: Kafka's uniform assignor ignores racks.
-func uniform(p *assignorInput) [][]common.Partition {
+func assignUniform(p *assignorInput) [][]common.Partition {
 	pools, loads := poolsOf(p), make([]int, len(p.members))
 	for _, pl := range pools {
 		for _, s := range pl.shares {
@@ -44,12 +44,12 @@ func uniform(p *assignorInput) [][]common.Partition {
 	for round, moved := 0, true; moved && round < maxRounds; round++ {
 		moved = false
 		for _, pl := range pools {
-			moved = pl.level(loads) || moved
+			moved = pl.balanceQuotas(loads) || moved
 		}
 	}
 	parts := make([][]common.Partition, len(p.members))
 	for _, pl := range pools {
-		pl.collect(p)
+		pl.freeExcess(p)
 		pl.distribute(p)
 		for _, s := range pl.shares {
 			parts[s.member] = append(parts[s.member], s.has...)
@@ -98,9 +98,9 @@ func poolsOf(p *assignorInput) []*pool {
 	return pools
 }
 
-// level sets the members' quotas for the pool by water-filling. It starts from each member's load in other pools and
+// balanceQuotas sets the members' quotas for the pool by water-filling. It starts from each member's load in other pools and
 // raises the lowest total loads to a common height. It reports whether any quota changed.
-func (pl *pool) level(loads []int) (moved bool) {
+func (pl *pool) balanceQuotas(loads []int) (moved bool) {
 	baseLoad := func(s memberShare) int { return loads[s.member] - s.quota }
 	volume := func(height int) (n int) {
 		for _, s := range pl.shares {
@@ -133,9 +133,9 @@ func (pl *pool) level(loads []int) (moved bool) {
 	return moved
 }
 
-// collect frees the partitions that exceed each member's quota. It frees partitions in other racks first, and spreads
+// freeExcess frees the partitions that exceed each member's quota. It frees partitions in other racks first, and spreads
 // the removals across topics.
-func (pl *pool) collect(p *assignorInput) {
+func (pl *pool) freeExcess(p *assignorInput) {
 	for i := range pl.shares {
 		s := &pl.shares[i]
 		if len(s.has) <= s.quota {

@@ -31,7 +31,7 @@ type Options struct {
 	// Settings lists broker settings as key=value.
 	Settings  []string
 	Persister group.SharePersister
-	// Normalize, if set, removes the differences in a response that Capture should ignore.
+	// Normalize, if set, removes the differences in a response that ReplayCapture should ignore.
 	Normalize func(kmsg.Response)
 }
 
@@ -45,7 +45,7 @@ type Harness struct {
 	options Options
 	config  group.Config
 	stop    func()
-	// seen is the number of log records that Written has already consumed.
+	// seen is the number of log records that NewRecords has already returned or skipped.
 	seen int
 }
 
@@ -172,9 +172,9 @@ func (s *Harness) entries() (entries []entry) {
 	return entries
 }
 
-// Written waits until the coordinator is idle. It then returns the records of Options.Kind that were written since the
+// NewRecords waits until the coordinator is idle. It then returns the records of Options.Kind that were written since the
 // last call or the last failover.
-func (s *Harness) Written() (records []common.Record) {
+func (s *Harness) NewRecords() (records []common.Record) {
 	synctest.Wait()
 	for _, e := range s.entries()[s.seen:] {
 		s.seen++

@@ -55,7 +55,7 @@ func (s *Harness) Script(path string, custom func(d *datadriven.TestData) string
 		default:
 			out = custom(d)
 		}
-		for i, r := range s.Written() {
+		for i, r := range s.NewRecords() {
 			if i == 0 {
 				out = strings.TrimSpace(out) + "\nwrites"
 			}
@@ -107,7 +107,7 @@ func (s *Harness) Capture(path, ignored string, serve func(group.Client, kmsg.Re
 	for line := range strings.Lines(string(text)) {
 		switch fields := strings.Fields(line); fields[0] {
 		case "record":
-			add(want, s.captured(fields[1:]))
+			add(want, s.decodeCapturedRecord(fields[1:]))
 		case "request":
 			var (
 				at             time.Duration
@@ -131,7 +131,7 @@ func (s *Harness) Capture(path, ignored string, serve func(group.Client, kmsg.Re
 			}
 		}
 	}
-	for _, r := range s.Written() {
+	for _, r := range s.NewRecords() {
 		add(got, r)
 	}
 	if diff := cmp.Diff(want, got); diff != "" || len(want) == 0 {
@@ -139,7 +139,7 @@ func (s *Harness) Capture(path, ignored string, serve func(group.Client, kmsg.Re
 	}
 }
 
-func (s *Harness) captured(fields []string) common.Record {
+func (s *Harness) decodeCapturedRecord(fields []string) common.Record {
 	var raw [2][]byte
 	for i, field := range fields {
 		var err error

@@ -31,7 +31,7 @@ func (s *Store) Expired(group string, e Expiry, now time.Time, retention time.Du
 		}
 		for _, partition := range s.Partitions(group, topic) {
 			k := Key{group, topic, partition}
-			if s.expired(k, e, now, retention) && !s.Pending(k) {
+			if s.isExpired(k, e, now, retention) && !s.Pending(k) {
 				keys = append(keys, k)
 			} else {
 				all = false
@@ -41,7 +41,7 @@ func (s *Store) Expired(group string, e Expiry, now time.Time, retention time.Du
 	return keys, all
 }
 
-func (s *Store) expired(k Key, e Expiry, now time.Time, retention time.Duration) bool {
+func (s *Store) isExpired(k Key, e Expiry, now time.Time, retention time.Duration) bool {
 	v, _ := s.Get(k)
 	if v.ExpireTimestamp != NoExpiry {
 		return now.UnixMilli() >= v.ExpireTimestamp

@@ -8,27 +8,28 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
-// markEveryMs is the minimum time in milliseconds between the two older samples of a progress.
-const markEveryMs = 60_000
+// sampleIntervalMs is the minimum time in milliseconds between the two older commit samples that are kept for an
+// offset.
+const sampleIntervalMs = 60_000
 
 // progress samples three commits that advanced an offset, namely two older commits and the latest one. It is derived
 // from the uncompacted part of the log and is used only for diagnostics.
-type progress [3]mark
+type progress [3]sample
 
-type mark struct {
+type sample struct {
 	atMs   int64
 	offset kafka.Offset
 }
 
 // after returns the progress updated with a commit. A commit that moves the offset backwards resets the samples.
 func (p progress) after(c Committed) progress {
-	m := mark{c.CommitTimestamp, c.Offset}
+	m := sample{c.CommitTimestamp, c.Offset}
 	switch {
 	case p == progress{}, m.offset < p[2].offset:
 		return progress{m, m, m}
 	case m.offset == p[2].offset:
 		return p
-	case m.atMs-p[1].atMs >= markEveryMs:
+	case m.atMs-p[1].atMs >= sampleIntervalMs:
 		return progress{p[1], m, m}
 	default:
 		return progress{p[0], p[1], m}

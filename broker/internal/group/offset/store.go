@@ -31,7 +31,7 @@ type Committed struct {
 	// ExpireTimestamp is the Unix time in milliseconds at which the offset expires, if a client older than KIP-211
 	// requested a retention time. Otherwise it is NoExpiry.
 	ExpireTimestamp int64
-	// TopicID is zero in records of old brokers.
+	// TopicID is the ID of the topic. It is zero in records that old brokers wrote.
 	TopicID kafka.UUID
 
 	// recordOffset is the position of the commit in the log.
@@ -39,14 +39,14 @@ type Committed struct {
 	progress     progress
 }
 
-// Store holds the offsets of the groups of one shard. Not safe for concurrent use.
+// Store holds the committed offsets of the groups of one shard. It is not safe for concurrent use.
 type Store struct {
 	journal   *coordinator.Journal
-	committed groups
-	// pending are the offsets of open transactions, by producer.
-	pending map[kafka.ProducerID]groups
-	// open indexes the producers that have a pending offset, by group and partition.
-	open map[string]map[topicPartition]map[kafka.ProducerID]struct{}
+	committed offsetsByGroup
+	// pending holds the offsets of open transactions, by producer ID.
+	pending map[kafka.ProducerID]offsetsByGroup
+	// pendingProducers indexes the producers that have a pending offset, by group and partition.
+	pendingProducers map[string]map[topicPartition]map[kafka.ProducerID]struct{}
 }
 
 type topicPartition struct {
@@ -54,16 +54,16 @@ type topicPartition struct {
 	partition int32
 }
 
-// groups are offsets by group, topic and partition. No inner map is empty.
-type groups map[string]map[string]map[int32]Committed
+// offsetsByGroup maps a group, topic and partition to a committed offset. No inner map is empty.
+type offsetsByGroup map[string]map[string]map[int32]Committed
 
 // NewStore returns an empty store that records its changes in the journal.
 func NewStore(journal *coordinator.Journal) *Store {
 	return &Store{
-		journal:   journal,
-		committed: make(groups),
-		pending:   make(map[kafka.ProducerID]groups),
-		open:      make(map[string]map[topicPartition]map[kafka.ProducerID]struct{}),
+		journal:          journal,
+		committed:        make(offsetsByGroup),
+		pending:          make(map[kafka.ProducerID]offsetsByGroup),
+		pendingProducers: make(map[string]map[topicPartition]map[kafka.ProducerID]struct{}),
 	}
 }
 
@@ -73,10 +73,10 @@ func (s *Store) Replay(at kafka.Offset, producer coordinator.Producer, k Key, va
 	switch {
 	case value == nil:
 		s.committed.remove(s.journal, k)
-		for id := range s.open[k.Group][tp] {
+		for id := range s.pendingProducers[k.Group][tp] {
 			s.removePending(id, k)
 		}
-		s.closeAll(k.Group, tp)
+		s.unindexAllPending(k.Group, tp)
 	case producer == coordinator.NoProducer:
 		v := *value
 		v.recordOffset = at
@@ -85,10 +85,10 @@ func (s *Store) Replay(at kafka.Offset, producer coordinator.Producer, k Key, va
 		v := *value
 		v.recordOffset = at
 		if s.pending[producer.ID] == nil {
-			coordinator.Set(s.journal, s.pending, producer.ID, make(groups))
+			coordinator.Set(s.journal, s.pending, producer.ID, make(offsetsByGroup))
 		}
 		s.pending[producer.ID].put(s.journal, k, v)
-		s.openFor(k.Group, tp, producer.ID)
+		s.indexPending(k.Group, tp, producer.ID)
 	}
 }
 
@@ -99,7 +99,7 @@ func (s *Store) EndTransaction(id kafka.ProducerID, committed bool) {
 	for group, topics := range pending {
 		for topic, partitions := range topics {
 			for partition, v := range partitions {
-				s.close(group, topicPartition{topic, partition}, id)
+				s.unindexPending(group, topicPartition{topic, partition}, id)
 				k := Key{group, topic, partition}
 				// A newer commit may have been replayed before this transaction's marker, so compare log positions.
 				if old, ok := s.Get(k); committed && (!ok || v.recordOffset > old.recordOffset) {
@@ -120,15 +120,14 @@ func (s *Store) Get(k Key) (Committed, bool) {
 // only until the store changes.
 func (s *Store) OfTopic(group, topic string) map[int32]Committed { return s.committed[group][topic] }
 
-// Pending reports whether an open transaction has committed an offset for k, so
-// that the committed one is about to change.
+// IsPending reports whether an open transaction has an offset for k, which may soon replace the committed offset.
 func (s *Store) Pending(k Key) bool {
-	return len(s.open[k.Group][topicPartition{k.Topic, k.Partition}]) > 0
+	return len(s.pendingProducers[k.Group][topicPartition{k.Topic, k.Partition}]) > 0
 }
 
-// Empty reports whether the group has neither committed nor pending offsets.
-func (s *Store) Empty(group string) bool {
-	return len(s.committed[group]) == 0 && len(s.open[group]) == 0
+// IsEmpty reports whether the group has neither committed nor pending offsets.
+func (s *Store) IsEmpty(group string) bool {
+	return len(s.committed[group]) == 0 && len(s.pendingProducers[group]) == 0
 }
 
 // Len returns the number of offsets that the group has committed.
@@ -141,15 +140,14 @@ func (s *Store) Len(group string) int {
 }
 
 // HasPending reports whether an open transaction has offsets for the group.
-func (s *Store) HasPending(group string) bool { return len(s.open[group]) > 0 }
+func (s *Store) HasPending(group string) bool { return len(s.pendingProducers[group]) > 0 }
 
-// Topics lists the topics the group has committed offsets for, sorted.
+// Topics returns the sorted topics for which the group has committed offsets.
 func (s *Store) Topics(group string) []string {
 	return slices.Sorted(maps.Keys(s.committed[group]))
 }
 
-// Partitions lists the partitions of a topic the group has committed offsets
-// for, sorted.
+// Partitions returns the sorted partitions of a topic for which the group has committed offsets.
 func (s *Store) Partitions(group, topic string) []int32 {
 	return slices.Sorted(maps.Keys(s.committed[group][topic]))
 }
@@ -163,7 +161,7 @@ func (s *Store) Keys(group string) []Key {
 			keys = append(keys, Key{group, topic, partition})
 		}
 	}
-	for tp := range s.open[group] {
+	for tp := range s.pendingProducers[group] {
 		k := Key{group, tp.topic, tp.partition}
 		if _, ok := s.Get(k); !ok {
 			keys = append(keys, k)
@@ -177,7 +175,7 @@ func (s *Store) Keys(group string) []Key {
 // which belong to another topic with the same name.
 func (s *Store) OfTopics(deleted map[string]kafka.UUID) []Key {
 	seen := make(map[Key]struct{})
-	collect := func(gs groups) {
+	collect := func(gs offsetsByGroup) {
 		for group, topics := range gs {
 			for topic, id := range deleted {
 				for partition, v := range topics[topic] {
@@ -199,7 +197,7 @@ func (k Key) compare(other Key) int {
 	return cmp.Or(cmp.Compare(k.Group, other.Group), cmp.Compare(k.Topic, other.Topic), cmp.Compare(k.Partition, other.Partition))
 }
 
-func (gs groups) put(j *coordinator.Journal, k Key, v Committed) {
+func (gs offsetsByGroup) put(j *coordinator.Journal, k Key, v Committed) {
 	topics := gs[k.Group]
 	if topics == nil {
 		topics = make(map[string]map[int32]Committed, 1)
@@ -214,7 +212,7 @@ func (gs groups) put(j *coordinator.Journal, k Key, v Committed) {
 	coordinator.Set(j, partitions, k.Partition, v)
 }
 
-func (gs groups) remove(j *coordinator.Journal, k Key) {
+func (gs offsetsByGroup) remove(j *coordinator.Journal, k Key) {
 	topics := gs[k.Group]
 	partitions := topics[k.Topic]
 	coordinator.Delete(j, partitions, k.Partition)
@@ -232,26 +230,26 @@ func (s *Store) removePending(id kafka.ProducerID, k Key) {
 	}
 }
 
-func (s *Store) openFor(group string, tp topicPartition, id kafka.ProducerID) {
-	if s.open[group] == nil {
-		coordinator.Set(s.journal, s.open, group, make(map[topicPartition]map[kafka.ProducerID]struct{}))
+func (s *Store) indexPending(group string, tp topicPartition, id kafka.ProducerID) {
+	if s.pendingProducers[group] == nil {
+		coordinator.Set(s.journal, s.pendingProducers, group, make(map[topicPartition]map[kafka.ProducerID]struct{}))
 	}
-	if s.open[group][tp] == nil {
-		coordinator.Set(s.journal, s.open[group], tp, make(map[kafka.ProducerID]struct{}))
+	if s.pendingProducers[group][tp] == nil {
+		coordinator.Set(s.journal, s.pendingProducers[group], tp, make(map[kafka.ProducerID]struct{}))
 	}
-	coordinator.Set(s.journal, s.open[group][tp], id, struct{}{})
+	coordinator.Set(s.journal, s.pendingProducers[group][tp], id, struct{}{})
 }
 
-func (s *Store) close(group string, tp topicPartition, id kafka.ProducerID) {
-	coordinator.Delete(s.journal, s.open[group][tp], id)
-	if len(s.open[group][tp]) == 0 {
-		s.closeAll(group, tp)
+func (s *Store) unindexPending(group string, tp topicPartition, id kafka.ProducerID) {
+	coordinator.Delete(s.journal, s.pendingProducers[group][tp], id)
+	if len(s.pendingProducers[group][tp]) == 0 {
+		s.unindexAllPending(group, tp)
 	}
 }
 
-func (s *Store) closeAll(group string, tp topicPartition) {
-	coordinator.Delete(s.journal, s.open[group], tp)
-	if len(s.open[group]) == 0 {
-		coordinator.Delete(s.journal, s.open, group)
+func (s *Store) unindexAllPending(group string, tp topicPartition) {
+	coordinator.Delete(s.journal, s.pendingProducers[group], tp)
+	if len(s.pendingProducers[group]) == 0 {
+		coordinator.Delete(s.journal, s.pendingProducers, group)
 	}
 }

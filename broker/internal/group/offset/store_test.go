@@ -66,7 +66,7 @@ func TestTombstoneDropsPendingOffsets(t *testing.T) {
 	s.Replay(2, coordinator.NoProducer, key, nil)
 	s.EndTransaction(5, true)
 	s.EndTransaction(6, true)
-	if _, ok := s.Get(key); ok || !s.Empty("g") {
+	if _, ok := s.Get(key); ok || !s.IsEmpty("g") {
 		t.Error("a deleted offset has come back")
 	}
 }
@@ -89,7 +89,7 @@ func TestTopicDeletionKeepsOffsetsOfRecreatedTopic(t *testing.T) {
 	}
 }
 
-func TestOffsetExpiration(t *testing.T) {
+func TestOffsetsExpireAccordingToPolicy(t *testing.T) {
 	const retention = time.Hour
 	committed := time.UnixMilli(1_000_000)
 	late := committed.Add(retention)

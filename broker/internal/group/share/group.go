@@ -104,9 +104,9 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *kmsg.
 		return nil, err
 	}
 	subscribed := g.update(now, clientID, clientHost, req)
-	uninitialized, unassigned := g.pending()
+	uninitialized, unassigned := g.pendingPartitions()
 	if subscribed || g.Hash() != g.MetadataHash || unassigned && g.Epoch == g.AssignmentEpoch {
-		g.bump()
+		g.bumpEpoch()
 	}
 	config, before := g.Config(), g.current(id)
 	if g.AssignmentDue(now, config.ShareAssignmentInterval) {
@@ -173,13 +173,13 @@ func (g *Group) recordEvent(now time.Time, event observed.Kind, m *member) {
 	g.NoteState(now, g.State(), "")
 }
 
-func (g *Group) bump() {
+func (g *Group) bumpEpoch() {
 	g.Write(metadataType, "", &groupMetadata{Epoch: g.Epoch + 1, MetadataHash: g.Hash()})
 }
 
-// pending returns the subscribed partitions that have no state. It also reports whether any subscribed partition with
+// pendingPartitions returns the subscribed partitions that have no state. It also reports whether any subscribed partition with
 // state is missing from the target assignment.
-func (g *Group) pending() (uninitialized common.Assignment, unassigned bool) {
+func (g *Group) pendingPartitions() (uninitialized common.Assignment, unassigned bool) {
 	at := settledKey{g.state, g.Hash(), g.AssignmentEpoch}
 	if at == g.settled {
 		return nil, false
@@ -248,7 +248,7 @@ func (g *Group) Expire(now time.Time, key coordinator.TimerKey) {
 func (g *Group) remove(now time.Time, id string, event observed.Kind) {
 	m := g.Members[id]
 	g.WriteRemoval(id)
-	g.bump()
+	g.bumpEpoch()
 	g.SyncEpochIfEmpty()
 	g.recordEvent(now, event, m)
 }

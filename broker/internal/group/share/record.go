@@ -46,7 +46,7 @@ func (v *groupMetadata) Code(c *flex.Codec) {
 type member struct {
 	RackID               *string
 	ClientID, ClientHost string
-	Topics               []string // Topics is sorted.
+	Topics               []string // Topics holds the sorted names of the subscribed topics.
 }
 
 func (v *member) Code(c *flex.Codec) {

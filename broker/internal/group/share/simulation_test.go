@@ -44,13 +44,13 @@ type simulation struct {
 	epochs map[common.Partition]int32
 }
 
-// TestSeeds simulates membership changes, operator requests and topic changes, with lost responses, failed writes, a
+// TestShareGroupKeepsInvariantsUnderRandomFaults simulates membership changes, operator requests and topic changes, with lost responses, failed writes, a
 // slow or failing share coordinator, and group coordinator failovers. It checks these properties:
 //
 //   - Every assigned partition has state, and that state is not re-initialized while the group has members.
 //   - After faults stop, every partition has a consumer and every consumer has a partition.
 //   - A deleted group leaves no state behind.
-func TestSeeds(t *testing.T) {
+func TestShareGroupKeepsInvariantsUnderRandomFaults(t *testing.T) {
 	for seed := range cmp.Or(*seeds, testtier.Pick[uint64](10, 40)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			run(t, func(h *grouptest.Harness, p *persister) {
@@ -83,7 +83,7 @@ func (s *simulation) describe() kmsg.ShareGroupDescribeResponseGroup {
 func (s *simulation) step() {
 	switch c, topic, n := s.consumers[s.IntN(len(s.consumers))], s.IntN(len(topics)), s.IntN(100); {
 	case n < 50:
-		s.beat(c, s.IntN(8) == 0)
+		s.heartbeat(c, s.IntN(8) == 0)
 	case n < 70:
 		time.Sleep(time.Duration(s.IntN(8000)) * time.Millisecond)
 	case n < 76:
@@ -120,12 +120,12 @@ func (s *simulation) step() {
 func (s *simulation) stopAll() {
 	for _, c := range s.consumers {
 		c.epoch = common.LeaveEpoch
-		s.beat(c, true)
+		s.heartbeat(c, true)
 		c.epoch, c.has = common.JoinEpoch, nil
 	}
 }
 
-func (s *simulation) beat(c *consumer, lost bool) {
+func (s *simulation) heartbeat(c *consumer, lost bool) {
 	req := &kmsg.ShareGroupHeartbeatRequest{GroupID: "g", MemberID: c.id, MemberEpoch: c.epoch}
 	if !c.inSync {
 		req.SubscribedTopicNames = c.topics
@@ -179,7 +179,7 @@ func (s *simulation) stopFaults() {
 	}
 	for range 12 {
 		for _, c := range s.consumers {
-			s.beat(c, false)
+			s.heartbeat(c, false)
 			s.checkStates()
 		}
 		time.Sleep(5 * time.Second)

@@ -59,7 +59,7 @@ func (g *Group) initialize(now time.Time, partitions common.Assignment) *Job {
 			offsets[p] = 0
 		}
 	}
-	return g.beginAt(now, offsets)
+	return g.beginInitialization(now, offsets)
 }
 
 // AlterOffsets returns a job that resets partitions to the given offsets. It returns NON_EMPTY_GROUP if the group has
@@ -73,14 +73,14 @@ func (g *Group) AlterOffsets(now time.Time, offsets map[common.Partition]int64) 
 			return nil, kafka.Errorf(kerr.CoordinatorLoadInProgress, "Topic %v has just been created or deleted; try again.", p.TopicID)
 		}
 	}
-	return g.beginAt(now, offsets), nil
+	return g.beginInitialization(now, offsets), nil
 }
 
-// beginAt starts an initialization job with a new state epoch. The new epoch fences delayed earlier jobs, and prevents
+// beginInitialization starts an initialization job with a new state epoch. The new epoch fences delayed earlier jobs, and prevents
 // this job from being treated as a duplicate of them.
-func (g *Group) beginAt(now time.Time, offsets map[common.Partition]int64) *Job {
+func (g *Group) beginInitialization(now time.Time, offsets map[common.Partition]int64) *Job {
 	if g.stateEpoch >= g.Epoch {
-		g.bump()
+		g.bumpEpoch()
 		g.SyncEpochIfEmpty()
 	}
 	g.stateEpoch = g.Epoch

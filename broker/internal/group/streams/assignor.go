@@ -15,7 +15,7 @@ type worker struct {
 	// previous is the member's previous target, running is its current assignment, and assigned is the new target.
 	previous, running, assigned tasks
 	// report is nil if the member has sent no heartbeat since the group was loaded.
-	report *report
+	report *offsetReport
 }
 
 // process is an instance of the application. Each of its threads is a member.
@@ -31,21 +31,21 @@ func byLoad(a, b *worker) int {
 type assignor struct {
 	workers []*worker
 	quota   common.Quota
-	// holders lists the workers that are assigned each task, with the active one first. withState lists the workers
-	// that previously had the task or have its state on disk.
-	holders, withState map[task][]*worker
+	// owners lists the workers that are assigned each task, with the active one first. withState lists the workers that
+	// previously had the task or have its state on disk.
+	owners, withState map[task][]*worker
 }
 
 // assign computes the assigned tasks of each worker. workers must not be empty.
 func assign(workers []*worker, l *layout, standbys int) *assignor {
-	a := &assignor{workers: workers, holders: map[task][]*worker{}, withState: map[task][]*worker{}}
+	a := &assignor{workers: workers, owners: map[task][]*worker{}, withState: map[task][]*worker{}}
 	processes := map[*process]bool{}
 	for _, w := range workers {
 		processes[w.process] = true
 		for t := range w.previous {
 			a.withState[t] = append(a.withState[t], w)
 		}
-		for t := range cmp.Or(w.report, &report{}).offsets {
+		for t := range cmp.Or(w.report, &offsetReport{}).offsets {
 			a.withState[t] = append(a.withState[t], w)
 		}
 	}
@@ -63,22 +63,22 @@ func (a *assignor) assignActive(all []task) {
 	mixed := slices.SortedStableFunc(slices.Values(all), func(t, u task) int { return cmp.Compare(t.partition, u.partition) })
 	for _, was := range []role{warmup, active, standby, ""} {
 		for _, t := range mixed {
-			a.offer(t, a.withState[t], func(w *worker) bool { return w.previous[t] == was })
+			a.tryAssignActive(t, a.withState[t], func(w *worker) bool { return w.previous[t] == was })
 		}
 	}
 	for _, t := range all {
-		a.offer(t, a.workers, func(*worker) bool { return true })
+		a.tryAssignActive(t, a.workers, func(*worker) bool { return true })
 	}
 }
 
-// offer makes an unassigned task active on the least loaded eligible worker that is within its quota.
-func (a *assignor) offer(t task, to []*worker, fits func(*worker) bool) {
-	if len(a.holders[t]) > 0 {
+// tryAssignActive makes an unassigned task active on the least loaded eligible worker that is within its quota.
+func (a *assignor) tryAssignActive(t task, to []*worker, fits func(*worker) bool) {
+	if len(a.owners[t]) > 0 {
 		return
 	}
-	if w := first(to, func(w *worker) bool { return a.quota.Allows(len(w.assigned)) && fits(w) }, byLoad); w != nil {
+	if w := bestWorker(to, func(w *worker) bool { return a.quota.Allows(len(w.assigned)) && fits(w) }, byLoad); w != nil {
 		a.quota.Give(len(w.assigned))
-		a.give(t, w, active)
+		a.assignTask(t, w, active)
 	}
 }
 
@@ -91,32 +91,32 @@ func (a *assignor) assignStandby(stateful []task, standbys, fair int) {
 	withState, allWorkers := func(t task) []*worker { return a.withState[t] }, func(task) []*worker { return a.workers }
 	fill := func(among func(task) []*worker, fits func(*worker, task) bool) {
 		for _, t := range stateful {
-			for len(a.holders[t]) <= standbys {
+			for len(a.owners[t]) <= standbys {
 				w := a.standbyFor(t, among(t), func(w *worker) bool { return fits(w, t) })
 				if w == nil {
 					break
 				}
-				a.give(t, w, standby)
+				a.assignTask(t, w, standby)
 			}
 		}
 	}
 	fill(withState, func(w *worker, t task) bool { return w.previous[t] != "" })
 	fill(withState, func(w *worker, _ task) bool { return len(w.assigned) < fair })
 	fill(allWorkers, func(*worker, task) bool { return true })
-	a.level(stateful, withState)
-	a.level(stateful, allWorkers)
+	a.balanceStandbys(stateful, withState)
+	a.balanceStandbys(stateful, allWorkers)
 }
 
-// level moves standby tasks until no move improves the placement. Each move reduces either the zone overlap or the sum
+// balanceStandbys moves standby tasks until no move improves the placement. Each move reduces either the zone overlap or the sum
 // of the squared member loads. The loop therefore terminates, and the next assignment moves nothing.
-func (a *assignor) level(stateful []task, among func(task) []*worker) {
+func (a *assignor) balanceStandbys(stateful []task, among func(task) []*worker) {
 	for moved := true; moved; {
 		moved = false
 		for _, t := range stateful {
-			for _, from := range slices.Clone(a.holders[t][1:]) {
+			for _, from := range slices.Clone(a.owners[t][1:]) {
 				a.unassign(t, from)
 				to := a.standbyFor(t, among(t), func(w *worker) bool { return a.byCost(t, w, from) < 0 })
-				a.give(t, cmp.Or(to, from), standby)
+				a.assignTask(t, cmp.Or(to, from), standby)
 				moved = moved || to != nil
 			}
 		}
@@ -125,7 +125,7 @@ func (a *assignor) level(stateful []task, among func(task) []*worker) {
 
 // standbyFor returns the best eligible worker whose process is not yet assigned the task, or nil.
 func (a *assignor) standbyFor(t task, among []*worker, fits func(*worker) bool) *worker {
-	return first(among, func(w *worker) bool { return fits(w) && a.holderIn(w.process, t) == nil },
+	return bestWorker(among, func(w *worker) bool { return fits(w) && a.ownerIn(w.process, t) == nil },
 		func(v, w *worker) int { return cmp.Or(a.byCost(t, v, w), byLoad(v, w)) })
 }
 
@@ -133,10 +133,11 @@ func (a *assignor) byCost(t task, v, w *worker) int {
 	return cmp.Or(cmp.Compare(a.zoneOverlap(t, v), a.zoneOverlap(t, w)), cmp.Compare(len(v.assigned), len(w.assigned)))
 }
 
-// zoneOverlap counts the tag values that a worker shares with the task's current holders.
+// zoneOverlap counts the rack-aware tag values that a worker shares with the workers that are already assigned the
+// task.
 func (a *assignor) zoneOverlap(t task, w *worker) (n int) {
 	for i, zone := range w.zones {
-		for _, holder := range a.holders[t] {
+		for _, holder := range a.owners[t] {
 			if holder.zones[i] == zone {
 				n++
 			}
@@ -145,23 +146,23 @@ func (a *assignor) zoneOverlap(t task, w *worker) (n int) {
 	return n
 }
 
-func (a *assignor) holderIn(p *process, t task) *worker {
-	return first(a.holders[t], func(w *worker) bool { return w.process == p }, byLoad)
+func (a *assignor) ownerIn(p *process, t task) *worker {
+	return bestWorker(a.owners[t], func(w *worker) bool { return w.process == p }, byLoad)
 }
 
-func (a *assignor) give(t task, w *worker, r role) {
-	w.assigned[t], a.holders[t] = r, append(a.holders[t], w)
+func (a *assignor) assignTask(t task, w *worker, r role) {
+	w.assigned[t], a.owners[t] = r, append(a.owners[t], w)
 	w.process.tasks++
 }
 
 func (a *assignor) unassign(t task, w *worker) {
 	delete(w.assigned, t)
-	a.holders[t] = slices.DeleteFunc(a.holders[t], func(holder *worker) bool { return holder == w })
+	a.owners[t] = slices.DeleteFunc(a.owners[t], func(holder *worker) bool { return holder == w })
 	w.process.tasks--
 }
 
-// first returns the eligible worker that sorts first in the given order, or nil.
-func first(workers []*worker, fits func(*worker) bool, order func(a, b *worker) int) (best *worker) {
+// bestWorker returns the eligible worker that sorts first in the given order, or nil.
+func bestWorker(workers []*worker, fits func(*worker) bool, order func(a, b *worker) int) (best *worker) {
 	for _, w := range workers {
 		if (best == nil || order(w, best) < 0) && fits(w) {
 			best = w

@@ -29,13 +29,13 @@ func (g *Group) Describe() kmsg.StreamsGroupDescribeResponseGroup {
 func (l *layout) describe(topics []kmsg.TopicInfo) []kmsg.TopicInfo {
 	topics = slices.SortedFunc(slices.Values(topics), func(a, b kmsg.TopicInfo) int { return strings.Compare(a.Topic, b.Topic) })
 	for i := 0; l.notReady == nil && i < len(topics); i++ {
-		topics[i].NumPartitions = l.wanted[topics[i].Topic]
+		topics[i].NumPartitions = l.required[topics[i].Topic]
 	}
 	return topics
 }
 
 func (g *Group) describeMember(id string) kmsg.StreamsGroupDescribeResponseGroupMember {
-	m, c, r := g.Members[id], g.current(id), cmp.Or(g.reports[id], &report{})
+	m, c, r := g.Members[id], g.current(id), cmp.Or(g.reports[id], &offsetReport{})
 	d := kmsg.StreamsGroupDescribeResponseGroupMember{
 		MemberID: id, MemberEpoch: c.MemberEpoch, InstanceID: m.InstanceID, RackID: m.RackID, ClientID: m.ClientID, ClientHost: m.ClientHost,
 		TopologyEpoch: m.TopologyEpoch, ProcessID: m.ProcessID, TaskOffsets: describeOffsets(r.offsets), TaskEndOffsets: describeOffsets(r.ends),

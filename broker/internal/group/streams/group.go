@@ -27,8 +27,8 @@ type Group struct {
 	claims map[claim]int
 
 	// The remaining fields are soft state and are not stored in the log.
-	reports  map[string]*report
-	listings map[string]listing
+	reports       map[string]*offsetReport
+	endpointCache map[string]cachedEndpoint
 	// inInitialDelay is set until the delayTimer fires.
 	inInitialDelay bool
 	// shutdownBy is the member that requested a shutdown of the application.
@@ -55,7 +55,7 @@ type topology struct {
 func newGroup(k *common.Kind, id string, env *common.Env) common.Group {
 	return &Group{
 		Base: common.NewBase[*member, tasks, *current](k, id, env), metadata: newGroupMetadata(), topology: &topology{},
-		claims: map[claim]int{}, reports: map[string]*report{}, listings: map[string]listing{},
+		claims: map[claim]int{}, reports: map[string]*offsetReport{}, endpointCache: map[string]cachedEndpoint{},
 	}
 }
 
@@ -121,13 +121,13 @@ func (g *Group) layout() *layout {
 				partitions[name] = int32(topic.NumPartitions())
 			}
 		}
-		t.layout, t.hash = layOut(&t.Topology, partitions), g.Hash()
+		t.layout, t.hash = newLayout(&t.Topology, partitions), g.Hash()
 	}
 	return g.topology.layout
 }
 
-// refresh bumps the group epoch if reason is not empty, or if the topics or the configuration have changed.
-func (g *Group) refresh(now time.Time, reason string) {
+// maybeBumpEpoch bumps the group epoch if reason is not empty, or if the topics or the configuration have changed.
+func (g *Group) maybeBumpEpoch(now time.Time, reason string) {
 	config, next := g.Config(), *g.metadata
 	next.MetadataHash, next.ValidatedTopologyEpoch = g.Hash(), noTopologyEpoch
 	if g.layout().notReady == nil {
@@ -146,10 +146,10 @@ func (g *Group) refresh(now time.Time, reason string) {
 	default:
 		return
 	}
-	g.bump(now, next, reason)
+	g.bumpEpoch(now, next, reason)
 }
 
-func (g *Group) bump(now time.Time, next groupMetadata, reason string) {
+func (g *Group) bumpEpoch(now time.Time, next groupMetadata, reason string) {
 	next.Epoch = g.Epoch + 1
 	g.Write(metadataType, "", &next)
 	g.NoteState(now, g.State(), reason)
@@ -182,8 +182,8 @@ func (g *Group) assign(now time.Time) (delayed *Status) {
 		workers, gets[id] = append(workers, w), w.assigned
 	}
 	a := assign(workers, g.layout(), config.StreamsNumStandbyReplicas)
-	if budget := g.warmups(); budget > 0 {
-		a.holdBack(g.layout(), budget, func(w *worker, t task) bool { return g.warm(now, w.report, t) })
+	if budget := g.maxWarmups(); budget > 0 {
+		a.delayMovesForWarmup(g.layout(), budget, func(w *worker, t task) bool { return g.isCaughtUp(now, w.report, t) })
 	}
 	g.WriteTarget(now, func(id string) tasks { return gets[id] }, maps.Equal)
 	return nil
@@ -196,7 +196,7 @@ func (g *Group) Expire(now time.Time, key coordinator.TimerKey) {
 		// The timer is not retried. If the assignment cannot be stored, the next heartbeat tries again and reports the
 		// error to its member.
 		if g.inInitialDelay = false; g.Size() > 0 {
-			g.refresh(now, "")
+			g.maybeBumpEpoch(now, "")
 			g.assign(now)
 		}
 	case g.Members[id] == nil:
@@ -214,14 +214,14 @@ func (g *Group) remove(now time.Time, id string, event observed.Kind) {
 	g.endpointsMoved = g.endpointsMoved || g.Members[id].UserEndpoint != nil
 	g.WriteRemoval(id)
 	g.pruneSoftState()
-	g.bump(now, *g.metadata, "a member "+string(event))
+	g.bumpEpoch(now, *g.metadata, "a member "+string(event))
 	g.SyncEpochIfEmpty()
 }
 
 // pruneSoftState drops the soft state of members that have left, were replaced, or could not be stored.
 func (g *Group) pruneSoftState() {
-	maps.DeleteFunc(g.reports, func(id string, _ *report) bool { return g.Members[id] == nil })
-	maps.DeleteFunc(g.listings, func(id string, _ listing) bool { return g.Members[id] == nil })
+	maps.DeleteFunc(g.reports, func(id string, _ *offsetReport) bool { return g.Members[id] == nil })
+	maps.DeleteFunc(g.endpointCache, func(id string, _ cachedEndpoint) bool { return g.Members[id] == nil })
 }
 
 func (g *Group) recordEvent(now time.Time, event observed.Kind, id string) {
@@ -239,7 +239,7 @@ func (g *Group) State() string {
 		return "Assigning"
 	}
 	for id := range g.Members {
-		if !g.current(id).reached(g.AssignmentEpoch) {
+		if !g.current(id).isStableAt(g.AssignmentEpoch) {
 			return "Reconciling"
 		}
 	}

@@ -22,8 +22,8 @@ type (
 
 // These limits bound the work for one heartbeat, which blocks other groups.
 const (
-	// maxListed limits the tasks and offsets in one heartbeat.
-	maxListed = 200_000
+	// maxHeartbeatEntries limits the tasks and offsets in one heartbeat.
+	maxHeartbeatEntries = 200_000
 	// maxTags limits a member's client tags, which are compared on every heartbeat. Kafka Streams allows 5.
 	maxTags = 100
 	// maxIDSize limits the bytes of subtopology and process IDs, which are hashed for each task. Kafka Streams uses
@@ -49,8 +49,8 @@ func Validate(req *request) error {
 		return common.Invalid("Only a member with an instance id can leave temporarily.")
 	case tasksOmitted != (req.StandbyTasks == nil) || tasksOmitted != (req.WarmupTasks == nil):
 		return common.Invalid("Active, standby and warm-up tasks must be either all null or all non-null.")
-	case listed > maxListed:
-		return common.Invalid("A heartbeat may list at most %d tasks and offsets; start more instances.", maxListed)
+	case listed > maxHeartbeatEntries:
+		return common.Invalid("A heartbeat may list at most %d tasks and offsets; start more instances.", maxHeartbeatEntries)
 	case len(req.ClientTags) > maxTags || idSize > maxIDSize:
 		return common.Invalid("A member may have at most %d tags, and its process and subtopology ids may have at most %d bytes each.", maxTags, maxIDSize)
 	case joins != (req.Topology != nil):
@@ -66,7 +66,7 @@ func Validate(req *request) error {
 // Heartbeat handles a validated request and fills in resp. It returns the internal topics that must be created. The
 // caller must not modify the slice.
 func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *request, resp *response) (missing []kmsg.CreateTopicsRequestTopic, err error) {
-	id, has, wasEmpty, isNew := req.MemberID, owned(req), g.Size() == 0, !g.topology.stored
+	id, has, wasEmpty, isNew := req.MemberID, reportedTasks(req), g.Size() == 0, !g.topology.stored
 	if err := g.admit(now, req, has); err != nil {
 		return nil, err
 	}
@@ -90,13 +90,13 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *reque
 	config, before := g.Config(), g.current(id)
 	if g.reports[id] == nil {
 		g.pruneSoftState()
-		g.reports[id] = &report{warming: map[task]time.Time{}}
+		g.reports[id] = &offsetReport{warming: map[task]time.Time{}}
 	}
 	g.reports[id].update(now, req, g.layout(), before.Assigned)
-	if g.Epoch == g.AssignmentEpoch && g.warmedUp(now, id) {
+	if g.Epoch == g.AssignmentEpoch && g.hasFinishedWarmup(now, id) {
 		reason = "a warm-up task has caught up"
 	}
-	g.refresh(now, reason)
+	g.maybeBumpEpoch(now, reason)
 	if delay := config.StreamsInitialRebalanceDelay; wasEmpty && delay > 0 {
 		g.inInitialDelay = true
 		g.SetTimer(delayTimer, "", now, delay)
@@ -126,7 +126,7 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *reque
 
 // admit performs all checks that can reject a heartbeat. It also restores the assignment of a returning static member.
 func (g *Group) admit(now time.Time, req *request, has tasks) error {
-	holder := g.holderOf(req)
+	holder := g.memberWithInstanceID(req)
 	if req.MemberEpoch == common.JoinEpoch {
 		return g.admitJoin(now, req, holder)
 	}
@@ -139,7 +139,7 @@ func (g *Group) admit(now time.Time, req *request, has tasks) error {
 	case unknown != nil || req.MemberEpoch < 0:
 		return unknown
 	case req.MemberEpoch == c.MemberEpoch:
-	case req.MemberEpoch == c.PreviousMemberEpoch && req.MemberEpoch < c.MemberEpoch && has != nil && has.within(c.Assigned): // The member missed the last response.
+	case req.MemberEpoch == c.PreviousMemberEpoch && req.MemberEpoch < c.MemberEpoch && has != nil && has.isSubsetOf(c.Assigned): // The member missed the last response.
 	default:
 		return g.Fenced(req.MemberEpoch, c.MemberEpoch)
 	}
@@ -180,8 +180,8 @@ func (g *Group) admitJoin(now time.Time, req *request, holder string) error {
 	return nil
 }
 
-// holderOf returns the member that has the request's instance id, or "".
-func (g *Group) holderOf(req *request) string {
+// memberWithInstanceID returns the ID of the member that has the request's instance ID, or "" if there is none.
+func (g *Group) memberWithInstanceID(req *request) string {
 	if req.InstanceID == nil {
 		return ""
 	}

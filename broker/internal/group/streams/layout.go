@@ -13,7 +13,7 @@ import (
 // Status reports a condition to a member, such as the reason why it has no tasks.
 type Status = kmsg.StreamsGroupHeartbeatResponseStatus
 
-// The codes of a Status.
+// These are the status codes of a StreamsGroupHeartbeat response.
 const (
 	StaleTopology int8 = iota
 	MissingSourceTopics
@@ -30,28 +30,28 @@ func status(code int8, format string, args ...any) *Status {
 
 // layout is a topology resolved against the existing topics (ConfiguredTopology in Kafka). It is immutable.
 type layout struct {
-	// partitions holds the partition counts of the existing topics, and wanted holds the required counts of the
+	// partitions holds the partition counts of the existing topics, and required holds the required counts of the
 	// internal topics.
-	partitions, wanted map[string]int32
+	partitions, required map[string]int32
 	// tasks holds the task count of each subtopology. It is nil if notReady is set.
 	tasks    map[string]int32
 	stateful map[string]bool
 	// notReady is the reason why the topology cannot run, or nil.
 	notReady *Status
-	// missing are the internal topics to be created.
+	// missing lists the internal topics that must be created.
 	missing []kmsg.CreateTopicsRequestTopic
 }
 
-// layOut computes the layout of a valid topology from the partition counts of its existing topics.
-func layOut(t *Topology, partitions map[string]int32) *layout {
+// newLayout computes the layout of a valid topology from the partition counts of its existing topics.
+func newLayout(t *Topology, partitions map[string]int32) *layout {
 	l := &layout{partitions: partitions, tasks: map[string]int32{}, stateful: map[string]bool{}}
-	if l.notReady = l.fit(inKafkaOrder(t.Subtopologies)); l.notReady != nil {
+	if l.notReady = l.resolve(sortInKafkaOrder(t.Subtopologies)); l.notReady != nil {
 		l.tasks = nil
 	}
 	return l
 }
 
-func (l *layout) fit(subtopologies []subtopology) (notReady *Status) {
+func (l *layout) resolve(subtopologies []subtopology) (notReady *Status) {
 	var absent []string
 	for _, s := range subtopologies {
 		absent = append(absent, s.SourceTopics...)
@@ -59,7 +59,7 @@ func (l *layout) fit(subtopologies []subtopology) (notReady *Status) {
 	if absent = slices.DeleteFunc(absent, func(topic string) bool { return l.partitions[topic] > 0 }); len(absent) > 0 {
 		return status(MissingSourceTopics, "Source topics %s are missing.", abbreviate(absent))
 	}
-	l.wanted = repartitionCounts(subtopologies, l.partitionCount)
+	l.required = repartitionCounts(subtopologies, l.partitionCount)
 	internal := map[string]kmsg.TopicInfo{}
 	for _, s := range subtopologies {
 		for _, c := range s.CopartitionGroups {
@@ -75,11 +75,11 @@ func (l *layout) fit(subtopologies []subtopology) (notReady *Status) {
 			internal[t.Topic] = t
 		}
 		for _, t := range s.StateChangelogTopics {
-			internal[t.Topic], l.wanted[t.Topic], l.stateful[id] = t, l.tasks[id], true
+			internal[t.Topic], l.required[t.Topic], l.stateful[id] = t, l.tasks[id], true
 		}
 	}
 	for _, topic := range slices.Sorted(maps.Keys(internal)) {
-		switch has, wanted := l.partitions[topic], l.wanted[topic]; has {
+		switch has, wanted := l.partitions[topic], l.required[topic]; has {
 		case 0:
 			absent = append(absent, topic)
 		case wanted:
@@ -91,14 +91,14 @@ func (l *layout) fit(subtopologies []subtopology) (notReady *Status) {
 		return nil
 	}
 	for _, topic := range absent {
-		l.missing = append(l.missing, creatable(internal[topic], l.wanted[topic]))
+		l.missing = append(l.missing, topicToCreate(internal[topic], l.required[topic]))
 	}
 	return status(MissingInternalTopics, "Internal topics are missing: %s", abbreviate(absent))
 }
 
 // partitionCount returns the number of partitions that a topic has, or will have once it is created.
 func (l *layout) partitionCount(topic string) int32 {
-	return cmp.Or(l.partitions[topic], l.wanted[topic])
+	return cmp.Or(l.partitions[topic], l.required[topic])
 }
 
 // copartition assigns one partition count to joined topics. It uses the count of the topics whose count is fixed, or
@@ -125,12 +125,12 @@ func (l *layout) copartition(s *subtopology, c copartition) (notReady *Status) {
 		}
 	}
 	for _, topic := range free {
-		l.wanted[topic] = n
+		l.required[topic] = n
 	}
 	return nil
 }
 
-func creatable(t kmsg.TopicInfo, partitions int32) kmsg.CreateTopicsRequestTopic {
+func topicToCreate(t kmsg.TopicInfo, partitions int32) kmsg.CreateTopicsRequestTopic {
 	c := kmsg.CreateTopicsRequestTopic{Topic: t.Topic, NumPartitions: partitions, ReplicationFactor: cmp.Or(t.ReplicationFactor, -1)}
 	for _, config := range t.Configs {
 		c.Configs = append(c.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: config.Key, Value: &config.Value})

@@ -36,10 +36,10 @@ func (g *Group) claimsOf(id string) map[claim]int {
 // reported, or nil.
 func (g *Group) reconcile(now time.Time, id string, has tasks) {
 	before := g.current(id)
-	if before.reached(g.AssignmentEpoch) || before.hasUnrevoked(has) {
+	if before.isStableAt(g.AssignmentEpoch) || before.hasUnrevoked(has) {
 		return
 	}
-	after := g.step(id, before, has)
+	after := g.nextAssignment(id, before, has)
 	if common.Same(before, after) {
 		return
 	}
@@ -53,7 +53,7 @@ func (g *Group) awaitRevocation(now time.Time, id string) {
 	g.SetTimer(common.RebalanceTimer, id, now, time.Duration(g.Members[id].RebalanceTimeoutMs)*time.Millisecond)
 }
 
-func (g *Group) step(id string, before *current, has tasks) *current {
+func (g *Group) nextAssignment(id string, before *current, has tasks) *current {
 	target, after := g.Targets[id], newCurrent()
 	after.PreviousMemberEpoch = before.MemberEpoch
 	for t, was := range before.Assigned {
@@ -96,7 +96,7 @@ func (g *Group) step(id string, before *current, has tasks) *current {
 	return after
 }
 
-func (v *current) reached(assignmentEpoch int32) bool {
+func (v *current) isStableAt(assignmentEpoch int32) bool {
 	return v.State == stable && v.MemberEpoch == assignmentEpoch
 }
 

@@ -151,7 +151,7 @@ func (ts tasks) codeLists(c *flex.Codec, of *current) {
 	}
 }
 
-// The states of a member.
+// These are the reconciliation states of a member.
 const (
 	stable int8 = 1 + iota
 	// An unrevoked member still has to revoke tasks.

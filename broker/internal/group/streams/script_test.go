@@ -169,13 +169,13 @@ func parseHeartbeat(d *datadriven.TestData, topology *streams.Topology) *kmsg.St
 		req.UserEndpoint = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Port: uint16(number(value(d, "port")))}
 	}
 	if d.HasArg("offsets") {
-		report(req, values(d, "offsets"))
+		offsetReport(req, values(d, "offsets"))
 	}
 	return req
 }
 
-// report adds task offsets in the form TASK:READ/END to a request.
-func report(req *kmsg.StreamsGroupHeartbeatRequest, offsets []string) {
+// offsetReport adds task offsets in the form TASK:READ/END to a request.
+func offsetReport(req *kmsg.StreamsGroupHeartbeatRequest, offsets []string) {
 	req.TaskOffsets, req.TaskEndOffsets = []kmsg.TaskOffset{}, []kmsg.TaskOffset{}
 	for _, text := range offsets {
 		parts := strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune("_:/", r) })

@@ -57,14 +57,14 @@ type simulation struct {
 	nextID   int
 }
 
-// TestSeeds runs random topologies with membership changes, lost responses, failed writes, topic and configuration
+// TestStreamsGroupKeepsInvariantsUnderRandomFaults runs random topologies with membership changes, lost responses, failed writes, topic and configuration
 // changes, and coordinator failovers. It checks these properties:
 //
 //   - No task is active twice, or is assigned twice within one process.
 //   - A failover preserves the group's state.
 //   - After faults stop, all tasks and their standbys run and are balanced, every member knows all endpoints, and
 //     another assignment moves no task.
-func TestSeeds(t *testing.T) {
+func TestStreamsGroupKeepsInvariantsUnderRandomFaults(t *testing.T) {
 	for seed := range cmp.Or(*seeds, testtier.Pick[uint64](4, 16)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			grouptest.Run(t, grouptest.Options{Kind: streams.Kind}, func(h *grouptest.Harness) {
@@ -145,7 +145,7 @@ func (s *simulation) step() {
 	i := s.IntN(len(s.threads))
 	switch th, n := s.threads[i], s.IntN(100); {
 	case n < 50:
-		s.beat(th, s.IntN(8) == 0, s.IntN(3) == 0)
+		s.heartbeat(th, s.IntN(8) == 0, s.IntN(3) == 0)
 	case n < 70:
 		th.has = maps.Clone(th.assigned)
 	case n < 85:
@@ -154,7 +154,7 @@ func (s *simulation) step() {
 		if th.epoch, th.has, th.assigned = -1, nil, nil; th.instanceID != nil {
 			th.epoch = -2
 		}
-		s.beat(th, true, false)
+		s.heartbeat(th, true, false)
 		if th.id, th.epoch = s.newID(), 0; n < 87 { // The thread loses its state directory, and therefore its process ID.
 			th.process, th.stateDirs = fmt.Sprint(s.IntN(4)), map[string]int{}
 		}
@@ -187,7 +187,7 @@ func rolesOf(a kmsg.StreamsAssignment) map[string]int {
 	return roles
 }
 
-func (s *simulation) beat(th *thread, lost, caughtUp bool) {
+func (s *simulation) heartbeat(th *thread, lost, caughtUp bool) {
 	req := heartbeat(th.id, th.epoch, th.process, s.topology)
 	req.Version, req.InstanceID = th.version, th.instanceID
 	req.UserEndpoint, req.EndpointInformationEpoch = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: th.id}, th.endpointEpoch
@@ -204,7 +204,7 @@ func (s *simulation) beat(th *thread, lost, caughtUp bool) {
 		req.ActiveTasks, req.StandbyTasks, req.WarmupTasks = parseTasks(names[active]), parseTasks(names[standby]), parseTasks(names[warmup])
 	}
 	if th.version > 0 {
-		report(req, offsets)
+		offsetReport(req, offsets)
 	}
 	resp, missing := s.StreamsGroupHeartbeat(s.T.Context(), group.Client{ID: th.id}, req)
 	for _, t := range missing {
@@ -256,7 +256,7 @@ func (s *simulation) stopFaults() {
 	s.Log.EndFailures()
 	for round, stableRounds, last := 0, 0, ""; stableRounds < 3; round++ {
 		for _, th := range s.threads {
-			s.beat(th, false, true)
+			s.heartbeat(th, false, true)
 			th.has = maps.Clone(th.assigned)
 		}
 		s.checkExclusive()

@@ -34,14 +34,14 @@ const (
 	warmup  role = "warmup"
 )
 
-// roles are in the order of their lists in messages and records.
+// roles lists the task roles in the order in which messages and records store their task lists.
 var roles = [...]role{active, standby, warmup}
 
 // tasks maps the tasks of one member to their roles.
 type tasks map[task]role
 
-// owned returns the tasks that a member reports in a heartbeat, or nil if the heartbeat omits them.
-func owned(req *kmsg.StreamsGroupHeartbeatRequest) tasks {
+// reportedTasks returns the tasks that a member reports in a heartbeat, or nil if the heartbeat omits them.
+func reportedTasks(req *kmsg.StreamsGroupHeartbeatRequest) tasks {
 	if req.ActiveTasks == nil {
 		return nil
 	}
@@ -72,8 +72,8 @@ func (ts tasks) ids(of ...role) []kmsg.TaskIDs {
 	return list
 }
 
-// within reports whether every task in ts has the same role in others.
-func (ts tasks) within(others tasks) bool {
+// isSubsetOf reports whether every task in ts has the same role in others.
+func (ts tasks) isSubsetOf(others tasks) bool {
 	for t, r := range ts {
 		if others[t] != r {
 			return false

@@ -161,9 +161,9 @@ func byID(subtopologies []subtopology) []subtopology {
 	return slices.SortedFunc(slices.Values(subtopologies), func(a, b subtopology) int { return strings.Compare(a.SubtopologyID, b.SubtopologyID) })
 }
 
-// inKafkaOrder sorts subtopologies in the iteration order of a Java HashMap. If several subtopologies write to one
+// sortInKafkaOrder sorts subtopologies in the iteration order of a Java HashMap. If several subtopologies write to one
 // repartition topic, the first determines its partition count, which must match the topics that Kafka created.
-func inKafkaOrder(subtopologies []subtopology) []subtopology {
+func sortInKafkaOrder(subtopologies []subtopology) []subtopology {
 	buckets := uint32(16)
 	for int(buckets/4*3) < len(subtopologies) {
 		buckets *= 2

@@ -7,9 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// report holds the task offsets that a member has reported. It is not stored, because members resend the offsets to a
+// offsetReport holds the task offsets that a member has reported. It is not stored, because members resend the offsets to a
 // new coordinator.
-type report struct {
+type offsetReport struct {
 	// offsets and ends hold, for each task, the sums of the member's positions and of the end offsets over the task's
 	// changelogs. They are nil if the client does not report them.
 	offsets, ends map[task]int64
@@ -18,7 +18,7 @@ type report struct {
 }
 
 // update stores the offsets from a heartbeat, ignoring tasks that do not exist.
-func (r *report) update(now time.Time, req *kmsg.StreamsGroupHeartbeatRequest, l *layout, assigned tasks) {
+func (r *offsetReport) update(now time.Time, req *kmsg.StreamsGroupHeartbeatRequest, l *layout, assigned tasks) {
 	take := func(list []kmsg.TaskOffset, into *map[task]int64) {
 		if list != nil {
 			*into = map[task]int64{}
@@ -43,20 +43,20 @@ func (r *report) update(now time.Time, req *kmsg.StreamsGroupHeartbeatRequest, l
 	}
 }
 
-// warmups returns the maximum number of concurrent warm-up tasks in the group.
+// maxWarmups returns the maximum number of concurrent warm-up tasks in the group.
 //
 // Differs from Kafka: a group that explicitly sets streams.num.warmup.replicas gets warm-up tasks, so a stateful task
 // moves only after its new member has caught up. Kafka 4.4 has the setting but never assigns warm-up tasks. Moldau
 // assigns none unless the group sets it.
-func (g *Group) warmups() int {
+func (g *Group) maxWarmups() int {
 	if _, set := g.Env.Image.GroupConfig(g.ID)["streams.num.warmup.replicas"]; !set {
 		return 0
 	}
 	return g.Config().StreamsNumWarmupReplicas
 }
 
-// warm reports whether the member that sent report r needs no further warm-up for the task.
-func (g *Group) warm(now time.Time, r *report, t task) bool {
+// isCaughtUp reports whether the member that sent report r needs no further warm-up for the task.
+func (g *Group) isCaughtUp(now time.Time, r *offsetReport, t task) bool {
 	if r == nil || r.offsets == nil {
 		return r != nil
 	}
@@ -70,29 +70,29 @@ func (g *Group) warm(now time.Time, r *report, t task) bool {
 	return warming && now.Sub(since) >= 2*g.Config().StreamsTaskOffsetInterval
 }
 
-// warmedUp reports whether any warm-up task in a member's target assignment has finished.
-func (g *Group) warmedUp(now time.Time, id string) bool {
+// hasFinishedWarmup reports whether any warm-up task in a member's target assignment has finished.
+func (g *Group) hasFinishedWarmup(now time.Time, id string) bool {
 	for t := range g.reports[id].warming {
-		if g.Targets[id][t] == warmup && (g.warmups() == 0 || g.warm(now, g.reports[id], t)) {
+		if g.Targets[id][t] == warmup && (g.maxWarmups() == 0 || g.isCaughtUp(now, g.reports[id], t)) {
 			return true
 		}
 	}
 	return false
 }
 
-// holdBack keeps a stateful task on its current member if its new process has not restored the state yet. It assigns up
+// delayMovesForWarmup keeps a stateful task on its current member if its new process has not restored the state yet. It assigns up
 // to budget of these tasks as warm-ups on their new members. budget must be positive, so that a warm-up is running
 // whenever a task is held back, and its completion triggers the next assignment.
-func (a *assignor) holdBack(l *layout, budget int, warm func(*worker, task) bool) {
+func (a *assignor) delayMovesForWarmup(l *layout, budget int, warm func(*worker, task) bool) {
 	for _, started := range []bool{true, false} {
 		for _, t := range l.all() {
-			to := a.holders[t][0]
-			from := first(a.withState[t], func(w *worker) bool { return w.previous[t] == active && w.running[t] == active }, byLoad)
+			to := a.owners[t][0]
+			from := bestWorker(a.withState[t], func(w *worker) bool { return w.previous[t] == active && w.running[t] == active }, byLoad)
 			if (to.previous[t] == warmup) != started || !l.stateful[t.subtopology] || from == nil || from.process == to.process || warm(to, t) {
 				continue
 			}
 			delete(to.assigned, t)
-			if sibling := a.holderIn(from.process, t); sibling != nil {
+			if sibling := a.ownerIn(from.process, t); sibling != nil {
 				delete(sibling.assigned, t)
 				to.assigned[t] = standby
 			}

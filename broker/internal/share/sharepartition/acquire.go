@@ -45,7 +45,7 @@ func (p *Partition) NextFetchOffset() (kafka.Offset, bool) {
 // records.
 func (p *Partition) nextDeliverable(from kafka.Offset) (run, bool) {
 	for _, r := range p.runs[p.find(from):] {
-		if r.deliverable() {
+		if r.isDeliverable() {
 			r.first = max(r.first, from)
 			return r, true
 		}

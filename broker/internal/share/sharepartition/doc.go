@@ -9,7 +9,7 @@
 // state. The cost of an operation depends on the number of runs, not on the number of records.
 //
 // Changes are never rolled back. A change takes effect immediately and increments the Version. The caller writes the
-// Unsaved state to the share coordinator, calls Saved, and only then responds to the acknowledging members. The
+// Unsaved state to the share coordinator, calls MarkSaved, and only then responds to the acknowledging members. The
 // in-flight window therefore advances while the write is being replicated, and one write carries the acknowledgements
 // of many members.
 //

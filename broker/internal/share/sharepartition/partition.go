@@ -24,7 +24,7 @@ type Version int64
 
 // Partition is the leader's state for one share partition. It is not safe for concurrent use.
 type Partition struct {
-	// Config may be changed between calls.
+	// Config holds the group's settings. The caller may change it between method calls.
 	Config Config
 
 	// runs covers the offsets from start to end without holes. The first run is never complete.
@@ -59,7 +59,7 @@ func (r *run) batch() sharestate.Batch {
 	return sharestate.Batch{FirstOffset: r.first, LastOffset: r.end - 1, DeliveryState: r.state, DeliveryCount: r.count}
 }
 
-func (f *recordState) deliverable() bool { return f.state == sharestate.Available && f.changed == 0 }
+func (f *recordState) isDeliverable() bool { return f.state == sharestate.Available && f.changed == 0 }
 
 // New returns a Partition restored from the share coordinator's state, which must have a start offset.
 func New(config Config, stored sharestate.State) *Partition {
@@ -101,7 +101,7 @@ func (p *Partition) Unsaved() sharestate.State {
 	return s
 }
 
-// Saved records that the update which Unsaved returned at version v is committed.
+// MarkSaved records that the update which Unsaved returned at version v is committed.
 func (p *Partition) Saved(v Version) {
 	p.saved = max(p.saved, v)
 	for i := range p.runs {

@@ -29,16 +29,16 @@ type Options struct {
 type Shard struct {
 	opts   Options
 	image  *metadata.Image
-	states map[Key]*stored
+	states map[Key]*storedState
 }
 
-// stored is a snapshot with all later updates applied.
-type stored struct {
+// storedState is a snapshot with all later updates applied.
+type storedState struct {
 	Value
 	snapshotAt kafka.Offset
 	updates    int
-	// newestLeader is the highest leader epoch seen. It survives an initialization, whose record has leader epoch 0.
-	newestLeader kafka.LeaderEpoch
+	// highestLeaderEpoch is the highest leader epoch seen. It survives an initialization, whose record has leader epoch 0.
+	highestLeaderEpoch kafka.LeaderEpoch
 }
 
 // Request is the part of a persister request that concerns one share partition.
@@ -51,12 +51,12 @@ type Request struct {
 
 // NewShard returns an empty shard.
 func NewShard(opts Options) *Shard {
-	return &Shard{opts: opts, image: metadata.EmptyImage(), states: map[Key]*stored{}}
+	return &Shard{opts: opts, image: metadata.EmptyImage(), states: map[Key]*storedState{}}
 }
 
 // Replay implements coordinator.Shard.
 func (s *Shard) Replay(offset kafka.Offset, _ coordinator.Producer, r Record) {
-	var next stored
+	var next storedState
 	old := s.states[r.Key]
 	if old != nil {
 		next = *old
@@ -73,13 +73,13 @@ func (s *Shard) Replay(offset kafka.Offset, _ coordinator.Producer, r Record) {
 	default:
 		next.updates++
 	}
-	next.State = next.with(r.Value.State)
-	next.newestLeader = max(next.newestLeader, next.LeaderEpoch)
+	next.State = next.withUpdate(r.Value.State)
+	next.highestLeaderEpoch = max(next.highestLeaderEpoch, next.LeaderEpoch)
 	coordinator.Set(s.opts.Journal, s.states, r.Key, &next)
 }
 
-// with returns the state after an update.
-func (s State) with(update State) State {
+// withUpdate returns the state after an update.
+func (s State) withUpdate(update State) State {
 	s.LeaderEpoch, s.StartOffset = max(s.LeaderEpoch, update.LeaderEpoch), max(s.StartOffset, update.StartOffset)
 	s.DeliveryCompleteCount = update.DeliveryCompleteCount
 	s.StateBatches = overlay(s.StartOffset, s.StateBatches, Combine(s.StartOffset, update.StateBatches))
@@ -142,7 +142,7 @@ func (s *Shard) Decide(now time.Time, req Request) (State, Result, error) {
 	return old.State, Result{Records: records}, nil
 }
 
-func (s *Shard) check(req Request, old *stored) error {
+func (s *Shard) check(req Request, old *storedState) error {
 	writes := req.API == kmsg.WriteShareGroupState
 	ofLeader, hasStateEpoch := writes || req.API == kmsg.ReadShareGroupState, writes || req.API == kmsg.InitializeShareGroupState
 	switch topic := s.image.TopicByID(req.Key.TopicID); {
@@ -152,8 +152,8 @@ func (s *Shard) check(req Request, old *stored) error {
 		return kafka.Errorf(kerr.InvalidRequest, "partition, leader epoch and state epoch must not be negative")
 	case ofLeader && old == nil:
 		return kafka.Errorf(kerr.InvalidRequest, "the share group has no state for this partition: subscribe to its topic first or, if the state was lost, reset the group's offsets")
-	case ofLeader && req.LeaderEpoch < old.newestLeader:
-		return kafka.Errorf(kerr.FencedLeaderEpoch, "the leader of epoch %d has taken over the share partition", old.newestLeader)
+	case ofLeader && req.LeaderEpoch < old.highestLeaderEpoch:
+		return kafka.Errorf(kerr.FencedLeaderEpoch, "the leader of epoch %d has taken over the share partition", old.highestLeaderEpoch)
 	// Differs from Kafka: a write of share state whose state epoch is too high is also fenced. Such a write belongs to
 	// a deleted group with the same name.
 	case hasStateEpoch && old != nil && req.StateEpoch < old.StateEpoch, writes && req.StateEpoch != old.StateEpoch:
@@ -168,7 +168,7 @@ func (s *Shard) check(req Request, old *stored) error {
 //
 // Differs from Kafka: a delayed duplicate of a share state initialization without a start offset does not discard the
 // progress made since the original request.
-func initialize(now time.Time, req Request, old *stored) []Record {
+func initialize(now time.Time, req Request, old *storedState) []Record {
 	v := &Value{State: State{StateEpoch: req.StateEpoch, StartOffset: req.StartOffset}, CreateMs: now.UnixMilli(), WriteMs: now.UnixMilli()}
 	if req.StartOffset < 0 {
 		v.DeliveryCompleteCount = -1
@@ -182,7 +182,7 @@ func initialize(now time.Time, req Request, old *stored) []Record {
 	return []Record{{Snapshot, req.Key, v}}
 }
 
-func (s *Shard) write(now time.Time, key Key, old *stored, update State) []Record {
+func (s *Shard) write(now time.Time, key Key, old *storedState, update State) []Record {
 	switch {
 	case update.StartOffset < old.StartOffset: // A newer write has already advanced the start offset.
 		update.StartOffset, update.DeliveryCompleteCount = old.StartOffset, old.DeliveryCompleteCount
@@ -190,7 +190,7 @@ func (s *Shard) write(now time.Time, key Key, old *stored, update State) []Recor
 		update.DeliveryCompleteCount = max(update.DeliveryCompleteCount, old.DeliveryCompleteCount)
 	}
 	if old.updates >= s.opts.UpdatesPerSnapshot {
-		return []Record{{Snapshot, key, &Value{old.with(update), old.SnapshotEpoch + 1, now.UnixMilli(), now.UnixMilli()}}}
+		return []Record{{Snapshot, key, &Value{old.withUpdate(update), old.SnapshotEpoch + 1, now.UnixMilli(), now.UnixMilli()}}}
 	}
 	update.StateBatches = Combine(update.StartOffset, update.StateBatches)
 	return []Record{{Update, key, &Value{State: update, SnapshotEpoch: old.SnapshotEpoch}}}

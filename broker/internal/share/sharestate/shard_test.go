@@ -22,7 +22,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// topicID is the topic ID that coordinatortest.Led uses.
+// topicID is the topic ID that coordinatortest.MetadataWithLeader uses.
 var topicID = kafka.UUID{0xff}
 
 const coldAfter = 10 * time.Second

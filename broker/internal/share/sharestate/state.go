@@ -63,7 +63,8 @@ type State struct {
 	LeaderEpoch kafka.LeaderEpoch
 	// All records below StartOffset are complete. The value -1 means that share.auto.offset.reset determines it.
 	StartOffset kafka.Offset
-	// DeliveryCompleteCount counts the complete records from StartOffset on; -1 is unknown.
+	// DeliveryCompleteCount counts the complete records from StartOffset on. The value -1 means that the count is
+	// unknown.
 	DeliveryCompleteCount int32
 	// StateBatches omits records for which no state was ever written. It must not be modified in place.
 	StateBatches []Batch

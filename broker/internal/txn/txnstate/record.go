@@ -10,16 +10,16 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Record is one record of __transaction_state; without a Transaction it is a tombstone.
+// Record is one record of __transaction_state. A record without a Transaction is a tombstone.
 //
 //	key:   type int16 = 0 | transactional id
-//	value: version int16 | producer id int64 | epoch int16 | time-out int32 | state int8 |
+//	value: version int16 | producer id int64 | epoch int16 | timeout int32 | state int8 |
 //	       partitions by topic, null if Empty | last update int64 | start int64
 //	       version 1 is flexible, with tags: 0 previous producer id, 1 next producer id, 2 transaction version
 type Record struct {
 	TransactionalID string
 	*Transaction
-	// ValueVersion is 0 or 1.
+	// ValueVersion is the schema version of the record's value, either 0 or 1.
 	ValueVersion int16
 }
 
@@ -92,7 +92,7 @@ func (Codec) Decode(key, value []byte) (Record, error) {
 // failover. Kafka fences that producer.
 func (t *Transaction) impliedPreviousEpoch() kafka.ProducerEpoch {
 	switch {
-	case t.Version < V2 || !t.ending() && !t.complete():
+	case t.Version < V2 || !t.isEnding() && !t.isComplete():
 		return kafka.NoProducerEpoch
 	case t.Epoch == 0:
 		return lastEpoch

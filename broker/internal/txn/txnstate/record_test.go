@@ -87,7 +87,7 @@ func applyInferredRequest(s *Shard, before *Transaction, r Record) Result {
 		return s.InitProducerID(now, req, r.TimeoutMs).Result
 	case r.State == Ongoing:
 		return s.AddPartitions(now, req, r.Partitions).Result
-	case r.complete():
+	case r.isComplete():
 		return s.MarkersWritten(now, id, before)
 	case r.Version == V1 && r.Epoch > before.Epoch:
 		return s.InitProducerID(now, req, r.TimeoutMs).Result

@@ -16,7 +16,7 @@ import (
 var (
 	// ErrEnding indicates that the request must be retried after the markers of the previous transaction are written.
 	ErrEnding = fmt.Errorf("the last transaction is still ending: %w", kerr.ConcurrentTransactions)
-	// ErrNeedsProducerID indicates that the request must be retried with Request.FreshID set.
+	// ErrNeedsProducerID indicates that the request must be retried with Request.NewProducerID set.
 	ErrNeedsProducerID = errors.New("a new producer id is needed")
 )
 
@@ -63,7 +63,7 @@ func (s *Shard) InitProducerID(now time.Time, req Request, timeoutMs int32) Deci
 	isOwner := req.Producer == coordinator.NoProducer || req.Producer == t.Producer
 	isRetry := t.State != Ongoing && req.Epoch == t.previousEpoch && t.follows(req.Producer)
 	switch {
-	case t.ending():
+	case t.isEnding():
 		return retryLater(ErrEnding)
 	case !isOwner && !isRetry:
 		return reject(kerr.ProducerFenced)
@@ -111,7 +111,7 @@ func (s *Shard) AddPartitions(now time.Time, req Request, partitions []kafka.Top
 // ending. Otherwise it returns nil and the rejection.
 func (s *Shard) Owned(req Request) (*Transaction, Decision) {
 	switch t := s.transactions[req.TransactionalID]; {
-	case t != nil && t.ending():
+	case t != nil && t.isEnding():
 		return nil, retryLater(ErrEnding)
 	case t == nil || t.ID != req.ID:
 		return nil, reject(kerr.InvalidProducerIDMapping)
@@ -125,7 +125,7 @@ func (s *Shard) Owned(req Request) (*Transaction, Decision) {
 // Outcome indicates whether a transaction commits or aborts.
 type Outcome bool
 
-// The possible outcomes of a transaction.
+// These are the possible outcomes of a transaction.
 const (
 	Abort  Outcome = false
 	Commit Outcome = true
@@ -134,8 +134,8 @@ const (
 // EndTxn commits or aborts the producer's transaction. The response does not wait for the markers.
 func (s *Shard) EndTxn(now time.Time, req Request, outcome Outcome) Decision {
 	id := req.TransactionalID
-	if t := s.transactions[id]; t != nil && t.endedBy(req) {
-		return s.endAgain(now, req, t, outcome)
+	if t := s.transactions[id]; t != nil && t.wasEndedBy(req) {
+		return s.handleRepeatedEndTxn(now, req, t, outcome)
 	}
 	t, rejection := s.Owned(req)
 	switch {
@@ -144,10 +144,10 @@ func (s *Shard) EndTxn(now time.Time, req Request, outcome Outcome) Decision {
 	case t.State != Ongoing && (req.Version == V1 || outcome == Commit):
 		// A V2 client may abort without an open transaction, because it cannot know whether a failed write started one.
 		return reject(kerr.InvalidTxnState)
-	case req.Version == V1 && !s.admit(now, req, t):
+	case req.Version == V1 && !s.belongsToOpenTxn(now, req, t):
 		return retryLater(kerr.ConcurrentTransactions)
 	}
-	next := t.decided(now, outcome, req.Version)
+	next := t.prepared(now, outcome, req.Version)
 	if next.Epoch > lastEpoch {
 		if req.FreshID == nil {
 			return retryLater(ErrNeedsProducerID)
@@ -157,16 +157,16 @@ func (s *Shard) EndTxn(now time.Time, req Request, outcome Outcome) Decision {
 	return Decision{Result: s.write(id, next), Producer: next.successor()}
 }
 
-// endedBy reports whether an EndTxn request refers to the already completed transaction.
-func (t *Transaction) endedBy(req Request) bool {
+// wasEndedBy reports whether an EndTxn request refers to the already completed transaction.
+func (t *Transaction) wasEndedBy(req Request) bool {
 	if req.Version == V1 {
-		return t.complete() && t.Producer == req.Producer
+		return t.isComplete() && t.Producer == req.Producer
 	}
-	return t.complete() && t.Version >= V2 && t.follows(req.Producer) // In V1, the previous epoch belongs to a fenced producer.
+	return t.isComplete() && t.Version >= V2 && t.follows(req.Producer) // In V1, the previous epoch belongs to a fenced producer.
 }
 
-// endAgain handles EndTxn from a client that does not know that its transaction has already completed.
-func (s *Shard) endAgain(now time.Time, req Request, t *Transaction, outcome Outcome) Decision {
+// handleRepeatedEndTxn handles EndTxn from a client that does not know that its transaction has already completed.
+func (s *Shard) handleRepeatedEndTxn(now time.Time, req Request, t *Transaction, outcome Outcome) Decision {
 	switch {
 	case outcome != (t.State == CompleteCommit):
 		return reject(kerr.InvalidTxnState)
@@ -180,9 +180,9 @@ func (s *Shard) endAgain(now time.Time, req Request, t *Transaction, outcome Out
 	return Decision{Result: s.write(req.TransactionalID, next), Producer: next.Producer}
 }
 
-// admit reports whether a V1 EndTxn request is certain to belong to the open transaction, rather than being a delayed
+// belongsToOpenTxn reports whether a V1 EndTxn request is certain to belong to the open transaction, rather than being a delayed
 // request for an earlier one.
-func (s *Shard) admit(now time.Time, req Request, t *Transaction) bool {
+func (s *Shard) belongsToOpenTxn(now time.Time, req Request, t *Transaction) bool {
 	if req.Connection.OpenedMs > t.StartMs {
 		return true
 	}
@@ -195,14 +195,14 @@ func (s *Shard) admit(now time.Time, req Request, t *Transaction) bool {
 // fence aborts an open transaction and bumps the epoch to fence its producer. It does not allocate a producer ID when
 // the epochs are exhausted, because a timeout must not depend on the controller.
 func (s *Shard) fence(now time.Time, id string, t *Transaction) Result {
-	next := t.decided(now, Abort, V2)
-	if s.level < int16(V2) {
+	next := t.prepared(now, Abort, V2)
+	if s.featureLevel < int16(V2) {
 		next.Version, next.previousEpoch = V1, kafka.NoProducerEpoch
 	}
 	return s.write(id, next)
 }
 
-func (t *Transaction) decided(now time.Time, outcome Outcome, version Version) *Transaction {
+func (t *Transaction) prepared(now time.Time, outcome Outcome, version Version) *Transaction {
 	next := t.transitionTo(PrepareAbort, now.UnixMilli())
 	if outcome == Commit {
 		next.State = PrepareCommit

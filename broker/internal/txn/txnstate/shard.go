@@ -30,20 +30,20 @@ type Options struct {
 // Shard is the state machine of one partition of __transaction_state. It implements coordinator.Shard.
 type Shard struct {
 	opts Options
-	// level is the cluster's transaction.version.
-	level int16
+	// featureLevel is the cluster's transaction.version.
+	featureLevel int16
 
 	// transactions is the persistent state, by transactional ID.
 	transactions map[string]*Transaction
 
 	// markers and senders are soft state. They track the marker delivery of prepared transactions and the connections
 	// of V1 producers with open transactions.
-	markers map[string]markers
+	markers map[string]markerDelivery
 	senders map[string]producerstate.Sender
 }
 
-// markers records that the markers of a transaction were sent, and whether all have been written.
-type markers struct {
+// markerDelivery records that the markers of a transaction were sent, and whether all have been written.
+type markerDelivery struct {
 	of      *Transaction
 	written bool
 }
@@ -60,7 +60,7 @@ const retryBackoff = 250 * time.Millisecond
 
 // NewShard returns an empty shard.
 func NewShard(opts Options) *Shard {
-	return &Shard{opts: opts, transactions: map[string]*Transaction{}, markers: map[string]markers{}, senders: map[string]producerstate.Sender{}}
+	return &Shard{opts: opts, transactions: map[string]*Transaction{}, markers: map[string]markerDelivery{}, senders: map[string]producerstate.Sender{}}
 }
 
 // Replay implements coordinator.Shard.
@@ -79,15 +79,15 @@ func (*Shard) ReplayEndTransaction(Producer, bool) {}
 // Loaded implements coordinator.Shard. It resumes the transactions that the previous coordinator left unfinished.
 func (s *Shard) Loaded(now time.Time) {
 	s.opts.Timers.Set(coordinator.TimerKey{Kind: expirationTimer}, now, s.opts.IDExpirationCheckInterval)
-	for _, id := range s.matchingIDs(func(t *Transaction) bool { return t.State == Ongoing || t.ending() }) {
-		s.watch(now, id, 0)
+	for _, id := range s.matchingIDs(func(t *Transaction) bool { return t.State == Ongoing || t.isEnding() }) {
+		s.updateTimer(now, id, 0)
 	}
 }
 
 // Follow implements coordinator.Shard. A change of transaction.version does not affect open transactions, because each
 // request indicates its own protocol version.
 func (s *Shard) Follow(_ time.Time, _ []metadata.TopicChange, image *metadata.Image) Result {
-	s.level = image.Feature(metadata.FeatureTransactionVersion)
+	s.featureLevel = image.Feature(metadata.FeatureTransactionVersion)
 	return Result{Soft: true}
 }
 
@@ -113,7 +113,7 @@ func (s *Shard) Expire(now time.Time, key coordinator.TimerKey) Result {
 	case t.State == Ongoing && (timeLeft(now, t) <= 0 || now.UnixMilli() < t.StartMs): // A start time in the future means that a clock was wrong.
 		s.opts.Logger.Info("Rolling back an ongoing transaction due to timeout", "transactional.id", id, "transaction.timeout.ms", t.TimeoutMs)
 		return s.fence(now, id, t)
-	case s.markers[id] == markers{of: t, written: true}:
+	case s.markers[id] == markerDelivery{of: t, written: true}:
 		return s.MarkersWritten(now, id, t)
 	default:
 		// A prepare record that was loaded, or whose write timed out, may not be committed yet.
@@ -126,7 +126,7 @@ func (s *Shard) MarkersWritten(now time.Time, id string, t *Transaction) Result 
 	if s.transactions[id] != t {
 		return Result{Soft: true} // The transaction belongs to an earlier instance of this shard.
 	}
-	s.markers[id] = markers{of: t, written: true}
+	s.markers[id] = markerDelivery{of: t, written: true}
 	next := t.transitionTo(CompleteAbort, now.UnixMilli())
 	if t.State == PrepareCommit {
 		next.State = CompleteCommit
@@ -140,7 +140,7 @@ func (*Shard) Unloaded(time.Time, error) {}
 
 func (s *Shard) write(id string, t *Transaction) Result {
 	r := Record{TransactionalID: id, Transaction: t}
-	if s.level >= 1 || t.Version >= V2 { // Record version 0 cannot store the fields that V2 needs after a failover.
+	if s.featureLevel >= 1 || t.Version >= V2 { // Record version 0 cannot store the fields that V2 needs after a failover.
 		r.ValueVersion = 1
 	}
 	result := Result{Records: []Record{r}, Done: s.whenCommitted(id, t)}
@@ -154,29 +154,29 @@ func (s *Shard) write(id string, t *Transaction) Result {
 func (s *Shard) whenCommitted(id string, t *Transaction) func(time.Time, error) {
 	return func(now time.Time, err error) {
 		if err != nil {
-			s.watch(now, id, retryBackoff)
+			s.updateTimer(now, id, retryBackoff)
 			return
 		}
-		if t.ending() && s.transactions[id] == t && s.markers[id].of != t {
-			s.markers[id] = markers{of: t}
+		if t.isEnding() && s.transactions[id] == t && s.markers[id].of != t {
+			s.markers[id] = markerDelivery{of: t}
 			s.opts.SendMarkers(id, t)
 		}
-		s.watch(now, id, 0)
+		s.updateTimer(now, id, 0)
 	}
 }
 
-// watch sets or cancels the transactional ID's timer according to its state, and drops soft state that is no longer
+// updateTimer sets or cancels the transactional ID's timer according to its state, and drops soft state that is no longer
 // needed.
-func (s *Shard) watch(now time.Time, id string, atLeast time.Duration) {
+func (s *Shard) updateTimer(now time.Time, id string, atLeast time.Duration) {
 	key := coordinator.TimerKey{ID: id, Kind: transactionTimer}
 	switch t := s.transactions[id]; {
-	case t == nil || t.State == Empty || t.complete():
+	case t == nil || t.State == Empty || t.isComplete():
 		delete(s.markers, id)
 		delete(s.senders, id)
 		s.opts.Timers.Cancel(key)
 	case t.State == Ongoing:
 		s.opts.Timers.Set(key, now, max(timeLeft(now, t), atLeast))
-	case s.markers[id] == markers{of: t}:
+	case s.markers[id] == markerDelivery{of: t}:
 		s.opts.Timers.Cancel(key)
 	default:
 		s.opts.Timers.Set(key, now, atLeast)
@@ -191,7 +191,7 @@ func timeLeft(now time.Time, t *Transaction) time.Duration {
 
 func (s *Shard) expireIDs(now time.Time) (r Result) {
 	before := now.Add(-s.opts.IDExpiration).UnixMilli()
-	for _, id := range s.matchingIDs(func(t *Transaction) bool { return (t.State == Empty || t.complete()) && t.UpdateMs <= before }) {
+	for _, id := range s.matchingIDs(func(t *Transaction) bool { return (t.State == Empty || t.isComplete()) && t.UpdateMs <= before }) {
 		r.Records = append(r.Records, Record{TransactionalID: id})
 	}
 	return r

@@ -71,7 +71,7 @@ func (f *fixture) load(level int16) {
 		r, _ = Codec{}.Decode(Codec{}.Encode(r))
 		f.shard.Replay(0, coordinator.NoProducer, r)
 	}
-	f.shard.level = level
+	f.shard.featureLevel = level
 	f.shard.Loaded(f.now)
 }
 
@@ -100,10 +100,10 @@ func (f *fixture) run(t *testing.T, d *datadriven.TestData) {
 	case "log":
 		d.ScanArgs(t, "is", &f.health)
 	case "failover":
-		f.load(f.shard.level)
+		f.load(f.shard.featureLevel)
 	case "level":
 		d.ScanArgs(t, "is", &number)
-		f.shard.level = int16(number)
+		f.shard.featureLevel = int16(number)
 	case "epoch":
 		d.ScanArgs(t, "is", &number)
 		f.shard.Get(testID).Epoch = kafka.ProducerEpoch(number)

@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// The states of a transactional id.
+// These are the states of a transactional ID.
 const (
 	Empty          = kmsg.TransactionStateEmpty
 	Ongoing        = kmsg.TransactionStateOngoing
@@ -34,17 +34,18 @@ const (
 // lastEpoch is the largest epoch assigned to a producer. The next epoch is reserved for fencing that producer.
 const lastEpoch kafka.ProducerEpoch = math.MaxInt16 - 1
 
-// Producer is a producer id with its epoch.
+// Producer is a producer ID with its epoch.
 type Producer = coordinator.Producer
 
 // Transaction is the state of a transactional ID. It is immutable and may be shared.
 type Transaction struct {
 	Producer
 	State kmsg.TransactionState
-	// Partitions are sorted.
+	// Partitions holds the sorted partitions of the transaction.
 	Partitions []kafka.TopicPartition
 	TimeoutMs  int32
-	// StartMs is when the last transaction began, -1 in state Empty. UpdateMs is the time of the record.
+	// StartMs is the Unix time in milliseconds at which the last transaction began, or -1 in the state Empty. UpdateMs
+	// is the time at which the record was written.
 	StartMs, UpdateMs int64
 	// PreviousID is the producer ID of the previous record. If the epochs are exhausted, NextID is the producer ID to
 	// use after this transaction completes. Otherwise NextID is NoProducerID.
@@ -77,9 +78,9 @@ func (t *Transaction) follows(p Producer) bool {
 	return p.ID == t.PreviousID && p.Epoch == lastEpoch && t.Epoch == 0
 }
 
-func (t *Transaction) ending() bool { return t.State == PrepareCommit || t.State == PrepareAbort }
+func (t *Transaction) isEnding() bool { return t.State == PrepareCommit || t.State == PrepareAbort }
 
-func (t *Transaction) complete() bool { return t.State == CompleteCommit || t.State == CompleteAbort }
+func (t *Transaction) isComplete() bool { return t.State == CompleteCommit || t.State == CompleteAbort }
 
 // transitionTo returns a copy of t in the given state.
 func (t *Transaction) transitionTo(state kmsg.TransactionState, nowMs int64) *Transaction {
