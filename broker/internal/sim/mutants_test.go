@@ -109,7 +109,7 @@ var bugs = []bug{
 	},
 	{
 		name:       "keep topics that were deleted while the broker was down",
-		file:       "../follower.go",
+		file:       "../metadata_publisher.go",
 		right:      "b.replicas.RemoveStrays(f.latest, f.removedReplicas)",
 		wrong:      "",
 		simulation: nodes("kill"),
