@@ -124,8 +124,8 @@ func (l *Lifecycle) Lost() error {
 
 // Register registers this incarnation as a fenced broker, and waits until the local metadata contains the registration.
 // It retries until RegistrationTimeout, but returns non-retriable errors immediately.
-func (l *Lifecycle) Register(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, l.o.RegistrationTimeout)
+func (l *Lifecycle) Register(parent context.Context) error {
+	ctx, cancel := context.WithTimeout(parent, l.o.RegistrationTimeout)
 	defer cancel()
 	var retries backoff.Counter
 	for logged := false; ; {
@@ -155,16 +155,16 @@ func (l *Lifecycle) Register(ctx context.Context) error {
 			logged = true
 		}
 		if pause.For(ctx, retries.Next(retryBackoff)) != nil {
-			return l.registrationFailure(ctx, err)
+			return l.registrationFailure(parent, err)
 		}
 	}
 }
 
-// registrationFailure returns the error for a Register call whose context ended. lastErr is the error of the last
-// attempt.
-func (l *Lifecycle) registrationFailure(ctx context.Context, lastErr error) error {
-	if errors.Is(ctx.Err(), context.Canceled) {
-		return fmt.Errorf("register broker %d: %w: %w", l.o.NodeID, ctx.Err(), lastErr)
+// registrationFailure returns the error for a Register call that ran out of time. parent is the caller's context,
+// which does not include RegistrationTimeout. lastErr is the error of the last attempt.
+func (l *Lifecycle) registrationFailure(parent context.Context, lastErr error) error {
+	if err := parent.Err(); err != nil {
+		return fmt.Errorf("register broker %d: %w: %w", l.o.NodeID, err, lastErr)
 	}
 	if b := l.o.Metadata.Image().Broker(l.o.NodeID); b != nil && len(b.Endpoints) > 0 && errors.Is(lastErr, kerr.DuplicateBrokerRegistration) {
 		lastErr = fmt.Errorf("%w The broker at %s, port %d, has this ID: give this node another node.id, and empty its log.dirs", lastErr, b.Endpoints[0].Host, b.Endpoints[0].Port)

@@ -285,6 +285,35 @@ func TestRegisterWaitsForPreviousSession(t *testing.T) {
 	})
 }
 
+// unavailableController lets every registration time out.
+type unavailableController struct{ channel.Controller }
+
+func (unavailableController) RegisterBroker(context.Context, *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
+	return nil, kerr.RequestTimedOut
+}
+
+func TestRegisterReportsWhichDeadlineExpired(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := startNode(t, formatted(t))
+		defer n.stop()
+		o := options(n)
+		o.Controller = unavailableController{}
+		const timedOut = "no success within"
+
+		ctx, cancel := context.WithTimeout(t.Context(), o.RegistrationTimeout/2)
+		defer cancel()
+		err := New(o).Register(ctx)
+		if !errors.Is(err, context.DeadlineExceeded) || strings.Contains(err.Error(), timedOut) {
+			t.Errorf("Register after the caller's deadline = %v, want context.DeadlineExceeded", err)
+		}
+
+		err = New(o).Register(t.Context())
+		if !errors.Is(err, kerr.RequestTimedOut) || !strings.Contains(err.Error(), timedOut) {
+			t.Errorf("Register after RegistrationTimeout = %v, want %q and the last error", err, timedOut)
+		}
+	})
+}
+
 func TestControlledShutdown(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := startNode(t, formatted(t))
