@@ -34,7 +34,7 @@ type FormatOptions struct {
 	// Features overrides single feature levels of ReleaseVersion, each as name=level.
 	Features []string
 	// DryRun checks the options and the log directories, and writes nothing. The result has an empty DirectoryID or
-	// ClusterID where formatting would generate one.
+	// ClusterID where formatting would generate one. A dry run takes no locks, so it never returns ErrLogDirLocked.
 	DryRun bool
 }
 
