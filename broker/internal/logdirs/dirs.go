@@ -44,7 +44,7 @@ type logDir struct {
 	lock io.Closer
 }
 
-func (d logDir) formatted() bool { return d.meta.ClusterID != "" }
+func (d logDir) isFormatted() bool { return d.meta.ClusterID != "" }
 
 // LockedError reports that another process or node is using a log directory.
 type LockedError struct{ Path string }
@@ -59,7 +59,7 @@ type unusableError struct {
 	err  error
 }
 
-func unusable(path string, err error) error { return &unusableError{path, err} }
+func newUnusableError(path string, err error) error { return &unusableError{path, err} }
 
 func (e *unusableError) Unwrap() error { return e.err }
 
@@ -107,14 +107,14 @@ func Open(fsys vfs.FS, static *config.Static, logger *slog.Logger) (_ *Dirs, err
 
 func lockDir(fsys vfs.FS, path string) (io.Closer, error) {
 	if err := fsys.MkdirAll(path, 0o755); err != nil {
-		return nil, unusable(path, err)
+		return nil, newUnusableError(path, err)
 	}
 	lock, err := fsys.Lock(filepath.Join(path, LockFile))
 	switch {
 	case errors.Is(err, vfs.ErrLocked):
 		return nil, &LockedError{Path: path}
 	case err != nil:
-		return nil, unusable(path, err)
+		return nil, newUnusableError(path, err)
 	}
 	return lock, nil
 }
@@ -181,7 +181,7 @@ func (d *Dirs) IDs(paths []string) []kafka.UUID {
 // Format writes a meta.properties with a new directory ID to each directory that has no complete one. It generates
 // ClusterID if that is empty.
 func (d *Dirs) Format() error {
-	newCluster := d.config.IsController && !slices.ContainsFunc(d.dirs, logDir.formatted)
+	newCluster := d.config.IsController && !slices.ContainsFunc(d.dirs, logDir.isFormatted)
 	if d.ClusterID == "" {
 		d.ClusterID = kafka.NewUUID().String()
 	}
@@ -194,7 +194,7 @@ func (d *Dirs) Format() error {
 			Version: checkpoint.MetaPropertiesVersion, ClusterID: d.ClusterID, NodeID: d.config.NodeID, DirectoryID: kafka.NewUUID(),
 		}
 		if err := errors.Join(syncAncestors(d.fs, dir.path), checkpoint.WriteMetaProperties(d.fs, dir.path, dir.meta, time.Now())); err != nil {
-			return unusable(dir.path, err)
+			return newUnusableError(dir.path, err)
 		}
 		d.logger.Info("Formatted log directory", "dir", dir.path, "cluster.id", d.ClusterID, "new cluster", newCluster)
 	}
@@ -207,7 +207,7 @@ func syncAncestors(fsys vfs.FS, path string) error {
 	for parent := filepath.Dir(path); parent != path; path, parent = parent, filepath.Dir(parent) {
 		err := fsys.SyncDir(parent)
 		if errors.Is(err, fs.ErrPermission) {
-			return nil // This user cannot have created an entry in a directory that it may not open.
+			return nil // Stop at a directory that this user may not open, because the user cannot have created an entry in it.
 		}
 		if err != nil {
 			return err

@@ -38,7 +38,7 @@ type FormatPlan struct {
 	options FormatOptions
 	static  *config.Static
 	logger  *slog.Logger
-	// voters are the parsed InitialControllers.
+	// voters holds the controllers of the --initial-controllers option.
 	voters []quorum.Voter
 	// records are the first records of the metadata log.
 	records []metadata.Record
@@ -113,7 +113,7 @@ func (p *FormatPlan) Apply(fsys vfs.FS, sources config.Sources) (FormatResult, e
 			return FormatResult{}, err
 		}
 	}
-	already := dirs.metadataDir().formatted()
+	already := dirs.metadataDir().isFormatted()
 	if b.IsController {
 		if already, err = quorum.IsFormatted(fsys, b.MetadataDir); err != nil {
 			return FormatResult{}, err
@@ -140,7 +140,7 @@ func (p *FormatPlan) createMetadataLog(dirs *Dirs) error {
 	if self := slices.IndexFunc(voters, func(v quorum.Voter) bool { return v.ID == b.NodeID }); self >= 0 {
 		dir.meta.DirectoryID = voters[self].DirectoryID
 		if err := checkpoint.WriteMetaProperties(dirs.fs, dir.path, dir.meta, time.Now()); err != nil {
-			return unusable(dir.path, err)
+			return newUnusableError(dir.path, err)
 		}
 	}
 	if p.options.Standalone {

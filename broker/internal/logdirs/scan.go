@@ -38,17 +38,17 @@ func (d *Dirs) Scan() (*Contents, error) {
 	c := &Contents{}
 	inPlace, err := quorum.IsFormatted(d.fs, b.MetadataDir)
 	if err != nil {
-		return nil, unusable(b.MetadataDir, err)
+		return nil, newUnusableError(b.MetadataDir, err)
 	}
 	if inPlace {
 		c.MetadataDir = b.MetadataDir
 	}
 	for _, dir := range d.dirs {
-		if inPlace && dir.formatted() {
+		if inPlace && dir.isFormatted() {
 			continue
 		}
 		if err := d.scanDir(dir, c); err != nil {
-			return nil, unusable(dir.path, err)
+			return nil, newUnusableError(dir.path, err)
 		}
 	}
 	if c.MetadataDir != "" && c.MetadataDir != b.MetadataDir {
@@ -77,7 +77,7 @@ func (d *Dirs) scanDir(dir logDir, c *Contents) error {
 		case state == storage.DirStray:
 			c.Strays = append(c.Strays, path)
 		}
-		if !dir.formatted() {
+		if !dir.isFormatted() {
 			c.unformatted = append(c.unformatted, path)
 		}
 	}
@@ -103,8 +103,8 @@ func (d *Dirs) CheckStart(detection membership.Detection, sources config.Sources
 			"restore the directory %s-0, or set metadata.log.dir to its location; if it is lost, or the metadata was in ZooKeeper, "+
 			"adopt the topics into a new cluster with: %s", b.MetadataDir, c.Partitions[0], len(c.Partitions), kafka.ClusterMetadataTopic, adoptCommand(sources))
 	}
-	formatted := slices.IndexFunc(d.dirs, logDir.formatted)
-	if createsCluster && formatted >= 0 && !d.metadataDir().formatted() {
+	formatted := slices.IndexFunc(d.dirs, logDir.isFormatted)
+	if createsCluster && formatted >= 0 && !d.metadataDir().isFormatted() {
 		return fmt.Errorf("log directory %s is new, but %s belongs to cluster %s, whose metadata log is missing: mount the disk that has it, "+
 			"or set metadata.log.dir to its location; if it is lost together with all topics, create a new cluster with: %s",
 			b.MetadataDir, d.dirs[formatted].path, d.ClusterID, adoptCommand(sources))

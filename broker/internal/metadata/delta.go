@@ -36,7 +36,7 @@ type changes struct {
 	tokens      bool
 	// removedScram has the SCRAM credentials that were removed, even if they have been set again since.
 	removedScram []scramKey
-	// former holds the previous states of partitions that have lost replicas.
+	// former holds the previous states of the partitions from which replicas were removed.
 	former []formerPartition
 }
 
@@ -162,7 +162,7 @@ func (d *Delta) abort() error {
 	return nil
 }
 
-// visible returns the state and changes without those of an open transaction.
+// visible returns the metadata state and its changes, excluding the records of an open transaction.
 func (d *Delta) visible() (*state, *changes) {
 	if d.before != nil {
 		return &d.before.state, &d.before.changes

@@ -148,8 +148,8 @@ type Feature struct {
 	Min, Max int16
 	// defaults[i] is the first metadata.version at which a new cluster gets level i+1.
 	defaults []MetadataVersion
-	// needs[i] is the metadata.version that level i+1 requires.
-	needs []MetadataVersion
+	// requiredVersions[i] is the metadata.version that level i+1 requires.
+	requiredVersions []MetadataVersion
 }
 
 // SupportedFeatures returns the supported features, sorted by name. ApiVersions responses and broker registrations
@@ -180,10 +180,10 @@ func (f Feature) DefaultLevel(v MetadataVersion) int16 {
 
 // Needs returns the metadata.version that the level of the feature requires.
 func (f Feature) Needs(level int16) MetadataVersion {
-	if level < 1 || int(level) > len(f.needs) {
+	if level < 1 || int(level) > len(f.requiredVersions) {
 		return OldestMetadataVersion
 	}
-	return f.needs[level-1]
+	return f.requiredVersions[level-1]
 }
 
 // LookupFeature finds a supported feature by name.

@@ -127,7 +127,7 @@ func (im *Image) Broker(id kafka.NodeID) *Broker {
 // NumBrokers returns the number of registered brokers, including fenced ones.
 func (im *Image) NumBrokers() int { return im.brokers.len() }
 
-// Brokers yields the brokers in the order of their ids.
+// Brokers yields the registered brokers, ordered by ID.
 func (im *Image) Brokers() iter.Seq[*Broker] { return values(im.brokers.all()) }
 
 // Controller returns a controller's registration, or nil.
@@ -136,7 +136,7 @@ func (im *Image) Controller(id kafka.NodeID) *Controller {
 	return c
 }
 
-// Controllers yields the controllers in the order of their ids.
+// Controllers yields the registered controllers, ordered by ID.
 func (im *Image) Controllers() iter.Seq[*Controller] { return values(im.controllers.all()) }
 
 // Topic returns a topic by name, or nil.
@@ -145,13 +145,13 @@ func (im *Image) Topic(name string) *Topic {
 	return t
 }
 
-// TopicByID returns a topic by id, or nil.
+// TopicByID returns the topic with the given ID, or nil if it does not exist.
 func (im *Image) TopicByID(id kafka.UUID) *Topic {
 	t, _ := im.topicsByID.get(id)
 	return t
 }
 
-// Partition returns a partition, or nil.
+// Partition returns the state of a partition, or nil if it does not exist.
 func (im *Image) Partition(tp kafka.TopicPartition) *Partition {
 	t := im.Topic(tp.Topic)
 	if t == nil {
@@ -160,10 +160,10 @@ func (im *Image) Partition(tp kafka.TopicPartition) *Partition {
 	return t.Partition(tp.Partition)
 }
 
-// NumTopics returns how many topics there are.
+// NumTopics returns the number of topics.
 func (im *Image) NumTopics() int { return im.topicsByName.len() }
 
-// NumPartitions returns how many partitions all topics have together.
+// NumPartitions returns the total number of partitions of all topics.
 func (im *Image) NumPartitions() int { return im.partitions }
 
 // Topics yields the topics in the order of their names.
@@ -172,14 +172,13 @@ func (im *Image) Topics() iter.Seq[*Topic] { return values(im.topicsByName.all()
 // TopicsFrom yields the topics whose names are not less than name, in order.
 func (im *Image) TopicsFrom(name string) iter.Seq[*Topic] { return values(im.topicsByName.from(name)) }
 
-// Config returns the explicit configs of a resource; nil when it has none. The
-// caller must not change the map.
+// Config returns the explicitly set configs of a resource, or nil if it has none. The caller must not modify the map.
 func (im *Image) Config(resource ConfigResource) map[string]string {
 	configs, _ := im.configs.get(resource)
 	return configs
 }
 
-// TopicConfig returns the explicit configs of a topic, read-only.
+// TopicConfig returns the explicitly set configs of a topic. The caller must not modify the map.
 func (im *Image) TopicConfig(topic string) map[string]string {
 	return im.Config(ConfigResource{ResourceTopic, topic})
 }
@@ -189,13 +188,13 @@ func (im *Image) GroupConfig(id string) map[string]string {
 	return im.Config(ConfigResource{Type: ResourceGroup, Name: id})
 }
 
-// Configs yields all resources that have configs, by type and name. The maps are read-only.
+// Configs yields all resources that have configs, ordered by type and name. The caller must not modify the maps.
 func (im *Image) Configs() iter.Seq2[ConfigResource, map[string]string] { return im.configs.all() }
 
 // ClientQuotas yields all quotas.
 func (im *Image) ClientQuotas() iter.Seq[*ClientQuota] { return values(im.quotas.all()) }
 
-// ClientQuota returns the quotas of exactly that entity, or nil.
+// ClientQuota returns the quotas that are set for exactly the given entity, or nil if there are none.
 func (im *Image) ClientQuota(entity []QuotaEntity) *ClientQuota {
 	q, _ := im.quotas.get(quotaKey(entity))
 	return q
@@ -204,13 +203,13 @@ func (im *Image) ClientQuota(entity []QuotaEntity) *ClientQuota {
 // NextProducerID returns the first producer ID that has not been allocated to a broker.
 func (im *Image) NextProducerID() kafka.ProducerID { return max(im.nextProducerID, 0) }
 
-// ACL returns an ACL by id, or nil.
+// ACL returns the ACL with the given ID, or nil if it does not exist.
 func (im *Image) ACL(id kafka.UUID) *AccessControlEntryRecord {
 	acl, _ := im.acls.get(id)
 	return acl
 }
 
-// ACLs yields the ACLs in the order of their ids.
+// ACLs yields the ACLs, ordered by ID.
 func (im *Image) ACLs() iter.Seq[*AccessControlEntryRecord] { return values(im.acls.all()) }
 
 // ScramCredential returns a user's credential for a mechanism, or nil.
@@ -230,18 +229,18 @@ func (im *Image) FirstScramCredential(mechanism int8) (first *UserScramCredentia
 	return first
 }
 
-// ScramCredentials yields all credentials by mechanism and user.
+// ScramCredentials yields all SCRAM credentials, ordered by mechanism and user.
 func (im *Image) ScramCredentials() iter.Seq[*UserScramCredentialRecord] {
 	return values(im.scram.all())
 }
 
-// DelegationToken returns a token by id, or nil.
+// DelegationToken returns the delegation token with the given ID, or nil if it does not exist.
 func (im *Image) DelegationToken(id string) *DelegationTokenRecord {
 	t, _ := im.tokens.get(id)
 	return t
 }
 
-// DelegationTokens yields the tokens in the order of their ids.
+// DelegationTokens yields the delegation tokens, ordered by ID.
 func (im *Image) DelegationTokens() iter.Seq[*DelegationTokenRecord] { return values(im.tokens.all()) }
 
 // Equal reports whether both Images contain the same metadata, ignoring their offsets.

@@ -404,7 +404,7 @@ func TestMetadataVersionNames(t *testing.T) {
 	}
 }
 
-func TestClearElr(t *testing.T) {
+func TestClearElrRecordEmptiesELR(t *testing.T) {
 	p := &PartitionRecord{TopicID: topicID, Replicas: nodes{1, 2}, ELR: nodes{2}, LastKnownELR: nodes{1}}
 	q := &PartitionRecord{TopicID: dirA, Replicas: nodes{1}, ELR: nodes{1}}
 	base := replay(t, EmptyImage(), &TopicRecord{Name: "a", TopicID: topicID}, p, &TopicRecord{Name: "b", TopicID: dirA}, q)

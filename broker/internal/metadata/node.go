@@ -76,7 +76,7 @@ func (b *Broker) HasUncordonedDirectory() bool {
 		slices.ContainsFunc(b.Directories, func(d kafka.UUID) bool { return !slices.Contains(b.CordonedDirectories, d) })
 }
 
-// Record returns the record that describes the whole registration.
+// Record returns the metadata record that holds the broker's complete registration.
 func (b *Broker) Record(v MetadataVersion) *RegisterBrokerRecord {
 	r := &RegisterBrokerRecord{
 		Version:              v.RegisterBrokerVersion(),
@@ -129,7 +129,7 @@ type Controller struct {
 	Features         []FeatureRange
 }
 
-// Record returns the record that describes the registration.
+// Record returns the metadata record that holds the controller's registration.
 func (c *Controller) Record() *RegisterControllerRecord {
 	return &RegisterControllerRecord{
 		ControllerID:     c.ID,

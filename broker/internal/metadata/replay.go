@@ -111,7 +111,7 @@ func (d *Delta) replayPartition(r *PartitionRecord) error {
 	if t.Partition(r.PartitionID) == nil {
 		d.next.partitions++
 	}
-	d.putTopic(t.with(r.PartitionID, p))
+	d.putTopic(t.withPartition(r.PartitionID, p))
 	d.changes.topic(t.ID)[r.PartitionID] = struct{}{}
 	return nil
 }
@@ -132,7 +132,7 @@ func (d *Delta) replayPartitionChange(r *PartitionChangeRecord) error {
 	if old.losesReplica(p) {
 		d.changes.former = append(d.changes.former, formerPartition{t, r.PartitionID})
 	}
-	d.putTopic(t.with(r.PartitionID, p))
+	d.putTopic(t.withPartition(r.PartitionID, p))
 	d.changes.topic(t.ID)[r.PartitionID] = struct{}{}
 	return nil
 }

@@ -16,10 +16,10 @@ type Topic struct {
 	partitions tree[int32, *Partition]
 }
 
-// NumPartitions returns how many partitions the topic has.
+// NumPartitions returns the number of partitions of the topic.
 func (t *Topic) NumPartitions() int { return t.partitions.len() }
 
-// Partition returns one partition, or nil.
+// Partition returns the state of a partition of the topic, or nil if it does not exist.
 func (t *Topic) Partition(partition int32) *Partition {
 	p, _ := t.partitions.get(partition)
 	return p
@@ -28,8 +28,8 @@ func (t *Topic) Partition(partition int32) *Partition {
 // Partitions yields the partitions in order.
 func (t *Topic) Partitions() iter.Seq2[int32, *Partition] { return t.partitions.all() }
 
-// with returns the topic with one partition replaced.
-func (t *Topic) with(id int32, p *Partition) *Topic {
+// withPartition returns the topic with one partition replaced.
+func (t *Topic) withPartition(id int32, p *Partition) *Topic {
 	return &Topic{Name: t.Name, ID: t.ID, partitions: t.partitions.put(id, p)}
 }
 
@@ -92,7 +92,7 @@ func (p *Partition) Directory(node kafka.NodeID) (dir kafka.UUID, ok bool) {
 
 // PartitionOf builds the partition a PartitionRecord describes.
 func PartitionOf(r *PartitionRecord) (*Partition, error) {
-	dirs, err := directories(r.Directories, len(r.Replicas))
+	dirs, err := replicaDirectories(r.Directories, len(r.Replicas))
 	if err != nil {
 		return nil, err
 	}
@@ -112,9 +112,9 @@ func PartitionOf(r *PartitionRecord) (*Partition, error) {
 	}, nil
 }
 
-// directories validates that there is one log directory per replica. Records from before metadata.version 3.7-IV2 have
+// replicaDirectories validates that there is one log directory per replica. Records from before metadata.version 3.7-IV2 have
 // no directories, so every replica gets kafka.MigratingDirectory.
-func directories(dirs []kafka.UUID, replicas int) ([]kafka.UUID, error) {
+func replicaDirectories(dirs []kafka.UUID, replicas int) ([]kafka.UUID, error) {
 	if !slices.ContainsFunc(dirs, func(d kafka.UUID) bool { return d != kafka.MigratingDirectory }) {
 		return slices.Repeat([]kafka.UUID{kafka.MigratingDirectory}, replicas), nil
 	}
@@ -147,7 +147,7 @@ func (p *Partition) Merge(r *PartitionChangeRecord) (*Partition, error) {
 	if r.Directories != nil {
 		next.Directories = r.Directories
 	}
-	dirs, err := directories(next.Directories, len(next.Replicas))
+	dirs, err := replicaDirectories(next.Directories, len(next.Replicas))
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +162,7 @@ func (p *Partition) Merge(r *PartitionChangeRecord) (*Partition, error) {
 	return &next, nil
 }
 
-// Record returns the record that describes the whole partition.
+// Record returns the metadata record that holds the complete state of the partition.
 func (p *Partition) Record(topicID kafka.UUID, id int32, v MetadataVersion) *PartitionRecord {
 	r := &PartitionRecord{
 		Version:             v.PartitionVersion(),

@@ -60,7 +60,7 @@ func (t tree[K, V]) putAt(n *treeNode[K, V], key K, value V) (_ *treeNode[K, V],
 		m.value = value
 		return &m, false
 	}
-	return balanced(&m), added
+	return rebalance(&m), added
 }
 
 func (t tree[K, V]) remove(key K) tree[K, V] {
@@ -91,7 +91,7 @@ func (t tree[K, V]) removeAt(n *treeNode[K, V], key K) *treeNode[K, V] {
 		m.key, m.value = next.key, next.value
 		m.right = t.removeAt(n.right, next.key)
 	}
-	return balanced(&m)
+	return rebalance(&m)
 }
 
 func (n *treeNode[K, V]) heightOf() int8 {
@@ -105,9 +105,9 @@ func (n *treeNode[K, V]) update() {
 	n.height = max(n.left.heightOf(), n.right.heightOf()) + 1
 }
 
-// balanced restores the AVL invariant at n, whose subtree heights differ by at most two. It modifies n, so n must not
+// rebalance restores the AVL invariant at n, whose subtree heights differ by at most two. It modifies n, so n must not
 // be shared with another tree.
-func balanced[K, V any](n *treeNode[K, V]) *treeNode[K, V] {
+func rebalance[K, V any](n *treeNode[K, V]) *treeNode[K, V] {
 	switch n.left.heightOf() - n.right.heightOf() {
 	case 2:
 		if n.left.left.heightOf() < n.left.right.heightOf() {

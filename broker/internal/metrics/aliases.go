@@ -14,14 +14,14 @@ type alias struct {
 func (m *metric) aliases() []alias {
 	all := exporterNames[m.Name()]
 	switch name := m.Name(); {
-	case m.isOwn():
+	case m.hasNoMBean():
 	case m.isMeter():
 		all = append(all, alias{strings.TrimSuffix(name, "_total") + "persec", m.Labels()})
 	case strings.HasSuffix(name, "avgidlepercent"):
 		all = append(all, alias{strings.TrimSuffix(name, "percent") + "_percent", nil}, alias{name + "_oneminuterate", nil})
 	case strings.Contains(m.mbean, "#"):
 		kind, attribute := "", strings.ReplaceAll(m.mbean[strings.IndexByte(m.mbean, '#')+1:], "-", "_")
-		domain, keys, _ := m.parts()
+		domain, keys, _ := m.splitMBean()
 		for _, kv := range keys {
 			if kv[0] == "type" {
 				kind = strings.ReplaceAll(kv[1], "-", "")

@@ -7,7 +7,7 @@ import (
 
 func writeAuthorizer(e *exposition, a *authorizer.Authorizer, trail *audit.Trail) {
 	acls, allowed, denied := a.Stats()
-	e.single(aclCount, float64(acls))
+	e.writeSingle(aclCount, float64(acls))
 	e.begin(authorizations)
 	e.sample(float64(allowed), "allowed")
 	e.sample(float64(denied), "denied")

@@ -9,7 +9,7 @@ import (
 
 // writeClients writes the metrics that clients have pushed, and returns the number of omitted series.
 func writeClients(e *exposition, s clientmetrics.Snapshot) (omitted int) {
-	e.single(clientInstances, float64(s.Instances))
+	e.writeSingle(clientInstances, float64(s.Instances))
 	e.begin(clientPushesForwarded)
 	e.sample(float64(s.Forwarded), "sent")
 	e.sample(float64(s.Lost), "lost")

@@ -32,7 +32,7 @@ type listenerStats struct {
 	blocked                       time.Duration
 }
 
-func (s *ConnectionStats) change(listener string, f func(l *listenerStats)) {
+func (s *ConnectionStats) update(listener string, f func(l *listenerStats)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l := s.listeners[listener]
@@ -47,26 +47,26 @@ func (s *ConnectionStats) change(listener string, f func(l *listenerStats)) {
 }
 
 // Listener registers a listener, so that its series exist before its first connection.
-func (s *ConnectionStats) Listener(name string) { s.change(name, func(*listenerStats) {}) }
+func (s *ConnectionStats) Listener(name string) { s.update(name, func(*listenerStats) {}) }
 
 // ConnectionOpened counts an accepted connection.
 func (s *ConnectionStats) ConnectionOpened(c *network.Conn) {
-	s.change(c.Listener, func(l *listenerStats) { l.created++ })
+	s.update(c.Listener, func(l *listenerStats) { l.created++ })
 }
 
 // ConnectionClosed counts a closed connection by the reason for closing it.
 func (s *ConnectionStats) ConnectionClosed(c *network.Conn, reason network.CloseReason) {
-	s.change(c.Listener, func(l *listenerStats) { l.closed[reason]++ })
+	s.update(c.Listener, func(l *listenerStats) { l.closed[reason]++ })
 }
 
 // ConnectionRefused counts a connection that was rejected immediately after it was accepted.
 func (s *ConnectionStats) ConnectionRefused(listener string) {
-	s.change(listener, func(l *listenerStats) { l.rejected++ })
+	s.update(listener, func(l *listenerStats) { l.rejected++ })
 }
 
 // Authenticated counts the outcome of a connection's TLS handshake or first SASL login.
 func (s *ConnectionStats) Authenticated(listener string, err error) {
-	s.change(listener, func(l *listenerStats) {
+	s.update(listener, func(l *listenerStats) {
 		if err == nil {
 			l.authenticated++
 		} else {
@@ -80,7 +80,7 @@ func (s *ConnectionStats) Login(e authn.Event) {
 	if !e.Reauthentication {
 		s.Authenticated(e.Conn.Listener, e.Err)
 	}
-	s.change(e.Conn.Listener, func(l *listenerStats) {
+	s.update(e.Conn.Listener, func(l *listenerStats) {
 		switch {
 		case errors.Is(e.Err, authn.ErrExpired):
 			l.expired++
@@ -96,7 +96,7 @@ func (s *ConnectionStats) Login(e authn.Event) {
 
 // AcceptorBlocked adds to the time during which a listener did not accept connections.
 func (s *ConnectionStats) AcceptorBlocked(listener string, d time.Duration) {
-	s.change(listener, func(l *listenerStats) { l.blocked += d })
+	s.update(listener, func(l *listenerStats) { l.blocked += d })
 }
 
 func (l *listenerStats) closedTotal() (n int64) {
@@ -124,7 +124,7 @@ func (s *ConnectionStats) write(e *exposition, servers []*network.Server) {
 	}
 	total := totalOf(servers)
 	e.begin(connectionCount)
-	for _, name := range names { // The count comes from the servers instead of from opened minus closed, so that it cannot drift.
+	for _, name := range names { // Take the number of open connections from the servers. Subtracting closed from opened connections could drift.
 		e.sample(float64(total.connections(name)), name)
 	}
 	each(connectionCreation, func(l *listenerStats) float64 { return float64(l.created) })
@@ -160,12 +160,12 @@ func totalOf(servers []*network.Server) serversTotal {
 		stats := server.Stats()
 		total.inFlight += stats.InFlight
 		total.used += stats.RequestBytes
-		free := unbounded
+		free := unboundedMemory
 		if stats.MaxRequestBytes > 0 {
 			free = max(stats.MaxRequestBytes-stats.RequestBytes, 0)
 		}
 		if total.available += free; total.available < 0 {
-			total.available = unbounded
+			total.available = unboundedMemory
 		}
 		for kind, n := range stats.Software {
 			if kind.Name == "" {
@@ -187,17 +187,17 @@ func (t *serversTotal) connections(listener string) (n int) {
 }
 
 func (t *serversTotal) write(e *exposition) {
-	e.single(requestsInFlight, float64(t.inFlight))
-	e.single(memoryPoolUsed, float64(t.used))
-	e.single(memoryPoolAvailable, float64(t.available))
+	e.writeSingle(requestsInFlight, float64(t.inFlight))
+	e.writeSingle(memoryPoolUsed, float64(t.used))
+	e.writeSingle(memoryPoolAvailable, float64(t.available))
 	e.begin(connectionsBySoftware)
-	for _, kind := range mostCommon(t.software) {
+	for _, kind := range mostCommonSoftware(t.software) {
 		e.sample(float64(t.software[kind]), kind.Name, kind.Version, kind.Listener)
 	}
 }
 
-// unbounded is the available memory that Kafka reports for a memory pool without a limit.
-const unbounded int64 = 1<<63 - 1
+// unboundedMemory is the available memory that Kafka reports for a memory pool without a limit.
+const unboundedMemory int64 = 1<<63 - 1
 
 // unknownSoftware labels clients that sent no software name, as in Kafka. otherSoftware labels the clients beyond
 // maxSoftware. Its name is not a valid client software name, so it cannot collide with one.
@@ -206,9 +206,9 @@ var (
 	otherSoftware   = network.ClientSoftware{Name: "(others)", Version: "(others)"}
 )
 
-// mostCommon returns the most common client software versions. It adds the remaining ones to one otherSoftware entry
+// mostCommonSoftware returns the most common client software versions. It adds the remaining ones to one otherSoftware entry
 // per listener.
-func mostCommon(software map[network.ListenerSoftware]int) []network.ListenerSoftware {
+func mostCommonSoftware(software map[network.ListenerSoftware]int) []network.ListenerSoftware {
 	kinds := slices.SortedFunc(maps.Keys(software), func(a, b network.ListenerSoftware) int {
 		return cmp.Or(software[b]-software[a], cmp.Compare(a.Name, b.Name), cmp.Compare(a.Version, b.Version), cmp.Compare(a.Listener, b.Listener))
 	})

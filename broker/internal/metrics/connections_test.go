@@ -22,7 +22,7 @@ func TestClientSoftwareSeriesAreBounded(t *testing.T) {
 		software[kind] = i
 		total += i
 	}
-	shown := mostCommon(software)
+	shown := mostCommonSoftware(software)
 	if len(shown) != maxSoftware+2 { // Each of the two listeners has an additional "(others)" entry.
 		t.Errorf("%d kinds", len(shown))
 	}

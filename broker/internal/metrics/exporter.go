@@ -97,7 +97,7 @@ type Exporter struct {
 	cluster clusterCounts
 	raft    raftSnapshot
 	process prometheus.Gatherer // process is created by the first call to Write.
-	load    load
+	load    cpuUsage
 }
 
 // New returns the exporter of a node that is starting.
@@ -136,7 +136,7 @@ func (x *Exporter) Attach(change func(s *Sources)) {
 	change(&x.sources)
 }
 
-func (x *Exporter) attached() Sources {
+func (x *Exporter) currentSources() Sources {
 	x.sourcesMu.Lock()
 	defer x.sourcesMu.Unlock()
 	return x.sources
@@ -155,7 +155,7 @@ func (x *Exporter) Write(ctx context.Context, w io.Writer) error {
 	}
 	defer permit.Release()
 	e := newExposition(w)
-	s := x.attached()
+	s := x.currentSources()
 	x.writeNode(e, &s)
 	x.RequestStats.write(e)
 	x.ConnectionStats.write(e, s.Servers)
@@ -175,7 +175,7 @@ func (x *Exporter) Write(ctx context.Context, w io.Writer) error {
 	}
 	if s.Loading != nil {
 		opened, found := s.Loading.Logs()
-		e.single(remainingLogsToRecover, float64(max(found-opened, 0)))
+		e.writeSingle(remainingLogsToRecover, float64(max(found-opened, 0)))
 	}
 	if s.Logs != nil {
 		writeLogs(e, s.Logs)
@@ -216,12 +216,12 @@ func (x *Exporter) Write(ctx context.Context, w io.Writer) error {
 }
 
 func (x *Exporter) writeNode(e *exposition, s *Sources) {
-	version, revision, goVersion := build()
+	version, revision, goVersion := readBuildInfo()
 	e.begin(buildInfo)
 	e.sample(1, version, revision, goVersion)
 	e.begin(nodeInfo)
 	e.sample(1, s.ClusterID, itoa(int(x.options.NodeID)), x.options.Roles)
-	e.single(brokerState, float64(x.State()))
+	e.writeSingle(brokerState, float64(x.State()))
 	x.writeLoad(e)
 }
 
@@ -246,7 +246,7 @@ func writeHTTP(e *exposition, stats *fair.Stats) {
 
 func writeSessions(e *exposition, c *fetchsession.Cache) {
 	sessions, partitions, evictions := c.Stats()
-	e.single(fetchSessions, float64(sessions))
-	e.single(fetchSessionPartitions, float64(partitions))
-	e.single(fetchSessionEvictions, float64(evictions))
+	e.writeSingle(fetchSessions, float64(sessions))
+	e.writeSingle(fetchSessionPartitions, float64(partitions))
+	e.writeSingle(fetchSessionEvictions, float64(evictions))
 }

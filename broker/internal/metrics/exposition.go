@@ -41,7 +41,7 @@ func (e *exposition) flush() error {
 // end completes the current metric by writing its alias samples.
 func (e *exposition) end() {
 	for i := range e.aliases {
-		_, _ = e.w.Write(e.aliases[i].text) // flush reports write errors.
+		_, _ = e.w.Write(e.aliases[i].text) // The error is ignored here, because flush returns the first write error.
 	}
 	e.aliases = e.aliases[:0]
 }
@@ -53,7 +53,7 @@ func (e *exposition) beginMetric(m *metric) {
 	e.end()
 	e.name, e.labels = m.Name(), m.Labels()
 	e.line = appendHead(e.line[:0], e.name, m)
-	_, _ = e.w.Write(e.line) // flush reports write errors.
+	_, _ = e.w.Write(e.line) // The error is ignored here, because flush returns the first write error.
 	for _, a := range m.aliases() {
 		e.aliases = append(e.aliases, aliasBuffer{a, appendHead(nil, a.name, m)})
 	}
@@ -71,8 +71,8 @@ var (
 	labelEscaper = strings.NewReplacer(`\`, `\\`, "\n", `\n`, `"`, `\"`)
 )
 
-// single writes a metric that has exactly one sample and no labels.
-func (e *exposition) single(which id, value float64) {
+// writeSingle writes a metric that has exactly one sample and no labels.
+func (e *exposition) writeSingle(which id, value float64) {
 	e.begin(which)
 	e.sample(value)
 }
@@ -95,7 +95,7 @@ func (e *exposition) histogram(s *counts.Snapshot, values ...string) {
 
 func (e *exposition) write(suffix string, values []string, le string, value float64) {
 	e.line = appendSample(e.line[:0], e.name, suffix, e.labels, values, le, value)
-	_, _ = e.w.Write(e.line) // flush reports write errors.
+	_, _ = e.w.Write(e.line) // The error is ignored here, because flush returns the first write error.
 	for i := range e.aliases {
 		a := &e.aliases[i]
 		a.text = appendSample(a.text, a.name, suffix, a.labels, values, le, value)

@@ -83,7 +83,7 @@ func (x *Exporter) writeGroups(ctx context.Context, e *exposition, s *Sources) (
 	for _, p := range shared {
 		commits = append(commits, group.Commit{Group: p.Group, TopicPartition: p.TopicPartition, Offset: p.First})
 	}
-	lags := x.lags(ctx, s, commits)
+	lags := x.computeLags(ctx, s, commits)
 	for i, p := range shared {
 		l := &lags[len(lags)-len(shared)+i]
 		l.records = max(0, l.records-p.Complete)
@@ -106,9 +106,9 @@ func writeGroupCounts(e *exposition, s *group.Snapshot, service *group.Service) 
 		offsets += s.Groups[i].Offsets
 		byState[key{s.Groups[i].Type, s.Groups[i].State}]++
 	}
-	e.single(numGroups, float64(len(s.Groups)))
+	e.writeSingle(numGroups, float64(len(s.Groups)))
 	for _, state := range classicStates {
-		e.single(state.id, float64(byState[key{group.Classic, state.state}]))
+		e.writeSingle(state.id, float64(byState[key{group.Classic, state.state}]))
 	}
 	e.begin(groupCount)
 	for _, t := range slices.Sorted(maps.Keys(byType)) {
@@ -119,9 +119,9 @@ func writeGroupCounts(e *exposition, s *group.Snapshot, service *group.Service) 
 		for _, state := range t.states {
 			e.sample(float64(byState[key{t.name, state}]), state)
 		}
-		e.single(t.rebalances, float64(service.Rebalances(t.name)))
+		e.writeSingle(t.rebalances, float64(service.Rebalances(t.name)))
 	}
-	e.single(numOffsets, float64(offsets))
+	e.writeSingle(numOffsets, float64(offsets))
 	e.begin(groupPartitions)
 	e.sample(float64(s.Active), "active")
 	e.sample(float64(s.Loading), "loading")

@@ -26,13 +26,13 @@ func TestEveryMBeanExistsInKafka(t *testing.T) {
 	kafkaNames := readList(t, "mbeans.txt")
 	for i := range metrics {
 		m := &metrics[i]
-		if m.isOwn() {
+		if m.hasNoMBean() {
 			continue
 		}
-		domain, keys, attribute := m.parts()
+		domain, keys, attribute := m.splitMBean()
 		found := slices.ContainsFunc(kafkaNames, func(mbean string) bool {
 			k := metric{mbean: mbean}
-			d, ks, a := k.parts()
+			d, ks, a := k.splitMBean()
 			return d == domain && a == attribute && slices.Equal(typeAndName(ks), typeAndName(keys))
 		})
 		if !found {
@@ -46,7 +46,7 @@ func typeAndName(keys [][2]string) [][2]string {
 	return slices.DeleteFunc(slices.Clone(keys), func(kv [2]string) bool { return kv[0] != "type" && kv[0] != "name" })
 }
 
-func TestRequestNamesMatchKafka(t *testing.T) {
+func TestRequestMetricLabelsMatchKafka(t *testing.T) {
 	kafkaNames := readList(t, "requests.txt")
 	removed := []string{"ControlledShutdown", "LeaderAndIsr", "StopReplica", "UpdateMetadata"} // Kafka removed these ZooKeeper-era APIs.
 	for key := range fetchFollower + 1 {

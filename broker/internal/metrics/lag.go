@@ -18,40 +18,40 @@ import (
 type lag struct {
 	*group.Commit
 	partition string // partition is the partition number as a label value.
-	// known indicates that the leader has responded, so records is valid.
-	known   bool
-	records int64
-	// hasAge indicates that age is valid.
+	// hasRecords indicates that the partition leader has responded, so the lag in records is valid.
+	hasRecords bool
+	records    int64
+	// hasAge indicates that the age of the oldest unconsumed record is known.
 	hasAge bool
 	age    time.Duration
 }
 
-// tail holds a partition's high watermark and the timestamps of the records at the offsets in from.
-type tail struct {
+// partitionEnd holds a partition's high watermark and the timestamps of the records at the committed offsets.
+type partitionEnd struct {
 	from          observed.Offsets
 	known         bool
 	highWatermark kafka.Offset
 	timestamps    observed.Timestamps
 }
 
-type tails map[kafka.TopicPartition]*tail
+type partitionEnds map[kafka.TopicPartition]*partitionEnd
 
-// lags computes the lag of committed offsets by querying the partition leaders, which may be other brokers.
-func (x *Exporter) lags(ctx context.Context, s *Sources, commits []group.Commit) []lag {
-	wanted := tails{}
+// computeLags computes the lag of committed offsets by querying the partition leaders, which may be other brokers.
+func (x *Exporter) computeLags(ctx context.Context, s *Sources, commits []group.Commit) []lag {
+	ends := partitionEnds{}
 	for i := range commits {
 		tp := commits[i].TopicPartition
-		if wanted[tp] == nil {
-			wanted[tp] = new(tail)
+		if ends[tp] == nil {
+			ends[tp] = new(partitionEnd)
 		}
-		wanted[tp].from = append(wanted[tp].from, int64(commits[i].Offset))
+		ends[tp].from = append(ends[tp].from, int64(commits[i].Offset))
 	}
-	x.findTails(ctx, s, wanted)
+	x.findPartitionEnds(ctx, s, ends)
 	nowMs, all := x.options.Now().UnixMilli(), make([]lag, len(commits))
 	for i := range commits {
 		c := &commits[i]
-		t := wanted[c.TopicPartition]
-		l := lag{Commit: c, partition: itoa(int(c.TopicPartition.Partition)), known: t.known, records: max(0, int64(t.highWatermark-c.Offset))}
+		t := ends[c.TopicPartition]
+		l := lag{Commit: c, partition: itoa(int(c.TopicPartition.Partition)), hasRecords: t.known, records: max(0, int64(t.highWatermark-c.Offset))}
 		if l.records == 0 {
 			l.hasAge = t.known
 		} else if timestamp, ok := t.timestamps[int64(c.Offset)]; ok {
@@ -62,13 +62,13 @@ func (x *Exporter) lags(ctx context.Context, s *Sources, commits []group.Commit)
 	return all
 }
 
-// findTails queries all partition leaders in parallel, until they respond or ctx is canceled.
-func (x *Exporter) findTails(ctx context.Context, s *Sources, wanted tails) {
-	image, byLeader := s.Metadata.Image(), map[kafka.NodeID]tails{}
-	for tp, t := range wanted {
+// findPartitionEnds queries all partition leaders in parallel, until they respond or ctx is canceled.
+func (x *Exporter) findPartitionEnds(ctx context.Context, s *Sources, ends partitionEnds) {
+	image, byLeader := s.Metadata.Image(), map[kafka.NodeID]partitionEnds{}
+	for tp, t := range ends {
 		if p := image.Partition(tp); p != nil && p.Leader != kafka.NoNode {
 			if byLeader[p.Leader] == nil {
-				byLeader[p.Leader] = tails{}
+				byLeader[p.Leader] = partitionEnds{}
 			}
 			byLeader[p.Leader][tp] = t
 		}
@@ -76,15 +76,15 @@ func (x *Exporter) findTails(ctx context.Context, s *Sources, wanted tails) {
 	var wg sync.WaitGroup
 	for leader, led := range byLeader {
 		if leader == x.options.NodeID {
-			wg.Go(func() { led.read(s.Replicas) })
+			wg.Go(func() { led.readLocal(s.Replicas) })
 		} else {
-			wg.Go(func() { led.fetch(ctx, s.Brokers, leader) })
+			wg.Go(func() { led.fetchRemote(ctx, s.Brokers, leader) })
 		}
 	}
 	wg.Wait()
 }
 
-func (all tails) read(replicas *replica.Manager) {
+func (all partitionEnds) readLocal(replicas *replica.Manager) {
 	for tp, t := range all {
 		if r, err := replicas.Replica(tp); err == nil {
 			t.known, t.highWatermark = true, r.Log().HighWatermark()
@@ -93,8 +93,8 @@ func (all tails) read(replicas *replica.Manager) {
 	}
 }
 
-// fetch queries a remote leader with one ListOffsets request. An Apache Kafka leader returns no timestamps.
-func (all tails) fetch(ctx context.Context, brokers *peer.Client, leader kafka.NodeID) {
+// fetchRemote queries a remote leader with one ListOffsets request. An Apache Kafka leader returns no timestamps.
+func (all partitionEnds) fetchRemote(ctx context.Context, brokers *peer.Client, leader kafka.NodeID) {
 	byTopic := map[string][]kmsg.ListOffsetsRequestTopicPartition{}
 	for tp, t := range all {
 		p := kmsg.NewListOffsetsRequestTopicPartition()
@@ -131,6 +131,6 @@ func writeLags(e *exposition, all []lag) {
 		}
 	}
 	each(groupOffset, func(l *lag) (float64, bool) { return float64(l.Offset), true })
-	each(groupLag, func(l *lag) (float64, bool) { return float64(l.records), l.known })
+	each(groupLag, func(l *lag) (float64, bool) { return float64(l.records), l.hasRecords })
 	each(groupLagSeconds, func(l *lag) (float64, bool) { return l.age.Seconds(), l.hasAge })
 }

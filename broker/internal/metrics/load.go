@@ -11,15 +11,15 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
-// load holds the process's CPU time at the previous scrape.
-type load struct {
+// cpuUsage holds the process's CPU time at the previous scrape.
+type cpuUsage struct {
 	at   time.Time
 	used time.Duration
 }
 
-// idle returns the fraction of the machine's CPU time that the process has not used since the previous call, from 0 to
+// idleFraction returns the fraction of the machine's CPU time that the process has not used since the previous call, from 0 to
 // 1.
-func (l *load) idle(now time.Time, used time.Duration) float64 {
+func (l *cpuUsage) idleFraction(now time.Time, used time.Duration) float64 {
 	share := 1.0
 	if span := now.Sub(l.at); !l.at.IsZero() && span > 0 {
 		share -= float64(used-l.used) / float64(span) / float64(runtime.NumCPU())
@@ -30,9 +30,9 @@ func (l *load) idle(now time.Time, used time.Duration) float64 {
 
 // writeLoad writes the CPU and disk I/O metrics.
 func (x *Exporter) writeLoad(e *exposition) {
-	idle := x.load.idle(x.options.Now(), cpuTime())
-	e.single(requestHandlerIdle, idle)
-	e.single(networkProcessorIdle, idle)
+	idle := x.load.idleFraction(x.options.Now(), cpuTime())
+	e.writeSingle(requestHandlerIdle, idle)
+	e.writeSingle(networkProcessorIdle, idle)
 	file, err := vfs.Default.OpenFile("/proc/self/io", os.O_RDONLY, 0)
 	if err != nil {
 		return // /proc/self/io exists only on Linux, and may not be readable.
@@ -46,9 +46,9 @@ func (x *Exporter) writeLoad(e *exposition) {
 		switch {
 		case err != nil:
 		case string(name) == "read_bytes":
-			e.single(diskReadBytes, float64(n))
+			e.writeSingle(diskReadBytes, float64(n))
 		case string(name) == "write_bytes":
-			e.single(diskWriteBytes, float64(n))
+			e.writeSingle(diskWriteBytes, float64(n))
 		}
 	}
 }

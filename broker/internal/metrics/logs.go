@@ -11,7 +11,7 @@ func writeLogs(e *exposition, logs *storage.Manager) {
 	flushes := logs.FlushTimes()
 	e.begin(logFlush)
 	e.histogram(&flushes)
-	e.single(openFiles, float64(logs.OpenFiles()))
+	e.writeSingle(openFiles, float64(logs.OpenFiles()))
 	dirs := logs.Dirs()
 	offline := 0
 	each := func(which id, value func(d *storage.DirInfo) (float64, bool)) {
@@ -27,12 +27,12 @@ func writeLogs(e *exposition, logs *storage.Manager) {
 			offline++
 		}
 	}
-	e.single(offlineLogDirectoryCount, float64(offline))
+	e.writeSingle(offlineLogDirectoryCount, float64(offline))
 	each(logDirectoryOffline, func(d *storage.DirInfo) (float64, bool) { return boolToFloat(d.Err != nil), true })
 	each(logDirTotal, func(d *storage.DirInfo) (float64, bool) { return float64(d.TotalBytes), d.TotalBytes >= 0 })
 	each(logDirUsable, func(d *storage.DirInfo) (float64, bool) { return float64(d.UsableBytes), d.UsableBytes >= 0 })
 	short := logs.Exhaustions()
-	each(logDirShort, func(d *storage.DirInfo) (float64, bool) {
+	each(logDirRejectsWrites, func(d *storage.DirInfo) (float64, bool) {
 		return boolToFloat(slices.ContainsFunc(short, func(s storage.Exhaustion) bool { return s.Dir == d.Path })), true
 	})
 	each(logDirUnclean, func(d *storage.DirInfo) (float64, bool) { return boolToFloat(d.Recovered), true })

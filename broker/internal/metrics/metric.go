@@ -19,23 +19,23 @@ type metric struct {
 	// mbean is the name of the Kafka MBean. A * marks a value that becomes a label, and the attribute follows a # if
 	// the MBean has several. If Kafka has no such MBean, mbean is the Prometheus name.
 	mbean string
-	// own holds the label names of a metric that has no MBean.
-	own  []string
-	kind kind
-	help string
+	// labelNames holds the label names of a metric that has no MBean.
+	labelNames []string
+	kind       kind
+	help       string
 }
 
-// isOwn reports whether Kafka has no MBean for the metric.
-func (m *metric) isOwn() bool { return !strings.Contains(m.mbean, ":") }
+// hasNoMBean reports whether Kafka has no MBean for the metric.
+func (m *metric) hasNoMBean() bool { return !strings.Contains(m.mbean, ":") }
 
 // Name returns the Prometheus name of the metric. It joins the MBean's domain, type, name and attribute with
 // underscores, in lower case, and replaces dots and dashes with underscores. A meter is exported as a counter, so its
 // PerSec suffix becomes _total. A metric without an MBean has an explicit name.
 func (m *metric) Name() string {
-	if m.isOwn() {
+	if m.hasNoMBean() {
 		return m.mbean
 	}
-	domain, keys, attribute := m.parts()
+	domain, keys, attribute := m.splitMBean()
 	parts := []string{domain}
 	for _, kv := range keys {
 		if kv[0] == "type" || kv[0] == "name" {
@@ -52,7 +52,7 @@ func (m *metric) Name() string {
 }
 
 func (m *metric) isMeter() bool {
-	_, keys, _ := m.parts()
+	_, keys, _ := m.splitMBean()
 	return slices.ContainsFunc(keys, func(kv [2]string) bool {
 		return kv[0] == "name" && (strings.HasSuffix(kv[1], "PerSec") || m.kind == counter && strings.HasSuffix(kv[1], "Rate"))
 	})
@@ -60,11 +60,11 @@ func (m *metric) isMeter() bool {
 
 // Labels returns the metric's label names, which are the MBean's keys other than type and name, in lower case.
 func (m *metric) Labels() []string {
-	if m.isOwn() {
-		return m.own
+	if m.hasNoMBean() {
+		return m.labelNames
 	}
 	var labels []string
-	_, keys, _ := m.parts()
+	_, keys, _ := m.splitMBean()
 	for _, kv := range keys {
 		if kv[0] != "type" && kv[0] != "name" {
 			labels = append(labels, strings.ReplaceAll(strings.ToLower(kv[0]), "-", "_"))
@@ -73,8 +73,8 @@ func (m *metric) Labels() []string {
 	return labels
 }
 
-// parts splits the MBean name into its domain, key-value pairs and attribute.
-func (m *metric) parts() (domain string, keys [][2]string, attribute string) {
+// splitMBean splits the MBean name into its domain, key-value pairs and attribute.
+func (m *metric) splitMBean() (domain string, keys [][2]string, attribute string) {
 	name, attribute, _ := strings.Cut(m.mbean, "#")
 	domain, list, _ := strings.Cut(name, ":")
 	for kv := range strings.SplitSeq(list, ",") {

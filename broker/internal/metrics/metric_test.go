@@ -69,7 +69,7 @@ func TestMetricsPageIsUpToDate(t *testing.T) {
 	for i := range metrics {
 		m := &metrics[i]
 		labels := strings.Join(m.Labels(), ", ")
-		if m.isOwn() {
+		if m.hasNoMBean() {
 			fmt.Fprintf(&own, "| `%s` | %s | %s | %s |\n", m.Name(), m.kind, labels, m.help)
 			continue
 		}

@@ -11,8 +11,8 @@ import (
 
 func itoa(n int) string { return strconv.Itoa(n) }
 
-// build returns the module version, VCS revision and Go version of the binary.
-func build() (version, revision, goVersion string) {
+// readBuildInfo returns the module version, VCS revision and Go version of the binary.
+func readBuildInfo() (version, revision, goVersion string) {
 	version, goVersion = "(devel)", runtime.Version()
 	info, ok := debug.ReadBuildInfo()
 	if !ok {

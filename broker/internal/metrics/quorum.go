@@ -19,8 +19,8 @@ type MetadataStats struct {
 	unclean, shrinks, expands atomic.Int64
 }
 
-// Follow counts the unclean elections in a metadata change, and the ISR changes of the partitions that the node self
-// leads.
+// RecordDelta counts the unclean elections in a metadata change, and the ISR changes of the partitions that this node
+// leads. self is this node's ID.
 func (s *MetadataStats) Follow(delta *metadata.Delta, self kafka.NodeID) {
 	for _, change := range delta.Topics() {
 		if change.Old == nil || change.New == nil || change.Old.ID != change.New.ID {
@@ -28,13 +28,13 @@ func (s *MetadataStats) Follow(delta *metadata.Delta, self kafka.NodeID) {
 		}
 		for _, id := range change.Partitions {
 			if before, after := change.Old.Partition(id), change.New.Partition(id); before != nil && after != nil {
-				s.partition(before, after, self)
+				s.recordPartitionChange(before, after, self)
 			}
 		}
 	}
 }
 
-func (s *MetadataStats) partition(before, after *metadata.Partition, self kafka.NodeID) {
+func (s *MetadataStats) recordPartitionChange(before, after *metadata.Partition, self kafka.NodeID) {
 	// An unclean election is the only event that moves a partition to the recovering state.
 	if before.LeaderRecoveryState != metadata.LeaderRecovering && after.LeaderRecoveryState == metadata.LeaderRecovering {
 		s.unclean.Add(1)
@@ -55,7 +55,7 @@ type clusterCounts struct {
 	active, fenced      int
 }
 
-func (c *clusterCounts) of(image *metadata.Image) {
+func (c *clusterCounts) update(image *metadata.Image) {
 	if c.image == image {
 		return
 	}
@@ -90,31 +90,31 @@ type Raft interface {
 
 // writeRaft writes the metrics about this node's replication of the metadata log.
 func (x *Exporter) writeRaft(e *exposition, raft Raft, metadata *loader.Loader) {
-	e.single(raftVoters, float64(len(raft.Voters())))
+	e.writeSingle(raftVoters, float64(len(raft.Voters())))
 	leader, epoch := raft.Leader()
-	e.single(raftCurrentLeader, float64(leader))
-	e.single(raftCurrentEpoch, float64(epoch))
-	e.single(raftHighWatermark, float64(raft.HighWatermark()))
-	e.single(raftLogEndOffset, float64(raft.LogEndOffset()))
+	e.writeSingle(raftCurrentLeader, float64(leader))
+	e.writeSingle(raftCurrentEpoch, float64(epoch))
+	e.writeSingle(raftHighWatermark, float64(raft.HighWatermark()))
+	e.writeSingle(raftLogEndOffset, float64(raft.LogEndOffset()))
 	published := metadata.PublishedOffset()
-	e.single(lastAppliedRecordOffset, float64(published))
-	e.single(metadataLag, float64(max(metadata.Image().Offset()-published, 0)))
-	e.single(isrShrinks, float64(x.shrinks.Load()))
-	e.single(isrExpands, float64(x.expands.Load()))
+	e.writeSingle(lastAppliedRecordOffset, float64(published))
+	e.writeSingle(metadataLag, float64(max(metadata.Image().Offset()-published, 0)))
+	e.writeSingle(isrShrinks, float64(x.shrinks.Load()))
+	e.writeSingle(isrExpands, float64(x.expands.Load()))
 }
 
 // writeController writes the metrics of an active or standby controller.
 func (x *Exporter) writeController(e *exposition, q *quorum.Quorum) {
 	image := q.Metadata.Image()
-	x.cluster.of(image)
-	e.single(activeControllerCount, boolToFloat(q.IsActive()))
-	e.single(activeBrokerCount, float64(x.cluster.active))
-	e.single(fencedBrokerCount, float64(x.cluster.fenced))
-	e.single(globalTopicCount, float64(image.NumTopics()))
-	e.single(globalPartitionCount, float64(image.NumPartitions()))
-	e.single(offlinePartitionsCount, float64(x.cluster.offline))
-	e.single(preferredReplicaImbalanceCount, float64(x.cluster.imbalanced))
-	e.single(uncleanLeaderElections, float64(x.unclean.Load()))
+	x.cluster.update(image)
+	e.writeSingle(activeControllerCount, boolToFloat(q.IsActive()))
+	e.writeSingle(activeBrokerCount, float64(x.cluster.active))
+	e.writeSingle(fencedBrokerCount, float64(x.cluster.fenced))
+	e.writeSingle(globalTopicCount, float64(image.NumTopics()))
+	e.writeSingle(globalPartitionCount, float64(image.NumPartitions()))
+	e.writeSingle(offlinePartitionsCount, float64(x.cluster.offline))
+	e.writeSingle(preferredReplicaImbalanceCount, float64(x.cluster.imbalanced))
+	e.writeSingle(uncleanLeaderElections, float64(x.unclean.Load()))
 	x.raft.write(e, q.Stats(), x.options.Now(), q.IsActive())
 	if q.IsActive() {
 		x.writeCluster(e, image)
@@ -123,7 +123,7 @@ func (x *Exporter) writeController(e *exposition, q *quorum.Quorum) {
 
 // writeCluster writes the cluster-wide metrics that kafka_exporter provides.
 func (x *Exporter) writeCluster(e *exposition, image *metadata.Image) {
-	e.single(brokers, float64(x.cluster.active+x.cluster.fenced))
+	e.writeSingle(brokers, float64(x.cluster.active+x.cluster.fenced))
 	e.begin(brokerInfo)
 	for b := range image.Brokers() {
 		for _, at := range b.Endpoints[:min(1, len(b.Endpoints))] {
@@ -150,23 +150,23 @@ type raftSnapshot struct {
 func (m *raftSnapshot) write(e *exposition, now quorum.Stats, at time.Time, active bool) {
 	e.begin(raftCurrentState)
 	e.sample(1, now.State)
-	e.single(raftCurrentVote, float64(now.Vote))
+	e.writeSingle(raftCurrentVote, float64(now.Vote))
 	perSecond := func(n int64) float64 {
 		if span := at.Sub(m.at); !m.at.IsZero() && span > 0 {
 			return float64(n) / span.Seconds()
 		}
 		return 0
 	}
-	e.single(raftAppendRecordsRate, perSecond(now.AppendedRecords-m.last.AppendedRecords))
-	e.single(raftFetchRecordsRate, perSecond(now.FetchedRecords-m.last.FetchedRecords))
+	e.writeSingle(raftAppendRecordsRate, perSecond(now.AppendedRecords-m.last.AppendedRecords))
+	e.writeSingle(raftFetchRecordsRate, perSecond(now.FetchedRecords-m.last.FetchedRecords))
 	writeLatency(e, raftCommitLatencyAvg, raftCommitLatencyMax, m.last.Commits, now.Commits)
 	writeLatency(e, raftElectionLatencyAvg, raftElectionLatencyMax, m.last.Elections, now.Elections)
 	lag := at.Sub(now.LastApplied)
 	if active {
 		lag = 0
 	}
-	e.single(lastAppliedRecordLag, float64(max(lag.Milliseconds(), 0)))
-	e.single(metadataErrorCount, float64(now.MetadataErrors))
+	e.writeSingle(lastAppliedRecordLag, float64(max(lag.Milliseconds(), 0)))
+	e.writeSingle(metadataErrorCount, float64(now.MetadataErrors))
 	m.at, m.last = at, now
 }
 
@@ -175,6 +175,6 @@ func writeLatency(e *exposition, average, longest id, last, now quorum.Latency) 
 	if n := now.Count - last.Count; n > 0 {
 		mean, most = (now.Total-last.Total).Seconds()*1000/float64(n), now.Max.Seconds()*1000
 	}
-	e.single(average, mean)
-	e.single(longest, most)
+	e.writeSingle(average, mean)
+	e.writeSingle(longest, most)
 }

@@ -47,14 +47,14 @@ func (x *Exporter) writeReplicas(e *exposition, replicas *replica.Manager, logs 
 		leaderCount, partitionCount, offlineReplicaCount, underReplicatedPartitions, underMinISRPartitionCount,
 		atMinISRPartitionCount, reassigningPartitions, producerIDCount,
 	} {
-		e.single(which, float64(counted[which]))
+		e.writeSingle(which, float64(counted[which]))
 	}
 	e.begin(maxLag)
 	e.sample(float64(replicas.MaxLag()), "Replica")
 	leader, follower, alterLogDirs := replicas.ThrottledRates()
-	e.single(leaderReplicationRate, leader)
-	e.single(followerReplicationRate, follower)
-	e.single(alterLogDirsRate, alterLogDirs)
+	e.writeSingle(leaderReplicationRate, leader)
+	e.writeSingle(followerReplicationRate, follower)
+	e.writeSingle(alterLogDirsRate, alterLogDirs)
 	e.begin(purgatorySize)
 	waiting := replicas.Waiting()
 	for _, name := range []string{"Produce", "Fetch", "DeleteRecords"} {

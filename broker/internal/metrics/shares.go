@@ -9,20 +9,20 @@ import (
 // writeShares writes the share group metrics of this broker, with series for at most limit share partitions.
 func writeShares(e *exposition, s *share.Service, limit int) {
 	sessions, partitions := s.Sessions()
-	e.single(shareSessions, float64(sessions))
-	e.single(shareSessionPartitions, float64(partitions))
-	e.single(shareSessionEvictions, float64(s.Stats.Evictions.Load()))
+	e.writeSingle(shareSessions, float64(sessions))
+	e.writeSingle(shareSessionPartitions, float64(partitions))
+	e.writeSingle(shareSessionEvictions, float64(s.Stats.Evictions.Load()))
 	e.begin(recordAcknowledgements)
 	for i, name := range []string{"Accept", "Release", "Reject", "Renew"} {
 		e.sample(float64(s.Stats.Acknowledgements[i+1].Load()), name)
 	}
 	e.begin(sharePartitionLoadTime)
 	e.histogram(new(s.Stats.LoadTime.Snapshot()))
-	e.single(shareStateWrites, float64(s.Stats.StateWrites.Load()))
-	e.single(deadLetters, float64(s.Stats.DeadLetters.Load()))
-	e.single(deadLetterProduces, float64(s.Stats.DeadLetterProduces.Load()))
-	e.single(failedDeadLetterProduces, float64(s.Stats.FailedDeadLetterProduces.Load()))
-	e.single(deadLettersDropped, float64(s.Stats.DeadLettersDropped.Load()))
+	e.writeSingle(shareStateWrites, float64(s.Stats.StateWrites.Load()))
+	e.writeSingle(deadLetters, float64(s.Stats.DeadLetters.Load()))
+	e.writeSingle(deadLetterProduces, float64(s.Stats.DeadLetterProduces.Load()))
+	e.writeSingle(failedDeadLetterProduces, float64(s.Stats.FailedDeadLetterProduces.Load()))
+	e.writeSingle(deadLettersDropped, float64(s.Stats.DeadLettersDropped.Load()))
 	all := s.Snapshot()
 	each := func(metric id, of func(*share.PartitionInfo) int64) {
 		e.begin(metric)

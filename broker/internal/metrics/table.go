@@ -111,7 +111,7 @@ const (
 	logDirSize
 	logDirTotal
 	logDirUsable
-	logDirShort
+	logDirRejectsWrites
 	logDirUnclean
 
 	cleanerMaxDirty
@@ -422,7 +422,7 @@ var metrics = [numMetrics]metric{
 	logDirSize:               logDirectory("size_bytes", "Bytes of records in the log directory."),
 	logDirTotal:              logDirectory("total_bytes", "Size of the file system that the log directory is on."),
 	logDirUsable:             logDirectory("usable_bytes", "Free space in the file system of the log directory. It is also 0 while the remaining space is too small for a write."),
-	logDirShort:              logDirectory("refuses_writes", "1 if the log directory rejects writes because its disk is full or too many files are open. Reads continue, and writes resume automatically."),
+	logDirRejectsWrites:      logDirectory("refuses_writes", "1 if the log directory rejects writes because its disk is full or too many files are open. Reads continue, and writes resume automatically."),
 	logDirUnclean:            logDirectory("unclean_start", "1 if the logs in the directory were recovered at startup after an unclean shutdown, else 0."),
 
 	cleanerMaxDirty:          {"kafka.log:type=LogCleanerManager,name=max-dirty-percent", nil, gauge, "Highest percentage of any compacted log that is eligible for compaction and not yet compacted."},
@@ -502,7 +502,7 @@ var metrics = [numMetrics]metric{
 		help: "Average time to load a partition of __transaction_state since startup, in milliseconds.",
 	},
 	transactionsCompleted: {
-		mbean: "moldau_transactions_completed_total", kind: counter, own: []string{"result"},
+		mbean: "moldau_transactions_completed_total", kind: counter, labelNames: []string{"result"},
 		help: "Transactions whose markers this coordinator has written, by result: commit or abort.",
 	},
 	transactionsEnding: {

@@ -42,7 +42,7 @@ func writeTopics(e *exposition, replicas *replica.Manager, limit int) (omitted i
 			e.sample(float64(m.of(byName[name])), name)
 		}
 	}
-	e.single(replicationBytesOut, float64(total.ReplicationBytesOut.Load()))
-	e.single(replicationBytesIn, float64(total.ReplicationBytesIn.Load()))
+	e.writeSingle(replicationBytesOut, float64(total.ReplicationBytesOut.Load()))
+	e.writeSingle(replicationBytesIn, float64(total.ReplicationBytesIn.Load()))
 	return omitted
 }

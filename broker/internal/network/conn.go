@@ -35,17 +35,18 @@ type Conn struct {
 	Listener string
 	// ClientHost is the client's address as Kafka prints it, "/127.0.0.1".
 	ClientHost string
-	// RequiredPrincipal is the only principal that may use the connection after an address token has replaced
-	// ClientHost. It is empty otherwise. Only the connection's handlers may access it.
+	// RequiredPrincipal is the only principal that may use the connection after the HTTP gateway has replaced
+	// ClientHost with the address from a signed token. It is empty otherwise. Only the connection's handlers may access
+	// it.
 	RequiredPrincipal string
 
-	server        *Server
-	link          link
-	local, remote net.Addr
-	ip            netip.Addr
-	software      atomic.Pointer[ClientSoftware]
-	principal     atomic.Pointer[string]
-	byToken       atomic.Bool
+	server              *Server
+	link                link
+	local, remote       net.Addr
+	ip                  netip.Addr
+	software            atomic.Pointer[ClientSoftware]
+	principal           atomic.Pointer[string]
+	usesDelegationToken atomic.Bool
 	// certificates is the chain that the client presented in the TLS handshake, or nil.
 	certificates atomic.Pointer[[]*x509.Certificate]
 	// ctx is the context passed to handlers. It is canceled when the connection closes.
@@ -77,7 +78,7 @@ type Conn struct {
 	// reserved for a new frame before the bytes arrive.
 	largestFrame int
 	timer        *time.Timer // timer wakes or closes the connection.
-	// stillSending is true if the client has sent more data while the connection lingers.
+	// stillSending is true if the client has sent more data while the server is waiting to close the connection.
 	stillSending bool
 
 	mu sync.Mutex

@@ -44,7 +44,7 @@ func TestClientDisconnectCancelsRequestContext(t *testing.T) {
 // A client that does not read its response must delay the shutdown only briefly. Otherwise an orchestrator would kill
 // the node during the shutdown.
 func TestShutdownDoesNotWaitForClientsThatDoNotRead(t *testing.T) {
-	eachMemory(t, func(t *testing.T, l *memListener) {
+	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		s := serveOn(t, Options{Handler: handlerFunc(echo)}, l)
 		stuck, slow := &client{t, l.dial()}, &client{t, l.dial()}
 		defer stuck.Close()
@@ -83,7 +83,7 @@ func TestShutdownDoesNotWaitForClientsThatDoNotRead(t *testing.T) {
 
 // A controller must notice at once that a broker has been killed, even though the broker's Fetch is still waiting.
 func TestDisconnectIsDetectedWhileFetchBlocks(t *testing.T) {
-	eachMemory(t, func(t *testing.T, l *memListener) {
+	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		conns, release := make(chan *Conn), make(chan struct{})
 		defer close(release)
 		serveOn(t, Options{FetchBlocks: true, Handler: handlerFunc(func(_ context.Context, r *Request) {

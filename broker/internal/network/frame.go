@@ -59,8 +59,8 @@ type partialFrame struct {
 	size, reserved, n int
 }
 
-// next reads the next request. After it has returned errWouldBlock, the next call resumes at the same position.
-func (c *Conn) next() (*Request, error) {
+// readRequest reads the next request. After it has returned errWouldBlock, the next call resumes at the same position.
+func (c *Conn) readRequest() (*Request, error) {
 	if c.phase.Load() != phaseOpen {
 		return nil, errWouldBlock
 	}
@@ -79,7 +79,7 @@ func (c *Conn) next() (*Request, error) {
 	c.markActive(now)
 	size, frame := c.partial.size, c.partial.frame
 	c.largestFrame = max(c.largestFrame, size)
-	body, err := c.parse(frame.bytes[:size])
+	body, err := c.parseHeader(frame.bytes[:size])
 	if err != nil {
 		return nil, err
 	}
@@ -90,8 +90,8 @@ func (c *Conn) next() (*Request, error) {
 	return r, nil
 }
 
-// parse parses the header of a frame and returns the body.
-func (c *Conn) parse(frame []byte) ([]byte, error) {
+// parseHeader parses the header of a frame and returns the body.
+func (c *Conn) parseHeader(frame []byte) ([]byte, error) {
 	if c.framing.Raw {
 		c.header.Key, c.header.Version = int16(kmsg.SASLAuthenticate), 0
 		return frame, nil
@@ -114,14 +114,14 @@ func (c *Conn) beginFrame() error {
 		return &frameError{size: size, limit: limit, key: key, hint: protocolHint(c.in.buffered())}
 	}
 	if c.framing.Raw {
-		if err := c.mayBegin(int16(kmsg.SASLAuthenticate)); err != nil {
+		if err := c.checkCanStart(int16(kmsg.SASLAuthenticate)); err != nil {
 			return err
 		}
-	} else if size >= 2 { // A shorter frame has no API key, and parse rejects it.
+	} else if size >= 2 { // A frame of less than two bytes has no API key, and is rejected when its header is parsed.
 		if err := c.fill(6); err != nil {
 			return err
 		}
-		if err := c.mayBegin(int16(binary.BigEndian.Uint16(c.in.buffered()[4:]))); err != nil {
+		if err := c.checkCanStart(int16(binary.BigEndian.Uint16(c.in.buffered()[4:]))); err != nil {
 			return err
 		}
 	}
@@ -132,7 +132,7 @@ func (c *Conn) beginFrame() error {
 	c.in.start += 4
 	room := reserved
 	if len(c.in.buffered()) < size {
-		room += readBufferBytes // readRemainder reads past the end of the frame.
+		room += readBufferBytes // Leave extra room in the buffer, because readRemainder reads past the end of the frame.
 	}
 	b := c.server.buffers.get(room)
 	n := copy(b.bytes[:reserved], c.in.buffered())

@@ -34,7 +34,7 @@ func (s *Server) sweepIdle() {
 	for swept := (time.Time{}); ; swept = time.Now() {
 		select {
 		case <-timer.C:
-		case <-s.changed:
+		case <-s.sweeperWake:
 			select {
 			case <-time.After(sweepPause - time.Since(swept)):
 			case <-s.stop:
@@ -79,7 +79,7 @@ func (s *Server) evictIdle(now time.Time, excess int) {
 	}
 	var idle []idleConn
 	for _, c := range s.openConns() {
-		if since, waitingForClient := c.idleSince(); waitingForClient && now.Sub(since) >= fdPressureMinIdle && c.phase.Load() == phaseOpen && !s.quotas.protected(c.Listener) {
+		if since, waitingForClient := c.idleSince(); waitingForClient && now.Sub(since) >= fdPressureMinIdle && c.phase.Load() == phaseOpen && !s.quotas.isProtected(c.Listener) {
 			idle = append(idle, idleConn{c, since})
 		}
 	}
@@ -107,12 +107,12 @@ func (s *Server) closeDisconnected() {
 // evictForInterBroker restores max.connections after an inter-broker connection was admitted above the limit. It closes
 // the longest-idle connections of the other listeners.
 func (s *Server) evictForInterBroker() {
-	excess := s.quotas.excess()
+	excess := s.quotas.excessConnections()
 	if excess == 0 {
 		return
 	}
 	conns := slices.DeleteFunc(s.openConns(), func(c *Conn) bool {
-		return c.phase.Load() >= phaseClosing || s.quotas.protected(c.Listener)
+		return c.phase.Load() >= phaseClosing || s.quotas.isProtected(c.Listener)
 	})
 	slices.SortFunc(conns, func(a, b *Conn) int { return int(a.lastActivity.Load() - b.lastActivity.Load()) })
 	for _, c := range conns[:min(excess, len(conns))] {

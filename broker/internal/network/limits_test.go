@@ -19,7 +19,7 @@ import (
 )
 
 func TestIdleConnectionsAreClosed(t *testing.T) {
-	eachMemory(t, func(t *testing.T, l *memListener) {
+	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		limits := DefaultLimits()
 		limits.ConnectionsMaxIdle = time.Minute
 		s := serveOn(t, Options{Limits: limits, Handler: handlerFunc(func(ctx context.Context, r *Request) {
@@ -153,7 +153,7 @@ func TestAnnouncedFrameSizeIsNotAllocated(t *testing.T) {
 }
 
 func TestMaxConnectionsBlocksAcceptor(t *testing.T) {
-	eachMemory(t, func(t *testing.T, l *memListener) {
+	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		limits := DefaultLimits()
 		limits.Listeners = map[string]ListenerLimits{"PLAINTEXT": {MaxConnections: 2}}
 		s := serveOn(t, Options{Handler: handlerFunc(echo), Limits: limits}, l)
@@ -206,7 +206,7 @@ func TestMaxConnectionsPerIP(t *testing.T) {
 }
 
 func TestConnectionCreationRateIsLimited(t *testing.T) {
-	eachMemory(t, func(t *testing.T, l *memListener) {
+	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		limits := DefaultLimits()
 		limits.MaxConnectionCreationRate = 10
 		serveOn(t, Options{Handler: handlerFunc(echo), Limits: limits}, l)
@@ -230,7 +230,7 @@ func TestCreationRateChangeKeepsUnusedFractionOfBurst(t *testing.T) {
 	expectDelays := func(want ...time.Duration) {
 		t.Helper()
 		for i, want := range want {
-			if got := quotas.delay("PLAINTEXT", now).Round(time.Microsecond); got != want {
+			if got := quotas.creationDelay("PLAINTEXT", now).Round(time.Microsecond); got != want {
 				t.Errorf("connection %d: got delay %v, want %v", i, got, want)
 			}
 		}
@@ -244,8 +244,8 @@ func TestCreationRateChangeKeepsUnusedFractionOfBurst(t *testing.T) {
 
 // At max.connections, an inter-broker connection is admitted and evicts the longest-idle connection of another
 // listener.
-func TestInterBrokerListenerIsProtected(t *testing.T) {
-	eachMemory(t, func(t *testing.T, clients *memListener) {
+func TestInterBrokerConnectionIsAdmittedAtMaxConnections(t *testing.T) {
+	eachInMemoryLink(t, func(t *testing.T, clients *memListener) {
 		brokers := newMemListener()
 		limits := DefaultLimits()
 		limits.MaxConnections = 2
@@ -275,7 +275,7 @@ func TestInterBrokerListenerIsProtected(t *testing.T) {
 
 // Idle connections must neither block new connections nor use the descriptors that are reserved for files.
 func TestIdleConnectionsAreEvictedNearOpenFilesLimit(t *testing.T) {
-	eachMemory(t, func(t *testing.T, l *memListener) {
+	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		limits := DefaultLimits()
 		limits.OpenFiles = OpenFiles{Connections: 16, Limit: 64}
 		observer := newCounters()
@@ -363,7 +363,7 @@ func TestServingAllocatesNothing(t *testing.T) {
 	})
 }
 
-func TestBufferClasses(t *testing.T) {
+func TestBufferSizeClasses(t *testing.T) {
 	last := -1
 	for n := 1; n <= maxPooledBytes; n += 1 + n/50 {
 		class, size := bufferClass(n)

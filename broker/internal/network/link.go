@@ -70,7 +70,7 @@ func newBlockingLink(c *Conn, conn net.Conn) {
 // detect a disconnect, because a TLS client sends a close_notify alert before it closes the stream.
 func (b *blockingLink) readLoop() {
 	var ahead [1]byte
-	var r readResult // r is the result of the read-ahead.
+	var r readResult // r holds the result of reading one byte ahead.
 	for into := range b.readRequests {
 		if copy(into, ahead[:r.n]) == 0 && r.err == nil {
 			r = b.receive(into)

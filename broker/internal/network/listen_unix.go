@@ -27,8 +27,8 @@ func setBacklog(l net.Listener, backlog int) error {
 	return listenErr
 }
 
-// temporary reports whether Accept may succeed later.
-func temporary(err error) bool {
+// isTemporary reports whether Accept may succeed after it has failed with err.
+func isTemporary(err error) bool {
 	for _, errno := range []syscall.Errno{unix.EMFILE, unix.ENFILE, unix.ENOBUFS, unix.ENOMEM, unix.ECONNABORTED, unix.EINTR, unix.EPROTO} {
 		if errors.Is(err, errno) {
 			return true

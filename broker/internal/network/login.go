@@ -22,11 +22,11 @@ func (c *Conn) SetFraming(f Framing) { c.framing = f }
 // IP returns the client's IP address, or the zero Addr if the network has no IP addresses.
 func (c *Conn) IP() netip.Addr { return c.ip }
 
-// ByToken reports whether the client authenticated with a delegation token of its Principal.
-func (c *Conn) ByToken() bool { return c.byToken.Load() }
+// UsesDelegationToken reports whether the client authenticated with a delegation token.
+func (c *Conn) ByToken() bool { return c.usesDelegationToken.Load() }
 
 // MarkByToken records permanently that the client authenticated with a delegation token.
-func (c *Conn) MarkByToken() { c.byToken.Store(true) }
+func (c *Conn) MarkByToken() { c.usesDelegationToken.Store(true) }
 
 // Evict ends the connection of a client whose credential has been revoked. No further request is read. Requests in
 // flight still get their responses, and long polls get them at once. Evict may be called from any goroutine.

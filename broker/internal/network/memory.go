@@ -126,8 +126,8 @@ func (m *requestMemory) hasWaiters() bool {
 // stallGrace.
 const (
 	stallGrace       = 2 * time.Second
-	stallRate        = 64 << 10 // The unit is bytes per second.
-	stallExemptBytes = 4 << 10  // A connection that holds at most this many bytes is exempt.
+	stallRate        = 64 << 10 // stallRate is the minimum transfer rate of a frame in bytes per second.
+	stallExemptBytes = 4 << 10  // A connection that holds at most this much request memory is never closed as stalled.
 	stallInterval    = 500 * time.Millisecond
 )
 
@@ -135,21 +135,21 @@ const (
 type frameProgress struct {
 	mu sync.Mutex // mu guards the fields below. No other lock is acquired while it is held.
 	// since is the time at which the server started to wait for the client's data, or zero if the server is not
-	// waiting. got counts the bytes received since then.
-	since time.Time
-	got   int
+	// waiting. received counts the bytes that have arrived since then.
+	since    time.Time
+	received int
 }
 
 // begin records that the server is waiting for the client to send the remainder of a frame.
 func (a *frameProgress) begin() {
 	a.mu.Lock()
-	a.since, a.got = time.Now(), 0
+	a.since, a.received = time.Now(), 0
 	a.mu.Unlock()
 }
 
 func (a *frameProgress) add(n int) {
 	a.mu.Lock()
-	a.got += n
+	a.received += n
 	a.mu.Unlock()
 }
 
@@ -160,23 +160,23 @@ func (a *frameProgress) end() {
 	a.mu.Unlock()
 }
 
-func (a *frameProgress) stalled(now time.Time) bool {
+func (a *frameProgress) isStalled(now time.Time) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.since.IsZero() {
 		return false
 	}
 	late := now.Sub(a.since) - stallGrace
-	return late > 0 && float64(a.got) < late.Seconds()*stallRate
+	return late > 0 && float64(a.received) < late.Seconds()*stallRate
 }
 
-// stalled reports whether the connection holds request memory while its client has stopped sending or does not read its
+// isStalled reports whether the connection holds request memory while its client has stopped sending or does not read its
 // response.
-func (c *Conn) stalled(now time.Time) bool {
+func (c *Conn) isStalled(now time.Time) bool {
 	if c.frameBytes.Load() <= stallExemptBytes || c.phase.Load() >= phaseClosing {
 		return false
 	}
-	if c.progress.stalled(now) {
+	if c.progress.isStalled(now) {
 		return true
 	}
 	c.mu.Lock()
@@ -188,7 +188,7 @@ func (c *Conn) stalled(now time.Time) bool {
 // closeStalled closes the stalled connections that hold memory for which other connections are waiting.
 func (s *Server) closeStalled(now time.Time) {
 	for _, c := range s.openConns() {
-		if c.stalled(now) {
+		if c.isStalled(now) {
 			s.options.Logger.Warn("Closing connection that stalled during a large request while other connections wait for memory", "connection", c.ID, "listener", c.Listener,
 				"hint", "raise queued.max.request.bytes if this client is expected to be slow")
 			c.close(ClosedStalled)

@@ -29,7 +29,7 @@ func sendPartialFrame(t *testing.T, l *memListener, n int) *client {
 }
 
 func TestAnnouncedFramesDoNotBlockOtherClients(t *testing.T) {
-	eachMemory(t, func(t *testing.T, l *memListener) {
+	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		s := memoryServer(t, l)
 		for range 20 {
 			sendPartialFrame(t, l, 10)
@@ -51,7 +51,7 @@ func TestAnnouncedFramesDoNotBlockOtherClients(t *testing.T) {
 }
 
 func TestStalledSendersAreClosedUnderMemoryPressure(t *testing.T) {
-	eachMemory(t, func(t *testing.T, l *memListener) {
+	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		s := memoryServer(t, l)
 		var stalled []*client
 		for range 4 { // Together the frames need more than twice the memory limit, and all of them stall.
@@ -88,7 +88,7 @@ func TestStalledSendersAreClosedUnderMemoryPressure(t *testing.T) {
 
 // Partially received frames whose total size exceeds the memory limit must not deadlock.
 func TestPartialFramesDoNotDeadlockOnMemoryLimit(t *testing.T) {
-	eachMemory(t, func(t *testing.T, l *memListener) {
+	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		s := memoryServer(t, l)
 		body := string(make([]byte, 1<<20-100))
 		var clients []*client
@@ -141,9 +141,9 @@ func TestPartialFramesDoNotDeadlockOnMemoryLimit(t *testing.T) {
 }
 
 func TestStalledReadersAreClosedUnderMemoryPressure(t *testing.T) {
-	eachMemory(t, func(t *testing.T, l *memListener) {
+	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		memoryServer(t, l)
-		for range 4 { // The responses are as large as the requests.
+		for range 4 { // The server echoes each request, so the unread responses are as large as the requests.
 			c := &client{t, l.dial()}
 			defer c.Close()
 			go func() { _, _ = c.Write(frame(1, make([]byte, 1<<20-100))) }()

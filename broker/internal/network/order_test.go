@@ -31,7 +31,7 @@ func respondWith(r *Request, body string) {
 }
 
 func TestParkedResponsesAreWrittenInOrder(t *testing.T) {
-	eachMemory(t, func(t *testing.T, l *memListener) {
+	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		p := &parkingHandler{make(chan *Request)}
 		serveOn(t, Options{Handler: p}, l)
 		c := &client{t, l.dial()}
@@ -137,7 +137,7 @@ func TestResponseOrderWithConcurrentCompletion(t *testing.T) {
 }
 
 func TestInFlightRequestsAreBounded(t *testing.T) {
-	eachMemory(t, func(t *testing.T, l *memListener) {
+	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		p := &parkingHandler{make(chan *Request, 2*maxInFlight)}
 		serveOn(t, Options{Handler: p}, l)
 		c := &client{t, l.dial()}
@@ -163,7 +163,7 @@ func TestInFlightRequestsAreBounded(t *testing.T) {
 }
 
 func TestQueuedMaxRequestBytesAppliesBackPressure(t *testing.T) {
-	eachMemory(t, func(t *testing.T, l *memListener) {
+	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		p := &parkingHandler{make(chan *Request, 10)}
 		limits := DefaultLimits()
 		limits.QueuedMaxRequestBytes = 1000
@@ -204,7 +204,7 @@ func TestQueuedMaxRequestBytesAppliesBackPressure(t *testing.T) {
 }
 
 func TestThrottleMutesAfterTheResponse(t *testing.T) {
-	eachMemory(t, func(t *testing.T, l *memListener) {
+	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		serveOn(t, Options{Handler: handlerFunc(func(_ context.Context, r *Request) {
 			r.Respond(Response{Parts: []Part{{Bytes: []byte("y")}}, Throttle: time.Second})
 		})}, l)
@@ -443,7 +443,7 @@ func TestShutdownDeliversResponsesDespiteUnreadRequests(t *testing.T) {
 
 // Consumers always have a long poll open, which must not delay the shutdown.
 func TestShutdownEndsLongPolls(t *testing.T) {
-	eachMemory(t, func(t *testing.T, l *memListener) {
+	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		s := serveOn(t, Options{Handler: handlerFunc(func(ctx context.Context, r *Request) {
 			<-ctx.Done()
 			respondWith(r, "empty")
@@ -463,7 +463,7 @@ func TestShutdownEndsLongPolls(t *testing.T) {
 }
 
 func TestShutdownReturnsAtContextDeadline(t *testing.T) {
-	eachMemory(t, func(t *testing.T, l *memListener) {
+	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		p := &parkingHandler{make(chan *Request, 1)}
 		s := serveOn(t, Options{Handler: p}, l)
 		c := &client{t, l.dial()}

@@ -53,8 +53,8 @@ func TestPipelinedProduceResponsesAreWrittenTogether(t *testing.T) {
 	})
 }
 
-// The frames in this test are larger than the read-ahead at the end of the preceding frame.
-func TestLargePipelinedProduces(t *testing.T) {
+// Each Produce request is larger than the bytes that the server reads past the end of the preceding request.
+func TestLargePipelinedProduceRequestsAreServed(t *testing.T) {
 	eachClient(t, Options{Handler: handlerFunc(echo)}, func(t *testing.T, c *client) {
 		body := strings.Repeat("x", 100<<10)
 		var burst []byte

@@ -20,9 +20,9 @@ const (
 	// watchdogInterval is how often the watchdog checks for time slices that take too long. A time slice delays other
 	// connections by at most two intervals.
 	watchdogInterval = time.Millisecond
-	// watchdogIdleTicks is the number of consecutive intervals without an active time slice that the watchdog tolerates
-	// before it parks. The value is low because each tick wakes a thread. With a value of 100, an otherwise idle
-	// cluster node that received a request every few milliseconds spent most of its CPU time on ticks.
+	// watchdogIdleTicks is the number of consecutive intervals in which no poller serves a connection before the
+	// watchdog goroutine parks. The value is low because each tick wakes a thread. With a value of 100, an otherwise
+	// idle cluster node that received a request every few milliseconds spent most of its CPU time on ticks.
 	watchdogIdleTicks = 1
 	// yieldTicks is the number of watchdog intervals between calls of runtime.Gosched by a poller goroutine, which
 	// might otherwise never enter the scheduler. Once a goroutine has run for 10 ms, the runtime's monitor thread takes
@@ -245,7 +245,7 @@ func (p *Pollers) runWatchdog(ctx context.Context) {
 func (p *Pollers) parkWatchdog(ctx context.Context) {
 	p.watchdogParked.Store(true)
 	for _, poller := range p.all {
-		if poller.activeSlice.Load() != 0 { // The time slice may have started before watchdogParked was set.
+		if poller.activeSlice.Load() != 0 { // Check for work again, because the poller may have started to serve a connection before watchdogParked was set.
 			p.unparkWatchdog()
 		}
 	}
@@ -259,7 +259,7 @@ func (p *Pollers) parkWatchdog(ctx context.Context) {
 // slice starts.
 func (p *Pollers) unparkWatchdog() {
 	if p.watchdogParked.Load() && p.watchdogParked.CompareAndSwap(true, false) {
-		p.watchdogWake <- struct{}{} // This never blocks, because the watchdog takes the token before it parks again.
+		p.watchdogWake <- struct{}{} // Sending on watchdogWake never blocks, because the watchdog receives the previous value before it parks again.
 	}
 }
 
@@ -270,7 +270,7 @@ func (p *Pollers) attach(c *Conn, conn net.Conn) error {
 	if !ok || p == nil {
 		return errors.ErrUnsupported
 	}
-	fd, err := duplicate(tcp)
+	fd, err := duplicateFD(tcp)
 	if err != nil {
 		return err
 	}
@@ -321,7 +321,7 @@ func (p *poller) schedule(s *socket) bool {
 func (p *poller) wakeLocked() {
 	if p.inEpollWait {
 		p.inEpollWait = false
-		_, _ = unix.Write(p.wakeFD, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // The eventfd counter cannot overflow.
+		_, _ = unix.Write(p.wakeFD, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // The write cannot fail, because the eventfd counter cannot overflow.
 	}
 }
 
@@ -337,7 +337,7 @@ func (p *poller) stop() {
 		case <-p.done:
 			return
 		case <-time.After(watchdogInterval):
-			p.handOff(p.activeSlice.Load()) // The poller goroutine may be blocked in a handler.
+			p.handOff(p.activeSlice.Load()) // Start a new poller goroutine, because the current one may be blocked in a handler.
 		}
 	}
 }
@@ -346,7 +346,7 @@ func (p *poller) stop() {
 // off to another goroutine.
 func (p *poller) loop() {
 	for more := true; more; more = p.poll() {
-		for p.next < len(p.queue) { // After a hand-off, continue the previous goroutine's round.
+		for p.next < len(p.queue) { // A goroutine that has taken over the poll loop first serves the sockets that its predecessor left in the run queue.
 			s := p.queue[p.next]
 			p.queue[p.next] = nil
 			p.next++
@@ -396,7 +396,7 @@ func (p *poller) poll() bool {
 
 // epollWait returns the pending events. It waits for at most timeout milliseconds, or indefinitely if timeout is -1.
 func (p *poller) epollWait(timeout int) []unix.EpollEvent {
-	n, _ := unix.EpollWait(p.fd, p.events[:], timeout) // n is -1 if a signal interrupted the call.
+	n, _ := unix.EpollWait(p.fd, p.events[:], timeout) // Ignore the error. If a signal interrupted epoll_wait, n is -1 and there are no events.
 	return p.events[:max(n, 0)]
 }
 

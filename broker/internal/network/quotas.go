@@ -12,7 +12,7 @@ import (
 // two ways. At max.connections, the acceptor blocks while it holds the new connection, so further clients queue in the
 // listen backlog. At max.connections.per.ip, the new connection is closed.
 type connectionQuotas struct {
-	// onFDPressure is called with mu held when fdExcess becomes positive.
+	// onFDPressure is called with mu held when the connections come close to the limit on open files.
 	onFDPressure func()
 
 	mu         sync.Mutex
@@ -53,7 +53,7 @@ const (
 func (q *connectionQuotas) admit(listener string, ip netip.Addr) admission {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for !q.closed && !q.slotFreeLocked(listener) {
+	for !q.closed && !q.hasFreeSlotLocked(listener) {
 		q.cond.Wait()
 	}
 	if q.closed {
@@ -74,13 +74,13 @@ func (q *connectionQuotas) admit(listener string, ip netip.Addr) admission {
 	return admitted
 }
 
-// delay counts a new connection against max.connection.creation.rate and returns how long the acceptor must wait before
+// creationDelay counts a new connection against max.connection.creation.rate and returns how long the acceptor must wait before
 // it admits the connection.
-func (q *connectionQuotas) delay(listener string, now time.Time) time.Duration {
+func (q *connectionQuotas) creationDelay(listener string, now time.Time) time.Duration {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	var wait time.Duration
-	if !q.protectedLocked(listener) {
+	if !q.isProtectedLocked(listener) {
 		wait = reserveCreation(q.serverRate, q.limits.MaxConnectionCreationRate, now)
 	}
 	if perSecond := q.limits.Listeners[listener].MaxConnectionCreationRate; perSecond > 0 {
@@ -106,9 +106,9 @@ func (q *connectionQuotas) release(listener string, ip netip.Addr) {
 	q.cond.Broadcast()
 }
 
-// excess returns the number of connections above max.connections. It can be positive because inter-broker connections
+// excessConnections returns the number of connections above max.connections. It can be positive because inter-broker connections
 // are admitted above the limit.
-func (q *connectionQuotas) excess() int {
+func (q *connectionQuotas) excessConnections() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.limits.MaxConnections <= 0 {
@@ -133,11 +133,11 @@ func (q *connectionQuotas) fdExcessLocked() int {
 	return max(0, q.total-(limit-limit/8))
 }
 
-// protected reports whether the listener's connections are exempt from eviction.
-func (q *connectionQuotas) protected(listener string) bool {
+// isProtected reports whether the listener's connections are exempt from eviction.
+func (q *connectionQuotas) isProtected(listener string) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.protectedLocked(listener)
+	return q.isProtectedLocked(listener)
 }
 
 func (q *connectionQuotas) update(limits Limits) {
@@ -162,14 +162,14 @@ func (q *connectionQuotas) close() {
 	q.cond.Broadcast()
 }
 
-func (q *connectionQuotas) slotFreeLocked(listener string) bool {
+func (q *connectionQuotas) hasFreeSlotLocked(listener string) bool {
 	if limit := q.limits.Listeners[listener].MaxConnections; limit > 0 && q.byListener[listener] >= limit {
 		return false
 	}
-	return q.protectedLocked(listener) || q.limits.MaxConnections <= 0 || q.total < q.limits.MaxConnections
+	return q.isProtectedLocked(listener) || q.limits.MaxConnections <= 0 || q.total < q.limits.MaxConnections
 }
 
-func (q *connectionQuotas) protectedLocked(listener string) bool {
+func (q *connectionQuotas) isProtectedLocked(listener string) bool {
 	return listener != "" && listener == q.limits.InterBrokerListener && len(q.byListener) > 1
 }
 

@@ -38,7 +38,7 @@ type Request struct {
 	Waited       time.Duration
 
 	frame   *buffer
-	dropped bool     // dropped is set by Drop.
+	dropped bool     // dropped is true if the server must close the connection instead of sending the response. See Drop.
 	raw     bool     // raw is true if the frame has no header (see Framing.Raw).
 	next    *Request // next is the next in-flight request of the connection.
 
@@ -50,7 +50,7 @@ type Request struct {
 	hasResponse   bool // hasResponse is false if the request was completed without a response.
 	completed     bool
 	parked        bool
-	forceComplete func() // forceComplete is the callback passed to Suspend.
+	forceComplete func() // forceComplete makes the handler of a long-running request respond soon. See Suspend.
 	// respondedAt is the completion time. It is set only if there is an Observer.
 	respondedAt   time.Time
 	responseBytes int64
@@ -115,7 +115,8 @@ func (r *Request) Suspend(forceComplete func()) {
 	c := r.Conn
 	c.mu.Lock()
 	r.forceComplete = forceComplete
-	// Checking the context is not enough, because close cancels it only later and Evict never does.
+	// Check the phase and the close reason too, because closing cancels the connection's context only later, and Evict
+	// never cancels it.
 	if c.ctx.Err() != nil || c.phase.Load() >= phaseClosing || c.reason == ClosedAuthentication {
 		c.forceCompleteLocked()
 	}

@@ -34,8 +34,8 @@ type sender struct {
 	// staged is the unsent remainder of the staging buffer, and direct is a large part that is sent after it without
 	// staging.
 	staged, direct Part
-	// request and part identify the next data to stage. part is an index into the response's parts, or beforeParts for
-	// the header.
+	// request and part identify the next data to copy into the staging buffer. part is an index into the response's
+	// parts, or beforeParts for the header.
 	request *Request
 	part    int
 	// pieces is the remainder of a large message that is encoded incrementally, or nil.
@@ -44,9 +44,9 @@ type sender struct {
 
 const beforeParts = -1
 
-type senders struct{ pool sync.Pool }
+type senderPool struct{ pool sync.Pool }
 
-func (p *senders) get(requests *Request) *sender {
+func (p *senderPool) get(requests *Request) *sender {
 	s, ok := p.pool.Get().(*sender)
 	if !ok {
 		s = &sender{stage: make([]byte, 0, 4<<10)}
@@ -55,7 +55,7 @@ func (p *senders) get(requests *Request) *sender {
 	return s
 }
 
-func (p *senders) put(s *sender) {
+func (p *senderPool) put(s *sender) {
 	if cap(s.stage) > maxPooledStage {
 		s.stage = make([]byte, 0, 4<<10)
 	}
@@ -122,7 +122,8 @@ func (s *sender) fill(c *Conn) error {
 	return nil
 }
 
-// stageHeader stages the header of a response. If the response is a small Message, it stages the whole response.
+// stageHeader copies the header of a response into the staging buffer. If the response is a small Message, it encodes
+// the whole response there.
 func (s *sender) stageHeader(r *Request) (err error) {
 	s.part = 0
 	var size int64
@@ -163,7 +164,8 @@ func (s *sender) addPart(c *Conn, p *Part) error {
 	return nil
 }
 
-// copyDirect stages the next chunk of a large file range that the link cannot send directly.
+// copyDirect reads the next chunk of a large file range into the staging buffer, because the link cannot use sendfile
+// for it.
 func (s *sender) copyDirect(c *Conn) error {
 	p := &s.direct
 	n := min(p.Size, stageMax)
@@ -175,7 +177,7 @@ func (s *sender) copyDirect(c *Conn) error {
 	return err
 }
 
-// copyFile stages a file range.
+// copyFile reads a file range into the staging buffer.
 func (s *sender) copyFile(c *Conn, f *os.File, position int64, size int) error {
 	start := len(s.stage)
 	s.stage = slices.Grow(s.stage, size)[:start+size]

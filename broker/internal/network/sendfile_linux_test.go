@@ -9,7 +9,7 @@ import (
 )
 
 // readCached must return data that is in the page cache, and must not wait for data that is only on disk.
-func TestReadCached(t *testing.T) {
+func TestReadCachedReturnsOnlyPageCacheData(t *testing.T) {
 	f, err := os.Create(t.TempDir() + "/range")
 	if err != nil {
 		t.Fatal(err)

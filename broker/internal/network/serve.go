@@ -74,7 +74,7 @@ func (c *Conn) wake() {
 // false, another goroutine may already be serving the connection.
 func (c *Conn) run() (again bool) {
 	for range stepsPerSlice {
-		c.runState.Store(stateRunning) // Any later change is seen by this step or triggers another run.
+		c.runState.Store(stateRunning) // Store the state before checking for work, so that a concurrent change is either seen now or triggers another run.
 		if !c.step() {
 			return c.phase.Load() != phaseClosed && !c.runState.CompareAndSwap(stateRunning, stateIdle)
 		}
@@ -98,13 +98,13 @@ func (c *Conn) step() bool {
 	case phaseLingering:
 		return c.discard()
 	}
-	r, err := c.next()
+	r, err := c.readRequest()
 	switch {
 	case err == errWouldBlock: //nolint:errorlint // Links never wrap this error.
 		return c.flush() || c.linger()
 	case err != nil:
 		c.flush()
-		c.readFailed(err)
+		c.handleReadError(err)
 	default:
 		key := r.Header.Key
 		if c.handle(r); key != int16(kmsg.Produce) {
@@ -114,9 +114,9 @@ func (c *Conn) step() bool {
 	return true
 }
 
-// mayBegin returns errWouldBlock if a request with the given API key cannot start yet. The connection is woken when the
+// checkCanStart returns errWouldBlock if a request with the given API key cannot start yet. The connection is woken when the
 // blocking condition changes.
-func (c *Conn) mayBegin(key int16) error {
+func (c *Conn) checkCanStart(key int16) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch last := c.tail; {
@@ -131,15 +131,15 @@ func (c *Conn) mayBegin(key int16) error {
 		return nil
 	}
 	if wait := time.Until(c.mutedUntil); wait > 0 {
-		c.after(wait, c.wake)
+		c.setTimer(wait, c.wake)
 		return errWouldBlock
 	}
 	c.mutedUntil = time.Time{}
 	return nil
 }
 
-// after sets the connection's only timer to call f after the duration d, replacing any earlier setting.
-func (c *Conn) after(d time.Duration, f func()) {
+// setTimer sets the connection's only timer to call f after the duration d, replacing any earlier setting.
+func (c *Conn) setTimer(d time.Duration, f func()) {
 	if c.timer != nil {
 		c.timer.Stop()
 	}
@@ -181,7 +181,7 @@ func (c *Conn) flush() bool {
 		return false
 	}
 	if err != nil {
-		c.sendFailed(err)
+		c.handleSendError(err)
 	}
 	c.finishWrite()
 	return true
@@ -208,7 +208,7 @@ func (c *Conn) takeCompleted() (run *Request) {
 	return run
 }
 
-// finishWrite releases the requests in c.out after their responses were written or abandoned.
+// finishWrite releases the requests whose responses have just been written or abandoned.
 func (c *Conn) finishWrite() {
 	out, sent, n := c.out, time.Now(), 0
 	c.out = nil
@@ -233,7 +233,7 @@ func (c *Conn) finish(r *Request, started, sent time.Time) {
 	c.server.recycle(r)
 }
 
-func (c *Conn) sendFailed(err error) {
+func (c *Conn) handleSendError(err error) {
 	var unreadable *rangeError
 	var unsendable *encodeError
 	switch {
@@ -245,8 +245,8 @@ func (c *Conn) sendFailed(err error) {
 	c.close(ClosedIOError)
 }
 
-// readFailed closes the connection with the reason that corresponds to a read error.
-func (c *Conn) readFailed(err error) {
+// handleReadError closes the connection with the reason that corresponds to a read error.
+func (c *Conn) handleReadError(err error) {
 	var malformed *protocol.MalformedError
 	var frame *frameError
 	switch {
@@ -300,7 +300,7 @@ func (c *Conn) linger() bool {
 	if c.stillSending {
 		wait = lingerMax
 	}
-	c.after(wait, func() { c.close(ClosedShutdown) })
+	c.setTimer(wait, func() { c.close(ClosedShutdown) })
 	return true
 }
 
@@ -315,7 +315,7 @@ func (c *Conn) discard() bool {
 		c.close(ClosedShutdown)
 	case !c.stillSending:
 		c.stillSending = true
-		c.after(lingerMax, func() { c.close(ClosedShutdown) })
+		c.setTimer(lingerMax, func() { c.close(ClosedShutdown) })
 	}
 	return true
 }
@@ -328,7 +328,7 @@ func (c *Conn) close(reason CloseReason) {
 		return
 	}
 	c.phase.Store(phaseClosing)
-	if c.reason != ClosedAuthentication { // Keep the reason set by RespondAndClose or Evict.
+	if c.reason != ClosedAuthentication { // Do not overwrite the close reason that RespondAndClose or Evict has set.
 		c.reason = reason
 	}
 	c.forceCompleteLocked()

@@ -18,9 +18,9 @@ const (
 	// handlerGrace is how long Shutdown waits before it cancels the handlers' context. Short requests can finish in
 	// this time, while the long polls that consumers always have open do not delay the shutdown further.
 	handlerGrace = 300 * time.Millisecond
-	// afterDeadline is how long Shutdown waits for handlers to return after all
+	// handlerExitTimeout is how long Shutdown waits for handlers to return after all
 	// connections are closed.
-	afterDeadline = 5 * time.Second
+	handlerExitTimeout = 5 * time.Second
 	// stalledGrace is how long Shutdown waits for a client that does not read
 	// its response.
 	stalledGrace = 3 * time.Second
@@ -67,9 +67,9 @@ type Server struct {
 	memory   requestMemory
 	buffers  bufferPool
 	requests sync.Pool
-	senders  senders
+	senders  senderPool
 	accepted atomic.Int64
-	held     atomic.Int32 // held counts the rejected connections that hold is keeping open.
+	held     atomic.Int32 // held counts the rejected connections that are kept open for a while to slow down their clients.
 
 	// handlers is the parent context of all handlers. It is stored here because no caller's context spans the server's
 	// lifetime.
@@ -78,24 +78,24 @@ type Server struct {
 	// wg tracks the open connections and the server's background goroutines.
 	wg sync.WaitGroup
 
-	mu        sync.Mutex
-	draining  bool
-	stop      chan struct{} // stop is closed when draining is set.
-	changed   chan struct{} // changed wakes the sweeper.
-	sweeping  bool
-	listeners map[net.Listener]struct{}
-	conns     map[*Conn]struct{}
+	mu          sync.Mutex
+	draining    bool
+	stop        chan struct{} // stop is closed when the shutdown begins.
+	sweeperWake chan struct{} // changed wakes the goroutine that closes idle and stalled connections.
+	sweeping    bool
+	listeners   map[net.Listener]struct{}
+	conns       map[*Conn]struct{}
 }
 
 // New returns a server. The server starts no goroutine until Serve is called.
 func New(o Options) *Server {
 	s := &Server{
-		options:   o,
-		started:   time.Now(),
-		stop:      make(chan struct{}),
-		changed:   make(chan struct{}, 1),
-		listeners: make(map[net.Listener]struct{}),
-		conns:     make(map[*Conn]struct{}),
+		options:     o,
+		started:     time.Now(),
+		stop:        make(chan struct{}),
+		sweeperWake: make(chan struct{}, 1),
+		listeners:   make(map[net.Listener]struct{}),
+		conns:       make(map[*Conn]struct{}),
 	}
 	s.limits.Store(&o.Limits)
 	s.quotas.init(o.Limits, s.wakeSweeper)
@@ -115,7 +115,7 @@ func (s *Server) UpdateLimits(limits Limits) {
 
 func (s *Server) wakeSweeper() {
 	select {
-	case s.changed <- struct{}{}:
+	case s.sweeperWake <- struct{}{}:
 	default:
 	}
 }
@@ -146,7 +146,7 @@ func (s *Server) Serve(l net.Listener, name string) error {
 			if s.isDraining() {
 				return ErrServerClosed
 			}
-			if !temporary(err) || !s.sleep(retries.Next(acceptBackoff)) {
+			if !isTemporary(err) || !s.sleep(retries.Next(acceptBackoff)) {
 				return fmt.Errorf("accept on listener %s: %w", name, err)
 			}
 			s.options.Logger.Warn("Failed to accept a connection, retrying", "listener", name, "error", err,
@@ -163,12 +163,12 @@ func (s *Server) admit(conn net.Conn, listener string) {
 	ip := remoteIP(conn)
 	if s.options.Connect != nil {
 		if d := s.options.Connect(ip); d > 0 {
-			s.hold(conn, listener, d)
+			s.closeAfterDelay(conn, listener, d)
 			return
 		}
 	}
 	start := time.Now()
-	if wait := s.quotas.delay(listener, start); wait > 0 {
+	if wait := s.quotas.creationDelay(listener, start); wait > 0 {
 		timer := time.NewTimer(wait)
 		select {
 		case <-timer.C:
@@ -210,12 +210,13 @@ func (s *Server) admit(conn net.Conn, listener string) {
 	s.evictForInterBroker()
 }
 
-// maxHeld bounds the connections that hold keeps open; further ones are closed at once.
+// maxHeld is the maximum number of rejected connections that are kept open to slow down their clients. Further rejected
+// connections are closed immediately.
 const maxHeld = 64
 
-// hold keeps a rejected connection open for the duration d without reading it, and then closes it. The delay keeps the
+// closeAfterDelay keeps a rejected connection open for the duration d without reading it, and then closes it. The delay keeps the
 // client from reconnecting immediately (KIP-612).
-func (s *Server) hold(conn net.Conn, listener string, d time.Duration) {
+func (s *Server) closeAfterDelay(conn net.Conn, listener string, d time.Duration) {
 	if s.options.Observer != nil {
 		s.options.Observer.ConnectionRefused(listener)
 	}
@@ -353,7 +354,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	for _, c := range s.openConns() {
 		c.close(ClosedShutdown)
 	}
-	timer := time.NewTimer(afterDeadline)
+	timer := time.NewTimer(handlerExitTimeout)
 	defer timer.Stop()
 	select {
 	case <-done:

@@ -366,7 +366,7 @@ func eachClient(t *testing.T, o Options, test func(t *testing.T, c *client)) {
 		_, address := w.start(t, o)
 		test(t, w.dial(t, address))
 	})
-	eachMemory(t, func(t *testing.T, l *memListener) {
+	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
 		serveOn(t, o, l)
 		c := &client{t, l.dial()}
 		defer c.Close()

@@ -9,9 +9,9 @@ import (
 	"moldau.dev/moldau/internal/base/bubble"
 )
 
-// eachMemory runs a test in virtual time on an in-memory network, once with blocking links and once with simulated
+// eachInMemoryLink runs a test in virtual time on an in-memory network, once with blocking links and once with simulated
 // non-blocking links.
-func eachMemory(t *testing.T, test func(t *testing.T, l *memListener)) {
+func eachInMemoryLink(t *testing.T, test func(t *testing.T, l *memListener)) {
 	t.Run("blocking", func(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) { test(t, newMemListener()) })
 	})
@@ -49,7 +49,7 @@ type simulatedLink struct {
 	mu      sync.Mutex
 	changed sync.Cond
 	in, out []byte
-	end     error // end is the error that read returns after in is consumed.
+	end     error // end is the error that read returns after the input buffer is consumed.
 	closed  bool
 }
 

@@ -28,9 +28,9 @@ type socket struct {
 	timeSlice uint64
 }
 
-// duplicate returns a duplicate of the connection's descriptor. The duplicate stays open after conn is closed, and is
+// duplicateFD returns a duplicate of the connection's descriptor. The duplicate stays open after conn is closed, and is
 // not registered with Go's network poller.
-func duplicate(conn *net.TCPConn) (fd int, err error) {
+func duplicateFD(conn *net.TCPConn) (fd int, err error) {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return -1, err
@@ -95,7 +95,7 @@ func (s *socket) send(p *Part, more bool) error {
 		case errors.Is(err, unix.EAGAIN):
 			return errWouldBlock
 		case p.File != nil:
-			return sendfileFailed(p, err)
+			return classifySendfileError(p, err)
 		default:
 			return os.NewSyscallError("write", err)
 		}
@@ -103,9 +103,9 @@ func (s *socket) send(p *Part, more bool) error {
 	return nil
 }
 
-// sendfileFailed classifies a sendfile error. It returns errCopyRequired if sendfile is unsupported, a system call
+// classifySendfileError classifies a sendfile error. It returns errCopyRequired if sendfile is unsupported, a system call
 // error if the socket failed, and a rangeError if the file could not be read.
-func sendfileFailed(p *Part, err error) error {
+func classifySendfileError(p *Part, err error) error {
 	switch err {
 	case unix.EINVAL, unix.ENOSYS, unix.EOPNOTSUPP: //nolint:errorlint // System calls return an unwrapped errno.
 		return errCopyRequired
@@ -155,7 +155,7 @@ func (s *socket) interrupt() {} // A socket never blocks, so there is nothing to
 
 func (s *socket) schedule() {
 	if !s.poller.schedule(s) {
-		go s.conn.runUntilIdle() // The poller has stopped.
+		go s.conn.runUntilIdle() // The poller has stopped, so serve the connection on its own goroutine.
 	}
 }
 

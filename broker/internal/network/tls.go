@@ -45,7 +45,7 @@ type tlsLink struct {
 	needsInput bool
 	// sealed is the number of bytes of the current part that have been encrypted already.
 	sealed int
-	err    error // err is returned by all further reads.
+	err    error // err is the handshake or read error that all further reads return.
 }
 
 // setLink sets the connection's link, wrapped in TLS if the listener is encrypted. It must be called before the
@@ -58,7 +58,7 @@ func (c *Conn) setLink(l link) {
 }
 
 func (s *tlsLink) read(b []byte) (n int, err error) {
-	s.records.wanted = len(b)
+	s.records.callerSpace = len(b)
 	if !s.established && s.err == nil {
 		if err := s.continueHandshake(); err != nil {
 			return 0, err
@@ -70,7 +70,7 @@ func (s *tlsLink) read(b []byte) (n int, err error) {
 		}
 		m, err := s.tls.Read(b[n:])
 		n += m
-		s.records.wanted -= m
+		s.records.callerSpace -= m
 		if _, s.needsInput = err.(wouldBlockError); err != nil && !s.needsInput { //nolint:errorlint // crypto/tls does not wrap this error.
 			s.err = err
 			s.conn.peerClosed.Store(true)
@@ -99,7 +99,7 @@ func (s *tlsLink) continueHandshake() error {
 	if s.tls == nil {
 		s.resume, s.abandon = iter.Pull(s.handshake)
 	}
-	s.prepareToBlock() // Computing a signature takes as long as a hundred requests.
+	s.prepareToBlock() // Let another goroutine serve the other connections, because computing a signature takes as long as a hundred requests.
 	_, pending := s.resume()
 	defer s.records.flush(false) //nolint:errcheck // The next read detects a disconnected client.
 	if pending {
@@ -125,7 +125,7 @@ func (s *tlsLink) handshake(yield func(struct{}) bool) {
 	s.records.yield = nil
 	if chain := s.tls.ConnectionState().PeerCertificates; s.err == nil && len(chain) > 0 {
 		s.conn.certificates.Store(&chain)
-		if current := listener.Context(); !current.SameTrust(context) { // EvictUntrusted may have run meanwhile.
+		if current := listener.Context(); !current.SameTrust(context) { // Verify the certificate again if the trust store has changed during the handshake, because EvictUntrusted may have missed this connection.
 			s.err = current.CheckClient(chain)
 		}
 	}
@@ -166,7 +166,7 @@ func (s *tlsLink) reject() {
 	}
 	c.LogClientError("Failed authentication: SSL handshake failed", "", fmt.Errorf("%.400s: %s", s.err.Error(), ssl.Hint(s.err)))
 	s.err = errWouldBlock
-	c.after(rejectDelay, func() { c.close(ClosedAuthentication) })
+	c.setTimer(rejectDelay, func() { c.close(ClosedAuthentication) })
 }
 
 // send encrypts and sends the next chunk of p. It advances p only after the TLS records have been sent, or have been
@@ -234,12 +234,12 @@ type recordConn struct {
 	link    link
 	conn    *Conn
 	in, out *buffer
-	unread  []byte // unread is the unconsumed part of in.
-	unsent  Part   // unsent is the unsent part of out.
-	// wanted is the free space in the caller's buffer. likely is an estimate of the available bytes, and is nonzero
-	// only if the previous read filled its buffer.
-	wanted, likely int
-	err            error // err is the error or EOF that ended the input.
+	unread  []byte // unread is the part of the input buffer that crypto/tls has not consumed yet.
+	unsent  Part   // unsent is the part of the output buffer that has not been sent yet.
+	// callerSpace is the free space in the caller's buffer. expectedBytes is an estimate of the available bytes, and is
+	// nonzero only if the previous read filled its buffer.
+	callerSpace, expectedBytes int
+	err                        error // err is the error or EOF that ended the input.
 	// yield suspends the handshake coroutine until more data arrives. It returns false if the connection is closing,
 	// and is nil outside the handshake.
 	yield func(struct{}) bool
@@ -251,11 +251,11 @@ func (r *recordConn) fill() error {
 		return r.err
 	}
 	if r.in == nil {
-		r.in = r.conn.server.buffers.get(min(withRecordOverhead(max(r.wanted, r.likely, readBufferBytes)), readAheadMax))
+		r.in = r.conn.server.buffers.get(min(withRecordOverhead(max(r.callerSpace, r.expectedBytes, readBufferBytes)), readAheadMax))
 	}
 	n, err := r.link.read(r.in.bytes)
-	if r.unread, r.likely = r.in.bytes[:n], 0; n == len(r.in.bytes) {
-		r.likely = 8 * n
+	if r.unread, r.expectedBytes = r.in.bytes[:n], 0; n == len(r.in.bytes) {
+		r.expectedBytes = 8 * n
 	}
 	if err != errWouldBlock { //nolint:errorlint // Links never wrap this error.
 		r.err = err

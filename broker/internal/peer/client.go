@@ -32,7 +32,7 @@ var (
 	ErrDisconnected = errors.New("disconnected")
 )
 
-func notDelivered(to kafka.NodeID, req kmsg.Request, err error) error {
+func notDeliveredError(to kafka.NodeID, req kmsg.Request, err error) error {
 	return fmt.Errorf("%s %w to node %d: %w", protocol.KeyName(req.Key()), ErrNotDelivered, to, err)
 }
 
@@ -123,7 +123,7 @@ func (c *Client) send(to kafka.NodeID, next *call) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
-		return notDelivered(to, next.req, net.ErrClosed)
+		return notDeliveredError(to, next.req, net.ErrClosed)
 	}
 	l := c.byNode[to]
 	if l == nil {
@@ -132,7 +132,7 @@ func (c *Client) send(to kafka.NodeID, next *call) error {
 		c.byNode[to] = l
 	}
 	if len(l.waiting) >= c.o.MaxWaiting {
-		return notDelivered(to, next.req, errQueueFull)
+		return notDeliveredError(to, next.req, errQueueFull)
 	}
 	next.link, next.deadline = l, time.Now().Add(c.o.RequestTimeout)
 	l.waiting = append(l.waiting, next)
@@ -157,7 +157,7 @@ func (c *Client) Do(ctx context.Context, to kafka.NodeID, req kmsg.Request) (kms
 		return a.resp, a.err
 	case <-ctx.Done():
 		if c.withdraw(sent) {
-			return nil, notDelivered(to, req, ctx.Err())
+			return nil, notDeliveredError(to, req, ctx.Err())
 		}
 		return nil, fmt.Errorf("%s to node %d: %w", protocol.KeyName(req.Key()), to, ctx.Err())
 	}

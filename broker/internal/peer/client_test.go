@@ -161,7 +161,7 @@ func TestConnectionLostAtEveryByte(t *testing.T) {
 	}
 }
 
-func TestTimeouts(t *testing.T) {
+func TestSentAndQueuedRequestsTimeOut(t *testing.T) {
 	o := Options{RequestTimeout: 20 * time.Second, SetupTimeout: 4 * time.Second, SetupTimeoutMax: 6 * time.Second}
 	t.Run("node never responds", func(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
@@ -230,7 +230,7 @@ func TestTimeouts(t *testing.T) {
 	})
 }
 
-func TestInvalidResponses(t *testing.T) {
+func TestInvalidResponsesFailTheRequest(t *testing.T) {
 	frame := func(size uint32, rest string) func(net.Conn, []byte) {
 		return func(conn net.Conn, _ []byte) {
 			_, _ = conn.Write(append(binary.BigEndian.AppendUint32(nil, size), rest...))
@@ -380,7 +380,7 @@ func TestImmediateRetriesAreRateLimited(t *testing.T) {
 }
 
 // The client detects a stopped node immediately, and does not reuse an idle connection that the node has closed.
-func TestNodeRestarts(t *testing.T) {
+func TestClientReconnectsAfterNodeRestart(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		fx := newFixture(t, Options{})
 		for i := range int64(5) {
@@ -398,7 +398,7 @@ func TestNodeRestarts(t *testing.T) {
 	})
 }
 
-func TestNodeAddressChanges(t *testing.T) {
+func TestClientFollowsNodeAddressChange(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		fx := newFixture(t, Options{})
 		before, after := fx.serve("one", &peertest.Server{}), fx.serve("elsewhere", &peertest.Server{})
@@ -444,7 +444,7 @@ func TestNodeAddressChanges(t *testing.T) {
 	})
 }
 
-func TestDisconnectWhileBusy(t *testing.T) {
+func TestDisconnectFromCallbackDropsQueuedRequests(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		fx := newFixture(t, Options{})
 		s := fx.serve("one", &peertest.Server{})
@@ -532,14 +532,14 @@ func TestVersionNegotiation(t *testing.T) {
 			t.Errorf("got %d connections, want 1", n)
 		}
 	})
-	v := versions{kmsg.Fetch.Int16(): {12, 16}}
+	v := supportedVersions{kmsg.Fetch.Int16(): {12, 16}}
 	for _, test := range []struct {
 		key           kmsg.Key
 		version, want int16
 	}{{kmsg.Fetch, 18, 16}, {kmsg.Fetch, 13, 13}, {kmsg.Fetch, 11, -1}, {kmsg.Vote, 0, -1}} {
 		req := test.key.Request()
 		req.SetVersion(test.version)
-		if err := v.choose(req); errors.Is(err, kerr.UnsupportedVersion) != (test.want < 0) || err == nil && req.GetVersion() != test.want {
+		if err := v.negotiate(req); errors.Is(err, kerr.UnsupportedVersion) != (test.want < 0) || err == nil && req.GetVersion() != test.want {
 			t.Errorf("%v version %d: %d, %v", test.key.Name(), test.version, req.GetVersion(), err)
 		}
 	}
@@ -578,9 +578,9 @@ func TestReauthenticatesBeforeSessionExpires(t *testing.T) {
 	})
 }
 
-// TestRandomFaults sends many requests to two nodes whose network, processes and addresses fail at random. Every
+// TestRequestsCompleteOnceUnderRandomFaults sends many requests to two nodes whose network, processes and addresses fail at random. Every
 // request must complete once and in time, ErrNotDelivered must be accurate, and the client must recover at the end.
-func TestRandomFaults(t *testing.T) {
+func TestRequestsCompleteOnceUnderRandomFaults(t *testing.T) {
 	for seed := range testtier.Pick[uint64](5, 30) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {

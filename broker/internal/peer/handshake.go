@@ -14,14 +14,14 @@ import (
 	"moldau.dev/moldau/internal/security/sasl"
 )
 
-// versions maps each API key to the versions that a node supports.
-type versions map[int16]versionRange
+// supportedVersions maps each API key to the versions that a node supports.
+type supportedVersions map[int16]versionRange
 
 type versionRange struct{ first, last int16 }
 
-// choose lowers the version of req to the highest one that the node supports. It returns UNSUPPORTED_VERSION if there
+// negotiate lowers the version of req to the highest one that the node supports. It returns UNSUPPORTED_VERSION if there
 // is none.
-func (v versions) choose(req kmsg.Request) error {
+func (v supportedVersions) negotiate(req kmsg.Request) error {
 	api, served := v[req.Key()]
 	version := min(req.GetVersion(), api.last)
 	if !served || version < api.first {
@@ -37,7 +37,7 @@ func (l *link) handshake(deadline time.Time) error {
 	if err != nil {
 		return err
 	}
-	l.versions = versions{}
+	l.versions = supportedVersions{}
 	for _, api := range resp.ApiKeys {
 		l.versions[api.ApiKey] = versionRange{api.MinVersion, api.MaxVersion}
 	}
@@ -54,7 +54,7 @@ func (l *link) login(deadline time.Time) error {
 	defer cancel()
 	var sentAt time.Time
 	lifetime, err := sasl.Login(ctx, l.client.o.SASL, l.address, func(req kmsg.Request) (kmsg.Response, error) {
-		if err := l.versions.choose(req); err != nil {
+		if err := l.versions.negotiate(req); err != nil {
 			return nil, err
 		}
 		sentAt = time.Now()

@@ -28,7 +28,7 @@ var reconnectBackoff = backoff.Policy{Min: 50 * time.Millisecond, Max: time.Seco
 type link struct {
 	client *Client
 	node   kafka.NodeID
-	ctx    context.Context // Canceled by disconnectLocked, which retires the link.
+	ctx    context.Context // Canceled when the client disconnects from the node. The link is not used again afterwards.
 	cancel context.CancelFunc
 
 	// Client.mu guards the following fields.
@@ -39,7 +39,7 @@ type link struct {
 
 	// Only the link's goroutine uses the following fields.
 	address     string
-	versions    versions
+	versions    supportedVersions
 	correlation int32
 	attempts    int // Connection attempts since the last response.
 	attemptedAt time.Time
@@ -47,8 +47,8 @@ type link struct {
 	start       [512]byte // Receives the start of a response, so that a small response needs only one read.
 }
 
-// past is a deadline that immediately interrupts blocked reads and writes.
-var past = time.Unix(1, 0)
+// pastDeadline is a deadline that immediately interrupts blocked reads and writes.
+var pastDeadline = time.Unix(1, 0)
 
 func (l *link) wakeLocked() {
 	switch {
@@ -56,7 +56,7 @@ func (l *link) wakeLocked() {
 		l.running = true
 		l.client.links.Go(l.run)
 	case l.idle:
-		_ = l.conn.SetReadDeadline(past) // If setting the deadline fails, the blocked read fails too.
+		_ = l.conn.SetReadDeadline(pastDeadline) // If setting the deadline fails, the blocked read fails too.
 	}
 }
 
@@ -65,7 +65,7 @@ func (l *link) disconnectLocked() {
 	delete(l.client.byNode, l.node)
 	l.cancel()
 	if l.conn != nil {
-		_ = l.conn.SetDeadline(past)
+		_ = l.conn.SetDeadline(pastDeadline)
 	}
 }
 
@@ -112,7 +112,7 @@ func (l *link) failQueued(err error) {
 	l.waiting = nil
 	l.client.mu.Unlock()
 	for _, r := range failed {
-		r.done(nil, notDelivered(l.node, r.req, l.cause(err)))
+		r.done(nil, notDeliveredError(l.node, r.req, l.failureCause(err)))
 	}
 }
 
@@ -153,7 +153,7 @@ func (l *link) firstDeadline() time.Time {
 	l.client.mu.Lock()
 	defer l.client.mu.Unlock()
 	if len(l.waiting) == 0 {
-		return past // The request was withdrawn.
+		return pastDeadline // The queue is empty because the caller has canceled its request, so return a deadline that has passed.
 	}
 	return l.waiting[0].deadline
 }
@@ -178,17 +178,17 @@ func (l *link) setConn(conn net.Conn, setupUntil time.Time) error {
 // serve sends queued requests one at a time until the connection must be closed.
 func (l *link) serve() {
 	for {
-		next, ok := l.next()
+		next, ok := l.nextCall()
 		if !ok {
 			return
 		}
-		if err := l.versions.choose(next.req); err != nil {
-			next.done(nil, notDelivered(l.node, next.req, err))
+		if err := l.versions.negotiate(next.req); err != nil {
+			next.done(nil, notDeliveredError(l.node, next.req, err))
 			continue
 		}
 		if !l.reauthAt.IsZero() && time.Now().After(l.reauthAt) {
 			if err := l.login(next.deadline); err != nil {
-				next.done(nil, notDelivered(l.node, next.req, err))
+				next.done(nil, notDeliveredError(l.node, next.req, err))
 				return
 			}
 		}
@@ -198,8 +198,8 @@ func (l *link) serve() {
 	}
 }
 
-// next waits for the next request. ok is false if the connection must be closed.
-func (l *link) next() (next *call, ok bool) {
+// nextCall waits for the next request. ok is false if the connection must be closed.
+func (l *link) nextCall() (next *call, ok bool) {
 	c := l.client
 	for {
 		address, _ := c.o.Address(l.node)
@@ -217,7 +217,7 @@ func (l *link) next() (next *call, ok bool) {
 			if next.deadline.After(now) {
 				return next, true
 			}
-			next.done(nil, notDelivered(l.node, next.req, os.ErrDeadlineExceeded))
+			next.done(nil, notDeliveredError(l.node, next.req, os.ErrDeadlineExceeded))
 			continue
 		}
 		l.idle = true
@@ -264,7 +264,7 @@ func (l *link) complete(next *call) bool {
 // roundTrip sends a request and reads its response, which aliases the buffer.
 func (l *link) roundTrip(req kmsg.Request, resp kmsg.Response, buffer *[]byte) error {
 	if err := l.write(req); err != nil {
-		return notDelivered(l.node, req, l.cause(err))
+		return notDeliveredError(l.node, req, l.failureCause(err))
 	}
 	frame, err := l.read(buffer)
 	if err == nil {
@@ -277,13 +277,13 @@ func (l *link) roundTrip(req kmsg.Request, resp kmsg.Response, buffer *[]byte) e
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("%s to node %d: %w", protocol.KeyName(req.Key()), l.node, l.cause(err))
+		return fmt.Errorf("%s to node %d: %w", protocol.KeyName(req.Key()), l.node, l.failureCause(err))
 	}
 	return nil
 }
 
-// cause returns ErrDisconnected if the link was disconnected, and err otherwise.
-func (l *link) cause(err error) error {
+// failureCause returns ErrDisconnected if the link was disconnected, and err otherwise.
+func (l *link) failureCause(err error) error {
 	if l.ctx.Err() != nil {
 		return ErrDisconnected
 	}

@@ -62,7 +62,7 @@ func certificate(t *testing.T) (tls.Certificate, *x509.CertPool) {
 }
 
 // The client wakes an idle connection with a read deadline, which must not break a TLS connection.
-func TestSocketsWithAndWithoutTLS(t *testing.T) {
+func TestIdleConnectionIsReusedWithAndWithoutTLS(t *testing.T) {
 	own, roots := certificate(t)
 	for name, test := range map[string]struct {
 		dial   func(ctx context.Context, network, address string) (net.Conn, error)

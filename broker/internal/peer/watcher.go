@@ -13,12 +13,12 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Timing of a Watcher. It takes three refused connections within 100 ms to declare a listener down, so that a listener
-// that is reopened or a firewall rule that is replaced is not mistaken for a failure.
+// These constants control the timing of a Watcher. It takes three refused connections within 100 ms to declare a
+// listener down, so that a listener that is reopened or a firewall rule that is replaced is not mistaken for a failure.
 const (
 	refusalsUntilDown = 3
 	refusalPause      = 50 * time.Millisecond
-	// A listener that stays down is probed at intervals of this fraction of its downtime.
+	// A listener that stays down is probed at intervals of its downtime so far divided by downtimePerPause.
 	downtimePerPause = 10
 	// firstPause is the delay before the first retry after a failed or short-lived connection. watchBackoffMax is the
 	// longest delay.
@@ -53,8 +53,8 @@ const NoBrokerEpoch kafka.BrokerEpoch = -1
 // reached are left to the session timeout.
 type Watcher struct {
 	dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// down is called repeatedly while the listener of a followed process is down.
-	down func(ctx context.Context, p Process)
+	// onDown is called repeatedly while the listener of a followed process is down.
+	onDown func(ctx context.Context, p Process)
 
 	ctx     context.Context // Canceled by Close.
 	cancel  context.CancelFunc
@@ -83,7 +83,7 @@ func NewWatcher(
 		dial = new(net.Dialer).DialContext
 	}
 	w := &Watcher{
-		dial: dial, down: down,
+		dial: dial, onDown: down,
 		watched: map[Process]watch{}, suspects: map[Process]time.Time{}, changed: make(chan struct{}),
 	}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
@@ -114,9 +114,10 @@ func (w *Watcher) Follow(addresses map[Process]string) {
 	}
 }
 
-// Settle waits while a broker that may just have died is relevant to the caller. It returns when each such broker has
-// been reached again or is no longer followed, which means that its partitions have new leaders. It waits at most until
-// maxSuspectTime after the broker's connection closed. While no broker is suspected, relevant is not called.
+// AwaitFailover blocks while a broker for which relevant returns true is suspected to have died. It returns when each
+// such broker has been reached again or is no longer watched, which means that its partitions have new leaders. It
+// waits at most until maxSuspectTime after the broker's connection closed. While no broker is suspected, relevant is
+// not called.
 func (w *Watcher) Settle(ctx context.Context, relevant func(broker kafka.NodeID) bool) {
 	for {
 		w.mu.Lock()
@@ -157,8 +158,8 @@ func (w *Watcher) RecentlyDisconnected(p Process) bool {
 	return time.Since(w.watched[p].ended) < restartTime
 }
 
-// suspect records that the connection to a process has closed.
-func (w *Watcher) suspect(ctx context.Context, p Process) {
+// markSuspect records that the connection to a process has closed.
+func (w *Watcher) markSuspect(ctx context.Context, p Process) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if watched, ok := w.watched[p]; ok && ctx.Err() == nil {
@@ -203,7 +204,7 @@ func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 		var held time.Duration
 		if err == nil {
 			reached, at = true, conn.RemoteAddr().String() // Pin the IP address, because DNS may change.
-			held = w.hold(ctx, p, conn)
+			held = w.holdUntilClosed(ctx, p, conn)
 		}
 		switch {
 		case ctx.Err() != nil:
@@ -218,7 +219,7 @@ func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 				firstRefusal = time.Now()
 			}
 			if refusals >= refusalsUntilDown {
-				w.down(ctx, p)
+				w.onDown(ctx, p)
 				at = address // Resolve the name again, because the node may restart at another IP address.
 			}
 			// Probe less often over time, because a controller may be down for days.
@@ -226,7 +227,7 @@ func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 		case reached && errors.Is(err, syscall.ECONNRESET): // The listener closed during the connection attempt.
 			wait = firstPause
 		default:
-			w.clearSuspect(p) // The error proves nothing, so stop delaying clients.
+			w.clearSuspect(p) // Other dial errors do not show that the process has ended, so stop making clients wait for a failover.
 			at, refusals, wait = address, 0, min(2*wait, watchBackoffMax)
 		}
 		if pause.For(ctx, wait) != nil {
@@ -235,20 +236,20 @@ func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 	}
 }
 
-// hold keeps a connection until it closes, and returns how long it lasted. The process stops being a suspect only after
+// holdUntilClosed keeps a connection until it closes, and returns how long it lasted. The process stops being a suspect only after
 // refusalPause, because a process that is exiting, or its proxy, may still accept connections.
-func (w *Watcher) hold(ctx context.Context, p Process, conn net.Conn) time.Duration {
+func (w *Watcher) holdUntilClosed(ctx context.Context, p Process, conn net.Conn) time.Duration {
 	began := time.Now()
 	aliveTimer := time.AfterFunc(refusalPause, func() { w.clearSuspect(p) })
 	awaitClose(ctx, conn)
 	aliveTimer.Stop()
-	w.suspect(ctx, p)
+	w.markSuspect(ctx, p)
 	return time.Since(began)
 }
 
 // awaitClose blocks until the other side closes the connection or ctx is done.
 func awaitClose(ctx context.Context, conn net.Conn) {
-	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(past) })
+	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(pastDeadline) })
 	defer stop()
 	var ignored [64]byte
 	for {

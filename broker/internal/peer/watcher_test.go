@@ -30,7 +30,7 @@ func (m *fakeHost) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	if err := m.dialErr.Load(); err != nil {
 		return nil, &net.OpError{Op: "dial", Err: *err}
 	}
-	if err := ctx.Err(); err != nil { // Check ctx second, so that a canceled watch cannot connect once dialErr is cleared.
+	if err := ctx.Err(); err != nil { // Check the context after dialErr, so that a canceled watch cannot connect once dialErr is cleared.
 		return nil, err
 	}
 	near, far := net.Pipe()
@@ -184,7 +184,7 @@ func TestWatcherLimitsConnectionAttempts(t *testing.T) {
 
 // Settle waits while a broker may have died and its partitions have no new leaders yet. It does not wait for a live
 // broker, and its wait is bounded.
-func TestSettleWaitsForTheNextLeaders(t *testing.T) {
+func TestAwaitFailoverWaitsForNewPartitionLeaders(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := &fakeHost{accepts: make(chan net.Conn, 100)}
 		_, w := watchOne(t, m)
@@ -243,7 +243,7 @@ func TestWatcherDetectsADeadListenerBehindAProxy(t *testing.T) {
 	})
 }
 
-func TestSettleIgnoresIrrelevantBrokers(t *testing.T) {
+func TestAwaitFailoverIgnoresIrrelevantBrokers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := &fakeHost{accepts: make(chan net.Conn, 100)}
 		_, w := watchOne(t, m)

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// maxAccounts limits the accounts in a ledger. Once half of the limit is reached, all new client IDs of a user
-	// share one account. At the limit, all new clients share one account.
+	// maxAccounts limits the number of usage accounts for one quota kind. Once half of the limit is reached, all new
+	// client IDs of a user share one account. At the limit, all new clients share one account.
 	maxAccounts = 100_000
 	// maxNameBytes is the length to which user names and client IDs are truncated in account keys.
 	maxNameBytes = 256
@@ -27,7 +27,8 @@ const (
 	logInterval   = 10 * time.Minute
 )
 
-// ledger holds the quotas of one kind and tracks their usage.
+// ledger holds the quotas of one kind, and tracks their usage in one account for each set of clients that share a
+// quota.
 type ledger struct {
 	kind    Kind
 	windows rate.Windows
@@ -100,22 +101,22 @@ func (l *ledger) charge(c rate.Client, use func(a *account, now time.Time) time.
 	if !ok {
 		return 0
 	}
-	sharers = shorten(sharers)
+	sharers = truncateClient(sharers)
 	l.mu.Lock()
 	now := time.Now() // Read the clock under the lock, because a Rate resets when time goes backward.
 	a := l.accountLocked(sharers, now)
 	a.bound = bound
 	wait := (use(a, now) + time.Millisecond - 1).Truncate(time.Millisecond)
-	shouldLog := wait > 0 && l.noteWaitLocked(a, now, wait)
+	shouldLog := wait > 0 && l.recordThrottleLocked(a, now, wait)
 	l.mu.Unlock()
 	if shouldLog {
-		l.log(shorten(c), entity, bound, wait)
+		l.logThrottle(truncateClient(c), entity, bound, wait)
 	}
 	return wait
 }
 
-// shorten truncates the user name and client ID and makes them valid UTF-8, so that they can be stored and displayed.
-func shorten(c rate.Client) rate.Client {
+// truncateClient truncates the user name and client ID and makes them valid UTF-8, so that they can be stored and displayed.
+func truncateClient(c rate.Client) rate.Client {
 	short := func(name string) string { return strings.ToValidUTF8(name[:min(len(name), maxNameBytes)], "?") }
 	return rate.Client{User: short(c.User), ClientID: short(c.ClientID)}
 }
@@ -147,8 +148,8 @@ func (l *ledger) sweepLocked(now time.Time) {
 	}
 }
 
-// noteWaitLocked records that an account was throttled, and reports whether this should be logged.
-func (l *ledger) noteWaitLocked(a *account, now time.Time, wait time.Duration) bool {
+// recordThrottleLocked records that an account was throttled, and reports whether this should be logged.
+func (l *ledger) recordThrottleLocked(a *account, now time.Time, wait time.Duration) bool {
 	if a.waits == nil {
 		a.waits, a.waited = rate.NewRate(l.windows), rate.NewRate(l.windows)
 	}
@@ -162,17 +163,17 @@ func (l *ledger) noteWaitLocked(a *account, now time.Time, wait time.Duration) b
 	return true
 }
 
-func (l *ledger) log(c rate.Client, e rate.Entity, bound float64, wait time.Duration) {
+func (l *ledger) logThrottle(c rate.Client, e rate.Entity, bound float64, wait time.Duration) {
 	message, first, attrs := "Throttling a client that exceeds its quota", metadata.QuotaUser, []any{"user", c.User, "client.id", c.ClientID}
 	if l.kind == Connection {
 		message, first, attrs = "Rejected a connection because its address exceeds the connection rate quota", metadata.QuotaIP, []any{"address", c.User}
 	}
-	hint := fmt.Sprintf("to raise the quota: moldau quotas set%s%s %v=...", flag(first, e.User, e.UserMatch), flag(metadata.QuotaClientID, e.ClientID, e.ClientIDMatch), l.kind)
+	hint := fmt.Sprintf("to raise the quota: moldau quotas set%s%s %v=...", entityFlag(first, e.User, e.UserMatch), entityFlag(metadata.QuotaClientID, e.ClientID, e.ClientIDMatch), l.kind)
 	l.logger.Info(message, append(attrs, l.kind.String(), bound/l.kind.unit(), "throttle", wait.String(), "hint", hint)...) //nolint:sloglint // The message is one of two constants.
 }
 
-// flag formats one part of a quota entity as a command-line flag.
-func flag(entityType, name string, match rate.Match) string {
+// entityFlag formats one part of a quota entity as a command-line flag.
+func entityFlag(entityType, name string, match rate.Match) string {
 	switch match {
 	case rate.Exact:
 		return " --" + entityType + " '" + name + "'"

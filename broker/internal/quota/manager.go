@@ -43,8 +43,8 @@ func (k Kind) unit() float64 {
 // response's int32 field.
 type Manager struct{ ledgers [kinds]ledger }
 
-// New returns a Manager without quotas. clients is configured by quota.window.*, and mutations by
-// controller.quota.window.*.
+// New returns a Manager without quotas. The clients argument holds the quota.window.* settings, and the mutations
+// argument holds the controller.quota.window.* settings.
 func New(clients, mutations rate.Windows, logger *slog.Logger) *Manager {
 	m := &Manager{}
 	for k := range kinds {

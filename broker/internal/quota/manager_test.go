@@ -83,7 +83,7 @@ func TestMutationDebtOutlastsQuotaWindows(t *testing.T) {
 		wantThrottle(t, m.TryMutate(alice, 1), 4*time.Second)
 		wantThrottle(t, m.Mutate(alice, 1000), 1004*time.Second)
 		time.Sleep(1000 * time.Second)
-		m.Usage(Mutation) // Usage removes idle accounts, but must keep this one because it is in debt.
+		m.Usage(Mutation) // Usage removes the state of idle clients, but must keep this client's because its token bucket is still negative.
 		wantThrottle(t, m.TryMutate(alice, 1), 4*time.Second)
 		time.Sleep(4 * time.Second)
 		wantThrottle(t, m.TryMutate(alice, 1), 0)

@@ -37,8 +37,8 @@ func (l FileLimit) HTTP() int {
 	return min(int(l)/8, maxHTTPConnections)
 }
 
-// Connections returns the shares of the broker listeners and of the controller listeners. The controller listeners get
-// an eighth of the descriptors that remain after the other shares.
+// Connections returns how many connections the broker listeners and the controller listeners may have. The controller
+// listeners get an eighth of the file descriptors that remain after logs and HTTP.
 func (l FileLimit) Connections() (broker, controller network.OpenFiles) {
 	if l <= 0 {
 		return network.OpenFiles{}, network.OpenFiles{}

@@ -64,19 +64,19 @@ func NewControllerChannel(o ControllerOptions) *ControllerChannel {
 // leader. Call it whenever the metadata has changed.
 func (c *ControllerChannel) FollowLeader() {
 	leader, _ := c.o.Leader()
-	for _, client := range c.all() {
+	for _, client := range c.allClients() {
 		client.Disconnect(func(node kafka.NodeID) bool { return node != leader })
 	}
 }
 
 // Close fails all outstanding requests to other nodes.
 func (c *ControllerChannel) Close() {
-	for _, client := range c.all() {
+	for _, client := range c.allClients() {
 		client.Close()
 	}
 }
 
-func (c *ControllerChannel) all() []*peer.Client {
+func (c *ControllerChannel) allClients() []*peer.Client {
 	return []*peer.Client{c.heartbeats, c.replicas, c.clients}
 }
 
@@ -183,7 +183,7 @@ func (c *ControllerChannel) Forward(ctx context.Context, caller Caller, req kmsg
 				if caller.Principal == "" {
 					return callRemote[kmsg.Response](ctx, c.clients, leader, req)
 				}
-				envelopeResp, err := callRemote[*kmsg.EnvelopeResponse](ctx, c.clients, leader, envelope(caller, req))
+				envelopeResp, err := callRemote[*kmsg.EnvelopeResponse](ctx, c.clients, leader, newEnvelopeRequest(caller, req))
 				if err != nil {
 					return nil, err
 				}
@@ -226,9 +226,9 @@ func (c *ControllerChannel) AssignReplicasToDirs(ctx context.Context, req *kmsg.
 	return callAPI(ctx, c, c.replicas, req, (*Local).AssignReplicasToDirs)
 }
 
-// envelope wraps a client's request, together with the client's principal and address, in an Envelope request
+// newEnvelopeRequest wraps a client's request, together with the client's principal and address, in an Envelope request
 // (KIP-590).
-func envelope(caller Caller, req kmsg.Request) *kmsg.EnvelopeRequest {
+func newEnvelopeRequest(caller Caller, req kmsg.Request) *kmsg.EnvelopeRequest {
 	principal := kmsg.DefaultPrincipalData{TokenAuthenticated: caller.ByToken}
 	principal.Type, principal.Name, _ = strings.Cut(caller.Principal, ":")
 	wrapped := kmsg.NewPtrEnvelopeRequest()

@@ -105,7 +105,7 @@ func serveLocally(l *Local, req kmsg.Request) (kmsg.Response, error) {
 
 // A broker gets the same results from a local and from a remote active controller. Only the remote controller needs
 // connections.
-func TestLocalAndRemoteController(t *testing.T) {
+func TestLocalAndRemoteControllerReturnSameResults(t *testing.T) {
 	for _, isLocal := range []bool{true, false} {
 		t.Run(fmt.Sprintf("here=%v", isLocal), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
@@ -216,11 +216,11 @@ func TestRetriesWithNewLeaderImmediately(t *testing.T) {
 	})
 }
 
-// The expected bytes were exchanged between an Apache Kafka broker and its controller.
-func TestEnvelopeMatchesKafka(t *testing.T) {
+// The expected bytes of the Envelope request were recorded between an Apache Kafka broker and its controller.
+func TestEnvelopeRequestMatchesKafkaBytes(t *testing.T) {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Version = 1
-	wrapped := envelope(Caller{Principal: "User:ANONYMOUS", ClientID: "cli", Addr: netip.MustParseAddr("10.0.0.7")}, req)
+	wrapped := newEnvelopeRequest(Caller{Principal: "User:ANONYMOUS", ClientID: "cli", Addr: netip.MustParseAddr("10.0.0.7")}, req)
 	if h, _, err := protocol.ParseHeader(wrapped.RequestData); err != nil || h.ClientID != "cli" || hex.EncodeToString(wrapped.ClientHostAddress) != "0a000007" {
 		t.Errorf("client %q at %v, %v", h.ClientID, wrapped.ClientHostAddress, err)
 	}

@@ -28,7 +28,7 @@ func (l *Local) describeQuorum(ctx context.Context, req *kmsg.DescribeQuorumRequ
 	case !l.quorum.IsActive():
 		partitionErr = kerr.NotLeaderForPartition
 	default:
-		resp.Nodes = nodes(status)
+		resp.Nodes = describeNodes(status)
 	}
 	for _, topic := range req.Topics {
 		t := kmsg.NewDescribeQuorumResponseTopic()
@@ -39,7 +39,7 @@ func (l *Local) describeQuorum(ctx context.Context, req *kmsg.DescribeQuorumRequ
 			if partitionErr != nil {
 				p.ErrorCode, p.ErrorMessage = partitionErr.Code, &partitionErr.Description
 			} else {
-				describe(&p, status)
+				fillQuorumPartition(&p, status)
 			}
 			t.Partitions = append(t.Partitions, p)
 		}
@@ -53,7 +53,7 @@ func requestsMetadataLog(req *kmsg.DescribeQuorumRequest) bool {
 		len(req.Topics[0].Partitions) == 1 && req.Topics[0].Partitions[0].Partition == 0
 }
 
-func nodes(status quorum.Status) []kmsg.DescribeQuorumResponseNode {
+func describeNodes(status quorum.Status) []kmsg.DescribeQuorumResponseNode {
 	var all []kmsg.DescribeQuorumResponseNode
 	for _, v := range status.Voters {
 		n := kmsg.NewDescribeQuorumResponseNode()
@@ -68,7 +68,7 @@ func nodes(status quorum.Status) []kmsg.DescribeQuorumResponseNode {
 	return all
 }
 
-func describe(p *kmsg.DescribeQuorumResponseTopicPartition, status quorum.Status) {
+func fillQuorumPartition(p *kmsg.DescribeQuorumResponseTopicPartition, status quorum.Status) {
 	p.ErrorMessage = kmsg.StringPtr("")
 	p.LeaderID, p.LeaderEpoch, p.HighWatermark = int32(status.Leader), int32(status.Epoch), int64(status.HighWatermark)
 	p.CurrentVoters, p.Observers = replicaStates(status.Voters), replicaStates(status.Observers)
@@ -78,14 +78,14 @@ func replicaStates(nodes []quorum.VoterStatus) (states []kmsg.DescribeQuorumResp
 	for _, v := range nodes {
 		r := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
 		r.ReplicaID, r.ReplicaDirectoryID, r.LogEndOffset = int32(v.ID), v.DirectoryID, int64(v.LogEndOffset)
-		r.LastFetchTimestamp, r.LastCaughtUpTimestamp = timestamp(v.LastFetch), timestamp(v.LastCaughtUp)
+		r.LastFetchTimestamp, r.LastCaughtUpTimestamp = unixMillis(v.LastFetch), unixMillis(v.LastCaughtUp)
 		states = append(states, r)
 	}
 	return states
 }
 
-// timestamp returns t in Unix milliseconds, or -1 if t is zero.
-func timestamp(t time.Time) int64 {
+// unixMillis returns t in Unix milliseconds, or -1 if t is zero.
+func unixMillis(t time.Time) int64 {
 	if t.IsZero() {
 		return -1
 	}

@@ -63,8 +63,8 @@ func (in *Inbound) SendsHeartbeats(broker peer.Process) bool {
 	return in.contains(func(conn InboundConn, sender peer.Process) bool { return sender == broker && conn.IsOpen() })
 }
 
-// seen reports whether the node has recently sent a request, even if the connection has been closed since.
-func (in *Inbound) seen(node kafka.NodeID) bool {
+// wasRecentlySeen reports whether the node has recently sent a request, even if the connection has been closed since.
+func (in *Inbound) wasRecentlySeen(node kafka.NodeID) bool {
 	return in.contains(func(_ InboundConn, sender peer.Process) bool { return sender.Node == node })
 }
 

@@ -85,7 +85,7 @@ func TestControllerWithSlowDiskFencesOnlySilentBrokers(t *testing.T) {
 		busy, stop := context.WithCancel(t.Context())
 		defer stop()
 		alive, kill := context.WithCancel(busy)
-		running.Go(func() { // Every round of the quorum loop has something to sync.
+		running.Go(func() { // Keep writing metadata, so that every iteration of the quorum loop waits for a slow fsync.
 			for i := 0; pause.For(busy, syncTime/2) == nil; i++ {
 				running.Go(func() { _, _ = l.Forward(busy, caller, createTopics(math.MaxInt32, fmt.Sprint("t", i))) })
 			}
@@ -96,12 +96,13 @@ func TestControllerWithSlowDiskFencesOnlySilentBrokers(t *testing.T) {
 			}
 		})
 		time.Sleep(30 * syncTime)
-		// The next heartbeat undoes a fencing, but the leader epoch still shows it.
+		// The next heartbeat would unfence a fenced broker, so detect a fencing by the increased leader epoch.
 		if epoch := imageOf(l).Partition(kafka.TopicPartition{Topic: "t"}).LeaderEpoch; epoch > 0 {
 			t.Errorf("the leader epoch is %d, so a broker that sends heartbeats was fenced", epoch)
 		}
 		kill()
-		// Each sync counts as an eighth of the session. The last heartbeat and the fencing wait for syncs too.
+		// Each slow fsync uses up an eighth of the session timeout. The last heartbeat and the fencing also wait for
+		// fsyncs.
 		time.Sleep(13 * syncTime)
 		if !isFenced(l) {
 			t.Error("a dead broker was not fenced")

@@ -52,7 +52,7 @@ func (l *Local) Forward(ctx context.Context, caller Caller, req kmsg.Request) (k
 	if expired {
 		return nil, quorum.ErrTimedOut
 	}
-	resp, err := do[kmsg.Response](ctx, l.quorum, timeout, l.metered(op, caller, req))
+	resp, err := runOperation[kmsg.Response](ctx, l.quorum, timeout, l.withMutationQuota(op, caller, req))
 	if err != nil {
 		return nil, err
 	}
@@ -88,11 +88,11 @@ func adminOperation(caller Caller, req kmsg.Request) (quorum.Operation, bool) {
 	case *kmsg.AlterUserSCRAMCredentialsRequest:
 		return bind((*controller.Core).AlterUserScramCredentials, req), true
 	case *kmsg.CreateDelegationTokenRequest:
-		return bindFor(caller, (*controller.Core).CreateDelegationToken, req), true
+		return bindWithPrincipal(caller, (*controller.Core).CreateDelegationToken, req), true
 	case *kmsg.RenewDelegationTokenRequest:
-		return bindFor(caller, (*controller.Core).RenewDelegationToken, req), true
+		return bindWithPrincipal(caller, (*controller.Core).RenewDelegationToken, req), true
 	case *kmsg.ExpireDelegationTokenRequest:
-		return bindFor(caller, (*controller.Core).ExpireDelegationToken, req), true
+		return bindWithPrincipal(caller, (*controller.Core).ExpireDelegationToken, req), true
 	case *kmsg.ElectLeadersRequest:
 		return bind((*controller.Core).ElectLeaders, req), true
 	case *kmsg.AlterPartitionAssignmentsRequest:
@@ -109,15 +109,15 @@ func bind[Req any](method func(*controller.Core, time.Time, Req) controller.Resu
 	return func(c *controller.Core, now time.Time) controller.Result { return method(c, now, req) }
 }
 
-// bindFor is like bind, for operations that depend on the caller's principal.
-func bindFor[Req any](caller Caller, method func(*controller.Core, time.Time, string, Req) controller.Result, req Req) quorum.Operation {
+// bindWithPrincipal is like bind, for operations that depend on the caller's principal.
+func bindWithPrincipal[Req any](caller Caller, method func(*controller.Core, time.Time, string, Req) controller.Result, req Req) quorum.Operation {
 	return func(c *controller.Core, now time.Time) controller.Result {
 		return method(c, now, caller.Principal, req)
 	}
 }
 
-// do runs an operation on the quorum and returns its response as a Resp.
-func do[Resp any](ctx context.Context, q *quorum.Quorum, timeout time.Duration, op quorum.Operation) (Resp, error) {
+// runOperation runs an operation on the quorum and returns its response as a Resp.
+func runOperation[Resp any](ctx context.Context, q *quorum.Quorum, timeout time.Duration, op quorum.Operation) (Resp, error) {
 	var none Resp
 	response, err := q.Do(ctx, timeout, op)
 	if err != nil {
@@ -150,9 +150,9 @@ func timeoutOf(req kmsg.Request) (timeout time.Duration, expired bool) {
 func (l *Local) RegisterRemoteBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
 	if old := l.quorum.Metadata.Image().Broker(kafka.NodeID(req.BrokerID)); old != nil && l.RecentlyDisconnected != nil && l.RecentlyDisconnected(peer.Process{Node: old.ID, BrokerEpoch: old.Epoch}) &&
 		old.IncarnationID != req.IncarnationID && len(req.LogDirs) > 0 && slices.Contains(old.Directories, req.LogDirs[0]) {
-		_ = l.endSession(ctx, peer.Process{Node: old.ID, BrokerEpoch: old.Epoch}) // If this fails, so does the registration.
+		_ = l.endSession(ctx, peer.Process{Node: old.ID, BrokerEpoch: old.Epoch}) // The error is ignored, because the registration then fails too.
 	}
-	return do[*kmsg.BrokerRegistrationResponse](ctx, l.quorum, 0, bind((*controller.Core).RegisterBroker, req))
+	return runOperation[*kmsg.BrokerRegistrationResponse](ctx, l.quorum, 0, bind((*controller.Core).RegisterBroker, req))
 }
 
 // RegisterBroker implements Controller. The broker of this process holds the locks of its log directories, so any
@@ -162,7 +162,7 @@ func (l *Local) RegisterRemoteBroker(ctx context.Context, req *kmsg.BrokerRegist
 // Differs from Kafka: Kafka rejects the restarted broker with DUPLICATE_BROKER_REGISTRATION until
 // broker.session.timeout.ms has passed.
 func (l *Local) RegisterBroker(ctx context.Context, req *kmsg.BrokerRegistrationRequest) (*kmsg.BrokerRegistrationResponse, error) {
-	return do[*kmsg.BrokerRegistrationResponse](ctx, l.quorum, 0, func(c *controller.Core, now time.Time) controller.Result {
+	return runOperation[*kmsg.BrokerRegistrationResponse](ctx, l.quorum, 0, func(c *controller.Core, now time.Time) controller.Result {
 		return c.RegisterBroker(now.Add(maxSessionTimeout), req)
 	})
 }
@@ -172,7 +172,7 @@ const maxSessionTimeout = 365 * 24 * time.Hour
 
 // BrokerHeartbeat implements Controller.
 func (l *Local) BrokerHeartbeat(ctx context.Context, req *kmsg.BrokerHeartbeatRequest) (*kmsg.BrokerHeartbeatResponse, error) {
-	return do[*kmsg.BrokerHeartbeatResponse](ctx, l.quorum, 0, bind((*controller.Core).BrokerHeartbeat, req))
+	return runOperation[*kmsg.BrokerHeartbeatResponse](ctx, l.quorum, 0, bind((*controller.Core).BrokerHeartbeat, req))
 }
 
 // connectGrace is how long live brokers get to connect to a controller that has just become active.
@@ -184,7 +184,7 @@ const connectGrace = 200 * time.Millisecond
 // If the node has not been connected recently, this controller may have just been elected, and the missing
 // connection proves nothing yet. The node then gets connectGrace from the end of the election.
 func (l *Local) FenceIfDisconnected(ctx context.Context, p peer.Process, inbound *Inbound) error {
-	if !inbound.seen(p.Node) {
+	if !inbound.wasRecentlySeen(p.Node) {
 		awaitActive := func(*controller.Core, time.Time) controller.Result { return controller.Result{} }
 		if _, err := l.quorum.Do(ctx, 0, awaitActive); err != nil {
 			return err
@@ -210,20 +210,20 @@ func (l *Local) endSession(ctx context.Context, p peer.Process) error {
 
 // RegisterController implements Controller.
 func (l *Local) RegisterController(ctx context.Context, req *kmsg.ControllerRegistrationRequest) (*kmsg.ControllerRegistrationResponse, error) {
-	return do[*kmsg.ControllerRegistrationResponse](ctx, l.quorum, 0, bind((*controller.Core).RegisterController, req))
+	return runOperation[*kmsg.ControllerRegistrationResponse](ctx, l.quorum, 0, bind((*controller.Core).RegisterController, req))
 }
 
 // AllocateProducerIDs implements Controller.
 func (l *Local) AllocateProducerIDs(ctx context.Context, req *kmsg.AllocateProducerIDsRequest) (*kmsg.AllocateProducerIDsResponse, error) {
-	return do[*kmsg.AllocateProducerIDsResponse](ctx, l.quorum, 0, bind((*controller.Core).AllocateProducerIDs, req))
+	return runOperation[*kmsg.AllocateProducerIDsResponse](ctx, l.quorum, 0, bind((*controller.Core).AllocateProducerIDs, req))
 }
 
 // AlterPartition implements Controller.
 func (l *Local) AlterPartition(ctx context.Context, req *kmsg.AlterPartitionRequest) (*kmsg.AlterPartitionResponse, error) {
-	return do[*kmsg.AlterPartitionResponse](ctx, l.quorum, 0, bind((*controller.Core).AlterPartition, req))
+	return runOperation[*kmsg.AlterPartitionResponse](ctx, l.quorum, 0, bind((*controller.Core).AlterPartition, req))
 }
 
 // AssignReplicasToDirs implements Controller.
 func (l *Local) AssignReplicasToDirs(ctx context.Context, req *kmsg.AssignReplicasToDirsRequest) (*kmsg.AssignReplicasToDirsResponse, error) {
-	return do[*kmsg.AssignReplicasToDirsResponse](ctx, l.quorum, 0, bind((*controller.Core).AssignReplicasToDirs, req))
+	return runOperation[*kmsg.AssignReplicasToDirsResponse](ctx, l.quorum, 0, bind((*controller.Core).AssignReplicasToDirs, req))
 }

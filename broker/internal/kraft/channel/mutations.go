@@ -14,8 +14,8 @@ import (
 // Requests of older versions are always executed, and the client is throttled afterwards.
 var strictQuotaSince = map[kmsg.Key]int16{kmsg.CreateTopics: 6, kmsg.DeleteTopics: 5, kmsg.CreatePartitions: 3}
 
-// metered wraps an operation so that it enforces the caller's controller_mutation_rate quota.
-func (l *Local) metered(op quorum.Operation, caller Caller, req kmsg.Request) quorum.Operation {
+// withMutationQuota wraps an operation so that it enforces the caller's controller_mutation_rate quota.
+func (l *Local) withMutationQuota(op quorum.Operation, caller Caller, req kmsg.Request) quorum.Operation {
 	since, mutates := strictQuotaSince[kmsg.Key(req.Key())]
 	if !mutates || !l.Quotas.Has(quota.Mutation) {
 		return op

@@ -56,10 +56,11 @@ type RaftChannel struct {
 	// Quorum receives the incoming messages. It must be set once, before the first message.
 	Quorum *quorum.Quorum
 
-	// known is the caller's Peers.Address, without the fallback to announced addresses.
-	known           func(kafka.NodeID) (string, bool)
-	appends, others raftLane
-	snapshots       *peer.Client
+	// configuredAddress is RaftOptions.Peers.Address, without the fallback to the addresses that controllers have
+	// announced.
+	configuredAddress func(kafka.NodeID) (string, bool)
+	appends, others   raftLane
+	snapshots         *peer.Client
 
 	mu sync.Mutex // Guards the fields below.
 	// announced holds the addresses that controllers have announced. lastErr holds the error of the last request to
@@ -72,9 +73,9 @@ var _ quorum.Transport = (*RaftChannel)(nil)
 
 // NewRaftChannel returns a channel that has no connection yet.
 func NewRaftChannel(o RaftOptions) *RaftChannel {
-	c := &RaftChannel{o: o, known: o.Peers.Address, announced: map[kafka.NodeID]string{}, lastErr: map[kafka.NodeID]error{}}
+	c := &RaftChannel{o: o, configuredAddress: o.Peers.Address, announced: map[kafka.NodeID]string{}, lastErr: map[kafka.NodeID]error{}}
 	c.o.Peers.Address = func(node kafka.NodeID) (string, bool) {
-		if address, ok := c.known(node); ok {
+		if address, ok := c.configuredAddress(node); ok {
 			return address, true
 		}
 		c.mu.Lock()
@@ -98,25 +99,25 @@ func (c *RaftChannel) Close() {
 
 // Send implements quorum.Transport.
 func (c *RaftChannel) Send(to quorum.Voter, m *raftpb.Message) {
-	if _, known := c.known(to.ID); !known && len(to.Endpoints) > 0 { // The recipient is being added as a voter.
+	if _, known := c.configuredAddress(to.ID); !known && len(to.Endpoints) > 0 { // The recipient is being added as a voter.
 		c.setAnnounced(to.ID, to.Endpoints[0].Host, to.Endpoints[0].Port)
 	}
 	lane := &c.others
 	if m.GetType() == raftpb.MsgApp {
 		lane = &c.appends
 	}
-	if !lane.send(outgoing{to: to, message: wireMessage(m)}) {
+	if !lane.send(outgoingMessage{to: to, message: toWireMessage(m)}) {
 		c.Quorum.ReportUnreachable(to)
 	}
 }
 
-// outgoing is a queued Raft message and its recipient.
-type outgoing struct {
+// outgoingMessage is a queued Raft message and its recipient.
+type outgoingMessage struct {
 	to      quorum.Voter
 	message protocol.RaftMessage
 }
 
-func (o *outgoing) size() (size int) {
+func (o *outgoingMessage) size() (size int) {
 	for _, b := range o.message.Batches {
 		size += len(b)
 	}
@@ -134,13 +135,13 @@ type raftLane struct {
 
 // raftQueue holds the messages for one controller while a request to it is in flight.
 type raftQueue struct {
-	waiting []outgoing
+	waiting []outgoingMessage
 	bytes   int
 	sending bool
 }
 
 // send queues a message. It returns false if the queue is full.
-func (l *raftLane) send(m outgoing) bool {
+func (l *raftLane) send(m outgoingMessage) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	q := l.queues[m.to.ID]
@@ -185,13 +186,13 @@ func (l *raftLane) sendNextLocked(to kafka.NodeID, q *raftQueue) {
 		}
 		l.onResponse(to, q, batch, err)
 	})
-	if err != nil { // The channel is closed.
+	if err != nil { // The request cannot be sent because the RaftChannel has been closed.
 		q.waiting, q.bytes, q.sending = nil, 0, false
 	}
 }
 
 // onResponse records the outcome of a request and sends the next batch.
-func (l *raftLane) onResponse(to kafka.NodeID, q *raftQueue, batch []outgoing, err error) {
+func (l *raftLane) onResponse(to kafka.NodeID, q *raftQueue, batch []outgoingMessage, err error) {
 	if err != nil {
 		for i := range batch {
 			if i == 0 || batch[i].to.DirectoryID != batch[i-1].to.DirectoryID {
@@ -236,7 +237,7 @@ func (c *RaftChannel) Describe(voters []quorum.Voter) string {
 	own := net.JoinHostPort(c.o.Endpoint.Host, strconv.Itoa(int(c.o.Endpoint.Port)))
 	var parts []string
 	for _, v := range voters {
-		at, _ := c.known(v.ID)
+		at, _ := c.configuredAddress(v.ID)
 		c.mu.Lock()
 		err := c.lastErr[v.ID]
 		c.mu.Unlock()
@@ -265,7 +266,7 @@ func (c *RaftChannel) Receive(req *protocol.RaftMessagesRequest) error {
 	}
 	messages := make([]*raftpb.Message, 0, len(req.Messages))
 	for i := range req.Messages {
-		m, err := raftMessage(&req.Messages[i])
+		m, err := fromWireMessage(&req.Messages[i])
 		if err == nil && quorum.Sender(m) != kafka.NodeID(req.From) {
 			err = errors.New("its sender is another node than the sender of the request")
 		}
@@ -299,7 +300,7 @@ func (c *RaftChannel) setAnnounced(node kafka.NodeID, host string, port uint16) 
 	}
 }
 
-func wireMessage(m *raftpb.Message) protocol.RaftMessage {
+func toWireMessage(m *raftpb.Message) protocol.RaftMessage {
 	w := protocol.RaftMessage{
 		Type: int8(m.GetType()), From: m.GetFrom(), To: m.GetTo(), Term: int32(m.GetTerm()), LogTerm: int32(m.GetLogTerm()),
 		Index: m.GetIndex(), Commit: m.GetCommit(), Reject: m.GetReject(), RejectHint: m.GetRejectHint(), Context: m.GetContext(),
@@ -320,8 +321,8 @@ var voterMessageTypes = []raftpb.MessageType{
 	raftpb.MsgTransferLeader,
 }
 
-// raftMessage validates and converts a message received from the network. The result does not alias w.
-func raftMessage(w *protocol.RaftMessage) (*raftpb.Message, error) {
+// fromWireMessage validates and converts a message received from the network. The result does not alias w.
+func fromWireMessage(w *protocol.RaftMessage) (*raftpb.Message, error) {
 	kind := raftpb.MessageType(w.Type)
 	switch {
 	case !slices.Contains(voterMessageTypes, kind):

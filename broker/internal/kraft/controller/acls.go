@@ -38,11 +38,11 @@ func (c *Core) CreateACLs(_ time.Time, req *kmsg.CreateACLsRequest) Result {
 		}
 		resp.Results = append(resp.Results, kmsg.CreateACLsResponseResult{ErrorCode: protocol.Code(err), ErrorMessage: protocol.Message(err)})
 	}
-	return Result{Records: records, Response: resp, Atomic: true}.bounded()
+	return Result{Records: records, Response: resp, Atomic: true}.checkRecordLimit()
 }
 
 func (c *Core) validateACL(b acl.Binding) error {
-	if b.HasRange() && c.version() < metadata.MetadataVersion44IV1 {
+	if b.HasRange() && c.metadataVersion() < metadata.MetadataVersion44IV1 {
 		return kafka.Errorf(kerr.UnsupportedVersion, "CIDR-based ACL host patterns require metadata version %v or higher.", metadata.MetadataVersion44IV1)
 	}
 	return b.Validate()

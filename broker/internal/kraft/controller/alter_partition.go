@@ -41,7 +41,7 @@ func (c *Core) AlterPartition(_ time.Time, req *kmsg.AlterPartitionRequest) Resu
 			p.Partition = t.Partitions[j].Partition
 			record, err := next.alterPartition(broker.ID, topic, &t.Partitions[j], &p)
 			if record != nil {
-				records, next = append(records, record), next.after(record)
+				records, next = append(records, record), next.withRecords(record)
 				topic = next.image.TopicByID(topic.ID)
 			}
 			p.ErrorCode = protocol.Code(err)
@@ -109,7 +109,7 @@ func (c *Core) bumpPartitionEpoch(topic *metadata.Topic, id int32, isr []kmsg.Al
 			return nil
 		}
 	}
-	r := metadata.NewPartitionChange(c.version().PartitionVersion(), id, topic.ID)
+	r := metadata.NewPartitionChange(c.metadataVersion().PartitionVersion(), id, topic.ID)
 	r.ISR = topic.Partition(id).ISR
 	return r
 }
@@ -183,7 +183,7 @@ func validISR(p *metadata.Partition, isr []kmsg.AlterPartitionRequestTopicPartit
 // AssignReplicasToDirs records the log directories of a broker's replicas (KIP-858). Replicas in an offline directory
 // leave the ISRs.
 func (c *Core) AssignReplicasToDirs(_ time.Time, req *kmsg.AssignReplicasToDirsRequest) Result {
-	if !c.version().DirectoriesSupported() {
+	if !c.metadataVersion().DirectoriesSupported() {
 		return reject(kerr.UnsupportedVersion, "Directory assignment is not supported yet.")
 	}
 	broker, err := c.checkBrokerEpoch(kafka.NodeID(req.BrokerID), kafka.BrokerEpoch(req.BrokerEpoch))
@@ -206,7 +206,7 @@ func (c *Core) AssignReplicasToDirs(_ time.Time, req *kmsg.AssignReplicasToDirsR
 				rp.Partition = p.Partition
 				record, err := next.assignDirectory(broker, t.TopicID, p.Partition, d.ID)
 				if record != nil {
-					records, next = append(records, record), next.after(record)
+					records, next = append(records, record), next.withRecords(record)
 				}
 				if err == nil && !broker.HasOnlineDirectory(d.ID) {
 					offline[next.image.TopicByID(t.TopicID).Partition(p.Partition)] = true

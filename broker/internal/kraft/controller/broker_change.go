@@ -12,7 +12,8 @@ import (
 type leadershipChange struct {
 	// remove is a broker that leaves all ISRs and loses all leaderships.
 	remove kafka.NodeID
-	// add is a broker that may lead although its unfencing is not in the image yet.
+	// add is a broker that is being unfenced. It may become a leader although the metadata image still shows it as
+	// fenced.
 	add kafka.NodeID
 	// unclean is a broker that stopped without a clean shutdown. It may have lost acknowledged records, so it leaves
 	// the ISRs and ELRs.
@@ -32,7 +33,7 @@ func (c *Core) partitionChanges(change leadershipChange, affected func(*metadata
 				continue
 			}
 			p := c.newPartitionChange(topic, id, partition)
-			p.live = live
+			p.isLive = live
 			p.uncleanShutdown = change.unclean
 			p.isr = without(partition.ISR, change.remove, change.unclean)
 			if r := p.record(); r != nil {
@@ -73,8 +74,8 @@ func (c *Core) unfenceBroker(b *metadata.Broker) []metadata.Record {
 		leadershipChange{remove: kafka.NoNode, add: b.ID, unclean: kafka.NoNode},
 		func(p *metadata.Partition) bool { return p.Leader == kafka.NoNode },
 	)...)
-	if b.HasUncordonedDirectory() && !c.hosts()[b.ID] && c.reliesOnSeveralBrokers() { // The broker is new.
-		records = append(records, c.after(records...).growInternalTopics()...)
+	if b.HasUncordonedDirectory() && !c.brokersWithReplicas()[b.ID] && c.reliesOnSeveralBrokers() { // The broker is new.
+		records = append(records, c.withRecords(records...).growInternalTopics()...)
 	}
 	return records
 }
@@ -107,10 +108,10 @@ func (c *Core) removeIncarnation(id kafka.NodeID, clean bool, directories []kafk
 			func(p *metadata.Partition) bool { return inISR(id)(p) && !mayHaveLostData(p) }))
 }
 
-// offlineDirectories returns the records for log directories that have failed on a broker. Their replicas leave the
+// markDirectoriesOffline returns the records for log directories that have failed on a broker. Their replicas leave the
 // ISRs.
-func (c *Core) offlineDirectories(b *metadata.Broker, offline [][16]byte) []metadata.Record {
-	if !c.version().DirectoriesSupported() {
+func (c *Core) markDirectoriesOffline(b *metadata.Broker, offline [][16]byte) []metadata.Record {
+	if !c.metadataVersion().DirectoriesSupported() {
 		return nil
 	}
 	var lost, online []kafka.UUID
@@ -135,10 +136,10 @@ func (c *Core) offlineDirectories(b *metadata.Broker, offline [][16]byte) []meta
 	return append(records, &metadata.BrokerRegistrationChangeRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch, LogDirs: online})
 }
 
-// cordonDirectories returns the record that updates which log directories accept no new replicas. A nil cordoned means
-// that the broker does not know yet.
+// cordonDirectories returns the record that updates which log directories accept no new replicas. cordoned is nil if
+// the broker does not know its cordoned directories yet.
 func (c *Core) cordonDirectories(b *metadata.Broker, cordoned [][16]byte) []metadata.Record {
-	if !c.version().CordonedSupported() || cordoned == nil {
+	if !c.metadataVersion().CordonedSupported() || cordoned == nil {
 		return nil
 	}
 	dirs := make([]kafka.UUID, len(cordoned))
@@ -160,11 +161,11 @@ func sameDirectories(a, b []kafka.UUID) bool {
 
 func not[T any](f func(T) bool) func(T) bool { return func(v T) bool { return !f(v) } }
 
-// defaultDirectory returns the directory of a new replica.
+// defaultDirectory returns the log directory ID for a new replica on the broker.
 func (c *Core) defaultDirectory(id kafka.NodeID) kafka.UUID {
 	b := c.image.Broker(id)
 	switch {
-	case !c.version().DirectoriesSupported():
+	case !c.metadataVersion().DirectoriesSupported():
 		return kafka.MigratingDirectory
 	case b == nil:
 		return kafka.UnassignedDirectory

@@ -44,8 +44,8 @@ func (change *configChange) record(name string, value *string) *metadata.ConfigR
 	return &metadata.ConfigRecord{ResourceType: change.resource.Type, ResourceName: change.resource.Name, Name: name, Value: value}
 }
 
-// next returns all configs of the resource after the change.
-func (change *configChange) next() map[string]string {
+// resultingConfigs returns all configs of the resource after the change.
+func (change *configChange) resultingConfigs() map[string]string {
 	next := maps.Clone(change.existing)
 	if next == nil {
 		next = map[string]string{}
@@ -60,7 +60,7 @@ func (change *configChange) next() map[string]string {
 	return next
 }
 
-// records returns the records of the change.
+// records returns the metadata records that apply the config change.
 func (change *configChange) records() []metadata.Record {
 	var records []metadata.Record
 	for _, r := range slices.Concat(change.altered, change.implied) {
@@ -71,7 +71,7 @@ func (change *configChange) records() []metadata.Record {
 
 // configResult returns the Result of a request that alters configs.
 func (c *Core) configResult(records []metadata.Record, response any, validateOnly bool) Result {
-	result := Result{Records: records, Response: response, Atomic: true}.bounded()
+	result := Result{Records: records, Response: response, Atomic: true}.checkRecordLimit()
 	if validateOnly {
 		result.Records = nil
 	}
@@ -92,7 +92,7 @@ func (c *Core) withMinISRChanges(configs []metadata.Record) []metadata.Record {
 	}) {
 		return configs
 	}
-	next := c.after(configs...)
+	next := c.withRecords(configs...)
 	unchanged := leadershipChange{remove: kafka.NoNode, add: kafka.NoNode, unclean: kafka.NoNode}
 	return append(next.partitionChanges(unchanged, func(p *metadata.Partition) bool {
 		return p.Leader != kafka.NoNode && len(p.ELR)+len(p.LastKnownELR) > 0
@@ -102,7 +102,7 @@ func (c *Core) withMinISRChanges(configs []metadata.Record) []metadata.Record {
 // maxConfigValueSize is the maximum size of a config value, because the log stores it with a 16-bit length.
 const maxConfigValueSize = math.MaxInt16
 
-// checkConfigChange validates a change. Its errors have Kafka's codes and messages.
+// checkConfigChange validates a config change. Its errors have Kafka's codes and messages.
 func (c *Core) checkConfigChange(change *configChange) error {
 	for _, r := range change.altered {
 		if err := c.checkConfigRecord(r); err != nil {
@@ -118,7 +118,7 @@ func (c *Core) checkConfigChange(change *configChange) error {
 			return err
 		}
 	}
-	if err := c.validateConfigs(change.resource, change.existing, change.next()); err != nil {
+	if err := c.validateConfigs(change.resource, change.existing, change.resultingConfigs()); err != nil {
 		return err
 	}
 	if change.isNew {
@@ -135,7 +135,7 @@ func (c *Core) checkConfigRecord(r *metadata.ConfigRecord) error {
 		return kafka.Errorf(kerr.InvalidConfig, "Broker-level %s cannot be altered while ELR is enabled.", minInSyncReplicas)
 	case r.Name == minInSyncReplicas && c.image.ELREnabled() && r.Value == nil:
 		return kafka.Errorf(kerr.InvalidConfig, "Cluster-level %s cannot be removed while ELR is enabled.", minInSyncReplicas)
-	case r.Name == cordonedLogDirs && !c.version().CordonedSupported():
+	case r.Name == cordonedLogDirs && !c.metadataVersion().CordonedSupported():
 		return kafka.Errorf(kerr.InvalidConfig, "The %s configuration value cannot be set because it requires metadata.version >= %v",
 			cordonedLogDirs, metadata.MetadataVersion43IV0)
 	}
@@ -207,15 +207,15 @@ func (c *Core) checkResourceExists(resource metadata.ConfigResource) error {
 	return nil
 }
 
-// knownResource reports whether the protocol defines the resource type.
-func knownResource(t metadata.ResourceType) bool { return t.String() != "UNKNOWN" }
+// isKnownResourceType reports whether the protocol defines the resource type.
+func isKnownResourceType(t metadata.ResourceType) bool { return t.String() != "UNKNOWN" }
 
 // resourceCount counts how often each resource occurs in a request.
 type resourceCount map[metadata.ConfigResource]int
 
-// duplicate reports whether the resource occurs in the request more than once, and whether an earlier call has already
+// checkDuplicate reports whether the resource occurs in the request more than once, and whether an earlier call has already
 // reported that.
-func (n resourceCount) duplicate(r metadata.ConfigResource) (duplicate, reported bool) {
+func (n resourceCount) checkDuplicate(r metadata.ConfigResource) (duplicate, reported bool) {
 	count := n[r]
 	if count > 1 {
 		n[r] = 0
@@ -237,14 +237,14 @@ func (c *Core) IncrementalAlterConfigs(_ time.Time, req *kmsg.IncrementalAlterCo
 	for i := range req.Resources {
 		r := &req.Resources[i]
 		resource := resourceOf(r.ResourceType, r.ResourceName)
-		duplicate, reported := count.duplicate(resource)
+		duplicate, reported := count.checkDuplicate(resource)
 		if reported {
 			continue
 		}
 		var err error
 		change := configChange{resource: resource, existing: c.image.Config(resource)}
 		switch {
-		case !knownResource(resource.Type):
+		case !isKnownResourceType(resource.Type):
 			err = kafka.Errorf(kerr.UnsupportedVersion, "Unknown resource type %d.", r.ResourceType)
 		case duplicate:
 			err = kafka.Errorf(kerr.InvalidRequest, "Duplicate resource.")
@@ -269,7 +269,8 @@ func resourceOf(t kmsg.ConfigResourceType, name string) metadata.ConfigResource 
 	return metadata.ConfigResource{Type: metadata.ResourceType(t), Name: name}
 }
 
-// alter applies the operations. If several operations name the same config, the last one wins.
+// alter applies the operations of an IncrementalAlterConfigs request. If several operations name the same config, the
+// last one wins.
 func (change *configChange) alter(ops []kmsg.IncrementalAlterConfigsRequestResourceConfig) error {
 	last := map[string]int{}
 	for i := range ops {
@@ -343,14 +344,14 @@ func (c *Core) AlterConfigs(_ time.Time, req *kmsg.AlterConfigsRequest) Result {
 	for i := range req.Resources {
 		r := &req.Resources[i]
 		resource := resourceOf(r.ResourceType, r.ResourceName)
-		duplicate, reported := count.duplicate(resource)
+		duplicate, reported := count.checkDuplicate(resource)
 		if reported {
 			continue
 		}
 		var err error
 		change := configChange{resource: resource, existing: c.image.Config(resource)}
 		switch {
-		case !knownResource(resource.Type):
+		case !isKnownResourceType(resource.Type):
 			err = kafka.Errorf(kerr.UnsupportedVersion, "Unknown resource type %d.", r.ResourceType)
 		case duplicate:
 			err = kafka.Errorf(kerr.InvalidRequest, "Duplicate resource.")

@@ -49,8 +49,8 @@ type Result struct {
 // maxRecordsPerOperation is the maximum number of records that one client request may produce.
 const maxRecordsPerOperation = 10_000
 
-// bounded returns r, or POLICY_VIOLATION if r has more than maxRecordsPerOperation records.
-func (r Result) bounded() Result {
+// checkRecordLimit returns r, or POLICY_VIOLATION if r has more than maxRecordsPerOperation records.
+func (r Result) checkRecordLimit() Result {
 	if len(r.Records) > maxRecordsPerOperation {
 		return reject(kerr.PolicyViolation, "Unable to perform excessively large batch operation.")
 	}
@@ -67,11 +67,11 @@ type Core struct {
 	log        *slog.Logger
 	image      *metadata.Image
 	nextOffset kafka.Offset
-	// kraftVersion and voters are set by SetQuorum.
+	// kraftVersion and voters are the kraft.version level and the voter IDs of the quorum. SetQuorum sets them.
 	kraftVersion int16
 	voters       []kafka.NodeID
 
-	// admit is the quota check while Metered is running, and nil otherwise.
+	// admit checks the controller mutation quota while WithMutationQuota is running. It is nil at other times.
 	admit func(partitions int) bool
 
 	// collisions groups topic names by their form in metrics, where '.' and '_' are the same. It holds only names that
@@ -95,7 +95,8 @@ type Core struct {
 	// nextRecoveryLog is when Tick next logs the brokers that leaderless partitions are waiting for. It is zero if no
 	// partition is waiting.
 	nextRecoveryLog time.Time
-	// internalTopicsMayGrow is the result of reliesOnSeveralBrokers on which Tick last acted.
+	// internalTopicsMayGrow indicates that Tick has already added replicas to the internal topics after
+	// reliesOnSeveralBrokers became true.
 	internalTopicsMayGrow bool
 	// minISROffset is an offset of the metadata log after which min.insync.replicas has not been changed.
 	minISROffset kafka.Offset
@@ -117,7 +118,7 @@ func New(options Options) *Core {
 	return c
 }
 
-// ClusterID returns the id of the cluster.
+// ClusterID returns the ID of the cluster.
 func (c *Core) ClusterID() string { return c.options.ClusterID }
 
 // Load replaces the metadata with the image and discards all soft state. Call it at startup, after installing a
@@ -169,10 +170,10 @@ func (c *Core) Replay(records ...metadata.Record) error {
 	return nil
 }
 
-// after returns a copy of the Core with the records applied to its image. An operation that may change a partition
+// withRecords returns a copy of the Core with the records applied to its image. An operation that may change a partition
 // twice must compute the second change on this copy. A change record holds only the fields that differ from the
 // previous state, so two records computed from the same state would conflict.
-func (c *Core) after(records ...metadata.Record) *Core {
+func (c *Core) withRecords(records ...metadata.Record) *Core {
 	if len(records) == 0 {
 		return c
 	}
@@ -258,8 +259,8 @@ func (c *Core) Deactivate() {
 	c.brokers = map[kafka.NodeID]*brokerState{}
 }
 
-// version returns the finalized metadata.version, which determines the records that may be written.
-func (c *Core) version() metadata.MetadataVersion { return c.image.MetadataVersion() }
+// metadataVersion returns the finalized metadata.version, which determines the records that may be written.
+func (c *Core) metadataVersion() metadata.MetadataVersion { return c.image.MetadataVersion() }
 
 // unifyCollisionChars returns a topic name with each '.' replaced by '_', as in metric names. ok is false if the name
 // contains neither character and so cannot collide.

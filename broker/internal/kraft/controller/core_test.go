@@ -167,7 +167,7 @@ func (b *harness) start(brokers int32) {
 	}
 }
 
-func TestScripts(t *testing.T) {
+func TestControllerDataDrivenScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
 		var b *harness
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {

@@ -41,7 +41,7 @@ func (c *Core) CreatePartitions(_ time.Time, req *kmsg.CreatePartitionsRequest) 
 		t.ErrorCode, t.ErrorMessage = protocol.Code(err), protocol.Message(err)
 		resp.Topics = append(resp.Topics, t)
 	}
-	result := Result{Records: records, Response: resp, Atomic: true}.bounded()
+	result := Result{Records: records, Response: resp, Atomic: true}.checkRecordLimit()
 	if req.ValidateOnly {
 		result.Records = nil
 	}

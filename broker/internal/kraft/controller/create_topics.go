@@ -34,7 +34,7 @@ func (c *Core) CreateTopics(_ time.Time, req *kmsg.CreateTopicsRequest) Result {
 	for i := range req.Topics {
 		name := req.Topics[i].Topic
 		if count[name] == 0 {
-			continue // This duplicate already has an entry in the response.
+			continue // The topic is listed more than once, and the response already has an entry for it.
 		}
 		t := kmsg.NewCreateTopicsResponseTopic()
 		t.Topic = name
@@ -49,7 +49,7 @@ func (c *Core) CreateTopics(_ time.Time, req *kmsg.CreateTopicsRequest) Result {
 		records = append(records, created...)
 		resp.Topics = append(resp.Topics, t)
 	}
-	result := Result{Records: records, Response: resp, Atomic: true}.bounded()
+	result := Result{Records: records, Response: resp, Atomic: true}.checkRecordLimit()
 	if req.ValidateOnly {
 		result.Records = nil
 	}
@@ -63,7 +63,7 @@ func (c *Core) checkTotalPartitions(topics []kmsg.CreateTopicsRequestTopic, coun
 		t := &topics[i]
 		switch {
 		case count[t.Topic] > 1:
-			// Duplicates are rejected later, so they do not count.
+			// Duplicate topics are rejected later, so their partitions do not count toward the limit.
 		case len(t.ReplicaAssignment) > 0:
 			total += int64(len(t.ReplicaAssignment))
 		case t.NumPartitions == -1:
@@ -163,7 +163,7 @@ func (c *Core) newPartitionRecord(topicID kafka.UUID, id int32, a newAssignment)
 	for _, replica := range a.replicas {
 		p.Directories = append(p.Directories, c.defaultDirectory(replica))
 	}
-	return p.Record(topicID, id, c.version())
+	return p.Record(topicID, id, c.metadataVersion())
 }
 
 // assignNewTopic returns the assignments of a new topic's partitions, either from the request or from the placer. On
@@ -185,7 +185,7 @@ func (c *Core) assignNewTopic(t *kmsg.CreateTopicsRequestTopic) ([]newAssignment
 		replicationFactor = c.options.Config.Broker.DefaultReplicationFactor
 	}
 	if kafka.IsInternalTopic(t.Topic) || t.Topic == c.options.Config.Broker.AuditTopic {
-		replicationFactor = c.internalReplicas(t.Topic, replicationFactor)
+		replicationFactor = c.internalReplicationFactor(t.Topic, replicationFactor)
 	}
 	placed, err := newPlacer(c.options.Rand, c.image).place(partitions, replicationFactor)
 	if err != nil {
@@ -198,7 +198,7 @@ func (c *Core) assignNewTopic(t *kmsg.CreateTopicsRequestTopic) ([]newAssignment
 func (c *Core) withISRs(placed [][]kafka.NodeID, replicationFactor int) ([]newAssignment, error) {
 	assignments := make([]newAssignment, len(placed))
 	for i, replicas := range placed {
-		isr := c.activeOf(replicas)
+		isr := c.activeReplicas(replicas)
 		if len(isr) == 0 {
 			return nil, kafka.Errorf(kerr.InvalidReplicationFactor,
 				"Unable to replicate the partition %d time(s): All brokers are currently fenced or in controlled shutdown.", replicationFactor)
@@ -208,7 +208,7 @@ func (c *Core) withISRs(placed [][]kafka.NodeID, replicationFactor int) ([]newAs
 	return assignments, nil
 }
 
-func (c *Core) activeOf(replicas []kafka.NodeID) []kafka.NodeID {
+func (c *Core) activeReplicas(replicas []kafka.NodeID) []kafka.NodeID {
 	var active []kafka.NodeID
 	for _, replica := range replicas {
 		if c.isActive(replica) {
@@ -256,7 +256,7 @@ func (c *Core) manualAssignment(brokers []int32, replicationFactor int, partitio
 	if err := c.checkAssignment(replicas, replicationFactor); err != nil {
 		return newAssignment{}, err
 	}
-	isr := c.activeOf(replicas)
+	isr := c.activeReplicas(replicas)
 	if len(isr) == 0 {
 		return newAssignment{}, kafka.Errorf(kerr.InvalidReplicaAssignment,
 			"All brokers specified in the manual partition assignment for partition %d are fenced or in controlled shutdown.", partition)

@@ -97,7 +97,7 @@ func TestCreateDelegationTokenErrors(t *testing.T) {
 	}
 }
 
-func TestEachScramUserHasAResult(t *testing.T) {
+func TestAlterScramCredentialsReturnsResultPerUser(t *testing.T) {
 	b, salt := activeHarness(t, metadata.NewestMetadataVersion), []byte("salt")
 	req := &kmsg.AlterUserSCRAMCredentialsRequest{Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "missing", Mechanism: 1}}}
 	for _, name := range []string{"twice", "good", "", "twice"} {

@@ -28,7 +28,7 @@ func (c *Core) DeleteTopics(_ time.Time, req *kmsg.DeleteTopicsRequest) Result {
 		t.Topic = &req.TopicNames[i]
 		requested = append(requested, t)
 	}
-	d := deletion{image: c.image, names: map[string]int{}, ids: map[kafka.UUID]int{}}
+	d := topicResolver{image: c.image, names: map[string]int{}, ids: map[kafka.UUID]int{}}
 	for i := range requested {
 		d.count(&requested[i])
 	}
@@ -50,7 +50,7 @@ func (c *Core) DeleteTopics(_ time.Time, req *kmsg.DeleteTopicsRequest) Result {
 			t.Topic, t.TopicID = &topic.Name, topic.ID
 		}
 		if topic != nil && err == nil {
-			configs = append(configs, removedConfigs(topic.Name, d.image.TopicConfig(topic.Name))...)
+			configs = append(configs, configDeletionRecords(topic.Name, d.image.TopicConfig(topic.Name))...)
 			removals = append(removals, &metadata.RemoveTopicRecord{TopicID: topic.ID})
 		}
 		resp.Topics = append(resp.Topics, t)
@@ -59,15 +59,15 @@ func (c *Core) DeleteTopics(_ time.Time, req *kmsg.DeleteTopicsRequest) Result {
 	if len(records) > maxRecordsPerOperation {
 		records = removals
 	}
-	return Result{Records: records, Response: resp, Atomic: true}.bounded()
+	return Result{Records: records, Response: resp, Atomic: true}.checkRecordLimit()
 }
 
-// removedConfigs returns the records that delete a topic's configs.
+// configDeletionRecords returns the records that delete a topic's configs.
 //
 // Differs from Kafka: Kafka relies on RemoveTopicRecord to delete the configs, but misses that when it replays a log in
 // which the topic was also created. After its next restart, a new topic of the same name then has the old topic's
 // configs. The explicit records prevent that.
-func removedConfigs(topic string, config map[string]string) []metadata.Record {
+func configDeletionRecords(topic string, config map[string]string) []metadata.Record {
 	var records []metadata.Record
 	for _, key := range slices.Sorted(maps.Keys(config)) {
 		records = append(records, &metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: topic, Name: key})
@@ -75,15 +75,15 @@ func removedConfigs(topic string, config map[string]string) []metadata.Record {
 	return records
 }
 
-// deletion resolves the topics of one DeleteTopics request. A topic that is requested more than once gets one error and
+// topicResolver resolves the topics of one DeleteTopics request. A topic that is requested more than once gets one error and
 // is not deleted.
-type deletion struct {
+type topicResolver struct {
 	image *metadata.Image
 	names map[string]int
 	ids   map[kafka.UUID]int
 }
 
-func (d *deletion) count(t *kmsg.DeleteTopicsRequestTopic) {
+func (d *topicResolver) count(t *kmsg.DeleteTopicsRequestTopic) {
 	switch {
 	case t.Topic != nil && kafka.UUID(t.TopicID).IsZero():
 		d.names[*t.Topic]++
@@ -94,7 +94,7 @@ func (d *deletion) count(t *kmsg.DeleteTopicsRequestTopic) {
 
 // resolve returns the topic to delete, or an error. It returns the topic along with the error if the client already
 // knows both its name and its ID. skip indicates a duplicate that needs no entry of its own in the response.
-func (d *deletion) resolve(t *kmsg.DeleteTopicsRequestTopic) (topic *metadata.Topic, err error, skip bool) {
+func (d *topicResolver) resolve(t *kmsg.DeleteTopicsRequestTopic) (topic *metadata.Topic, err error, skip bool) {
 	id := kafka.UUID(t.TopicID)
 	switch {
 	case t.Topic == nil && id.IsZero():
@@ -122,7 +122,7 @@ func (d *deletion) resolve(t *kmsg.DeleteTopicsRequestTopic) (topic *metadata.To
 	return topic, nil, false
 }
 
-func (d *deletion) resolveID(id kafka.UUID) (topic *metadata.Topic, err error, skip bool) {
+func (d *topicResolver) resolveID(id kafka.UUID) (topic *metadata.Topic, err error, skip bool) {
 	switch n := d.ids[id]; {
 	case n < 0:
 		return nil, nil, true
@@ -136,7 +136,7 @@ func (d *deletion) resolveID(id kafka.UUID) (topic *metadata.Topic, err error, s
 	case topic == nil:
 		return nil, withDefaultMessage(kerr.UnknownTopicID), false
 	case d.names[topic.Name] == 1:
-		// The topic is also requested by name, and that entry gets the error.
+		// The same topic is also requested by name, and the response entry for that name gets the duplicate error.
 		return nil, nil, true
 	}
 	return topic, nil, false

@@ -44,7 +44,7 @@ func (c *Core) ElectLeaders(_ time.Time, req *kmsg.ElectLeadersRequest) Result {
 				continue
 			}
 			if record != nil {
-				records, next = append(records, record), next.after(record)
+				records, next = append(records, record), next.withRecords(record)
 			}
 			p := kmsg.NewElectLeadersResponseTopicPartition()
 			p.Partition, p.ErrorCode, p.ErrorMessage = id, protocol.Code(err), protocol.Message(err)
@@ -52,7 +52,7 @@ func (c *Core) ElectLeaders(_ time.Time, req *kmsg.ElectLeadersRequest) Result {
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	return Result{Records: records, Response: resp}.bounded()
+	return Result{Records: records, Response: resp}.checkRecordLimit()
 }
 
 func (c *Core) allPartitions() []kmsg.ElectLeadersRequestTopic {

@@ -45,12 +45,12 @@ func (c *Core) brokerState(b *metadata.Broker) *brokerState {
 // sessionTimeout returns broker.session.timeout.ms.
 func (c *Core) sessionTimeout() time.Duration { return c.options.Config.Broker.BrokerSessionTimeout }
 
-func (s *brokerState) expires(timeout time.Duration) time.Time { return s.lastContact.Add(timeout) }
+func (s *brokerState) expiryTime(timeout time.Duration) time.Time { return s.lastContact.Add(timeout) }
 
 // hasSession reports whether the broker has sent a heartbeat within the session timeout.
 func (c *Core) hasSession(b *metadata.Broker, now time.Time) bool {
 	state := c.brokerState(b)
-	return !state.lastContact.IsZero() && !now.After(state.expires(c.sessionTimeout()))
+	return !state.lastContact.IsZero() && !now.After(state.expiryTime(c.sessionTimeout()))
 }
 
 // isActive reports whether the broker may lead partitions and join ISRs.
@@ -98,7 +98,8 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 	state.lastContact = now
 	current, next := c.nextControlState(b, state, req)
 
-	// The reports come first, so that a broker is not elected for a log that it has just reported as lost.
+	// Apply the log reports first, so that a broker is not elected leader of a partition whose log it has just reported
+	// as lost.
 	var records []metadata.Record
 	if supported {
 		records = c.applyLogReports(now, b.ID, reports)
@@ -106,7 +107,7 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 		records = c.applyMissingLogReports(b.ID)
 	}
 	if current != next {
-		switch after := c.after(records...); next {
+		switch after := c.withRecords(records...); next {
 		case stateFenced, stateShutdownNow:
 			if !b.Fenced {
 				records = append(records, after.fenceBroker(b)...)
@@ -118,7 +119,7 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 		}
 	}
 	if len(req.OfflineLogDirs) > 0 {
-		records = append(records, c.after(records...).offlineDirectories(b, req.OfflineLogDirs)...)
+		records = append(records, c.withRecords(records...).markDirectoriesOffline(b, req.OfflineLogDirs)...)
 	}
 	records = append(records, c.cordonDirectories(b, req.CordonedLogDirs)...)
 
@@ -145,7 +146,7 @@ func (c *Core) BrokerHeartbeat(now time.Time, req *kmsg.BrokerHeartbeatRequest) 
 func (c *Core) nextControlState(b *metadata.Broker, state *brokerState, req *kmsg.BrokerHeartbeatRequest) (current, next controlState) {
 	switch {
 	case state.shutdownOffset >= 0 && !b.Fenced:
-		if c.leadsAny(b.ID) || state.shutdownOffset > c.lowestActiveOffset() {
+		if c.leadsAnyPartition(b.ID) || state.shutdownOffset > c.lowestActiveOffset() {
 			return stateControlledShutdown, stateControlledShutdown
 		}
 		return stateControlledShutdown, stateShutdownNow
@@ -161,14 +162,14 @@ func (c *Core) nextControlState(b *metadata.Broker, state *brokerState, req *kms
 		return stateUnfenced, stateFenced
 	case !req.WantShutdown:
 		return stateUnfenced, stateUnfenced
-	case req.WantFence || !c.leadsAny(b.ID):
+	case req.WantFence || !c.leadsAnyPartition(b.ID):
 		return stateUnfenced, stateShutdownNow
 	default:
 		return stateUnfenced, stateControlledShutdown
 	}
 }
 
-func (c *Core) leadsAny(id kafka.NodeID) bool {
+func (c *Core) leadsAnyPartition(id kafka.NodeID) bool {
 	for topic := range c.image.Topics() {
 		for _, p := range topic.Partitions() {
 			if p.Leader == id {
@@ -234,7 +235,7 @@ func (c *Core) nextExpiry() (at time.Time, ok bool) {
 		if state.lastContact.IsZero() {
 			continue
 		}
-		if end := state.expires(c.sessionTimeout()); !ok || end.Before(at) {
+		if end := state.expiryTime(c.sessionTimeout()); !ok || end.Before(at) {
 			at, ok = end, true
 		}
 	}

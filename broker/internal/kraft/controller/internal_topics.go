@@ -30,19 +30,19 @@ func (c *Core) internalTopics() []internalTopic {
 	}
 }
 
-// internalReplicas returns the replication factor for a new internal topic. It is the number of usable brokers, up to
+// internalReplicationFactor returns the replication factor for a new internal topic. It is the number of usable brokers, up to
 // the configured factor.
 //
 // Differs from Kafka: Kafka does not create the topic, so consumer groups never work in a cluster with fewer than
 // offsets.topic.replication.factor brokers.
-func (c *Core) internalReplicas(topic string, replicationFactor int) int {
+func (c *Core) internalReplicationFactor(topic string, replicationFactor int) int {
 	brokers := len(c.usableBrokers())
 	if brokers == 0 || brokers >= replicationFactor {
 		return replicationFactor
 	}
 	logFn := c.log.Warn
 	if brokers == 1 && c.options.Config.Origin("process.roles") == "" && c.options.Config.Origin("offsets.topic.replication.factor") == "" {
-		logFn = c.log.Info // A node without a configuration is intended to run alone.
+		logFn = c.log.Info // A node without a configuration is intended to run alone, so too few brokers are no reason for a warning.
 	}
 	logFn("An internal topic gets fewer replicas than its replication factor, since there are too few brokers", "topic", topic,
 		"replicas", brokers, "replicationFactor", replicationFactor,
@@ -54,7 +54,7 @@ func (c *Core) internalReplicas(topic string, replicationFactor int) int {
 // they may never join.
 func (c *Core) usableBrokers() []kafka.NodeID {
 	var usable []kafka.NodeID
-	hosts := c.hosts()
+	hosts := c.brokersWithReplicas()
 	for b := range c.image.Brokers() {
 		if b.HasUncordonedDirectory() && (!b.Fenced || hosts[b.ID]) {
 			usable = append(usable, b.ID)
@@ -63,8 +63,8 @@ func (c *Core) usableBrokers() []kafka.NodeID {
 	return usable
 }
 
-// hosts returns the set of brokers that have at least one replica.
-func (c *Core) hosts() map[kafka.NodeID]bool {
+// brokersWithReplicas returns the set of brokers that have at least one replica.
+func (c *Core) brokersWithReplicas() map[kafka.NodeID]bool {
 	hosts := map[kafka.NodeID]bool{}
 	for topic := range c.image.Topics() {
 		for _, p := range topic.Partitions() {
@@ -84,14 +84,14 @@ func (c *Core) reliesOnSeveralBrokers() bool {
 		return true
 	}
 	for topic := range c.image.Topics() {
-		if p := topic.Partition(0); p != nil && len(p.Replicas) > 1 && !c.isInternal(topic.Name) {
+		if p := topic.Partition(0); p != nil && len(p.Replicas) > 1 && !c.isInternalTopic(topic.Name) {
 			return true
 		}
 	}
 	return false
 }
 
-func (c *Core) isInternal(topic string) bool {
+func (c *Core) isInternalTopic(topic string) bool {
 	return kafka.IsInternalTopic(topic) || topic == kafka.SchemasTopic || topic == c.options.Config.Broker.AuditTopic
 }
 
@@ -101,7 +101,7 @@ func (c *Core) startGrowingInternalTopics() []metadata.Record {
 		return nil
 	}
 	records := c.growInternalTopics()
-	c.internalTopicsMayGrow = len(records) == 0 // If there are records, the next Tick checks that they were written.
+	c.internalTopicsMayGrow = len(records) == 0 // If there are records, leave the flag unset, so that the next Tick checks that they were written.
 	return records
 }
 
@@ -147,7 +147,7 @@ func (c *Core) growInternalTopic(topic *metadata.Topic, replicationFactor int) [
 	}
 	c.log.Info("An internal topic gets replicas on brokers that have joined", "topic", topic.Name, "brokers", added,
 		"partitions", len(records))
-	grown := c.after(records...)
+	grown := c.withRecords(records...)
 	if minISR := c.effectiveMinISR(topic); grown.effectiveMinISR(grown.image.Topic(topic.Name)) > minISR {
 		c.log.Info("An internal topic keeps its lower min.insync.replicas until enough replicas are in sync",
 			"topic", topic.Name, "min.insync.replicas", minISR)
@@ -156,8 +156,8 @@ func (c *Core) growInternalTopic(topic *metadata.Topic, replicationFactor int) [
 	return records
 }
 
-// addReplicas begins a reassignment that adds the brokers. Each becomes the preferred leader of its share of the
-// partitions.
+// addReplicas begins a reassignment that adds replicas on the given brokers. Each broker becomes the preferred leader
+// of its share of the partitions.
 func (c *Core) addReplicas(
 	topic *metadata.Topic, id int32, partition *metadata.Partition, brokers []kafka.NodeID,
 ) metadata.Record {
@@ -183,7 +183,7 @@ func (c *Core) restoreMinISR(changes []metadata.Record) []metadata.Record {
 			continue
 		}
 		restore := topicMinISRRecord(topic.Name, internal.minISR)
-		next := c.after(append(slices.Clone(changes), restore)...)
+		next := c.withRecords(append(slices.Clone(changes), restore)...)
 		grown := next.image.Topic(topic.Name)
 		if minISR := next.effectiveMinISR(grown); hasSpareReplica(grown, minISR) {
 			c.log.Info("An internal topic has grown and gets its configured min.insync.replicas", "topic", topic.Name,

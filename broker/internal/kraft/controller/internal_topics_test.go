@@ -108,7 +108,7 @@ func TestMinISRIsRestoredOnlyWithSpareReplica(t *testing.T) {
 	b.expectTransactionLog(3, 2)
 }
 
-func TestOperatorsMinISRIsKept(t *testing.T) {
+func TestMinISRSetByOperatorIsKept(t *testing.T) {
 	b := grownTransactionLog(t, 2, "default.replication.factor=3")
 	b.operations()["incremental"](`{"Resources": [{"ResourceType": "TOPIC", "ResourceName": "__transaction_state",
 		"Configs": [{"Name": "min.insync.replicas", "Value": "1"}]}]}`)

@@ -7,13 +7,13 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// election is the policy by which a partition change chooses the leader.
-type election int8
+// electionPolicy is the policy by which a partition change chooses the leader.
+type electionPolicy int8
 
 const (
 	// electOnline keeps the leader while it may lead, and otherwise takes the first replica that is in sync. If there
 	// is none, it takes the most complete replica as soon as that loses no acknowledged record (see recovery).
-	electOnline election = iota
+	electOnline electionPolicy = iota
 	// electPreferred is like electOnline, but tries the first replica before the current leader.
 	electPreferred
 	// electUnclean is like electOnline, but takes the most complete live replica without waiting for the others.
@@ -30,9 +30,9 @@ type partitionChange struct {
 	topicID   kafka.UUID
 	id        int32
 	version   metadata.MetadataVersion
-	election  election
-	// live reports whether a broker is active once this change is made.
-	live       func(kafka.NodeID) bool
+	election  electionPolicy
+	// isLive reports whether a broker is active once this change is made.
+	isLive     func(kafka.NodeID) bool
 	minISR     int
 	elrEnabled bool
 	// uncleanShutdown is a broker whose replicas may have lost data, or kafka.NoNode.
@@ -54,10 +54,10 @@ func (c *Core) newPartitionChange(topic *metadata.Topic, id int32, partition *me
 		topic:           topic.Name,
 		topicID:         topic.ID,
 		id:              id,
-		version:         c.version(),
+		version:         c.metadataVersion(),
 		election:        electOnline,
 		minISR:          c.effectiveMinISR(topic),
-		live:            c.isActive,
+		isLive:          c.isActive,
 		elrEnabled:      c.tracksELR(partition),
 		uncleanShutdown: kafka.NoNode,
 		isr:             partition.ISR,
@@ -85,11 +85,11 @@ func (c *Core) tracksELR(partition *metadata.Partition) bool {
 	return c.image.ELREnabled() || len(partition.ISR) == 0
 }
 
-// acceptable reports whether a broker may lead: it is live, and the log directory of its replica is online.
-func (p *partitionChange) acceptable(id kafka.NodeID) bool {
+// canLead reports whether a broker may lead: it is live, and the log directory of its replica is online.
+func (p *partitionChange) canLead(id kafka.NodeID) bool {
 	broker := p.core.image.Broker(id)
 	dir, isReplica := p.directories[id]
-	return p.live(id) && broker != nil && isReplica && broker.HasOnlineDirectory(dir)
+	return p.isLive(id) && broker != nil && isReplica && broker.HasOnlineDirectory(dir)
 }
 
 // record returns the record that makes the change, or nil if nothing changes.
@@ -193,7 +193,7 @@ func (p *partitionChange) electLeader() (leader kafka.NodeID, unclean bool) {
 		candidates = []kafka.NodeID{p.replicas[0], p.partition.Leader}
 	}
 	for _, replica := range slices.Concat(candidates, p.replicas) {
-		if p.eligible(replica) {
+		if p.isEligible(replica) {
 			return replica, false
 		}
 	}
@@ -211,10 +211,10 @@ func (p *partitionChange) electLeader() (leader kafka.NodeID, unclean bool) {
 	return leader, leader != kafka.NoNode
 }
 
-// eligible reports whether the replica has all committed records and may lead.
-func (p *partitionChange) eligible(replica kafka.NodeID) bool {
+// isEligible reports whether the replica has all committed records and may lead.
+func (p *partitionChange) isEligible(replica kafka.NodeID) bool {
 	inSync := slices.Contains(p.isr, replica) || len(p.isr) == 0 && slices.Contains(p.elr, replica)
-	return inSync && p.acceptable(replica)
+	return inSync && p.canLead(replica)
 }
 
 // setELR writes the ELR, the last known ELR and the former ISR into the record where they change.

@@ -53,7 +53,7 @@ func (c *Core) AlterClientQuotas(_ time.Time, req *kmsg.AlterClientQuotasRequest
 		altered, err := c.alterClientQuota(&entry)
 		switch name := describeEntity(entry.Entity); {
 		case count[name] == 0:
-			continue // This duplicate already has an entry in the response.
+			continue // The entity is listed more than once, and the response already has an entry for it.
 		case count[name] > 1:
 			// Differs from Kafka: Kafka returns the same error, but stores the first of the duplicate entries.
 			count[name], altered, err = 0, nil, kafka.Errorf(kerr.InvalidRequest, "Ignoring duplicate entity %s", name)
@@ -68,7 +68,7 @@ func (c *Core) AlterClientQuotas(_ time.Time, req *kmsg.AlterClientQuotasRequest
 		}
 		resp.Entries = append(resp.Entries, re)
 	}
-	result := Result{Records: records, Response: resp, Atomic: true}.bounded()
+	result := Result{Records: records, Response: resp, Atomic: true}.checkRecordLimit()
 	if req.ValidateOnly {
 		result.Records = nil
 	}

@@ -32,7 +32,7 @@ func (c *Core) AlterPartitionReassignments(_ time.Time, req *kmsg.AlterPartition
 		for i := range t.Partitions {
 			record, err := next.reassign(t.Topic, &t.Partitions[i], allowChange)
 			if record != nil {
-				records, next = append(records, record), next.after(record)
+				records, next = append(records, record), next.withRecords(record)
 			}
 			p := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
 			p.Partition, p.ErrorCode, p.ErrorMessage = t.Partitions[i].Partition, protocol.Code(err), protocol.Message(err)
@@ -40,7 +40,7 @@ func (c *Core) AlterPartitionReassignments(_ time.Time, req *kmsg.AlterPartition
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}
-	return Result{Records: records, Response: resp, Atomic: true}.bounded()
+	return Result{Records: records, Response: resp, Atomic: true}.checkRecordLimit()
 }
 
 func (c *Core) reassign(name string, req *kmsg.AlterPartitionAssignmentsRequestTopicPartition, allowChange bool) (metadata.Record, error) {

@@ -28,11 +28,12 @@ import (
 // first live replica. The other replicas are then truncated to that log, even if they have more records.
 type recovery struct {
 	replicas, members, formerISR []kafka.NodeID
-	// live reports whether a broker is active, and acceptable whether its replica may also lead.
-	live, acceptable func(kafka.NodeID) bool
-	core             *Core
-	key              logreport.Key
-	partitionEpoch   kafka.PartitionEpoch
+	// isLive reports whether a broker is active. canLead reports whether the broker is active and its replica's log
+	// directory is online.
+	isLive, canLead func(kafka.NodeID) bool
+	core            *Core
+	key             logreport.Key
+	partitionEpoch  kafka.PartitionEpoch
 }
 
 // These are the reasons for which a recovery waits for a broker. They appear in log messages.
@@ -43,8 +44,8 @@ const (
 	waitForDisk   = "the broker has lost its log, and no other replica is known to have had all acknowledged records"
 )
 
-// wait holds a broker that a recovery is waiting for, and the reason.
-type wait struct {
+// awaitedBroker holds a broker that a recovery is waiting for, and the reason.
+type awaitedBroker struct {
 	broker kafka.NodeID
 	reason string
 }
@@ -52,15 +53,15 @@ type wait struct {
 func (p *partitionChange) newRecovery() *recovery {
 	return &recovery{
 		replicas: p.replicas, members: union(p.lastKnownELR, p.elr), formerISR: p.formerISR,
-		live: p.live, acceptable: p.acceptable, core: p.core,
+		isLive: p.isLive, canLead: p.canLead, core: p.core,
 		key: logreport.Key{TopicID: p.topicID, Partition: p.id}, partitionEpoch: p.partition.PartitionEpoch,
 	}
 }
 
-// report returns the current report of a live broker, or nil.
+// report returns the current log report of a live broker, or nil if there is none.
 func (r *recovery) report(id kafka.NodeID) *logreport.Report {
 	state := r.core.brokers[id]
-	if state == nil || !r.live(id) {
+	if state == nil || !r.isLive(id) {
 		return nil
 	}
 	if report := state.reports[r.key]; report != nil && report.PartitionEpoch == r.partitionEpoch {
@@ -76,37 +77,38 @@ func (r *recovery) isOpen(id kafka.NodeID) bool {
 
 // cannotReport reports whether the replica may lead but will never send a report about its log.
 func (r *recovery) cannotReport(id kafka.NodeID) bool {
-	return r.acceptable(id) && (len(r.replicas) == 1 || r.core.omitsLogReports(id))
+	return r.canLead(id) && (len(r.replicas) == 1 || r.core.omitsLogReports(id))
 }
 
 // isPending reports whether the replica is expected to send a report and has not done so yet.
 func (r *recovery) isPending(id kafka.NodeID) bool {
-	return r.acceptable(id) && !r.cannotReport(id) && r.report(id) == nil
+	return r.canLead(id) && !r.cannotReport(id) && r.report(id) == nil
 }
 
 // safeLeader returns a leader whose election loses no acknowledged record that another replica may have. If there is
 // none yet, it returns kafka.NoNode and the brokers that it is waiting for.
-func (r *recovery) safeLeader() (kafka.NodeID, []wait) {
+func (r *recovery) safeLeader() (kafka.NodeID, []awaitedBroker) {
 	complete := slices.ContainsFunc(r.members, func(id kafka.NodeID) bool {
 		return r.isOpen(id) && r.report(id).State == logreport.Lossless
 	})
-	// A disk that was restored from an older backup also claims to be lossless, so a second log is compared with it.
+	// A replica that was restored from an older backup also reports its log as lossless, so wait for a second log to
+	// compare it with.
 	complete = complete && len(filter(r.replicas, r.isOpen)) >= min(2, len(r.replicas)-1)
 	members := r.members
 	if len(members) == 0 {
-		members = r.replicas // A controller of Apache Kafka has cleared the ELR.
+		members = r.replicas // An Apache Kafka controller has cleared the ELR, so any replica may hold committed records.
 	}
-	var waits []wait
+	var waits []awaitedBroker
 	for _, id := range r.replicas {
 		needed := !complete && (slices.Contains(members, id) || slices.Contains(r.formerISR, id))
 		switch report := r.report(id); {
 		case r.isPending(id):
-			waits = append(waits, wait{id, waitForReport})
+			waits = append(waits, awaitedBroker{id, waitForReport})
 		case !needed, r.isOpen(id), r.cannotReport(id), r.core.image.Broker(id) == nil:
-		case !r.live(id):
-			waits = append(waits, wait{id, waitForBroker})
+		case !r.isLive(id):
+			waits = append(waits, awaitedBroker{id, waitForBroker})
 		case report == nil || report.State != logreport.Lost:
-			waits = append(waits, wait{id, waitForLog})
+			waits = append(waits, awaitedBroker{id, waitForLog})
 		}
 	}
 	if len(waits) > 0 {
@@ -115,13 +117,13 @@ func (r *recovery) safeLeader() (kafka.NodeID, []wait) {
 	hasLog := func(id kafka.NodeID) bool { return r.isOpen(id) || r.cannotReport(id) }
 	if !slices.ContainsFunc(union(members, r.formerISR), hasLog) {
 		for _, id := range members {
-			waits = append(waits, wait{id, waitForDisk})
+			waits = append(waits, awaitedBroker{id, waitForDisk})
 		}
 		return kafka.NoNode, waits
 	}
 	leader := r.mostComplete(r.replicas)
-	if !r.acceptable(leader) {
-		return kafka.NoNode, []wait{{leader, waitForLog}}
+	if !r.canLead(leader) {
+		return kafka.NoNode, []awaitedBroker{{leader, waitForLog}}
 	}
 	return leader, nil
 }
@@ -132,7 +134,7 @@ func (r *recovery) uncleanLeader() kafka.NodeID {
 	if slices.ContainsFunc(r.replicas, r.isPending) {
 		return kafka.NoNode
 	}
-	return r.mostComplete(filter(r.replicas, r.acceptable))
+	return r.mostComplete(filter(r.replicas, r.canLead))
 }
 
 // mostComplete returns the candidate with the most complete log, or kafka.NoNode if none has a log.
@@ -145,15 +147,15 @@ func (r *recovery) mostComplete(candidates []kafka.NodeID) kafka.NodeID {
 	isCandidate := func(id kafka.NodeID) bool { return slices.Contains(candidates, id) }
 	members := filter(r.members, isCandidate)
 	if slices.ContainsFunc(members, r.cannotReport) {
-		// The unknown log may be more complete than that of any replica that fell behind.
+		// A log that has not been reported may be more complete than that of any replica that fell behind.
 		candidates = union(members, filter(r.formerISR, isCandidate))
 	}
-	if baseline := r.longest(members); baseline != kafka.NoNode {
+	if baseline := r.longestLog(members); baseline != kafka.NoNode {
 		candidates = filter(candidates, func(id kafka.NodeID) bool {
 			return !r.isOpen(id) || r.report(id).Contains(r.report(baseline))
 		})
 	}
-	best := r.longest(candidates)
+	best := r.longestLog(candidates)
 	unknown := slices.IndexFunc(candidates, r.cannotReport)
 	if unknown >= 0 && (best == kafka.NoNode || r.report(best).LogEndOffset == 0) {
 		return candidates[unknown]
@@ -161,14 +163,14 @@ func (r *recovery) mostComplete(candidates []kafka.NodeID) kafka.NodeID {
 	return best
 }
 
-// longest returns the candidate with the highest last epoch and log end offset, or kafka.NoNode if no log is open.
+// longestLog returns the candidate with the highest last epoch and log end offset, or kafka.NoNode if no log is open.
 // Among equal logs it returns the first that may lead.
-func (r *recovery) longest(candidates []kafka.NodeID) kafka.NodeID {
+func (r *recovery) longestLog(candidates []kafka.NodeID) kafka.NodeID {
 	best := kafka.NoNode
 	for _, id := range filter(candidates, r.isOpen) {
 		if best == kafka.NoNode {
 			best = id
-		} else if order := r.report(id).Compare(r.report(best)); order > 0 || order == 0 && !r.acceptable(best) {
+		} else if order := r.report(id).Compare(r.report(best)); order > 0 || order == 0 && !r.canLead(best) {
 			best = id
 		}
 	}
@@ -191,7 +193,7 @@ func (c *Core) omitsLogReports(id kafka.NodeID) bool {
 	return state != nil && state.noLogReports
 }
 
-// storedReport is a report of a broker's last heartbeat.
+// storedReport is a log report from a broker's last heartbeat.
 type storedReport struct {
 	logreport.Report
 	// settled indicates that the report has caused no change. It is not evaluated again when the broker repeats it,
@@ -272,7 +274,8 @@ func (c *Core) reportedPartition(report *logreport.Report) (*metadata.Topic, *me
 	return nil, nil
 }
 
-// Recoveries are logged when the first one has waited for recoveryLogDelay, and then once in every recoveryLogInterval.
+// Partitions that wait for a recovery are first logged after recoveryLogDelay, and then once in every
+// recoveryLogInterval.
 const (
 	recoveryLogDelay    = 2 * time.Second
 	recoveryLogInterval = 30 * time.Second
@@ -295,8 +298,8 @@ func (c *Core) logWaitingRecoveries(now time.Time) {
 
 // waitingRecoveries returns the names of the reported partitions that have no leader, grouped by the broker and the
 // reason that they are waiting for.
-func (c *Core) waitingRecoveries() map[wait][]string {
-	waiting, seen := map[wait][]string{}, map[logreport.Key]bool{}
+func (c *Core) waitingRecoveries() map[awaitedBroker][]string {
+	waiting, seen := map[awaitedBroker][]string{}, map[logreport.Key]bool{}
 	for _, state := range c.brokers {
 		for key, report := range state.reports {
 			topic, partition := c.reportedPartition(&report.Report)

@@ -27,7 +27,7 @@ type outage struct {
 func newOutage(t *testing.T, minISR int) *outage {
 	b, partition := withPartition(t, "[1, 2, 3]", fmt.Sprintf(`{"Name": "min.insync.replicas", "Value": "%d"}`, minISR))
 	o := &outage{harness: b, partition: partition, logs: map[int32]logreport.Report{1: {}, 2: {}, 3: {}}, incarnation: 1}
-	o.settle()
+	o.sendHeartbeats()
 	return o
 }
 
@@ -43,8 +43,8 @@ func logOf(state logreport.State, end kafka.Offset, epochs ...int) logreport.Rep
 
 func readable(end kafka.Offset) logreport.Report { return logOf(logreport.Readable, end, 0, 0) }
 
-// settle sends enough heartbeats of the running brokers for the controller to act on all of their reports.
-func (o *outage) settle() {
+// sendHeartbeats sends enough heartbeats of the running brokers for the controller to act on all of their log reports.
+func (o *outage) sendHeartbeats() {
 	for range 2 {
 		for id := int32(1); id <= 3; id++ {
 			report, running := o.logs[id]
@@ -69,14 +69,14 @@ func (o *outage) crash(ids ...int32) {
 		delete(o.logs, id)
 		o.kill(kafka.NodeID(id))
 	}
-	o.settle()
+	o.sendHeartbeats()
 }
 
 func (o *outage) restart(id int32, log logreport.Report) {
 	o.incarnation++
 	o.register(id, o.incarnation, nil)
 	o.logs[id] = log
-	o.settle()
+	o.sendHeartbeats()
 }
 
 func (o *outage) expectLeader(want kafka.NodeID) {
@@ -88,7 +88,8 @@ func (o *outage) expectLeader(want kafka.NodeID) {
 
 var orders = [][]int32{{1, 2, 3}, {1, 3, 2}, {2, 1, 3}, {2, 3, 1}, {3, 1, 2}, {3, 2, 1}}
 
-// inEveryOrder runs test for each minimum ISR, order of fencing and order of return, after all brokers have crashed.
+// inEveryOrder crashes all brokers and runs test, once for each min.insync.replicas, each order of fencing and each
+// order of restarts.
 func inEveryOrder(t *testing.T, minISRs []int, test func(o *outage, returning []int32)) {
 	for _, minISR := range minISRs {
 		for _, fenced := range orders {
@@ -114,7 +115,7 @@ func TestMostCompleteReplicaLeadsAfterAFullOutage(t *testing.T) {
 	})
 }
 
-func TestLosslessReplicasDoNotWaitForAMissingOne(t *testing.T) {
+func TestRecoveryWithLosslessReplicasDoesNotWaitForDownBroker(t *testing.T) {
 	inEveryOrder(t, []int{2, 3}, func(o *outage, returning []int32) {
 		o.restart(returning[0], logOf(logreport.Lossless, 1000, 0, 0))
 		o.restart(returning[1], logOf(logreport.Lossless, 1000, 0, 0))
@@ -148,7 +149,7 @@ func TestRecoveryWaitsForAnOfflineLog(t *testing.T) {
 	o.restart(3, logreport.Report{State: logreport.Offline})
 	o.expectLeader(kafka.NoNode)
 	o.logs[3] = readable(1000)
-	o.settle()
+	o.sendHeartbeats()
 	o.expectLeader(3)
 }
 
@@ -234,13 +235,13 @@ func TestConfigChangesKeepELROfLeaderlessPartition(t *testing.T) {
 			}
 			o.restart(1, readable(100))
 			o.logs[3] = readable(1000) // Broker 3 was only partitioned from the network, and did not restart.
-			o.settle()
+			o.sendHeartbeats()
 			o.expectLeader(3)
 		})
 	}
 }
 
-func TestLowerMinISREndsEligibilityUnderALeader(t *testing.T) {
+func TestLoweringMinISRClearsELRIfPartitionHasLeader(t *testing.T) {
 	o := newOutage(t, 2)
 	o.crash(2, 3)
 	o.operations()["incremental"](`{"Resources": [{"ResourceType": "TOPIC", "ResourceName": "t",
@@ -255,7 +256,7 @@ func (o *outage) restartAsKafka(id int32) {
 	o.incarnation++
 	o.register(id, o.incarnation, nil)
 	o.heartbeat(id, nil)
-	o.settle()
+	o.sendHeartbeats()
 }
 
 func TestReportedLogIsPreferredToUnreportedLog(t *testing.T) {

@@ -25,7 +25,7 @@ func (c *Core) RegisterBroker(now time.Time, req *kmsg.BrokerRegistrationRequest
 		return Result{Err: err}
 	}
 	record := &metadata.RegisterBrokerRecord{
-		Version:             c.version().RegisterBrokerVersion(),
+		Version:             c.metadataVersion().RegisterBrokerVersion(),
 		BrokerID:            kafka.NodeID(req.BrokerID),
 		IsMigratingZkBroker: req.IsMigratingZkBroker,
 		IncarnationID:       req.IncarnationID,
@@ -41,7 +41,7 @@ func (c *Core) RegisterBroker(now time.Time, req *kmsg.BrokerRegistrationRequest
 	if err := checkProtocols(record.Endpoints); err != nil {
 		return Result{Err: err}
 	}
-	if c.version().DirectoriesSupported() {
+	if c.metadataVersion().DirectoriesSupported() {
 		for _, dir := range req.LogDirs {
 			record.LogDirs = append(record.LogDirs, dir)
 		}
@@ -105,7 +105,7 @@ func checkProtocols(endpoints []metadata.Endpoint) error {
 }
 
 func (c *Core) checkDirectories(req *kmsg.BrokerRegistrationRequest) error {
-	if !c.version().DirectoriesSupported() {
+	if !c.metadataVersion().DirectoriesSupported() {
 		return nil
 	}
 	if len(req.LogDirs) == 0 {
@@ -184,19 +184,19 @@ func (c *Core) UnregisterBroker(_ time.Time, req *kmsg.UnregisterBrokerRequest) 
 	}
 	unregister := &metadata.UnregisterBrokerRecord{BrokerID: b.ID, BrokerEpoch: b.Epoch}
 	// Partitions without a leader stop waiting for the broker.
-	records := c.after(unregister).partitionChanges(leadershipChange{remove: b.ID, add: kafka.NoNode, unclean: b.ID},
+	records := c.withRecords(unregister).partitionChanges(leadershipChange{remove: b.ID, add: kafka.NoNode, unclean: b.ID},
 		func(p *metadata.Partition) bool { return inISROrELR(b.ID)(p) || p.Leader == kafka.NoNode })
 	records = append(records, unregister)
 	delete(c.brokers, b.ID)
 	resp := kmsg.NewPtrUnregisterBrokerResponse()
 	resp.Version, resp.ErrorMessage = req.Version, kmsg.StringPtr("") // Apache Kafka sends an empty message instead of null.
-	return Result{Records: records, Response: resp}.bounded()
+	return Result{Records: records, Response: resp}.checkRecordLimit()
 }
 
 // RegisterController registers a controller of the quorum (KIP-919). It returns UNSUPPORTED_VERSION before
 // metadata.version 3.7-IV0, and INVALID_REGISTRATION for an unknown security protocol.
 func (c *Core) RegisterController(_ time.Time, req *kmsg.ControllerRegistrationRequest) Result {
-	if !c.version().ControllerRegistrationSupported() {
+	if !c.metadataVersion().ControllerRegistrationSupported() {
 		return reject(kerr.UnsupportedVersion, "The current MetadataVersion is too old to support controller registrations.")
 	}
 	record := &metadata.RegisterControllerRecord{
@@ -223,7 +223,7 @@ func (c *Core) RegisterController(_ time.Time, req *kmsg.ControllerRegistrationR
 func (c *Core) UnregisterController(_ time.Time, req *kmsg.UnregisterControllerRequest) Result {
 	id := kafka.NodeID(req.ControllerID)
 	switch {
-	case !c.version().ControllerUnregistrationSupported():
+	case !c.metadataVersion().ControllerUnregistrationSupported():
 		return reject(kerr.UnsupportedVersion, "The current MetadataVersion is too old to unregister controllers.")
 	case id == c.options.NodeID:
 		return reject(kerr.InvalidRequest, "Controller cannot unregister itself while it is active.")

@@ -30,7 +30,7 @@ func (c *Core) AlterUserScramCredentials(now time.Time, req *kmsg.AlterUserSCRAM
 		case earlier != nil:
 		case again:
 			errs[user] = kafka.Errorf(kerr.DuplicateResource, "A user credential cannot be altered twice in the same request")
-		case c.version() < metadata.MetadataVersion35IV2:
+		case c.metadataVersion() < metadata.MetadataVersion35IV2:
 			errs[user] = kafka.Errorf(kerr.UnsupportedVersion, "The current metadata.version does not support SCRAM")
 		default:
 			records[user], errs[user] = record, err

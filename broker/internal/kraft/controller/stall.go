@@ -2,7 +2,8 @@ package controller
 
 import "time"
 
-// ticksPerSession is how often the caller checks for a stall during one broker session.
+// ticksPerSession is the number of times per broker session timeout that the quorum loop checks whether it has been
+// paused.
 const ticksPerSession = 8
 
 // MaxTickInterval returns the longest time that the caller should plan between two calls of Tick. The caller detects

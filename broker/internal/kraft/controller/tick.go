@@ -82,18 +82,18 @@ func (c *Core) nextTick() time.Time {
 
 // balanceLeaders moves the leadership of each partition to its preferred replica if that replica is in sync.
 func (c *Core) balanceLeaders() []metadata.Record {
-	return c.electEverywhere(func(_ *metadata.Topic, p *metadata.Partition) bool { return !p.HasPreferredLeader() }, electPreferred)
+	return c.electLeadersWhere(func(_ *metadata.Topic, p *metadata.Partition) bool { return !p.HasPreferredLeader() }, electPreferred)
 }
 
 // electUncleanLeaders elects the most complete live replica for each leaderless partition whose topic allows unclean
 // elections.
 func (c *Core) electUncleanLeaders() []metadata.Record {
-	return c.electEverywhere(func(topic *metadata.Topic, p *metadata.Partition) bool {
+	return c.electLeadersWhere(func(topic *metadata.Topic, p *metadata.Partition) bool {
 		return p.Leader == kafka.NoNode && c.uncleanElectionEnabled(topic.Name)
 	}, electUnclean)
 }
 
-func (c *Core) electEverywhere(affected func(*metadata.Topic, *metadata.Partition) bool, kind election) []metadata.Record {
+func (c *Core) electLeadersWhere(affected func(*metadata.Topic, *metadata.Partition) bool, kind electionPolicy) []metadata.Record {
 	var records []metadata.Record
 	for topic := range c.image.Topics() {
 		for id, partition := range topic.Partitions() {

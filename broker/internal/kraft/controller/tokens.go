@@ -67,7 +67,7 @@ func (c *Core) CreateDelegationToken(now time.Time, requester string, req *kmsg.
 	for _, r := range req.Renewers {
 		t.Renewers = append(t.Renewers, r.PrincipalType+":"+r.PrincipalName)
 	}
-	err := cmp.Or(c.checkTokens(), CheckRenewers(req), c.checkTokenBounds(t),
+	err := cmp.Or(c.checkTokensEnabled(), CheckRenewers(req), c.checkTokenBounds(t),
 		c.checkNotDeleted(now, requester), c.checkNotDeleted(now, owner))
 	if resp.ErrorCode = protocol.Code(err); err != nil {
 		return Result{Response: resp}
@@ -81,7 +81,7 @@ func (c *Core) CreateDelegationToken(now time.Time, requester string, req *kmsg.
 // delegation.token.expiry.time.ms.
 func (c *Core) RenewDelegationToken(now time.Time, principal string, req *kmsg.RenewDelegationTokenRequest) Result {
 	resp := req.ResponseKind().(*kmsg.RenewDelegationTokenResponse)
-	t, err := c.token(req.HMAC)
+	t, err := c.tokenByHMAC(req.HMAC)
 	if err == nil {
 		err = cmp.Or(checkUnexpired(t, now), checkRenewer(t, principal))
 	}
@@ -99,7 +99,7 @@ func (c *Core) RenewDelegationToken(now time.Time, principal string, req *kmsg.R
 // without its owner. Kafka returns DELEGATION_TOKEN_OWNER_MISMATCH.
 func (c *Core) ExpireDelegationToken(now time.Time, principal string, req *kmsg.ExpireDelegationTokenRequest) Result {
 	resp := req.ResponseKind().(*kmsg.ExpireDelegationTokenResponse)
-	t, err := c.token(req.HMAC)
+	t, err := c.tokenByHMAC(req.HMAC)
 	if err == nil && !slices.Contains(config.Policy(c.options.Config.Broker.Raw()).SuperUsers, principal) {
 		err = checkRenewer(t, principal)
 	}
@@ -166,11 +166,11 @@ func (c *Core) sweepTokens(now time.Time) (records []metadata.Record) {
 	return records
 }
 
-func (c *Core) checkTokens() error {
+func (c *Core) checkTokensEnabled() error {
 	switch {
 	case c.options.Config.Broker.DelegationTokens.SecretKey == "":
 		return kerr.DelegationTokenAuthDisabled
-	case c.version() < metadata.MetadataVersion36IV2:
+	case c.metadataVersion() < metadata.MetadataVersion36IV2:
 		return kerr.UnsupportedVersion
 	}
 	return nil
@@ -189,9 +189,9 @@ func (c *Core) checkTokenBounds(t *metadata.DelegationTokenRecord) error {
 	return nil
 }
 
-// token returns the delegation token with the given HMAC.
-func (c *Core) token(hmac []byte) (*metadata.DelegationTokenRecord, error) {
-	if err := c.checkTokens(); err != nil {
+// tokenByHMAC returns the delegation token with the given HMAC.
+func (c *Core) tokenByHMAC(hmac []byte) (*metadata.DelegationTokenRecord, error) {
+	if err := c.checkTokensEnabled(); err != nil {
 		return nil, err
 	}
 	if t := c.image.DelegationToken(c.tokenIDs[sha256.Sum256(hmac)]); t != nil {

@@ -50,7 +50,7 @@ func (c *Core) UpdateFeatures(_ time.Time, req *kmsg.UpdateFeaturesRequest) Resu
 }
 
 func (c *Core) updateFeatures(req *kmsg.UpdateFeaturesRequest) ([]metadata.Record, error) {
-	proposedVersion := c.version()
+	proposedVersion := c.metadataVersion()
 	for _, update := range req.FeatureUpdates {
 		if update.Feature == metadata.FeatureMetadataVersion {
 			proposedVersion = metadata.MetadataVersion(update.MaxVersionLevel)
@@ -91,10 +91,10 @@ func (c *Core) updateFeature(update *kmsg.UpdateFeaturesRequestFeatureUpdate, pr
 	if level < 0 {
 		return nil, invalid("A feature version cannot be less than 0.")
 	}
-	if reason := c.unsupported(update.Feature, level); reason != "" {
+	if reason := c.unsupportedReason(update.Feature, level); reason != "" {
 		return nil, invalid(reason)
 	}
-	current := c.finalized(update.Feature)
+	current := c.finalizedLevel(update.Feature)
 	switch {
 	case level < current && update.UpgradeType == upgradeOnly:
 		return nil, invalid("Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade.")
@@ -121,17 +121,17 @@ func (c *Core) updateFeature(update *kmsg.UpdateFeaturesRequestFeatureUpdate, pr
 	return &metadata.FeatureLevelRecord{Name: update.Feature, Level: level}, nil
 }
 
-// finalized returns the current level of a feature. The level of kraft.version comes from the control records of the
+// finalizedLevel returns the current level of a feature. The level of kraft.version comes from the control records of the
 // log and cannot be changed.
-func (c *Core) finalized(feature string) int16 {
+func (c *Core) finalizedLevel(feature string) int16 {
 	if feature == metadata.FeatureKRaftVersion {
 		return c.kraftVersion
 	}
 	return c.image.Feature(feature)
 }
 
-// unsupported returns a message that names a node which does not support the level, or "" if all nodes support it.
-func (c *Core) unsupported(feature string, level int16) string {
+// unsupportedReason returns a message that names a node which does not support the level, or "" if all nodes support it.
+func (c *Core) unsupportedReason(feature string, level int16) string {
 	local, _ := metadata.LookupFeature(feature)
 	own := metadata.FeatureRange{Name: feature, Min: local.Min, Max: local.Max}
 	if reason := checkRange(own, level, "Local controller "+strconv.Itoa(int(c.options.NodeID))); reason != "" {
@@ -142,7 +142,7 @@ func (c *Core) unsupported(feature string, level int16) string {
 			return reason
 		}
 	}
-	if !c.version().ControllerRegistrationSupported() {
+	if !c.metadataVersion().ControllerRegistrationSupported() {
 		return ""
 	}
 	for controller := range c.image.Controllers() {
@@ -186,7 +186,7 @@ func checkRange(f metadata.FeatureRange, level int16, node string) string {
 }
 
 func (c *Core) updateMetadataVersion(next metadata.MetadataVersion, unsafe bool) (metadata.Record, error) {
-	current := c.version()
+	current := c.metadataVersion()
 	invalid := func(reason string) error {
 		return kafka.Errorf(kerr.InvalidUpdateVersion, "Unsupported metadata.version downgrade from %d to %d. %s", current, next, reason)
 	}

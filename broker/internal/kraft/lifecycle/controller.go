@@ -36,7 +36,7 @@ func RegisterController(ctx context.Context, o Options, incarnation kafka.UUID) 
 		if err == nil {
 			return nil
 		}
-		if !retriable(err) || pause.For(ctx, retries.Next(retryBackoff)) != nil {
+		if !isRetriable(err) || pause.For(ctx, retries.Next(retryBackoff)) != nil {
 			return fmt.Errorf("register controller %d: %w", o.NodeID, err)
 		}
 	}

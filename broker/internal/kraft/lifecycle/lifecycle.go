@@ -78,8 +78,8 @@ type Lifecycle struct {
 	mu              sync.Mutex // Guards the fields below.
 	ready           bool       // Whether the broker wants to be unfenced.
 	shuttingDown    bool       // Whether the broker has requested a controlled shutdown.
-	fenced          bool       // The state in the last heartbeat response.
-	lost            error      // The error that revealed the loss of the registration, if any.
+	fenced          bool       // Whether the last heartbeat response reported the broker as fenced.
+	lostErr         error      // The error that revealed the loss of the registration, if any.
 	registrationErr error      // The error of the last registration attempt.
 	offline         []kafka.UUID
 	// logReports returns the reports for the next heartbeat. It is nil until the logs are open.
@@ -119,7 +119,7 @@ func (l *Lifecycle) Fenced() bool {
 func (l *Lifecycle) Lost() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.lost
+	return l.lostErr
 }
 
 // Register registers this incarnation as a fenced broker, and waits until the local metadata contains the registration.
@@ -129,7 +129,7 @@ func (l *Lifecycle) Register(parent context.Context) error {
 	defer cancel()
 	var retries backoff.Counter
 	for logged := false; ; {
-		resp, err := l.o.Controller.RegisterBroker(ctx, l.registration())
+		resp, err := l.o.Controller.RegisterBroker(ctx, l.registrationRequest())
 		l.setRegistrationErr(err)
 		switch {
 		case err == nil:
@@ -137,12 +137,12 @@ func (l *Lifecycle) Register(parent context.Context) error {
 			l.o.Logger.Info("Registered broker", "brokerId", int32(l.o.NodeID), "brokerEpoch", resp.BrokerEpoch, "incarnationId", l.incarnation.String())
 			// The broker epoch is at most the offset of the registration record.
 			return l.o.Metadata.WaitOffset(ctx, kafka.Offset(resp.BrokerEpoch))
-		case !retriable(err):
+		case !isRetriable(err):
 			return fmt.Errorf("register broker %d: %w", l.o.NodeID, err)
 		}
 		duplicate := errors.Is(err, kerr.DuplicateBrokerRegistration)
 		if duplicate {
-			l.retirePredecessor(ctx)
+			l.endPreviousSession(ctx)
 		}
 		switch {
 		case !duplicate:
@@ -186,7 +186,7 @@ func (l *Lifecycle) RegistrationError() error {
 	return l.registrationErr
 }
 
-func (l *Lifecycle) registration() *kmsg.BrokerRegistrationRequest {
+func (l *Lifecycle) registrationRequest() *kmsg.BrokerRegistrationRequest {
 	req := kmsg.NewPtrBrokerRegistrationRequest()
 	req.Version = req.MaxVersion()
 	req.BrokerID, req.ClusterID, req.IncarnationID, req.Rack = int32(l.o.NodeID), l.o.ClusterID, l.incarnation, l.o.Rack
@@ -207,8 +207,8 @@ func (l *Lifecycle) registration() *kmsg.BrokerRegistrationRequest {
 	return req
 }
 
-// retriable reports whether a registration that failed with err may succeed later.
-func retriable(err error) bool {
+// isRetriable reports whether a registration that failed with err may succeed later.
+func isRetriable(err error) bool {
 	for _, final := range []error{
 		kerr.InconsistentClusterID, kerr.InvalidRegistration, kerr.UnsupportedVersion, kerr.BrokerIDNotRegistered,
 		kerr.ClusterAuthorizationFailed, kerr.InvalidRequest,
@@ -395,7 +395,7 @@ func (l *Lifecycle) heartbeat(ctx context.Context) (*kmsg.BrokerHeartbeatRespons
 	case err == nil:
 		l.fenced = resp.IsFenced
 	case errors.Is(err, kerr.StaleBrokerEpoch):
-		l.fenced, l.lost = true, err
+		l.fenced, l.lostErr = true, err
 	}
 	return resp, err
 }

@@ -58,7 +58,7 @@ func startNode(t *testing.T, fsys *memfs.FS) *node {
 	}}
 }
 
-func formatted(t *testing.T) *memfs.FS {
+func newFormattedFS(t *testing.T) *memfs.FS {
 	t.Helper()
 	fsys := memfs.New()
 	if err := fsys.MkdirAll("/data", 0o755); err != nil {
@@ -102,7 +102,7 @@ func createTopic(t *testing.T, c channel.Controller, name string) {
 
 func TestBrokerServesWithoutWaitingForAHeartbeat(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n := startNode(t, formatted(t))
+		n := startNode(t, newFormattedFS(t))
 		defer n.stop()
 		l := New(options(n))
 		began := time.Now()
@@ -131,7 +131,7 @@ func TestBrokerServesWithoutWaitingForAHeartbeat(t *testing.T) {
 
 func TestHeartbeatsKeepTheSession(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n := startNode(t, formatted(t))
+		n := startNode(t, newFormattedFS(t))
 		defer n.stop()
 		l := New(options(n))
 		if err := errors.Join(l.Register(t.Context()), l.Unfence(t.Context())); err != nil {
@@ -174,7 +174,7 @@ func (c *slowController) BrokerHeartbeat(ctx context.Context, req *kmsg.BrokerHe
 
 func TestInFlightHeartbeatDoesNotFenceReadyBroker(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n := startNode(t, formatted(t))
+		n := startNode(t, newFormattedFS(t))
 		defer n.stop()
 		o := options(n)
 		o.Controller = &slowController{Controller: n.controller}
@@ -203,7 +203,7 @@ func TestInFlightHeartbeatDoesNotFenceReadyBroker(t *testing.T) {
 
 func TestCrashedBrokerRegistersWithoutDelay(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		fsys := formatted(t)
+		fsys := newFormattedFS(t)
 		n := startNode(t, fsys)
 		l := New(options(n))
 		if err := errors.Join(l.Register(t.Context()), l.Unfence(t.Context())); err != nil {
@@ -256,7 +256,7 @@ func (c *kafkaLikeController) RegisterBroker(ctx context.Context, req *kmsg.Brok
 // and logs the reason for waiting once.
 func TestRegisterWaitsForPreviousSession(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n := startNode(t, formatted(t))
+		n := startNode(t, newFormattedFS(t))
 		defer n.stop()
 		var log bytes.Buffer
 		o := options(n)
@@ -316,7 +316,7 @@ func TestRegisterReportsWhichDeadlineExpired(t *testing.T) {
 
 func TestControlledShutdown(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n := startNode(t, formatted(t))
+		n := startNode(t, newFormattedFS(t))
 		defer n.stop()
 		l := New(options(n))
 		if err := errors.Join(l.Register(t.Context()), l.Unfence(t.Context())); err != nil {
@@ -338,7 +338,7 @@ func TestControlledShutdown(t *testing.T) {
 
 func TestWrongClusterIDFailsRegistration(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n := startNode(t, formatted(t))
+		n := startNode(t, newFormattedFS(t))
 		defer n.stop()
 		o := options(n)
 		o.ClusterID = "another"
@@ -350,7 +350,7 @@ func TestWrongClusterIDFailsRegistration(t *testing.T) {
 
 func TestUnfenceFailsWithStaleEpoch(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n := startNode(t, formatted(t))
+		n := startNode(t, newFormattedFS(t))
 		defer n.stop()
 		old := New(options(n))
 		if err := old.Register(t.Context()); err != nil {
@@ -367,7 +367,7 @@ func TestUnfenceFailsWithStaleEpoch(t *testing.T) {
 
 func TestControllerRegistersItself(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n := startNode(t, formatted(t))
+		n := startNode(t, newFormattedFS(t))
 		defer n.stop()
 		o := options(n)
 		o.Listeners = []Listener{{Name: "CONTROLLER", Host: "localhost", Port: 9093}}
@@ -389,7 +389,7 @@ func TestControllerRegistersItself(t *testing.T) {
 func TestStoppedBrokerStaysFenced(t *testing.T) {
 	for _, topics := range []int{0, 1} {
 		bubble.Test(t, func(t *testing.T) {
-			n := startNode(t, formatted(t))
+			n := startNode(t, newFormattedFS(t))
 			defer n.stop()
 			l := New(options(n))
 			if err := errors.Join(l.Register(t.Context()), l.Unfence(t.Context())); err != nil {
@@ -446,7 +446,7 @@ func TestLostRegistrationIsLoggedOnce(t *testing.T) {
 	for name, lose := range scenarios {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				n := startNode(t, formatted(t))
+				n := startNode(t, newFormattedFS(t))
 				defer n.stop()
 				var log bytes.Buffer
 				o := options(n)

@@ -10,13 +10,13 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// retirePredecessor sends a final heartbeat on behalf of a previous incarnation whose exit the controller has not
+// endPreviousSession sends a final heartbeat on behalf of a previous incarnation whose exit the controller has not
 // noticed. That happens if its machine failed, if the controllers failed with it, or if the controllers run Apache
 // Kafka. The heartbeat carries the old broker epoch, so it cannot affect a later incarnation even if it arrives late.
 //
 // Differs from Kafka: in Kafka, the partitions of a broker that is killed and restarted have no leader until
 // broker.session.timeout.ms has passed.
-func (l *Lifecycle) retirePredecessor(ctx context.Context) {
+func (l *Lifecycle) endPreviousSession(ctx context.Context) {
 	b := l.o.Metadata.Image().Broker(l.o.NodeID)
 	if b == nil || !b.Active() || !l.isSuccessorOf(b) {
 		return

@@ -30,7 +30,7 @@ func TestOnlyRestartedBrokerEndsPreviousSession(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				n := startNode(t, formatted(t))
+				n := startNode(t, newFormattedFS(t))
 				defer n.stop()
 				first := New(options(n))
 				if err := errors.Join(first.Register(t.Context()), first.Unfence(t.Context())); err != nil {

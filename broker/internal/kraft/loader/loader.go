@@ -15,7 +15,7 @@ import (
 // Loader holds the metadata of one node. Only the goroutine that follows the log may call Load and Commit. The other
 // methods are safe for concurrent use.
 type Loader struct {
-	image atomic.Pointer[metadata.Image] // The committed metadata.
+	image atomic.Pointer[metadata.Image] // The committed metadata image.
 	wake  chan struct{}                  // Wakes Run. Its capacity is 1.
 
 	mu          sync.Mutex // Guards the fields below. It is not held while subscribers run.

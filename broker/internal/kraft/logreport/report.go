@@ -102,7 +102,7 @@ func (r *Report) Contains(other *Report) bool {
 // Attach puts the reports into a heartbeat. A heartbeat with no reports still shows that the broker can send them.
 func Attach(req *kmsg.BrokerHeartbeatRequest, reports []Report) {
 	c := flex.Encoder(nil)
-	code(&c, &reports)
+	codeReports(&c, &reports)
 	req.UnknownTags.Set(extension.LogReportTag, c.Buffer())
 }
 
@@ -112,7 +112,7 @@ func Extract(req *kmsg.BrokerHeartbeatRequest) (reports []Report, supported bool
 	req.UnknownTags.Each(func(key uint32, value []byte) {
 		if key == extension.LogReportTag {
 			c := flex.Decoder(value)
-			code(&c, &reports)
+			codeReports(&c, &reports)
 			supported, err = true, c.Err()
 		}
 	})
@@ -122,13 +122,13 @@ func Extract(req *kmsg.BrokerHeartbeatRequest) (reports []Report, supported bool
 	return reports, supported, nil
 }
 
-// The smallest encoded sizes, in bytes.
+// These are the minimum sizes in bytes of an encoded report and an encoded epoch.
 const (
 	reportSize = 16 + 4 + 4 + 1 + 8 + 1 + 1
 	epochSize  = 4 + 8
 )
 
-func code(c *flex.Codec, reports *[]Report) {
+func codeReports(c *flex.Codec, reports *[]Report) {
 	flex.Array(c, reports, reportSize, func(r *Report) {
 		c.UUID(&r.TopicID)
 		c.Int32(&r.Partition)

@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension"
 )
 
-func TestCompareAndContains(t *testing.T) {
+func TestReportCompareAndContains(t *testing.T) {
 	base := Report{LogEndOffset: 100, Epochs: []Epoch{{0, 0}, {2, 50}}}
 	for name, test := range map[string]struct {
 		log      Report
@@ -34,7 +34,7 @@ func TestCompareAndContains(t *testing.T) {
 	}
 }
 
-func TestHeartbeatShowsWhetherReportsAreSupported(t *testing.T) {
+func TestHeartbeatShowsWhetherLogReportsAreSupported(t *testing.T) {
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
 	if _, supported, err := Extract(req); supported || err != nil {
 		t.Errorf("without the field: %t, %v", supported, err)
@@ -47,7 +47,7 @@ func TestHeartbeatShowsWhetherReportsAreSupported(t *testing.T) {
 
 func FuzzExtract(f *testing.F) {
 	c := flex.Encoder(nil)
-	code(&c, &[]Report{{PartitionEpoch: 7, State: Lossless, LogEndOffset: 9, Epochs: []Epoch{{1, 4}}}})
+	codeReports(&c, &[]Report{{PartitionEpoch: 7, State: Lossless, LogEndOffset: 9, Epochs: []Epoch{{1, 4}}}})
 	f.Add(c.Buffer())
 	f.Add([]byte{0xff, 0xff, 0xff, 0x7f})
 	f.Fuzz(func(t *testing.T, field []byte) {

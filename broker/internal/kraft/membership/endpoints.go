@@ -10,12 +10,12 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// KnowsOnlyItself reports whether b configures a controller that knows of no other controller.
+// KnowsOnlyItself reports whether the configuration is that of a controller and lists no other controller.
 func KnowsOnlyItself(b *config.Broker) bool {
 	return b.IsController && (len(b.Voters) == 1 || len(b.Voters) == 0 && b.BootstrapsFromItself)
 }
 
-// HasSeveralControllers reports whether b names more than one controller.
+// HasSeveralControllers reports whether the configuration lists more than one controller.
 func HasSeveralControllers(b *config.Broker) bool {
 	return len(b.Voters) > 1 || len(b.BootstrapServers) > 1
 }

@@ -62,7 +62,7 @@ type Detection struct {
 func DetectCluster(ctx context.Context, o DetectOptions) (Detection, error) {
 	b := o.Static.Broker
 	if formatted, err := quorum.IsFormatted(o.FS, b.MetadataDir); formatted || err != nil || !b.IsController {
-		return Detection{}, nil // The step that formats the directories reports the error.
+		return Detection{}, nil // Ignore the error here, because formatting the log directories reports it later.
 	}
 	if !KnowsOnlyItself(b) {
 		return Detection{Joins: o.Static.Joins || len(b.Voters) == 0 && len(b.BootstrapServers) == 1}, nil
@@ -146,7 +146,7 @@ type clusterNode struct {
 // node with a metadata log sends, and closes the connection after every request except ApiVersions.
 type nodeDetector struct {
 	nodeID kafka.NodeID
-	// clusterID is empty if this node has none yet. A node of any cluster then counts.
+	// clusterID is this node's cluster ID. If it is empty, the detector accepts nodes of any cluster.
 	clusterID       string
 	apiVersions     network.Handler
 	foundController func()
@@ -177,7 +177,8 @@ func (d *nodeDetector) inspect(req kmsg.Request) {
 			d.record(clusterNode{id: kafka.NodeID(req.From), clusterID: req.ClusterID, isController: true})
 		}
 	case *kmsg.FetchRequest:
-		// A fetch from offset 0 proves nothing, because a new broker may start together with the first controller.
+		// A fetch from offset 0 does not prove that a cluster exists, because a new broker may start together with the
+		// first controller.
 		if req.ClusterID != nil && len(req.Topics) == 1 && len(req.Topics[0].Partitions) == 1 &&
 			req.Topics[0].Partitions[0].FetchOffset > 0 {
 			d.record(clusterNode{id: kafka.NodeID(max(req.ReplicaID, req.ReplicaState.ID)), clusterID: *req.ClusterID})

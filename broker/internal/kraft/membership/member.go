@@ -17,7 +17,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// Member is this controller as a participant in the quorum. The caller sets all fields and does not change them
+// Member maintains this controller's membership in the quorum. The caller sets all fields and does not change them
 // afterwards. The methods are safe for concurrent use.
 type Member struct {
 	Config    *config.Broker

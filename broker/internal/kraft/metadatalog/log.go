@@ -36,8 +36,8 @@ type Options struct {
 	SegmentAge   time.Duration
 	Logger       *slog.Logger
 	Now          func() time.Time
-	// Partitions returns the number of partitions in the cluster, which determines the size of the reserve. It may be
-	// nil.
+	// Partitions returns the number of partitions in the cluster, which determines how much disk space the log
+	// preallocates. It may be nil.
 	Partitions func() int
 }
 
@@ -185,7 +185,7 @@ func (l *Log) afterTruncate(err error) error {
 		return errors.Join(err, l.Failure())
 	}
 	l.reserve = reserve{}
-	l.MinPriority() // Truncation releases the reserve. Allocate it again before a partition takes the space.
+	l.MinPriority() // Truncation releases the preallocated disk space. Allocate it again before a partition log takes the space.
 	return nil
 }
 

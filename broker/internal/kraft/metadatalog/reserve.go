@@ -16,17 +16,18 @@ import (
 // the part of their own priority and those of lower priorities, so frequent unimportant records cannot use
 // the space that a restart or a deletion needs.
 const (
-	// deletionBytes is enough for several hundred requests that delete a topic.
+	// deletionBytes is the disk space that is reserved for topic deletions. It is enough for several hundred requests.
 	deletionBytes = 64 << 10
-	// The part for PriorityUpkeep grows with the number of partitions, up to maxUpkeepBytes. A restart of
-	// all brokers changes the leader and the ISR of each partition a few times.
+	// The disk space that is reserved for PriorityUpkeep grows with the number of partitions, up to maxUpkeepBytes. A
+	// restart of all brokers changes the leader and the ISR of each partition a few times.
 	minUpkeepBytes          = 192 << 10
 	upkeepBytesPerPartition = 2 << 10
 	maxUpkeepBytes          = 256 << 20
 	growthBytes             = 512 << 10
 	// idleBytes is the part of the reserve for PriorityIdle, and also the step by which the reserve is extended.
 	idleBytes = 512 << 10
-	// minStepBytes is the smallest extension that is tried. It is the usual size of a disk block.
+	// minStepBytes is the smallest amount by which the log tries to extend its preallocated space. It is the usual size
+	// of a disk block.
 	minStepBytes = 4 << 10
 )
 
@@ -34,7 +35,7 @@ const (
 // nodes and must not change.
 type Priority uint8
 
-// The priorities, in the order in which their records are rejected as the disk fills.
+// These are the priorities of metadata records, in the order in which the records are rejected as the disk fills.
 const (
 	// PriorityIdle is for NoOp records.
 	PriorityIdle Priority = iota
@@ -61,7 +62,7 @@ type reserve struct {
 // the disk is full and the records would use a part of the reserve that is kept for a higher priority.
 func (l *Log) EnsureSpace(n int64, p Priority) error {
 	left, err := l.extendReserve(n)
-	if err == nil && left < l.keptAbove(p) {
+	if err == nil && left < l.reservedAbove(p) {
 		l.reserve.rejected = true
 		err = kafka.Errorf(kerr.KafkaStorageError, "The disk of the metadata log directory %s is full.", l.o.Dir)
 	}
@@ -77,14 +78,14 @@ func (l *Log) MinPriority() Priority {
 	if l.reserve.rejected = l.reserve.rejected && !l.hasSpace(); l.reserve.rejected {
 		p = PriorityGrowth
 	}
-	for err == nil && p < PriorityCritical && left < l.keptAbove(p) { // After an error, leave it to EnsureSpace to report it.
+	for err == nil && p < PriorityCritical && left < l.reservedAbove(p) { // After an error, leave it to EnsureSpace to report it.
 		p++
 	}
 	return p
 }
 
-// keptAbove returns how many bytes of the reserve are kept for priorities above p.
-func (l *Log) keptAbove(p Priority) int64 {
+// reservedAbove returns how many bytes of the reserve are kept for priorities above p.
+func (l *Log) reservedAbove(p Priority) int64 {
 	upkeepBytes := int64(minUpkeepBytes)
 	if l.o.Partitions != nil {
 		upkeepBytes = min(upkeepBytes+int64(l.o.Partitions())*upkeepBytesPerPartition, maxUpkeepBytes)
@@ -97,19 +98,19 @@ func (l *Log) keptAbove(p Priority) int64 {
 	}[p]
 }
 
-// extendReserve tries to have a complete reserve after n more bytes. It returns how many bytes of the
-// reserve would be left then, which is negative if the n bytes do not fit.
+// extendReserve tries to preallocate n more bytes in addition to the full reserve. It returns how many bytes of the
+// reserve would be left after writing them, which is negative if the n bytes do not fit.
 func (l *Log) extendReserve(n int64) (left int64, err error) {
 	size, err := l.followActiveSegment()
 	if err != nil {
 		return 0, err
 	}
-	end, complete := size+n, l.keptAbove(PriorityIdle)
+	end, complete := size+n, l.reservedAbove(PriorityIdle)
 	l.reserve.end = max(l.reserve.end, size)
 	// On a full disk, smaller steps find the space that was allocated before a restart.
 	step := end + complete + idleBytes - l.reserve.end
 	for ; l.reserve.end-end < complete && step >= minStepBytes; step /= 2 {
-		err := l.onFile(func(f vfs.File) error { return f.Preallocate(l.reserve.end, step) })
+		err := l.withReserveFile(func(f vfs.File) error { return f.Preallocate(l.reserve.end, step) })
 		if err == nil {
 			l.reserve.end += step
 		} else if vfs.Classify(err) != vfs.Full {
@@ -129,7 +130,7 @@ func (l *Log) followActiveSegment() (size int64, err error) {
 	}
 	for _, s := range segments {
 		if s.Path == l.reserve.path {
-			if err := l.onFile(func(f vfs.File) error { return f.Truncate(s.Size) }); err != nil {
+			if err := l.withReserveFile(func(f vfs.File) error { return f.Truncate(s.Size) }); err != nil {
 				return 0, fmt.Errorf("release the reserve of %s: %w", s.Path, err)
 			}
 		}
@@ -143,11 +144,11 @@ func (l *Log) followActiveSegment() (size int64, err error) {
 // released.
 func (l *Log) hasSpace() bool {
 	_, usable, err := l.o.FS.DiskUsage(l.o.Dir)
-	return err != nil || usable >= l.keptAbove(PriorityIdle)+idleBytes
+	return err != nil || usable >= l.reservedAbove(PriorityIdle)+idleBytes
 }
 
-// onFile calls do with the file that has the reserve.
-func (l *Log) onFile(do func(vfs.File) error) error {
+// withReserveFile calls do with the segment file in which disk space is preallocated.
+func (l *Log) withReserveFile(do func(vfs.File) error) error {
 	f, err := l.o.FS.OpenFile(l.reserve.path, os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {
 		return err

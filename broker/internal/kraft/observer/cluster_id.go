@@ -17,13 +17,13 @@ import (
 // directories.
 type ClusterIDLookup struct {
 	o           Options
-	controllers *controllers
+	controllers *controllerAddresses
 }
 
 // NewClusterIDLookup returns a lookup for the node and the controllers in o.
 func NewClusterIDLookup(o Options) *ClusterIDLookup {
 	o = o.withDefaults()
-	return &ClusterIDLookup{o: o, controllers: newControllers(o, loader.New())}
+	return &ClusterIDLookup{o: o, controllers: newControllerAddresses(o, loader.New())}
 }
 
 // LastError returns an error that explains why no controller has returned the cluster ID yet.
@@ -38,7 +38,7 @@ func (s *ClusterIDLookup) ClusterID(ctx context.Context) (string, error) {
 	defer client.Close()
 	began, warned := time.Now(), false
 	for failures := 0; ; failures++ {
-		for _, id := range s.controllers.all() {
+		for _, id := range s.controllers.queryTargets() {
 			req := kmsg.NewPtrDescribeClusterRequest()
 			req.Version, req.EndpointType = req.MaxVersion(), 2 // Endpoint type 2 selects the controllers.
 			resp, err := client.Do(ctx, id, req)

@@ -13,9 +13,9 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// controllers tracks the addresses of the controllers. It combines the configuration, the voter set in the log, the
+// controllerAddresses tracks the addresses of the controllers. It combines the configuration, the voter set in the log, the
 // controller registrations, and Fetch responses. It is safe for concurrent use.
-type controllers struct {
+type controllerAddresses struct {
 	key       string   // The configuration key that lists the controllers, for error messages.
 	bootstrap []string // The bootstrap servers. Their pseudo node IDs count down from firstBootstrap.
 	listener  string
@@ -33,11 +33,11 @@ type controllers struct {
 // firstBootstrap is the pseudo node ID of the first bootstrap server, whose real ID is unknown.
 const firstBootstrap kafka.NodeID = -2
 
-// errNoLeader is the outcome of a request to a controller that responded but did not lead to the leader.
+// errNoLeader is the outcome of a request to a controller that responded but knows no reachable leader.
 var errNoLeader = errors.New("it knows no reachable leader")
 
-func newControllers(o Options, metadata *loader.Loader) *controllers {
-	c := &controllers{
+func newControllerAddresses(o Options, metadata *loader.Loader) *controllerAddresses {
+	c := &controllerAddresses{
 		key: "controller.quorum.bootstrap.servers", bootstrap: o.Bootstrap, listener: o.Listener, metadata: metadata,
 		voters: o.Voters, leader: kafka.NoNode, outcomes: map[kafka.NodeID]error{},
 	}
@@ -48,7 +48,7 @@ func newControllers(o Options, metadata *loader.Loader) *controllers {
 }
 
 // learnVoters adopts the voter set of a snapshot header, if the header has one.
-func (c *controllers) learnVoters(h snapshot.Header) {
+func (c *controllerAddresses) learnVoters(h snapshot.Header) {
 	if h.KRaftVersion == 0 || len(h.Voters) == 0 {
 		return
 	}
@@ -58,7 +58,7 @@ func (c *controllers) learnVoters(h snapshot.Header) {
 }
 
 // learnLeader records the leader's address from a response, and reports whether the address has changed.
-func (c *controllers) learnLeader(id kafka.NodeID, host string, port int32) (changed bool) {
+func (c *controllerAddresses) learnLeader(id kafka.NodeID, host string, port int32) (changed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	was, _ := c.addressLocked(id)
@@ -66,15 +66,15 @@ func (c *controllers) learnLeader(id kafka.NodeID, host string, port int32) (cha
 	return was != c.leaderAddress
 }
 
-// known returns the voters. The caller must not modify them.
-func (c *controllers) known() []record.Voter {
+// voterList returns the voters. The caller must not modify them.
+func (c *controllerAddresses) voterList() []record.Voter {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.voters
 }
 
 // address returns the host:port of a controller or a bootstrap server.
-func (c *controllers) address(id kafka.NodeID) (string, bool) {
+func (c *controllerAddresses) address(id kafka.NodeID) (string, bool) {
 	if i := int(firstBootstrap - id); i >= 0 {
 		if i < len(c.bootstrap) {
 			return c.bootstrap[i], true
@@ -86,7 +86,7 @@ func (c *controllers) address(id kafka.NodeID) (string, bool) {
 	return c.addressLocked(id)
 }
 
-func (c *controllers) addressLocked(id kafka.NodeID) (string, bool) {
+func (c *controllerAddresses) addressLocked(id kafka.NodeID) (string, bool) {
 	if id == c.leader {
 		return c.leaderAddress, true
 	}
@@ -107,10 +107,10 @@ func (c *controllers) addressLocked(id kafka.NodeID) (string, bool) {
 	return "", false
 }
 
-// all returns the nodes to query for the leader: the voters, and the bootstrap servers whose address is not that of a
+// queryTargets returns the nodes to query for the leader: the voters, and the bootstrap servers whose address is not that of a
 // voter. Both sources stay in use, so the configuration finds a controller that has moved, and the log finds a
 // controller that is missing from the configuration.
-func (c *controllers) all() []kafka.NodeID {
+func (c *controllerAddresses) queryTargets() []kafka.NodeID {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var ids []kafka.NodeID
@@ -129,14 +129,14 @@ func (c *controllers) all() []kafka.NodeID {
 }
 
 // recordOutcome stores the outcome of a request to a controller for diagnose.
-func (c *controllers) recordOutcome(id kafka.NodeID, outcome error) {
+func (c *controllerAddresses) recordOutcome(id kafka.NodeID, outcome error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.outcomes[id] = outcome
 }
 
 // clearOutcomes discards the stored errors after a leader has been found.
-func (c *controllers) clearOutcomes() {
+func (c *controllerAddresses) clearOutcomes() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	clear(c.outcomes)

@@ -19,12 +19,12 @@ import (
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
-// cause is why a request to a controller did not lead to the active controller. If the controllers fail in different
-// ways, the cause with the lowest value is reported.
-type cause int
+// failureCause classifies why a request to a controller did not find the active controller. If the controllers fail in
+// different ways, the cause with the lowest value is reported.
+type failureCause int
 
 const (
-	causeDenied cause = iota
+	causeDenied failureCause = iota
 	causeLogin
 	causeTLS
 	causeNoLeader
@@ -35,7 +35,7 @@ const (
 )
 
 // causeOf classifies the error of a request to a controller.
-func causeOf(err error) cause {
+func causeOf(err error) failureCause {
 	network, _ := errors.AsType[*net.OpError](err)
 	timeout, _ := errors.AsType[net.Error](err)
 	_, rejected := errors.AsType[*kerr.Error](err)
@@ -43,7 +43,7 @@ func causeOf(err error) cause {
 	case errors.Is(err, kerr.ClusterAuthorizationFailed):
 		return causeDenied
 	case errors.Is(err, sasl.ErrLogin):
-		return causeLogin // Check this before network errors, which may come from a token endpoint or a KDC.
+		return causeLogin // Check for a SASL failure first, because it may wrap a network error from a token endpoint or a KDC.
 	case timeout != nil && timeout.Timeout():
 		return causeUnreachable
 	case errors.Is(err, ssl.ErrHandshake), network != nil && network.Op == "remote error":
@@ -61,8 +61,8 @@ func causeOf(err error) cause {
 	return causeUnreachable
 }
 
-// explain returns what failed and what to do. The key is the configuration key that names the controllers.
-func (c cause) explain(key string) string {
+// explain returns an error message with a hint for this cause. key is the configuration key that lists the controllers.
+func (c failureCause) explain(key string) string {
 	switch c {
 	case causeDenied:
 		return "the controllers deny this node access: it needs the ACL CLUSTER_ACTION on the cluster, and ALTER on " +
@@ -93,7 +93,7 @@ func (c cause) explain(key string) string {
 
 // diagnose returns an error that explains why no active controller is known, followed by the latest error of each
 // controller.
-func (c *controllers) diagnose() error {
+func (c *controllerAddresses) diagnose() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.outcomes) == 0 {
@@ -111,7 +111,7 @@ func (c *controllers) diagnose() error {
 			address = c.bootstrap[i]
 		}
 		if network, ok := errors.AsType[*net.OpError](err); ok && cause == causeUnreachable {
-			err = network.Err // The rest of the message only repeats the address.
+			err = network.Err // Unwrap the network error, because the outer message only repeats the address.
 		}
 		details = append(details, fmt.Sprintf("%s: %v", cmp.Or(address, fmt.Sprintf("controller %d", id)), err))
 	}

@@ -32,36 +32,36 @@ type leaderHint struct {
 type leaderDiscovery struct {
 	leader kafka.NodeID
 	epoch  kafka.LeaderEpoch
-	// trusted indicates that only the leader is queried. It is cleared when the leader fails a request or no longer
+	// leaderTrusted indicates that only the leader is queried. It is cleared when the leader fails a request or no longer
 	// responds as the leader.
-	trusted  bool
-	contacts map[kafka.NodeID]*contact
-	turn     int             // Round-robin counter for the requests to the other controllers.
-	pauses   backoff.Counter // Grows the delay between requests to the other controllers.
-	next     time.Time       // The earliest time of the next request to one of the other controllers.
+	leaderTrusted bool
+	contacts      map[kafka.NodeID]*controllerState
+	turn          int             // Round-robin counter for the requests to the other controllers.
+	pauses        backoff.Counter // The back-off between requests to controllers other than the leader.
+	nextRequestAt time.Time       // The earliest time of the next request to one of the other controllers.
 }
 
-// contact is the state of the requests to one controller.
-type contact struct {
+// controllerState is the state of the requests to one controller.
+type controllerState struct {
 	inFlight bool // Whether a request is in flight.
 	// reportedEpoch is the epoch in the controller's last response. If it is current, the next fetch may be a long
 	// poll.
 	reportedEpoch kafka.LeaderEpoch
 	failures      int // Failed requests since the last response.
-	// retry is the earliest time of the next request.
-	retry time.Time
+	// retryAt is the earliest time of the next request.
+	retryAt time.Time
 }
 
 // newLeaderDiscovery starts from the last known leader, if any. That leader is queried first, but the other controllers
 // are queried too.
 func newLeaderDiscovery(leader kafka.NodeID, epoch kafka.LeaderEpoch) *leaderDiscovery {
-	return &leaderDiscovery{leader: leader, epoch: epoch, contacts: map[kafka.NodeID]*contact{}}
+	return &leaderDiscovery{leader: leader, epoch: epoch, contacts: map[kafka.NodeID]*controllerState{}}
 }
 
-func (d *leaderDiscovery) contact(id kafka.NodeID) *contact {
+func (d *leaderDiscovery) stateOf(id kafka.NodeID) *controllerState {
 	c := d.contacts[id]
 	if c == nil {
-		c = &contact{reportedEpoch: kafka.NoLeaderEpoch}
+		c = &controllerState{reportedEpoch: kafka.NoLeaderEpoch}
 		d.contacts[id] = c
 	}
 	return c
@@ -76,11 +76,11 @@ func (d *leaderDiscovery) contact(id kafka.NodeID) *contact {
 func (d *leaderDiscovery) nextTarget(now time.Time, others []kafka.NodeID) (kafka.NodeID, time.Duration) {
 	wait := maxBackoff
 	due := func(id kafka.NodeID) bool {
-		c := d.contact(id)
+		c := d.stateOf(id)
 		if c.inFlight {
 			return false
 		}
-		if left := c.retry.Sub(now); left > 0 {
+		if left := c.retryAt.Sub(now); left > 0 {
 			wait = min(wait, left)
 			return false
 		}
@@ -90,16 +90,16 @@ func (d *leaderDiscovery) nextTarget(now time.Time, others []kafka.NodeID) (kafk
 	if d.leader != kafka.NoNode && due(d.leader) {
 		return d.leader, 0
 	}
-	if d.trusted {
+	if d.leaderTrusted {
 		return kafka.NoNode, wait
 	}
-	if left := d.next.Sub(now); left > 0 {
+	if left := d.nextRequestAt.Sub(now); left > 0 {
 		return kafka.NoNode, min(wait, left)
 	}
 	for range others {
 		d.turn++
 		if id := others[d.turn%len(others)]; id != d.leader && due(id) {
-			d.next = now.Add(d.pauses.Next(backoff.Policy{Min: minPause, Max: maxPause}))
+			d.nextRequestAt = now.Add(d.pauses.Next(backoff.Policy{Min: minPause, Max: maxPause}))
 			return id, 0
 		}
 	}
@@ -113,50 +113,50 @@ func retryDelay(failures int) time.Duration {
 
 // onFailure records that a controller sent no response, or an invalid one.
 func (d *leaderDiscovery) onFailure(now time.Time, id kafka.NodeID) {
-	c := d.contact(id)
+	c := d.stateOf(id)
 	c.inFlight = false
-	c.retry = now.Add(retryDelay(c.failures))
+	c.retryAt = now.Add(retryDelay(c.failures))
 	c.failures++
-	if id == d.leader && d.trusted {
+	if id == d.leader && d.leaderTrusted {
 		d.invalidateLeader(now)
 	}
 }
 
 // mayLongPoll reports whether the next fetch from a controller may wait for new data.
 func (d *leaderDiscovery) mayLongPoll(id kafka.NodeID) bool {
-	return d.contact(id).reportedEpoch == d.epoch
+	return d.stateOf(id).reportedEpoch == d.epoch
 }
 
 // delayNext postpones the next request to a controller by pause.
 func (d *leaderDiscovery) delayNext(now time.Time, id kafka.NodeID, pause time.Duration) {
-	d.contact(id).retry = now.Add(pause)
+	d.stateOf(id).retryAt = now.Add(pause)
 }
 
 // invalidateLeader stops trusting the leader, so that the other controllers are queried too.
 func (d *leaderDiscovery) invalidateLeader(now time.Time) {
-	d.trusted = false
+	d.leaderTrusted = false
 	d.pauses.Reset()
-	d.next = now
+	d.nextRequestAt = now
 }
 
 // onResponse processes the leader hint from a controller, and reports whether the known leader or epoch has changed. It
 // ignores hints for an older epoch, and hints that contradict the known leader of the current epoch.
 func (d *leaderDiscovery) onResponse(now time.Time, id kafka.NodeID, hint leaderHint) (leaderChanged bool) {
-	c := d.contact(id)
-	c.inFlight, c.failures, c.retry, c.reportedEpoch = false, 0, time.Time{}, hint.epoch
+	c := d.stateOf(id)
+	c.inFlight, c.failures, c.retryAt, c.reportedEpoch = false, 0, time.Time{}, hint.epoch
 	switch {
 	case hint.epoch > d.epoch, hint.epoch == d.epoch && d.leader == kafka.NoNode && hint.leader != kafka.NoNode:
 		d.leader, d.epoch = hint.leader, hint.epoch
 		d.invalidateLeader(now)
-		d.trusted = hint.leader != kafka.NoNode
+		d.leaderTrusted = hint.leader != kafka.NoNode
 		return true
 	case hint.epoch == d.epoch && hint.fromLeader:
-		d.trusted = true
+		d.leaderTrusted = true
 	case id == d.leader && !hint.staleRequest: // The leader has resigned, or does not know yet that it was elected.
-		if d.trusted {
+		if d.leaderTrusted {
 			d.invalidateLeader(now)
 		}
-		c.retry = now.Add(maxPause)
+		c.retryAt = now.Add(maxPause)
 	}
 	return false
 }

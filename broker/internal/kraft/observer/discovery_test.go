@@ -52,7 +52,7 @@ func TestDiscoveryLimitsRequestRateWithoutLeader(t *testing.T) {
 		}
 		return leaderHint{leader: 3, epoch: 9, fromLeader: id == 3}, true
 	})
-	if q.leader != 3 || q.epoch != 9 || !q.trusted || found > 3*time.Second+maxPause {
+	if q.leader != 3 || q.epoch != 9 || !q.leaderTrusted || found > 3*time.Second+maxPause {
 		t.Errorf("discovery ended with %+v after %v", q, found)
 	}
 	before := func(id kafka.NodeID) int {
@@ -76,7 +76,7 @@ func TestUnreachableLeaderIsRetried(t *testing.T) {
 	requests := simulateDiscovery(q, start, 100*time.Millisecond, []kafka.NodeID{1, 2}, func(id kafka.NodeID, _ time.Duration) (leaderHint, bool) {
 		return leaderHint{leader: 1, epoch: 7, fromLeader: id == 1}, true
 	})
-	if !q.trusted || requests[1][0] != minBackoff {
+	if !q.leaderTrusted || requests[1][0] != minBackoff {
 		t.Errorf("got requests at %v", requests)
 	}
 }
@@ -103,7 +103,7 @@ func TestStaleLeaderHintsAreIgnored(t *testing.T) {
 		}
 	}
 	q := newLeaderDiscovery(kafka.NoNode, 7)
-	if !q.onResponse(now, 3, leaderHint{leader: 2, epoch: 7}) || q.leader != 2 || !q.trusted {
+	if !q.onResponse(now, 3, leaderHint{leader: 2, epoch: 7}) || q.leader != 2 || !q.leaderTrusted {
 		t.Errorf("the first leader of an epoch: %+v", q)
 	}
 }
@@ -119,7 +119,7 @@ func TestRejectedStaleRequestDoesNotInvalidateLeader(t *testing.T) {
 		}
 		q.onResponse(now, 1, leaderHint{leader: 1, epoch: 7, staleRequest: stale})
 		_, wait := q.nextTarget(now, nil)
-		if to := q.contact(1); to.inFlight != (want == 0) || want > 0 && wait != want {
+		if to := q.stateOf(1); to.inFlight != (want == 0) || want > 0 && wait != want {
 			t.Errorf("stale request %v: in flight %v, retry after %v", stale, to.inFlight, wait)
 		}
 	}

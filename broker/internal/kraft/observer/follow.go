@@ -35,7 +35,7 @@ type fetchResult struct {
 	err    error
 }
 
-// leaderLoss records since when there has been no leader, and when the next warning is due.
+// leaderLoss records when the quorum leader was lost, and when the next warning about it is due.
 type leaderLoss struct{ since, nextWarning time.Time }
 
 // follow fetches and applies new records until ctx is done.
@@ -46,10 +46,10 @@ func (x *Observer) follow(ctx context.Context) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		to, wait := x.discovery.nextTarget(time.Now(), x.controllers.all())
+		to, wait := x.discovery.nextTarget(time.Now(), x.controllers.queryTargets())
 		for to != kafka.NoNode {
 			x.fetch(ctx, to)
-			to, wait = x.discovery.nextTarget(time.Now(), x.controllers.all())
+			to, wait = x.discovery.nextTarget(time.Now(), x.controllers.queryTargets())
 		}
 		x.publishLeader()
 		timer.Reset(wait)
@@ -68,7 +68,7 @@ func (x *Observer) follow(ctx context.Context) error {
 // fetch starts a Fetch request for the records after the end of the local log. A controller that is not the leader
 // responds with the leader that it knows.
 func (x *Observer) fetch(ctx context.Context, to kafka.NodeID) {
-	end, epoch := x.end(), x.discovery.epoch
+	end, epoch := x.logEnd(), x.discovery.epoch
 	p := kmsg.NewFetchRequestTopicPartition()
 	p.CurrentLeaderEpoch, p.FetchOffset, p.LastFetchedEpoch = int32(epoch), int64(end.Offset), int32(end.Epoch)
 	p.ReplicaDirectoryID, p.HighWatermark = x.o.DirectoryID, int64(x.applied.Offset)
@@ -102,10 +102,10 @@ func (x *Observer) fetch(ctx context.Context, to kafka.NodeID) {
 func (x *Observer) handleResult(ctx context.Context, a fetchResult) error {
 	var p *kmsg.FetchResponseTopicPartition
 	if a.err == nil {
-		p, a.err = partition(a.resp)
+		p, a.err = metadataPartition(a.resp)
 	}
 	if a.err != nil {
-		x.fail(a.from, a.err)
+		x.recordFailure(a.from, a.err)
 		return nil
 	}
 	for _, at := range a.resp.Brokers {
@@ -121,7 +121,7 @@ func (x *Observer) handleResult(ctx context.Context, a fetchResult) error {
 		}
 		return x.handleApplyError(ctx, a.from, err)
 	}
-	if !hint.fromLeader || hint.epoch < x.discovery.epoch || a.logEnd != x.end() {
+	if !hint.fromLeader || hint.epoch < x.discovery.epoch || a.logEnd != x.logEnd() {
 		return nil
 	}
 	return x.handleApplyError(ctx, a.from, x.applyResponse(ctx, a.from, p))
@@ -131,7 +131,7 @@ func (x *Observer) handleResult(ctx context.Context, a fetchResult) error {
 func (x *Observer) applyResponse(ctx context.Context, from kafka.NodeID, p *kmsg.FetchResponseTopicPartition) error {
 	switch {
 	case p.SnapshotID.EndOffset >= 0:
-		x.discovery.contact(from).reportedEpoch = kafka.NoLeaderEpoch // The next fetch must not wait, so that the high watermark arrives immediately.
+		x.discovery.stateOf(from).reportedEpoch = kafka.NoLeaderEpoch // The next fetch must not wait, so that the high watermark arrives immediately.
 		return x.install(ctx, from, snapshot.ID{Offset: kafka.Offset(p.SnapshotID.EndOffset), Epoch: kafka.LeaderEpoch(p.SnapshotID.Epoch)})
 	case p.DivergingEpoch.EndOffset >= 0:
 		return x.truncate(kafka.LeaderEpoch(p.DivergingEpoch.Epoch), kafka.Offset(p.DivergingEpoch.EndOffset))
@@ -175,8 +175,8 @@ func fatalf(format string, args ...any) error { return &fatalError{fmt.Errorf(fo
 
 func (e *fatalError) Unwrap() error { return e.error }
 
-// partition returns the metadata partition of a Fetch response, which must be its only partition.
-func partition(resp *kmsg.FetchResponse) (*kmsg.FetchResponseTopicPartition, error) {
+// metadataPartition returns the metadata partition of a Fetch response, which must be its only partition.
+func metadataPartition(resp *kmsg.FetchResponse) (*kmsg.FetchResponseTopicPartition, error) {
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return nil, err
 	}
@@ -190,8 +190,8 @@ func partition(resp *kmsg.FetchResponse) (*kmsg.FetchResponseTopicPartition, err
 	return p, nil
 }
 
-// fail records that a request to a controller yielded no usable response.
-func (x *Observer) fail(from kafka.NodeID, err error) {
+// recordFailure records that a request to a controller yielded no usable response.
+func (x *Observer) recordFailure(from kafka.NodeID, err error) {
 	x.controllers.recordOutcome(from, err)
 	x.discovery.onFailure(time.Now(), from)
 }
@@ -199,7 +199,7 @@ func (x *Observer) fail(from kafka.NodeID, err error) {
 // updateLeader processes the leader and epoch that a controller has reported, and persists any change.
 func (x *Observer) updateLeader(from kafka.NodeID, hint leaderHint) error {
 	changed := x.discovery.onResponse(time.Now(), from, hint)
-	if !x.discovery.trusted {
+	if !x.discovery.leaderTrusted {
 		x.controllers.recordOutcome(from, errNoLeader)
 	}
 	if x.stateDirty = x.stateDirty || changed; !x.stateDirty {
@@ -207,7 +207,7 @@ func (x *Observer) updateLeader(from kafka.NodeID, hint leaderHint) error {
 	}
 	// Persist the epoch before appending its records. If this node becomes a voter later, its log must not contain an
 	// epoch that its quorum state does not know.
-	if err := quorum.SaveLeader(x.o.FS, x.dir, x.discovery.leader, x.discovery.epoch, x.applied.KRaftVersion, x.controllers.known()); err != nil {
+	if err := quorum.SaveLeader(x.o.FS, x.dir, x.discovery.leader, x.discovery.epoch, x.applied.KRaftVersion, x.controllers.voterList()); err != nil {
 		return fmt.Errorf("write %s: %w", quorum.StateFile, err)
 	}
 	x.stateDirty = false
@@ -218,7 +218,7 @@ func (x *Observer) updateLeader(from kafka.NodeID, hint leaderHint) error {
 // leader for some time.
 func (x *Observer) publishLeader() {
 	leader := kafka.NoNode
-	if x.discovery.trusted {
+	if x.discovery.leaderTrusted {
 		leader = x.discovery.leader
 	}
 	was, epoch := x.Leader()
@@ -250,7 +250,7 @@ func (x *Observer) truncate(epoch kafka.LeaderEpoch, end kafka.Offset) error {
 		end = min(end, own)
 	}
 	if end < x.applied.Offset {
-		return x.lostMetadata(end)
+		return x.lostMetadataError(end)
 	}
 	if end >= x.log.LogEndOffset() {
 		return fmt.Errorf("the leader's log diverges at offset %d, at or after the end of the local log", end)
@@ -259,8 +259,8 @@ func (x *Observer) truncate(epoch kafka.LeaderEpoch, end kafka.Offset) error {
 	return x.log.TruncateTo(end)
 }
 
-// lostMetadata returns the fatal error for controllers that no longer have records which they had committed.
-func (x *Observer) lostMetadata(end kafka.Offset) error {
+// lostMetadataError returns the fatal error for controllers that no longer have records which they had committed.
+func (x *Observer) lostMetadataError(end kafka.Offset) error {
 	return fatalf("the controllers' metadata log agrees with this broker's only up to offset %d, but all records up to %d were committed: the controllers have lost metadata, or were restored from an older backup. If their current state is correct, move the directory %s away and restart this broker", end, x.applied.Offset, x.dir)
 }
 

@@ -17,7 +17,7 @@ import (
 // needs.
 func (x *Observer) install(ctx context.Context, from kafka.NodeID, id snapshot.ID) error {
 	if id.Offset < x.applied.Offset {
-		return x.lostMetadata(id.Offset)
+		return x.lostMetadataError(id.Offset)
 	}
 	s, err := x.Snapshots.Receive(ctx, id, func(ctx context.Context, w io.Writer) error { return x.fetchSnapshot(ctx, from, id, w) })
 	if err != nil {

@@ -30,7 +30,7 @@ type Observer struct {
 	Metadata  *loader.Loader
 	Snapshots *snapshot.Store
 
-	controllers *controllers
+	controllers *controllerAddresses
 	client      *peer.Client
 	gauges      gauges
 	caughtUp    chan struct{} // Closed when the node first reaches the leader's high watermark.
@@ -107,14 +107,14 @@ func (x *Observer) open() (err error) {
 	if image.Offset() >= 0 {
 		x.Metadata.Load(image)
 	}
-	x.controllers = newControllers(x.o, x.Metadata)
+	x.controllers = newControllerAddresses(x.o, x.Metadata)
 	x.controllers.learnVoters(x.applied)
 	x.gauges.kraftVersion.Store(int32(x.applied.KRaftVersion))
 	leader := state.Leader
 	if _, known := x.controllers.address(leader); !known {
 		leader = kafka.NoNode // A request without an address would fail and only cause a back-off.
 	}
-	x.discovery = newLeaderDiscovery(leader, max(state.Epoch, x.end().Epoch))
+	x.discovery = newLeaderDiscovery(leader, max(state.Epoch, x.logEnd().Epoch))
 	x.gauges.leader.Store(int32(kafka.NoNode))
 	x.gauges.epoch.Store(int32(x.discovery.epoch))
 	x.client = peer.New(peer.Options{
@@ -124,8 +124,8 @@ func (x *Observer) open() (err error) {
 	return nil
 }
 
-// end returns the log end offset and the epoch of the last record.
-func (x *Observer) end() snapshot.ID {
+// logEnd returns the log end offset and the epoch of the last record.
+func (x *Observer) logEnd() snapshot.ID {
 	end := x.log.LogEndOffset()
 	if epoch, ok := x.log.EpochForOffset(end - 1); ok && end > x.log.LogStartOffset() {
 		return snapshot.ID{Offset: end, Epoch: epoch}
@@ -227,4 +227,4 @@ func (x *Observer) HighWatermark() kafka.Offset { return x.log.HighWatermark() }
 func (x *Observer) LogEndOffset() kafka.Offset { return x.log.LogEndOffset() }
 
 // Voters returns the voter set from the log or from controller.quorum.voters. The caller must not modify it.
-func (x *Observer) Voters() []record.Voter { return x.controllers.known() }
+func (x *Observer) Voters() []record.Voter { return x.controllers.voterList() }

@@ -26,7 +26,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-func TestAppliesOnlyCommittedRecords(t *testing.T) {
+func TestObserverAppliesOnlyCommittedRecords(t *testing.T) {
 	run(t, func(t *testing.T, c *testCluster) {
 		c.maxBytes = 150 // Responses end in the middle of a batch.
 		x := c.observe(c.options())
@@ -57,7 +57,7 @@ func TestAppliesOnlyCommittedRecords(t *testing.T) {
 	})
 }
 
-func TestResumesFromLocalLog(t *testing.T) {
+func TestObserverResumesFromLocalLog(t *testing.T) {
 	run(t, func(t *testing.T, c *testCluster) {
 		x := c.observe(c.options())
 		c.write("a")
@@ -74,8 +74,8 @@ func TestResumesFromLocalLog(t *testing.T) {
 		}
 		x.stop()
 
-		// Twice, the broker stays down until the leader's log is deleted. It first has no snapshot, and then an old
-		// one.
+		// Stop the broker twice, each time until the leader has deleted its log. The broker has no snapshot the first
+		// time, and an outdated snapshot the second time.
 		for _, topic := range []string{"c", "d"} {
 			c.write(topic)
 			c.compact()
@@ -115,7 +115,7 @@ func TestUpToDateObserverCatchesUpWithoutLongPoll(t *testing.T) {
 }
 
 // The broker writes its own snapshots and restarts from them.
-func TestWritesAndLoadsOwnSnapshots(t *testing.T) {
+func TestObserverWritesAndLoadsOwnSnapshots(t *testing.T) {
 	run(t, func(t *testing.T, c *testCluster) {
 		o := c.options()
 		o.SnapshotBytes = 500
@@ -149,7 +149,7 @@ func TestWritesAndLoadsOwnSnapshots(t *testing.T) {
 
 // The leader is killed, and the other controllers keep reporting it as the leader for two seconds. The observer must
 // find the new leader and truncate the old leader's uncommitted records.
-func TestLeaderChange(t *testing.T) {
+func TestObserverFollowsNewLeaderAndTruncates(t *testing.T) {
 	run(t, func(t *testing.T, c *testCluster) {
 		x := c.observe(c.options())
 		defer x.stop()
@@ -188,7 +188,7 @@ func TestLeaderChange(t *testing.T) {
 	})
 }
 
-func TestStopsIfControllersLostMetadata(t *testing.T) {
+func TestObserverStopsIfControllersLostMetadata(t *testing.T) {
 	run(t, func(t *testing.T, c *testCluster) {
 		x := c.observe(c.options())
 		c.write("a")
@@ -206,7 +206,7 @@ func TestStopsIfControllersLostMetadata(t *testing.T) {
 	})
 }
 
-func TestExplainsMissingLeader(t *testing.T) {
+func TestLeaderErrorExplainsMissingLeader(t *testing.T) {
 	run(t, func(t *testing.T, c *testCluster) {
 		c.kill(1)
 		o := c.options()

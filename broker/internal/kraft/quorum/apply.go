@@ -16,7 +16,7 @@ func (q *Quorum) apply(entries []*raftpb.Entry) error {
 		return nil
 	}
 	for end := kafka.Offset(entries[len(entries)-1].GetIndex()); q.applied.offset < end; {
-		// Read the batches from the log, because raft may hold an entry in another form.
+		// Read the batches from the log, because raft's in-memory entries may differ from the stored batches.
 		batches, err := q.log.read(q.applied.offset, end, maxApplyBytes)
 		if err != nil {
 			return err
@@ -39,7 +39,7 @@ func (q *Quorum) apply(entries []*raftpb.Entry) error {
 		q.Snapshots.Committed(q.snapshotHeader(b.MaxTimestamp()), q.Metadata.Image(), size)
 	}
 	q.endEmptyStart()
-	q.complete()
+	q.completeCommitted()
 	return q.activate()
 }
 
@@ -53,10 +53,10 @@ func (q *Quorum) snapshotHeader(timestamp int64) snapshot.Header {
 	return h
 }
 
-// complete completes the operations whose records are committed.
-func (q *Quorum) complete() {
+// completeCommitted completes the operations whose records are committed.
+func (q *Quorum) completeCommitted() {
 	n := 0
-	for n < len(q.uncommitted) && q.uncommitted[n].until <= q.applied.offset {
+	for n < len(q.uncommitted) && q.uncommitted[n].commitOffset <= q.applied.offset {
 		q.uncommitted[n].finish(q.uncommitted[n].response, nil)
 		n++
 	}
@@ -71,11 +71,11 @@ func (q *Quorum) activate() error {
 		return nil // The node may have lost its leadership while its disk was full.
 	}
 	q.core().Load(q.Metadata.Image())
-	q.tail = q.log.end.offset
+	q.proposedEnd = q.log.end.offset
 	if err := q.announceVoters(); err != nil {
 		return err
 	}
-	q.core().SetNextOffset(q.tail)
+	q.core().SetNextOffset(q.proposedEnd)
 	now := q.o.Now()
 	q.active, q.idleSince = true, now
 	q.scheduleTick(now, now.Add(maxCoreTick))

@@ -76,9 +76,9 @@ func (q *Quorum) changeVoters(ctx context.Context, begin func(op *operation)) er
 	return err
 }
 
-// join is a controller that is being added to the voter set. Raft replicates the log to it as a learner, which only the
+// pendingJoin is a controller that is being added to the voter set. Raft replicates the log to it as a learner, which only the
 // leader knows about.
-type join struct {
+type pendingJoin struct {
 	voter Voter
 	op    *operation
 	// target is the leader's last index at the previous tick. A learner that reaches it has caught up.
@@ -94,7 +94,7 @@ func (q *Quorum) addVoter(op *operation, voter Voter) {
 		op.finish(nil, err)
 		return
 	}
-	q.joining = &join{voter: voter, op: op, target: q.log.end.index()}
+	q.joining = &pendingJoin{voter: voter, op: op, target: q.log.end.index()}
 	q.addLearner(raftIDOf(voter))
 }
 
@@ -158,16 +158,16 @@ func (q *Quorum) checkVoterChange() error {
 // proposeVoters appends a new voter set, which takes effect as soon as it is in the log. op completes when the record
 // is committed.
 func (q *Quorum) proposeVoters(op *operation, voters []Voter) error {
-	set := newVoterSet(q.conf.kraftVersion, voters, q.tail)
-	b := record.NewControlBatch(q.tail, q.leadership.epoch, q.o.Now().UnixMilli(),
+	set := newVoterSet(q.conf.kraftVersion, voters, q.proposedEnd)
+	b := record.NewControlBatch(q.proposedEnd, q.leadership.epoch, q.o.Now().UnixMilli(),
 		record.ControlRecord{Type: record.ControlVoters, Value: (&record.Voters{Voters: set.voters}).Value()})
-	if err := q.log.records.EnsureSpace(q.unwritten+int64(len(b)), metadatalog.PriorityCritical); err != nil {
+	if err := q.log.records.EnsureSpace(q.unwrittenBytes+int64(len(b)), metadatalog.PriorityCritical); err != nil {
 		return err
 	}
 	if err := q.proposeBatch(b); err != nil {
 		return err
 	}
-	op.until = q.tail
+	op.commitOffset = q.proposedEnd
 	q.uncommitted = append(q.uncommitted, op)
 	return nil
 }
@@ -186,7 +186,7 @@ func (q *Quorum) announceVoters() error {
 	if q.conf.kraftVersion == 0 || q.conf.offset >= 0 && slices.EqualFunc(updated, q.conf.voters, equalVoters) {
 		return nil
 	}
-	b := record.NewControlBatch(q.tail, q.leadership.epoch, q.o.Now().UnixMilli(),
+	b := record.NewControlBatch(q.proposedEnd, q.leadership.epoch, q.o.Now().UnixMilli(),
 		record.ControlRecord{Type: record.ControlKRaftVersion, Value: record.KRaftVersion{Level: q.conf.kraftVersion}.Value()},
 		record.ControlRecord{Type: record.ControlVoters, Value: (&record.Voters{Voters: updated}).Value()})
 	return q.proposeBatch(b)
@@ -199,7 +199,7 @@ func (q *Quorum) advanceJoin() {
 	if j == nil {
 		return
 	}
-	if j.op.taken.Load() {
+	if j.op.claimed.Load() {
 		q.endJoin()
 		return
 	}
@@ -207,7 +207,7 @@ func (q *Quorum) advanceJoin() {
 	q.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		caughtUp = caughtUp || id == raftIDOf(j.voter) && p.State == tracker.StateReplicate && p.Match >= j.target
 	})
-	if !caughtUp || !q.canExecute() || !j.op.taken.CompareAndSwap(false, true) {
+	if !caughtUp || !q.canExecute() || !j.op.claimed.CompareAndSwap(false, true) {
 		return
 	}
 	q.joining = nil

@@ -20,33 +20,33 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// network is an in-process Transport that connects several Quorum instances.
-type network struct {
+// testTransport is an in-process Transport that connects several Quorum instances.
+type testTransport struct {
 	mu    sync.Mutex // Guards nodes.
-	nodes map[kafka.NodeID]*running
+	nodes map[kafka.NodeID]*runningQuorum
 }
 
-func (n *network) node(id kafka.NodeID) *running {
+func (n *testTransport) node(id kafka.NodeID) *runningQuorum {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.nodes[id]
 }
 
-func (n *network) set(id kafka.NodeID, q *running) {
+func (n *testTransport) set(id kafka.NodeID, q *runningQuorum) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.nodes[id] = q
 }
 
 // Send implements Transport.
-func (n *network) Send(to Voter, m *raftpb.Message) {
+func (n *testTransport) Send(to Voter, m *raftpb.Message) {
 	if q := n.node(to.ID); q != nil {
 		q.Step(proto.Clone(m).(*raftpb.Message))
 	}
 }
 
 // FetchSnapshot implements Transport.
-func (n *network) FetchSnapshot(_ context.Context, from Voter, id snapshot.ID, w io.Writer) error {
+func (n *testTransport) FetchSnapshot(_ context.Context, from Voter, id snapshot.ID, w io.Writer) error {
 	q := n.node(from.ID)
 	if q == nil {
 		return errors.New("the voter is down")
@@ -59,7 +59,7 @@ func (n *network) FetchSnapshot(_ context.Context, from Voter, id snapshot.ID, w
 	return errors.Join(err, r.Close())
 }
 
-func (n *network) start(t *testing.T, voter Voter, fsys *memfs.FS) *running {
+func (n *testTransport) start(t *testing.T, voter Voter, fsys *memfs.FS) *runningQuorum {
 	t.Helper()
 	q := start(t, Options{
 		FS: fsys, Dir: testDir, NodeID: voter.ID, DirectoryID: voter.DirectoryID, Core: testCore(t, voter.ID),
@@ -71,7 +71,7 @@ func (n *network) start(t *testing.T, voter Voter, fsys *memfs.FS) *running {
 }
 
 // leader waits until a running node is the active controller, and returns it.
-func (n *network) leader(t *testing.T) *running {
+func (n *testTransport) leader(t *testing.T) *runningQuorum {
 	t.Helper()
 	for range 1000 {
 		for _, v := range simVoters() {
@@ -85,7 +85,7 @@ func (n *network) leader(t *testing.T) *running {
 	return nil
 }
 
-func (n *network) stop(t *testing.T, q *running) {
+func (n *testTransport) stop(t *testing.T, q *runningQuorum) {
 	t.Helper()
 	n.set(q.o.NodeID, nil)
 	q.stop(t)
@@ -93,9 +93,9 @@ func (n *network) stop(t *testing.T, q *running) {
 
 // Three voters elect a leader, transfer leadership, and lose their leader. The lost node then catches up from a
 // snapshot, because the log that it missed has been deleted.
-func TestClusterOfThree(t *testing.T) {
+func TestThreeVotersFailOverAndCatchUpFromSnapshot(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n := &network{nodes: map[kafka.NodeID]*running{}}
+		n := &testTransport{nodes: map[kafka.NodeID]*runningQuorum{}}
 		disks := map[kafka.NodeID]*memfs.FS{}
 		for _, v := range simVoters() {
 			disks[v.ID] = memfs.New()
@@ -176,14 +176,14 @@ func TestLostLeadershipFailsUncommittedOperations(t *testing.T) {
 	if err := n.q.admit(op); err != nil {
 		t.Fatal(err)
 	}
-	s.settle(n)
+	s.runPendingWork(n)
 	s.inFlight = nil // Drop the messages, so that no follower receives the record.
 	other := s.nodes[1]
 	if other == n {
 		other = s.nodes[2]
 	}
 	n.q.step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(other.q.id), To: new(n.q.id), Term: new(uint64(100))})
-	s.settle(n)
+	s.runPendingWork(n)
 	select {
 	case <-op.done:
 		if !errors.Is(op.err, kerr.NotController) {
@@ -203,8 +203,8 @@ func TestLostLeadershipFailsUncommittedOperations(t *testing.T) {
 // dead.
 func TestQuorumSurvivesVoterChanges(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n := &network{nodes: map[kafka.NodeID]*running{}}
-		newcomer := func(v Voter, o FormatOptions) *running {
+		n := &testTransport{nodes: map[kafka.NodeID]*runningQuorum{}}
+		newcomer := func(v Voter, o FormatOptions) *runningQuorum {
 			fsys := memfs.New()
 			if err := errors.Join(fsys.MkdirAll(testDir, 0o755), Format(fsys, testDir, o, time.Now())); err != nil {
 				t.Fatal(err)
@@ -268,8 +268,8 @@ func TestQuorumSurvivesVoterChanges(t *testing.T) {
 // A voter of controller.quorum.voters whose disk was replaced gets the log again.
 func TestVoterWithNewDiskCatchesUp(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n := &network{nodes: map[kafka.NodeID]*running{}}
-		begin := func(id kafka.NodeID) *running {
+		n := &testTransport{nodes: map[kafka.NodeID]*runningQuorum{}}
+		begin := func(id kafka.NodeID) *runningQuorum {
 			fsys := memfs.New()
 			if err := errors.Join(fsys.MkdirAll(testDir, 0o755), Format(fsys, testDir, FormatOptions{}, time.Now())); err != nil {
 				t.Fatal(err)
@@ -318,7 +318,7 @@ func TestVoterWithNewDiskCatchesUp(t *testing.T) {
 // expire. Reporting a follower as down causes no election.
 func TestFastFailoverWhenLeaderIsDown(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n := &network{nodes: map[kafka.NodeID]*running{}}
+		n := &testTransport{nodes: map[kafka.NodeID]*runningQuorum{}}
 		for _, v := range simVoters() {
 			fsys := memfs.New()
 			if err := fsys.MkdirAll(testDir, 0o755); err != nil {
@@ -332,7 +332,7 @@ func TestFastFailoverWhenLeaderIsDown(t *testing.T) {
 			time.Sleep(150 * time.Millisecond) // Let the followers receive a heartbeat from the leader.
 			n.set(leader.o.NodeID, nil)
 			before := time.Now()
-			for next := (*running)(nil); next == nil; time.Sleep(10 * time.Millisecond) {
+			for next := (*runningQuorum)(nil); next == nil; time.Sleep(10 * time.Millisecond) {
 				for _, v := range simVoters() {
 					q := n.node(v.ID)
 					if q == nil {

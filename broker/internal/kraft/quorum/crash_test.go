@@ -21,43 +21,43 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// stepped is a Quorum without a running loop, which the test drives one operation at a time.
-type stepped struct {
+// steppedQuorum is a Quorum without a running loop, which the test drives one operation at a time.
+type steppedQuorum struct {
 	t *testing.T
 	*Quorum
 }
 
-func open(t *testing.T, o Options) *stepped {
+func open(t *testing.T, o Options) *steppedQuorum {
 	t.Helper()
 	q, err := Open(o)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &stepped{t, q}
+	return &steppedQuorum{t, q}
 }
 
-// lead makes the only voter the active controller.
-func (q *stepped) lead() error {
+// becomeLeader makes the only voter the active controller.
+func (q *steppedQuorum) becomeLeader() error {
 	if err := q.start(); err != nil {
 		return err
 	}
-	return q.settle(context.Background())
+	return q.processReady(context.Background())
 }
 
 // do runs one operation until it completes or the quorum fails.
-func (q *stepped) do(op Operation) error {
+func (q *steppedQuorum) do(op Operation) error {
 	o := &operation{decide: op, done: make(chan struct{})}
 	if err := q.admit(o); err != nil {
 		return err
 	}
-	if err := q.settle(context.Background()); err != nil {
+	if err := q.processReady(context.Background()); err != nil {
 		return err
 	}
 	select {
 	case <-o.done:
 		return o.err
 	default:
-		return fmt.Errorf("the operation is still pending: active %v tail %d applied %+v log %+v until %d waiting %d", q.active, q.tail, q.applied, q.log.end, o.until, len(q.waiting))
+		return fmt.Errorf("the operation is still pending: active %v tail %d applied %+v log %+v until %d waiting %d", q.active, q.proposedEnd, q.applied, q.log.end, o.commitOffset, len(q.waiting))
 	}
 }
 
@@ -66,8 +66,8 @@ func smallSegments(o Options) Options {
 	return o
 }
 
-// background runs the pending snapshot downloads, snapshot writes and retention once.
-func (q *stepped) background() {
+// runBackgroundWork runs the pending snapshot downloads, snapshot writes and retention once.
+func (q *steppedQuorum) runBackgroundWork() {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -92,11 +92,11 @@ func (q *stepped) background() {
 // random. No acknowledged operation may be lost.
 func TestAcknowledgedOperationsSurviveCrashes(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
-	fsys := formatted(t)
+	fsys := newFormattedFS(t)
 	var acked []string
 	for round := range testtier.Pick(40, 120) {
 		q := open(t, smallSegments(testOptions(t, fsys)))
-		if err := q.lead(); err != nil {
+		if err := q.becomeLeader(); err != nil {
 			t.Fatal(err)
 		}
 		for i, name := range acked {
@@ -111,7 +111,7 @@ func TestAcknowledgedOperationsSurviveCrashes(t *testing.T) {
 			}
 			acked = append(acked, name)
 			if random.IntN(3) == 0 {
-				q.background()
+				q.runBackgroundWork()
 			}
 		}
 		// Sometimes the crash interrupts an append.
@@ -126,7 +126,7 @@ func TestAcknowledgedOperationsSurviveCrashes(t *testing.T) {
 }
 
 // writeUnsynced appends a batch without syncing it.
-func writeUnsynced(t *testing.T, q *stepped) {
+func writeUnsynced(t *testing.T, q *steppedQuorum) {
 	t.Helper()
 	result := setConfig("unsynced", "x")(nil, time.Time{})
 	for range 200 {
@@ -149,7 +149,7 @@ func TestEachDiskFaultKeepsAcknowledgedOperations(t *testing.T) {
 		if n > 1000 {
 			t.Fatal("the run never completes without a fault")
 		}
-		inner := formatted(t)
+		inner := newFormattedFS(t)
 		fsys := faultfs.New(inner)
 		injected := fsys.FailNth(n, failure)
 		acked := runUntilFailure(t, fsys)
@@ -161,7 +161,7 @@ func TestEachDiskFaultKeepsAcknowledgedOperations(t *testing.T) {
 			return
 		}
 		q := open(t, smallSegments(testOptions(t, inner.CrashClone(memfs.CrashOptions{}))))
-		if err := q.lead(); err != nil {
+		if err := q.becomeLeader(); err != nil {
 			t.Fatalf("n=%d: %v", n, err)
 		}
 		for _, name := range acked {
@@ -178,9 +178,9 @@ func runUntilFailure(t *testing.T, fsys vfs.FS) (acked []string) {
 	if err != nil {
 		return nil
 	}
-	s := &stepped{t, q}
+	s := &steppedQuorum{t, q}
 	defer func() { _ = q.Close() }() // The injected fault may hit Close too.
-	if err := s.lead(); err != nil {
+	if err := s.becomeLeader(); err != nil {
 		return nil
 	}
 	for i := range 6 {
@@ -189,16 +189,16 @@ func runUntilFailure(t *testing.T, fsys vfs.FS) (acked []string) {
 			return acked
 		}
 		acked = append(acked, name)
-		s.background()
+		s.runBackgroundWork()
 	}
 	return acked
 }
 
 // After a failed fsync, no operation is acknowledged even if the disk works again.
-func TestFailedSyncIsFinal(t *testing.T) {
-	fsys := faultfs.New(formatted(t))
+func TestNothingIsAcknowledgedAfterFailedSync(t *testing.T) {
+	fsys := faultfs.New(newFormattedFS(t))
 	q := open(t, testOptions(t, fsys))
-	if err := q.lead(); err != nil {
+	if err := q.becomeLeader(); err != nil {
 		t.Fatal(err)
 	}
 	failure := errors.New("fsync failed")
@@ -230,12 +230,12 @@ func TestVoteSurvivesCrash(t *testing.T) {
 		o.Transport = recordingTransport{sent: sent}
 		return o
 	}
-	vote := func(q *stepped, from Voter) {
+	vote := func(q *steppedQuorum, from Voter) {
 		q.step(&raftpb.Message{
 			Type: raftpb.MsgVote.Enum(), To: new(q.id), From: new(raftIDOf(from)), Term: new(uint64(7)),
 			Index: new(uint64(math.MaxUint32)), LogTerm: new(uint64(6)),
 		})
-		if err := q.settle(context.Background()); err != nil {
+		if err := q.processReady(context.Background()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -268,9 +268,9 @@ func (r recordingTransport) Send(_ Voter, m *raftpb.Message) { *r.sent = append(
 // An atomic result that needs several batches is written as a transaction. A crash between the batches leaves none of
 // its records visible.
 func TestLargeAtomicResultIsATransaction(t *testing.T) {
-	fsys := formatted(t)
+	fsys := newFormattedFS(t)
 	q := open(t, testOptions(t, fsys))
-	if err := q.lead(); err != nil {
+	if err := q.becomeLeader(); err != nil {
 		t.Fatal(err)
 	}
 	result := setConfig("big", "v")(nil, time.Time{})
@@ -278,7 +278,7 @@ func TestLargeAtomicResultIsATransaction(t *testing.T) {
 		result.Records = append(result.Records, result.Records[0])
 	}
 	result.Atomic = true
-	batches, err := encodeResult(result, q.tail, q.leadership.epoch, 5)
+	batches, err := encodeResult(result, q.proposedEnd, q.leadership.epoch, 5)
 	if err != nil || len(batches) != 2 {
 		t.Fatalf("%d batches, %v", len(batches), err)
 	}
@@ -286,7 +286,7 @@ func TestLargeAtomicResultIsATransaction(t *testing.T) {
 		t.Fatal(err)
 	}
 	q = open(t, testOptions(t, fsys.CrashClone(memfs.CrashOptions{})))
-	if err := q.lead(); err != nil {
+	if err := q.becomeLeader(); err != nil {
 		t.Fatal(err)
 	}
 	if got := configOf(q.Metadata.Image(), "big"); got != "" {
@@ -302,11 +302,11 @@ func TestLargeAtomicResultIsATransaction(t *testing.T) {
 
 // A log whose first segment is missing causes an error, and is not treated as an empty cluster.
 func TestOpenRejectsLogWithMissingFirstSegment(t *testing.T) {
-	fsys := formatted(t)
+	fsys := newFormattedFS(t)
 	o := smallSegments(testOptions(t, fsys))
 	o.RetentionBytes = -1
 	q := open(t, o)
-	if err := q.lead(); err != nil {
+	if err := q.becomeLeader(); err != nil {
 		t.Fatal(err)
 	}
 	for i := range 40 {
@@ -354,7 +354,7 @@ func TestOverwrittenVotersRecordTakesEffect(t *testing.T) {
 			message.Entries = append(message.Entries, &raftpb.Entry{Index: new(uint64(i + 1)), Term: new(uint64(epoch)), Data: b})
 		}
 		q.step(message)
-		if err := q.settle(t.Context()); err != nil {
+		if err := q.processReady(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		counted := q.node.Status().Config.Voters.IDs()

@@ -37,12 +37,12 @@ func contents(t *testing.T, fsys vfs.FS) map[string][]byte {
 // The test corrupts each file of the metadata directory in turn, at many positions. The node must either recover all
 // metadata from the intact files, or fail to start with an error that names the location and without modifying the
 // files.
-func TestDamagedFilesLoseNothing(t *testing.T) {
-	fsys := formatted(t)
+func TestCorruptedFilesLoseNoMetadata(t *testing.T) {
+	fsys := newFormattedFS(t)
 	o := smallSegments(testOptions(t, fsys))
 	o.RetentionBytes = 9_000
 	q := open(t, o)
-	if err := q.lead(); err != nil {
+	if err := q.becomeLeader(); err != nil {
 		t.Fatal(err)
 	}
 	const keys = 75
@@ -51,7 +51,7 @@ func TestDamagedFilesLoseNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 		if i < keys-8 { // Leave the newest records out of all snapshots.
-			q.background()
+			q.runBackgroundWork()
 		}
 	}
 	if err := q.Close(); err != nil {
@@ -92,15 +92,15 @@ func TestDamagedFilesLoseNothing(t *testing.T) {
 			}
 			after := contents(t, copied)
 			for n, data := range before {
-				// All other files can be rebuilt.
+				// Corrupt only segments, snapshots and quorum-state, because all other files can be rebuilt.
 				if ext := filepath.Ext(n); (ext == ".log" || ext == snapshot.Suffix || n == StateFile) && !bytes.Equal(data, after[n]) {
 					t.Errorf("%s %s: the failed start changed %s from %d to %d bytes", name, desc, n, len(data), len(after[n]))
 				}
 			}
 			return
 		}
-		s := &stepped{t, q}
-		if err := s.lead(); err != nil {
+		s := &steppedQuorum{t, q}
+		if err := s.becomeLeader(); err != nil {
 			t.Errorf("%s %s: %v", name, desc, err)
 			return
 		}
@@ -109,7 +109,7 @@ func TestDamagedFilesLoseNothing(t *testing.T) {
 				t.Errorf("%s %s: %v", name, desc, err)
 				return
 			}
-			s.background()
+			s.runBackgroundWork()
 		}
 		for i := range keys {
 			if configOf(q.Metadata.Image(), fmt.Sprint(i)) != "v" {

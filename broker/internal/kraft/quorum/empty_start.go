@@ -55,9 +55,9 @@ func (q *Quorum) beginEmptyStart() error {
 	return vfs.WriteFileAtomic(q.o.FS, path, nil)
 }
 
-// abstains records the sender's log end or commit index from m. It reports whether m belongs to an election in which
-// this node must not take part.
-func (q *Quorum) abstains(m *raftpb.Message) bool {
+// mustAbstain records the sender's log end or commit index from a raft message. It reports whether the message belongs
+// to an election in which this node must not take part.
+func (q *Quorum) mustAbstain(m *raftpb.Message) bool {
 	s := q.emptyStart
 	if s == nil {
 		return false

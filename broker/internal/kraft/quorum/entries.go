@@ -19,7 +19,8 @@ import (
 // Fillers are neither stored nor sent. Raft may split a sequence of entries anywhere, but the log stores only whole
 // batches, so a node that has one entry of a batch has all of them.
 
-// fillerSize is the length of a filler's data. An entry with no data is one that raft created itself.
+// fillerSize is the data length of a filler, which is a raft entry that only occupies the index of a record. An entry
+// with no data is one that raft created itself.
 const fillerSize = 1
 
 func isFiller(e *raftpb.Entry) bool { return len(e.GetData()) == fillerSize }
@@ -34,8 +35,8 @@ func appendEntries(entries []*raftpb.Entry, b record.Batch) []*raftpb.Entry {
 	return entries
 }
 
-// pack removes the fillers from an outgoing message. It replaces each entry that raft created itself with the batch
-// that was stored for it, so that every voter stores the same bytes.
+// pack removes the filler entries, which only occupy raft indexes, from an outgoing message. It replaces each entry
+// that raft created itself with the batch that was stored for it, so that every voter stores the same bytes.
 func (q *Quorum) pack(m *raftpb.Message) {
 	entries := m.GetEntries()
 	m.Entries = nil
@@ -53,8 +54,8 @@ func (q *Quorum) pack(m *raftpb.Message) {
 	}
 }
 
-// unpack restores the fillers of an incoming message. It drops the first batch that is not contiguous or has an
-// impossible record count, and all batches after it.
+// unpack restores the filler entries that pack removed from a raft message. It drops the first batch that is not
+// contiguous or has an impossible record count, and all batches after it.
 func (q *Quorum) unpack(m *raftpb.Message) {
 	packed := m.GetEntries()
 	if len(packed) == 0 {

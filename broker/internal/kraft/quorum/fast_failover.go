@@ -16,16 +16,16 @@ const campaignStagger = 200 * time.Millisecond
 
 // fastFailover is the state of an election that was started because the leader's process is known to have exited.
 type fastFailover struct {
-	gone  kafka.NodeID // The leader whose process has exited.
-	epoch kafka.LeaderEpoch
-	began time.Time
+	deadLeader kafka.NodeID // The leader whose process has exited.
+	epoch      kafka.LeaderEpoch
+	began      time.Time
 }
 
 // ReportVoterDown reports that the process of a voter has exited. If it was the leader, the other voters campaign
 // immediately, staggered in the order of their IDs. Call it repeatedly while the voter is down, because a voter that
 // does not know of the failure yet rejects votes.
 func (q *Quorum) ReportVoterDown(ctx context.Context, voter kafka.NodeID) {
-	q.call(ctx, func() { q.failOver(voter) })
+	q.runOnLoop(ctx, func() { q.failOver(voter) })
 }
 
 func (q *Quorum) failOver(gone kafka.NodeID) {
@@ -34,13 +34,13 @@ func (q *Quorum) failOver(gone kafka.NodeID) {
 	if nodeOf(status.Lead) == gone {
 		q.logger.Info("The leader of the metadata quorum is down, electing a new leader", "leader", int32(gone), "leaderEpoch", int32(epoch))
 		_ = q.node.ForgetLeader() // Otherwise raft rejects votes until the election timeout. A local message cannot fail.
-		q.failover = fastFailover{gone: gone, epoch: epoch, began: q.o.Now()}
+		q.failover = fastFailover{deadLeader: gone, epoch: epoch, began: q.o.Now()}
 		status = q.node.BasicStatus()
 	}
 	// A higher epoch means that a voter has already requested votes. If that election fails, raft's own timeout takes
 	// over.
 	s := q.failover
-	electing := status.Lead == raft.None && s.gone == gone && s.epoch == epoch && status.RaftState != raft.StateCandidate
+	electing := status.Lead == raft.None && s.deadLeader == gone && s.epoch == epoch && status.RaftState != raft.StateCandidate
 	rank := q.campaignRank(gone)
 	if !electing || rank < 0 || q.o.Now().Sub(s.began) < time.Duration(rank)*campaignStagger {
 		return

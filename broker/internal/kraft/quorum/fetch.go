@@ -54,7 +54,7 @@ type Fetched struct {
 func (q *Quorum) Fetch(ctx context.Context, o FetchOptions) Fetched {
 	began := time.Now()
 	for {
-		changed := q.changes.next()
+		changed := q.changeNotifier.next()
 		f := q.fetch(o)
 		left := f.maxDelay(o) - time.Since(began)
 		if left <= 0 {
@@ -122,7 +122,7 @@ func (q *Quorum) CheckFollower(o FetchOptions) error {
 	return kafka.Errorf(kerr.InconsistentClusterID, "Node %d has followed another cluster with this ID.", o.Node)
 }
 
-// read fills in f for a node whose epoch matches this leader's.
+// read fills in the fetch result for a node whose epoch matches this leader's.
 func (q *Quorum) read(f *Fetched, o FetchOptions) {
 	f.HighWatermark = q.HighWatermark()
 	q.fullDisks.record(o.Node, o.MinPriority)

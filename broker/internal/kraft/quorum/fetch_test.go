@@ -17,7 +17,7 @@ import (
 
 func TestFetchValidatesEpochAndDetectsDivergence(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		q := start(t, testOptions(t, formatted(t)))
+		q := start(t, testOptions(t, newFormattedFS(t)))
 		mustDo(t, q, setConfig("a", "1"))
 		end := q.HighWatermark()
 		for name, test := range map[string]struct {
@@ -57,7 +57,7 @@ func TestFetchValidatesEpochAndDetectsDivergence(t *testing.T) {
 // A waiting fetch returns as soon as a record is committed.
 func TestFetchWaitsForCommit(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		q := start(t, testOptions(t, formatted(t)))
+		q := start(t, testOptions(t, newFormattedFS(t)))
 		mustDo(t, q, setConfig("a", "1"))
 		o := FetchOptions{Epoch: 1, Offset: q.HighWatermark(), LastFetchedEpoch: 1, HighWatermark: q.HighWatermark(), MaxBytes: 1 << 20, MaxWait: time.Minute}
 		results := make(chan Fetched, 1)
@@ -76,7 +76,7 @@ func TestFetchWaitsForCommit(t *testing.T) {
 // A node that is new, or whose offset is before the start of the log, is directed to a snapshot.
 func TestFetchRedirectsToSnapshot(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		o := testOptions(t, formatted(t))
+		o := testOptions(t, newFormattedFS(t))
 		o.SegmentBytes, o.SnapshotBytes, o.RetentionBytes = 2_000, 3_000, 4_000
 		q := start(t, o)
 		for i := range 200 {

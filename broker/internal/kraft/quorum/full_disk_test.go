@@ -16,27 +16,27 @@ import (
 
 // On a full disk, operations that grow the metadata are rejected and deletions still succeed. The node can restart
 // without any free space, and recovers when space is freed.
-func TestFullDisk(t *testing.T) {
+func TestFullDiskRejectsGrowthButAllowsDeletions(t *testing.T) {
 	for name, segmentBytes := range map[string]int64{"within a segment": 0, "when a segment is full": 12_000} {
 		t.Run(name, func(t *testing.T) { testFullDisk(t, segmentBytes) })
 	}
 }
 
 func testFullDisk(t *testing.T, segmentBytes int64) {
-	fsys := formatted(t)
+	fsys := newFormattedFS(t)
 	options := func() Options {
 		o := testOptions(t, fsys)
 		o.SegmentBytes = segmentBytes
 		return o
 	}
 	q := open(t, options())
-	if err := q.lead(); err != nil {
+	if err := q.becomeLeader(); err != nil {
 		t.Fatal(err)
 	}
 	if err := q.do(setConfig("a", "1")); err != nil {
 		t.Fatal(err)
 	}
-	fill(t, fsys)
+	fillDisk(t, fsys)
 	writeUntilRejected(t, q)
 	for range 300 {
 		if err := q.do(removeConfig); err != nil {
@@ -44,7 +44,7 @@ func testFullDisk(t *testing.T, segmentBytes int64) {
 		}
 	}
 	q = open(t, options())
-	if err := q.lead(); err != nil {
+	if err := q.becomeLeader(); err != nil {
 		t.Fatalf("start on the full disk: %v", err)
 	}
 	if configOf(q.Metadata.Image(), "a") != "" || q.Metadata.Image().MetadataVersion() == 0 {
@@ -57,15 +57,16 @@ func testFullDisk(t *testing.T, segmentBytes int64) {
 	}
 }
 
-// The node starts when the reserve is used up and even deletions are rejected. It waits until space is freed.
-func TestStartWithoutAnyReserve(t *testing.T) {
+// The node starts on a full disk after its preallocated space is used up, so that even deletions are rejected. It must
+// wait until space is freed.
+func TestStartOnFullDiskWithoutReserveWaitsForSpace(t *testing.T) {
 	testtier.RequireFull(t)
-	fsys := formatted(t)
+	fsys := newFormattedFS(t)
 	q := open(t, testOptions(t, fsys))
-	if err := q.lead(); err != nil {
+	if err := q.becomeLeader(); err != nil {
 		t.Fatal(err)
 	}
-	fill(t, fsys)
+	fillDisk(t, fsys)
 	rejected := false
 	for range 20_000 {
 		if rejected = q.do(removeConfig) != nil; rejected {
@@ -75,14 +76,14 @@ func TestStartWithoutAnyReserve(t *testing.T) {
 	if !rejected {
 		t.Fatal("no operation was rejected on a full disk")
 	}
-	for waits := false; !waits; waits = q.unwritable != nil {
+	for waits := false; !waits; waits = q.blockedWrite != nil {
 		q = open(t, testOptions(t, fsys))
-		if err := q.lead(); err != nil {
+		if err := q.becomeLeader(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	fsys.SetCapacity(1 << 40)
-	if err := errors.Join(q.tick(), q.settle(t.Context()), q.do(setConfig("b", "2"))); err != nil {
+	if err := errors.Join(q.tick(), q.processReady(t.Context()), q.do(setConfig("b", "2"))); err != nil {
 		t.Fatalf("with space again: %v", err)
 	}
 }
@@ -91,8 +92,8 @@ func removeConfig(*controller.Core, time.Time) controller.Result {
 	return controller.Result{Records: []metadata.Record{&metadata.ConfigRecord{ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: "a"}}}
 }
 
-// fill reduces the capacity of the file system so that no space is free.
-func fill(t *testing.T, fsys *memfs.FS) {
+// fillDisk reduces the capacity of the file system so that no space is free.
+func fillDisk(t *testing.T, fsys *memfs.FS) {
 	t.Helper()
 	fsys.SetCapacity(1 << 40)
 	total, usable, err := fsys.DiskUsage("/")
@@ -102,8 +103,8 @@ func fill(t *testing.T, fsys *memfs.FS) {
 	fsys.SetCapacity(total - usable)
 }
 
-// writeUntilRejected writes large records until they are rejected to protect the reserve.
-func writeUntilRejected(t *testing.T, q *stepped) {
+// writeUntilRejected writes large records until the quorum rejects them because the disk is full.
+func writeUntilRejected(t *testing.T, q *steppedQuorum) {
 	t.Helper()
 	value := string(make([]byte, 10_000))
 	for range 200 {
@@ -123,7 +124,7 @@ func TestLeaderWithFullDiskTransfersLeadership(t *testing.T) {
 	s := newSimulation(t, 1, 3, 3)
 	s.converge()
 	full := s.leader()
-	fill(t, full.fs)
+	fillDisk(t, full.fs)
 	op := &operation{decide: func(c *controller.Core, now time.Time) controller.Result {
 		return controller.Result{Records: slices.Repeat(setConfig("large", string(make([]byte, 30_000)))(c, now).Records, 40)}
 	}, done: make(chan struct{})}

@@ -22,7 +22,7 @@ import (
 // The leader appends NoOp records only while no disk is full. It appends other records only while a majority
 // of the voters has room for them.
 
-// SetMinPriority adds to req the lowest priority for which the fetching node has room.
+// SetMinPriority adds to a Fetch request the lowest record priority for which the fetching node has disk space.
 func SetMinPriority(req *kmsg.FetchRequest, p metadatalog.Priority) {
 	if p > metadatalog.PriorityIdle {
 		req.UnknownTags.Set(extension.FetchMinPriorityTag, []byte{byte(p)})
@@ -82,40 +82,40 @@ func (d *fullDisks) reset() {
 	clear(d.byNode)
 }
 
-// checkRoom returns KAFKA_STORAGE_ERROR if the leader must not append size bytes with priority p. If a majority of the
+// checkDiskSpace returns KAFKA_STORAGE_ERROR if the leader must not append size bytes with priority p. If a majority of the
 // voters has more room than the leader, and room for p, the leader transfers its leadership. Every election uses some
 // of the reserve, so leadership must not rotate among voters whose disks are equally full.
 //
 // Differs from Kafka: no NoOp records are written while the disk of any node's metadata log is full.
-func (q *Quorum) checkRoom(size int64, p metadatalog.Priority) error {
+func (q *Quorum) checkDiskSpace(size int64, p metadatalog.Priority) error {
 	if p == metadatalog.PriorityIdle && slices.ContainsFunc(q.fullDisks.nodes(), q.isMember) {
 		return kafka.Errorf(kerr.KafkaStorageError, "The disk of another node's metadata log is full.")
 	}
 	majority := len(q.conf.voters)/2 + 1
 	if err := q.log.records.EnsureSpace(size, p); err != nil {
 		if own := q.log.records.MinPriority(); min(p, own) > metadatalog.PriorityIdle {
-			if better, _ := q.followersByRoom(min(p, own-1)); better >= majority {
+			if better, _ := q.followersByDiskSpace(min(p, own-1)); better >= majority {
 				q.resign("the disk of its metadata log is full")
 			}
 		}
 		return err
 	}
-	if withRoom, full := q.followersByRoom(p); len(full) > 0 && withRoom+1 < majority {
+	if withRoom, full := q.followersByDiskSpace(p); len(full) > 0 && withRoom+1 < majority {
 		return kafka.Errorf(kerr.KafkaStorageError, "The disk of the metadata log is full on the controllers %v.", full)
 	}
 	return nil
 }
 
-// isMember reports whether node is a voter or a registered broker. A node that was decommissioned because of
-// its full disk never withdraws its report.
+// isMember reports whether node is a voter or a registered broker. Full-disk reports of other nodes are ignored,
+// because a decommissioned node never withdraws its report.
 func (q *Quorum) isMember(node kafka.NodeID) bool {
 	_, votes := q.conf.byNode(node)
 	return votes || q.Metadata.Image().Broker(node) != nil
 }
 
-// followersByRoom counts the other voters that are alive and have room for priority p, and lists those that
-// have reported no room for it.
-func (q *Quorum) followersByRoom(p metadatalog.Priority) (withRoom int, full []kafka.NodeID) {
+// followersByDiskSpace counts the other voters that are alive and have disk space for records of priority p, and lists the
+// voters that have reported no space for them.
+func (q *Quorum) followersByDiskSpace(p metadatalog.Priority) (withRoom int, full []kafka.NodeID) {
 	for _, v := range q.conf.voters {
 		switch id := raftIDOf(v); {
 		case id == q.id:

@@ -31,7 +31,7 @@ func (s *simulation) advance(d time.Duration) {
 			if err := s.nodes[id].q.tick(); err != nil {
 				s.t.Fatal(err)
 			}
-			s.settle(s.nodes[id])
+			s.runPendingWork(s.nodes[id])
 		}
 		s.deliverAll()
 	}
@@ -39,8 +39,8 @@ func (s *simulation) advance(d time.Duration) {
 		if err := s.nodes[id].q.runTimers(); err != nil {
 			s.t.Fatal(err)
 		}
-		s.background(s.nodes[id])
-		s.settle(s.nodes[id])
+		s.runBackgroundWork(s.nodes[id])
+		s.runPendingWork(s.nodes[id])
 	}
 	s.deliverAll()
 }
@@ -63,17 +63,17 @@ func (s *simulation) try(decide Operation) error {
 	if err := leader.q.admit(op); err != nil {
 		s.t.Fatal(err)
 	}
-	s.settle(leader)
+	s.runPendingWork(leader)
 	s.deliverAll()
-	if !finished(op) {
+	if !isFinished(op) {
 		s.t.Fatal("the operation was neither committed nor rejected")
 	}
 	return op.err
 }
 
-// TestDisksAreFullForDays fills the disks, and then lets clients and brokers retry for ten days, which is longer
-// than metadata.log.segment.ms. The simulation's segments are also due by size.
-func TestDisksAreFullForDays(t *testing.T) {
+// The test fills the disks, and then lets clients and brokers retry for ten days. During that time, segments are due to
+// roll both by metadata.log.segment.ms and by size.
+func TestQuorumRecoversAfterDisksAreFullForDays(t *testing.T) {
 	testtier.RequireFull(t)
 	for name, fillsLeader := range map[string]bool{"all disks": true, "the disks of the followers": false} {
 		t.Run(name, func(t *testing.T) {
@@ -105,7 +105,7 @@ func TestDisksAreFullForDays(t *testing.T) {
 			}
 
 			for _, id := range s.ids {
-				s.down(s.nodes[id])
+				s.markStopped(s.nodes[id])
 				s.open(s.nodes[id])
 			}
 			for tries := 0; s.leader() == nil && tries < 100; tries++ {
@@ -117,7 +117,7 @@ func TestDisksAreFullForDays(t *testing.T) {
 				}
 			}
 
-			s.converge() // converge also frees disk space.
+			s.converge() // converge frees disk space, and then runs the cluster until it is idle.
 			end = s.leader().q.LogEndOffset()
 			if s.advance(time.Second); s.leader().q.LogEndOffset() == end {
 				t.Error("no NoOp record is written with space again")

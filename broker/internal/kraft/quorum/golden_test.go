@@ -69,7 +69,7 @@ func kafkaOptions(t testing.TB, kind string, fsys vfs.FS) Options {
 }
 
 // Format writes the same bytes as Apache Kafka, except for timestamps.
-func TestFormatMatchesKafka(t *testing.T) {
+func TestFormatWritesSameBytesAsKafka(t *testing.T) {
 	for kind, voters := range map[string][]Voter{"dynamic": {kafkaVoter(t)}, "static": nil} {
 		t.Run(kind, func(t *testing.T) {
 			fsys := memfs.New()
@@ -138,7 +138,7 @@ func TestOpensDirectoryWrittenByKafka(t *testing.T) {
 			fsys := loadKafkaDir(t, kind)
 			q := open(t, kafkaOptions(t, kind, fsys))
 			before := q.log.end
-			if err := q.lead(); err != nil {
+			if err := q.becomeLeader(); err != nil {
 				t.Fatal(err)
 			}
 			for _, topic := range topics {
@@ -168,7 +168,7 @@ func TestOpensDirectoryWrittenByKafka(t *testing.T) {
 // A new log starts with the same control records as Apache Kafka's.
 func TestInitialControlRecordsMatchKafka(t *testing.T) {
 	for kind, voters := range map[string][]Voter{"dynamic": {kafkaVoter(t)}, "static": nil} {
-		control := func(q *stepped) (records []record.ControlRecord) {
+		control := func(q *steppedQuorum) (records []record.ControlRecord) {
 			err := q.log.records.Scan(0, q.log.end.offset, func(b record.Batch) {
 				if some, err := b.ControlRecords(); b.IsControl() && err == nil {
 					records = append(records, some...)
@@ -180,10 +180,10 @@ func TestInitialControlRecordsMatchKafka(t *testing.T) {
 			return records
 		}
 		want := control(open(t, kafkaOptions(t, kind, loadKafkaDir(t, kind))))
-		fsys := formatted(t)
+		fsys := newFormattedFS(t)
 		format(t, fsys, voters...)
 		ours := open(t, kafkaOptions(t, kind, fsys))
-		if err := ours.lead(); err != nil {
+		if err := ours.becomeLeader(); err != nil {
 			t.Fatal(err)
 		}
 		if got := control(ours); len(want) == 0 || !reflect.DeepEqual(got, want) {

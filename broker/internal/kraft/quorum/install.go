@@ -14,16 +14,16 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// offer is a snapshot that was fetched from the leader and is waiting for raft to accept it.
-type offer struct {
+// fetchedSnapshot is a snapshot that was fetched from the leader and is waiting for raft to accept it.
+type fetchedSnapshot struct {
 	at     logPosition
 	header snapshot.Header
 	image  *metadata.Image
 }
 
-// receive fetches the snapshot that each MsgSnap names, and then passes the message to raft. Further snapshot messages
+// receiveSnapshots fetches the snapshot that each MsgSnap names, and then passes the message to raft. Further snapshot messages
 // may be dropped meanwhile, because the leader resends them.
-func (q *Quorum) receive(ctx context.Context) error {
+func (q *Quorum) receiveSnapshots(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
@@ -40,17 +40,17 @@ func (q *Quorum) receiveSnapshot(ctx context.Context, m *raftpb.Message) {
 		return
 	}
 	if id.Offset <= q.HighWatermark() { // The snapshot was installed meanwhile, or the log has caught up.
-		q.call(ctx, func() { q.step(m) }) // Raft reports the current position to the leader.
+		q.runOnLoop(ctx, func() { q.step(m) }) // Pass the message to raft anyway, so that raft reports this node's log position to the leader.
 		return
 	}
-	o, err := q.readOffer(ctx, id, m)
+	o, err := q.readFetchedSnapshot(ctx, id, m)
 	if err != nil {
 		q.logger.Warn("Fetching a metadata snapshot failed", "snapshot", id.Name(), "from", int32(nodeOf(m.GetFrom())), "err", err)
 		return
 	}
-	q.call(ctx, func() {
-		if q.unwritable != nil {
-			return // The blocked write may still need the previous offer.
+	q.runOnLoop(ctx, func() {
+		if q.blockedWrite != nil {
+			return // Drop this snapshot, because a write that is blocked by a full disk may still need the previous snapshot.
 		}
 		// Raft accepts a snapshot only if it lists this node. A joining node is not a voter in it yet, so list the node
 		// as a learner.
@@ -67,9 +67,9 @@ func (q *Quorum) receiveSnapshot(ctx context.Context, m *raftpb.Message) {
 	})
 }
 
-func (q *Quorum) readOffer(ctx context.Context, id snapshot.ID, m *raftpb.Message) (*offer, error) {
+func (q *Quorum) readFetchedSnapshot(ctx context.Context, id snapshot.ID, m *raftpb.Message) (*fetchedSnapshot, error) {
 	var from Voter
-	q.call(ctx, func() { from = q.voterOf(m.GetFrom()) })
+	q.runOnLoop(ctx, func() { from = q.voterOf(m.GetFrom()) })
 	s, err := q.Snapshots.Receive(ctx, id, func(ctx context.Context, w io.Writer) error {
 		return q.o.Transport.FetchSnapshot(ctx, from, id, w)
 	})
@@ -77,20 +77,20 @@ func (q *Quorum) readOffer(ctx context.Context, id snapshot.ID, m *raftpb.Messag
 		return nil, err
 	}
 	image, err := s.Image()
-	return &offer{at: endOf(s.Header), header: s.Header, image: image}, err
+	return &fetchedSnapshot{at: endOf(s.Header), header: s.Header, image: image}, err
 }
 
-// install replaces the log and the metadata with a snapshot that raft has accepted.
-func (q *Quorum) install(accepted *raftpb.Snapshot) error {
+// installSnapshot replaces the log and the metadata with a snapshot that raft has accepted.
+func (q *Quorum) installSnapshot(accepted *raftpb.Snapshot) error {
 	o := q.offer
 	invariant.Assert(o != nil && o.at.index() == accepted.GetMetadata().GetIndex(), "raft accepted a snapshot that it was not offered")
 	voters := q.votersOf(o.header)
-	err := q.Snapshots.Install(o.header, func(snapshot.ID) error { return q.log.restart(o.at, voters) })
+	err := q.Snapshots.Install(o.header, func(snapshot.ID) error { return q.log.resetToSnapshot(o.at, voters) })
 	if err != nil {
 		return err
 	}
 	q.setConf(voters)
-	q.applied, q.tail, q.offer = o.at, o.at.offset, nil
+	q.applied, q.proposedEnd, q.offer = o.at, o.at.offset, nil
 	q.logger.Info("Installed a metadata snapshot of the leader", "snapshot", o.header.Name())
 	q.Metadata.Load(o.image)
 	return nil
@@ -124,10 +124,10 @@ var _ snapshot.Log = retention{}
 // Size implements snapshot.Log.
 func (r retention) Size() int64 { return r.log.records.Size() }
 
-// DeleteBefore implements snapshot.Log. It raises the floor on the quorum loop, because raft checks the floor and then
-// reads without a lock.
+// DeleteBefore implements snapshot.Log. It advances the start of the raft log on the quorum loop, because raft checks
+// that position and then reads without a lock.
 func (r retention) DeleteBefore(ctx context.Context, s snapshot.Header) error {
-	if !r.call(ctx, func() { r.log.raiseFloor(endOf(s)) }) {
+	if !r.runOnLoop(ctx, func() { r.log.raiseFloor(endOf(s)) }) {
 		return context.Canceled
 	}
 	return r.log.records.DeleteBefore(s.Offset)

@@ -18,14 +18,14 @@ import (
 
 // Each disk operation fails in turn while a snapshot from the leader replaces the log, and then the node loses power.
 // After the restart, the log must be either unchanged or fully replaced.
-func TestInterruptedInstallation(t *testing.T) {
+func TestInterruptedSnapshotInstallIsAtomic(t *testing.T) {
 	failure := errors.New("the disk failed")
 	found := map[string]int{}
 	for n := 1; ; n++ {
-		inner := formatted(t)
+		inner := newFormattedFS(t)
 		fsys := faultfs.New(inner)
 		q := open(t, smallSegments(testOptions(t, fsys)))
-		if err := q.lead(); err != nil {
+		if err := q.becomeLeader(); err != nil {
 			t.Fatal(err)
 		}
 		for i := range 40 {
@@ -56,10 +56,10 @@ func TestInterruptedInstallation(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		q.offer = &offer{at: at, header: received.Header, image: image}
+		q.offer = &fetchedSnapshot{at: at, header: received.Header, image: image}
 
 		injected := fsys.FailNth(n, failure)
-		err = q.install(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(at.index())}})
+		err = q.installSnapshot(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(at.index())}})
 		injected.Remove()
 		again := open(t, testOptions(t, inner.CrashClone(memfs.CrashOptions{Seed: uint64(n), KeepPercent: 50})))
 		switch again.log.end {

@@ -16,9 +16,9 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// leftByKafka returns a voter's directory as Apache Kafka leaves it. A snapshot covers the first inSnapshot changes,
+// newKafkaWrittenFS returns a voter's directory as Apache Kafka leaves it. A snapshot covers the first inSnapshot changes,
 // and the log holds the remaining changes up to end. Each change is a batch of ten records.
-func leftByKafka(t *testing.T, inSnapshot, end kafka.Offset) *memfs.FS {
+func newKafkaWrittenFS(t *testing.T, inSnapshot, end kafka.Offset) *memfs.FS {
 	t.Helper()
 	const size, epoch = 10, 3
 	must := func(errs ...error) {
@@ -55,12 +55,12 @@ func leftByKafka(t *testing.T, inSnapshot, end kafka.Offset) *memfs.FS {
 // additional uncommitted changes and starts late.
 func TestVotersConvergeFromDifferentKafkaDirectories(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n := &network{nodes: map[kafka.NodeID]*running{}}
+		n := &testTransport{nodes: map[kafka.NodeID]*runningQuorum{}}
 		voters := simVoters()
-		n.start(t, voters[0], leftByKafka(t, 30, 35))
-		n.start(t, voters[1], leftByKafka(t, 5, 40))
+		n.start(t, voters[0], newKafkaWrittenFS(t, 30, 35))
+		n.start(t, voters[1], newKafkaWrittenFS(t, 5, 40))
 		mustDo(t, n.leader(t), setConfig("after", "v"))
-		n.start(t, voters[2], leftByKafka(t, 20, 43))
+		n.start(t, voters[2], newKafkaWrittenFS(t, 20, 43))
 		time.Sleep(5 * time.Second)
 		for _, v := range voters {
 			q := n.node(v.ID)

@@ -21,7 +21,7 @@ type leadershipTransfer struct {
 // timeout. Call it just before canceling the context of Run. It does nothing in a single-voter quorum.
 func (q *Quorum) Shutdown(ctx context.Context) {
 	over := make(chan struct{})
-	if !q.call(ctx, func() { q.transferLeadership(func() { close(over) }) }) {
+	if !q.runOnLoop(ctx, func() { q.transferLeadership(func() { close(over) }) }) {
 		return
 	}
 	select {
@@ -31,7 +31,8 @@ func (q *Quorum) Shutdown(ctx context.Context) {
 	}
 }
 
-// resignInterval is the minimum time between two resignations, because the other voters may have the same problem.
+// resignInterval is the minimum time between two resignations of a leader. It keeps leadership from rotating when all
+// voters have the same problem, such as a full disk.
 const resignInterval = time.Minute
 
 // resign starts a leadership transfer because another voter would be a better leader.

@@ -29,7 +29,7 @@ func (q *Quorum) requestLog() {
 		return
 	}
 	q.nextLogRequest = now.Add(q.o.ElectionTimeout)
-	_ = q.node.ForgetLeader() // A local message cannot fail.
+	_ = q.node.ForgetLeader() // ForgetLeader only steps a local raft message, which cannot fail.
 	for _, v := range q.conf.voters {
 		if v.ID != q.o.NodeID {
 			q.requestLogFrom(v)
@@ -40,7 +40,7 @@ func (q *Quorum) requestLog() {
 // Follow requests the log from a leader that is not in this node's voter set. A new node needs this, because its log
 // lists no voters.
 func (q *Quorum) Follow(ctx context.Context, leader Voter) {
-	q.call(ctx, func() { q.requestLogFrom(leader) })
+	q.runOnLoop(ctx, func() { q.requestLogFrom(leader) })
 }
 
 func (q *Quorum) requestLogFrom(v Voter) {

@@ -35,7 +35,7 @@ func TestDeposedLeaderAdoptsVoterAddedByNewLeader(t *testing.T) {
 	s.converge()
 	old := s.leader()
 	old.q.addVoter(&operation{done: make(chan struct{})}, s.nodes[4].voter)
-	s.settle(old)
+	s.runPendingWork(old)
 	end := old.q.log.end
 	voters := record.Voters{Voters: append(simVoters(), s.nodes[4].voter)}
 	b := record.NewControlBatch(end.offset, end.epoch+1, 1, record.ControlRecord{Type: record.ControlVoters, Value: voters.Value()})
@@ -44,7 +44,7 @@ func TestDeposedLeaderAdoptsVoterAddedByNewLeader(t *testing.T) {
 		Type: raftpb.MsgApp.Enum(), From: new(s.nodes[old.id%3+1].q.id), To: new(old.q.id), Term: term, Index: new(end.index()), LogTerm: new(uint64(end.epoch)),
 		Entries: []*raftpb.Entry{{Index: new(end.index() + 1), Term: term, Data: b}},
 	})
-	s.settle(old) // settle also checks that raft's voters match the log's.
+	s.runPendingWork(old) // runPendingWork also checks that raft's voter set matches the one in the log.
 	if len(old.q.conf.voters) != 4 {
 		t.Errorf("the voters are %v", old.q.conf.voters)
 	}

@@ -49,7 +49,8 @@ type metadataLog struct {
 	voters voterHistory
 }
 
-// openLog opens the log and loads it from at, the end of a snapshot. Records before start may have been deleted.
+// openLog opens the metadata log and loads the records after position at, where a snapshot ends. Records before offset
+// start may have been deleted.
 func openLog(o metadatalog.Options, start kafka.Offset, at logPosition, voters voterSet) (*metadataLog, error) {
 	records, err := metadatalog.Open(o, at.offset, start)
 	if err != nil {
@@ -131,8 +132,8 @@ func (l *metadataLog) append(ctx context.Context, batches []record.Batch) error 
 	return nil
 }
 
-// epochOf returns the leader epoch of the record at a raft index. It returns false if the index is below the floor or
-// beyond the end.
+// epochOf returns the leader epoch of the record at a raft index. It returns false if the index is outside the raft
+// log.
 func (l *metadataLog) epochOf(index uint64) (kafka.LeaderEpoch, bool) {
 	if index == l.floor.index() {
 		return l.floor.epoch, true
@@ -140,11 +141,11 @@ func (l *metadataLog) epochOf(index uint64) (kafka.LeaderEpoch, bool) {
 	if index < l.floor.index() || index > l.end.index() {
 		return 0, false
 	}
-	return l.epochs[before(l.epochs, index)].epoch, true
+	return l.epochs[searchPositions(l.epochs, index)].epoch, true
 }
 
-// before returns the slice index of the last position whose raft index is at most index. Such a position must exist.
-func before(positions []logPosition, index uint64) int {
+// searchPositions returns the slice index of the last position whose raft index is at most index. Such a position must exist.
+func searchPositions(positions []logPosition, index uint64) int {
 	i := sort.Search(len(positions), func(i int) bool { return positions[i].index() > index }) - 1
 	invariant.Assert(i >= 0, "index %d lies before the log", index)
 	return i
@@ -186,8 +187,8 @@ func (l *metadataLog) truncate(end kafka.Offset) error {
 	return nil
 }
 
-// restart empties the log and makes it start at the end of a snapshot that is ahead of it.
-func (l *metadataLog) restart(at logPosition, voters voterSet) error {
+// resetToSnapshot empties the log and makes it start at the end of a snapshot that is ahead of it.
+func (l *metadataLog) resetToSnapshot(at logPosition, voters voterSet) error {
 	if err := l.records.TruncateFullyAndStartAt(at.offset); err != nil {
 		return err
 	}
@@ -202,6 +203,6 @@ func (l *metadataLog) raiseFloor(at logPosition) {
 	}
 	l.floor = at
 	if len(l.epochs) > 0 && l.epochs[0].index() <= at.index() {
-		l.epochs = l.epochs[before(l.epochs, at.index()):]
+		l.epochs = l.epochs[searchPositions(l.epochs, at.index()):]
 	}
 }

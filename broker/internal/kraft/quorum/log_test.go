@@ -11,11 +11,11 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// The test randomly appends, truncates, raises the floor and reopens the log, and compares the entries that raft reads
-// with an in-memory model.
+// The test randomly appends, truncates, advances the start of the log and reopens it, and compares the entries that
+// raft reads with an in-memory model.
 func TestLogFindsBatchesByIndex(t *testing.T) {
 	random := rand.New(rand.NewPCG(3, 4))
-	fsys := formatted(t)
+	fsys := newFormattedFS(t)
 	q := open(t, smallSegments(testOptions(t, fsys)))
 	voters := q.conf
 	l := q.log
@@ -49,7 +49,7 @@ func TestLogFindsBatchesByIndex(t *testing.T) {
 				if err := l.records.Checkpoint(); err != nil {
 					t.Fatal(err)
 				}
-				fill(t, fsys) // Truncation must work on a full disk.
+				fillDisk(t, fsys) // Truncation must work on a full disk.
 				if err := l.truncate(from); err != nil {
 					t.Fatal(err)
 				}

@@ -34,21 +34,21 @@ type leadership struct {
 	elected, active bool
 	// activateAt is the index of the first entry of this node's own epoch.
 	activateAt uint64
-	// granted lists the voters that voted for this node in the current epoch.
-	granted []kafka.NodeID
-	// tail is the end offset of the proposed records. It may be ahead of the log end offset.
-	tail kafka.Offset
-	// unwritten is the number of bytes between the log end offset and tail.
-	unwritten int64
-	// uncommitted holds the operations that have run and wait for their commit, ordered by their until field. waiting
-	// holds the operations that have not run yet, because there is no active controller.
+	// grantedVotes lists the voters that voted for this node in the current epoch.
+	grantedVotes []kafka.NodeID
+	// proposedEnd is the end offset of the proposed records. It may be ahead of the log end offset.
+	proposedEnd kafka.Offset
+	// unwrittenBytes is the size of the records that have been proposed but not yet written to the log.
+	unwrittenBytes int64
+	// uncommitted holds the operations that have run and wait for their commit, in commit order. waiting holds the
+	// operations that have not run yet, because there is no active controller.
 	uncommitted, waiting []*operation
 	nextTick             time.Time // The time of the core's next tick.
 	idleSince            time.Time
 	transfer             *leadershipTransfer // The leadership transfer in progress, or nil.
 	nextResign           time.Time           // The earliest time at which this node may resign again.
 	nextLogRequest       time.Time           // The earliest time at which this node requests the log again, if it is not a voter.
-	joining              *join               // The addition of a voter that is in progress, or nil.
+	joining              *pendingJoin        // The addition of a voter that is in progress, or nil.
 	failover             fastFailover
 	// These maps are keyed by raft ID. lastHeard is when each node last sent a message, caughtUp is when it last had
 	// all committed records, and snapshotsSent is when it was sent a snapshot.
@@ -58,7 +58,7 @@ type leadership struct {
 
 // canExecute reports whether this node is the active controller, is not transferring leadership, and can write to its
 // log.
-func (q *Quorum) canExecute() bool { return q.active && q.transfer == nil && q.unwritable == nil }
+func (q *Quorum) canExecute() bool { return q.active && q.transfer == nil && q.blockedWrite == nil }
 
 func (q *Quorum) core() *controller.Core { return q.o.Core }
 
@@ -71,14 +71,14 @@ func (q *Quorum) loop(ctx context.Context) (err error) {
 	}
 	ticker := &raftTicker{interval: max(q.o.ElectionTimeout/raftTicksPerElection, time.Millisecond)}
 	defer ticker.stop()
-	timer := &alarm{Timer: time.NewTimer(time.Hour)}
+	timer := &deadlineTimer{Timer: time.NewTimer(time.Hour)}
 	defer timer.Stop()
 	for {
-		if err := q.settle(ctx); err != nil {
+		if err := q.processReady(ctx); err != nil {
 			return err
 		}
 		q.setTimer(timer)
-		if err := q.next(ctx, ticker, timer); err != nil {
+		if err := q.handleNextEvent(ctx, ticker, timer); err != nil {
 			return err
 		}
 		if ctx.Err() != nil {
@@ -100,20 +100,20 @@ func (q *Quorum) isOnlyVoter() bool {
 	return len(q.conf.voters) == 1 && raftIDOf(q.conf.voters[0]) == q.id
 }
 
-// next waits for one event and handles it.
-func (q *Quorum) next(ctx context.Context, ticker *raftTicker, timer *alarm) error {
+// handleNextEvent waits for one event and handles it.
+func (q *Quorum) handleNextEvent(ctx context.Context, ticker *raftTicker, timer *deadlineTimer) error {
 	if len(q.waiting) >= maxQueuedOperations {
-		q.waiting = slices.DeleteFunc(q.waiting, func(op *operation) bool { return op.taken.Load() })
+		q.waiting = slices.DeleteFunc(q.waiting, func(op *operation) bool { return op.claimed.Load() })
 	}
 	ops := q.ops
 	if len(q.waiting) >= maxQueuedOperations {
-		ops = nil // Apply back-pressure, which makes Do block.
+		ops = nil // Stop receiving operations, which applies back-pressure by making Do block.
 	}
 	select {
 	case <-ctx.Done():
 		return nil
 	case op := <-ops:
-		if err := q.takeOperations(op); err != nil || q.o.Now().Before(q.nextTick) {
+		if err := q.runQueuedOperations(op); err != nil || q.o.Now().Before(q.nextTick) {
 			return err
 		}
 		return q.runTimers() // A steady stream of operations must not postpone the expiry of sessions.
@@ -124,13 +124,13 @@ func (q *Quorum) next(ctx context.Context, ticker *raftTicker, timer *alarm) err
 	case f := <-q.calls:
 		f()
 		return nil
-	case <-ticker.ticks(!q.isOnlyVoter() || !q.elected || q.unwritable != nil || len(q.learners()) > 0):
+	case <-ticker.ticks(!q.isOnlyVoter() || !q.elected || q.blockedWrite != nil || len(q.learners()) > 0):
 		return q.tick()
 	case <-timer.C:
 		timer.at = time.Time{}
 		select {
 		case op := <-ops: // Heartbeats that have already arrived must be processed before a session expires.
-			if err := q.takeOperations(op); err != nil {
+			if err := q.runQueuedOperations(op); err != nil {
 				return err
 			}
 		default:
@@ -189,14 +189,14 @@ func (q *Quorum) tick() error {
 	return nil
 }
 
-// alarm is a timer that is reset only when its deadline changes, because each reset may wake a thread.
-type alarm struct {
+// deadlineTimer is a timer that is reset only when its deadline changes, because each reset may wake a thread.
+type deadlineTimer struct {
 	*time.Timer
 	at time.Time // The deadline, or zero if the timer is stopped.
 }
 
 // setTimer arms the timer for the core's next tick or the next NoOp record, whichever is earlier.
-func (q *Quorum) setTimer(timer *alarm) {
+func (q *Quorum) setTimer(timer *deadlineTimer) {
 	var at time.Time
 	if q.canExecute() {
 		at = q.nextTick
@@ -223,15 +223,15 @@ func (q *Quorum) runTimers() error {
 		return nil
 	}
 	now := q.o.Now()
-	q.discountStall(now)
-	q.core().SetNextOffset(q.tail)
+	q.extendSessionsAfterStall(now)
+	q.core().SetNextOffset(q.proposedEnd)
 	result, next := q.core().Tick(now)
 	q.scheduleTick(now, next)
 	if result.Err != nil {
 		q.stats.errors.Add(1)
 		q.logger.Error("The controller's periodic work failed", "err", result.Err)
 	} else if err := q.propose(result); errors.Is(err, kerr.KafkaStorageError) {
-		q.nextTick, q.idleSince = now.Add(maxCoreTick), now // Back off, because the same work would be due again immediately.
+		q.nextTick, q.idleSince = now.Add(maxCoreTick), now // Back off after the failure, because the periodic work would otherwise be due again immediately.
 		return nil
 	} else if err != nil {
 		return err
@@ -246,9 +246,9 @@ func (q *Quorum) runTimers() error {
 	return nil
 }
 
-// takeOperations runs first and all other queued operations, so that they share one fsync.
-func (q *Quorum) takeOperations(first *operation) error {
-	start := q.tail
+// runQueuedOperations runs the given operation and all other queued operations, so that they share one fsync.
+func (q *Quorum) runQueuedOperations(first *operation) error {
+	start := q.proposedEnd
 	if soon := q.o.Now().Add(maxCoreTick); soon.Before(q.nextTick) {
 		q.nextTick = soon
 	}
@@ -257,7 +257,7 @@ func (q *Quorum) takeOperations(first *operation) error {
 			return err
 		}
 		// Estimate the size from the record count, at 64 bytes per record.
-		if int64(q.tail-start)*64 > maxGroupBytes {
+		if int64(q.proposedEnd-start)*64 > maxGroupBytes {
 			return nil
 		}
 		select {
@@ -293,7 +293,7 @@ func (q *Quorum) step(m *raftpb.Message) {
 	case m.GetTo() != q.id: // The message is for this node's identity before its disk was replaced.
 		q.reportMisaddressed(from)
 		return
-	case q.abstains(m):
+	case q.mustAbstain(m):
 		return
 	case m.GetType() == raftpb.MsgUnreachable:
 		q.node.ReportUnreachable(from)
@@ -307,7 +307,7 @@ func (q *Quorum) step(m *raftpb.Message) {
 	case m.GetType() == raftpb.MsgSnap && m.GetSnapshot().GetMetadata().GetIndex() > q.applied.index():
 		select {
 		case q.offered <- m:
-		default: // Drop the message. The leader sends it again.
+		default: // Drop the snapshot message if the queue is full. The leader sends it again.
 		}
 		return
 	case m.GetType() == raftpb.MsgPreVote:
@@ -318,7 +318,7 @@ func (q *Quorum) step(m *raftpb.Message) {
 	case carriesMinPriority(m):
 		q.fullDisks.record(nodeOf(from), metadatalog.Priority(m.GetRejectHint()))
 	case m.GetType() == raftpb.MsgVoteResp && !m.GetReject() && m.GetTerm() == q.node.BasicStatus().HardState.GetTerm():
-		q.granted = append(q.granted, nodeOf(from))
+		q.grantedVotes = append(q.grantedVotes, nodeOf(from))
 	}
 	if _, votes := q.conf.byRaftID(from); q.elected && (votes || slices.Contains(q.learners(), from)) {
 		q.lastHeard[from] = q.o.Now()
@@ -331,19 +331,19 @@ func (q *Quorum) step(m *raftpb.Message) {
 	q.advanceJoin()
 }
 
-// settle processes raft's Ready values until there are none left, and then runs the operations that waited for an
+// processReady processes raft's Ready values until there are none left, and then runs the operations that waited for an
 // active controller. If the disk is full, it returns and retries the write in the next call. This node sends no raft
 // messages until the write succeeds.
-func (q *Quorum) settle(ctx context.Context) error {
+func (q *Quorum) processReady(ctx context.Context) error {
 	for ctx.Err() == nil {
 		switch {
-		case q.unwritable == nil && q.node.HasReady():
+		case q.blockedWrite == nil && q.node.HasReady():
 			rd := q.node.Ready()
-			if err := q.handle(ctx, rd); err != nil {
+			if err := q.handleReady(ctx, rd); err != nil {
 				return err
 			}
-		case q.unwritable != nil:
-			if err := q.handle(ctx, q.unwritable.ready); err != nil || q.unwritable != nil {
+		case q.blockedWrite != nil:
+			if err := q.handleReady(ctx, q.blockedWrite.ready); err != nil || q.blockedWrite != nil {
 				return err
 			}
 		case len(q.waiting) > 0 && q.canExecute():

@@ -7,8 +7,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// No quorum reaches farEpoch through elections. Beyond it, a message may raise the epoch by at most maxEpochJump.
-// Otherwise a forged message could use up the last epoch and make all further elections impossible.
+// farEpoch is a leader epoch that no quorum reaches through elections. Beyond it, a message may raise the epoch by at
+// most maxEpochJump. Otherwise a forged message could use up the last epoch and make all further elections impossible.
 const farEpoch, maxEpochJump = 1 << 30, 100
 
 // checkMessage rejects messages that no correct voter sends. Raft trusts its input and would panic on them. The check

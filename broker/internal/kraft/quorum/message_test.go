@@ -52,8 +52,8 @@ func TestQuorumSurvivesInvalidMessages(t *testing.T) {
 			m := &raftpb.Message{From: new(from.q.id), To: new(to.q.id), Term: new(uint64(to.q.log.end.epoch))}
 			test.forge(m, to.q.log.end)
 			to.q.step(m)
-			s.settle(to)
-			s.background(to)
+			s.runPendingWork(to)
+			s.runBackgroundWork(to)
 			if len(to.q.offered) > 0 {
 				t.Fatal("the snapshot is offered repeatedly")
 			}

@@ -22,15 +22,15 @@ const maxBatchRecords = 10_000
 // operation is the state of one call of Do.
 type operation struct {
 	decide Operation
-	// taken is set by the loop when it starts the operation, or by the caller when it stops waiting, whichever happens
+	// claimed is set by the loop when it starts the operation, or by the caller when it stops waiting, whichever happens
 	// first.
-	taken    atomic.Bool
+	claimed  atomic.Bool
 	response any
 	err      error
 	done     chan struct{}
-	// until is the end offset of all records that the operation has written or read. It completes when they are
-	// committed.
-	until kafka.Offset
+	// commitOffset is the end offset of all records that the operation has written or read. The operation completes
+	// when they are committed.
+	commitOffset kafka.Offset
 }
 
 func (op *operation) finish(response any, err error) {
@@ -85,7 +85,7 @@ func (q *Quorum) wait(ctx context.Context, op *operation) (any, error) {
 			return nil, errNotController(kafka.NoNode)
 		}
 	case <-ctx.Done():
-		op.taken.CompareAndSwap(false, true) // Prevent the operation from starting if it has not started yet.
+		op.claimed.CompareAndSwap(false, true) // Prevent the operation from starting if it has not started yet.
 		return nil, timeoutError(ctx)
 	}
 }
@@ -99,12 +99,12 @@ func timeoutError(ctx context.Context) error {
 
 // execute runs an operation that has reached the active controller.
 func (q *Quorum) execute(op *operation) error {
-	if !op.taken.CompareAndSwap(false, true) {
+	if !op.claimed.CompareAndSwap(false, true) {
 		return nil // The caller has already stopped waiting.
 	}
 	now := q.o.Now()
-	q.discountStall(now)
-	q.core().SetNextOffset(q.tail)
+	q.extendSessionsAfterStall(now)
+	q.core().SetNextOffset(q.proposedEnd)
 	result := op.decide(q.core(), now)
 	if result.Err != nil {
 		op.finish(nil, result.Err)
@@ -119,8 +119,8 @@ func (q *Quorum) execute(op *operation) error {
 	case err != nil:
 		return err
 	}
-	op.until = q.tail
-	if op.until <= q.applied.offset {
+	op.commitOffset = q.proposedEnd
+	if op.commitOffset <= q.applied.offset {
 		op.finish(op.response, nil)
 		return nil
 	}
@@ -136,15 +136,15 @@ func (q *Quorum) propose(result controller.Result) error {
 	if len(result.Records) == 0 {
 		return nil
 	}
-	batches, err := encodeResult(result, q.tail, q.leadership.epoch, q.o.Now().UnixMilli())
+	batches, err := encodeResult(result, q.proposedEnd, q.leadership.epoch, q.o.Now().UnixMilli())
 	if err != nil {
 		return err
 	}
-	size := q.unwritten
+	size := q.unwrittenBytes
 	for _, b := range batches {
 		size += int64(len(b))
 	}
-	if err := q.checkRoom(size, priorityOf(result)); err != nil {
+	if err := q.checkDiskSpace(size, priorityOf(result)); err != nil {
 		return err
 	}
 	if err := q.core().Replay(result.Records...); err != nil {
@@ -163,8 +163,8 @@ func (q *Quorum) proposeBatch(b record.Batch) error {
 	if err := q.node.Step(&raftpb.Message{Type: raftpb.MsgProp.Enum(), From: new(q.id), Entries: appendEntries(nil, b)}); err != nil {
 		return fmt.Errorf("propose the batch at offset %d: %w", b.BaseOffset(), err)
 	}
-	q.tail = b.NextOffset()
-	q.unwritten += int64(len(b))
+	q.proposedEnd = b.NextOffset()
+	q.unwrittenBytes += int64(len(b))
 	q.idleSince = q.o.Now()
 	return nil
 }

@@ -62,25 +62,25 @@ type Quorum struct {
 	calls        chan func()
 	stopped      chan struct{}        // Closed when the loop has ended.
 	offered      chan *raftpb.Message // Snapshot messages from the leader. Its capacity is 1.
-	misaddressed chan kafka.NodeID    // See Misaddressed. Its capacity is 1.
+	misaddressed chan kafka.NodeID    // The senders of raft messages that were addressed to a previous disk of this node. The channel's capacity is 1.
 
-	gauges    gauges
-	stats     stats
-	changes   notifier // Notified when the leader, the epoch or the high watermark may have changed.
-	leaders   notifier // Notified when the leader or the epoch has changed.
-	observers observers
-	fullDisks fullDisks
+	gauges         gauges
+	stats          stats
+	changeNotifier notifier // Notified when the leader, the epoch or the high watermark may have changed.
+	leaderNotifier notifier // Notified when the leader or the epoch has changed.
+	observers      observers
+	fullDisks      fullDisks
 
 	// Only the quorum loop uses the fields below.
-	storage    *raftStorage
-	node       *raft.RawNode
-	state      quorumState // The content of the quorum-state file.
-	conf       voterSet    // The voter set that raft currently uses.
-	bootstrap  []metadata.Record
-	applied    logPosition
-	unwritable *unwritable // The write that is blocked by a full disk, or nil.
-	offer      *offer      // The last snapshot that was offered to raft.
-	emptyStart *emptyStart // Set while this voter has not caught up after starting with an empty disk.
+	storage      *raftStorage
+	node         *raft.RawNode
+	state        quorumState // The content of the quorum-state file.
+	conf         voterSet    // The voter set that raft currently uses.
+	bootstrap    []metadata.Record
+	applied      logPosition
+	blockedWrite *blockedWrite    // The write that is blocked by a full disk, or nil.
+	offer        *fetchedSnapshot // The last snapshot that was offered to raft.
+	emptyStart   *emptyStart      // Set while this voter has not caught up after starting with an empty disk.
 	leadership
 }
 
@@ -247,7 +247,7 @@ func (q *Quorum) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return q.Metadata.Run(ctx) })
 	g.Go(func() error { return q.Snapshots.Run(ctx, retention{q}) })
-	g.Go(func() error { return q.receive(ctx) })
+	g.Go(func() error { return q.receiveSnapshots(ctx) })
 	g.Go(func() error { return q.checkpoint(ctx) })
 	g.Go(func() error {
 		defer close(q.stopped)
@@ -290,7 +290,7 @@ func (q *Quorum) AwaitNoLeader(ctx context.Context) error { return q.awaitLeader
 
 func (q *Quorum) awaitLeaderState(ctx context.Context, wantLeader bool) error {
 	for ctx.Err() == nil {
-		changed := q.leaders.next()
+		changed := q.leaderNotifier.next()
 		if leader, _ := q.Leader(); (leader != kafka.NoNode) == wantLeader {
 			return nil
 		}
@@ -326,12 +326,12 @@ func (q *Quorum) LeaderError() error {
 			"controllers; if this node is to found a cluster, empty its log directories, and then run " +
 			"moldau format --standalone or use the bootstrap server's host in advertised.listeners")
 	}
-	return errors.New("the voters of controller.quorum have no majority, or cannot reach each other")
+	return errors.New("a majority of the quorum's voters is down, or the voters cannot reach each other")
 }
 
-// Misaddressed yields the senders of raft messages that were meant for another disk of this node, while this
-// node is a voter with its present disk. Such a sender is outdated or belongs to another quorum. Senders are
-// dropped while the previous one has not been received.
+// Misaddressed returns a channel with the senders of raft messages that were addressed to a previous disk of this node,
+// while this node is a voter with its current disk. Such a sender is outdated or belongs to another quorum. The channel
+// buffers one sender, and further senders are dropped.
 func (q *Quorum) Misaddressed() <-chan kafka.NodeID { return q.misaddressed }
 
 func (q *Quorum) reportMisaddressed(from uint64) {
@@ -379,14 +379,14 @@ func (q *Quorum) LogEndOffset() kafka.Offset { return kafka.Offset(q.gauges.logE
 func (q *Quorum) updateGauges() {
 	epoch := min(q.node.BasicStatus().HardState.GetTerm(), math.MaxInt32)
 	if both := int64(q.leadership.leader)<<32 | int64(epoch); q.gauges.leader.Swap(both) != both {
-		defer q.leaders.notify()
+		defer q.leaderNotifier.notify()
 	}
 	q.gauges.highWatermark.Store(int64(q.applied.offset))
 	q.gauges.logEndOffset.Store(int64(q.log.end.offset))
 	q.gauges.active.Store(q.active)
 	q.gauges.emptyStart.Store(q.emptyStart != nil)
 	q.stats.vote.Store(int32(q.state.voted))
-	q.changes.notify()
+	q.changeNotifier.notify()
 }
 
 // Step queues a message from another voter. It never blocks. If the queue is full, it drops the message, and raft
@@ -415,9 +415,9 @@ func (q *Quorum) ReportUnreachable(v Voter) {
 	q.Step(&raftpb.Message{Type: raftpb.MsgUnreachable.Enum(), From: new(raftIDOf(v)), To: new(q.id)})
 }
 
-// call runs f on the quorum loop and waits for it. It returns false without running f if the loop has stopped or ctx is
+// runOnLoop runs f on the quorum loop and waits for it. It returns false without running f if the loop has stopped or ctx is
 // done.
-func (q *Quorum) call(ctx context.Context, f func()) bool {
+func (q *Quorum) runOnLoop(ctx context.Context, f func()) bool {
 	done := make(chan struct{})
 	select {
 	case q.calls <- func() { defer close(done); f() }:

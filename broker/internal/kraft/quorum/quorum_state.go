@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// quorumStateFile is stored in the metadata partition's directory.
+// quorumStateFile is the name of the file with raft's persistent state in the metadata partition's directory.
 const quorumStateFile = "quorum-state"
 
 // quorumState is raft's hard state in Kafka's form: the epoch, its leader, and this node's vote in it. It does not
@@ -51,7 +51,7 @@ type quorumStateV1 struct {
 	DataVersion      int16  `json:"data_version"`
 }
 
-// encode returns the file's content. The voters are only written in version 0.
+// encode returns the content of the quorum-state file. Only version 0 of the file lists the voters.
 func (s quorumState) encode(v voterSet) []byte {
 	var data any
 	if v.kraftVersion == 0 {

@@ -10,7 +10,7 @@ import (
 )
 
 // A vote whose sync failed must not be reported as durable, even if the cause was a full disk.
-func TestVoteIsDurable(t *testing.T) {
+func TestFailedSyncOfVoteIsReported(t *testing.T) {
 	mem := memfs.New()
 	fsys := faultfs.New(mem)
 	state := quorumState{leader: -1, epoch: 1, voted: 1}

@@ -43,8 +43,8 @@ func testOptions(t testing.TB, fsys vfs.FS) Options {
 	}
 }
 
-// formatted returns a file system with a standalone quorum of node 1.
-func formatted(t testing.TB) *memfs.FS {
+// newFormattedFS returns a file system with a standalone quorum of node 1.
+func newFormattedFS(t testing.TB) *memfs.FS {
 	t.Helper()
 	fsys := memfs.New()
 	if err := errors.Join(fsys.MkdirAll(testDir, 0o755), fsys.SyncDir("/")); err != nil {
@@ -61,15 +61,15 @@ func format(t testing.TB, fsys vfs.FS, voters ...Voter) {
 	}
 }
 
-// running is a Quorum whose loop is running.
-type running struct {
+// runningQuorum is a Quorum whose loop is running.
+type runningQuorum struct {
 	*Quorum
 	cancel context.CancelFunc
 	done   chan error
 	once   sync.Once
 }
 
-func start(t testing.TB, o Options) *running {
+func start(t testing.TB, o Options) *runningQuorum {
 	t.Helper()
 	q, err := Open(o)
 	if err != nil {
@@ -78,15 +78,15 @@ func start(t testing.TB, o Options) *running {
 	return run(t, q)
 }
 
-func run(t testing.TB, q *Quorum) *running {
+func run(t testing.TB, q *Quorum) *runningQuorum {
 	ctx, cancel := context.WithCancel(context.Background())
-	r := &running{Quorum: q, cancel: cancel, done: make(chan error, 1)}
+	r := &runningQuorum{Quorum: q, cancel: cancel, done: make(chan error, 1)}
 	go func() { r.done <- q.Run(ctx) }()
 	t.Cleanup(func() { r.stop(t) })
 	return r
 }
 
-func (r *running) stop(t testing.TB) {
+func (r *runningQuorum) stop(t testing.TB) {
 	t.Helper()
 	r.once.Do(func() {
 		r.cancel()
@@ -113,7 +113,7 @@ func configOf(image *metadata.Image, name string) string {
 	return image.Config(metadata.ConfigResource{Type: metadata.ResourceTopic, Name: "t"})[name]
 }
 
-func mustDo(t testing.TB, q *running, op Operation) any {
+func mustDo(t testing.TB, q *runningQuorum, op Operation) any {
 	t.Helper()
 	response, err := q.Do(context.Background(), 10*time.Second, op)
 	if err != nil {
@@ -123,7 +123,7 @@ func mustDo(t testing.TB, q *running, op Operation) any {
 }
 
 func TestSingleVoterCommitsAndSurvivesRestart(t *testing.T) {
-	fsys := formatted(t)
+	fsys := newFormattedFS(t)
 	q := start(t, testOptions(t, fsys))
 	if got := mustDo(t, q, setConfig("a", "1")); got != "a=1" {
 		t.Fatalf("response %v", got)
@@ -157,7 +157,7 @@ func TestSingleVoterCommitsAndSurvivesRestart(t *testing.T) {
 
 // An adopted cluster is bootstrapped with all its topics, which may be more records than fit into one batch.
 func TestBootstrapMayNeedSeveralBatches(t *testing.T) {
-	fsys, records := formatted(t), metadata.BootstrapRecords(metadata.NewestMetadataVersion)
+	fsys, records := newFormattedFS(t), metadata.BootstrapRecords(metadata.NewestMetadataVersion)
 	for i := range maxBatchRecords {
 		records = append(records, &metadata.TopicRecord{Name: fmt.Sprint("t", i), TopicID: kafka.NewUUID()})
 	}
@@ -172,7 +172,7 @@ func TestBootstrapMayNeedSeveralBatches(t *testing.T) {
 }
 
 func TestSubscribersSeeEveryChangeInOrder(t *testing.T) {
-	q, err := Open(testOptions(t, formatted(t)))
+	q, err := Open(testOptions(t, newFormattedFS(t)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -201,7 +201,7 @@ func TestSubscribersSeeEveryChangeInOrder(t *testing.T) {
 }
 
 func TestRejectedOperationWritesNothing(t *testing.T) {
-	q := start(t, testOptions(t, formatted(t)))
+	q := start(t, testOptions(t, newFormattedFS(t)))
 	mustDo(t, q, setConfig("a", "1"))
 	before := q.LogEndOffset()
 	_, err := q.Do(context.Background(), time.Second, func(*controller.Core, time.Time) controller.Result {
@@ -215,8 +215,8 @@ func TestRejectedOperationWritesNothing(t *testing.T) {
 	}
 }
 
-func TestDoAfterStopIsNotController(t *testing.T) {
-	q := start(t, testOptions(t, formatted(t)))
+func TestDoAfterStopReturnsNotController(t *testing.T) {
+	q := start(t, testOptions(t, newFormattedFS(t)))
 	mustDo(t, q, setConfig("a", "1"))
 	q.stop(t)
 	if _, err := q.Do(context.Background(), time.Second, setConfig("b", "2")); !errors.Is(err, kerr.NotController) {

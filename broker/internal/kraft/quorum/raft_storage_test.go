@@ -10,9 +10,9 @@ import (
 )
 
 func TestReadErrorStopsLoopWithoutPanic(t *testing.T) {
-	fsys := faultfs.New(formatted(t))
+	fsys := faultfs.New(newFormattedFS(t))
 	before := open(t, testOptions(t, fsys))
-	if err := errors.Join(before.lead(), before.Close()); err != nil {
+	if err := errors.Join(before.becomeLeader(), before.Close()); err != nil {
 		t.Fatal(err)
 	}
 	q, err := Open(testOptions(t, fsys))

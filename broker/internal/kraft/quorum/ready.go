@@ -15,23 +15,23 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// handle processes a raft.Ready. It makes the state and the entries durable before it sends messages or applies
-// records. If the disk is full, it saves rd in q.unwritable, and may be called with it again.
+// handleReady processes a raft.Ready. It makes the state and the entries durable before it sends messages or applies
+// records. If the disk is full, it saves rd in q.blockedWrite, and may be called with it again.
 //
 // Differs from Kafka: a Kafka controller exits when its disk is full.
-func (q *Quorum) handle(ctx context.Context, rd raft.Ready) error {
+func (q *Quorum) handleReady(ctx context.Context, rd raft.Ready) error {
 	err := q.persist(ctx, rd)
 	switch {
 	case q.isTransient(err):
-		if q.unwritable == nil {
+		if q.blockedWrite == nil {
 			q.logger.Error("The metadata log cannot be written, and this controller takes no part in the quorum until it can", "dir", q.dir, "error", err)
-			q.unwritable = &unwritable{ready: rd, since: q.o.Now(), err: err}
+			q.blockedWrite = &blockedWrite{ready: rd, since: q.o.Now(), err: err}
 		}
 		return nil
 	case err != nil:
 		return err
-	case q.unwritable != nil:
-		q.unwritable = nil
+	case q.blockedWrite != nil:
+		q.blockedWrite = nil
 		q.gauges.stalled.Store(nil)
 		q.logger.Info("The metadata log can be written again", "dir", q.dir)
 	}
@@ -47,18 +47,18 @@ func (q *Quorum) handle(ctx context.Context, rd raft.Ready) error {
 	return nil
 }
 
-// unwritable holds a raft.Ready that could not be persisted because the disk is full.
-type unwritable struct {
+// blockedWrite holds a raft.Ready that could not be persisted because the disk is full.
+type blockedWrite struct {
 	ready raft.Ready
 	since time.Time
 	err   error
 }
 
-// checkStalled is called for messages from the leader, and marks this node as stalled if its disk has been full for a
-// while. A leader that has no majority without this node steps down within two election timeouts. The metadata then
-// stops changing everywhere, so this node is not behind.
+// checkStalled is called for each message from the leader, and marks this node as stalled if its disk has been full for
+// a while. Only these messages show that the node is falling behind. A leader that has no majority without this node
+// steps down within two election timeouts, and the metadata then stops changing on all nodes.
 func (q *Quorum) checkStalled() {
-	if u := q.unwritable; u != nil && q.o.Now().Sub(u.since) > 3*q.o.ElectionTimeout {
+	if u := q.blockedWrite; u != nil && q.o.Now().Sub(u.since) > 3*q.o.ElectionTimeout {
 		q.gauges.stalled.Store(&u.err)
 	}
 }
@@ -76,7 +76,7 @@ func (q *Quorum) persist(ctx context.Context, rd raft.Ready) error {
 		return err
 	}
 	if !raft.IsEmptySnap(rd.Snapshot) {
-		if err := q.install(rd.Snapshot); err != nil {
+		if err := q.installSnapshot(rd.Snapshot); err != nil {
 			return err
 		}
 	}
@@ -95,7 +95,7 @@ func (q *Quorum) saveState(rd raft.Ready) error {
 		if epoch := kafka.LeaderEpoch(term); epoch != next.epoch {
 			next = noQuorumState()
 			next.epoch = epoch
-			q.granted = nil
+			q.grantedVotes = nil
 		}
 		if vote != raft.None {
 			next.voted, next.votedDirectory = nodeOf(vote), kafka.UUID{}
@@ -158,9 +158,9 @@ func (q *Quorum) saveEntries(ctx context.Context, entries []*raftpb.Entry) error
 	if err := q.log.append(ctx, batches); err != nil {
 		return err
 	}
-	q.log.records.MinPriority() // Allocate the reserve if the append rolled a new segment.
+	q.log.records.MinPriority() // Preallocate disk space again in case the append rolled a new segment.
 	q.recordAppend(int64(offset-end.offset), began)
-	q.tail, q.unwritten = max(q.tail, offset), 0
+	q.proposedEnd, q.unwrittenBytes = max(q.proposedEnd, offset), 0
 	q.reconfigure()
 	return nil
 }
@@ -170,7 +170,7 @@ func (q *Quorum) truncate(first uint64) error {
 	if err := q.log.truncate(kafka.Offset(first - 1)); err != nil {
 		return err
 	}
-	q.tail = q.log.end.offset
+	q.proposedEnd = q.log.end.offset
 	q.reconfigure() // Reconfigure now, or a new voter set at the same offset would be mistaken for the removed one.
 	return nil
 }
@@ -197,7 +197,7 @@ func (q *Quorum) batchOf(e *raftpb.Entry, offset kafka.Offset) (record.Batch, er
 
 // leaderChangeBatch returns the control batch with which a leader starts its epoch.
 func (q *Quorum) leaderChangeBatch(offset kafka.Offset, epoch kafka.LeaderEpoch, nowMs int64) record.Batch {
-	granted := slices.Compact(slices.Sorted(slices.Values(append(slices.Clone(q.granted), q.o.NodeID))))
+	granted := slices.Compact(slices.Sorted(slices.Values(append(slices.Clone(q.grantedVotes), q.o.NodeID))))
 	change := record.LeaderChange{LeaderID: q.o.NodeID, Voters: q.conf.nodes(), GrantingVoters: granted}
 	return record.NewControlBatch(offset, epoch, nowMs, record.ControlRecord{Type: record.ControlLeaderChange, Value: change.Value()})
 }
@@ -211,7 +211,7 @@ func (q *Quorum) send(messages []*raftpb.Message) {
 		to := q.voterOf(m.GetTo())
 		q.pack(m)
 		if m.GetType() == raftpb.MsgPreVote {
-			m.Context = q.o.DirectoryID[:] // This node may have been removed from the voter set without knowing it.
+			m.Context = q.o.DirectoryID[:] // Send the directory ID with the pre-vote, because this node may have been removed from the voter set without knowing it.
 		}
 		if carriesMinPriority(m) {
 			m.RejectHint = new(uint64(q.log.records.MinPriority()))

@@ -43,7 +43,7 @@ func TestStaticVotersSurviveDiskReplacement(t *testing.T) {
 }
 
 // A voter that has only a part of the log must not elect a voter that is missing a committed record.
-func TestEmptyVoterStaysRestrictedAcrossARestart(t *testing.T) {
+func TestVotingRestrictionAfterDiskReplacementSurvivesRestart(t *testing.T) {
 	s := newStaticSimulation(t, 1)
 	s.converge()
 	leader := s.leader()
@@ -52,12 +52,12 @@ func TestEmptyVoterStaysRestrictedAcrossARestart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.down(behind)
+	s.markStopped(behind)
 	if err := s.try(setConfig("committed", "v")); err != nil {
 		t.Fatal(err)
 	}
 	s.acked = append(s.acked, "committed")
-	s.down(leader)
+	s.markStopped(leader)
 	s.restartEmpty(replaced)
 	if err := replaced.q.log.append(t.Context(), first[:1]); err != nil {
 		t.Fatal(err)
@@ -65,7 +65,7 @@ func TestEmptyVoterStaysRestrictedAcrossARestart(t *testing.T) {
 	s.crash(replaced)
 	s.open(replaced)
 	s.open(behind)
-	if s.elects(behind, replaced) {
+	if s.electsLeader(behind, replaced) {
 		t.Fatal("a voter that is missing a committed record was elected")
 	}
 	s.converge()
@@ -77,19 +77,19 @@ func TestEmptyVoterStaysRestrictedAcrossARestart(t *testing.T) {
 	}
 	s.open(replaced)
 	s.open(behind)
-	if !s.elects(behind, replaced) {
+	if !s.electsLeader(behind, replaced) {
 		t.Error("a majority of the voters elects no leader")
 	}
 }
 
-// elects lets the nodes run for 20 election timeouts, and reports whether there is a leader then.
-func (s *simulation) elects(nodes ...*simNode) bool {
+// electsLeader lets the nodes run for 20 election timeouts, and reports whether there is a leader then.
+func (s *simulation) electsLeader(nodes ...*simNode) bool {
 	for range 20 * raftTicksPerElection {
 		for _, n := range nodes {
 			if err := n.q.tick(); err != nil {
 				s.t.Fatal(err)
 			}
-			s.settle(n)
+			s.runPendingWork(n)
 			s.deliverAll()
 		}
 	}
@@ -112,7 +112,7 @@ func newStaticSimulation(t *testing.T, seed uint64) *simulation {
 func (s *simulation) restartEmpty(n *simNode) {
 	s.t.Helper()
 	if n.q != nil {
-		s.down(n)
+		s.markStopped(n)
 	}
 	s.inFlight = nil
 	s.replaceDisk(n)

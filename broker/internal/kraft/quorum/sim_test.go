@@ -187,17 +187,17 @@ func (s *simulation) open(n *simNode) {
 	if err := q.start(); err != nil {
 		s.t.Fatal(err)
 	}
-	s.settle(n)
+	s.runPendingWork(n)
 }
 
-// settle lets a node finish its pending work, and then checks the invariants.
-func (s *simulation) settle(n *simNode) {
+// runPendingWork lets a node finish its pending work, and then checks the invariants.
+func (s *simulation) runPendingWork(n *simNode) {
 	s.t.Helper()
-	if err := n.q.settle(context.Background()); err != nil {
+	if err := n.q.processReady(context.Background()); err != nil {
 		s.t.Fatalf("node %d: %v", n.id, err)
 	}
 	for op, pendingOp := range s.pending {
-		if finished(op) {
+		if isFinished(op) {
 			delete(s.pending, op)
 			if op.err == nil {
 				s.acked = append(s.acked, pendingOp.name)
@@ -230,7 +230,7 @@ func (s *simulation) checkVoters(n *simNode) {
 	}
 }
 
-func finished(op *operation) bool {
+func isFinished(op *operation) bool {
 	select {
 	case <-op.done:
 		return true
@@ -282,7 +282,7 @@ func (s *simulation) step() {
 			s.t.Fatal(err)
 		}
 	case p < 970:
-		s.background(n)
+		s.runBackgroundWork(n)
 	case p < 976:
 		s.crash(n)
 		return
@@ -292,11 +292,11 @@ func (s *simulation) step() {
 		s.changeVoters()
 	case p < 998 && !n.full:
 		n.full = true
-		fill(s.t, n.fs)
+		fillDisk(s.t, n.fs)
 	case n.full:
 		n.makeSpace()
 	}
-	s.settle(n)
+	s.runPendingWork(n)
 	s.endStop(n)
 }
 
@@ -329,7 +329,7 @@ func (s *simulation) deliverTo(m simMessage) {
 		s.t.Fatal(err)
 	}
 	n.q.step(message)
-	s.settle(n)
+	s.runPendingWork(n)
 }
 
 func (s *simulation) propose(n *simNode) {
@@ -353,19 +353,19 @@ func repeated(op Operation, times int) Operation {
 	}
 }
 
-// background runs a node's pending snapshot and retention work.
-func (s *simulation) background(n *simNode) {
+// runBackgroundWork runs a node's pending snapshot and retention work.
+func (s *simulation) runBackgroundWork(n *simNode) {
 	s.t.Helper()
-	(&stepped{s.t, n.q}).background()
+	(&steppedQuorum{s.t, n.q}).runBackgroundWork()
 }
 
 func (s *simulation) crash(n *simNode) {
 	n.fs = n.fs.CrashClone(memfs.CrashOptions{Seed: s.rng.Uint64(), KeepPercent: s.rng.IntN(101), TearPercent: s.rng.IntN(50)})
-	s.down(n)
+	s.markStopped(n)
 }
 
-// down marks a node as stopped and discards its pending operations.
-func (s *simulation) down(n *simNode) {
+// markStopped marks a node as stopped and discards its pending operations.
+func (s *simulation) markStopped(n *simNode) {
 	n.end = n.q.log.end
 	n.q, n.leaving = nil, nil
 	maps.DeleteFunc(s.pending, func(_ *operation, pendingOp simOperation) bool { return pendingOp.node == n })
@@ -401,20 +401,20 @@ func (s *simulation) endStop(n *simNode) {
 	if err := n.q.Close(); err != nil {
 		s.t.Fatalf("close node %d: %v", n.id, err)
 	}
-	s.down(n)
+	s.markStopped(n)
 }
 
 // changeVoters requests a random voter change from the leader. The node to add may be down or may not exist.
 func (s *simulation) changeVoters() {
 	s.t.Helper()
 	if s.change != nil {
-		if finished(s.change.op) {
+		if isFinished(s.change.op) {
 			if s.change.op.err == nil {
 				s.changed++
 			}
 			s.change = nil
 		} else if s.now.After(s.change.until) {
-			s.change.op.taken.CompareAndSwap(false, true)
+			s.change.op.claimed.CompareAndSwap(false, true)
 			s.change = nil
 		}
 		return
@@ -436,14 +436,14 @@ func (s *simulation) changeVoters() {
 	default:
 		if s.rng.IntN(3) == 0 && leader.q.conf.offset < leader.q.applied.offset {
 			if n.q != nil {
-				s.down(n)
+				s.markStopped(n)
 			}
 			s.replaceDisk(n)
 			s.open(n)
 		}
 		leader.q.addVoter(op, n.voter)
 	}
-	s.settle(leader)
+	s.runPendingWork(leader)
 }
 
 // leader returns the node that leads in the newest epoch, nil if there is none.
@@ -478,8 +478,8 @@ func (s *simulation) converge() {
 					s.t.Fatal(err)
 				}
 			}
-			s.background(n)
-			s.settle(n)
+			s.runBackgroundWork(n)
+			s.runPendingWork(n)
 		}
 		for len(s.inFlight) > 0 {
 			m := s.inFlight[0]
@@ -527,7 +527,7 @@ func (s *simulation) checkEnd() {
 	s.t.Helper()
 	leader := s.leader()
 	s.propose(leader)
-	s.settle(leader)
+	s.runPendingWork(leader)
 	s.converge()
 	for _, pendingOp := range s.pending {
 		if pendingOp.node == leader {

@@ -12,7 +12,7 @@ import (
 // Three voters elect a leader and commit records. The statistics of each node must match its role.
 func TestStatsOfLeaderAndFollowers(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n := &network{nodes: map[kafka.NodeID]*running{}}
+		n := &testTransport{nodes: map[kafka.NodeID]*runningQuorum{}}
 		for _, v := range simVoters() {
 			disk := memfs.New()
 			if err := disk.MkdirAll(testDir, 0o755); err != nil {
@@ -47,7 +47,7 @@ func TestStatsOfLeaderAndFollowers(t *testing.T) {
 			}
 			n.stop(t, q)
 		}
-		if votes < 2 { // The third voter may have been a candidate in the same epoch.
+		if votes < 2 { // Two votes are enough, because the third voter may have voted for itself in the same epoch.
 			t.Errorf("the leader has %d votes", votes)
 		}
 	})

@@ -13,22 +13,22 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 )
 
-// TestDiskTrace records every disk modification in order. No operation may complete before the sync on which it
+// TestOrderOfDiskWritesAndSyncs records every disk modification in order. No operation may complete before the sync on which it
 // depends. Change the expected output only if you know why the new order is still correct.
-func TestDiskTrace(t *testing.T) {
+func TestOrderOfDiskWritesAndSyncs(t *testing.T) {
 	datadriven.RunTest(t, filepath.Join("testdata", "disk_trace.txt"), (&tracer{}).run)
 }
 
 type tracer struct {
 	fsys *faultfs.FS
-	q    *stepped
+	q    *steppedQuorum
 	out  strings.Builder
 }
 
 func (tr *tracer) run(t *testing.T, d *datadriven.TestData) string {
 	tr.out.Reset()
 	if tr.fsys == nil {
-		tr.fsys = faultfs.New(formatted(t))
+		tr.fsys = faultfs.New(newFormattedFS(t))
 		tr.fsys.SetHook(func(op faultfs.Op) {
 			if op.Kind.Changes() {
 				fmt.Fprintln(&tr.out, strings.ReplaceAll(op.String(), filepath.Join(testDir, metadatalog.DirName)+"/", ""))
@@ -48,14 +48,14 @@ func (tr *tracer) run(t *testing.T, d *datadriven.TestData) string {
 		}
 		tr.q = open(t, o)
 	case "lead":
-		if err := tr.q.lead(); err != nil {
+		if err := tr.q.becomeLeader(); err != nil {
 			return err.Error()
 		}
 		fmt.Fprintf(&tr.out, "active: %v\n", tr.q.active)
 	case "do":
 		tr.do(t, d)
 	case "background":
-		tr.q.background()
+		tr.q.runBackgroundWork()
 	case "close":
 		if err := tr.q.Close(); err != nil {
 			return err.Error()
@@ -74,7 +74,7 @@ func (tr *tracer) do(t *testing.T, d *datadriven.TestData) {
 		ops = append(ops, op)
 		tr.q.ops <- op
 	}
-	if err := tr.q.takeOperations(<-tr.q.ops); err != nil {
+	if err := tr.q.runQueuedOperations(<-tr.q.ops); err != nil {
 		t.Fatal(err)
 	}
 	for _, op := range ops {
@@ -84,7 +84,7 @@ func (tr *tracer) do(t *testing.T, d *datadriven.TestData) {
 		default:
 		}
 	}
-	if err := tr.q.settle(t.Context()); err != nil {
+	if err := tr.q.processReady(t.Context()); err != nil {
 		fmt.Fprintln(&tr.out, err)
 	}
 	for i, op := range ops {

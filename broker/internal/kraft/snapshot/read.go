@@ -22,7 +22,7 @@ func readFile(fsys vfs.FS, path string, id ID) (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = f.Close() }() // The file was only read.
+	defer func() { _ = f.Close() }() // The error of Close does not matter, because the file was only read.
 	s := &Snapshot{Header: Header{ID: id}}
 	header, footer := false, false
 	size, err := walk(f, func(b record.Batch, position int64) error {
@@ -60,7 +60,7 @@ func readHeader(fsys vfs.FS, dir string, id ID) (h Header, size int64, err error
 	if err != nil {
 		return h, 0, err
 	}
-	defer func() { _ = f.Close() }() // The file was only read.
+	defer func() { _ = f.Close() }() // The error of Close does not matter, because the file was only read.
 	if size, err = f.Size(); err != nil {
 		return h, 0, err
 	}

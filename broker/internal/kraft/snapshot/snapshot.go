@@ -17,7 +17,7 @@ const Suffix = ".checkpoint"
 
 // These extensions follow Suffix in the names of files that are not yet usable snapshots.
 const (
-	partialSuffix = ".part" // The file is being written.
+	partialSuffix = ".part" // partialSuffix marks a snapshot file that is being written.
 	// receivedSuffix marks a snapshot that was fetched from another node and is not installed yet.
 	receivedSuffix = ".received"
 	// installingSuffix marks a snapshot while the log is being reset to start at the snapshot's end offset.

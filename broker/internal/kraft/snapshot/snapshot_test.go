@@ -52,8 +52,8 @@ func options(fsys vfs.FS) Options {
 	}
 }
 
-// TestRoundTrip builds the image of Kafka's snapshot, writes it as a new snapshot, and reads that back.
-func TestRoundTrip(t *testing.T) {
+// TestSnapshotWriteReadRoundTrip builds the image of Kafka's snapshot, writes it as a new snapshot, and reads that back.
+func TestSnapshotWriteReadRoundTrip(t *testing.T) {
 	fsys := newTestFS(t)
 	theirs, err := Read(fsys, testDir, kafkaSnapshot)
 	if err != nil {

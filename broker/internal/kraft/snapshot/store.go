@@ -51,21 +51,21 @@ type Store struct {
 
 	mu sync.Mutex // Guards the fields below. It is not held during I/O.
 	// files lists the snapshots on disk, oldest first.
-	files []file
+	files []snapshotFile
 	// newest is the newest snapshot on which the node's metadata is based. It excludes snapshots that were received but
 	// not yet installed.
 	newest Header
-	since  time.Time // When newest was written, loaded or installed.
-	size   int64     // Bytes committed since the newest snapshot.
-	due    *pending  // The snapshot that is waiting to be written, if any.
+	since  time.Time        // When newest was written, loaded or installed.
+	size   int64            // Bytes committed since the newest snapshot.
+	due    *pendingSnapshot // The snapshot that is waiting to be written, if any.
 }
 
-type file struct {
+type snapshotFile struct {
 	Header
 	size int64
 }
 
-type pending struct {
+type pendingSnapshot struct {
 	Header
 	image *metadata.Image
 }
@@ -92,7 +92,7 @@ func Open(o Options, replace func(ID) error) (*Store, *Snapshot, *metadata.Image
 		}
 		o.Logger.Warn("Skipping an unreadable metadata snapshot", "snapshot", f.Name(), "err", err)
 		failures = append(failures, err)
-		s.files = s.files[:n-1] // Keep the file, but do not let the log start at it.
+		s.files = s.files[:n-1] // Keep the unreadable snapshot file on disk, but do not use it as the start of the log.
 	}
 	// Fail if all snapshots are unreadable, because even the bootstrap snapshot is needed for the voter set.
 	return s, &Snapshot{}, metadata.EmptyImage(), errors.Join(failures...)
@@ -125,9 +125,9 @@ func (s *Store) list(replace func(ID) error) error {
 		// Ignore errors here. An unreadable snapshot is detected when its content is needed.
 		h, size, _ := readHeader(s.o.FS, s.o.Dir, id)
 		h.ID = id
-		s.files = append(s.files, file{h, size})
+		s.files = append(s.files, snapshotFile{h, size})
 	}
-	slices.SortFunc(s.files, func(a, b file) int { return a.compare(b.ID) })
+	slices.SortFunc(s.files, func(a, b snapshotFile) int { return a.compare(b.ID) })
 	return nil
 }
 
@@ -159,7 +159,7 @@ func (s *Store) Committed(h Header, image *metadata.Image, size int64) {
 	if s.due != nil || image.InTransaction() || s.size < s.o.Bytes && !byTime {
 		return
 	}
-	s.due, s.size, s.since = &pending{h, image}, 0, now
+	s.due, s.size, s.since = &pendingSnapshot{h, image}, 0, now
 	s.o.Logger.Info("Creating a metadata snapshot", "snapshot", h.Name(), "byTime", byTime)
 	s.notify()
 }
@@ -240,7 +240,7 @@ func (s *Store) Maintain(ctx context.Context, log Log) {
 	}
 }
 
-func (s *Store) write(due *pending) error {
+func (s *Store) write(due *pendingSnapshot) error {
 	if err := Write(s.o.FS, s.o.Dir, due.Header, due.image.Records(), s.o.Now()); err != nil {
 		return err
 	}
@@ -255,9 +255,9 @@ func (s *Store) add(id ID) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.files = slices.DeleteFunc(s.files, func(old file) bool { return old.ID == id })
-	s.files = append(s.files, file{h, size})
-	slices.SortFunc(s.files, func(a, b file) int { return a.compare(b.ID) })
+	s.files = slices.DeleteFunc(s.files, func(old snapshotFile) bool { return old.ID == id })
+	s.files = append(s.files, snapshotFile{h, size})
+	slices.SortFunc(s.files, func(a, b snapshotFile) int { return a.compare(b.ID) })
 	return nil
 }
 
@@ -267,7 +267,7 @@ func (s *Store) deleteOldest(ctx context.Context, log Log) bool {
 	s.mu.Lock()
 	files, newest := slices.Clone(s.files), s.newest
 	s.mu.Unlock()
-	if len(files) < 2 || files[1].compare(newest.ID) > 0 || !s.exceeded(files, log.Size()) {
+	if len(files) < 2 || files[1].compare(newest.ID) > 0 || !s.exceedsRetention(files, log.Size()) {
 		return false
 	}
 	// Delete the snapshot before the log, because the log must always reach back to the oldest snapshot.
@@ -284,12 +284,12 @@ func (s *Store) deleteOldest(ctx context.Context, log Log) bool {
 	s.o.Logger.Info("Deleted an old metadata snapshot", "snapshot", files[0].Name())
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.files = slices.DeleteFunc(s.files, func(f file) bool { return f.ID == files[0].ID })
+	s.files = slices.DeleteFunc(s.files, func(f snapshotFile) bool { return f.ID == files[0].ID })
 	return true
 }
 
-// exceeded reports whether the oldest snapshot exceeds the time or size limit.
-func (s *Store) exceeded(files []file, logSize int64) bool {
+// exceedsRetention reports whether the oldest snapshot exceeds the time or size limit.
+func (s *Store) exceedsRetention(files []snapshotFile, logSize int64) bool {
 	if s.o.Retention >= 0 && s.o.Now().UnixMilli()-files[0].Timestamp > s.o.Retention.Milliseconds() {
 		return true
 	}

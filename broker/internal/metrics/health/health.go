@@ -44,7 +44,7 @@ func (r *Report) fail(component, format string, args ...any) {
 type Components struct {
 	// NoControllerReason returns the reason why no controller is active, or nil if one is.
 	NoControllerReason func() error
-	// Stalled returns the reason why the node cannot keep up with the cluster's metadata, or nil if it can.
+	// StallError returns the reason why the node cannot keep up with the cluster's metadata, or nil if it can.
 	Stalled func() error
 	// Lifecycle and Logs are nil on a node without the broker role.
 	Lifecycle *lifecycle.Lifecycle
@@ -71,7 +71,8 @@ func NewMonitor(failure func() error, exporter *metrics.Exporter, loading *stora
 	return &Monitor{failure: failure, metrics: exporter, loading: loading}
 }
 
-// SetPhase records the step that the node is executing, such as "recovering logs". It clears the blocker.
+// SetPhase records the step that the node is executing, such as "recovering logs". It removes the function that
+// SetBlocker has registered.
 func (m *Monitor) SetPhase(phase string) {
 	m.blocker.Store(nil)
 	m.phase.Store(&phase)

@@ -36,7 +36,7 @@ func (c AdvertisedCheck) Run(ctx context.Context, advertised []config.Listener) 
 		conn, err := dialer.DialContext(ctx, "tcp", l.Address())
 		switch {
 		case err == nil:
-			_ = conn.Close() // Nothing was sent.
+			_ = conn.Close() // The error of Close does not matter, because nothing was sent.
 		case ctx.Err() == nil:
 			c.logUnreachable(l, err)
 		}
@@ -68,7 +68,8 @@ func (c AdvertisedCheck) mappingTarget(l config.Listener) (port int, ok bool) {
 		if err != nil || b.Name != l.Name || bound.Addr().IsLoopback() { // A port mapping cannot reach a loopback address.
 			continue
 		}
-		// With equal ports, localhost is unreachable here if the listener is bound only to the container's address.
+		// Even if the advertised port equals the bound port, localhost is unreachable from inside the container when
+		// the listener is bound only to the container's address.
 		host, _ := netip.ParseAddr(l.Host)
 		notOnLoopback := (l.Host == "localhost" || host.IsLoopback()) && !bound.Addr().IsUnspecified()
 		return int(bound.Port()), int(bound.Port()) != l.Port || notOnLoopback

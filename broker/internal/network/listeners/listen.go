@@ -132,7 +132,7 @@ func listenAll(ctx context.Context, address string, lookup func(ctx context.Cont
 			unavailable = err // The address belongs to another machine, or this machine has no IPv6.
 		default:
 			for _, socket := range sockets {
-				_ = socket.Close() // The socket was never used.
+				_ = socket.Close() // The error of Close does not matter, because the socket was never used.
 			}
 			return nil, err
 		}
@@ -146,7 +146,7 @@ func listenAll(ctx context.Context, address string, lookup func(ctx context.Cont
 // ListenError adds a hint to the error of listening on an address. key is the configuration key of the address.
 func ListenError(key, address string, err error) error {
 	if op, ok := errors.AsType[*net.OpError](err); ok {
-		err = op.Err // The outer error only repeats the address.
+		err = op.Err // Unwrap the error, because the outer message only repeats the address.
 	}
 	hint := "choose"
 	if errors.Is(err, syscall.EADDRINUSE) {

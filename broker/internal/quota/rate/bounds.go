@@ -27,8 +27,8 @@ type Entity struct {
 // Bounds maps entities to their quotas of one kind.
 type Bounds map[Entity]float64
 
-// Find returns the most specific of the eight entities that can match a client, the set of clients that share its
-// quota, and the quota. The user takes precedence over the client ID.
+// Find returns the most specific quota entity that matches a client, the set of clients that share its quota, and the
+// quota. A match on the user takes precedence over a match on the client ID.
 //
 // Differs from Kafka: the default client ID quota also applies to clients without a client ID.
 func (b Bounds) Find(c Client) (e Entity, sharers Client, bound float64, ok bool) {

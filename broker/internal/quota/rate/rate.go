@@ -14,10 +14,10 @@ type Windows struct {
 	Size time.Duration
 }
 
-// One returns the length of a window.
+// WindowSize returns the duration of one quota window.
 func (w Windows) One() time.Duration { return cmp.Or(w.Size, time.Second) }
 
-// All returns the length of all windows.
+// Total returns the combined duration of all quota windows.
 func (w Windows) All() time.Duration { return time.Duration(w.number()) * w.One() }
 
 // Shortest returns the shortest period over which a rate is measured, which applies when a window has just begun.

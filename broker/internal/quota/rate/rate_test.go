@@ -8,7 +8,7 @@ import (
 
 var began = time.Unix(1_700_000_000, 0)
 
-func TestThrottleTime(t *testing.T) {
+func TestRateComputesThrottleTime(t *testing.T) {
 	for name, c := range map[string]struct {
 		used        int64
 		bound       float64

@@ -75,7 +75,7 @@ func (w *fixture) want(summaries ...string) {
 	}
 }
 
-func TestFilterNeverHidesDenials(t *testing.T) {
+func TestAuditFilterNeverHidesDenials(t *testing.T) {
 	w := newFixture(t, "moldau.audit.exclude.principals=User:node", "moldau.audit.resource.prefixes=pay")
 	for _, allowed := range []bool{true, false} {
 		w.decide("User:a", kmsg.ACLOperationRead, "pay\n\"", allowed)
@@ -176,7 +176,7 @@ func TestChangeWithUnknownOutcomeIsRecorded(t *testing.T) {
 	w.want("change topic t UNKNOWN_SERVER_ERROR 0", "change topic t NOT_CONTROLLER 0", "change group g COORDINATOR_NOT_AVAILABLE 0")
 }
 
-func TestChangeEventsDescribeTheChange(t *testing.T) {
+func TestAuditLinesDescribeAdminChanges(t *testing.T) {
 	w := newFixture(t)
 	configure := func(kind kmsg.ConfigResourceType, name string) kmsg.Request {
 		return &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{

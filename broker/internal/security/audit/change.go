@@ -25,13 +25,13 @@ import (
 // the handler returns. Authorization decisions are not enough for this. For example, a client that may delete all
 // topics is not authorized topic by topic.
 func (t *Trail) Changes(next request.Handler) request.Handler {
-	if next == nil || !t.wants(kindChange) {
+	if next == nil || !t.isEnabled(kindChange) {
 		return next
 	}
 	return func(ctx context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
 		resp := next(ctx, rc, req)
 		var c changeRecorder = func(code int16, format string, args ...any) {
-			if !mayHaveHappened(code) {
+			if !mayHaveTakenEffect(code) {
 				return
 			}
 			l := OriginOf(rc).line(kindChange)
@@ -51,9 +51,9 @@ func (t *Trail) Changes(next request.Handler) request.Handler {
 	}
 }
 
-// mayHaveHappened reports whether a change with this error code may have taken effect. Besides success, this includes
-// errors that leave the outcome unknown, such as a timeout, a client disconnect or a failover.
-func mayHaveHappened(code int16) bool {
+// mayHaveTakenEffect reports whether a change with this error code may have taken effect. Besides success, this
+// includes errors that leave the outcome unknown, such as a timeout, a client disconnect or a failover.
+func mayHaveTakenEffect(code int16) bool {
 	switch code {
 	case 0, kerr.RequestTimedOut.Code, kerr.UnknownServerError.Code, kerr.NotController.Code, kerr.NotCoordinator.Code, kerr.CoordinatorNotAvailable.Code:
 		return true
@@ -173,8 +173,8 @@ type configResource struct {
 
 func (r configResource) String() string { return strings.TrimSpace(acl.Word(r.kind) + " " + r.name) }
 
-// setting formats a config for the audit trail. It includes the value only if the key is known not to be sensitive.
-func (r configResource) setting(name string, value *string) string {
+// formatSetting formats a config for the audit trail. It includes the value only if the key is known not to be sensitive.
+func (r configResource) formatSetting(name string, value *string) string {
 	if value != nil && config.IsPublic(r.kind, name) {
 		return name + "=" + *value
 	}
@@ -192,7 +192,7 @@ func (c changeRecorder) recordConfigs(req kmsg.Request, resp kmsg.Response) {
 			of := configResource{r.ResourceType, r.ResourceName}
 			c(codes[of], "%v: DELETE all", of)
 			for _, s := range r.Configs {
-				c(codes[of], "%v: SET %s", of, of.setting(s.Name, s.Value))
+				c(codes[of], "%v: SET %s", of, of.formatSetting(s.Name, s.Value))
 			}
 		}
 	case *kmsg.IncrementalAlterConfigsRequest:
@@ -202,7 +202,7 @@ func (c changeRecorder) recordConfigs(req kmsg.Request, resp kmsg.Response) {
 		for _, r := range unlessValidateOnly(req.ValidateOnly, req.Resources) {
 			of := configResource{r.ResourceType, r.ResourceName}
 			for _, s := range r.Configs {
-				c(codes[of], "%v: %v %s", of, s.Op, of.setting(s.Name, s.Value))
+				c(codes[of], "%v: %v %s", of, s.Op, of.formatSetting(s.Name, s.Value))
 			}
 		}
 	case *kmsg.AlterClientQuotasRequest:
@@ -213,7 +213,7 @@ func (c changeRecorder) recordConfigs(req kmsg.Request, resp kmsg.Response) {
 func (c changeRecorder) recordQuotas(req *kmsg.AlterClientQuotasRequest, resp *kmsg.AlterClientQuotasResponse) {
 	ops := map[string][]string{}
 	for _, e := range req.Entries {
-		entity := entityOf(e.Entity)
+		entity := formatQuotaEntity(e.Entity)
 		for _, op := range e.Ops {
 			done := "SET " + op.Key + "=" + strconv.FormatFloat(op.Value, 'f', -1, 64)
 			if op.Remove {
@@ -223,14 +223,14 @@ func (c changeRecorder) recordQuotas(req *kmsg.AlterClientQuotasRequest, resp *k
 		}
 	}
 	for _, e := range unlessValidateOnly(req.ValidateOnly, resp.Entries) {
-		entity := entityOf(e.Entity)
+		entity := formatQuotaEntity(e.Entity)
 		c(e.ErrorCode, "quotas of %s: %s", entity, strings.Join(ops[entity], ", "))
 		delete(ops, entity) // Log the operations only once, even if the request lists the entity many times.
 	}
 }
 
-// entityOf formats a quota entity. If an entity type occurs twice, the last occurrence takes effect.
-func entityOf[Part kmsg.AlterClientQuotasRequestEntryEntity | kmsg.AlterClientQuotasResponseEntryEntity](parts []Part) string {
+// formatQuotaEntity formats a quota entity. If an entity type occurs twice, the last occurrence takes effect.
+func formatQuotaEntity[Part kmsg.AlterClientQuotasRequestEntryEntity | kmsg.AlterClientQuotasResponseEntryEntity](parts []Part) string {
 	byType := map[string]string{}
 	for _, p := range parts {
 		part := kmsg.AlterClientQuotasRequestEntryEntity(p)

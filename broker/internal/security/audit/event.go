@@ -71,8 +71,8 @@ func (e *event) clientStrings() [5]*string {
 	return [...]*string{&e.Principal, &e.ClientID, &e.Via, &e.action.Resource.Name, &e.failure}
 }
 
-// source returns the aggregated form of a denial, which omits all fields that the client can choose freely.
-func (e *event) source() event {
+// aggregate returns the aggregated form of a denial, which omits all fields that the client can choose freely.
+func (e *event) aggregate() event {
 	s := event{Origin: Origin{Host: e.Host, Listener: e.Listener}, kind: e.kind, aggregated: true}
 	if e.kind != kindLogin {
 		s.Principal = e.Principal
@@ -80,7 +80,7 @@ func (e *event) source() event {
 	return s
 }
 
-// maxText is the maximum number of bytes of a name that are recorded.
+// maxText is the maximum number of bytes of a client-supplied string that the audit trail records.
 const maxText = 1024
 
 // Clip truncates a client-supplied string to the maximum length that is recorded.

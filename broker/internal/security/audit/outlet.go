@@ -30,7 +30,7 @@ type Sink interface {
 
 // Outlet is the queue of lines for one Sink. Run and Flush must not be called concurrently.
 type Outlet struct {
-	// Name is "file" or "topic".
+	// Name identifies the destination of the audit lines, and is "file" or "topic".
 	Name string
 	// Written counts the lines that reached the Sink, and Lost counts those dropped because the queue was full.
 	Written, Lost atomic.Int64
@@ -100,12 +100,12 @@ func (o *Outlet) Flush(ctx context.Context, sink Sink) error {
 	if err := o.drain(ctx, sink); err != nil {
 		return err
 	}
-	return o.drain(ctx, sink) // The first drain may have queued a line that reports dropped lines.
+	return o.drain(ctx, sink) // Drain the queue again, because the first pass may have queued a line that reports dropped lines.
 }
 
 // drain writes the lines that are currently queued.
 func (o *Outlet) drain(ctx context.Context, sink Sink) error {
-	for lines := o.queued(); len(lines) > 0; {
+	for lines := o.queuedLines(); len(lines) > 0; {
 		n, size := 0, 0
 		for ; n < len(lines) && size < maxBatch; n++ {
 			size += len(lines[n])
@@ -114,20 +114,20 @@ func (o *Outlet) drain(ctx context.Context, sink Sink) error {
 			return err
 		}
 		lines = lines[n:]
-		o.written(n, size)
+		o.markWritten(n, size)
 	}
 	return nil
 }
 
-func (o *Outlet) queued() [][]byte {
+func (o *Outlet) queuedLines() [][]byte {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.lines
 }
 
-// written removes the first n lines from the queue. If lines were dropped in the meantime, it queues a line that
+// markWritten removes the first n lines from the queue. If lines were dropped in the meantime, it queues a line that
 // reports their number.
-func (o *Outlet) written(n, size int) {
+func (o *Outlet) markWritten(n, size int) {
 	o.Written.Add(int64(n))
 	o.mu.Lock()
 	clear(o.lines[:n])

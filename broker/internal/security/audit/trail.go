@@ -36,7 +36,7 @@ type Trail struct {
 	mu sync.Mutex // mu guards the following fields and the counters in repeats. No other lock is acquired while it is held.
 	// repeats counts how often each event has occurred since it was last written.
 	repeats map[event]*int64
-	// denials counts the denial events in repeats, keyed by event.source.
+	// denials counts the distinct denial events in repeats for each client, keyed by the aggregated form of the event.
 	denials map[event]int
 }
 
@@ -61,7 +61,7 @@ func (t *Trail) Outlets() []*Outlet { return t.outlets }
 // Login records a login with the mechanism origin.Via. If err is not nil, the login failed, and origin.Principal is the
 // identity that the client claimed, if any.
 func (t *Trail) Login(origin Origin, err error) {
-	if !t.wants(kindLogin) || err == nil && slices.Contains(t.settings.AuditExcludePrincipals, origin.Principal) {
+	if !t.isEnabled(kindLogin) || err == nil && slices.Contains(t.settings.AuditExcludePrincipals, origin.Principal) {
 		return
 	}
 	e := event{Origin: origin, kind: kindLogin, decision: acl.Decision{Allowed: err == nil}}
@@ -82,16 +82,16 @@ func (t *Trail) Decision(origin Origin, action acl.Action, d acl.Decision) {
 	case op == kmsg.ACLOperationDescribe || op == kmsg.ACLOperationDescribeConfigs:
 		kind = kindDescribe
 	}
-	if t.wants(kind) && (!d.Allowed || t.wantsAllowed(origin, action, d)) {
+	if t.isEnabled(kind) && (!d.Allowed || t.shouldRecordAllowed(origin, action, d)) {
 		t.record(event{Origin: origin, kind: kind, action: acl.Action{Operation: action.Operation, Resource: action.Resource}, decision: d})
 	}
 }
 
-func (t *Trail) wants(kind string) bool {
+func (t *Trail) isEnabled(kind string) bool {
 	return t != nil && slices.Contains(t.settings.AuditEvents, kind)
 }
 
-func (t *Trail) wantsAllowed(origin Origin, action acl.Action, d acl.Decision) bool {
+func (t *Trail) shouldRecordAllowed(origin Origin, action acl.Action, d acl.Decision) bool {
 	s, name := &t.settings, action.Resource.Name
 	// Skip the trail's own writes to the audit topic, because recording them would cause an endless loop.
 	own := origin.ClientID == ClientID && name == s.AuditTopic && action.Operation == kmsg.ACLOperationWrite &&
@@ -104,19 +104,19 @@ func (t *Trail) record(e event) {
 	for _, text := range e.clientStrings() {
 		*text = Clip(*text)
 	}
-	if t.settings.AuditRepeatInterval == 0 || !t.repeated(&e) {
+	if t.settings.AuditRepeatInterval == 0 || !t.countRepeat(&e) {
 		t.write(e.line(1))
 	}
 }
 
-// repeated reports whether e was written recently, and if so counts the repeat. Otherwise it starts tracking e. If the
+// countRepeat reports whether e was written recently, and if so counts the repeat. Otherwise it starts tracking e. If the
 // source of a denial has reached maxDenials, e is replaced by its aggregated form.
-func (t *Trail) repeated(e *event) bool {
+func (t *Trail) countRepeat(e *event) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	count := t.repeats[*e]
-	if count == nil && !e.decision.Allowed && t.denials[e.source()] >= maxDenials {
-		*e = e.source()
+	if count == nil && !e.decision.Allowed && t.denials[e.aggregate()] >= maxDenials {
+		*e = e.aggregate()
 		count = t.repeats[*e]
 	}
 	if count != nil {
@@ -135,7 +135,7 @@ func (t *Trail) repeated(e *event) bool {
 
 func (t *Trail) countDenialLocked(e *event) {
 	if !e.decision.Allowed {
-		t.denials[e.source()]++
+		t.denials[e.aggregate()]++
 	}
 }
 

@@ -106,7 +106,7 @@ func (c *conversation) handshake(r *network.Request) {
 		})
 		return
 	case c.mechanism != nil && chosen != c.mechanism:
-		c.report(r, &sasl.Rejection{Reason: "the client tried to change the mechanism to " + chosen.name, Hint: "open a new connection to use another mechanism"})
+		c.reportFailure(r, &sasl.Rejection{Reason: "the client tried to change the mechanism to " + chosen.name, Hint: "open a new connection to use another mechanism"})
 	default:
 		c.mechanism, c.exchange = chosen, chosen.server.Begin(r.Conn.IP())
 	}
@@ -133,10 +133,10 @@ func (c *conversation) authenticate(ctx context.Context, r *network.Request) {
 	resp.SASLAuthBytes, resp.ErrorMessage = step.Response, new("")
 	switch {
 	case step.Rejection != nil && step.Response == nil:
-		c.reject(r, protocol.ErrorResponse(req, c.failure(step.Rejection)), step.Rejection)
+		c.reject(r, protocol.ErrorResponse(req, c.authenticationError(step.Rejection)), step.Rejection)
 		return
 	case step.Rejection != nil:
-		c.report(r, step.Rejection) // Report the failure now, because many clients disconnect without sending another message.
+		c.reportFailure(r, step.Rejection) // Report the failure now, because many clients disconnect without sending another message.
 	case step.Identity != nil:
 		resp.SessionLifetimeMillis = c.startSession(r, step.Identity).Milliseconds()
 	}
@@ -209,8 +209,8 @@ func (c *conversation) startSession(r *network.Request, identity *sasl.Identity)
 	return max(c.expires.Sub(now), 0)
 }
 
-// failure returns the authentication error that is sent to the client.
-func (c *conversation) failure(rejection *sasl.Rejection) error {
+// authenticationError returns the authentication error that is sent to the client.
+func (c *conversation) authenticationError(rejection *sasl.Rejection) error {
 	during := "authentication"
 	if c.principal != "" {
 		during = "re-authentication"
@@ -251,7 +251,7 @@ func decode[Req kmsg.Request](c *conversation, r *network.Request) (req Req, ok 
 // reject fails the authentication and closes the connection after the configured delay. It first sends resp, unless
 // resp is nil or the exchange uses raw frames.
 func (c *conversation) reject(r *network.Request, resp kmsg.Response, rejection *sasl.Rejection) {
-	if c.report(r, rejection); c.raw && c.state == authenticating {
+	if c.reportFailure(r, rejection); c.raw && c.state == authenticating {
 		resp = nil
 	}
 	// Measure the delay from the arrival of the request, so that the response time does not reveal the reason for the
@@ -259,8 +259,8 @@ func (c *conversation) reject(r *network.Request, resp kmsg.Response, rejection 
 	r.RespondAndClose(network.Response{Message: resp}, c.listener.settings.FailedDelay-time.Since(r.ReceivedAt))
 }
 
-// report logs and records the first authentication failure of the connection, and ignores later ones.
-func (c *conversation) report(r *network.Request, rejection *sasl.Rejection) {
+// reportFailure logs and records the first authentication failure of the connection, and ignores later ones.
+func (c *conversation) reportFailure(r *network.Request, rejection *sasl.Rejection) {
 	if c.rejection != nil {
 		return
 	}

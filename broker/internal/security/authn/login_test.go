@@ -154,7 +154,7 @@ func conversations(t testing.TB) (all [][]string) {
 	return all
 }
 
-func TestResponsesMatchApacheKafka(t *testing.T) {
+func TestSASLResponsesMatchApacheKafka(t *testing.T) {
 	for _, lines := range conversations(t) {
 		t.Run(lines[0], func(t *testing.T) { bubble.Test(t, func(t *testing.T) { replay(t, lines) }) })
 	}
@@ -191,7 +191,7 @@ func replay(t *testing.T, lines []string) {
 }
 
 // A failed login is final, even if the client has already pipelined valid credentials.
-func TestFailedLoginIsDelayedFinalAndLogged(t *testing.T) {
+func TestFailedLoginIsDelayedLoggedAndClosesConnection(t *testing.T) {
 	for want, test := range map[string]struct {
 		stream    [][]byte
 		responses int

@@ -59,8 +59,8 @@ type Logins struct {
 	listeners []*listener
 	replays   sasl.ReplayCache
 	sessions  sessions
-	// own lists how this node authenticates at other nodes, for each listener that it connects to.
-	own []ownLogin
+	// nodeLogins describes how this node authenticates to other nodes, for each listener that it connects to.
+	nodeLogins []nodeLogin
 	// AtBrokers and AtControllers are the SASL clients for connections to brokers and to controllers. Each is nil if
 	// that listener does not use SASL.
 	AtBrokers, AtControllers sasl.Client
@@ -139,13 +139,13 @@ func (all *Logins) openMechanism(l *listener, name string) error {
 // configuration error is only logged, because a single-node cluster never needs the client.
 func (all *Logins) openClient(listener, mechanism, key string) (client sasl.Client) {
 	if !all.o.Config.ListenerProtocols[strings.ToUpper(listener)].SASL() {
-		all.own = append(all.own, ownLogin{listener: strings.ToUpper(listener)})
+		all.nodeLogins = append(all.nodeLogins, nodeLogin{listener: strings.ToUpper(listener)})
 		return nil
 	}
 	settings, err := all.o.Config.SASLOf(listener, mechanism)
 	if err == nil {
 		options := sasl.Options{SASL: settings, Mechanism: mechanism, Listener: listener}
-		all.own = append(all.own, ownLogin{mechanism: mechanism, username: options.Username()})
+		all.nodeLogins = append(all.nodeLogins, nodeLogin{mechanism: mechanism, username: options.Username()})
 		client, err = sasl.OpenClient(options)
 	}
 	if err != nil {

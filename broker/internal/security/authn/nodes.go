@@ -12,9 +12,9 @@ import (
 
 const anonymous = "User:ANONYMOUS"
 
-// ownLogin describes how this node authenticates at one listener of other nodes.
-type ownLogin struct {
-	// listener is set if the listener does not use SASL.
+// nodeLogin describes how this node authenticates at one listener of other nodes.
+type nodeLogin struct {
+	// listener is the name of the listener. It is set only if the listener does not use SASL.
 	listener string
 	// mechanism is set if the listener uses SASL, and username if the mechanism takes one.
 	mechanism, username string
@@ -37,10 +37,10 @@ func (all *Logins) checkNodePrincipal(mechanism string, identity *sasl.Identity)
 	if identity.TokenID != "" || !external && !reserved {
 		return nil
 	}
-	if !slices.ContainsFunc(all.own, func(own ownLogin) bool { return all.identifiesNode(own, identity.Principal) }) {
+	if !slices.ContainsFunc(all.nodeLogins, func(own nodeLogin) bool { return all.identifiesNode(own, identity.Principal) }) {
 		return nil
 	}
-	if reserved && !slices.ContainsFunc(all.own, func(own ownLogin) bool { return own.mechanism == mechanism }) {
+	if reserved && !slices.ContainsFunc(all.nodeLogins, func(own nodeLogin) bool { return own.mechanism == mechanism }) {
 		return &sasl.Rejection{
 			User: name, Reason: "the name is reserved for nodes and super users that authenticate without SASL",
 			Hint: "give the user another name, or choose another claim in sasl.oauthbearer.sub.claim.name",
@@ -54,7 +54,7 @@ func (all *Logins) checkNodePrincipal(mechanism string, identity *sasl.Identity)
 
 // identifiesNode reports whether principal could belong to a node that authenticates with the given method. The
 // certificates of other nodes are unknown, so every distinguished name in super.users is assumed to belong to a node.
-func (all *Logins) identifiesNode(own ownLogin, principal string) bool {
+func (all *Logins) identifiesNode(own nodeLogin, principal string) bool {
 	if own.mechanism != "" {
 		return own.username != "" && principal == "User:"+own.username
 	}

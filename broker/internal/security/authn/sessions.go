@@ -37,7 +37,8 @@ type session struct {
 	mechanism scram.Mechanism
 	// stop cancels the automatic removal of the session when its connection closes.
 	stop func() bool
-	// timer is set if the token's expiry has been moved to a time before Expires.
+	// timer closes the connection when its delegation token expires. It is set only if the token's expiry has been
+	// moved to before the end of the SASL session.
 	timer *time.Timer
 }
 
@@ -96,7 +97,8 @@ func (all *sessions) follow(delta *metadata.Delta) {
 	defer all.mu.Unlock()
 	image := all.image()
 	for s := range all.open {
-		// The delta also shows a user who was deleted and then created again with another password.
+		// Check the delta as well as the image, because the user may have been deleted and then created again with
+		// another password.
 		deleted := s.passwordChanged(image) &&
 			(s.credential(image) == nil || delta.ScramRemoved(int8(s.mechanism), s.user()))
 		if deleted {
@@ -119,7 +121,7 @@ func (all *sessions) checkTokenLocked(s *session) (reason string) {
 	}
 	expires := time.UnixMilli(token.ExpirationTimestamp)
 	switch left := time.Until(expires); {
-	case !expires.Before(s.Expires): // The conversation already enforces the expiry time that was sent to the client.
+	case !expires.Before(s.Expires): // No timer is needed, because the connection's SASL session already expires no later than the token.
 	case left <= 0:
 		return "the delegation token was expired"
 	case s.timer == nil:

@@ -50,8 +50,8 @@ func (a *Authorizer) Image() *metadata.Image { return a.image.Load() }
 // CompleteLoad records that Follow has received all metadata that was committed when the node started.
 func (a *Authorizer) CompleteLoad() { a.loaded.Store(true) }
 
-// Loaded reports whether the authorizer can authorize clients other than super users.
-func (a *Authorizer) Loaded() bool { return a.policy.Open || a.loaded.Load() }
+// IsLoaded reports whether the authorizer can authorize clients other than super users.
+func (a *Authorizer) IsLoaded() bool { return a.policy.Open || a.loaded.Load() }
 
 // IsSuperUser reports whether the principal is listed in super.users.
 func (a *Authorizer) IsSuperUser(principal string) bool {
@@ -101,10 +101,10 @@ func (a *Authorizer) record(origin audit.Origin, action acl.Action, d acl.Decisi
 	action.Resource.Name = audit.Clip(action.Resource.Name)
 	a.logger.Warn("Denied operation", "principal", action.Principal, "operation", acl.Name(action.Operation), "resource", action.Resource.String(),
 		"request", origin.Request(), "address", action.Host, "listener", origin.Listener, "client.id", audit.Clip(origin.ClientID),
-		"rule", d.String(), "hint", loglimit.Source(hint(action, d)))
+		"rule", d.String(), "hint", loglimit.Source(denialHint(action, d)))
 }
 
-func hint(action acl.Action, d acl.Decision) string {
+func denialHint(action acl.Action, d acl.Decision) string {
 	switch {
 	case d.Reason == acl.NotLoaded:
 		return "wait until the node is ready"

@@ -18,7 +18,7 @@ import (
 // Differs from Kafka: until it has loaded the ACLs, a Kafka controller responds to all clients except super users with
 // UNKNOWN_SERVER_ERROR. Moldau closes their connections.
 func (a *Authorizer) GateUntilLoaded(earlyListeners []string, next network.Handler) network.Handler {
-	if a == nil || a.Loaded() {
+	if a == nil || a.IsLoaded() {
 		return next
 	}
 	return loadGate{authorizer: a, earlyListeners: earlyListeners, next: next}
@@ -33,7 +33,7 @@ type loadGate struct {
 // Handle implements network.Handler.
 func (g loadGate) Handle(ctx context.Context, r *network.Request) {
 	switch key := kmsg.Key(r.Header.Key); {
-	case g.authorizer.Loaded(), key == kmsg.ApiVersions, key == kmsg.SASLHandshake, key == kmsg.SASLAuthenticate:
+	case g.authorizer.IsLoaded(), key == kmsg.ApiVersions, key == kmsg.SASLHandshake, key == kmsg.SASLAuthenticate:
 		g.next.Handle(ctx, r)
 	case !slices.ContainsFunc(g.earlyListeners, func(name string) bool { return strings.EqualFold(name, r.Conn.Listener) }):
 		r.Close(fmt.Errorf("the ACLs are not loaded yet: if controllers connect to each other on the listener %s, add it to early.start.listeners", r.Conn.Listener))

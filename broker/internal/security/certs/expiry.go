@@ -18,7 +18,7 @@ const (
 // Certificate describes a certificate that is in use.
 type Certificate struct {
 	Listener string
-	// Store is "keystore" or "truststore".
+	// Store names the store that holds the certificate, and is "keystore" or "truststore".
 	Store string
 	// Subject is the certificate's distinguished name, in the format used for principals.
 	Subject             string

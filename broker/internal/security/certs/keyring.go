@@ -31,7 +31,7 @@ type Keyring struct {
 	logger    *slog.Logger
 	listeners []*listener   // listeners is sorted by name.
 	reloaded  chan struct{} // reloaded wakes Run after a trust store has changed. Its capacity is 1.
-	// mu is held while stores are loaded. It also guards the wanted and lastError fields of each listener.
+	// mu is held while stores are loaded. It also guards the configs and lastError fields of each listener.
 	mu sync.Mutex
 }
 
@@ -42,15 +42,15 @@ type listener struct {
 	// on a listener with this name.
 	served, dialed bool
 	static         map[string]string // static holds the listener's ssl.* configs at startup.
-	loaded         atomic.Pointer[loaded]
+	loaded         atomic.Pointer[loadedStores]
 	trustChanged   atomic.Bool // trustChanged indicates that Run still has to call TrustChanged.
 
 	// Keyring.mu guards the following fields.
-	wanted    map[string]string // wanted holds the listener's current ssl.* configs.
+	configs   map[string]string // configs holds the listener's current ssl.* configs.
 	lastError string            // lastError is the last error from loading the stores. It is kept so that the error is logged only once.
 }
 
-type loaded struct {
+type loadedStores struct {
 	*ssl.Context
 	keys map[string]string
 }
@@ -73,7 +73,7 @@ func Open(b *config.Broker, logger *slog.Logger) (*Keyring, error) {
 		if err != nil {
 			return nil, fmt.Errorf("listener %s: %w", name, err)
 		}
-		l.wanted = l.static
+		l.configs = l.static
 		l.loaded.Store(first)
 		k.listeners = append(k.listeners, l)
 		k.warnAboutConfig(l, b)
@@ -85,7 +85,7 @@ func Open(b *config.Broker, logger *slog.Logger) (*Keyring, error) {
 // nodes.
 func (k *Keyring) warnAboutConfig(l *listener, b *config.Broker) {
 	now := l.loaded.Load()
-	if err := l.checkMutual(now); err != nil {
+	if err := l.checkMutualTrust(now); err != nil {
 		k.logger.Warn("Nodes with this configuration do not trust each other", "listener", l.name, "error", err,
 			"hint", "set ssl.truststore.location to the CA certificate; the node's certificate must be currently valid and allow serverAuth and clientAuth")
 	}
@@ -190,11 +190,11 @@ func (k *Keyring) Check(b *config.Broker, altered []string) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, l := range k.listeners {
-		keys, prefix := l.keysOf(b), "listener.name."+strings.ToLower(l.name)+".ssl."
-		if maps.Equal(keys, l.wanted) && !slices.ContainsFunc(altered, func(key string) bool { return strings.HasPrefix(key, prefix) }) {
+		keys, prefix := l.sslConfigs(b), "listener.name."+strings.ToLower(l.name)+".ssl."
+		if maps.Equal(keys, l.configs) && !slices.ContainsFunc(altered, func(key string) bool { return strings.HasPrefix(key, prefix) }) {
 			continue
 		}
-		if _, err := l.renew(keys); err != nil {
+		if _, err := l.loadReplacement(keys); err != nil {
 			return fmt.Errorf("listener %s: %w", l.name, err)
 		}
 		k.refreshLocked(l)
@@ -210,7 +210,7 @@ func (k *Keyring) Follow(b *config.Broker) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, l := range k.listeners {
-		l.wanted = l.keysOf(b)
+		l.configs = l.sslConfigs(b)
 		k.refreshLocked(l)
 	}
 }
@@ -245,15 +245,15 @@ func (k *Keyring) Run(ctx context.Context) error {
 }
 
 func (k *Keyring) refreshLocked(l *listener) {
-	load := l.renew
+	load := l.loadReplacement
 	switch now := l.loaded.Load(); {
-	case !maps.Equal(now.keys, l.wanted):
-		load = l.load // Check has already validated these configs, possibly before the node restarted.
+	case !maps.Equal(now.keys, l.configs):
+		load = l.load // Skip the comparison with the current stores, because Check has already validated these configs, possibly before the node restarted.
 	case !now.Stale():
 		l.lastError = ""
 		return
 	}
-	next, err := load(l.wanted)
+	next, err := load(l.configs)
 	if err == nil {
 		if !l.loaded.Swap(next).SameTrust(next.Context) {
 			l.trustChanged.Store(true)
@@ -271,9 +271,9 @@ func (k *Keyring) refreshLocked(l *listener) {
 	}
 }
 
-// keysOf returns the listener's ssl.* configs. Read-only configs keep their startup values, even if they were set with
+// sslConfigs returns the listener's ssl.* configs. Read-only configs keep their startup values, even if they were set with
 // the listener prefix.
-func (l *listener) keysOf(b *config.Broker) map[string]string {
+func (l *listener) sslConfigs(b *config.Broker) map[string]string {
 	keys := b.SSL.Of(l.name, b.ListenerProtocols[l.name])
 	for name := range keys {
 		if key, _ := config.BrokerKeys().Lookup(name); key.Dynamic == config.ReadOnly {
@@ -283,7 +283,7 @@ func (l *listener) keysOf(b *config.Broker) map[string]string {
 	return keys
 }
 
-func (l *listener) load(keys map[string]string) (*loaded, error) {
+func (l *listener) load(keys map[string]string) (*loadedStores, error) {
 	c, err := ssl.Load(func(key string) string { return keys[key] })
 	if err != nil {
 		return nil, err
@@ -291,24 +291,25 @@ func (l *listener) load(keys map[string]string) (*loaded, error) {
 	if l.served && len(c.Own()) == 0 {
 		return nil, errors.New("it uses SSL but has no key store: set ssl.keystore.location (moldau certs can create a key store)")
 	}
-	return &loaded{c, keys}, nil
+	return &loadedStores{c, keys}, nil
 }
 
-// renew loads new stores and checks that they may replace the current ones.
-func (l *listener) renew(keys map[string]string) (*loaded, error) {
+// loadReplacement loads the key store and trust store that the given ssl.* configs name, and checks that they may
+// replace the listener's current stores.
+func (l *listener) loadReplacement(keys map[string]string) (*loadedStores, error) {
 	next, err := l.load(keys)
 	if err != nil {
 		return nil, err
 	}
 	now := l.loaded.Load()
 	allowed := ssl.Changes{Name: strings.EqualFold(keys["ssl.allow.dn.changes"], "true"), AlternativeNames: strings.EqualFold(keys["ssl.allow.san.changes"], "true")}
-	if err = now.CheckRenewal(next.Context, allowed, time.Now()); err == nil && l.checkMutual(now) == nil {
-		err = l.checkMutual(next)
+	if err = now.CheckRenewal(next.Context, allowed, time.Now()); err == nil && l.checkMutualTrust(now) == nil {
+		err = l.checkMutualTrust(next)
 	}
 	return next, err
 }
 
-func (l *listener) checkMutual(c *loaded) error {
+func (l *listener) checkMutualTrust(c *loadedStores) error {
 	if l.served && l.dialed {
 		return c.CheckMutual()
 	}
