@@ -294,7 +294,7 @@ func (unavailableController) RegisterBroker(context.Context, *kmsg.BrokerRegistr
 
 func TestRegisterReportsWhichDeadlineExpired(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n := startNode(t, formatted(t))
+		n := startNode(t, newFormattedFS(t))
 		defer n.stop()
 		o := options(n)
 		o.Controller = unavailableController{}
