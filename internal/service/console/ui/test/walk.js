@@ -25,7 +25,12 @@ const configDir = mkdtempSync(join(tmpdir(), "moldau-console-"));
 const adminConfig = join(configDir, "admin.properties");
 writeFileSync(
   adminConfig,
-  "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\nsasl.username=admin\nsasl.password=secret\n",
+  [
+    "security.protocol=SASL_PLAINTEXT",
+    "sasl.mechanism=SCRAM-SHA-512",
+    "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule " +
+      'required username="admin" password="secret";',
+  ].join("\n"),
 );
 
 const shell = (line, env) => execSync(line, { encoding: "utf8", stdio: "pipe", env: { ...process.env, ...env } });
