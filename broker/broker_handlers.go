@@ -30,17 +30,17 @@ func (b *brokerServer) serve(context.Context) error {
 	handlers.Cluster.Logs = b.logs
 	handlers.Cluster.Cleaner = b.cleaner.Load()
 	handlers.Cluster.AlterLogDir = b.replicas.AlterLogDir
-	handlers.Cluster.Relayed = s.gateway.HandleRelayed
-	handlers.Topics.AwaitLeaders = b.meta.failureDetector.Watcher.Settle
+	handlers.Cluster.HandleRelayed = s.gateway.HandleRelayed
+	handlers.Topics.AwaitLeaders = b.meta.failureDetector.Watcher.AwaitFailover
 	if s.static.Broker.AutoCreateTopicsEnable {
 		handlers.Topics.Creator = b.creator
 	}
-	handlers.Data = b.recordHandlers()
+	handlers.Records = b.recordHandlers()
 	handlers.Groups = b.groupHandlers(leaders)
-	handlers.Txns = &transactions.Handlers{Transactions: b.transactions, Image: b.replicas.Image, PartitionOfGroup: b.groups.PartitionOf}
+	handlers.Transactions = &transactions.Handlers{Transactions: b.transactions, Image: b.replicas.Image, PartitionOfGroup: b.groups.PartitionOf}
 
 	s.startServer(api.Broker, handlers, b.meta.quotas, func(next network.Handler) network.Handler {
-		next = staleMetadataGate{isStale: b.lifecycle.Stale, next: next}
+		next = staleMetadataGate{isStale: b.lifecycle.HasStaleMetadata, next: next}
 		if s.cfg.Intercept != nil {
 			next = &interceptor{intercept: s.cfg.Intercept, next: next}
 		}
@@ -83,11 +83,11 @@ func (b *brokerServer) groupHandlers(leaders *peer.Client) *groups.Handlers {
 		CreateInternalTopic: func(ctx context.Context, topic string) error {
 			return b.creator.Create(ctx, channel.Caller{}, topic)
 		},
-		RequestTopics: b.creator.RequestAs,
-		NodeID:        b.shared.nodeID(),
-		Replicas:      b.replicas,
-		Brokers:       leaders,
-		Logger:        b.shared.logger,
+		CreateTopicsAsync: b.creator.EnqueueWithSettings,
+		NodeID:            b.shared.nodeID(),
+		Replicas:          b.replicas,
+		Brokers:           leaders,
+		Logger:            b.shared.logger,
 	}
 }
 

@@ -94,7 +94,7 @@ func (b *brokerServer) brokerPeers() peer.Options {
 		return membership.BrokerAddress(b.meta.metadata.Image(), s.static.Broker, id)
 	})
 	peers.Dial = s.keyring.Dialer(s.static.Broker.InterBrokerListener, s.cfg.Dial)
-	peers.SASL = s.logins.AtBrokers
+	peers.SASL = s.logins.BrokerClient
 	return peers
 }
 
@@ -110,7 +110,7 @@ func (b *brokerServer) register(ctx context.Context) error {
 		PreviousBrokerEpoch: s.dirs.PreviousBrokerEpoch(c.LogDirs),
 		Controller:          b.meta.controller,
 		Metadata:            b.meta.metadata,
-		Stalled:             b.meta.role.stallReason,
+		StallError:          b.meta.role.stallReason,
 		HeartbeatInterval:   c.BrokerHeartbeatInterval,
 		SessionTimeout:      c.BrokerSessionTimeout,
 		RegistrationTimeout: c.InitialBrokerRegistrationTimeout,
@@ -208,7 +208,7 @@ func (b *brokerServer) startReplicas(context.Context) error {
 		ReplicaLagTimeMax:   c.ReplicaLagTimeMax,
 		Controller:          b.meta.controller,
 		BrokerEpoch:         b.lifecycle.BrokerEpoch,
-		OnLogReport:         b.lifecycle.Wake,
+		OnLogReport:         b.lifecycle.TriggerHeartbeat,
 		ReplicationWindows:  rate.Windows{Number: c.ReplicationQuotaWindowNum, Size: c.ReplicationQuotaWindowSize},
 		AlterLogDirsWindows: rate.Windows{Number: c.AlterLogDirsReplicationQuotaWindowNum, Size: c.AlterLogDirsReplicationQuotaWindowSize},
 		AlterLogDirsThreads: cmp.Or(c.NumReplicaAlterLogDirsThreads, len(c.LogDirs)),
@@ -222,7 +222,7 @@ func (b *brokerServer) startReplicas(context.Context) error {
 			Backoff:           c.ReplicaFetchBackoff,
 		},
 	})
-	b.lifecycle.ReportLogs(b.replicas.LogReports)
+	b.lifecycle.SetLogReporter(b.replicas.LogReports)
 	s.tasks.Go("replica manager", b.replicas.Run)
 	s.metrics.Attach(func(m *metrics.Sources) { m.Logs, m.Replicas = b.logs, b.replicas })
 	return nil
@@ -246,7 +246,7 @@ func (b *brokerServer) startShareCoordinator() {
 		NodeID:      s.nodeID(),
 		Replicas:    b.replicas,
 		Brokers:     b.brokerPeers(),
-		CreateTopic: b.creator.CreateOwn,
+		CreateTopic: b.creator.CreateAsBroker,
 		Config:      s.settings.Broker,
 		GroupConfig: s.settings.Group,
 		TopicConfig: s.settings.Topic,

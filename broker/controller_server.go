@@ -41,7 +41,7 @@ func startControllerServer(ctx context.Context, s *sharedServer) (*controllerSer
 		kraftVersion:       c.quorum.KRaftVersion,
 		controllerAddress:  c.controllerAddress,
 		noControllerReason: c.member.NoControllerReason,
-		stallReason:        c.quorum.Stalled,
+		stallReason:        c.quorum.StallError,
 		hasAllACLs:         c.hasAllACLs,
 	})
 	s.tasks.Go("quorum", c.quorum.Run)
@@ -144,7 +144,7 @@ func (c *controllerServer) hasAllACLs(image *metadata.Image) bool {
 	}
 	_, epoch := c.quorum.Leader()
 	version := image.MetadataVersion()
-	return version.Known() && !version.ControllerRegistrationSupported() && c.member.NoControllerReason() == nil && image.Epoch() == epoch
+	return version.IsSupported() && !version.ControllerRegistrationSupported() && c.member.NoControllerReason() == nil && image.Epoch() == epoch
 }
 
 // serve starts to handle requests on the controller listeners.

@@ -161,7 +161,7 @@ func TestReplicasMoveBetweenLogDirsUnderLoad(t *testing.T) {
 	admin := kadm.NewClient(client)
 	eventually(t, "every node has a replica", func() bool {
 		_, _ = admin.CreateTopic(t.Context(), 1, 3, map[string]*string{"internal.segment.bytes": new("20000"), "flush.messages": new("3")}, moved.Topic) // The creation is retried until it succeeds.
-		return !slices.ContainsFunc(c.nodes, func(n *testNode) bool { return len(n.broker.replicas.All()) == 0 })
+		return !slices.ContainsFunc(c.nodes, func(n *testNode) bool { return len(n.broker.replicas.Replicas()) == 0 })
 	})
 	var produced atomic.Int64
 	var stop atomic.Bool

@@ -226,7 +226,7 @@ func (m *metadataLayer) commonHandlers(forward request.Handler, image func() *me
 		},
 	}
 	if s.static.Broker.HasAuthorizer {
-		handlers.Cluster.Enforced = s.authorizer.Image
+		handlers.Cluster.EnforcedACLImage = s.authorizer.Image
 	}
 	return handlers
 }

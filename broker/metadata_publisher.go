@@ -28,7 +28,7 @@ func (f *metadataPublisher) publish(delta *metadata.Delta, image *metadata.Image
 	defer f.mu.Unlock()
 	s := f.shared
 	f.latest = image
-	s.metrics.Follow(delta, s.nodeID())
+	s.metrics.RecordDelta(delta, s.nodeID())
 	changedTopics, brokerChanged := s.settings.Follow(delta, image)
 	if brokerChanged {
 		s.keyring.Follow(s.settings.Broker())

@@ -76,7 +76,7 @@ func (n *Node) start(ctx context.Context) (err error) {
 		return err
 	}
 	m := n.meta
-	components := health.Components{NoControllerReason: m.role.noControllerReason, Stalled: m.role.stallReason}
+	components := health.Components{NoControllerReason: m.role.noControllerReason, StallError: m.role.stallReason}
 	if s.static.Broker.IsBroker {
 		if n.broker, err = startBrokerServer(ctx, s, m); err != nil {
 			return err

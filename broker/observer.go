@@ -23,7 +23,7 @@ func startObserver(ctx context.Context, s *sharedServer) (*metadataLayer, error)
 		kraftVersion:       o.KRaftVersion,
 		controllerAddress:  o.Address,
 		noControllerReason: o.LeaderError,
-		stallReason:        o.Stalled,
+		stallReason:        o.StallError,
 	})
 	s.tasks.Go("metadata observer", o.Run)
 	s.health.SetBlocker(o.LeaderError)
@@ -48,7 +48,7 @@ func (s *sharedServer) observerOptions() observer.Options {
 		Voters:             membership.StaticVoters(b),
 		Listener:           listener,
 		Dial:               s.keyring.Dialer(listener, s.cfg.Dial),
-		SASL:               s.logins.AtControllers,
+		SASL:               s.logins.ControllerClient,
 		Logger:             s.logger,
 		RequestTimeout:     b.ControllerQuorumRequestTimeout,
 		FetchBytes:         b.ControllerQuorumFetchMaxBytes,

@@ -82,7 +82,7 @@ func TestBrokerWithStaleMetadataIsFenced(t *testing.T) {
 			}
 			eventually(t, "the broker is unfenced", func() bool { return !fenced() })
 			disk.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write}, Path: n.shared.static.Broker.MetadataDir + "/__cluster_metadata-0/*.log", Err: syscall.ENOSPC})
-			eventually(t, "the broker is fenced and stops responding", func() bool { return n.broker.lifecycle.Stale() && fenced() && !responds() })
+			eventually(t, "the broker is fenced and stops responding", func() bool { return n.broker.lifecycle.HasStaleMetadata() && fenced() && !responds() })
 			if r := n.shared.health.Readiness(); r.OK || !strings.Contains(fmt.Sprint(r), "cannot keep up with") {
 				t.Errorf("unexpected readiness report: %v", r)
 			}

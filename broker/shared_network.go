@@ -36,7 +36,7 @@ func (s *sharedServer) controllerPeers(address func(kafka.NodeID) (string, bool)
 		ClusterID:       s.dirs.ClusterID,
 		Address:         address,
 		Dial:            s.keyring.Dialer(b.ControllerListenerNames[0], s.cfg.Dial),
-		SASL:            s.logins.AtControllers,
+		SASL:            s.logins.ControllerClient,
 		RequestTimeout:  b.RequestTimeout,
 		MaxIdle:         b.ConnectionsMaxIdle,
 		SetupTimeout:    b.SocketConnectionSetupTimeout,
@@ -48,7 +48,7 @@ func (s *sharedServer) controllerPeers(address func(kafka.NodeID) (string, bool)
 func (s *sharedServer) startServer(kind api.Listener, handlers api.Handlers, quotas *quota.Manager, outer func(network.Handler) network.Handler) {
 	table := s.gateway.WithAddressTokens(api.Table(handlers))
 	for i := range table {
-		table[i].Handle = s.audit.Changes(table[i].Handle)
+		table[i].Handle = s.audit.RecordChanges(table[i].Handle)
 	}
 	node := request.Node{ID: s.nodeID(), SelfHost: s.selfHost, Quotas: quotas, Logger: s.logger}
 	if s.authorizer != nil { // Avoid storing a nil pointer in the interface, which must be nil if there is no authorizer.
@@ -62,15 +62,15 @@ func (s *sharedServer) startServer(kind api.Listener, handlers api.Handlers, quo
 	// Hold the lock from reading the limits until the server is registered, so that updateLimits cannot miss it.
 	s.mu.Lock()
 	server := network.New(network.Options{
-		Handler:     httpgateway.CheckTokenPrincipal(handler),
-		Limits:      s.limits(kind),
-		Logger:      s.logger,
-		Observer:    s.metrics,
-		Pollers:     s.pollers,
-		TLS:         s.tlsListeners(),
-		Login:       s.logins.Guard,
-		Connect:     quotas.Connect,
-		FetchBlocks: kind == api.Controller,
+		Handler:              httpgateway.CheckTokenPrincipal(handler),
+		Limits:               s.limits(kind),
+		Logger:               s.logger,
+		Observer:             s.metrics,
+		Pollers:              s.pollers,
+		TLS:                  s.tlsListeners(),
+		WrapHandler:          s.logins.WrapHandler,
+		CheckConnectionQuota: quotas.RecordConnection,
+		FetchBlocks:          kind == api.Controller,
 	})
 	s.servers[kind] = server
 	s.metrics.Attach(func(m *metrics.Sources) { m.Servers = slices.Concat(m.Servers, []*network.Server{server}) })
@@ -80,7 +80,7 @@ func (s *sharedServer) startServer(kind api.Listener, handlers api.Handlers, quo
 		if slices.Contains(s.static.Broker.ControllerListenerNames, l.Name) != (kind == api.Controller) {
 			continue
 		}
-		s.metrics.Listener(l.Name)
+		s.metrics.RegisterListener(l.Name)
 		s.tasks.Go("listener "+l.Name, func(context.Context) error {
 			if err := server.Serve(l.Socket, l.Name); !errors.Is(err, network.ErrServerClosed) {
 				return fmt.Errorf("listener %s: %w", l.Name, err)
@@ -104,11 +104,11 @@ func (s *sharedServer) serveWithoutQuorum(ctx context.Context, wrap func(network
 	node := request.Node{ID: b.NodeID, Quotas: quota.New(windows, windows, s.logger), Logger: s.logger}
 	table := api.Table(api.Handlers{Image: metadata.EmptyImage})
 	server := network.New(network.Options{
-		Handler: s.gateUntilACLsLoaded(wrap(api.NewServer(api.Controller, table, api.ServerOptions{Node: node}))),
-		Limits:  s.limits(api.Controller),
-		Logger:  s.logger,
-		TLS:     s.tlsListeners(),
-		Login:   s.logins.Guard,
+		Handler:     s.gateUntilACLsLoaded(wrap(api.NewServer(api.Controller, table, api.ServerOptions{Node: node}))),
+		Limits:      s.limits(api.Controller),
+		Logger:      s.logger,
+		TLS:         s.tlsListeners(),
+		WrapHandler: s.logins.WrapHandler,
 	})
 	var serving sync.WaitGroup
 	for _, l := range sockets {
@@ -129,7 +129,7 @@ func (s *sharedServer) gateUntilACLsLoaded(next network.Handler) network.Handler
 func (s *sharedServer) tlsListeners() map[string]network.TLS {
 	handshakeDone := func(c *network.Conn, err error) {
 		s.metrics.Authenticated(c.Listener, err)
-		s.audit.Login(audit.OriginOfLogin(c, "SSL", c.Principal(), ""), err)
+		s.audit.RecordLogin(audit.OriginOfLogin(c, "SSL", c.Principal(), ""), err)
 	}
 	all := map[string]network.TLS{}
 	for _, l := range s.static.Broker.Listeners {

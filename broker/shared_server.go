@@ -169,7 +169,7 @@ func (s *sharedServer) openLogins(context.Context) (err error) {
 		},
 		Observe: func(e authn.Event) {
 			s.metrics.Login(e)
-			s.audit.Login(audit.OriginOfLogin(e.Conn, e.Mechanism, e.Principal, e.ClientID), e.Err)
+			s.audit.RecordLogin(audit.OriginOfLogin(e.Conn, e.Mechanism, e.Principal, e.ClientID), e.Err)
 		},
 	})
 	return err

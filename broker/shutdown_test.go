@@ -53,7 +53,7 @@ func TestShutdownCompletesBlockedRequests(t *testing.T) {
 			}
 			eventually(t, "the fetch and the join are waiting", func() bool {
 				groups := n.broker.groups.DescribeGroups(t.Context(), []string{"g"}, 0)
-				return n.broker.replicas.Waiting()["Fetch"] == 1 && groups[0].State == "PreparingRebalance"
+				return n.broker.replicas.PurgatorySizes()["Fetch"] == 1 && groups[0].State == "PreparingRebalance"
 			})
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
@@ -108,7 +108,7 @@ func TestShutdownAcknowledgesAppendedRecords(t *testing.T) {
 	for i := range int32(inFlight) {
 		send(i)
 	}
-	eventually(t, "all produce requests are waiting", func() bool { return n.broker.replicas.Waiting()["Produce"] == inFlight })
+	eventually(t, "all produce requests are waiting", func() bool { return n.broker.replicas.PurgatorySizes()["Produce"] == inFlight })
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)

@@ -135,7 +135,7 @@ func TestShutdownIsNotDelayedByBlockedRequests(t *testing.T) {
 		cl := n.client(kgo.RequestRetries(0))
 		wg.Go(func() { _, _ = cl.Broker(1).Request(ctx, req) })
 	}
-	eventually(t, "the fetch waits", func() bool { return n.broker.replicas.Waiting()["Fetch"] == 1 })
+	eventually(t, "the fetch waits", func() bool { return n.broker.replicas.PurgatorySizes()["Fetch"] == 1 })
 	eventually(t, "the member waits", func() bool {
 		describe := kmsg.NewPtrDescribeGroupsRequest()
 		describe.Groups = []string{"g"}

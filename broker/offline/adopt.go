@@ -249,7 +249,7 @@ func (a *Adoption) configsFor(name string) map[string]string {
 	configs := maps.Clone(keepAllRecords)
 	if kafka.IsInternalTopic(name) {
 		clear(configs)
-		for _, c := range topics.Describe(a.static, name).Configs {
+		for _, c := range topics.DefaultSettings(a.static, name).Configs {
 			configs[c.Name] = *c.Value
 		}
 	}

@@ -33,7 +33,7 @@ func (a *Adoption) inferPartitionCount(ctx context.Context, t *AdoptedTopic) err
 			partitionOf[id] = p
 		}
 	}
-	counts := []int32{max(minCount, topics.Describe(a.static, t.Name).NumPartitions)} // The most likely count is tried first.
+	counts := []int32{max(minCount, topics.DefaultSettings(a.static, t.Name).NumPartitions)} // The most likely count is tried first.
 	for n := range int32(maxMissingPartitions) {
 		counts = append(counts, minCount+n)
 	}

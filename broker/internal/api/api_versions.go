@@ -32,7 +32,7 @@ func (v *apiVersions) ApiVersions(_ context.Context, rc *request.Context, req *k
 	}
 	resp := req.ResponseKind().(*kmsg.ApiVersionsResponse)
 	listener := Broker
-	if rc.FromController {
+	if rc.OnControllerListener {
 		listener = Controller
 	}
 	for i := range v.table {
@@ -51,7 +51,7 @@ func (v *apiVersions) check(rc *request.Context, req *kmsg.ApiVersionsRequest) e
 	switch {
 	case req.Version >= 3 && (!isValidSoftwareName(req.ClientSoftwareName) || !isValidSoftwareName(req.ClientSoftwareVersion)):
 		return kerr.InvalidRequest
-	case req.Version < 5 || rc.FromController: // The cluster ID and node ID are checked only on broker listeners.
+	case req.Version < 5 || rc.OnControllerListener: // The cluster ID and node ID are checked only on broker listeners.
 		return nil
 	case (req.ClusterID == nil) != (req.NodeID == int32(kafka.NoNode)):
 		return kerr.InvalidRequest

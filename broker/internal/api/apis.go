@@ -21,13 +21,13 @@ import (
 
 // Handlers holds the handlers of all API groups, and the node information that ApiVersions needs.
 type Handlers struct {
-	Data    *records.Handlers
-	Groups  *groups.Handlers
-	Txns    *transactions.Handlers
-	Topics  *topics.Handlers
-	Configs *configs.Handlers
-	Cluster *cluster.Handlers
-	Clients *clients.Handlers
+	Records      *records.Handlers
+	Groups       *groups.Handlers
+	Transactions *transactions.Handlers
+	Topics       *topics.Handlers
+	Configs      *configs.Handlers
+	Cluster      *cluster.Handlers
+	Clients      *clients.Handlers
 	// Credentials serves the APIs for SCRAM credentials and delegation tokens.
 	Credentials *credentials.Handlers
 	// Controllers serves the APIs that only controller listeners offer.
@@ -50,9 +50,9 @@ func Table(h Handlers) []API {
 	table := []API{
 		// Produce is advertised from version 0, because librdkafka otherwise assumes that the broker does not support
 		// compression (KAFKA-18659).
-		{Key: kmsg.Produce, Min: 3, Max: 13, Listeners: Broker, Access: ByHandler, Quota: ProduceBytes, Raw: h.Data.Produce},
-		{Key: kmsg.Fetch, Min: 4, AdvertisedMin: 4, Max: 18, Listeners: Broker, Access: ByHandler, Quota: FetchBytes, Raw: h.Data.Fetch},
-		localAPI(kmsg.ListOffsets, 1, 11, Broker, ByHandler, RequestTime, request.Adapt(h.Data.ListOffsets)),
+		{Key: kmsg.Produce, Min: 3, Max: 13, Listeners: Broker, Access: ByHandler, Quota: ProduceBytes, Raw: h.Records.Produce},
+		{Key: kmsg.Fetch, Min: 4, AdvertisedMin: 4, Max: 18, Listeners: Broker, Access: ByHandler, Quota: FetchBytes, Raw: h.Records.Fetch},
+		localAPI(kmsg.ListOffsets, 1, 11, Broker, ByHandler, RequestTime, request.Adapt(h.Records.ListOffsets)),
 		localAPI(kmsg.Metadata, 0, 13, Broker, ByHandler, RequestTime, request.Adapt(h.Topics.Metadata)),
 		remoteAPI(kmsg.CreateTopics, 2, 7, Broker|Controller, ByHandler, Mutations, request.Adapt(h.Topics.CreateTopics)),
 		remoteAPI(kmsg.DeleteTopics, 1, 6, Broker|Controller, ByHandler, Mutations, request.Adapt(h.Topics.DeleteTopics)),
@@ -101,12 +101,12 @@ func Table(h Handlers) []API {
 		remoteAPI(kmsg.RenewDelegationToken, 1, 2, Broker|Controller, Unrestricted, RequestTime, h.Credentials.RenewDelegationToken),
 		remoteAPI(kmsg.ExpireDelegationToken, 1, 2, Broker|Controller, Unrestricted, RequestTime, h.Credentials.ExpireDelegationToken),
 		localAPI(kmsg.DescribeDelegationToken, 1, 3, Broker|Controller, ByHandler, RequestTime, request.Adapt(h.Credentials.DescribeDelegationToken)),
-		remoteAPI(kmsg.DeleteRecords, 0, 2, Broker, ByHandler, RequestTime, request.Adapt(h.Data.DeleteRecords)),
-		remoteAPI(kmsg.InitProducerID, 0, 5, Broker, ByHandler, RequestTime, request.Adapt(h.Data.InitProducerID)),
-		remoteAPI(kmsg.AddPartitionsToTxn, 0, 5, Broker, ByHandler, RequestTime, request.Adapt(h.Txns.AddPartitionsToTxn)),
-		remoteAPI(kmsg.AddOffsetsToTxn, 0, 4, Broker, ByHandler, RequestTime, request.Adapt(h.Txns.AddOffsetsToTxn)),
-		remoteAPI(kmsg.EndTxn, 0, 5, Broker, ByHandler, RequestTime, request.Adapt(h.Txns.EndTxn)),
-		remoteAPI(kmsg.WriteTxnMarkers, 1, 2, Broker, ByHandler, NoQuota, request.Adapt(h.Txns.WriteTxnMarkers)),
+		remoteAPI(kmsg.DeleteRecords, 0, 2, Broker, ByHandler, RequestTime, request.Adapt(h.Records.DeleteRecords)),
+		remoteAPI(kmsg.InitProducerID, 0, 5, Broker, ByHandler, RequestTime, request.Adapt(h.Records.InitProducerID)),
+		remoteAPI(kmsg.AddPartitionsToTxn, 0, 5, Broker, ByHandler, RequestTime, request.Adapt(h.Transactions.AddPartitionsToTxn)),
+		remoteAPI(kmsg.AddOffsetsToTxn, 0, 4, Broker, ByHandler, RequestTime, request.Adapt(h.Transactions.AddOffsetsToTxn)),
+		remoteAPI(kmsg.EndTxn, 0, 5, Broker, ByHandler, RequestTime, request.Adapt(h.Transactions.EndTxn)),
+		remoteAPI(kmsg.WriteTxnMarkers, 1, 2, Broker, ByHandler, NoQuota, request.Adapt(h.Transactions.WriteTxnMarkers)),
 		remoteAPI(kmsg.TxnOffsetCommit, 0, 6, Broker, ByHandler, RequestTime, request.Adapt(h.Groups.TxnOffsetCommit)),
 		remoteAPI(kmsg.ShareGroupHeartbeat, 1, 1, Broker, ByHandler, RequestTime, request.Adapt(h.Groups.ShareGroupHeartbeat)),
 		remoteAPI(kmsg.ShareGroupDescribe, 1, 1, Broker, ByHandler, RequestTime, request.Adapt(h.Groups.ShareGroupDescribe)),
@@ -115,26 +115,26 @@ func Table(h Handlers) []API {
 		remoteAPI(kmsg.DeleteShareGroupOffsets, 0, 0, Broker, ByHandler, RequestTime, request.Adapt(h.Groups.DeleteShareGroupOffsets)),
 		remoteAPI(kmsg.StreamsGroupHeartbeat, 0, 1, Broker, ByHandler, RequestTime, request.Adapt(h.Groups.StreamsGroupHeartbeat)),
 		remoteAPI(kmsg.StreamsGroupDescribe, 0, 1, Broker, ByHandler, RequestTime, request.Adapt(h.Groups.StreamsGroupDescribe)),
-		remoteAPI(kmsg.DescribeTransactions, 0, 0, Broker, ByHandler, RequestTime, request.Adapt(h.Txns.DescribeTransactions)),
-		remoteAPI(kmsg.ListTransactions, 0, 2, Broker, ByHandler, RequestTime, request.Adapt(h.Txns.ListTransactions)),
-		localAPI(kmsg.OffsetForLeaderEpoch, 2, 4, Broker, ByHandler, RequestTime, request.Adapt(h.Data.OffsetForLeaderEpoch)),
-		localAPI(kmsg.DescribeProducers, 0, 0, Broker, ByHandler, RequestTime, request.Adapt(h.Data.DescribeProducers)),
-		{Key: kmsg.ShareFetch, Min: 1, AdvertisedMin: 1, Max: 2, Listeners: Broker, Access: ByHandler, Quota: FetchBytes, Raw: h.Data.ShareFetch},
-		remoteAPI(kmsg.ShareAcknowledge, 1, 2, Broker, ByHandler, RequestTime, request.Adapt(h.Data.ShareAcknowledge)),
-		remoteAPI(kmsg.InitializeShareGroupState, 0, 0, Broker, kmsg.ACLOperationClusterAction, RequestTime, h.Data.ShareState),
-		remoteAPI(kmsg.ReadShareGroupState, 0, 0, Broker, kmsg.ACLOperationClusterAction, RequestTime, h.Data.ShareState),
-		remoteAPI(kmsg.WriteShareGroupState, 0, 1, Broker, kmsg.ACLOperationClusterAction, RequestTime, h.Data.ShareState),
-		remoteAPI(kmsg.DeleteShareGroupState, 0, 0, Broker, kmsg.ACLOperationClusterAction, RequestTime, h.Data.ShareState),
-		remoteAPI(kmsg.ReadShareGroupStateSummary, 0, 1, Broker, kmsg.ACLOperationClusterAction, RequestTime, h.Data.ShareState),
+		remoteAPI(kmsg.DescribeTransactions, 0, 0, Broker, ByHandler, RequestTime, request.Adapt(h.Transactions.DescribeTransactions)),
+		remoteAPI(kmsg.ListTransactions, 0, 2, Broker, ByHandler, RequestTime, request.Adapt(h.Transactions.ListTransactions)),
+		localAPI(kmsg.OffsetForLeaderEpoch, 2, 4, Broker, ByHandler, RequestTime, request.Adapt(h.Records.OffsetForLeaderEpoch)),
+		localAPI(kmsg.DescribeProducers, 0, 0, Broker, ByHandler, RequestTime, request.Adapt(h.Records.DescribeProducers)),
+		{Key: kmsg.ShareFetch, Min: 1, AdvertisedMin: 1, Max: 2, Listeners: Broker, Access: ByHandler, Quota: FetchBytes, Raw: h.Records.ShareFetch},
+		remoteAPI(kmsg.ShareAcknowledge, 1, 2, Broker, ByHandler, RequestTime, request.Adapt(h.Records.ShareAcknowledge)),
+		remoteAPI(kmsg.InitializeShareGroupState, 0, 0, Broker, kmsg.ACLOperationClusterAction, RequestTime, h.Records.ShareState),
+		remoteAPI(kmsg.ReadShareGroupState, 0, 0, Broker, kmsg.ACLOperationClusterAction, RequestTime, h.Records.ShareState),
+		remoteAPI(kmsg.WriteShareGroupState, 0, 1, Broker, kmsg.ACLOperationClusterAction, RequestTime, h.Records.ShareState),
+		remoteAPI(kmsg.DeleteShareGroupState, 0, 0, Broker, kmsg.ACLOperationClusterAction, RequestTime, h.Records.ShareState),
+		remoteAPI(kmsg.ReadShareGroupStateSummary, 0, 1, Broker, kmsg.ACLOperationClusterAction, RequestTime, h.Records.ShareState),
 		{Key: kmsg.Fetch, Min: 4, AdvertisedMin: 4, Max: 18, Listeners: Controller, Access: ByHandler, Quota: FetchBytes, Remote: true, Handle: request.Adapt(h.Controllers.Fetch)},
 		remoteAPI(kmsg.FetchSnapshot, 0, 1, Controller, kmsg.ACLOperationClusterAction, NoQuota, request.Adapt(h.Controllers.FetchSnapshot)),
-		remoteAPI(kmsg.BrokerRegistration, 0, 4, Controller, kmsg.ACLOperationClusterAction, RequestTime, controllers.Decide(h.Controllers, (*channel.Local).RegisterRemoteBroker)),
+		remoteAPI(kmsg.BrokerRegistration, 0, 4, Controller, kmsg.ACLOperationClusterAction, RequestTime, controllers.IfActive(h.Controllers, (*channel.Local).RegisterRemoteBroker)),
 		remoteAPI(kmsg.BrokerHeartbeat, 0, 2, Controller, kmsg.ACLOperationClusterAction, RequestTime,
 			request.Adapt(h.Controllers.BrokerHeartbeat)),
-		remoteAPI(kmsg.ControllerRegistration, 0, 0, Controller, kmsg.ACLOperationClusterAction, RequestTime, controllers.Decide(h.Controllers, (*channel.Local).RegisterController)),
-		remoteAPI(kmsg.AllocateProducerIDs, 0, 0, Controller, kmsg.ACLOperationClusterAction, RequestTime, controllers.Decide(h.Controllers, (*channel.Local).AllocateProducerIDs)),
-		remoteAPI(kmsg.AlterPartition, 2, 3, Controller, kmsg.ACLOperationClusterAction, NoQuota, controllers.Decide(h.Controllers, (*channel.Local).AlterPartition)),
-		remoteAPI(kmsg.AssignReplicasToDirs, 0, 0, Controller, kmsg.ACLOperationClusterAction, RequestTime, controllers.Decide(h.Controllers, (*channel.Local).AssignReplicasToDirs)),
+		remoteAPI(kmsg.ControllerRegistration, 0, 0, Controller, kmsg.ACLOperationClusterAction, RequestTime, controllers.IfActive(h.Controllers, (*channel.Local).RegisterController)),
+		remoteAPI(kmsg.AllocateProducerIDs, 0, 0, Controller, kmsg.ACLOperationClusterAction, RequestTime, controllers.IfActive(h.Controllers, (*channel.Local).AllocateProducerIDs)),
+		remoteAPI(kmsg.AlterPartition, 2, 3, Controller, kmsg.ACLOperationClusterAction, NoQuota, controllers.IfActive(h.Controllers, (*channel.Local).AlterPartition)),
+		remoteAPI(kmsg.AssignReplicasToDirs, 0, 0, Controller, kmsg.ACLOperationClusterAction, RequestTime, controllers.IfActive(h.Controllers, (*channel.Local).AssignReplicasToDirs)),
 		remoteAPI(kmsg.AddRaftVoter, 0, 1, Broker|Controller, kmsg.ACLOperationAlter, NoQuota, h.Forward),
 		remoteAPI(kmsg.RemoveRaftVoter, 0, 0, Broker|Controller, kmsg.ACLOperationAlter, NoQuota, h.Forward),
 		remoteAPI(kmsg.UpdateRaftVoter, 0, 0, Controller, kmsg.ACLOperationClusterAction, NoQuota, request.Adapt(h.Controllers.UpdateRaftVoter)),

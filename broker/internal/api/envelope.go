@@ -50,7 +50,7 @@ func (e *envelopeHandler) Envelope(ctx context.Context, rc *request.Context, req
 	}
 	client := *rc
 	client.Key, client.Version, client.ClientID = header.Key, header.Version, header.ClientID
-	client.Principal, client.ByToken, client.ClientHost, client.Forwarded = principal, byToken, network.ClientHost(host), true
+	client.Principal, client.TokenAuthenticated, client.ClientHost, client.Forwarded = principal, byToken, network.ClientHost(host), true
 	innerResp := api.dispatch(ctx, &client, wrapped)
 	if errors.Is(client.Rejected, kerr.NotController) {
 		return nil, client.Rejected

@@ -61,7 +61,7 @@ func TestEnvelopeServesOnlyValidForwardedRequests(t *testing.T) {
 		"invalid address":              {req: badAddress, outer: kerr.InvalidRequest},
 	} {
 		gotContext = request.Context{}
-		rc := &request.Context{Principal: "User:broker", ClientHost: "/10.0.0.1", Listener: "CONTROLLER", FromController: true}
+		rc := &request.Context{Principal: "User:broker", ClientHost: "/10.0.0.1", Listener: "CONTROLLER", OnControllerListener: true}
 		resp := request.Serve(t.Context(), rc, newHandler(test.err).Envelope, test.req)
 		if resp.ErrorCode != codeOf(test.outer) {
 			t.Errorf("%s: got %v, want %v", name, kerr.ErrorForCode(resp.ErrorCode), test.outer)
@@ -69,7 +69,7 @@ func TestEnvelopeServesOnlyValidForwardedRequests(t *testing.T) {
 		if test.outer != nil {
 			continue
 		}
-		if gotContext.Principal != "User:alice" || gotContext.ClientHost != "/127.0.0.1" || gotContext.ClientID != "cli" || gotContext.Version != 2 || !gotContext.FromController {
+		if gotContext.Principal != "User:alice" || gotContext.ClientHost != "/127.0.0.1" || gotContext.ClientID != "cli" || gotContext.Version != 2 || !gotContext.OnControllerListener {
 			t.Errorf("%s: unexpected request context %+v", name, gotContext)
 		}
 		inner := elect.ResponseKind().(*kmsg.ElectLeadersResponse)

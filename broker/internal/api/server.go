@@ -86,6 +86,6 @@ func (a *API) dispatch(ctx context.Context, rc *request.Context, req kmsg.Reques
 func (s *Server) context(r *network.Request) request.Context {
 	return request.Context{
 		Key: r.Header.Key, Version: r.Header.Version, ClientID: r.Header.ClientID, ClientHost: r.Conn.ClientHost,
-		Principal: r.Conn.Principal(), ByToken: r.Conn.ByToken(), Listener: r.Conn.Listener, FromController: s.listener == Controller, Conn: r.Conn, Node: s.options.Node,
+		Principal: r.Conn.Principal(), TokenAuthenticated: r.Conn.UsesDelegationToken(), Listener: r.Conn.Listener, OnControllerListener: s.listener == Controller, Conn: r.Conn, Node: s.options.Node,
 	}
 }

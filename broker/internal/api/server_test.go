@@ -81,7 +81,7 @@ func testServer(t *testing.T, kind Listener) *Server {
 		localAPI(kmsg.ApiVersions, 0, 4, Broker|Controller, Unrestricted, RequestTime, request.Adapt(versions.ApiVersions)),
 		localAPI(kmsg.SASLHandshake, 0, 1, Broker, Unrestricted, RequestTime, rejectSASL),
 		localAPI(kmsg.ListGroups, 3, 5, Broker, ByHandler, RequestTime, func(_ context.Context, rc *request.Context, req kmsg.Request) kmsg.Response {
-			if rc.ClientID != "test" || rc.Node.ID != 1 || rc.Version != req.GetVersion() || rc.FromController || rc.Listener != "PLAINTEXT" {
+			if rc.ClientID != "test" || rc.Node.ID != 1 || rc.Version != req.GetVersion() || rc.OnControllerListener || rc.Listener != "PLAINTEXT" {
 				t.Errorf("unexpected request context %+v", rc)
 			}
 			return req.ResponseKind()

@@ -20,7 +20,7 @@ func (a *API) throttle(rc *request.Context, r *network.Request, decoding time.Du
 		if a.Remote {
 			busy = 2 * decoding // Working time cannot be separated from waiting time, so assume that the response costs as much as decoding the request.
 		}
-		wait = rc.Node.Quotas.Request(rc.Client(), busy, r.Size)
+		wait = rc.Node.Quotas.RecordRequest(rc.QuotaClient(), busy, r.Size)
 	}
 	if throttled, ok := resp.(kmsg.ThrottleResponse); ok {
 		ms, _ := throttled.Throttle()
@@ -38,7 +38,7 @@ func (a *API) throttle(rc *request.Context, r *network.Request, decoding time.Du
 // Differs from Kafka: quotas never delay inter-node requests, such as broker heartbeats. They also do not delay
 // ApiVersions requests of anonymous clients, because every client is anonymous before it authenticates.
 func (a *API) isExemptFromQuotas(rc *request.Context) bool {
-	if errors.Is(rc.Rejected, kerr.ClusterAuthorizationFailed) && !rc.FromController {
+	if errors.Is(rc.Rejected, kerr.ClusterAuthorizationFailed) && !rc.OnControllerListener {
 		return false
 	}
 	const batchedSince = 4 // From this version on, only brokers send AddPartitionsToTxn (KIP-890).

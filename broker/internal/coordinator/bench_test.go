@@ -26,7 +26,7 @@ func BenchmarkWrite(b *testing.B) {
 	ctx, cancel := context.WithCancel(b.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- rt.Run(ctx) }()
-	rt.Follow(coordinatortest.Led(tp.Topic, 1, self, 1))
+	rt.Follow(coordinatortest.MetadataWithLeader(tp.Topic, 1, self, 1))
 	write := func() error {
 		return rt.Write(ctx, tp, func(s *wordShard, _ time.Time) (coordinator.Result[string], error) {
 			clear(s.list)

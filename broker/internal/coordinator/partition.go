@@ -259,7 +259,7 @@ func (p *partition[S, R]) fireTimers(now, cutoff time.Time) {
 			return
 		}
 		p.execute(now, func(s S, now time.Time) (Result[R], error) { return s.Expire(now, key), nil }, func(err error) {
-			if err != nil && !timers.Armed(key) {
+			if err != nil && !timers.IsArmed(key) {
 				timers.Set(key, time.Now(), timerRetryDelay)
 			}
 		})

@@ -256,9 +256,9 @@ func (rt *Runtime[S, R]) post(tp kafka.TopicPartition, event func(*partition[S, 
 	}
 }
 
-// Each starts n operations and waits until all have completed or ctx is done. It returns their errors by index, with
+// WaitAll starts n operations and waits until all have completed or ctx is done. It returns their errors by index, with
 // context.Canceled for operations that did not complete.
-func Each(ctx context.Context, n int, begin func(i int, done func(error))) (errs []error) {
+func WaitAll(ctx context.Context, n int, begin func(i int, done func(error))) (errs []error) {
 	type outcome struct {
 		i   int
 		err error

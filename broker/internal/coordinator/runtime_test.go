@@ -113,11 +113,11 @@ const self, other kafka.NodeID = 1, 2
 
 // elect makes this node the leader of the test partition.
 func (f *fixture) elect(epoch kafka.LeaderEpoch) {
-	f.rt.Follow(coordinatortest.Led(tp.Topic, 1, self, epoch))
+	f.rt.Follow(coordinatortest.MetadataWithLeader(tp.Topic, 1, self, epoch))
 }
 
 func (f *fixture) resign(epoch kafka.LeaderEpoch) {
-	f.rt.Follow(coordinatortest.Led(tp.Topic, 1, other, epoch))
+	f.rt.Follow(coordinatortest.MetadataWithLeader(tp.Topic, 1, other, epoch))
 }
 
 func (f *fixture) unloaded() []error {
@@ -572,9 +572,9 @@ func TestTimerFiresAgainAfterFailedWrite(t *testing.T) {
 func TestShardsReceiveMetadataUpdates(t *testing.T) {
 	run(t, nil, func(f *fixture) {
 		topic := kafka.UUID{7}
-		_, image := coordinatortest.Led(tp.Topic, 1, self, 1)
-		_, image = coordinatortest.Changed(image, &metadata.TopicRecord{Name: "t", TopicID: topic})
-		f.rt.Follow(coordinatortest.Changed(image, &metadata.RemoveTopicRecord{TopicID: topic}))
+		_, image := coordinatortest.MetadataWithLeader(tp.Topic, 1, self, 1)
+		_, image = coordinatortest.ApplyRecords(image, &metadata.TopicRecord{Name: "t", TopicID: topic})
+		f.rt.Follow(coordinatortest.ApplyRecords(image, &metadata.RemoveTopicRecord{TopicID: topic}))
 		synctest.Wait()
 		f.wantWords("no t")
 		f.resign(2)
@@ -692,7 +692,7 @@ func TestRuntimeSurvivesRepeatedAppendFailures(t *testing.T) {
 			wantErr(t, f.write("lost"), kerr.KafkaStorageError)
 			f.wantWords("kept")
 		}
-		f.log.EndFailures()
+		f.log.ClearFailures()
 		wantErr(t, f.write("next"), nil)
 		f.wantWords("kept", "next")
 		if n := f.log.Reads(tp); n != 1 {
@@ -737,7 +737,7 @@ func TestLoadRecoversPromptlyAfterLongFailure(t *testing.T) {
 		f.log.FailReads(slices.Repeat([]error{kerr.KafkaStorageError}, 1000)...)
 		f.elect(3)
 		time.Sleep(time.Hour)
-		f.log.EndFailures()
+		f.log.ClearFailures()
 		time.Sleep(30 * time.Second)
 		synctest.Wait()
 		f.wantWords("a")

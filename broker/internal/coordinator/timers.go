@@ -60,8 +60,8 @@ func (t *Timers) Cancel(key TimerKey) {
 	}
 }
 
-// Armed reports whether the key's timer is set.
-func (t *Timers) Armed(key TimerKey) bool { return t.byKey[key] != nil }
+// IsArmed reports whether the key's timer is set.
+func (t *Timers) IsArmed(key TimerKey) bool { return t.byKey[key] != nil }
 
 // Next returns the earliest deadline, if any timer is armed.
 func (t *Timers) Next() (at time.Time, ok bool) {

@@ -132,7 +132,7 @@ func startLoadedService(b *testing.B, log *coordinatortest.Log, topic string) (s
 	ctx, cancel := context.WithCancel(b.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- service.Run(ctx) }()
-	service.Follow(coordinatortest.Led(topic, 1, 1, 1))
+	service.Follow(coordinatortest.MetadataWithLeader(topic, 1, 1, 1))
 	<-loaded
 	return service, func() {
 		cancel()

@@ -158,7 +158,7 @@ func (r *consumerHarness) advance(by time.Duration) {
 		r.now = at
 		key, _ := r.timers.Pop(at)
 		r.submit(r.Expire(at, key), nil, func(err error) {
-			if err != nil && !r.timers.Armed(key) {
+			if err != nil && !r.timers.IsArmed(key) {
 				r.timers.Set(key, r.now, time.Second)
 			}
 		})
@@ -168,7 +168,7 @@ func (r *consumerHarness) advance(by time.Duration) {
 
 func (r *consumerHarness) follow(records ...metadata.Record) {
 	var delta *metadata.Delta
-	delta, r.image = coordinatortest.Changed(r.image, records...)
+	delta, r.image = coordinatortest.ApplyRecords(r.image, records...)
 	r.submit(r.Follow(r.now, delta.Topics(), r.image), nil, func(error) {})
 }
 

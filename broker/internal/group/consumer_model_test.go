@@ -185,7 +185,7 @@ func (c *modelConsumer) leave() {
 	case c.classic:
 		c.sim.request("c", &kmsg.LeaveGroupRequest{Group: "g", Members: []kmsg.LeaveGroupRequestMember{{MemberID: c.id}}}, nil)
 	case c.instance != nil:
-		c.sim.request("c", &kmsg.ConsumerGroupHeartbeatRequest{Group: "g", MemberID: c.id, InstanceID: c.instance, MemberEpoch: common.AwayEpoch}, nil)
+		c.sim.request("c", &kmsg.ConsumerGroupHeartbeatRequest{Group: "g", MemberID: c.id, InstanceID: c.instance, MemberEpoch: common.StaticLeaveEpoch}, nil)
 	default:
 		c.sim.request("c", &kmsg.ConsumerGroupHeartbeatRequest{Group: "g", MemberID: c.id, MemberEpoch: common.LeaveEpoch}, nil)
 	}

@@ -180,7 +180,7 @@ func (s *consumerScript) show(record Record) string {
 	case *consumer.Current:
 		return fmt.Sprintf("%s is %s in epoch %d with %s, revoking %s", r.Name, []string{"stable", "unrevoked", "unreleased"}[v.State], v.MemberEpoch,
 			showPartitions(v.Assigned.Partitions()), showPartitions(v.Revoking.Partitions()))
-	case *consumer.Resolved:
+	case *consumer.ResolvedRegex:
 		return fmt.Sprint(r.Name, " is ", v.Topics)
 	default:
 		return strings.TrimSpace("no " + strings.TrimPrefix(consumer.Kind.Formats[r.Type].Name, "ConsumerGroup") + " " + r.Name)

@@ -17,7 +17,7 @@ func TestSlowRegexDelaysOnlyItsOwnGroup(t *testing.T) {
 	options := grouptest.Options{Settings: []string{"group.coordinator.background.threads=1", "group.consumer.assignment.interval.ms=0"}}
 	grouptest.Run(t, options, func(s *grouptest.Harness) {
 		for i := range topics {
-			s.Topic(fmt.Sprint("t", i), 1)
+			s.EnsureTopic(fmt.Sprint("t", i), 1)
 		}
 		subscribe := func(id, regex string, perTopic time.Duration) (assigned int) {
 			req := &kmsg.ConsumerGroupHeartbeatRequest{Version: 1, Group: id, MemberID: "m", SubscribedTopicRegex: &regex, Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{}}

@@ -87,8 +87,8 @@ func (s *Service) Run(ctx context.Context) error {
 	return s.runtime.Run(ctx)
 }
 
-// Offers reports whether group.coordinator.rebalance.protocols enables the group type.
-func (s *Service) Offers(t Type) bool {
+// IsTypeEnabled reports whether group.coordinator.rebalance.protocols enables the group type.
+func (s *Service) IsTypeEnabled(t Type) bool {
 	return slices.Contains(s.opts.Config().Broker.RebalanceProtocols, string(t))
 }
 

@@ -19,7 +19,7 @@ func (s *Service) ConsumerGroupHeartbeat(
 	ctx context.Context, c Client, req *kmsg.ConsumerGroupHeartbeatRequest, topicFilter func() func(topic string) bool,
 ) *kmsg.ConsumerGroupHeartbeatResponse {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)
-	if req.Version == 0 && req.MemberID == "" && (req.MemberEpoch == common.JoinEpoch || req.MemberEpoch == common.AwayEpoch) { // Before KIP-1082, the coordinator generated the member ID.
+	if req.Version == 0 && req.MemberID == "" && (req.MemberEpoch == common.JoinEpoch || req.MemberEpoch == common.StaticLeaveEpoch) { // Before KIP-1082, the coordinator generated the member ID.
 		req.MemberID = newMemberID()
 	}
 	var query *consumer.Query

@@ -26,7 +26,7 @@ func millis(ms int32) time.Duration { return time.Duration(ms) * time.Millisecon
 // read runs op on the committed state of several partitions and waits for all of them. The caller may use the results
 // for index i only if errs[i] is nil.
 func (s *Service) read(ctx context.Context, tps []kafka.TopicPartition, op func(i int, shard *Shard)) (errs []error) {
-	return coordinator.Each(ctx, len(tps), func(i int, done func(error)) {
+	return coordinator.WaitAll(ctx, len(tps), func(i int, done func(error)) {
 		s.runtime.Read(tps[i], func(shard *Shard) { op(i, shard) }, done)
 	})
 }
@@ -134,7 +134,7 @@ func (s *Service) DeleteGroups(ctx context.Context, ids []string) []kmsg.DeleteG
 func (s *Service) deleteGroups(ctx context.Context, ids []string) []kmsg.DeleteGroupsResponseGroup {
 	tps, idsOf := s.byPartition(ids)
 	found := make([][]kmsg.DeleteGroupsResponseGroup, len(tps))
-	errs := coordinator.Each(ctx, len(tps), func(i int, done func(error)) {
+	errs := coordinator.WaitAll(ctx, len(tps), func(i int, done func(error)) {
 		s.runtime.Submit(tps[i], func(shard *Shard, _ now) (r result, err error) {
 			found[i], r = shard.deleteGroups(idsOf[i])
 			return r, nil
@@ -246,7 +246,7 @@ func (s *Service) fetchOffsets(ctx context.Context, groups []kmsg.OffsetFetchReq
 		tps[i] = s.runtime.PartitionOf(groups[i].Group)
 	}
 	found := make([][]topicOffsets, len(groups))
-	errs := coordinator.Each(ctx, len(tps), func(i int, done func(error)) {
+	errs := coordinator.WaitAll(ctx, len(tps), func(i int, done func(error)) {
 		var rejected error
 		fetch := func(shard *Shard) {
 			if rejected = shard.validateFetch(&groups[i]); rejected == nil {

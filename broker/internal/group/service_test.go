@@ -85,7 +85,7 @@ const self, other kafka.NodeID = 1, 2
 
 // lead makes a node the coordinator of all groups.
 func (f *fixture) lead(node kafka.NodeID, epoch kafka.LeaderEpoch) {
-	f.Follow(coordinatortest.Led(kafka.ConsumerOffsetsTopic, partitions, node, epoch))
+	f.Follow(coordinatortest.MetadataWithLeader(kafka.ConsumerOffsetsTopic, partitions, node, epoch))
 	synctest.Wait()
 }
 
@@ -420,8 +420,8 @@ func TestOffsetsOfAnEmptyGroupExpire(t *testing.T) {
 func TestOffsetsOfDeletedTopicsAreRemoved(t *testing.T) {
 	run(t, func(f *fixture) {
 		wantCode(t, "commit", f.commit("g", nil, 1), nil)
-		_, image := coordinatortest.Changed(metadata.EmptyImage(), &metadata.TopicRecord{Name: "t", TopicID: kafka.UUID{1}})
-		f.Follow(coordinatortest.Changed(image, &metadata.RemoveTopicRecord{TopicID: kafka.UUID{1}}))
+		_, image := coordinatortest.ApplyRecords(metadata.EmptyImage(), &metadata.TopicRecord{Name: "t", TopicID: kafka.UUID{1}})
+		f.Follow(coordinatortest.ApplyRecords(image, &metadata.RemoveTopicRecord{TopicID: kafka.UUID{1}}))
 		synctest.Wait()
 		f.wantFetch("g", -1)
 	})

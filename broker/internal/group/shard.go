@@ -148,7 +148,7 @@ func (s *Shard) scheduleCleanUp(now time.Time) {
 func (s *Shard) Unloaded(now time.Time, err error) {
 	for _, g := range s.groups {
 		if g, ok := g.(classicGroup); ok {
-			g.Kill(now, err)
+			g.MarkDead(now, err)
 		}
 	}
 }
@@ -173,7 +173,7 @@ func (s *Shard) Follow(now time.Time, topics []metadata.TopicChange, image *meta
 		s.eachModern(func(g common.Group) { g.TopicsDeleted(now, deleted) })
 		return nil
 	})
-	return result{Records: append(offsetTombstones(s.offsets.OfTopics(deleted)), r.Records...)}
+	return result{Records: append(offsetTombstones(s.offsets.KeysOfDeletedTopics(deleted)), r.Records...)}
 }
 
 // Expire implements coordinator.Shard.
@@ -238,7 +238,7 @@ func (s *Shard) cleanUp(now time.Time) result {
 	var r result
 	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[id]
-		if g, ok := g.(modernGroup); ok && !g.Kind().Offsets {
+		if g, ok := g.(modernGroup); ok && !g.Kind().CommitsOffsets {
 			continue
 		}
 		keys, all := s.offsets.Expired(id, g.expiry(), now, s.config().OffsetsRetention)
@@ -277,7 +277,7 @@ func (s *Shard) joinGroup(now time.Time, c classic.Client, req *kmsg.JoinGroupRe
 		if consumers := s.consumerGroup(req.Group); consumers != nil && !g.isEmpty() {
 			return decideAndReply(s, reply, func() (*kmsg.JoinGroupResponse, error) { return consumers.ClassicJoin(now, c, req, s.newMemberID()) })
 		}
-		if !g.isEmpty() || !g.Kind().Offsets {
+		if !g.isEmpty() || !g.Kind().CommitsOffsets {
 			return result{}, kerr.InconsistentGroupProtocol
 		}
 		replaced = g.tombstones()

@@ -109,7 +109,7 @@ func find[G common.Group](s *Shard, kind *common.Kind, id string) (G, error) {
 // findOrCreate is like find, but creates the group if memberEpoch indicates a join. It must be called inside decide.
 // The new group persists only if a record is written for it.
 func findOrCreate[G common.Group](s *Shard, kind *common.Kind, id string, memberEpoch int32) (G, error) {
-	if g, ok := s.groups[id].(classicGroup); ok && memberEpoch == common.JoinEpoch && kind.Offsets && g.isEmpty() {
+	if g, ok := s.groups[id].(classicGroup); ok && memberEpoch == common.JoinEpoch && kind.CommitsOffsets && g.isEmpty() {
 		s.write(g.tombstones()...)
 	}
 	switch {
@@ -140,7 +140,7 @@ func (s *Shard) expireModern(now time.Time, key coordinator.TimerKey) result {
 		// Once the removal of an expired member is committed, cancel its rebalance timer, which could otherwise stay
 		// armed for weeks.
 		s.onComplete(func(_ time.Time, err error) {
-			if key.Kind == common.SessionTimer && err == nil && !s.timers.Armed(key) {
+			if key.Kind == common.SessionTimer && err == nil && !s.timers.IsArmed(key) {
 				s.timers.Cancel(coordinator.TimerKey{ID: key.ID, Kind: common.RebalanceTimer, Member: key.Member})
 			}
 		})
@@ -168,7 +168,7 @@ func (g modernGroup) expiry() offset.Expiry { return offset.Expiry{Applies: true
 
 func (g modernGroup) validateCommit(c common.Commit) error {
 	switch {
-	case !g.Kind().Offsets:
+	case !g.Kind().CommitsOffsets:
 		return kerr.GroupIDNotFound
 	case c.MemberEpoch < 0 && g.isEmpty(): // The commit comes from an admin tool or from a consumer with manually assigned partitions.
 		return nil
@@ -186,7 +186,7 @@ func (g modernGroup) validateDelete() *kerr.Error {
 }
 
 func (g modernGroup) validateOffsetDelete() *kerr.Error {
-	if !g.Kind().Offsets {
+	if !g.Kind().CommitsOffsets {
 		return kerr.GroupIDNotFound
 	}
 	return nil

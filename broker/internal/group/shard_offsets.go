@@ -51,7 +51,7 @@ func (s *Shard) commitOffsets(now time.Time, req *kmsg.OffsetCommitRequest, reco
 		return result{}, err
 	}
 	if g, ok := s.groups[req.Group].(classicGroup); ok {
-		g.Committed(now, req.MemberID)
+		g.ExtendSessionAfterCommit(now, req.MemberID)
 	}
 	return result{Records: records}, nil
 }
@@ -70,7 +70,7 @@ func (s *Shard) commitTxnOffsets(req *kmsg.TxnOffsetCommitRequest, proof produce
 // validateFetch checks the member ID and epoch of an OffsetFetch request, if it has them.
 func (s *Shard) validateFetch(req *kmsg.OffsetFetchRequestGroup) error {
 	g, ok := s.groups[req.Group].(modernGroup)
-	if !ok || !g.Kind().Offsets || req.MemberID == nil && req.MemberEpoch < 0 {
+	if !ok || !g.Kind().CommitsOffsets || req.MemberID == nil && req.MemberEpoch < 0 {
 		return nil
 	}
 	return g.ValidateFetch(*cmp.Or(req.MemberID, new(string)), req.MemberEpoch)
@@ -114,7 +114,7 @@ func (s *Shard) lookUpOffsets(group string, topics []kmsg.OffsetFetchRequestGrou
 		}
 		found[i].unstable = make(map[int32]bool)
 		for _, partition := range t.Partitions {
-			if s.offsets.Pending(offset.Key{Group: group, Topic: t.Topic, Partition: partition}) {
+			if s.offsets.IsPending(offset.Key{Group: group, Topic: t.Topic, Partition: partition}) {
 				found[i].unstable[partition] = true
 			}
 		}
@@ -177,7 +177,7 @@ func (s *Shard) deleteOffsets(req *kmsg.OffsetDeleteRequest) (*kmsg.OffsetDelete
 			switch {
 			case subscribed:
 				rp.ErrorCode = kerr.GroupSubscribedToTopic.Code
-			case !duplicate && (committed || s.offsets.Pending(k)):
+			case !duplicate && (committed || s.offsets.IsPending(k)):
 				seen[k] = struct{}{}
 				r.Records = append(r.Records, OffsetCommit{Key: k})
 			}

@@ -89,9 +89,9 @@ func simulate(t *rapid.T) {
 			})
 		},
 		"delete topic": func(*rapid.T) {
-			_, image := coordinatortest.Led(kafka.ConsumerOffsetsTopic, 1, 1, s.epoch)
-			_, image = coordinatortest.Changed(image, &metadata.TopicRecord{Name: "t", TopicID: kafka.UUID{1}})
-			s.service.Follow(coordinatortest.Changed(image, &metadata.RemoveTopicRecord{TopicID: kafka.UUID{1}}))
+			_, image := coordinatortest.MetadataWithLeader(kafka.ConsumerOffsetsTopic, 1, 1, s.epoch)
+			_, image = coordinatortest.ApplyRecords(image, &metadata.TopicRecord{Name: "t", TopicID: kafka.UUID{1}})
+			s.service.Follow(coordinatortest.ApplyRecords(image, &metadata.RemoveTopicRecord{TopicID: kafka.UUID{1}}))
 		},
 		"join": func(t *rapid.T) { s.join(t, groups.Draw(t, "group")) },
 		"leave": func(t *rapid.T) {
@@ -108,9 +108,9 @@ func simulate(t *rapid.T) {
 		"commit the log": func(*rapid.T) { s.log.Commit(simulated) },
 		"reject writes":  func(*rapid.T) { s.log.FailCheck(kerr.NotEnoughReplicas) },
 		"fail writes":    func(t *rapid.T) { s.log.FailAppends(nil, kerr.KafkaStorageError) },
-		"clear failures": func(*rapid.T) { s.log.FailCheck(nil); s.log.EndFailures() },
+		"clear failures": func(*rapid.T) { s.log.FailCheck(nil); s.log.ClearFailures() },
 		"move": func(*rapid.T) {
-			s.service.Follow(coordinatortest.Led(kafka.ConsumerOffsetsTopic, 1, 2, s.epoch+1))
+			s.service.Follow(coordinatortest.MetadataWithLeader(kafka.ConsumerOffsetsTopic, 1, 2, s.epoch+1))
 			s.epoch++
 			s.lead()
 		},
@@ -140,7 +140,7 @@ func (s *simulation) memberIDSuffix() string {
 
 func (s *simulation) lead() {
 	s.epoch++
-	s.service.Follow(coordinatortest.Led(kafka.ConsumerOffsetsTopic, 1, 1, s.epoch))
+	s.service.Follow(coordinatortest.MetadataWithLeader(kafka.ConsumerOffsetsTopic, 1, 1, s.epoch))
 	synctest.Wait()
 	s.loaded = 0
 	for _, b := range s.log.Batches(simulated) {

@@ -116,7 +116,7 @@ func (g *Gateway) WithAddressTokens(table []api.API) []api.API {
 			r := req.(*kmsg.ApiVersionsRequest)
 			token := r.ClientSoftwareVersion
 			hasToken := r.ClientSoftwareName == service.Software && strings.HasPrefix(token, addressTokenPrefix)
-			if hasToken && !rc.FromController {
+			if hasToken && !rc.OnControllerListener {
 				user, err := g.verifyToken(ctx, rc.Conn.IP(), token)
 				if err != nil {
 					rc.Conn.LogClientError("Cannot verify a connection that claims to act for an HTTP user", rc.ClientID, err)

@@ -131,8 +131,8 @@ func (g *Gateway) clusterOptions(backend Backend) (service.Cluster, error) {
 			return opts
 		},
 	}
-	if backend.Logins.AtBrokers != nil {
-		cluster.Own = append(cluster.Own, kgo.SASL(backend.Logins.AtBrokers))
+	if backend.Logins.BrokerClient != nil {
+		cluster.Own = append(cluster.Own, kgo.SASL(backend.Logins.BrokerClient))
 	}
 	if users.SecurityProtocol.SASL() {
 		enabled, _ := b.ListenerValue(users.Name, "sasl.enabled.mechanisms")
@@ -194,5 +194,5 @@ func (be Backend) authorize(a service.Action) bool {
 	if a.Quiet {
 		return be.Authorizer.Decide(action).Allowed
 	}
-	return be.Authorizer.May(action, a.Via)
+	return be.Authorizer.AuthorizeAction(action, a.Via)
 }

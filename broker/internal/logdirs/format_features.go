@@ -48,8 +48,8 @@ func (o *FormatOptions) bootstrapRecords(dynamicQuorum bool) ([]metadata.Record,
 		switch {
 		case level == 0, f.Name == metadata.FeatureMetadataVersion:
 		case f.Name == metadata.FeatureKRaftVersion: // kraft.version is stored in the control records of the log instead.
-		case version < f.Needs(level):
-			return nil, tooOld(fmt.Sprintf("%s=%d", f.Name, level), f.Needs(level))
+		case version < f.RequiredMetadataVersion(level):
+			return nil, tooOld(fmt.Sprintf("%s=%d", f.Name, level), f.RequiredMetadataVersion(level))
 		default:
 			records = append(records, &metadata.FeatureLevelRecord{Name: f.Name, Level: level})
 		}

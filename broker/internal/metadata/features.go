@@ -54,7 +54,7 @@ const metadataVersionNames = "3.3-IV3* 3.4-IV0* 3.5-IV0 3.5-IV1 3.5-IV2* 3.6-IV0
 
 // String returns the level's release name, such as 4.4-IV2.
 func (v MetadataVersion) String() string {
-	if !v.Known() {
+	if !v.IsSupported() {
 		return fmt.Sprintf("level %d", int16(v))
 	}
 	return strings.TrimSuffix(v.name(), "*")
@@ -66,7 +66,7 @@ func ParseMetadataVersion(name string) (MetadataVersion, bool) {
 	if parts := strings.Split(name, "."); len(parts) > 2 {
 		name = parts[0] + "." + parts[1]
 	}
-	for v := NewestMetadataVersion; v.Known(); v-- {
+	for v := NewestMetadataVersion; v.IsSupported(); v-- {
 		if v.String() == name || strings.HasPrefix(v.String(), name+"-IV") {
 			return v, true
 		}
@@ -74,8 +74,8 @@ func ParseMetadataVersion(name string) (MetadataVersion, bool) {
 	return 0, false
 }
 
-// Known reports whether the level is supported.
-func (v MetadataVersion) Known() bool {
+// IsSupported reports whether the level is supported.
+func (v MetadataVersion) IsSupported() bool {
 	return v >= OldestMetadataVersion && v <= NewestMetadataVersion
 }
 
@@ -87,7 +87,7 @@ func (v MetadataVersion) name() string {
 // from v to from would lose metadata.
 func (v MetadataVersion) MetadataChangedSince(from MetadataVersion) bool {
 	for level := v; level > from; level-- {
-		if level.Known() && strings.HasSuffix(level.name(), "*") {
+		if level.IsSupported() && strings.HasSuffix(level.name(), "*") {
 			return true
 		}
 	}
@@ -129,8 +129,8 @@ func (v MetadataVersion) DirectoriesSupported() bool { return v >= MetadataVersi
 // ELRSupported reports whether records can carry eligible leader replicas (KIP-966).
 func (v MetadataVersion) ELRSupported() bool { return v >= MetadataVersion40IV1 }
 
-// CordonedSupported reports whether brokers may cordon log directories.
-func (v MetadataVersion) CordonedSupported() bool { return v >= MetadataVersion43IV0 }
+// CordoningSupported reports whether brokers may cordon log directories.
+func (v MetadataVersion) CordoningSupported() bool { return v >= MetadataVersion43IV0 }
 
 // ControllerRegistrationSupported reports whether controllers register (KIP-919).
 func (v MetadataVersion) ControllerRegistrationSupported() bool { return v >= MetadataVersion37IV0 }
@@ -178,8 +178,8 @@ func (f Feature) DefaultLevel(v MetadataVersion) int16 {
 	return level
 }
 
-// Needs returns the metadata.version that the level of the feature requires.
-func (f Feature) Needs(level int16) MetadataVersion {
+// RequiredMetadataVersion returns the metadata.version that the level of the feature requires.
+func (f Feature) RequiredMetadataVersion(level int16) MetadataVersion {
 	if level < 1 || int(level) > len(f.requiredVersions) {
 		return OldestMetadataVersion
 	}

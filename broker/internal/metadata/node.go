@@ -54,8 +54,8 @@ func (b *Broker) Endpoint(listener string) (Endpoint, bool) {
 	return b.Endpoints[i], true
 }
 
-// Active reports whether the broker may lead partitions and join ISRs.
-func (b *Broker) Active() bool { return !b.Fenced && !b.InControlledShutdown }
+// IsActive reports whether the broker may lead partitions and join ISRs.
+func (b *Broker) IsActive() bool { return !b.Fenced && !b.InControlledShutdown }
 
 // HasOnlineDirectory reports whether the broker serves the replicas in a log directory. Unassigned and migrating
 // directories count as online, as does any directory of a broker that has registered none, unless it is marked as lost.
@@ -93,7 +93,7 @@ func (b *Broker) Record(v MetadataVersion) *RegisterBrokerRecord {
 	if v.DirectoriesSupported() {
 		r.LogDirs = b.Directories
 	}
-	if v.CordonedSupported() {
+	if v.CordoningSupported() {
 		r.CordonedLogDirs = b.CordonedDirectories
 	}
 	return r

@@ -206,7 +206,7 @@ func (d *Delta) replayConfig(r *ConfigRecord) {
 func (d *Delta) replayFeatureLevel(r *FeatureLevelRecord) error {
 	switch {
 	case r.Name == FeatureMetadataVersion:
-		if v := MetadataVersion(r.Level); !v.Known() {
+		if v := MetadataVersion(r.Level); !v.IsSupported() {
 			return fmt.Errorf("replay FeatureLevelRecord: metadata.version level %d is not supported; this software works with %v (level %d) to %v (level %d)",
 				r.Level, OldestMetadataVersion, OldestMetadataVersion, NewestMetadataVersion, NewestMetadataVersion)
 		}

@@ -75,8 +75,8 @@ func (p *Partition) HasPreferredLeader() bool {
 	return len(p.Replicas) > 0 && p.Leader == p.Replicas[0]
 }
 
-// Reassigning reports whether a reassignment is under way.
-func (p *Partition) Reassigning() bool {
+// IsReassigning reports whether a reassignment is under way.
+func (p *Partition) IsReassigning() bool {
 	return len(p.AddingReplicas) > 0 || len(p.RemovingReplicas) > 0
 }
 

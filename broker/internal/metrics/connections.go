@@ -28,7 +28,7 @@ type listenerStats struct {
 	authenticated, failed         int64
 	reauthenticated, failedReauth int64
 	legacy, expired               int64
-	closed                        [network.CloseReasons]int64
+	closed                        [network.NumCloseReasons]int64
 	blocked                       time.Duration
 }
 
@@ -46,8 +46,8 @@ func (s *ConnectionStats) update(listener string, f func(l *listenerStats)) {
 	f(l)
 }
 
-// Listener registers a listener, so that its series exist before its first connection.
-func (s *ConnectionStats) Listener(name string) { s.update(name, func(*listenerStats) {}) }
+// RegisterListener registers a listener, so that its series exist before its first connection.
+func (s *ConnectionStats) RegisterListener(name string) { s.update(name, func(*listenerStats) {}) }
 
 // ConnectionOpened counts an accepted connection.
 func (s *ConnectionStats) ConnectionOpened(c *network.Conn) {

@@ -41,7 +41,7 @@ func TestEveryConnectionCloseReasonIsCounted(t *testing.T) {
 	var s ConnectionStats
 	c := &network.Conn{Listener: "PLAINTEXT"}
 	names := map[string]bool{"unknown": true}
-	for reason := range network.CloseReasons {
+	for reason := range network.NumCloseReasons {
 		s.ConnectionOpened(c)
 		s.ConnectionClosed(c, network.CloseReason(reason))
 		if name := network.CloseReason(reason).String(); names[name] {

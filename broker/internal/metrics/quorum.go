@@ -21,7 +21,7 @@ type MetadataStats struct {
 
 // RecordDelta counts the unclean elections in a metadata change, and the ISR changes of the partitions that this node
 // leads. self is this node's ID.
-func (s *MetadataStats) Follow(delta *metadata.Delta, self kafka.NodeID) {
+func (s *MetadataStats) RecordDelta(delta *metadata.Delta, self kafka.NodeID) {
 	for _, change := range delta.Topics() {
 		if change.Old == nil || change.New == nil || change.Old.ID != change.New.ID {
 			continue

@@ -56,7 +56,7 @@ func (x *Exporter) writeReplicas(e *exposition, replicas *replica.Manager, logs 
 	e.writeSingle(followerReplicationRate, follower)
 	e.writeSingle(alterLogDirsRate, alterLogDirs)
 	e.begin(purgatorySize)
-	waiting := replicas.Waiting()
+	waiting := replicas.PurgatorySizes()
 	for _, name := range []string{"Produce", "Fetch", "DeleteRecords"} {
 		e.sample(float64(waiting[name]), name)
 	}
@@ -73,7 +73,7 @@ func (x *Exporter) writeReplicas(e *exposition, replicas *replica.Manager, logs 
 func (x *Exporter) snapshotReplicas(replicas *replica.Manager) []replicaInfo {
 	image := replicas.Image()
 	all := make([]replicaInfo, 0, 64)
-	for _, r := range replicas.All() {
+	for _, r := range replicas.Replicas() {
 		h := replicaInfo{tp: r.TopicPartition(), partition: itoa(int(r.TopicPartition().Partition)), log: r.Log(), leader: kafka.NoNode, lag: r.Lag()}
 		p := image.Partition(h.tp)
 		if p != nil {
@@ -85,7 +85,7 @@ func (x *Exporter) snapshotReplicas(replicas *replica.Manager) []replicaInfo {
 			h.underReplicated = len(p.ISR) < len(p.Replicas)
 			h.underMinISR = len(p.ISR) < minISR
 			h.atMinISR = len(p.ISR) == minISR
-			h.reassigning = p.Reassigning()
+			h.reassigning = p.IsReassigning()
 			h.preferred = p.HasPreferredLeader()
 			h.replicas, h.inSync = len(p.Replicas), len(p.ISR)
 		}

@@ -104,8 +104,8 @@ func newConn(s *Server, conn net.Conn, listener string, ip netip.Addr) *Conn {
 	}
 	c.ctx, c.cancel = context.WithCancel(s.handlers)
 	c.markActive(time.Now())
-	if c.handler = s.options.Handler; s.options.Login != nil {
-		c.handler = s.options.Login(c, c.handler)
+	if c.handler = s.options.Handler; s.options.WrapHandler != nil {
+		c.handler = s.options.WrapHandler(c, c.handler)
 	}
 	return c
 }

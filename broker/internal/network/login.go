@@ -16,17 +16,17 @@ type Framing struct {
 	Raw bool
 }
 
-// SetFraming sets the framing, starting with the next frame. Only Options.Login and Handler.Handle may call it.
+// SetFraming sets the framing, starting with the next frame. Only Options.WrapHandler and Handler.Handle may call it.
 func (c *Conn) SetFraming(f Framing) { c.framing = f }
 
 // IP returns the client's IP address, or the zero Addr if the network has no IP addresses.
 func (c *Conn) IP() netip.Addr { return c.ip }
 
 // UsesDelegationToken reports whether the client authenticated with a delegation token.
-func (c *Conn) ByToken() bool { return c.usesDelegationToken.Load() }
+func (c *Conn) UsesDelegationToken() bool { return c.usesDelegationToken.Load() }
 
-// MarkByToken records permanently that the client authenticated with a delegation token.
-func (c *Conn) MarkByToken() { c.usesDelegationToken.Store(true) }
+// MarkDelegationTokenUsed records permanently that the client authenticated with a delegation token.
+func (c *Conn) MarkDelegationTokenUsed() { c.usesDelegationToken.Store(true) }
 
 // Evict ends the connection of a client whose credential has been revoked. No further request is read. Requests in
 // flight still get their responses, and long polls get them at once. Evict may be called from any goroutine.

@@ -50,8 +50,8 @@ const (
 	ClosedStalled
 	ClosedForOpenFiles
 	ClosedAuthentication
-	// CloseReasons is the number of close reasons.
-	CloseReasons int = iota
+	// NumCloseReasons is the number of close reasons.
+	NumCloseReasons int = iota
 )
 
 // String returns the reason's name in logs and metrics.

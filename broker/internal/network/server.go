@@ -37,12 +37,12 @@ type Options struct {
 	Logger *slog.Logger
 	// TLS holds the TLS settings of the encrypted listeners, by listener name.
 	TLS map[string]TLS
-	// Connect, if not nil, counts a new connection against the quota of its IP address. It returns 0 to admit the
+	// CheckConnectionQuota, if not nil, counts a new connection against the quota of its IP address. It returns 0 to admit the
 	// connection, or the time for which to hold the connection open before closing it.
-	Connect func(ip netip.Addr) time.Duration
-	// Login, if not nil, returns the handler for a new connection. The result is either next, or a handler that
+	CheckConnectionQuota func(ip netip.Addr) time.Duration
+	// WrapHandler, if not nil, returns the handler for a new connection. The result is either next, or a handler that
 	// authenticates the client and then delegates to next.
-	Login func(c *Conn, next Handler) Handler
+	WrapHandler func(c *Conn, next Handler) Handler
 	// Observer, if not nil, receives events for metrics.
 	Observer Observer
 	// Pollers, if not nil, serves the TCP connections and must keep running until Shutdown has returned. Connections
@@ -161,8 +161,8 @@ func (s *Server) Serve(l net.Listener, name string) error {
 // admit serves the connection once the limits allow it, or closes it.
 func (s *Server) admit(conn net.Conn, listener string) {
 	ip := remoteIP(conn)
-	if s.options.Connect != nil {
-		if d := s.options.Connect(ip); d > 0 {
+	if s.options.CheckConnectionQuota != nil {
+		if d := s.options.CheckConnectionQuota(ip); d > 0 {
 			s.closeAfterDelay(conn, listener, d)
 			return
 		}

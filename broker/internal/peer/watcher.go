@@ -90,8 +90,8 @@ func NewWatcher(
 	return w
 }
 
-// Follow sets the processes to watch and their addresses. It does not block.
-func (w *Watcher) Follow(addresses map[Process]string) {
+// SetProcesses sets the processes to watch and their addresses. It does not block.
+func (w *Watcher) SetProcesses(addresses map[Process]string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.ctx.Err() != nil {
@@ -118,7 +118,7 @@ func (w *Watcher) Follow(addresses map[Process]string) {
 // such broker has been reached again or is no longer watched, which means that its partitions have new leaders. It
 // waits at most until maxSuspectTime after the broker's connection closed. While no broker is suspected, relevant is
 // not called.
-func (w *Watcher) Settle(ctx context.Context, relevant func(broker kafka.NodeID) bool) {
+func (w *Watcher) AwaitFailover(ctx context.Context, relevant func(broker kafka.NodeID) bool) {
 	for {
 		w.mu.Lock()
 		var suspects map[Process]time.Time

@@ -58,7 +58,7 @@ func watchOne(t *testing.T, m *fakeHost) (gone *atomic.Int64, w *Watcher) {
 		}
 		gone.Add(1)
 	})
-	w.Follow(map[Process]string{someProcess: "one:9092"})
+	w.SetProcesses(map[Process]string{someProcess: "one:9092"})
 	return gone, w
 }
 
@@ -136,7 +136,7 @@ func TestWatcherHandlesExitingProcessThatStillAccepts(t *testing.T) {
 		synctest.Wait()
 		settled := make(chan bool, 1)
 		go func() {
-			w.Settle(t.Context(), anyBroker)
+			w.AwaitFailover(t.Context(), anyBroker)
 			settled <- gone.Load() > 0
 		}()
 		second := <-m.accepts
@@ -146,7 +146,7 @@ func TestWatcherHandlesExitingProcessThatStillAccepts(t *testing.T) {
 		time.Sleep(20 * time.Millisecond)
 		m.failDials(errRefused)
 		time.Sleep(200 * time.Millisecond)
-		w.Follow(nil)
+		w.SetProcesses(nil)
 		if !<-settled {
 			t.Error("Settle returned before the broker was reported as down")
 		}
@@ -172,7 +172,7 @@ func TestWatcherLimitsConnectionAttempts(t *testing.T) {
 		if dials > 1000 {
 			t.Errorf("%d connections in two hours", dials)
 		}
-		w.Follow(nil)
+		w.SetProcesses(nil)
 		time.Sleep(time.Hour)
 		if now := m.dials.Load(); now != dials {
 			t.Errorf("%d connections to a process that is not followed", now-dials)
@@ -190,7 +190,7 @@ func TestAwaitFailoverWaitsForNewPartitionLeaders(t *testing.T) {
 		_, w := watchOne(t, m)
 		settled := func() time.Duration {
 			began := time.Now()
-			w.Settle(t.Context(), anyBroker)
+			w.AwaitFailover(t.Context(), anyBroker)
 			return time.Since(began)
 		}
 		time.Sleep(time.Minute)
@@ -206,12 +206,12 @@ func TestAwaitFailoverWaitsForNewPartitionLeaders(t *testing.T) {
 		m.failDials(errRefused)
 		_ = (<-m.accepts).Close()
 		synctest.Wait()
-		time.AfterFunc(200*time.Millisecond, func() { w.Follow(nil) })
+		time.AfterFunc(200*time.Millisecond, func() { w.SetProcesses(nil) })
 		if took := settled(); took != 200*time.Millisecond {
 			t.Errorf("waited %v for a broker that is fenced after 200ms", took)
 		}
 		m.dialErr.Store(nil)
-		w.Follow(map[Process]string{someProcess: "one:9092"})
+		w.SetProcesses(map[Process]string{someProcess: "one:9092"})
 		time.Sleep(time.Minute)
 		m.failDials(errRefused)
 		_ = (<-m.accepts).Close()
@@ -253,7 +253,7 @@ func TestAwaitFailoverIgnoresIrrelevantBrokers(t *testing.T) {
 		_ = (<-m.accepts).Close()
 		synctest.Wait()
 		began := time.Now()
-		w.Settle(t.Context(), func(broker kafka.NodeID) bool { return broker != someProcess.Node })
+		w.AwaitFailover(t.Context(), func(broker kafka.NodeID) bool { return broker != someProcess.Node })
 		if took := time.Since(began); took != 0 {
 			t.Errorf("waited %v for a broker that the caller does not need", took)
 		}

@@ -200,7 +200,7 @@ func (l *ledger) usage() (all []Usage, waited time.Duration) {
 func (l *ledger) usageLocked(a *account, now time.Time) (u Usage) {
 	if l.kind == Mutation {
 		u.Used = a.bucket.Take(now, 0, a.bound, l.windows)
-		u.Share = 1 - u.Used/(a.bound*l.windows.All().Seconds())
+		u.Share = 1 - u.Used/(a.bound*l.windows.Total().Seconds())
 	} else {
 		rate := a.used.PerSecond(now)
 		u.Used, u.Share = rate/l.kind.unit(), rate/a.bound

@@ -84,8 +84,8 @@ func (m *Manager) charge(k Kind, c rate.Client, use func(a *account, now time.Ti
 	return m.ledgers[k].charge(c, use)
 }
 
-// Produce records a produce request of size bytes and returns the throttle time.
-func (m *Manager) Produce(c rate.Client, size int) time.Duration {
+// RecordProduce records a produce request of size bytes and returns the throttle time.
+func (m *Manager) RecordProduce(c rate.Client, size int) time.Duration {
 	return m.charge(Produce, c, func(a *account, now time.Time) time.Duration { return a.record(now, int64(size)) })
 }
 
@@ -93,20 +93,20 @@ func (m *Manager) Produce(c rate.Client, size int) time.Duration {
 func (m *Manager) FetchMaxBytes(c rate.Client) int {
 	if m.Has(Fetch) {
 		if _, _, bound, ok := m.ledgers[Fetch].find(c); ok {
-			return int(min(bound*m.ledgers[Fetch].windows.Shortest().Seconds(), math.MaxInt32))
+			return int(min(bound*m.ledgers[Fetch].windows.MinPeriod().Seconds(), math.MaxInt32))
 		}
 	}
 	return math.MaxInt32
 }
 
-// Fetch records a fetch response with the given bytes of records and protocol overhead, and returns the throttle time.
+// RecordFetch records a fetch response with the given bytes of records and protocol overhead, and returns the throttle time.
 // If the response would exceed the quota, it is not recorded, and withheld is true.
 //
 // Differs from Kafka: a batch that is larger than the quota allows in one response is sent once the client is within
 // its quota. Kafka withholds such a batch forever.
-func (m *Manager) Fetch(c rate.Client, records, overhead int) (wait time.Duration, withheld bool) {
+func (m *Manager) RecordFetch(c rate.Client, records, overhead int) (wait time.Duration, withheld bool) {
 	wait = m.charge(Fetch, c, func(a *account, now time.Time) time.Duration {
-		oversize := float64(records) > a.bound*m.ledgers[Fetch].windows.Shortest().Seconds()
+		oversize := float64(records) > a.bound*m.ledgers[Fetch].windows.MinPeriod().Seconds()
 		due := a.used.PerSecond(now) == 0 || oversize && a.used.ThrottleTime(now, a.bound) == 0
 		wait := a.record(now, int64(records+overhead))
 		if withheld = wait > 0 && !due; withheld {
@@ -117,11 +117,11 @@ func (m *Manager) Fetch(c rate.Client, records, overhead int) (wait time.Duratio
 	return wait, withheld
 }
 
-// ShareFetch charges a response of size bytes to the Fetch quota and returns the throttle time.
+// RecordShareFetch charges a response of size bytes to the Fetch quota and returns the throttle time.
 //
 // Differs from Kafka: a share group member that exceeds its quota receives the records that it has acquired, and is
 // throttled afterward. Kafka withholds the records, and they stay locked until the lock expires.
-func (m *Manager) ShareFetch(c rate.Client, size int) time.Duration {
+func (m *Manager) RecordShareFetch(c rate.Client, size int) time.Duration {
 	return m.charge(Fetch, c, func(a *account, now time.Time) time.Duration { return a.record(now, int64(size)) })
 }
 
@@ -132,26 +132,26 @@ const (
 	timePerKiB     = 500 * time.Nanosecond
 )
 
-// Request records a request that kept its handler busy for the given time and transferred size bytes, and returns the
+// RecordRequest records a request that kept its handler busy for the given time and transferred size bytes, and returns the
 // throttle time. The result is capped at one quota window, so that a client is not penalized for a pause of the node.
-func (m *Manager) Request(c rate.Client, busy time.Duration, size int) time.Duration {
+func (m *Manager) RecordRequest(c rate.Client, busy time.Duration, size int) time.Duration {
 	return m.charge(Request, c, func(a *account, now time.Time) time.Duration {
 		spent := busy + timePerRequest + time.Duration(size>>10)*timePerKiB
-		return min(a.record(now, int64(spent)), m.ledgers[Request].windows.One())
+		return min(a.record(now, int64(spent)), m.ledgers[Request].windows.WindowSize())
 	})
 }
 
-// Mutate records the creation or deletion of partitions, and returns the time until the client is within its quota
+// RecordMutation records the creation or deletion of partitions, and returns the time until the client is within its quota
 // again.
-func (m *Manager) Mutate(c rate.Client, partitions int) time.Duration {
+func (m *Manager) RecordMutation(c rate.Client, partitions int) time.Duration {
 	return m.charge(Mutation, c, func(a *account, now time.Time) time.Duration {
 		return rate.RefillTime(a.bucket.Take(now, float64(partitions), a.bound, m.ledgers[Mutation].windows), a.bound)
 	})
 }
 
-// TryMutate records any number of partition mutations and returns 0 if the client is within its quota. Otherwise it
+// TryRecordMutation records any number of partition mutations and returns 0 if the client is within its quota. Otherwise it
 // records nothing and returns the time after which to retry.
-func (m *Manager) TryMutate(c rate.Client, partitions int) time.Duration {
+func (m *Manager) TryRecordMutation(c rate.Client, partitions int) time.Duration {
 	return m.charge(Mutation, c, func(a *account, now time.Time) time.Duration {
 		windows := m.ledgers[Mutation].windows
 		wait := rate.RefillTime(a.bucket.Take(now, 0, a.bound, windows), a.bound)
@@ -162,9 +162,9 @@ func (m *Manager) TryMutate(c rate.Client, partitions int) time.Duration {
 	})
 }
 
-// Connect records a new connection and returns 0. If the connection exceeds the quota, Connect does not record it, and
+// RecordConnection records a new connection and returns 0. If the connection exceeds the quota, Connect does not record it, and
 // returns how long to hold the connection before closing it.
-func (m *Manager) Connect(ip netip.Addr) time.Duration {
+func (m *Manager) RecordConnection(ip netip.Addr) time.Duration {
 	if !m.Has(Connection) || !ip.IsValid() {
 		return 0
 	}
@@ -173,7 +173,7 @@ func (m *Manager) Connect(ip netip.Addr) time.Duration {
 		if wait > 0 {
 			a.used.Record(now, -1)
 		}
-		return min(wait, m.ledgers[Connection].windows.One())
+		return min(wait, m.ledgers[Connection].windows.WindowSize())
 	})
 }
 

@@ -39,10 +39,10 @@ func wantThrottle(t *testing.T, got, want time.Duration) {
 func TestProduceThrottleTimesMatchKafka(t *testing.T) {
 	log := withQuota(t, Produce, 10_000, func(t *testing.T, m *Manager) {
 		for _, want := range []time.Duration{0, 2 * time.Second, 8 * time.Second} { // These throttle times were measured on Apache Kafka.
-			wantThrottle(t, m.Produce(alice, 60_000), want)
+			wantThrottle(t, m.RecordProduce(alice, 60_000), want)
 		}
-		wantThrottle(t, m.Produce(ClientOf("User:bob", "app"), 60_000), 0)
-		if n := testing.AllocsPerRun(100, func() { m.Produce(alice, 1) }); n > 0 {
+		wantThrottle(t, m.RecordProduce(ClientOf("User:bob", "app"), 60_000), 0)
+		if n := testing.AllocsPerRun(100, func() { m.RecordProduce(alice, 1) }); n > 0 {
 			t.Errorf("%v allocations", n)
 		}
 	})
@@ -57,7 +57,7 @@ func TestFetchThroughputMatchesQuota(t *testing.T) {
 		withQuota(t, Fetch, 10_000, func(t *testing.T, m *Manager) {
 			got := 0
 			for began := time.Now(); time.Since(began) < 1000*time.Second; {
-				wait, withheld := m.Fetch(alice, size, 72)
+				wait, withheld := m.RecordFetch(alice, size, 72)
 				if time.Sleep(wait + time.Millisecond); !withheld {
 					got += size
 				}
@@ -71,30 +71,30 @@ func TestFetchThroughputMatchesQuota(t *testing.T) {
 
 func TestRequestThrottleTimeIsCappedAtOneWindow(t *testing.T) {
 	withQuota(t, Request, 10, func(t *testing.T, m *Manager) {
-		wantThrottle(t, m.Request(alice, time.Second-timePerRequest, 0), 0)
-		wantThrottle(t, m.Request(alice, 50*time.Millisecond-timePerRequest, 0), 500*time.Millisecond)
-		wantThrottle(t, m.Request(alice, time.Hour, 0), time.Second)
+		wantThrottle(t, m.RecordRequest(alice, time.Second-timePerRequest, 0), 0)
+		wantThrottle(t, m.RecordRequest(alice, 50*time.Millisecond-timePerRequest, 0), 500*time.Millisecond)
+		wantThrottle(t, m.RecordRequest(alice, time.Hour, 0), time.Second)
 	})
 }
 
 func TestMutationDebtOutlastsQuotaWindows(t *testing.T) {
 	withQuota(t, Mutation, 1, func(t *testing.T, m *Manager) {
-		wantThrottle(t, m.TryMutate(alice, 15), 0)
-		wantThrottle(t, m.TryMutate(alice, 1), 4*time.Second)
-		wantThrottle(t, m.Mutate(alice, 1000), 1004*time.Second)
+		wantThrottle(t, m.TryRecordMutation(alice, 15), 0)
+		wantThrottle(t, m.TryRecordMutation(alice, 1), 4*time.Second)
+		wantThrottle(t, m.RecordMutation(alice, 1000), 1004*time.Second)
 		time.Sleep(1000 * time.Second)
 		m.Usage(Mutation) // Usage removes the state of idle clients, but must keep this client's because its token bucket is still negative.
-		wantThrottle(t, m.TryMutate(alice, 1), 4*time.Second)
+		wantThrottle(t, m.TryRecordMutation(alice, 1), 4*time.Second)
 		time.Sleep(4 * time.Second)
-		wantThrottle(t, m.TryMutate(alice, 1), 0)
+		wantThrottle(t, m.TryRecordMutation(alice, 1), 0)
 	})
 }
 
 func TestRejectedConnectionsDoNotCountTowardQuota(t *testing.T) {
 	withQuota(t, Connection, 2, func(t *testing.T, m *Manager) {
 		for i := range 30 {
-			wantThrottle(t, m.Connect(netip.IPv6Loopback()), time.Duration(i/20)*500*time.Millisecond)
-			wantThrottle(t, m.Connect(netip.MustParseAddr("::2")), 0)
+			wantThrottle(t, m.RecordConnection(netip.IPv6Loopback()), time.Duration(i/20)*500*time.Millisecond)
+			wantThrottle(t, m.RecordConnection(netip.MustParseAddr("::2")), 0)
 		}
 	}, metadata.QuotaEntity{Type: metadata.QuotaIP, Name: new("0:0:0:0:0:0:0:1")})
 }
@@ -103,12 +103,12 @@ func TestQuotaAccountsAreBoundedAndExpire(t *testing.T) {
 	withQuota(t, Produce, 1000, func(t *testing.T, m *Manager) {
 		var last time.Duration
 		for i := range maxAccounts {
-			last = m.Produce(rate.Client{User: "mallory", ClientID: strconv.Itoa(i)}, 1)
+			last = m.RecordProduce(rate.Client{User: "mallory", ClientID: strconv.Itoa(i)}, 1)
 		}
 		wantThrottle(t, last, 40*time.Second)
-		wantThrottle(t, m.Produce(alice, 1), 0)
+		wantThrottle(t, m.RecordProduce(alice, 1), 0)
 		for i := range maxAccounts {
-			m.Produce(rate.Client{User: strconv.Itoa(i)}, 1)
+			m.RecordProduce(rate.Client{User: strconv.Itoa(i)}, 1)
 		}
 		for _, want := range []int{maxAccounts + 1, 0} {
 			if all, _ := m.Usage(Produce); len(all) != want {

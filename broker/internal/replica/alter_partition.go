@@ -69,7 +69,7 @@ func (m *Manager) runISR(ctx context.Context) error {
 // itself.
 func (m *Manager) shrinkISRs() {
 	now := m.now()
-	for _, r := range m.All() {
+	for _, r := range m.Replicas() {
 		r.mu.Lock()
 		m.isr.add(r, r.core.Pending())
 		m.isr.add(r, r.core.ProposeShrink(r.Log().LogEndOffset(), r.limits(), now))

@@ -144,7 +144,7 @@ func (a *Appended) Acknowledged() (bool, error) {
 	if ok, err := r.reached(r.Log().HighWatermark(), a.LastOffset); !ok || err != nil {
 		return ok, err
 	}
-	return true, r.core.CheckCommittedEnough(r.Log().Config().MinInSyncReplicas)
+	return true, r.core.CheckEnoughReplicasAfterAppend(r.Log().Config().MinInSyncReplicas)
 }
 
 // stillInLog reports whether the log still contains the batch. If this node was a follower in the meantime, the offsets
@@ -201,8 +201,8 @@ func allFinal(batches []Appended) bool {
 	return true
 }
 
-// StorageError reports whether err means that the log directory cannot be written.
-func StorageError(err error) bool { return errors.Is(err, kerr.KafkaStorageError) }
+// IsStorageError reports whether err means that the log directory cannot be written.
+func IsStorageError(err error) bool { return errors.Is(err, kerr.KafkaStorageError) }
 
 // unknownPartition returns the UNKNOWN_TOPIC_OR_PARTITION error for a partition.
 func unknownPartition(tp kafka.TopicPartition) error {

@@ -207,7 +207,7 @@ func TestAcksLeaderWaitsForSyncButNotForFollowers(t *testing.T) {
 		r := fx.create(1, 2)
 		params := followerParams(2)
 		params.MaxWait = time.Hour
-		follower := fx.poll(t.Context(), params, Wanted{TopicPartition: events, CurrentLeaderEpoch: 5, LastFetchedEpoch: -1})
+		follower := fx.poll(t.Context(), params, FetchPartition{TopicPartition: events, CurrentLeaderEpoch: 5, LastFetchedEpoch: -1})
 		release := fx.holdSyncs()
 		defer release()
 		leader, all := fx.await(fx.append(r, 1, AcksLeader), time.Minute), fx.await(fx.append(r, 1, AcksAll), time.Minute)
@@ -304,7 +304,7 @@ func TestDuplicateBatchIsAcknowledged(t *testing.T) {
 		fx.change(metadata.PartitionChangeRecord{Leader: 1})
 		again := send()
 		fx.change(metadata.PartitionChangeRecord{Leader: 1})
-		fx.fetchAs(2, Wanted{TopicPartition: events, Offset: 1, CurrentLeaderEpoch: 7, LastFetchedEpoch: -1})
+		fx.fetchAs(2, FetchPartition{TopicPartition: events, Offset: 1, CurrentLeaderEpoch: 7, LastFetchedEpoch: -1})
 		deletion := []Deletion{{TopicPartition: events, Offset: 1}}
 		fx.m.DeleteRecords(t.Context(), 0, deletion)
 		if r.Log().LogStartOffset() != 1 {

@@ -57,7 +57,7 @@ func (a *dirAssignments) restoreLost() (remaining bool) {
 	var restored []*Replica
 	a.mu.Lock()
 	for r := range a.lost {
-		if p := r.manager.Image().Partition(r.TopicPartition()); !r.Log().Full() || r.isRetired() || p == nil || p.Leader == kafka.NoNode {
+		if p := r.manager.Image().Partition(r.TopicPartition()); !r.Log().IsDiskFull() || r.isRetired() || p == nil || p.Leader == kafka.NoNode {
 			delete(a.lost, r)
 			restored = append(restored, r)
 		}
@@ -84,7 +84,7 @@ func (a *dirAssignments) withdraw(mv move) {
 	if a.futures[mv.replica] == mv.future {
 		delete(a.futures, mv.replica)
 	}
-	if !mv.replica.Log().Full() {
+	if !mv.replica.Log().IsDiskFull() {
 		delete(a.lost, mv.replica)
 	}
 	a.mu.Unlock()
@@ -193,7 +193,7 @@ func (m *Manager) assignRequest(replicas []*Replica) *kmsg.AssignReplicasToDirsR
 // onAppendError handles a failed append. If the disk is full and the ISR has other members, it reports this replica as
 // lost so that the other members continue without it.
 func (r *Replica) onAppendError() {
-	if !r.Log().Full() {
+	if !r.Log().IsDiskFull() {
 		return
 	}
 	r.mu.RLock()

@@ -25,7 +25,7 @@ func runOtherOperations(t *testing.T, fx *fixture, r *Replica) {
 	if r.Log().HighWatermark() != 1 {
 		t.Fatalf("got high watermark %d, want 1", r.Log().HighWatermark())
 	}
-	got := fx.fetch(t.Context(), consumerParams(0, 1), []Wanted{consume(events, 0)})
+	got := fx.fetch(t.Context(), consumerParams(0, 1), []FetchPartition{consume(events, 0)})
 	if got[0].Err != nil || got[0].Records.Size == 0 {
 		t.Fatalf("consumer: %+v", got[0])
 	}

@@ -332,8 +332,8 @@ func (b *broker) run() {
 
 func (b *broker) serve(m *replica.Manager, logger *slog.Logger) {
 	table := api.Table(api.Handlers{
-		Data:   &records.Handlers{Replicas: m, Sessions: fetchsession.NewCache(100), FetchMaxBytes: 10 << 20, Logger: logger},
-		Groups: &groups.Handlers{}, Topics: &topics.Handlers{}, Configs: &configs.Handlers{}, Cluster: &cluster.Handlers{},
+		Records: &records.Handlers{Replicas: m, Sessions: fetchsession.NewCache(100), FetchMaxBytes: 10 << 20, Logger: logger},
+		Groups:  &groups.Handlers{}, Topics: &topics.Handlers{}, Configs: &configs.Handlers{}, Cluster: &cluster.Handlers{},
 		Image: m.Image, ClusterID: clusterID, NodeID: b.id, KRaftVersion: func() int16 { return 1 },
 	})
 	b.server = network.New(network.Options{
@@ -510,7 +510,7 @@ func (tc *testCluster) startAll(number int) {
 		defer tc.controller.mu.Unlock()
 		active := 0
 		for b := range tc.controller.core.Image().Brokers() {
-			if b.Active() {
+			if b.IsActive() {
 				active++
 			}
 		}
@@ -543,7 +543,7 @@ func (tc *testCluster) await(description string, reached func() bool) {
 
 func (tc *testCluster) inSync() bool {
 	p := tc.controller.partition()
-	return p != nil && len(p.ISR) == len(p.Replicas) && !p.Reassigning()
+	return p != nil && len(p.ISR) == len(p.Replicas) && !p.IsReassigning()
 }
 
 // converged reports whether all replicas are in sync, have the same log end offset and high watermark, and no other

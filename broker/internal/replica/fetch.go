@@ -47,8 +47,8 @@ type FetchParams struct {
 	MaxBytes              int
 }
 
-// Wanted holds the fetch parameters for one partition.
-type Wanted struct {
+// FetchPartition holds the fetch parameters for one partition.
+type FetchPartition struct {
 	TopicPartition kafka.TopicPartition
 	// TopicID, if not zero, prevents reading from a topic that was deleted and re-created with the same name.
 	TopicID            kafka.UUID
@@ -65,9 +65,9 @@ type Wanted struct {
 	Err error
 }
 
-// Fetched is the fetch result for one partition. If Err is nil and Records is not empty, the caller must release
+// FetchResult is the fetch result for one partition. If Err is nil and Records is not empty, the caller must release
 // Records.
-type Fetched struct {
+type FetchResult struct {
 	Err              error
 	HighWatermark    kafka.Offset
 	LastStableOffset kafka.Offset
@@ -100,8 +100,8 @@ type Fetched struct {
 	throttle *throttle
 }
 
-func errorResult(err error) Fetched {
-	return Fetched{
+func errorResult(err error) FetchResult {
+	return FetchResult{
 		Err: err, HighWatermark: kafka.UnknownOffset, LastStableOffset: kafka.UnknownOffset, LogStartOffset: kafka.UnknownOffset,
 	}
 }
@@ -129,7 +129,7 @@ func errorResult(err error) Fetched {
 // A fetch without a session watches each of its replicas in the purgatory. A fetch with a session watches only the
 // session, and Wanted holds only the session's active partitions. markIdlePartitions removes a partition from that list
 // if the client already has its current state. The next change of the replica reactivates the partition and wakes the
-// session (Replica.wakeFetches), and the fetch then calls RefreshWanted to get the new list.
+// session (Replica.wakeFetches), and the fetch then calls RefreshPartitions to get the new list.
 //
 // # Invariants
 //
@@ -145,18 +145,18 @@ func errorResult(err error) Fetched {
 type Fetch struct {
 	FetchParams
 	// Consumer identifies the client. It is not used if a follower fetches.
-	Consumer fetchstats.Fetcher
-	Wanted   []Wanted
+	Consumer   fetchstats.Fetcher
+	Partitions []FetchPartition
 	// Results is parallel to Wanted. The caller must free the records with Release.
-	Results []Fetched
+	Results []FetchResult
 	// Done is called once when AwaitFetch has filled in Results. Freed is called once afterwards, when the Fetch may be
 	// reused. Neither function may block.
 	Done, Freed func()
-	// Session is the client's incremental fetch session, or nil. If it is set, RefreshWanted is called while the fetch
-	// waits, and must update Wanted to the session's active partitions. RefreshWanted returns false if a later request
+	// Session is the client's incremental fetch session, or nil. If it is set, RefreshPartitions is called while the fetch
+	// waits, and must update Wanted to the session's active partitions. RefreshPartitions returns false if a later request
 	// of the session has superseded this request.
-	Session       *fetchsession.Fetch
-	RefreshWanted func() bool
+	Session           *fetchsession.Fetch
+	RefreshPartitions func() bool
 
 	manager   *Manager
 	replicas  []*Replica
@@ -189,7 +189,7 @@ func (f *Fetch) canWait() bool {
 	if f.MaxWait <= 0 || f.MinBytes <= 0 {
 		return false
 	}
-	return f.Session != nil && f.Session.HasIdle() || slices.ContainsFunc(f.Wanted, func(w Wanted) bool { return w.Err == nil })
+	return f.Session != nil && f.Session.HasIdle() || slices.ContainsFunc(f.Partitions, func(w FetchPartition) bool { return w.Err == nil })
 }
 
 // partitionStatus summarizes a read or a probe of one partition. It is the input of Fetch.shouldRespond.
@@ -211,7 +211,7 @@ type partitionStatus struct {
 
 // shouldRespond reports whether the fetch should respond now instead of waiting, given the status of partition w and
 // the number of bytes found in the partitions before it.
-func (f *Fetch) shouldRespond(w *Wanted, status partitionStatus, bytesBefore int) bool {
+func (f *Fetch) shouldRespond(w *FetchPartition, status partitionStatus, bytesBefore int) bool {
 	switch {
 	case status.failed && w.Err != nil:
 		// The client may repeat a rejected partition in every request, which must not cause a busy loop. Only a session
@@ -279,7 +279,7 @@ func (f *Fetch) syncWithSession() bool {
 	if f.Session == nil {
 		return true
 	}
-	if !f.RefreshWanted() {
+	if !f.RefreshPartitions() {
 		return false
 	}
 	f.lookupReplicas()
@@ -296,23 +296,23 @@ func (f *Fetch) Release() {
 // lookupReplicas sets f.replicas to the replicas of Wanted. An entry is nil if this node does not host the partition or
 // Wanted.Err is set.
 func (f *Fetch) lookupReplicas() {
-	f.replicas = slices.Grow(f.replicas[:0], len(f.Wanted))[:len(f.Wanted)]
+	f.replicas = slices.Grow(f.replicas[:0], len(f.Partitions))[:len(f.Partitions)]
 	f.manager.mu.RLock()
 	defer f.manager.mu.RUnlock()
-	for i := range f.Wanted {
+	for i := range f.Partitions {
 		f.replicas[i] = nil
-		if f.Wanted[i].Err == nil {
-			f.replicas[i] = f.manager.replicas[f.Wanted[i].TopicPartition]
+		if f.Partitions[i].Err == nil {
+			f.replicas[i] = f.manager.replicas[f.Partitions[i].TopicPartition]
 		}
 	}
 }
 
 // readPartitions reads all partitions into Results and reports whether the results should be sent now.
 func (f *Fetch) readPartitions() (respond bool) {
-	f.Results = slices.Grow(f.Results[:0], len(f.Wanted))[:len(f.Wanted)]
+	f.Results = slices.Grow(f.Results[:0], len(f.Partitions))[:len(f.Partitions)]
 	size, left := 0, f.MaxBytes
-	for i := range f.Wanted {
-		w, result := &f.Wanted[i], &f.Results[i]
+	for i := range f.Partitions {
+		w, result := &f.Partitions[i], &f.Results[i]
 		*result = f.manager.readPartition(f.FetchParams, w, &f.replicas[i], left, size == 0)
 		respond = respond || f.shouldRespond(w, result.status(), size)
 		size += result.Records.Size
@@ -322,7 +322,7 @@ func (f *Fetch) readPartitions() (respond bool) {
 }
 
 // status returns the status of a partition that has been read.
-func (f *Fetched) status() partitionStatus {
+func (f *FetchResult) status() partitionStatus {
 	if f.Err != nil {
 		return partitionStatus{failed: true}
 	}
@@ -335,7 +335,7 @@ func (f *Fetched) status() partitionStatus {
 }
 
 // readPartition reads one partition. If *r is nil, it looks up the replica and stores it in *r.
-func (m *Manager) readPartition(params FetchParams, w *Wanted, r **Replica, left int, minOne bool) Fetched {
+func (m *Manager) readPartition(params FetchParams, w *FetchPartition, r **Replica, left int, minOne bool) FetchResult {
 	switch {
 	case w.Err != nil:
 		return errorResult(w.Err)
@@ -357,16 +357,16 @@ func (m *Manager) readPartition(params FetchParams, w *Wanted, r **Replica, left
 
 // ReadAsLeader reads records for a consumer in the given leader epoch, without waiting. It reads at most maxBytes, but
 // at least one batch if any is available. It returns the same errors as a fetch.
-func (r *Replica) ReadAsLeader(epoch kafka.LeaderEpoch, isolation Isolation, offset kafka.Offset, maxBytes int) (Fetched, error) {
-	w := Wanted{Offset: offset, MaxBytes: maxBytes, CurrentLeaderEpoch: epoch, LastFetchedEpoch: kafka.NoLeaderEpoch}
+func (r *Replica) ReadAsLeader(epoch kafka.LeaderEpoch, isolation Isolation, offset kafka.Offset, maxBytes int) (FetchResult, error) {
+	w := FetchPartition{Offset: offset, MaxBytes: maxBytes, CurrentLeaderEpoch: epoch, LastFetchedEpoch: kafka.NoLeaderEpoch}
 	return r.readRecords(FetchParams{Replica: kafka.NoNode, Isolation: isolation, LeaderOnly: true}, &w, maxBytes, true)
 }
 
 // readRecords validates the request and reads at most left bytes from the log. If minOne is true, it returns the first
 // batch even if that batch exceeds the limit.
-func (r *Replica) readRecords(params FetchParams, w *Wanted, left int, minOne bool) (Fetched, error) {
+func (r *Replica) readRecords(params FetchParams, w *FetchPartition, left int, minOne bool) (FetchResult, error) {
 	if err := r.Log().Offline(); err != nil {
-		return Fetched{}, err
+		return FetchResult{}, err
 	}
 	f, end, err := r.prepareRead(params, w)
 	if err != nil || f.Diverging || f.Redirected {
@@ -378,13 +378,13 @@ func (r *Replica) readRecords(params FetchParams, w *Wanted, left int, minOne bo
 	}
 	slice, err := read(r.Log(), w.Offset, min(left, w.MaxBytes), end, minOne)
 	if err != nil {
-		return Fetched{}, err
+		return FetchResult{}, err
 	}
 	f.Records, f.EndsEarly = slice, endsEarly(&slice, end)
 	if params.Isolation == ReadCommitted && slice.Size > 0 {
 		if f.Aborted, err = r.Log().AbortedIn(&slice, w.Offset); err != nil {
 			f.Records.Release()
-			return Fetched{}, err // Without the list, the consumer would see aborted records.
+			return FetchResult{}, err // Without the list, the consumer would see aborted records.
 		}
 	}
 	return f, nil
@@ -397,13 +397,13 @@ func endsEarly(records *storage.Slice, end kafka.Offset) bool {
 
 // prepareRead does the part of a read that needs r.mu. It validates the request, and returns a result without records
 // and the offset up to which records may be read.
-func (r *Replica) prepareRead(params FetchParams, w *Wanted) (f Fetched, end kafka.Offset, err error) {
+func (r *Replica) prepareRead(params FetchParams, w *FetchPartition) (f FetchResult, end kafka.Offset, err error) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	if err := r.checkFetch(params, w); err != nil {
-		return Fetched{}, 0, err
+		return FetchResult{}, 0, err
 	}
-	f = Fetched{
+	f = FetchResult{
 		HighWatermark: r.Log().HighWatermark(), LastStableOffset: r.Log().LastStableOffset(), LogStartOffset: r.Log().LogStartOffset(),
 		leaderEnd: r.Log().LogEndOffset(), leaderEpoch: r.core.LeaderEpoch(), stats: r.stats, throttle: r.leaderThrottle(params),
 		mayIdle: !params.fromFollower() || r.core.InISR(params.Replica),
@@ -435,7 +435,7 @@ func (r *Replica) preferredReadReplica(rack string, offset kafka.Offset) (kafka.
 
 // checkFetch returns an error if the fetch must be rejected because of its topic ID, its epochs or this node's role.
 // The caller must hold r.mu.
-func (r *Replica) checkFetch(params FetchParams, w *Wanted) error {
+func (r *Replica) checkFetch(params FetchParams, w *FetchPartition) error {
 	if !w.TopicID.IsZero() && !r.topicID.IsZero() && w.TopicID != r.topicID {
 		return kerr.InconsistentTopicID
 	}
@@ -467,7 +467,7 @@ func (r *Replica) ReadEnd(isolation Isolation) kafka.Offset {
 
 // checkDivergence sets f.Diverging if the client's last fetched epoch ends earlier in this log than in the client's
 // log. The client then has records that were never committed, and must truncate them (KIP-595).
-func (r *Replica) checkDivergence(w *Wanted, f *Fetched) error {
+func (r *Replica) checkDivergence(w *FetchPartition, f *FetchResult) error {
 	epoch, end := r.Log().EndOffsetForEpoch(w.LastFetchedEpoch)
 	if epoch == kafka.NoLeaderEpoch || end == kafka.UnknownOffset {
 		return kafka.Errorf(kerr.OffsetOutOfRange,
@@ -489,7 +489,7 @@ func (f *Fetch) markIdlePartitions() {
 		return
 	}
 	for i, r := range f.replicas {
-		w, got := &f.Wanted[i], &f.Results[i]
+		w, got := &f.Partitions[i], &f.Results[i]
 		current := fetchsession.SentState{HighWatermark: got.HighWatermark, LogStartOffset: got.LogStartOffset}
 		if r == nil || got.Err != nil || got.Diverging || got.Redirected || got.Records.Size > 0 || !got.mayIdle || w.LastSent != current {
 			continue
@@ -510,14 +510,14 @@ func (f *Fetch) recordFollowerFetch() {
 	now := f.manager.now()
 	for i, r := range f.replicas {
 		if r != nil && f.Results[i].Err == nil && !f.Results[i].Diverging {
-			r.followerFetched(f.FetchParams, &f.Wanted[i], &f.Results[i], now)
+			r.followerFetched(f.FetchParams, &f.Partitions[i], &f.Results[i], now)
 		}
 	}
 }
 
-func (r *Replica) followerFetched(params FetchParams, w *Wanted, got *Fetched, now time.Time) {
+func (r *Replica) followerFetched(params FetchParams, w *FetchPartition, got *FetchResult, now time.Time) {
 	r.mu.Lock()
-	r.core.FollowerFetched(partition.Fetch{
+	r.core.RecordFollowerFetch(partition.Fetch{
 		Replica: params.Replica, BrokerEpoch: params.ReplicaEpoch, LeaderEpoch: got.leaderEpoch,
 		Offset: w.Offset, LogStartOffset: w.LogStartOffset, Idle: got.idle,
 	}, got.leaderEnd, now)
@@ -542,7 +542,7 @@ func (f *Fetch) probePartitions() bool {
 		if r != nil && f.Session != nil {
 			f.Session.Watch(i, &r.sessions)
 		}
-		w := &f.Wanted[i]
+		w := &f.Partitions[i]
 		status := f.probePartition(r, w, f.MinBytes-size)
 		if f.shouldRespond(w, status, size) {
 			return true
@@ -554,7 +554,7 @@ func (f *Fetch) probePartitions() bool {
 
 // probePartition returns the status of a partition without keeping any records. r is nil if this node does not host
 // the partition or w.Err is set. The size is a lower bound, because counting stops at about enough bytes.
-func (f *Fetch) probePartition(r *Replica, w *Wanted, enough int) partitionStatus {
+func (f *Fetch) probePartition(r *Replica, w *FetchPartition, enough int) partitionStatus {
 	if r == nil || r.Log().Offline() != nil {
 		return partitionStatus{failed: true}
 	}

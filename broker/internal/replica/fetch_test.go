@@ -124,26 +124,26 @@ func TestFetchRespondsImmediatelyWithRecordsOrError(t *testing.T) {
 		r := fx.create(1)
 		fx.append(r, 1, AcksAll)
 		fx.append(r, 1, AcksAll)
-		wanted := func(change func(*Wanted)) []Wanted {
+		wanted := func(change func(*FetchPartition)) []FetchPartition {
 			x := consume(events, 0)
 			x.MaxBytes = 1 << 20
 			change(&x)
-			return []Wanted{x}
+			return []FetchPartition{x}
 		}
 		for name, test := range map[string]struct {
-			wanted []Wanted
+			wanted []FetchPartition
 			err    error
 		}{
-			"records":                 {wanted: wanted(func(*Wanted) {})},
-			"second batch":            {wanted: wanted(func(x *Wanted) { x.Offset = 1 })},
-			"beyond the end":          {wanted: wanted(func(x *Wanted) { x.Offset = 3 }), err: kerr.OffsetOutOfRange},
-			"negative":                {wanted: wanted(func(x *Wanted) { x.Offset = -1 }), err: kerr.OffsetOutOfRange},
-			"old epoch":               {wanted: wanted(func(x *Wanted) { x.CurrentLeaderEpoch = 4 }), err: kerr.FencedLeaderEpoch},
-			"new epoch":               {wanted: wanted(func(x *Wanted) { x.CurrentLeaderEpoch = 6 }), err: kerr.UnknownLeaderEpoch},
-			"unknown":                 {wanted: []Wanted{consume(kafka.TopicPartition{Topic: "nope"}, 0)}, err: kerr.UnknownTopicOrPartition},
-			"other topic's id":        {wanted: wanted(func(x *Wanted) { x.TopicID = kafka.UUID{1} }), err: kerr.InconsistentTopicID},
-			"error set by the caller": {wanted: wanted(func(x *Wanted) { x.Err = kerr.TopicAuthorizationFailed }), err: kerr.TopicAuthorizationFailed},
-			"unknown epoch":           {wanted: wanted(func(x *Wanted) { x.LastFetchedEpoch = 7 }), err: kerr.OffsetOutOfRange},
+			"records":                 {wanted: wanted(func(*FetchPartition) {})},
+			"second batch":            {wanted: wanted(func(x *FetchPartition) { x.Offset = 1 })},
+			"beyond the end":          {wanted: wanted(func(x *FetchPartition) { x.Offset = 3 }), err: kerr.OffsetOutOfRange},
+			"negative":                {wanted: wanted(func(x *FetchPartition) { x.Offset = -1 }), err: kerr.OffsetOutOfRange},
+			"old epoch":               {wanted: wanted(func(x *FetchPartition) { x.CurrentLeaderEpoch = 4 }), err: kerr.FencedLeaderEpoch},
+			"new epoch":               {wanted: wanted(func(x *FetchPartition) { x.CurrentLeaderEpoch = 6 }), err: kerr.UnknownLeaderEpoch},
+			"unknown":                 {wanted: []FetchPartition{consume(kafka.TopicPartition{Topic: "nope"}, 0)}, err: kerr.UnknownTopicOrPartition},
+			"other topic's id":        {wanted: wanted(func(x *FetchPartition) { x.TopicID = kafka.UUID{1} }), err: kerr.InconsistentTopicID},
+			"error set by the caller": {wanted: wanted(func(x *FetchPartition) { x.Err = kerr.TopicAuthorizationFailed }), err: kerr.TopicAuthorizationFailed},
+			"unknown epoch":           {wanted: wanted(func(x *FetchPartition) { x.LastFetchedEpoch = 7 }), err: kerr.OffsetOutOfRange},
 		} {
 			p := fx.poll(t.Context(), consumerParams(time.Hour, 1), test.wanted...)
 			if p.waiting() {
@@ -180,7 +180,7 @@ func TestFetchRespectsByteLimits(t *testing.T) {
 			params.MaxBytes = maxBytes
 			a, b := consume(events, 0), consume(second, 0)
 			a.MaxBytes, b.MaxBytes = partitionBytes, partitionBytes
-			results := fx.fetch(t.Context(), params, []Wanted{a, b})
+			results := fx.fetch(t.Context(), params, []FetchPartition{a, b})
 			defer releaseAll(results)
 			for i := range results {
 				if results[i].Err != nil {
@@ -215,7 +215,7 @@ func TestConsumerReadsUpToTheHighWatermark(t *testing.T) {
 		}
 		wanted := consume(events, 0)
 		wanted.MaxBytes = 1 << 20
-		results := fx.fetch(t.Context(), consumerParams(0, 1), []Wanted{wanted})
+		results := fx.fetch(t.Context(), consumerParams(0, 1), []FetchPartition{wanted})
 		defer releaseAll(results)
 		if f := results[0]; f.HighWatermark != 1 || f.Records.Size != len(batch(1)) || f.Records.UpperBound != 1 {
 			t.Fatalf("%+v", f)
@@ -230,14 +230,14 @@ func TestDivergingFollowerIsNotInSync(t *testing.T) {
 		fx.append(r, 4, AcksLeader) // Epoch 5 has the offsets 0 to 3.
 		fx.change(metadata.PartitionChangeRecord{Leader: 1})
 		fx.append(r, 4, AcksLeader) // Epoch 6 has the offsets 4 to 7.
-		f := fx.fetchAs(2, Wanted{TopicPartition: events, Offset: 7, CurrentLeaderEpoch: 6, LastFetchedEpoch: 5})
+		f := fx.fetchAs(2, FetchPartition{TopicPartition: events, Offset: 7, CurrentLeaderEpoch: 6, LastFetchedEpoch: 5})
 		if !f.Diverging || f.DivergingEpoch != 5 || f.DivergingEnd != 4 || f.Records.Size != 0 {
 			t.Fatalf("%+v", f)
 		}
 		if r.Log().HighWatermark() != 0 {
 			t.Fatalf("high watermark %d covers records that the follower does not have", r.Log().HighWatermark())
 		}
-		fx.fetchAs(2, Wanted{TopicPartition: events, Offset: 4, CurrentLeaderEpoch: 6, LastFetchedEpoch: 5})
+		fx.fetchAs(2, FetchPartition{TopicPartition: events, Offset: 4, CurrentLeaderEpoch: 6, LastFetchedEpoch: 5})
 		if r.Log().HighWatermark() != 4 {
 			t.Fatalf("high watermark %d", r.Log().HighWatermark())
 		}
@@ -250,7 +250,7 @@ func TestFetchByNonReplicaOrStaleBrokerIsRejected(t *testing.T) {
 		if f := fx.follow(3, 0); !errors.Is(f.Err, kerr.UnknownLeaderEpoch) {
 			t.Fatalf("fetch by non-replica 3: got %v, want UNKNOWN_LEADER_EPOCH", f.Err)
 		}
-		old := Wanted{TopicPartition: events, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1}
+		old := FetchPartition{TopicPartition: events, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1}
 		if f := fx.fetchAs(3, old); !errors.Is(f.Err, kerr.NotLeaderForPartition) {
 			t.Fatalf("fetch by non-replica 3: got %v, want NOT_LEADER_OR_FOLLOWER", f.Err)
 		}
@@ -300,7 +300,7 @@ func TestFollowerPositionIsRecordedOnlyOnArrival(t *testing.T) {
 		r := fx.create(1, 2)
 		params := followerParams(2)
 		params.MaxWait, params.MinBytes = time.Hour, 1000
-		waiting := fx.poll(t.Context(), params, Wanted{TopicPartition: events, CurrentLeaderEpoch: 5, LastFetchedEpoch: -1})
+		waiting := fx.poll(t.Context(), params, FetchPartition{TopicPartition: events, CurrentLeaderEpoch: 5, LastFetchedEpoch: -1})
 		fx.append(r, 1, AcksLeader)
 		fx.follow(2, 1) // This fetch stands for a second connection.
 		if r.Log().HighWatermark() != 1 || !waiting.waiting() {
@@ -323,7 +323,7 @@ func TestReadCommittedReadsToTheLastStableOffset(t *testing.T) {
 		params.Isolation = ReadCommitted
 		wanted := consume(events, 0)
 		wanted.MaxBytes = 1 << 20
-		results := fx.fetch(t.Context(), params, []Wanted{wanted})
+		results := fx.fetch(t.Context(), params, []FetchPartition{wanted})
 		defer releaseAll(results)
 		f := results[0]
 		if f.Err != nil || f.LastStableOffset != 3 || f.Records.Size == 0 || f.Records.UpperBound != 3 || len(f.Aborted) != 0 {
@@ -356,29 +356,29 @@ func TestShouldRespondDecidesWhetherToWait(t *testing.T) {
 	consumer := &Fetch{FetchParams: FetchParams{MinBytes: 100}}
 	inSession := &Fetch{FetchParams: FetchParams{MinBytes: 100}, Session: new(fetchsession.Fetch)}
 	follower := &Fetch{FetchParams: FetchParams{MinBytes: 100, RespondOnOffsetChange: true}, Session: new(fetchsession.Fetch)}
-	denied := Wanted{Err: kerr.TopicAuthorizationFailed}
-	deniedAgain := Wanted{Err: kerr.TopicAuthorizationFailed, LastSent: fetchsession.SentState{Failed: true}}
+	denied := FetchPartition{Err: kerr.TopicAuthorizationFailed}
+	deniedAgain := FetchPartition{Err: kerr.TopicAuthorizationFailed, LastSent: fetchsession.SentState{Failed: true}}
 	failed := partitionStatus{failed: true}
 	for _, test := range []struct {
 		name        string
 		fetch       *Fetch
-		wanted      Wanted
+		wanted      FetchPartition
 		status      partitionStatus
 		bytesBefore int
 		want        bool
 	}{
-		{"too few bytes", consumer, Wanted{}, partitionStatus{size: 49}, 50, false},
-		{"enough bytes in total", consumer, Wanted{}, partitionStatus{size: 50}, 50, true},
-		{"end of a segment", consumer, Wanted{}, partitionStatus{size: 1, endsEarly: true}, 0, true},
-		{"redirect", consumer, Wanted{}, partitionStatus{redirected: true}, 0, true},
-		{"read error", consumer, Wanted{}, failed, 0, true},
+		{"too few bytes", consumer, FetchPartition{}, partitionStatus{size: 49}, 50, false},
+		{"enough bytes in total", consumer, FetchPartition{}, partitionStatus{size: 50}, 50, true},
+		{"end of a segment", consumer, FetchPartition{}, partitionStatus{size: 1, endsEarly: true}, 0, true},
+		{"redirect", consumer, FetchPartition{}, partitionStatus{redirected: true}, 0, true},
+		{"read error", consumer, FetchPartition{}, failed, 0, true},
 		{"denied without a session", consumer, denied, failed, 0, false},
 		{"denied for the first time in a session", inSession, denied, failed, 0, true},
 		{"denied again in a session", inSession, deniedAgain, failed, 0, false},
-		{"new high watermark for a consumer", inSession, Wanted{}, partitionStatus{highWatermark: 1}, 0, false},
-		{"new high watermark for a follower", follower, Wanted{}, partitionStatus{highWatermark: 1}, 0, true},
-		{"new log start offset for a follower", follower, Wanted{}, partitionStatus{logStartOffset: 1}, 0, true},
-		{"unchanged offsets for a follower", follower, Wanted{}, partitionStatus{}, 0, false},
+		{"new high watermark for a consumer", inSession, FetchPartition{}, partitionStatus{highWatermark: 1}, 0, false},
+		{"new high watermark for a follower", follower, FetchPartition{}, partitionStatus{highWatermark: 1}, 0, true},
+		{"new log start offset for a follower", follower, FetchPartition{}, partitionStatus{logStartOffset: 1}, 0, true},
+		{"unchanged offsets for a follower", follower, FetchPartition{}, partitionStatus{}, 0, false},
 	} {
 		if got := test.fetch.shouldRespond(&test.wanted, test.status, test.bytesBefore); got != test.want {
 			t.Errorf("%s: got %v, want %v", test.name, got, test.want)

@@ -112,7 +112,7 @@ func (m *Manager) SetFetchers(number int) {
 	if same {
 		return
 	}
-	for _, r := range m.All() {
+	for _, r := range m.Replicas() {
 		if r.fetcher != nil {
 			r.mu.RLock()
 			registration := r.core.Registration()

@@ -289,15 +289,15 @@ func (fx *fixture) await(a Appended, timeout time.Duration) func() produced {
 }
 
 // follow performs a follower's fetch that does not wait.
-func (fx *fixture) follow(id kafka.NodeID, offset kafka.Offset) Fetched {
-	return fx.fetchAs(id, Wanted{TopicPartition: events, Offset: offset, CurrentLeaderEpoch: 5, LastFetchedEpoch: -1})
+func (fx *fixture) follow(id kafka.NodeID, offset kafka.Offset) FetchResult {
+	return fx.fetchAs(id, FetchPartition{TopicPartition: events, Offset: offset, CurrentLeaderEpoch: 5, LastFetchedEpoch: -1})
 }
 
-func (fx *fixture) fetchAs(id kafka.NodeID, wanted Wanted) Fetched {
+func (fx *fixture) fetchAs(id kafka.NodeID, wanted FetchPartition) FetchResult {
 	if wanted.MaxBytes == 0 {
 		wanted.MaxBytes = 1 << 20
 	}
-	results := fx.fetch(context.Background(), followerParams(id), []Wanted{wanted})
+	results := fx.fetch(context.Background(), followerParams(id), []FetchPartition{wanted})
 	results[0].Records.Release()
 	return results[0]
 }
@@ -313,9 +313,9 @@ func consumerParams(wait time.Duration, minBytes int) FetchParams {
 }
 
 // fetch performs a fetch and waits for its results. Canceling ctx forces the fetch to complete.
-func (fx *fixture) fetch(ctx context.Context, params FetchParams, wanted []Wanted) []Fetched {
+func (fx *fixture) fetch(ctx context.Context, params FetchParams, wanted []FetchPartition) []FetchResult {
 	done := make(chan struct{})
-	f := &Fetch{FetchParams: params, Wanted: wanted, Done: func() { close(done) }}
+	f := &Fetch{FetchParams: params, Partitions: wanted, Done: func() { close(done) }}
 	if fx.m.Fetch(f) {
 		return f.Results
 	}
@@ -329,7 +329,7 @@ func (fx *fixture) fetch(ctx context.Context, params FetchParams, wanted []Wante
 	return f.Results
 }
 
-func releaseAll(results []Fetched) {
+func releaseAll(results []FetchResult) {
 	for i := range results {
 		results[i].Records.Release()
 	}
@@ -338,11 +338,11 @@ func releaseAll(results []Fetched) {
 // poll is a fetch that runs on its own goroutine.
 type poll struct {
 	done    chan struct{}
-	results []Fetched
+	results []FetchResult
 	took    time.Duration
 }
 
-func (fx *fixture) poll(ctx context.Context, params FetchParams, wanted ...Wanted) *poll {
+func (fx *fixture) poll(ctx context.Context, params FetchParams, wanted ...FetchPartition) *poll {
 	for i := range wanted {
 		if wanted[i].MaxBytes == 0 {
 			wanted[i].MaxBytes = 1 << 20
@@ -370,8 +370,8 @@ func (p *poll) waiting() bool {
 	}
 }
 
-func consume(tp kafka.TopicPartition, offset kafka.Offset) Wanted {
-	return Wanted{TopicPartition: tp, Offset: offset, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1}
+func consume(tp kafka.TopicPartition, offset kafka.Offset) FetchPartition {
+	return FetchPartition{TopicPartition: tp, Offset: offset, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1}
 }
 
 // fakeController records the requests that it receives and returns the configured errors. By default it accepts every

@@ -32,7 +32,7 @@ func (r *Replica) follow(registration partition.Registration) {
 // MaxLag returns the largest Lag of all replicas on this node.
 func (m *Manager) MaxLag() int64 {
 	lag := int64(0)
-	for _, r := range m.All() {
+	for _, r := range m.Replicas() {
 		lag = max(lag, r.lag.Load())
 	}
 	return lag

@@ -202,7 +202,7 @@ func TestDeleteRecordsWaitsForLiveReplicas(t *testing.T) {
 		fx.append(r, 10, AcksLeader)
 		fx.append(r, 10, AcksLeader)
 		fetch := func(id kafka.NodeID, start kafka.Offset) {
-			fx.fetchAs(id, Wanted{TopicPartition: events, Offset: 20, CurrentLeaderEpoch: 5, LastFetchedEpoch: -1, LogStartOffset: start})
+			fx.fetchAs(id, FetchPartition{TopicPartition: events, Offset: 20, CurrentLeaderEpoch: 5, LastFetchedEpoch: -1, LogStartOffset: start})
 		}
 		fetch(2, 0)
 		fetch(3, 0)

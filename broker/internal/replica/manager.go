@@ -140,8 +140,8 @@ func (m *Manager) Replica(tp kafka.TopicPartition) (*Replica, error) {
 	}
 }
 
-// All returns all replicas of this node, in no particular order.
-func (m *Manager) All() []*Replica {
+// Replicas returns all replicas of this node, in no particular order.
+func (m *Manager) Replicas() []*Replica {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	all := make([]*Replica, 0, len(m.replicas))
@@ -158,7 +158,7 @@ func (m *Manager) All() []*Replica {
 func (r *Replica) isEligible(id kafka.NodeID, epoch kafka.BrokerEpoch) bool {
 	image := r.manager.image.Load()
 	b := image.Broker(id)
-	if b == nil || !b.Active() || epoch >= 0 && b.Epoch != epoch {
+	if b == nil || !b.IsActive() || epoch >= 0 && b.Epoch != epoch {
 		return false
 	}
 	p := image.Partition(r.TopicPartition())
@@ -323,15 +323,15 @@ func (m *Manager) RemoveStrays(image *metadata.Image, left map[metadata.Replica]
 	}
 }
 
-// Waiting returns the number of operations in each purgatory, keyed by Kafka's name for the purgatory.
-func (m *Manager) Waiting() map[string]int {
+// PurgatorySizes returns the number of operations in each purgatory, keyed by Kafka's name for the purgatory.
+func (m *Manager) PurgatorySizes() map[string]int {
 	return map[string]int{"Produce": m.produces.Size(), "Fetch": m.fetches.Size(), "DeleteRecords": m.deletes.Size()}
 }
 
 // UpdateConfigs applies the current topic configuration to the logs of the given topics, or to all logs if topics is
 // nil.
 func (m *Manager) UpdateConfigs(topics []string, configFor func(topic string) *config.Topic) {
-	for _, r := range m.All() {
+	for _, r := range m.Replicas() {
 		topic := r.Log().TopicPartition().Topic
 		if topics == nil || slices.Contains(topics, topic) {
 			r.updateConfig(configFor(topic))
@@ -343,7 +343,7 @@ func (m *Manager) UpdateConfigs(topics []string, configFor func(topic string) *c
 // before Apply, and UpdateConfigs after Apply. Otherwise a leader could briefly combine the smaller ISR of one metadata
 // version with the lower minimum of another, and commit records that the eligible leader replicas do not have.
 func (m *Manager) RaiseMinISR(configFor func(topic string) *config.Topic) {
-	for _, r := range m.All() {
+	for _, r := range m.Replicas() {
 		if c := configFor(r.TopicPartition().Topic); c.MinInSyncReplicas > r.Log().Config().MinInSyncReplicas {
 			r.updateConfig(c)
 		}

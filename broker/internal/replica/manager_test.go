@@ -61,7 +61,7 @@ func TestReplicasFollowAssignmentChanges(t *testing.T) {
 		if _, ok := fx.logs.Log(at(1)); ok {
 			t.Error("the log of a partition that moved away is still there")
 		}
-		if n := len(fx.m.All()); n != 2 {
+		if n := len(fx.m.Replicas()); n != 2 {
 			t.Errorf("%d replicas", n)
 		}
 	})
@@ -184,7 +184,7 @@ func TestListOffsetResolvesTimestamps(t *testing.T) {
 			t.Error("the high watermark is known without the follower")
 		}
 		time.AfterFunc(time.Millisecond, func() {
-			fx.fetchAs(2, Wanted{TopicPartition: events, Offset: 20, CurrentLeaderEpoch: 6, LastFetchedEpoch: -1})
+			fx.fetchAs(2, FetchPartition{TopicPartition: events, Offset: 20, CurrentLeaderEpoch: 6, LastFetchedEpoch: -1})
 		})
 		if !fx.m.AwaitHighWatermark(t.Context(), events, time.Now().Add(time.Second)) {
 			t.Error("the follower's fetch has not ended the wait")

@@ -98,7 +98,7 @@ func (m *Manager) AlterLogDir(tp kafka.TopicPartition, dir string) error {
 	defer m.applying.Unlock()
 	r, err := m.Replica(tp)
 	switch {
-	case StorageError(err):
+	case IsStorageError(err):
 		return err
 	case err != nil:
 		m.moves.prefer(tp, dir)

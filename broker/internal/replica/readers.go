@@ -18,16 +18,16 @@ func (f *Fetch) recordConsumerFetch() {
 	}
 	for i, r := range f.replicas {
 		if got := &f.Results[i]; got.Err == nil && !got.Redirected {
-			r.readers.Fetched(&f.Consumer, f.Wanted[i].Offset, got.HighWatermark)
+			r.readers.RecordFetch(&f.Consumer, f.Partitions[i].Offset, got.HighWatermark)
 		}
 	}
 }
 
-// Throttled records in the statistics of the fetch's partitions that a quota delays the consumer.
-func (f *Fetch) Throttled(delay time.Duration) {
+// RecordThrottle records in the statistics of the fetch's partitions that a quota delays the consumer.
+func (f *Fetch) RecordThrottle(delay time.Duration) {
 	for _, r := range f.replicas {
 		if r != nil {
-			r.readers.Throttled(&f.Consumer, delay)
+			r.readers.RecordThrottle(&f.Consumer, delay)
 		}
 	}
 }

@@ -89,7 +89,7 @@ func (r *Replica) checkLeader() error {
 func (r *Replica) isRetired() bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	return r.core.Retired()
+	return r.core.IsRetired()
 }
 
 // advance advances the high watermark as far as possible and wakes the operations that wait for it.
@@ -206,7 +206,7 @@ func (r *Replica) wakeAll() {
 // of the fencing errors of KIP-320, or NOT_LEADER_OR_FOLLOWER if the replica is retired or if leaderOnly is set on a
 // follower.
 func (r *Replica) checkReadable(epoch kafka.LeaderEpoch, leaderOnly bool) error {
-	if r.core.Retired() {
+	if r.core.IsRetired() {
 		return kerr.NotLeaderForPartition
 	}
 	if err := r.core.CheckEpoch(epoch); err != nil {

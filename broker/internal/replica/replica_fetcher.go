@@ -115,7 +115,7 @@ func (f *replicaFetcher) fetch() {
 	now := f.manager.now()
 	f.throttleLocked(now)
 	next, ok := f.core.Next(now)
-	resumes, pausing := f.core.Resumes()
+	resumes, pausing := f.core.NextResumeTime()
 	if ok {
 		maxWait := f.manager.options.Fetch.MaxWait
 		if pausing {
@@ -242,7 +242,7 @@ func (f *replicaFetcher) processResponse(fetchResp *kmsg.FetchResponse) (outOfRa
 			case fetcher.Pause:
 				f.logPartitionError(o.replica, respErr)
 				continue
-			case fetcher.Locate:
+			case fetcher.LookUpLogStart:
 				outOfRange = append(outOfRange, o)
 				continue
 			case fetcher.Truncate:
@@ -290,9 +290,9 @@ func (f *replicaFetcher) report(done []outcome) {
 		case offline, !durable:
 			f.core.Suspend(o.requested)
 		case o.err != nil:
-			f.core.Failed(o.requested, state, now)
+			f.core.StepFailed(o.requested, state, now)
 		default:
-			f.core.Advanced(o.requested, state)
+			f.core.StepSucceeded(o.requested, state)
 		}
 		f.mu.Unlock()
 		if !offline && !durable {

@@ -130,9 +130,9 @@ func TestConcurrentProducesNeverMissAWakeUp(t *testing.T) {
 func (fx *fixture) replicateTo(ctx context.Context, id kafka.NodeID) {
 	params := followerParams(id)
 	params.MaxWait = time.Hour
-	next := Wanted{TopicPartition: events, CurrentLeaderEpoch: kafka.NoLeaderEpoch, LastFetchedEpoch: -1, MaxBytes: 1 << 20}
+	next := FetchPartition{TopicPartition: events, CurrentLeaderEpoch: kafka.NoLeaderEpoch, LastFetchedEpoch: -1, MaxBytes: 1 << 20}
 	for ctx.Err() == nil {
-		got := fx.fetch(ctx, params, []Wanted{next})
+		got := fx.fetch(ctx, params, []FetchPartition{next})
 		records, err := got[0].Records.ReadAll(nil)
 		releaseAll(got)
 		if err = errors.Join(err, got[0].Err); err != nil {
@@ -315,7 +315,7 @@ func (s *sim) followFrom(id kafka.NodeID, offset kafka.Offset) {
 	params := followerParams(id)
 	params.MaxWait = time.Hour
 	f.offset, f.known = offset, s.leads
-	f.poll = s.poll(s.t.Context(), params, Wanted{
+	f.poll = s.poll(s.t.Context(), params, FetchPartition{
 		TopicPartition: events, Offset: offset, CurrentLeaderEpoch: epoch, LastFetchedEpoch: -1,
 	})
 }

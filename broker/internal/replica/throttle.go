@@ -82,7 +82,7 @@ func (r *Replica) leaderThrottle(params FetchParams) *throttle {
 //
 // Differs from Kafka: a follower that is about to join the ISR is exempt like an ISR member, because the high watermark
 // already waits for it.
-func (r *Replica) fetchEndLocked(params FetchParams, w *Wanted) kafka.Offset {
+func (r *Replica) fetchEndLocked(params FetchParams, w *FetchPartition) kafka.Offset {
 	end := r.ReadEnd(params.Isolation)
 	if t := r.leaderThrottle(params); t != nil && !r.core.WaitsFor(params.Replica, r.manager.now()) && t.wait() > 0 {
 		return min(end, w.Offset)

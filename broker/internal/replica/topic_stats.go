@@ -98,8 +98,8 @@ func (s *TopicStats) appended(size int, first, last kafka.Offset) {
 	s.MessagesIn.Add(int64(last - first + 1))
 }
 
-// Count adds this fetch result and its records to the topic's counters and to the replication quota.
-func (f *Fetched) Count(follower bool) {
+// RecordStats adds this fetch result and its records to the topic's counters and to the replication quota.
+func (f *FetchResult) RecordStats(follower bool) {
 	if f.stats == nil {
 		return // A failed fetch has no counters.
 	}

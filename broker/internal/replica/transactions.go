@@ -25,7 +25,7 @@ func (m *Manager) StartVerification(tp kafka.TopicPartition, v producerstate.Ver
 // stable offset is below the high watermark.
 func (m *Manager) OpenTransactions() iter.Seq2[kafka.TopicPartition, producerstate.Entry] {
 	return func(yield func(kafka.TopicPartition, producerstate.Entry) bool) {
-		for _, r := range m.All() {
+		for _, r := range m.Replicas() {
 			if log := r.Log(); log.HighWatermark() <= log.LastStableOffset() || r.checkLeader() != nil {
 				continue
 			}

@@ -31,10 +31,10 @@ func (fx *fixture) abort(r *Replica, transactions kafka.ProducerID) {
 	}
 }
 
-func (fx *fixture) readCommitted(offset kafka.Offset, maxBytes int) Fetched {
+func (fx *fixture) readCommitted(offset kafka.Offset, maxBytes int) FetchResult {
 	params, wanted := consumerParams(0, 1), consume(events, offset)
 	params.Isolation, wanted.MaxBytes = ReadCommitted, maxBytes
-	results := fx.fetch(fx.t.Context(), params, []Wanted{wanted})
+	results := fx.fetch(fx.t.Context(), params, []FetchPartition{wanted})
 	releaseAll(results)
 	return results[0]
 }

@@ -22,7 +22,7 @@ type ackResult struct {
 }
 
 func (s *Service) acknowledge(ctx context.Context, req *Request, resp *Response) {
-	named := mergeDuplicates(req.Named)
+	named := mergeDuplicates(req.Partitions)
 	results := make([]ackResult, len(named))
 	for i, n := range named {
 		r := &results[i]
@@ -48,7 +48,7 @@ func (s *Service) acknowledge(ctx context.Context, req *Request, resp *Response)
 
 // mergeDuplicates merges entries for the same partition. The response has one result per partition, and each duplicate
 // would cost another pass over all in-flight records.
-func mergeDuplicates(all []Named) (merged []Named) {
+func mergeDuplicates(all []RequestPartition) (merged []RequestPartition) {
 	index := map[Partition]int{}
 	for _, n := range all {
 		if i, ok := index[n.Partition]; ok {
@@ -60,7 +60,7 @@ func mergeDuplicates(all []Named) (merged []Named) {
 	return merged
 }
 
-func (s *Service) apply(req *Request, n Named, r *ackResult) error {
+func (s *Service) apply(req *Request, n RequestPartition, r *ackResult) error {
 	highest := sharepartition.Reject
 	if req.Renews {
 		highest = sharepartition.Renew

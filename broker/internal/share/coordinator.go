@@ -70,7 +70,7 @@ func (c *Coordinator) submit(req sharestate.Request, done func(stateResult)) {
 // runAll starts all requests and waits until they complete or ctx is done.
 func runAll(ctx context.Context, all []sharestate.Request, begin func(sharestate.Request, func(stateResult))) []stateResult {
 	arriving, results := make([]stateResult, len(all)), make([]stateResult, len(all))
-	for i, err := range coordinator.Each(ctx, len(all), func(i int, done func(error)) {
+	for i, err := range coordinator.WaitAll(ctx, len(all), func(i int, done func(error)) {
 		begin(all[i], func(a stateResult) {
 			arriving[i] = a
 			done(nil)
@@ -102,7 +102,7 @@ func (c *Coordinator) prune(ctx context.Context, tp kafka.TopicPartition) error 
 	}
 	needed := r.Log().HighWatermark()
 	if err := c.runtime.Write(ctx, tp, func(s *sharestate.Shard, _ time.Time) (sharestate.Result, error) {
-		needed = s.OldestNeeded(needed)
+		needed = s.OldestNeededOffset(needed)
 		return sharestate.Result{}, nil
 	}); err != nil || needed <= r.Log().LogStartOffset() {
 		return err

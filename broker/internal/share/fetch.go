@@ -145,7 +145,7 @@ func (f *fetchState) tryAcquire() bool {
 // hasEnough reports whether the partitions have MinBytes available, or one of them would not return more after a wait.
 func (f *fetchState) hasEnough() bool {
 	size, endsEarly := 0, false
-	f.forEachAvailable(func(_ *fetchPartition, got *replica.Fetched) {
+	f.forEachAvailable(func(_ *fetchPartition, got *replica.FetchResult) {
 		size += got.Records.Size
 		endsEarly = endsEarly || got.EndsEarly
 	})
@@ -154,13 +154,13 @@ func (f *fetchState) hasEnough() bool {
 
 // forEachAvailable calls visit with the available records of each partition, holding the partition's lock. It releases
 // the records unless visit takes ownership of them.
-func (f *fetchState) forEachAvailable(visit func(*fetchPartition, *replica.Fetched)) {
+func (f *fetchState) forEachAvailable(visit func(*fetchPartition, *replica.FetchResult)) {
 	for i := 0; i < len(f.partitions) && f.MaxRecords > 0; i++ {
 		src := &f.partitions[i]
 		if src.err != nil {
 			continue
 		}
-		var got replica.Fetched
+		var got replica.FetchResult
 		src.p.lock()
 		if got, src.err = f.readLocked(src.partitionRef); got.Records.Size > 0 {
 			visit(src, &got)
@@ -171,34 +171,34 @@ func (f *fetchState) forEachAvailable(visit func(*fetchPartition, *replica.Fetch
 	}
 }
 
-func (f *fetchState) readLocked(u partitionRef) (replica.Fetched, error) {
+func (f *fetchState) readLocked(u partitionRef) (replica.FetchResult, error) {
 	p := u.p
 	p.activity.LastFetch = time.Now()
 	// Closing a session marks it as ended and then releases its records under this lock, so no record stays acquired.
 	if p.core == nil || p.ctx.Err() != nil || u.ticket > p.confirmed || f.session.hasEnded() {
-		return replica.Fetched{}, context.Cause(p.ctx)
+		return replica.FetchResult{}, context.Cause(p.ctx)
 	}
 	from, free := p.core.NextFetchOffset()
 	f.ready = f.ready || free
 	if !free || from >= p.replica.ReadEnd(p.isolation) {
-		return replica.Fetched{}, nil
+		return replica.FetchResult{}, nil
 	}
 	got, err := p.replica.ReadAsLeader(p.leaderEpoch, p.isolation, from, f.MaxBytes)
 	switch {
 	case errors.Is(err, kerr.OffsetOutOfRange): // Retention has deleted the records in the meantime.
 		f.waiter.notify()
-		return replica.Fetched{}, nil
+		return replica.FetchResult{}, nil
 	case f.gotRecords && got.Records.Size > f.MaxBytes:
 		got.Records.Size = 0
 	}
 	return got, err
 }
 
-func (f *fetchState) acquireLocked(src *fetchPartition, got *replica.Fetched) {
+func (f *fetchState) acquireLocked(src *fetchPartition, got *replica.FetchResult) {
 	p, now, before := src.p, time.Now(), src.p.core.Version()
 	var seen []segment.Extent
 	var err error
-	demand := sharepartition.Demand{
+	demand := sharepartition.AcquireRequest{
 		Member: f.session.ID, MaxRecords: f.MaxRecords, RecordLimit: f.Mode == RecordLimit, BatchSize: f.BatchSize,
 	}
 	src.acquired = p.core.Acquire(now, demand, func(yield func(sharepartition.LogBatch) bool) {
@@ -207,7 +207,7 @@ func (f *fetchState) acquireLocked(src *fetchPartition, got *replica.Fetched) {
 			for len(got.Aborted) > 0 && got.Aborted[0].LastOffset < e.First { // Drop the aborted transactions that are already passed, to avoid quadratic work.
 				got.Aborted = got.Aborted[1:]
 			}
-			return yield(sharepartition.LogBatch{First: e.First, End: e.End, Void: !e.HasData || isAborted(e, got.Aborted)})
+			return yield(sharepartition.LogBatch{First: e.First, End: e.End, Undeliverable: !e.HasData || isAborted(e, got.Aborted)})
 		})
 	})
 	if len(src.acquired) == 0 {

@@ -36,7 +36,7 @@ func (s *Service) Positions(ctx context.Context) (all []sharestate.Position) {
 	runtime := s.coordinator.runtime
 	tps := runtime.Partitions()
 	found := make([][]sharestate.Position, len(tps))
-	for i, err := range coordinator.Each(ctx, len(tps), func(i int, done func(error)) {
+	for i, err := range coordinator.WaitAll(ctx, len(tps), func(i int, done func(error)) {
 		runtime.Read(tps[i], func(shard *sharestate.Shard) { found[i] = shard.Positions() }, done)
 	}) {
 		if err == nil {

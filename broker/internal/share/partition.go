@@ -215,7 +215,7 @@ func (p *partition) save() error {
 	p.storedStart, p.storedComplete = update.StartOffset, update.DeliveryCompleteCount
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.core.Saved(version)
+	p.core.MarkSaved(version)
 	p.notifyProgressLocked()
 	p.wakeWaiterLocked()
 	return nil

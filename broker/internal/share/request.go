@@ -20,8 +20,8 @@ import (
 // Request holds a ShareFetch or ShareAcknowledge request.
 type Request struct {
 	Member
-	Epoch int32
-	Named []Named
+	Epoch      int32
+	Partitions []RequestPartition
 	// Renews indicates that the request may renew locks and fetches no records.
 	Renews bool
 	// Fetch is nil for ShareAcknowledge.
@@ -30,8 +30,8 @@ type Request struct {
 	Authorize func(topic string) error
 }
 
-// Named is a partition listed in a request, with its acknowledgements.
-type Named struct {
+// RequestPartition is a partition listed in a request, with its acknowledgements.
+type RequestPartition struct {
 	Partition
 	Acknowledgements []sharepartition.Acknowledgement
 }
@@ -92,7 +92,7 @@ func (f *Fetch) validate() error {
 
 // HasAcknowledgements reports whether the request contains any acknowledgement.
 func (r *Request) HasAcknowledgements() bool {
-	return slices.ContainsFunc(r.Named, func(n Named) bool { return len(n.Acknowledgements) > 0 })
+	return slices.ContainsFunc(r.Partitions, func(n RequestPartition) bool { return len(n.Acknowledgements) > 0 })
 }
 
 // Response is the response to a Request.

@@ -76,7 +76,7 @@ func (s *Service) findOrOpenSession(ctx context.Context, req *Request) (*session
 		return sn, nil
 	}
 	limit := s.opts.Replicas.Image().NumPartitions() + maxUnknownPartitions
-	for _, n := range req.Named {
+	for _, n := range req.Partitions {
 		if sn.byName[n.Partition] != nil {
 			continue
 		}

@@ -14,7 +14,7 @@ import (
 // Stats holds the metrics of a Service.
 type Stats struct {
 	// Acknowledgements counts records by the type of their acknowledgement.
-	Acknowledgements [len(sharepartition.Tally{})]atomic.Int64
+	Acknowledgements [len(sharepartition.AckCounts{})]atomic.Int64
 	// Evictions counts the sessions that ended because their connection closed.
 	Evictions atomic.Int64
 	// LoadTime records how long share partitions took to load.

@@ -83,7 +83,7 @@ func (c *Checker) Leader(l Leader) error {
 // InSync returns an error unless the partition has a leader and a full ISR, is not being reassigned, and is not
 // recovering from an unclean election.
 func InSync(p *metadata.Partition) error {
-	if p.Leader == kafka.NoNode || len(p.ISR) < len(p.Replicas) || p.Reassigning() || p.LeaderRecoveryState == metadata.LeaderRecovering {
+	if p.Leader == kafka.NoNode || len(p.ISR) < len(p.Replicas) || p.IsReassigning() || p.LeaderRecoveryState == metadata.LeaderRecovering {
 		return fmt.Errorf("not in sync: %+v", *p)
 	}
 	return nil

@@ -73,8 +73,8 @@ type CleanOptions struct {
 	// Throttle, if not nil, is called about every BufferSize bytes with the number of bytes read and written. No lock
 	// is held during the call, so it may block.
 	Throttle func(size int)
-	// KeepsDeletes retains tombstones and transaction markers even after their delete horizon.
-	KeepsDeletes bool
+	// KeepDeletes retains tombstones and transaction markers even after their delete horizon.
+	KeepDeletes bool
 }
 
 // CleanStats describes the result of Log.Clean.
@@ -148,7 +148,7 @@ func (c *cleaning) beginPass() error {
 	o := compaction.Options{
 		FirstDirtyOffset: backlog.FirstDirtyOffset, FirstUncleanableOffset: backlog.FirstUncleanableOffset,
 		Producers: c.producers.LastRecords(c.HighWatermark()), NowMs: c.dir.env.nowMs(), DeleteRetentionMs: c.Config().DeleteRetentionMs,
-		KeepsDeletes: c.options.KeepsDeletes, Memory: c.options.Memory, LoadFactor: c.options.LoadFactor,
+		KeepsDeletes: c.options.KeepDeletes, Memory: c.options.Memory, LoadFactor: c.options.LoadFactor,
 	}
 	_, _ = rand.Read(o.Secret[:]) // crypto/rand.Read never fails.
 	list := c.list()

@@ -36,8 +36,8 @@ func (m *Manager) Exhaustions() []Exhaustion {
 	return all
 }
 
-// Full reports whether the disk of the log's directory is full.
-func (l *Log) Full() bool { return l.dir.full() }
+// IsDiskFull reports whether the disk of the log's directory is full.
+func (l *Log) IsDiskFull() bool { return l.dir.full() }
 
 // full reports whether the directory's disk is full.
 func (d *logDir) full() bool {

@@ -57,7 +57,7 @@ func (f *Future) Err() error {
 	if f.ended.Load() {
 		return errMoveEnded
 	}
-	if f.log.Full() {
+	if f.log.IsDiskFull() {
 		return kafka.Errorf(kerr.KafkaStorageError, "the disk of log directory %s is full", f.log.dir.path)
 	}
 	return cmp.Or(f.current.usable(), f.log.usable())

@@ -55,7 +55,7 @@ func (s *Service) addOrVerify(ctx context.Context, a Addition, timeout time.Dura
 	}
 	var t *txnstate.Transaction
 	if _, err := s.decide(ctx, a.Request, 0, func(sh *shard, _ time.Time, req txnstate.Request) (d txnstate.Decision) {
-		t, d = sh.Owned(req)
+		t, d = sh.CheckProducer(req)
 		return d
 	}); err != nil {
 		return FailAll(a.Partitions, err)

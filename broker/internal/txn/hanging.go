@@ -113,8 +113,8 @@ func (s *Service) endHanging(ctx context.Context, suspects map[openTxn]producers
 			continue
 		}
 		hanging = append(hanging, Markers{Partitions: []kafka.TopicPartition{o.tp}, Marker: coordinator.Marker{
-			Producer:         txnstate.Producer{ID: e.ProducerID, Epoch: txnstate.Fencing(e.ProducerEpoch)},
-			Committed:        t != nil && t.Committed(txnstate.Producer{ID: e.ProducerID, Epoch: e.ProducerEpoch}), // If the coordinator committed the transaction, the commit marker was lost.
+			Producer:         txnstate.Producer{ID: e.ProducerID, Epoch: txnstate.FencingEpoch(e.ProducerEpoch)},
+			Committed:        t != nil && t.IsCommitted(txnstate.Producer{ID: e.ProducerID, Epoch: e.ProducerEpoch}), // If the coordinator committed the transaction, the commit marker was lost.
 			CoordinatorEpoch: max(e.CoordinatorEpoch, 0), IfUnchanged: &e,
 		}})
 	}

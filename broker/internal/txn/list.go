@@ -45,7 +45,7 @@ type Listing struct {
 func (s *Service) List(ctx context.Context, matches func(*txnstate.Transaction) bool) (Listing, error) {
 	tps := s.runtime.Partitions()
 	found, epochs := make([][]txnstate.Record, len(tps)), make([]kafka.LeaderEpoch, len(tps))
-	errs := coordinator.Each(ctx, len(tps), func(i int, done func(error)) {
+	errs := coordinator.WaitAll(ctx, len(tps), func(i int, done func(error)) {
 		s.runtime.Read(tps[i], func(sh *shard) {
 			epochs[i] = sh.leaderEpoch()
 			for id, t := range sh.All() {

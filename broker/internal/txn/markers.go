@@ -15,7 +15,7 @@ import (
 )
 
 // MarkerClientIDFormat is the format of the client ID with which a broker sends markers, as in Apache Kafka.
-const MarkerSender = "broker-%d-txn-marker-sender"
+const MarkerClientIDFormat = "broker-%d-txn-marker-sender"
 
 // Markers is a transaction marker and the sorted partitions to write it to.
 type Markers struct {
@@ -63,7 +63,7 @@ func (s *Service) WriteMarkers(ctx context.Context, all []Markers) []Failures {
 	appends.Done()
 	replicated := make(chan struct{})
 	s.opts.Replicas.Await(appended, markerTimeout, func(bool) { close(replicated) })
-	for i, err := range coordinator.Each(ctx, len(offsets), func(i int, done func(error)) {
+	for i, err := range coordinator.WaitAll(ctx, len(offsets), func(i int, done func(error)) {
 		s.opts.Groups.EndTransaction(offsets[i].tp.Partition, all[offsets[i].index].Marker, done)
 	}) {
 		failures[offsets[i].index].add(offsets[i].tp, asLeaderError(err))

@@ -88,7 +88,7 @@ func NewService(opts Options) *Service {
 		o.ClientID = fmt.Sprintf(name, opts.NodeID)
 		return peer.New(o)
 	}
-	s.markers = newBatchSender(client(MarkerSender), markersRequest, parseMarkersResponse)
+	s.markers = newBatchSender(client(MarkerClientIDFormat), markersRequest, parseMarkersResponse)
 	s.additions = newBatchSender(client("AddPartitionsManager-client-%d"), additionsRequest, parseAdditionsResponse)
 	s.listClient = client("broker-%d-txn-inquirer")
 	return s
@@ -195,7 +195,7 @@ func (s *Service) decide(
 			if err != nil {
 				return coordinator.NoProducer, err
 			}
-			req.FreshID = &id
+			req.NewProducerID = &id
 			continue
 		case ended == nil:
 			return d.Producer, d.Err

@@ -15,9 +15,9 @@ import (
 // Write describes the transactional batches of one request.
 type Write struct {
 	txnstate.Request
-	// KnowsAbortable indicates that the client supports TRANSACTION_ABORTABLE.
-	KnowsAbortable bool
-	Batches        map[kafka.TopicPartition]Batch
+	// SupportsAbortable indicates that the client supports TRANSACTION_ABORTABLE.
+	SupportsAbortable bool
+	Batches           map[kafka.TopicPartition]Batch
 }
 
 // Batch is one partition's part of a Write.
@@ -40,7 +40,7 @@ func (s *Service) Verify(ctx context.Context, w *Write, done func()) {
 	}
 	s.spawn(func() {
 		start := time.Now()
-		failures := s.sendToCoordinator(ctx, Addition{w.Request, txnstate.Sorted(unknown)})
+		failures := s.sendToCoordinator(ctx, Addition{w.Request, txnstate.SortAndDedup(unknown)})
 		s.Stats.VerificationTime.Observe(time.Since(start))
 		s.Stats.VerificationFailures.Add(int64(len(failures)))
 		for tp, err := range failures {
@@ -74,7 +74,7 @@ func (w *Write) produceError(err error) error {
 	switch {
 	case errors.Is(err, kerr.ProducerFenced):
 		return kerr.InvalidProducerEpoch
-	case errors.Is(err, kerr.TransactionAbortable) && !w.KnowsAbortable:
+	case errors.Is(err, kerr.TransactionAbortable) && !w.SupportsAbortable:
 		return kafka.Errorf(kerr.InvalidTxnState, "Partition was not added to the transaction")
 	case isCoordinatorUnavailable(err), errors.Is(err, kerr.OperationNotAttempted), errors.Is(err, kerr.ConcurrentTransactions) && w.Version == txnstate.V1:
 		return kafka.Errorf(kerr.NotEnoughReplicas, "The transaction coordinator cannot currently verify that the partition is part of the transaction: %v", err)

@@ -14,7 +14,7 @@ import (
 
 // DescribeACLs returns the ACLs on this node that match the filter, grouped by resource pattern.
 func (h *Handlers) DescribeACLs(_ context.Context, _ *request.Context, req *kmsg.DescribeACLsRequest) (*kmsg.DescribeACLsResponse, error) {
-	if h.Enforced == nil {
+	if h.EnforcedACLImage == nil {
 		return nil, kafka.Errorf(kerr.SecurityDisabled, "No Authorizer is configured on the broker")
 	}
 	filter := acl.Requested(req)
@@ -22,7 +22,7 @@ func (h *Handlers) DescribeACLs(_ context.Context, _ *request.Context, req *kmsg
 		return nil, err
 	}
 	resp := req.ResponseKind().(*kmsg.DescribeACLsResponse)
-	selected := h.Enforced().Bindings(filter)
+	selected := h.EnforcedACLImage().Bindings(filter)
 	slices.SortFunc(selected, acl.Binding.Compare)
 	for i, b := range selected {
 		if i == 0 || b.Pattern != selected[i-1].Pattern {

@@ -23,11 +23,11 @@ var endpointNames = map[int8]string{endpointBroker: "BROKER", endpointController
 // DescribeCluster returns the brokers, or the controllers if the request arrived on a controller listener. Each node is
 // listed with its endpoint for the client's listener.
 func (h *Handlers) DescribeCluster(ctx context.Context, rc *request.Context, req *kmsg.DescribeClusterRequest) (*kmsg.DescribeClusterResponse, error) {
-	if message := relayMessage(&req.UnknownTags); message != nil && h.Relayed != nil {
+	if message := relayMessage(&req.UnknownTags); message != nil && h.HandleRelayed != nil {
 		return h.relay(ctx, rc, req, message)
 	}
 	expected := endpointBroker
-	if rc.FromController {
+	if rc.OnControllerListener {
 		expected = endpointController
 	}
 	if err := checkEndpoint(rc, req, expected); err != nil {
@@ -39,7 +39,7 @@ func (h *Handlers) DescribeCluster(ctx context.Context, rc *request.Context, req
 		resp.ClusterAuthorizedOperations = rc.AuthorizedOperations(request.Cluster)
 	}
 	image := h.Image()
-	if rc.FromController {
+	if rc.OnControllerListener {
 		h.addControllers(resp, image, rc.Listener)
 		return resp, nil
 	}
@@ -74,7 +74,7 @@ func checkEndpoint(rc *request.Context, req *kmsg.DescribeClusterRequest, expect
 	if req.Version == 0 {
 		unsupported, mismatched = kerr.InvalidRequest, kerr.InvalidRequest
 	}
-	if rc.FromController {
+	if rc.OnControllerListener {
 		if err := rc.Authorize(kmsg.ACLOperationAlter, request.Cluster); err != nil {
 			return err
 		}

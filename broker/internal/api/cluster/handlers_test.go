@@ -123,11 +123,11 @@ func TestDescribeClusterListsRequestedNodeType(t *testing.T) {
 		t.Error(got)
 	}
 	req.EndpointType = endpointController
-	if got := describe(&request.Context{Listener: "CONTROLLER", FromController: true}); got != "error 0 nodes [5] controller 5" {
+	if got := describe(&request.Context{Listener: "CONTROLLER", OnControllerListener: true}); got != "error 0 nodes [5] controller 5" {
 		t.Error(got)
 	}
 	req.EndpointType = endpointBroker
-	if got := describe(&request.Context{Listener: "CONTROLLER", FromController: true}); got != "error 114 nodes [] controller -1" {
+	if got := describe(&request.Context{Listener: "CONTROLLER", OnControllerListener: true}); got != "error 114 nodes [] controller -1" {
 		t.Error(got)
 	}
 }

@@ -53,7 +53,7 @@ func (h *Handlers) relay(ctx context.Context, rc *request.Context, req *kmsg.Des
 	if err := rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster); err != nil {
 		return nil, err
 	}
-	reply, err := h.Relayed(ctx, rc, message)
+	reply, err := h.HandleRelayed(ctx, rc, message)
 	if err != nil {
 		return nil, kafka.Errorf(kerr.BrokerNotAvailable, "%v", err)
 	}

@@ -164,7 +164,7 @@ func (h *Handlers) preprocess(rc *request.Context, alterations []alteration, val
 // authorizeAlteration checks the permission to alter a resource's configs. Changing log levels through a controller
 // listener requires CLUSTER_ACTION.
 func authorizeAlteration(rc *request.Context, resource metadata.ConfigResource) error {
-	if resource.Type == metadata.ResourceBrokerLogger && rc.FromController {
+	if resource.Type == metadata.ResourceBrokerLogger && rc.OnControllerListener {
 		return rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster)
 	}
 	return rc.Authorize(kmsg.ACLOperationAlterConfigs, aclResourceOf(resource))
@@ -173,7 +173,7 @@ func authorizeAlteration(rc *request.Context, resource metadata.ConfigResource) 
 // unknownTypeError returns the error for an unknown config resource type. Controllers and brokers use different error codes.
 func unknownTypeError(rc *request.Context, resource metadata.ConfigResource) error {
 	code := kerr.InvalidRequest
-	if rc.FromController {
+	if rc.OnControllerListener {
 		code = kerr.UnsupportedVersion
 	}
 	return kafka.Errorf(code, "Unknown resource type %d", resource.Type)

@@ -243,7 +243,7 @@ func TestUnknownResourceTypesAndOperationsAreRejected(t *testing.T) {
 			t.Errorf("resource %d: %d", i, r.ErrorCode)
 		}
 	}
-	at := request.Serve(t.Context(), &request.Context{FromController: true}, h.IncrementalAlterConfigs, req).Resources
+	at := request.Serve(t.Context(), &request.Context{OnControllerListener: true}, h.IncrementalAlterConfigs, req).Resources
 	if at[0].ErrorCode != kerr.UnsupportedVersion.Code || at[1].ErrorCode != kerr.InvalidRequest.Code {
 		t.Errorf("at the controller's listener: %d, %d", at[0].ErrorCode, at[1].ErrorCode)
 	}

@@ -36,7 +36,7 @@ func (h *Handlers) Fetch(ctx context.Context, rc *request.Context, req *kmsg.Fet
 		MaxBytes: min(int(req.MaxBytes), h.FetchMaxBytes), MaxWait: time.Duration(req.MaxWaitMillis) * time.Millisecond,
 		MinPriority: quorum.MinPriorityOf(req),
 	}
-	f := quorum.Fetched{HighWatermark: kafka.UnknownOffset, Err: kerr.InvalidRequest}
+	f := quorum.FetchResult{HighWatermark: kafka.UnknownOffset, Err: kerr.InvalidRequest}
 	if o.Offset >= 0 && o.LastFetchedEpoch >= 0 && o.LastFetchedEpoch <= o.Epoch && o.MaxWait >= 0 {
 		if err := h.Quorum.CheckFollower(o); err != nil {
 			return rejectFetch(rc, req, err), nil
@@ -81,7 +81,7 @@ func metadataPartition(req *kmsg.FetchRequest) (*kmsg.FetchRequestTopicPartition
 	return nil, kafka.Errorf(kerr.InvalidRequest, "A controller serves only partition 0 of %s, with the topic ID %v.", kafka.ClusterMetadataTopic, kafka.UUID(kafka.MetadataTopicID))
 }
 
-func (h *Handlers) fetchResponse(rc *request.Context, req *kmsg.FetchRequest, f *quorum.Fetched) *kmsg.FetchResponse {
+func (h *Handlers) fetchResponse(rc *request.Context, req *kmsg.FetchRequest, f *quorum.FetchResult) *kmsg.FetchResponse {
 	resp := req.ResponseKind().(*kmsg.FetchResponse)
 	p := kmsg.NewFetchResponseTopicPartition()
 	p.ErrorCode = protocol.Code(f.Err)

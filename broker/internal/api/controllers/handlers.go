@@ -32,9 +32,9 @@ type Handlers struct {
 // CheckActive returns NOT_CONTROLLER unless this node is the active controller.
 func (h *Handlers) CheckActive() error { return h.Quorum.CheckActive() }
 
-// Decide returns a handler that calls decide if this node is the active controller, and fails with NOT_CONTROLLER
+// IfActive returns a handler that calls decide if this node is the active controller, and fails with NOT_CONTROLLER
 // otherwise.
-func Decide[Req kmsg.Request, Resp kmsg.Response](h *Handlers, decide func(*channel.Local, context.Context, Req) (Resp, error)) request.Handler {
+func IfActive[Req kmsg.Request, Resp kmsg.Response](h *Handlers, decide func(*channel.Local, context.Context, Req) (Resp, error)) request.Handler {
 	return request.Adapt(func(ctx context.Context, _ *request.Context, req Req) (none Resp, err error) {
 		if err := h.CheckActive(); err != nil {
 			return none, err

@@ -18,7 +18,7 @@ import (
 // checkLogin rejects token requests from anonymous clients and from clients that authenticated with a delegation token.
 // Otherwise a token could be used to extend its own lifetime indefinitely.
 func checkLogin(rc *request.Context) error {
-	if rc.ByToken || rc.Principal == request.Anonymous {
+	if rc.TokenAuthenticated || rc.Principal == request.Anonymous {
 		return kerr.DelegationTokenRequestNotAllowed
 	}
 	return nil
@@ -37,7 +37,7 @@ func (h *Handlers) CreateDelegationToken(ctx context.Context, rc *request.Contex
 	if err == nil && owner != rc.Principal {
 		err = rc.Authorize(kmsg.ACLOperationCreateTokens, userResource(owner))
 	}
-	if err == nil && !rc.FromController {
+	if err == nil && !rc.OnControllerListener {
 		err = controller.CheckRenewers(req)
 	}
 	if err == nil {

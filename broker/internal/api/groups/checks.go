@@ -21,7 +21,7 @@ func (h *Handlers) checkFeature(feature string) error {
 
 // checkProtocolEnabled is like checkFeature, but also checks that the broker's configuration enables the group type.
 func (h *Handlers) checkProtocolEnabled(groupType group.Type, feature string) error {
-	if !h.Groups.Offers(groupType) {
+	if !h.Groups.IsTypeEnabled(groupType) {
 		return kafka.Errorf(kerr.UnsupportedVersion, "This group type is disabled. Add %s to group.coordinator.rebalance.protocols.", groupType)
 	}
 	return h.checkFeature(feature)

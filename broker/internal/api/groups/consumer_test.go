@@ -19,7 +19,7 @@ func regexJoin() *kmsg.ConsumerGroupHeartbeatRequest {
 }
 
 func enableConsumerGroups(h *Handlers) {
-	_, im := coordinatortest.Changed(h.Image(), &metadata.FeatureLevelRecord{Name: metadata.FeatureGroupVersion, Level: 1})
+	_, im := coordinatortest.ApplyRecords(h.Image(), &metadata.FeatureLevelRecord{Name: metadata.FeatureGroupVersion, Level: 1})
 	h.Image = func() *metadata.Image { return im }
 }
 

@@ -35,8 +35,8 @@ type Handlers struct {
 	CreateInternalTopic func(ctx context.Context, topic string) error
 	Logger              *slog.Logger
 
-	// RequestTopics creates topics in the background. It returns the error of the most recent failed attempt, if any.
-	RequestTopics func(channel.Caller, []kmsg.CreateTopicsRequestTopic) error
+	// CreateTopicsAsync creates topics in the background. It returns the error of the most recent failed attempt, if any.
+	CreateTopicsAsync func(channel.Caller, []kmsg.CreateTopicsRequestTopic) error
 	// NodeID is the ID of this broker. The handlers read the end offsets of partitions that this broker leads from
 	// Replicas, and request all other end offsets through Brokers.
 	NodeID   kafka.NodeID

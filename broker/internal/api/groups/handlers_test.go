@@ -205,7 +205,7 @@ func TestOffsetFetchReturnsOffsetsInEveryVersion(t *testing.T) {
 			t.Errorf("v10, a group without offsets: %+v", g)
 		}
 
-		h.Groups.Follow(coordinatortest.Led(kafka.ConsumerOffsetsTopic, 1, 2, 9))
+		h.Groups.Follow(coordinatortest.MetadataWithLeader(kafka.ConsumerOffsetsTopic, 1, 2, 9))
 		synctest.Wait()
 		if resp = call(ctx, h.OffsetFetch, batched); resp.Groups[0].ErrorCode != kerr.NotCoordinator.Code {
 			t.Errorf("v10, not the coordinator: %+v", resp.Groups[0])

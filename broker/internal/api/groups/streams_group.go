@@ -48,7 +48,7 @@ func (h *Handlers) createInternalTopics(rc *request.Context, topics []kmsg.Creat
 			}
 		}
 	}
-	if err := h.RequestTopics(rc.Caller(), topics); err != nil {
+	if err := h.CreateTopicsAsync(rc.Caller(), topics); err != nil {
 		return "; " + err.Error()
 	}
 	return ""

@@ -28,7 +28,7 @@ func TestStreamsInternalTopicsRequireCreatePermissionOnAll(t *testing.T) {
 		{createAuthorizer{request.Topic("a")}, false},
 	} {
 		created := false
-		h := &Handlers{RequestTopics: func(channel.Caller, []kmsg.CreateTopicsRequestTopic) error {
+		h := &Handlers{CreateTopicsAsync: func(channel.Caller, []kmsg.CreateTopicsRequestTopic) error {
 			created = true
 			return nil
 		}}

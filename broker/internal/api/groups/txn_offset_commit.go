@@ -85,7 +85,7 @@ func (h *Handlers) commitVerified(ctx context.Context, rc *request.Context, req 
 	}
 	tp := h.Groups.PartitionOf(req.Group)
 	w := txn.Write{
-		Request: rc.Transaction(req.TransactionalID, req.ProducerID, req.ProducerEpoch), KnowsAbortable: req.Version >= 4,
+		Request: rc.Transaction(req.TransactionalID, req.ProducerID, req.ProducerEpoch), SupportsAbortable: req.Version >= 4,
 		Batches: map[kafka.TopicPartition]txn.Batch{tp: {}},
 	}
 	verified := make(chan struct{})

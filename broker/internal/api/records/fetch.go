@@ -73,7 +73,7 @@ func newFetchRequest(h *Handlers, rc request.Context, r *network.Request) *fetch
 	if !ok {
 		f = new(fetchRequest)
 		f.releaseFunc, f.forceCompleteFunc = f.release, f.forceComplete
-		f.fetch.Done, f.fetch.Freed, f.fetch.RefreshWanted = f.respond, f.release, f.addChangedPartitions
+		f.fetch.Done, f.fetch.Freed, f.fetch.RefreshPartitions = f.respond, f.release, f.addChangedPartitions
 	}
 	f.handlers, f.rc, f.request = h, rc, r
 	f.busy, f.throttleTime, f.forbidden = 0, 0, false
@@ -87,17 +87,17 @@ func (f *fetchRequest) release() {
 		return
 	}
 	f.fetch.Release()
-	if max(cap(f.fetch.Wanted), protocol.Elements(&f.req)) > maxPooledPartitions {
+	if max(cap(f.fetch.Partitions), protocol.Elements(&f.req)) > maxPooledPartitions {
 		return
 	}
 	clear(f.parts)
 	clear(f.requested)
-	clear(f.fetch.Wanted)
+	clear(f.fetch.Partitions)
 	clear(f.fetch.Results)
 	f.session.Reset()
 	f.rc, f.handlers, f.request, f.failed = request.Context{}, nil, nil, 0
 	f.response = fetchResponse{buf: f.response.buf[:0], gaps: f.response.gaps[:0]}
-	f.fetch.Wanted, f.fetch.Results = f.fetch.Wanted[:0], f.fetch.Results[:0]
+	f.fetch.Partitions, f.fetch.Results = f.fetch.Partitions[:0], f.fetch.Results[:0]
 	f.hints, f.requested = f.hints[:0], f.requested[:0]
 	f.results, f.included, f.parts = f.results[:0], f.included[:0], f.parts[:0]
 	fetchRequestPool.Put(f)
@@ -128,7 +128,7 @@ func (h *Handlers) Fetch(_ context.Context, rc request.Context, r *network.Reque
 	f.fetch.Consumer = fetchstats.Fetcher{
 		Connection: r.Conn.ID, ClientID: rc.ClientID, Host: rc.ClientHost, ReadCommitted: f.req.IsolationLevel == readCommitted, AtMs: now.UnixMilli(),
 	}
-	if f.fetch.Session = nil; f.session.Incremental() {
+	if f.fetch.Session = nil; f.session.IsIncremental() {
 		f.fetch.Session = &f.session
 	}
 	ready := h.Replicas.Fetch(&f.fetch)
@@ -206,7 +206,7 @@ func (f *fetchRequest) params() replica.FetchParams {
 		p.Isolation = replica.ReadLogEnd
 		// Differs from Kafka: a follower's fetch returns as soon as the high watermark or the log start offset changes.
 		// In Kafka, the follower learns of the change only with the next record or when its maximum wait time expires.
-		p.RespondOnOffsetChange = f.session.Incremental()
+		p.RespondOnOffsetChange = f.session.IsIncremental()
 		if f.req.Version >= fetchReplicaState {
 			p.ReplicaEpoch = kafka.BrokerEpoch(f.req.ReplicaState.Epoch)
 		}
@@ -219,7 +219,7 @@ func (f *fetchRequest) params() replica.FetchParams {
 // buildReads converts the session's partitions to read requests for the replica manager.
 func (f *fetchRequest) buildReads(image *metadata.Image) {
 	partitions := f.session.Partitions()
-	f.fetch.Wanted = slices.Grow(f.fetch.Wanted[:0], len(partitions))[:len(partitions)]
+	f.fetch.Partitions = slices.Grow(f.fetch.Partitions[:0], len(partitions))[:len(partitions)]
 	var forbidden error
 	if f.forbidden {
 		forbidden = kerr.TopicAuthorizationFailed // As in Kafka, this is a topic authorization error although a cluster permission is missing.
@@ -228,12 +228,12 @@ func (f *fetchRequest) buildReads(image *metadata.Image) {
 	var err error
 	for i := range partitions {
 		p := &partitions[i]
-		w := &f.fetch.Wanted[i]
+		w := &f.fetch.Partitions[i]
 		if i == 0 || !sameTopic(&partitions[i-1], p) {
 			name, err = f.resolveReadableTopic(image, p)
 			err = cmp.Or(forbidden, err)
 		}
-		*w = replica.Wanted{
+		*w = replica.FetchPartition{
 			TopicPartition: kafka.TopicPartition{Topic: name, Partition: p.Partition}, TopicID: p.TopicID,
 			Offset: p.FetchOffset, MaxBytes: int(p.MaxBytes), CurrentLeaderEpoch: p.CurrentLeaderEpoch,
 			LastFetchedEpoch: p.LastFetchedEpoch, LogStartOffset: p.LogStartOffset, Err: err,
@@ -262,16 +262,16 @@ func (f *fetchRequest) resolveReadableTopic(image *metadata.Image, p *fetchsessi
 func (f *fetchRequest) respond() {
 	withheld := f.throttle()
 	if f.throttleTime > 0 {
-		f.fetch.Throttled(f.throttleTime)
+		f.fetch.RecordThrottle(f.throttleTime)
 	}
 	if withheld {
-		f.respondEmpty(0, f.session.Withhold())
+		f.respondEmpty(0, f.session.FinishEmpty())
 		return
 	}
 	follower := f.isFromReplica()
 	for i := range f.fetch.Results {
 		got := &f.fetch.Results[i]
-		got.Count(follower)
+		got.RecordStats(follower)
 		f.results = append(f.results, fetchsession.Result{
 			Failed: got.Err != nil, HasRecords: got.Records.Size > 0, Redirected: got.Diverging || got.Redirected,
 			HighWatermark: got.HighWatermark, LogStartOffset: got.LogStartOffset,
@@ -335,7 +335,7 @@ func sameTopic(a, b *fetchsession.Partition) bool {
 func (f *fetchRequest) partition(i int) fetchPartition {
 	got := &f.fetch.Results[i]
 	p := fetchPartition{
-		index: f.fetch.Wanted[i].TopicPartition.Partition, highWatermark: got.HighWatermark, lastStableOffset: got.LastStableOffset,
+		index: f.fetch.Partitions[i].TopicPartition.Partition, highWatermark: got.HighWatermark, lastStableOffset: got.LastStableOffset,
 		logStartOffset: got.LogStartOffset, preferredReadReplica: noPreferredReplica, recordsSize: got.Records.Size,
 		diverging: got.Diverging, divergingEpoch: got.DivergingEpoch, divergingEnd: got.DivergingEnd,
 	}
@@ -348,7 +348,7 @@ func (f *fetchRequest) partition(i int) fetchPartition {
 			p.aborted = append(p.aborted, abortedTxn{producerID: txn.ProducerID, firstOffset: txn.FirstOffset})
 		}
 	}
-	if f.fetch.Wanted[i].Err != nil {
+	if f.fetch.Partitions[i].Err != nil {
 		p.aborted = []abortedTxn{} // Kafka returns an empty list instead of null for this error.
 	}
 	if got.Err != nil {
@@ -358,10 +358,10 @@ func (f *fetchRequest) partition(i int) fetchPartition {
 }
 
 func (f *fetchRequest) fail(p *fetchPartition, i int, err error) {
-	tp := f.fetch.Wanted[i].TopicPartition
+	tp := f.fetch.Partitions[i].TopicPartition
 	p.errorCode = f.handlers.codeOf(kmsg.Fetch, tp, err)
 	f.countFailure(tp.Topic, p.errorCode)
-	if replica.StorageError(err) && f.req.Version < fetchStorageError {
+	if replica.IsStorageError(err) && f.req.Version < fetchStorageError {
 		p.errorCode = kerr.NotLeaderForPartition.Code
 	}
 	if f.req.Version < fetchLeaderHints || !errors.Is(err, kerr.NotLeaderForPartition) && !errors.Is(err, kerr.FencedLeaderEpoch) {

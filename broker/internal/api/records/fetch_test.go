@@ -160,7 +160,7 @@ func TestLongPollFetchWaitsUntilItCanComplete(t *testing.T) {
 		_ = c.conn.Close()
 		time.Sleep(2 * time.Minute)
 		synctest.Wait()
-		if n := w.replicas.Waiting()["Fetch"]; n != 0 || w.server.Connections() != 0 {
+		if n := w.replicas.PurgatorySizes()["Fetch"]; n != 0 || w.server.Connections() != 0 {
 			t.Fatalf("%d fetches wait, %d connections", n, w.server.Connections())
 		}
 	})

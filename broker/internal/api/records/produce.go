@@ -155,7 +155,7 @@ func (p *produceRequest) collectTransactionalBatches() error {
 			if len(w.Batches) > 0 && req != w.Request {
 				return kafka.Errorf(kerr.InvalidProducerIDMapping, "Transactional records contained more than one producer ID")
 			}
-			w.Request, w.KnowsAbortable = req, p.req.Version >= produceAbortable
+			w.Request, w.SupportsAbortable = req, p.req.Version >= produceAbortable
 			w.Batches[kafka.TopicPartition{Topic: topic.name, Partition: part.Partition}] = txn.Batch{BaseSequence: b.BaseSequence()}
 		}
 	}

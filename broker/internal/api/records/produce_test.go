@@ -283,12 +283,12 @@ func TestDelayedProduceAlwaysCompletes(t *testing.T) {
 		c.send(w.produce(newestProduce, -1, "events", batchOf(1, 10), 0))
 		_ = c.conn.Close()
 		synctest.Wait()
-		if n := w.replicas.Waiting()["Produce"]; n != 1 {
+		if n := w.replicas.PurgatorySizes()["Produce"]; n != 1 {
 			t.Fatalf("%d produces wait", n)
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if n := w.replicas.Waiting()["Produce"]; n != 0 || w.server.Connections() != 0 {
+		if n := w.replicas.PurgatorySizes()["Produce"]; n != 0 || w.server.Connections() != 0 {
 			t.Fatalf("%d produces wait, %d connections", n, w.server.Connections())
 		}
 	})

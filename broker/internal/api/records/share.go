@@ -27,7 +27,7 @@ func (h *Handlers) ShareAcknowledge(ctx context.Context, rc *request.Context, re
 	shareReq := &share.Request{Epoch: req.ShareSessionEpoch, Renews: req.IsRenewAck}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			shareReq.Named = append(shareReq.Named, toRequestPartition(t.TopicID, p.Partition, p.AcknowledgementBatches))
+			shareReq.Partitions = append(shareReq.Partitions, toRequestPartition(t.TopicID, p.Partition, p.AcknowledgementBatches))
 		}
 	}
 	got, err := h.serveShareRequest(ctx, rc, req.GroupID, req.MemberID, shareReq)
@@ -58,8 +58,8 @@ type acknowledgementBatch interface {
 	kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch | kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch
 }
 
-func toRequestPartition[B acknowledgementBatch](topicID kafka.UUID, partition int32, batches []B) share.Named {
-	n := share.Named{Partition: share.Partition{TopicID: topicID, Partition: partition}}
+func toRequestPartition[B acknowledgementBatch](topicID kafka.UUID, partition int32, batches []B) share.RequestPartition {
+	n := share.RequestPartition{Partition: share.Partition{TopicID: topicID, Partition: partition}}
 	for _, batch := range batches {
 		b := kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch(batch)
 		n.Acknowledgements = append(n.Acknowledgements, sharepartition.Acknowledgement{

@@ -23,7 +23,7 @@ func (h *Handlers) ShareFetch(ctx context.Context, rc request.Context, r *networ
 	}
 	r.Release()
 	req, quotas, decoding := decoded.(*kmsg.ShareFetchRequest), rc.Node.Quotas, time.Since(r.ReceivedAt)
-	got, err := h.serveShareRequest(ctx, &rc, req.GroupID, req.MemberID, shareFetchOf(req, min(h.FetchMaxBytes, quotas.FetchMaxBytes(rc.Client()))))
+	got, err := h.serveShareRequest(ctx, &rc, req.GroupID, req.MemberID, shareFetchOf(req, min(h.FetchMaxBytes, quotas.FetchMaxBytes(rc.QuotaClient()))))
 	if err != nil {
 		got = &share.Response{Waited: time.Since(r.ReceivedAt) - decoding}
 	}
@@ -32,7 +32,7 @@ func (h *Handlers) ShareFetch(ctx context.Context, rc request.Context, r *networ
 		size += bytesPerPartition + got.Outcomes[i].Records.Size
 	}
 	r.Waited = got.Waited
-	wait := max(quotas.ShareFetch(rc.Client(), size), quotas.Request(rc.Client(), time.Since(r.ReceivedAt)-got.Waited, size))
+	wait := max(quotas.RecordShareFetch(rc.QuotaClient(), size), quotas.RecordRequest(rc.QuotaClient(), time.Since(r.ReceivedAt)-got.Waited, size))
 	release := func() {
 		for i := range got.Outcomes {
 			got.Outcomes[i].Records.Release()
@@ -62,7 +62,7 @@ func shareFetchOf(req *kmsg.ShareFetchRequest, maxBytes int) *share.Request {
 	shareReq := &share.Request{Epoch: req.ShareSessionEpoch, Renews: req.IsRenewAck, Fetch: f}
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			shareReq.Named = append(shareReq.Named, toRequestPartition(t.TopicID, p.Partition, p.AcknowledgementBatches))
+			shareReq.Partitions = append(shareReq.Partitions, toRequestPartition(t.TopicID, p.Partition, p.AcknowledgementBatches))
 		}
 	}
 	return shareReq

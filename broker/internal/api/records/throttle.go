@@ -27,10 +27,10 @@ func busyFor(began time.Time) time.Duration {
 // throttle charges the request to the client's quotas and returns the throttle time in milliseconds. It mutes the
 // connection immediately, because further requests would otherwise be appended while the response is pending.
 func (p *produceRequest) throttle(busy time.Duration) int32 {
-	quotas, client := p.rc.Node.Quotas, p.rc.Client()
-	wait := quotas.Produce(client, p.request.Size)
+	quotas, client := p.rc.Node.Quotas, p.rc.QuotaClient()
+	wait := quotas.RecordProduce(client, p.request.Size)
 	if p.req.Acks != int16(replica.AcksNone) {
-		wait = max(wait, quotas.Request(client, busy, p.request.Size))
+		wait = max(wait, quotas.RecordRequest(client, busy, p.request.Size))
 	}
 	if wait > 0 {
 		p.request.Mute(wait)
@@ -43,7 +43,7 @@ func (f *fetchRequest) quotaMaxBytes() int {
 	if f.isFromReplica() {
 		return math.MaxInt32
 	}
-	return f.rc.Node.Quotas.FetchMaxBytes(f.rc.Client())
+	return f.rc.Node.Quotas.FetchMaxBytes(f.rc.QuotaClient())
 }
 
 // These constants estimate the size of a Fetch response without its records. The quota must be charged before the
@@ -62,16 +62,16 @@ func (f *fetchRequest) throttle() (withheld bool) {
 	}
 	records, overhead := 0, bytesPerResponse
 	for i := range f.fetch.Results {
-		if got := &f.fetch.Results[i]; got.Records.Size > 0 || got.Err != nil || !f.session.Incremental() {
+		if got := &f.fetch.Results[i]; got.Records.Size > 0 || got.Err != nil || !f.session.IsIncremental() {
 			records, overhead = records+got.Records.Size, overhead+bytesPerPartition
 		}
 	}
-	client := f.rc.Client()
-	if f.throttleTime, withheld = quotas.Fetch(client, records, overhead); withheld {
+	client := f.rc.QuotaClient()
+	if f.throttleTime, withheld = quotas.RecordFetch(client, records, overhead); withheld {
 		records = 0
 	}
 	// Differs from Kafka: exceeding request_percentage throttles the client but does not withhold the records, because
 	// the time to read them has already been spent.
-	f.throttleTime = max(f.throttleTime, quotas.Request(client, f.busy, records))
+	f.throttleTime = max(f.throttleTime, quotas.RecordRequest(client, f.busy, records))
 	return withheld
 }

@@ -53,12 +53,12 @@ type Context struct {
 	ClientHost string
 	// Principal is the authenticated user, such as User:alice.
 	Principal string
-	// ByToken indicates that the client authenticated with a delegation token owned by Principal.
-	ByToken bool
+	// TokenAuthenticated indicates that the client authenticated with a delegation token owned by Principal.
+	TokenAuthenticated bool
 	// Listener is the name of the listener that received the request, such as PLAINTEXT.
 	Listener string
-	// FromController indicates that the request arrived on a controller listener.
-	FromController bool
+	// OnControllerListener indicates that the request arrived on a controller listener.
+	OnControllerListener bool
 	// Forwarded indicates that a broker forwarded the request on behalf of the client (KIP-590).
 	Forwarded bool
 	// Conn is the connection that the request arrived on.
@@ -97,8 +97,8 @@ func (rc *Context) Endpoint(b *metadata.Broker) (endpoint metadata.Endpoint, ok 
 	return endpoint, ok
 }
 
-// Client returns the user and client ID that determine the client's quotas.
-func (rc *Context) Client() rate.Client { return quota.ClientOf(rc.Principal, rc.ClientID) }
+// QuotaClient returns the user and client ID that determine the client's quotas.
+func (rc *Context) QuotaClient() rate.Client { return quota.ClientOf(rc.Principal, rc.ClientID) }
 
 // Wait calls a blocking function and excludes its duration from the client's request time quota.
 func (rc *Context) Wait(wait func()) {
@@ -159,5 +159,5 @@ func Forward(controller channel.Controller) Handler {
 // Caller returns the client's identity for a request that is forwarded to the controller.
 func (rc *Context) Caller() channel.Caller {
 	addr, _ := netip.ParseAddr(strings.TrimPrefix(rc.ClientHost, "/")) // The error is ignored because in-memory connections have no IP address.
-	return channel.Caller{Principal: rc.Principal, ByToken: rc.ByToken, ClientID: rc.ClientID, Addr: addr}
+	return channel.Caller{Principal: rc.Principal, ByToken: rc.TokenAuthenticated, ClientID: rc.ClientID, Addr: addr}
 }

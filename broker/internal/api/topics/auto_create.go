@@ -71,7 +71,7 @@ func NewCreator(controller channel.Controller, static *config.Static, logger *sl
 func (c *Creator) Create(ctx context.Context, caller channel.Caller, names ...string) error {
 	w := creation{caller: caller}
 	for _, name := range names {
-		w.topics = append(w.topics, Describe(c.config, name))
+		w.topics = append(w.topics, DefaultSettings(c.config, name))
 	}
 	return c.create(ctx, w)
 }
@@ -116,7 +116,7 @@ func (c *Creator) Enqueue(caller channel.Caller, names ...string) {
 	w := creation{caller: caller}
 	for _, name := range names {
 		if c.reserveLocked(name) {
-			w.topics = append(w.topics, Describe(c.config, name))
+			w.topics = append(w.topics, DefaultSettings(c.config, name))
 		}
 	}
 	c.queueLocked(w)
@@ -125,7 +125,7 @@ func (c *Creator) Enqueue(caller channel.Caller, names ...string) {
 // EnqueueWithSettings is like Enqueue, but the caller specifies the settings of the topics. If the last attempt to
 // create one of them failed, EnqueueWithSettings returns that error, and does not retry that topic until failureBackoff
 // has passed.
-func (c *Creator) RequestAs(caller channel.Caller, topics []kmsg.CreateTopicsRequestTopic) (err error) {
+func (c *Creator) EnqueueWithSettings(caller channel.Caller, topics []kmsg.CreateTopicsRequestTopic) (err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w := creation{caller: caller}
@@ -187,9 +187,9 @@ func (c *Creator) finish(w creation, err error) {
 	}
 }
 
-// Describe returns the default creation settings for a topic. Settings that this node's configuration does not specify
+// DefaultSettings returns the default creation settings for a topic. Settings that this node's configuration does not specify
 // are left to the controller's defaults.
-func Describe(static *config.Static, name string) kmsg.CreateTopicsRequestTopic {
+func DefaultSettings(static *config.Static, name string) kmsg.CreateTopicsRequestTopic {
 	b := static.Broker
 	t := kmsg.NewCreateTopicsRequestTopic()
 	t.Topic = name
@@ -232,10 +232,10 @@ func addConfigs(t *kmsg.CreateTopicsRequestTopic, pairs ...string) {
 	}
 }
 
-// CreateOwn is like Create, but for a topic that the broker itself writes to. configs holds alternating names and
+// CreateAsBroker is like Create, but for a topic that the broker itself writes to. configs holds alternating names and
 // values.
-func (c *Creator) CreateOwn(ctx context.Context, name string, configs ...string) error {
-	t := Describe(c.config, name)
+func (c *Creator) CreateAsBroker(ctx context.Context, name string, configs ...string) error {
+	t := DefaultSettings(c.config, name)
 	addConfigs(&t, configs...)
 	return c.create(ctx, creation{topics: []kmsg.CreateTopicsRequestTopic{t}})
 }

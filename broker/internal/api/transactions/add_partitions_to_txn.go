@@ -31,7 +31,7 @@ func (h *Handlers) AddPartitionsToTxn(ctx context.Context, rc *request.Context, 
 			denied[t.Topic] = true
 		}
 	}
-	partitions = txnstate.Sorted(partitions)
+	partitions = txnstate.SortAndDedup(partitions)
 	failures := h.checkPartitions(partitions, denied)
 	if failures == nil {
 		if err := h.Transactions.AddPartitions(ctx, rc.Transaction(req.TransactionalID, req.ProducerID, req.ProducerEpoch), partitions); err != nil {
@@ -70,7 +70,7 @@ func (h *Handlers) addForBroker(ctx context.Context, rc *request.Context, req *k
 		for _, topic := range t.Topics {
 			a.Partitions = txnstate.AppendTopic(a.Partitions, topic.Topic, topic.Partitions)
 		}
-		a.Partitions = txnstate.Sorted(a.Partitions)
+		a.Partitions = txnstate.SortAndDedup(a.Partitions)
 		if failures := h.checkPartitions(a.Partitions, nil); failures != nil {
 			addResult(a, failures)
 		} else {

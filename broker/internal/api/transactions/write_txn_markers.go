@@ -36,7 +36,7 @@ func (h *Handlers) WriteTxnMarkers(ctx context.Context, rc *request.Context, req
 		for _, t := range m.Topics {
 			all[i].Partitions = txnstate.AppendTopic(all[i].Partitions, t.Topic, t.Partitions)
 		}
-		all[i].Partitions = txnstate.Sorted(all[i].Partitions)
+		all[i].Partitions = txnstate.SortAndDedup(all[i].Partitions)
 	}
 	resp := req.ResponseKind().(*kmsg.WriteTxnMarkersResponse)
 	at := map[kafka.ProducerID]int{} // Apache Kafka may send several markers for one producer, but expects a single result per producer.
@@ -63,7 +63,7 @@ func (h *Handlers) WriteTxnMarkers(ctx context.Context, rc *request.Context, req
 // delayed marker would end the producer's next transaction in this partition only.
 func (h *Handlers) mayBeStale(rc *request.Context) bool {
 	var from kafka.NodeID
-	if _, err := fmt.Sscanf(rc.ClientID, txn.MarkerSender, &from); err != nil || rc.Conn == nil || h.Image().Broker(from) == nil {
+	if _, err := fmt.Sscanf(rc.ClientID, txn.MarkerClientIDFormat, &from); err != nil || rc.Conn == nil || h.Image().Broker(from) == nil {
 		return false
 	}
 	h.mu.Lock()

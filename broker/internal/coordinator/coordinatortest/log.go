@@ -225,8 +225,8 @@ func (l *Log) FailAppends(errs ...error) {
 	l.appendErrs = append(l.appendErrs, errs...)
 }
 
-// EndFailures makes appends and reads succeed again.
-func (l *Log) EndFailures() {
+// ClearFailures makes appends and reads succeed again.
+func (l *Log) ClearFailures() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.appendErrs, l.readErrs = nil, nil

@@ -6,9 +6,9 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Led returns the arguments for Runtime.Follow for a cluster with one topic, whose partitions all have the given leader
+// MetadataWithLeader returns the arguments for Runtime.Follow for a cluster with one topic, whose partitions all have the given leader
 // and epoch.
-func Led(topic string, partitions int32, leader kafka.NodeID, epoch kafka.LeaderEpoch) (*metadata.Delta, *metadata.Image) {
+func MetadataWithLeader(topic string, partitions int32, leader kafka.NodeID, epoch kafka.LeaderEpoch) (*metadata.Delta, *metadata.Image) {
 	id := kafka.UUID{0xff}
 	records := []metadata.Record{&metadata.TopicRecord{Name: topic, TopicID: id}}
 	for p := range partitions {
@@ -16,11 +16,11 @@ func Led(topic string, partitions int32, leader kafka.NodeID, epoch kafka.Leader
 			PartitionID: p, TopicID: id, Replicas: []kafka.NodeID{leader}, ISR: []kafka.NodeID{leader}, Leader: leader, LeaderEpoch: epoch,
 		})
 	}
-	return Changed(metadata.EmptyImage(), records...)
+	return ApplyRecords(metadata.EmptyImage(), records...)
 }
 
-// Changed applies records to image and returns the delta and the new image.
-func Changed(image *metadata.Image, records ...metadata.Record) (*metadata.Delta, *metadata.Image) {
+// ApplyRecords applies records to image and returns the delta and the new image.
+func ApplyRecords(image *metadata.Image, records ...metadata.Record) (*metadata.Delta, *metadata.Image) {
 	d := metadata.NewDelta(image)
 	for _, r := range records {
 		err := d.Replay(r)

@@ -102,13 +102,13 @@ func (s *script) command(t *testing.T, d *datadriven.TestData) {
 	case "max-size":
 		s.env.MaxSize, _ = strconv.Atoi(d.CmdArgs[0].Key)
 	case "failover":
-		s.group.Kill(s.now, kerr.NotCoordinator)
+		s.group.MarkDead(s.now, kerr.NotCoordinator)
 		s.env.Timers = &coordinator.Timers{}
 		s.group = classic.FromRecord("g", s.last, s.env)
 		s.group.StartSessions(s.now)
 		s.store(s.group.RebalanceIfOverCapacity(s.now))
 	case "kill":
-		s.group.Kill(s.now, kerr.NotCoordinator)
+		s.group.MarkDead(s.now, kerr.NotCoordinator)
 		s.printf("%d timers\n", s.env.Timers.Len())
 	case "describe":
 		g := s.group.Describe()

@@ -150,8 +150,8 @@ func (g *Group) Subscribed(topic string) bool {
 	return ok
 }
 
-// Kill marks the group as dead after it was deleted or its coordinator moved. Pending requests fail with err.
-func (g *Group) Kill(now time.Time, err error) {
+// MarkDead marks the group as dead after it was deleted or its coordinator moved. Pending requests fail with err.
+func (g *Group) MarkDead(now time.Time, err error) {
 	g.transitionTo(now, Dead)
 	g.shutDown(responseCode(err))
 }

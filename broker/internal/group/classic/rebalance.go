@@ -79,7 +79,7 @@ func (g *Group) maybeCompleteJoin(now time.Time) *Store {
 	case g.state != PreparingRebalance || g.previousState == Empty:
 	case g.allJoined():
 		return g.completeJoinPhase(now)
-	case g.awaitingJoin > 0 && !g.env.Timers.Armed(coordinator.TimerKey{ID: g.id, Kind: JoinTimer}):
+	case g.awaitingJoin > 0 && !g.env.Timers.IsArmed(coordinator.TimerKey{ID: g.id, Kind: JoinTimer}):
 		g.setJoinTimer(now, g.rebalanceTimeout()) // The join timer expired earlier while no member had joined, so restart it.
 	}
 	return nil

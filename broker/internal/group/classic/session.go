@@ -109,8 +109,8 @@ func (g *Group) ValidateCommit(memberID string, instanceID *string, generation i
 	return nil
 }
 
-// Committed extends the session of a member that has committed offsets.
-func (g *Group) Committed(now time.Time, memberID string) {
+// ExtendSessionAfterCommit extends the session of a member that has committed offsets.
+func (g *Group) ExtendSessionAfterCommit(now time.Time, memberID string) {
 	if m := g.members[memberID]; m != nil && (g.state == Stable || g.state == PreparingRebalance) {
 		g.resetHeartbeat(now, m, m.sessionTimeout)
 	}

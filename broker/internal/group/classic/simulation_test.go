@@ -156,7 +156,7 @@ func (s *simulation) failover() {
 	if s.last == nil {
 		return
 	}
-	s.group.Kill(s.now, kerr.NotCoordinator)
+	s.group.MarkDead(s.now, kerr.NotCoordinator)
 	s.stores = nil
 	if n := s.env.Timers.Len(); n != 0 {
 		s.t.Fatalf("%d timers survive their group", n)
@@ -372,7 +372,7 @@ func (s *simulation) stopFaults() {
 		s.t.Fatalf("the group did not stabilize: state %v with %d of %d members and %d pending requests",
 			s.group.State(), s.group.Size(), len(s.members), s.open)
 	}
-	s.group.Kill(s.now, kerr.NotCoordinator)
+	s.group.MarkDead(s.now, kerr.NotCoordinator)
 	if n := s.env.Timers.Len(); n != 0 {
 		s.t.Fatalf("%d timers survive their group", n)
 	}

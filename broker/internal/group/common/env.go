@@ -69,8 +69,8 @@ func (e *Env) Follow(topics []metadata.TopicChange, image *metadata.Image) {
 	}
 }
 
-// SameTopicsSince reports whether no topic has been created or deleted since the given metadata offset.
-func (e *Env) SameTopicsSince(offset kafka.Offset) bool { return offset >= e.lastNewTopic }
+// TopicsUnchangedSince reports whether no topic has been created or deleted since the given metadata offset.
+func (e *Env) TopicsUnchangedSince(offset kafka.Offset) bool { return offset >= e.lastNewTopic }
 
 // Racks returns the sorted racks of a partition's replicas.
 func (e *Env) Racks(p *metadata.Partition) []string {

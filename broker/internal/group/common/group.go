@@ -17,9 +17,9 @@ type Kind struct {
 	Formats map[RecordType]Format
 	// Every kind has these record types. A Metadata tombstone deletes the group.
 	Metadata, Member, TargetMetadata, Target, Current RecordType
-	// Offsets indicates that groups of this kind commit offsets. Such a group can replace an empty classic group, and
+	// CommitsOffsets indicates that groups of this kind commit offsets. Such a group can replace an empty classic group, and
 	// can be replaced by one when it is empty. It is deleted when it is empty and its last offset has expired.
-	Offsets bool
+	CommitsOffsets bool
 	// New returns a group that has no records yet. k is this Kind.
 	New func(k *Kind, id string, env *Env) Group
 }
@@ -72,8 +72,8 @@ type Commit struct {
 const (
 	JoinEpoch  int32 = 0
 	LeaveEpoch int32 = -1
-	// AwayEpoch is the epoch of a static member that has left temporarily.
-	AwayEpoch int32 = -2
+	// StaticLeaveEpoch is the epoch of a static member that has left temporarily.
+	StaticLeaveEpoch int32 = -2
 )
 
 // These are the timer kinds of members. Classic groups use kinds below SessionTimer.
@@ -82,6 +82,6 @@ const (
 	SessionTimer coordinator.TimerKind = 16 + iota
 	// RebalanceTimer removes a member that does not revoke its partitions or tasks in time.
 	RebalanceTimer
-	// OwnTimers is the first timer kind that a group type may define for its own use.
-	OwnTimers
+	// FirstCustomTimer is the first timer kind that a group type may define for its own use.
+	FirstCustomTimer
 )

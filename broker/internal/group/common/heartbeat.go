@@ -10,8 +10,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Invalid returns an INVALID_REQUEST error for a heartbeat that violates the protocol.
-func Invalid(format string, args ...any) error {
+// InvalidRequestf returns an INVALID_REQUEST error for a heartbeat that violates the protocol.
+func InvalidRequestf(format string, args ...any) error {
 	return kafka.Errorf(kerr.InvalidRequest, format, args...)
 }
 
@@ -19,20 +19,20 @@ func Invalid(format string, args ...any) error {
 func ValidateIDs(groupID, memberID string, instanceID, rackID *string) error {
 	for i, id := range [...]*string{&memberID, &groupID, instanceID, rackID} {
 		if id != nil && strings.TrimSpace(*id) == "" {
-			return Invalid("%s can't be empty.", [...]string{"MemberId", "GroupId", "InstanceId", "RackId"}[i])
+			return InvalidRequestf("%s can't be empty.", [...]string{"MemberId", "GroupId", "InstanceId", "RackId"}[i])
 		}
 	}
 	return nil
 }
 
-// Fenced returns the FENCED_MEMBER_EPOCH error for a member that sent the wrong epoch.
-func (b *Base[M, T, C]) Fenced(received, memberEpoch int32) error {
+// FencedEpochError returns the FENCED_MEMBER_EPOCH error for a member that sent the wrong epoch.
+func (b *Base[M, T, C]) FencedEpochError(received, memberEpoch int32) error {
 	return kafka.Errorf(kerr.FencedMemberEpoch, "The member has epoch %d in %s group %s, not %d. It must abandon its assignment and rejoin.",
 		memberEpoch, b.kind.Type, b.ID, received)
 }
 
-// Admit returns GROUP_MAX_SIZE_REACHED if the group has no room for another member.
-func (b *Base[M, T, C]) Admit(maxSize int) error {
+// CheckGroupSize returns GROUP_MAX_SIZE_REACHED if the group has no room for another member.
+func (b *Base[M, T, C]) CheckGroupSize(maxSize int) error {
 	if b.Size() >= maxSize {
 		return kafka.Errorf(kerr.GroupMaxSizeReached, "Group %s has %d members, as many as group.%s.max.size allows.", b.ID, b.Size(), b.kind.Type)
 	}
@@ -43,17 +43,17 @@ func (b *Base[M, T, C]) Admit(maxSize int) error {
 // every subscription change, which blocks other groups.
 const maxTopics = 50_000
 
-// AdmitTopics returns INVALID_REQUEST if adding the names would exceed maxTopics.
+// CheckTopicLimit returns INVALID_REQUEST if adding the names would exceed maxTopics.
 //
 // Differs from Kafka: the members of a consumer or share group may subscribe to at most 50,000 topic names in total.
-func (b *Base[M, T, C]) AdmitTopics(names []string) error {
+func (b *Base[M, T, C]) CheckTopicLimit(names []string) error {
 	n := len(b.subscribers)
 	for _, name := range names {
 		if b.Subscribed(name) {
 			continue
 		}
 		if n++; n > maxTopics {
-			return Invalid("Group %s would subscribe to more than %d topics. Spread them over several groups.", b.ID, maxTopics)
+			return InvalidRequestf("Group %s would subscribe to more than %d topics. Spread them over several groups.", b.ID, maxTopics)
 		}
 	}
 	return nil
@@ -67,8 +67,8 @@ func (b *Base[M, T, C]) SyncEpochIfEmpty() {
 	}
 }
 
-// Same reports whether two non-nil values have the same encoding.
-func Same[V Value](v, w V) bool {
+// EqualValues reports whether two non-nil values have the same encoding.
+func EqualValues[V Value](v, w V) bool {
 	c := flex.Encoder(make([]byte, 0, 256))
 	v.Code(&c)
 	middle := len(c.Buffer())

@@ -9,8 +9,8 @@ func NewQuota(items, members int) Quota { return Quota{items / members, items % 
 // Allows reports whether a member that has the given number of items may receive another.
 func (q *Quota) Allows(has int) bool { return has < q.each || has == q.each && q.spare > 0 }
 
-// Give records that a member with the given number of items receives another.
-func (q *Quota) Give(has int) {
+// RecordAssigned records that a member with the given number of items receives another.
+func (q *Quota) RecordAssigned(has int) {
 	if has >= q.each {
 		q.spare--
 	}

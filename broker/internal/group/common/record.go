@@ -36,8 +36,8 @@ type Value interface {
 type Format struct {
 	// Name is Kafka's name for the record type, without the Key or Value suffix.
 	Name string
-	// Named indicates that the key includes Record.Name.
-	Named bool
+	// KeyHasName indicates that the key includes Record.Name.
+	KeyHasName bool
 	// New returns a value with the defaults of its tagged fields.
 	New func() Value
 }
@@ -45,7 +45,7 @@ type Format struct {
 // Encode returns the key and value of a record in this format.
 func (f Format) Encode(r Record) (key, value []byte) {
 	key = kbin.AppendString(kbin.AppendInt16(make([]byte, 0, 6+len(r.Group)+len(r.Name)), int16(r.Type)), r.Group)
-	if f.Named {
+	if f.KeyHasName {
 		key = kbin.AppendString(key, r.Name)
 	}
 	if r.Value == nil {
@@ -60,7 +60,7 @@ func (f Format) Encode(r Record) (key, value []byte) {
 func (f Format) Decode(key, value []byte) (Record, error) {
 	k := kbin.Reader{Src: key}
 	r := Record{Type: RecordType(k.Int16()), Group: k.String()}
-	if f.Named {
+	if f.KeyHasName {
 		r.Name = k.String()
 	}
 	if err := k.Complete(); err != nil {

@@ -93,8 +93,8 @@ func Put[V Value](j *coordinator.Journal, m map[string]V, r Record) {
 	}
 }
 
-// Count adds n to a counter in a journaled map, and deletes the counter if it reaches zero. Call it only from Replay.
-func Count[K comparable](j *coordinator.Journal, m map[K]int, key K, n int) {
+// AddToCounter adds n to a counter in a journaled map, and deletes the counter if it reaches zero. Call it only from Replay.
+func AddToCounter[K comparable](j *coordinator.Journal, m map[K]int, key K, n int) {
 	if n += m[key]; n == 0 {
 		coordinator.Delete(j, m, key)
 	} else {
@@ -115,11 +115,11 @@ func (b *Base[M, T, C]) ReplaySubscription(before, after []string) {
 	}
 	j, had := b.Env.Journal, len(b.subscribers)
 	for _, topic := range after {
-		Count(j, b.subscribers, topic, 1)
+		AddToCounter(j, b.subscribers, topic, 1)
 	}
 	peak := len(b.subscribers)
 	for _, topic := range before {
-		Count(j, b.subscribers, topic, -1)
+		AddToCounter(j, b.subscribers, topic, -1)
 	}
 	if peak != had || peak != len(b.subscribers) {
 		coordinator.Assign(j, &b.topics, &topicCache{})
@@ -138,9 +138,9 @@ func (b *Base[M, T, C]) Subscribed(topic string) bool { return b.subscribers[top
 // TopicsDeleted implements Group. It does nothing, because the next heartbeat detects the change.
 func (b *Base[M, T, C]) TopicsDeleted(time.Time, map[string]kafka.UUID) {}
 
-// NoteState records when the group started or finished rebalancing, and why it started. Call it at the end of an
+// RecordStateChange records when the group started or finished rebalancing, and why it started. Call it at the end of an
 // operation that wrote records.
-func (b *Base[M, T, C]) NoteState(now time.Time, state, reason string) {
+func (b *Base[M, T, C]) RecordStateChange(now time.Time, state, reason string) {
 	if state != "Stable" && state != "Empty" {
 		state = "Rebalancing"
 	}
@@ -199,9 +199,9 @@ func (b *Base[M, T, C]) Config() *config.Group {
 	return b.config.Group
 }
 
-// AssignmentDue reports whether the target assignment is outdated and the assignment interval has passed (KIP-1263). A
+// IsAssignmentDue reports whether the target assignment is outdated and the assignment interval has passed (KIP-1263). A
 // timestamp in the future, from another coordinator's clock, counts as passed.
-func (b *Base[M, T, C]) AssignmentDue(now time.Time, interval time.Duration) bool {
+func (b *Base[M, T, C]) IsAssignmentDue(now time.Time, interval time.Duration) bool {
 	age := now.UnixMilli() - b.AssignmentTimestamp
 	return b.Epoch > b.AssignmentEpoch && (b.AssignmentTimestamp == 0 || age < 0 || age >= interval.Milliseconds())
 }
@@ -250,12 +250,12 @@ func (b *Base[M, T, C]) TombstonesWith(types ...RecordType) []Record {
 	return records
 }
 
-// Timer returns the key of a member's timer, or of a group timer if memberID is empty.
-func (b *Base[M, T, C]) Timer(kind coordinator.TimerKind, memberID string) coordinator.TimerKey {
+// TimerKey returns the key of a member's timer, or of a group timer if memberID is empty.
+func (b *Base[M, T, C]) TimerKey(kind coordinator.TimerKind, memberID string) coordinator.TimerKey {
 	return coordinator.TimerKey{ID: b.ID, Kind: kind, Member: memberID}
 }
 
 // SetTimer arms a timer, replacing any earlier deadline.
 func (b *Base[M, T, C]) SetTimer(kind coordinator.TimerKind, memberID string, now time.Time, after time.Duration) {
-	b.Env.Timers.Set(b.Timer(kind, memberID), now, after)
+	b.Env.Timers.Set(b.TimerKey(kind, memberID), now, after)
 }

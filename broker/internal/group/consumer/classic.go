@@ -42,7 +42,7 @@ func (g *Group) ClassicJoin(now time.Time, client classic.Client, req *kmsg.Join
 	if !ok {
 		return nil, kerr.InconsistentGroupProtocol
 	}
-	if err := g.AdmitTopics(s.topics); err != nil {
+	if err := g.CheckTopicLimit(s.topics); err != nil {
 		return nil, err
 	}
 	m := g.mergedMember(id, client, req.InstanceID, s.rack)
@@ -80,7 +80,7 @@ func (g *Group) ClassicSync(now time.Time, req *kmsg.SyncGroupRequest) (*kmsg.Sy
 	case c.MemberEpoch < g.AssignmentEpoch && c.State != Unrevoked:
 		return nil, g.requestRejoin(now, id)
 	}
-	g.Env.Timers.Cancel(g.Timer(common.RebalanceTimer, id)) // The next heartbeat sets the timer again if it is needed.
+	g.Env.Timers.Cancel(g.TimerKey(common.RebalanceTimer, id)) // The next heartbeat sets the timer again if it is needed.
 	g.resetSession(now, id)
 	resp := kmsg.NewPtrSyncGroupResponse()
 	resp.ProtocolType, resp.Protocol, resp.MemberAssignment = req.ProtocolType, req.Protocol, g.writeAssignment(c.Assigned.Partitions(), protocols[named])
@@ -145,7 +145,7 @@ func (g *Group) validateClassicMember(id string, instanceID *string, generation 
 }
 
 func (g *Group) requestRejoin(now time.Time, id string) error {
-	if !g.Env.Timers.Armed(g.Timer(common.RebalanceTimer, id)) {
+	if !g.Env.Timers.IsArmed(g.TimerKey(common.RebalanceTimer, id)) {
 		g.startRebalanceTimer(now, id)
 	}
 	return kerr.RebalanceInProgress

@@ -16,7 +16,7 @@ import (
 // Group is the coordinator's state for one consumer group. It is not safe for concurrent use.
 type Group struct {
 	common.Base[*Member, *common.Target, *Current]
-	resolved map[string]*Resolved
+	resolved map[string]*ResolvedRegex
 
 	// The remaining fields are derived from the records. They use counters so that the result does not depend on the
 	// order of a compacted log, in which a partition may temporarily have two owners (KAFKA-19857).
@@ -35,7 +35,7 @@ type Group struct {
 func newGroup(kind *common.Kind, id string, env *common.Env) common.Group {
 	return &Group{
 		Base:     common.NewBase[*Member, *common.Target, *Current](kind, id, env),
-		resolved: map[string]*Resolved{}, instances: map[string]string{}, owners: map[common.Partition]int{}, stable: map[int32]int{},
+		resolved: map[string]*ResolvedRegex{}, instances: map[string]string{}, owners: map[common.Partition]int{}, stable: map[int32]int{},
 		regexes: map[string]int{}, assignors: map[string]int{}, protocols: map[string]int{},
 	}
 }
@@ -54,7 +54,7 @@ func (g *Group) Replay(r common.Record) {
 		g.countCurrent(g.Current[r.Name], v, -1)
 		g.countCurrent(v, g.Current[r.Name], 1)
 	case regexType:
-		v, _ := r.Value.(*Resolved)
+		v, _ := r.Value.(*ResolvedRegex)
 		g.ReplaySubscription(g.resolved[r.Name].topics(), v.topics())
 		common.Put(g.Env.Journal, g.resolved, r)
 	}
@@ -76,15 +76,15 @@ func (g *Group) countMember(id string, m *Member, by int) (topics []string) {
 		coordinator.Delete(j, g.instances, *m.InstanceID)
 	}
 	if m.Regex != "" {
-		common.Count(j, g.regexes, m.Regex, by)
+		common.AddToCounter(j, g.regexes, m.Regex, by)
 	}
 	if m.Assignor != nil {
-		common.Count(j, g.assignors, *m.Assignor, by)
+		common.AddToCounter(j, g.assignors, *m.Assignor, by)
 	}
 	if m.Classic != nil {
 		coordinator.Assign(j, &g.classicMembers, g.classicMembers+by)
 		for _, p := range m.Classic.Protocols {
-			common.Count(j, g.protocols, p.Name, by)
+			common.AddToCounter(j, g.protocols, p.Name, by)
 		}
 	}
 	return m.Topics
@@ -97,14 +97,14 @@ func (g *Group) countCurrent(c, other *Current, by int) {
 		return
 	}
 	if c.State == Stable {
-		common.Count(g.Env.Journal, g.stable, c.MemberEpoch, by)
+		common.AddToCounter(g.Env.Journal, g.stable, c.MemberEpoch, by)
 	}
 	if other == nil {
 		other = &Current{}
 	}
 	for _, h := range slices.Concat(c.Assigned, c.Revoking) {
 		if _, both := other.assignmentEpochOf(h.Partition); !both {
-			common.Count(g.Env.Journal, g.owners, h.Partition, by)
+			common.AddToCounter(g.Env.Journal, g.owners, h.Partition, by)
 		}
 	}
 }
@@ -193,7 +193,7 @@ func (g *Group) remove(now time.Time, event observed.Kind, ids ...string) {
 	}
 	g.Write(metadataType, "", &Metadata{Epoch: g.Epoch + 1, MetadataHash: g.Hash()})
 	g.SyncEpochIfEmpty()
-	g.NoteState(now, g.State(), "a member "+string(event))
+	g.RecordStateChange(now, g.State(), "a member "+string(event))
 }
 
 func (g *Group) recordEvent(now time.Time, event observed.Kind, id string) {

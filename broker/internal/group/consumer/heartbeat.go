@@ -34,7 +34,7 @@ func NewHeartbeat(client classic.Client, req *kmsg.ConsumerGroupHeartbeatRequest
 		return Heartbeat{}, err
 	}
 	if problem := malformedReason(req); problem != "" {
-		return Heartbeat{}, common.Invalid("%s", problem)
+		return Heartbeat{}, common.InvalidRequestf("%s", problem)
 	}
 	if a := req.ServerAssignor; a != nil && !slices.Contains(assignors, *a) {
 		return Heartbeat{}, kafka.Errorf(kerr.UnsupportedAssignor, "ServerAssignor %s is not supported. Supported assignors: %s.", observed.Clip(*a), strings.Join(assignors, ", "))
@@ -62,9 +62,9 @@ func malformedReason(req *kmsg.ConsumerGroupHeartbeatRequest) string {
 		return "TopicPartitions must be empty when (re-)joining."
 	case joins && req.SubscribedTopicNames == nil && req.SubscribedTopicRegex == nil:
 		return "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining."
-	case req.MemberEpoch == common.AwayEpoch && req.InstanceID == nil:
+	case req.MemberEpoch == common.StaticLeaveEpoch && req.InstanceID == nil:
 		return "InstanceId can't be null."
-	case req.MemberEpoch < common.AwayEpoch:
+	case req.MemberEpoch < common.StaticLeaveEpoch:
 		return "MemberEpoch is invalid."
 	case named > maxRequestEntries:
 		return "The request names too many topics and partitions. Spread them over several groups."
@@ -121,7 +121,7 @@ func (g *Group) Heartbeat(now time.Time, h Heartbeat, resp *kmsg.ConsumerGroupHe
 // Differs from Kafka: a static member may rejoin with its current member ID, as it does after being fenced or losing a
 // response. Kafka returns UNRELEASED_INSTANCE_ID, which is fatal for a consumer.
 func (g *Group) admit(now time.Time, h Heartbeat) error {
-	if err := cmp.Or(g.checkCapacity(h.MemberID, h.InstanceID), g.AdmitTopics(h.SubscribedTopicNames)); err != nil {
+	if err := cmp.Or(g.checkCapacity(h.MemberID, h.InstanceID), g.CheckTopicLimit(h.SubscribedTopicNames)); err != nil {
 		return err
 	}
 	if h.MemberEpoch != common.JoinEpoch {
@@ -132,7 +132,7 @@ func (g *Group) admit(now time.Time, h Heartbeat) error {
 	}
 	switch holder, taken := g.memberWithInstanceID(h.InstanceID); {
 	case !taken:
-	case (holder == h.MemberID || g.Members[h.MemberID] == nil) && (g.current(holder).MemberEpoch == common.AwayEpoch || g.Members[holder].Classic != nil):
+	case (holder == h.MemberID || g.Members[h.MemberID] == nil) && (g.current(holder).MemberEpoch == common.StaticLeaveEpoch || g.Members[holder].Classic != nil):
 		g.replaceStaticMember(now, holder, h.MemberID)
 	case holder != h.MemberID:
 		return kafka.Errorf(kerr.UnreleasedInstanceID, "Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
@@ -153,7 +153,7 @@ func (g *Group) checkCapacity(id string, instanceID *string) error {
 	if _, static := g.memberWithInstanceID(instanceID); static || g.Members[id] != nil {
 		return nil
 	}
-	return g.Admit(g.Env.Broker().GroupConsumerMaxSize)
+	return g.CheckGroupSize(g.Env.Broker().GroupConsumerMaxSize)
 }
 
 // validateMember checks that the member exists and, if an instance ID is given, that the member holds it.
@@ -177,7 +177,7 @@ func (g *Group) checkEpoch(h Heartbeat) error {
 	if h.MemberEpoch == c.MemberEpoch || h.MemberEpoch < c.MemberEpoch && h.MemberEpoch == c.PreviousMemberEpoch && h.owned.isSubsetOf(c.Assigned) {
 		return nil
 	}
-	return g.Fenced(h.MemberEpoch, c.MemberEpoch)
+	return g.FencedEpochError(h.MemberEpoch, c.MemberEpoch)
 }
 
 // replaceStaticMember transfers a static member's metadata and assignment to its new member ID.
@@ -200,9 +200,9 @@ func (g *Group) leave(now time.Time, h Heartbeat) error {
 		return nil
 	}
 	c := g.current(h.MemberID) // A static member keeps its partitions until its session expires.
-	c.MemberEpoch, c.Assigned, c.Revoking = common.AwayEpoch, newOwnedPartitions(c.Assigned.Partitions(), 0), nil
+	c.MemberEpoch, c.Assigned, c.Revoking = common.StaticLeaveEpoch, newOwnedPartitions(c.Assigned.Partitions(), 0), nil
 	g.Write(currentType, h.MemberID, &c)
-	g.NoteState(now, g.State(), "a static member is away")
+	g.RecordStateChange(now, g.State(), "a static member is away")
 	return nil
 }
 
@@ -249,7 +249,7 @@ func (g *Group) update(now time.Time, id string, m *Member) (resubscribed bool) 
 // bumpEpoch increments the group epoch.
 func (g *Group) bumpEpoch(now time.Time, reason string) {
 	g.Write(metadataType, "", &Metadata{Epoch: g.Epoch + 1, MetadataHash: g.Hash()})
-	g.NoteState(now, g.State(), reason)
+	g.RecordStateChange(now, g.State(), reason)
 }
 
 // updateTargetAssignment bumps the group epoch if the topic metadata has changed, and computes a new target assignment if one is due.
@@ -257,7 +257,7 @@ func (g *Group) updateTargetAssignment(now time.Time) {
 	if g.Hash() != g.MetadataHash {
 		g.bumpEpoch(now, "its topics have changed")
 	}
-	if g.AssignmentDue(now, g.Config().ConsumerAssignmentInterval) {
+	if g.IsAssignmentDue(now, g.Config().ConsumerAssignmentInterval) {
 		g.assign(now)
 	}
 }

@@ -53,7 +53,7 @@ func (g *Group) Upgrade(now time.Time, from classic.Roster) error {
 		if !ok {
 			return g.upgradeError(malformedProtocol)
 		}
-		if err := g.AdmitTopics(s.topics); err != nil {
+		if err := g.CheckTopicLimit(s.topics); err != nil {
 			return err
 		}
 		claim(i, s.owned)
@@ -71,7 +71,7 @@ func (g *Group) Upgrade(now time.Time, from classic.Roster) error {
 	g.Write(targetMetadataType, "", &common.TargetMetadata{AssignmentEpoch: epoch})
 	for i, m := range from.Members {
 		g.Write(currentType, m.ID, &Current{MemberEpoch: epoch, PreviousMemberEpoch: epoch, Assigned: newOwnedPartitions(parts[i], epoch)})
-		g.Env.Timers.Cancel(g.Timer(common.RebalanceTimer, m.ID)) // Cancel any timer that remains from before a downgrade.
+		g.Env.Timers.Cancel(g.TimerKey(common.RebalanceTimer, m.ID)) // Cancel any timer that remains from before a downgrade.
 		g.resetSession(now, m.ID)
 	}
 	if from.Rebalancing || !g.targetsCoverSubscriptions() { // Bump the epoch here, because the joining member would not do so if it replaces a static member.

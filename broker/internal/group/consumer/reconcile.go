@@ -47,7 +47,7 @@ func (g *Group) reconcile(now time.Time, id string, owned ownedReport, resubscri
 	if next.State == Unrevoked {
 		g.startRebalanceTimer(now, id)
 	}
-	g.NoteState(now, g.State(), "a member is behind the assignment")
+	g.RecordStateChange(now, g.State(), "a member is behind the assignment")
 }
 
 // towardsTarget returns the next assignment of a member that has no revocation pending.

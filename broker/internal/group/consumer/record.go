@@ -21,16 +21,16 @@ const (
 
 // Kind describes consumer groups.
 var Kind = &common.Kind{
-	Type: "consumer", Offsets: true, New: newGroup,
+	Type: "consumer", CommitsOffsets: true, New: newGroup,
 	Metadata: metadataType, Member: memberType, TargetMetadata: targetMetadataType, Target: targetType, Current: currentType,
 	Formats: map[common.RecordType]common.Format{
 		metadataType:          {Name: "ConsumerGroupMetadata", New: func() common.Value { return new(Metadata) }},
 		partitionMetadataType: {Name: "ConsumerGroupPartitionMetadata", New: func() common.Value { return new(partitionMetadata) }},
-		memberType:            {Name: "ConsumerGroupMemberMetadata", Named: true, New: func() common.Value { return new(Member) }},
+		memberType:            {Name: "ConsumerGroupMemberMetadata", KeyHasName: true, New: func() common.Value { return new(Member) }},
 		targetMetadataType:    {Name: "ConsumerGroupTargetAssignmentMetadata", New: func() common.Value { return new(common.TargetMetadata) }},
-		targetType:            {Name: "ConsumerGroupTargetAssignmentMember", Named: true, New: func() common.Value { return new(common.Target) }},
-		currentType:           {Name: "ConsumerGroupCurrentMemberAssignment", Named: true, New: func() common.Value { return new(Current) }},
-		regexType:             {Name: "ConsumerGroupRegularExpression", Named: true, New: func() common.Value { return new(Resolved) }},
+		targetType:            {Name: "ConsumerGroupTargetAssignmentMember", KeyHasName: true, New: func() common.Value { return new(common.Target) }},
+		currentType:           {Name: "ConsumerGroupCurrentMemberAssignment", KeyHasName: true, New: func() common.Value { return new(Current) }},
+		regexType:             {Name: "ConsumerGroupRegularExpression", KeyHasName: true, New: func() common.Value { return new(ResolvedRegex) }},
 	},
 }
 
@@ -249,8 +249,8 @@ func (h *OwnedPartitions) code(c *flex.Codec, memberEpoch int32) {
 	h.sort()
 }
 
-// Resolved is the list of topics that a regular expression matched.
-type Resolved struct {
+// ResolvedRegex is the list of topics that a regular expression matched.
+type ResolvedRegex struct {
 	// Topics holds the sorted names of the matching topics.
 	Topics []string
 	// Version is the offset of the metadata image that was searched. Timestamp is the Unix time of the search in
@@ -260,7 +260,7 @@ type Resolved struct {
 }
 
 // Code implements common.Value.
-func (v *Resolved) Code(c *flex.Codec) {
+func (v *ResolvedRegex) Code(c *flex.Codec) {
 	c.Strings(&v.Topics)
 	c.Int64((*int64)(&v.Version))
 	c.Int64(&v.Timestamp)
@@ -270,7 +270,7 @@ func (v *Resolved) Code(c *flex.Codec) {
 	}
 }
 
-func (v *Resolved) topics() []string {
+func (v *ResolvedRegex) topics() []string {
 	if v == nil {
 		return nil
 	}

@@ -47,7 +47,7 @@ func (g *Group) Query(now time.Time, memberID string) *Query {
 	}
 	if r := g.resolved[m.Regex]; r != nil {
 		validFor := minResolveInterval
-		if g.Env.SameTopicsSince(r.Version) {
+		if g.Env.TopicsUnchangedSince(r.Version) {
 			validFor = g.Env.Broker().GroupConsumerRegexRefreshInterval // Refresh periodically, because permissions may have changed.
 		}
 		if now.Sub(time.UnixMilli(r.Timestamp)).Abs() < validFor {
@@ -84,7 +84,7 @@ func (g *Group) StoreResolved(now time.Time, q *Query) {
 	if g.regexes[q.Regex] == 0 || old != nil && old.Version > q.image.Offset() && old.Version <= g.Env.Image.Offset() {
 		return
 	}
-	g.Write(regexType, q.Regex, &Resolved{Topics: q.topics, Version: q.image.Offset(), Timestamp: now.UnixMilli()})
+	g.Write(regexType, q.Regex, &ResolvedRegex{Topics: q.topics, Version: q.image.Offset(), Timestamp: now.UnixMilli()})
 	// A new expression that matches nothing may have replaced one that matched topics, and update did not bump the
 	// epoch for it.
 	leftOver := func(id string) bool {

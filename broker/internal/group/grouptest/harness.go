@@ -105,7 +105,7 @@ func (s *Harness) start(entries []entry) {
 		running.Wait()
 	}
 	s.DeleteTopic(partition.Topic)
-	s.Topic(partition.Topic, 1)
+	s.EnsureTopic(partition.Topic, 1)
 }
 
 // Failover loads the log into a new coordinator. compacted is the fraction of the log, from 0 to 1, that is compacted
@@ -126,16 +126,16 @@ func (s *Harness) Failover(compacted float64) {
 	s.start(kept)
 }
 
-// Change applies metadata records to the coordinator.
-func (s *Harness) Change(records ...metadata.Record) {
-	delta, image := coordinatortest.Changed(s.Image, records...)
+// ApplyMetadata applies metadata records to the coordinator.
+func (s *Harness) ApplyMetadata(records ...metadata.Record) {
+	delta, image := coordinatortest.ApplyRecords(s.Image, records...)
 	s.Image = image
 	s.Follow(delta, image)
 	synctest.Wait()
 }
 
-// Topic creates a topic, or grows it to the given number of partitions.
-func (s *Harness) Topic(name string, partitions int32) {
+// EnsureTopic creates a topic, or grows it to the given number of partitions.
+func (s *Harness) EnsureTopic(name string, partitions int32) {
 	var id kafka.UUID
 	binary.BigEndian.PutUint64(id[:], uint64(s.Image.Offset())+2)
 	records, has := []metadata.Record{&metadata.TopicRecord{Name: name, TopicID: id}}, int32(0)
@@ -145,19 +145,19 @@ func (s *Harness) Topic(name string, partitions int32) {
 	for p := has; p < partitions; p++ {
 		records = append(records, &metadata.PartitionRecord{PartitionID: p, TopicID: id, Replicas: []kafka.NodeID{self}, ISR: []kafka.NodeID{self}, Leader: self})
 	}
-	s.Change(records...)
+	s.ApplyMetadata(records...)
 }
 
 // DeleteTopic deletes a topic if it exists.
 func (s *Harness) DeleteTopic(name string) {
 	if topic := s.Image.Topic(name); topic != nil {
-		s.Change(&metadata.RemoveTopicRecord{TopicID: topic.ID})
+		s.ApplyMetadata(&metadata.RemoveTopicRecord{TopicID: topic.ID})
 	}
 }
 
 // Configure sets a configuration value of a group.
 func (s *Harness) Configure(groupID, key, value string) {
-	s.Change(&metadata.ConfigRecord{ResourceType: metadata.ResourceGroup, ResourceName: groupID, Name: key, Value: &value})
+	s.ApplyMetadata(&metadata.ConfigRecord{ResourceType: metadata.ResourceGroup, ResourceName: groupID, Name: key, Value: &value})
 }
 
 type entry struct{ key, value []byte }

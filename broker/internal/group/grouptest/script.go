@@ -20,7 +20,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
-// Script runs a datadriven file against the group "g". Each directive's output is followed by the types of the records
+// RunScript runs a datadriven file against the group "g". Each directive's output is followed by the types of the records
 // written, with a minus sign for tombstones. Directives other than the following are passed to custom:
 //
 //	topics NAME=PARTITIONS ...    create or grow topics, or delete them if PARTITIONS is 0
@@ -28,7 +28,7 @@ import (
 //	wait DURATION                 advance the clock
 //	failover                      fail over with a compacted log
 //	delete-group
-func (s *Harness) Script(path string, custom func(d *datadriven.TestData) string) {
+func (s *Harness) RunScript(path string, custom func(d *datadriven.TestData) string) {
 	datadriven.RunTest(s.T, path, func(t *testing.T, d *datadriven.TestData) (out string) {
 		switch d.Cmd {
 		case "topics":
@@ -37,7 +37,7 @@ func (s *Harness) Script(path string, custom func(d *datadriven.TestData) string
 				if arg.Scan(t, 0, &n); n == 0 {
 					s.DeleteTopic(arg.Key)
 				} else {
-					s.Topic(arg.Key, int32(n))
+					s.EnsureTopic(arg.Key, int32(n))
 				}
 			}
 		case "configure":
@@ -78,14 +78,14 @@ func Values(d *datadriven.TestData, key string) []string {
 	return nil
 }
 
-// Capture replays requests captured from Apache Kafka at their original times. It compares the responses, and the
+// ReplayCapture replays requests captured from Apache Kafka at their original times. It compares the responses, and the
 // sequence of records for each key, with Kafka's. It ignores numeric fields whose names match ignored, and responses
 // for which serve returns nil. It also checks that each of Kafka's records re-encodes to the same bytes. The file has
 // these lines, with bytes in hex:
 //
 //	request MILLISECONDS KEY VERSION CLIENT BODY RESPONSE
 //	record KEY [VALUE]
-func (s *Harness) Capture(path, ignored string, serve func(group.Client, kmsg.Request) kmsg.Response) {
+func (s *Harness) ReplayCapture(path, ignored string, serve func(group.Client, kmsg.Request) kmsg.Response) {
 	text, err := os.ReadFile(path)
 	s.Must(err)
 	mask, start := regexp.MustCompile(`"(`+ignored+`)": -?\d+`), time.Now()

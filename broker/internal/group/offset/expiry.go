@@ -31,7 +31,7 @@ func (s *Store) Expired(group string, e Expiry, now time.Time, retention time.Du
 		}
 		for _, partition := range s.Partitions(group, topic) {
 			k := Key{group, topic, partition}
-			if s.isExpired(k, e, now, retention) && !s.Pending(k) {
+			if s.isExpired(k, e, now, retention) && !s.IsPending(k) {
 				keys = append(keys, k)
 			} else {
 				all = false

@@ -121,7 +121,7 @@ func (s *Store) Get(k Key) (Committed, bool) {
 func (s *Store) OfTopic(group, topic string) map[int32]Committed { return s.committed[group][topic] }
 
 // IsPending reports whether an open transaction has an offset for k, which may soon replace the committed offset.
-func (s *Store) Pending(k Key) bool {
+func (s *Store) IsPending(k Key) bool {
 	return len(s.pendingProducers[k.Group][topicPartition{k.Topic, k.Partition}]) > 0
 }
 
@@ -171,9 +171,9 @@ func (s *Store) Keys(group string) []Key {
 	return keys
 }
 
-// OfTopics returns the keys of all groups' offsets for the deleted topics. It skips offsets with a different topic ID,
+// KeysOfDeletedTopics returns the keys of all groups' offsets for the deleted topics. It skips offsets with a different topic ID,
 // which belong to another topic with the same name.
-func (s *Store) OfTopics(deleted map[string]kafka.UUID) []Key {
+func (s *Store) KeysOfDeletedTopics(deleted map[string]kafka.UUID) []Key {
 	seen := make(map[Key]struct{})
 	collect := func(gs offsetsByGroup) {
 		for group, topics := range gs {

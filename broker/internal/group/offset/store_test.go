@@ -35,18 +35,18 @@ func TestTransactionalOffsetsAreSeenAfterTheCommitMarker(t *testing.T) {
 	s.Replay(0, coordinator.NoProducer, key, at(10))
 	s.Replay(1, producer(5), key, at(20))
 	wantOffset(t, s, 10)
-	if !s.Pending(key) || !s.HasPending("g") {
+	if !s.IsPending(key) || !s.HasPending("g") {
 		t.Error("nothing is pending")
 	}
 	s.EndTransaction(5, true)
 	wantOffset(t, s, 20)
-	if s.Pending(key) || s.HasPending("g") {
+	if s.IsPending(key) || s.HasPending("g") {
 		t.Error("still pending after the marker")
 	}
 	s.Replay(3, producer(5), key, at(30))
 	s.EndTransaction(5, false)
 	wantOffset(t, s, 20)
-	if s.Pending(key) {
+	if s.IsPending(key) {
 		t.Error("still pending after the abort")
 	}
 }
@@ -82,7 +82,7 @@ func TestTopicDeletionKeepsOffsetsOfRecreatedTopic(t *testing.T) {
 	c := at(1)
 	c.TopicID = old
 	s.Replay(3, producer(5), offset.Key{Group: "h", Topic: "t", Partition: 9}, c)
-	got := s.OfTopics(map[string]kafka.UUID{"t": old, "other": {3}})
+	got := s.KeysOfDeletedTopics(map[string]kafka.UUID{"t": old, "other": {3}})
 	want := []offset.Key{{Group: "g", Topic: "t", Partition: 0}, {Group: "g", Topic: "t", Partition: 2}, {Group: "h", Topic: "t", Partition: 9}}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
@@ -207,7 +207,7 @@ func TestStoreMatchesModel(t *testing.T) {
 					}
 					for k := range pending {
 						hasPending = hasPending || k.Group == group
-						if !s.Pending(k) {
+						if !s.IsPending(k) {
 							t.Fatalf("%v is not pending", k)
 						}
 					}

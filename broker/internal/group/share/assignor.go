@@ -45,7 +45,7 @@ func assignPool(members []*subscriber, pool common.Assignment) {
 	sharing := (len(members) + len(pool) - 1) / len(pool)
 	quota, has, holders := common.NewQuota(sharing*len(pool), len(members)), make([]int, len(members)), make([][]int, len(pool))
 	give := func(p, m int) {
-		quota.Give(has[m])
+		quota.RecordAssigned(has[m])
 		has[m]++
 		holders[p], members[m].assigned = append(holders[p], m), append(members[m].assigned, pool[p])
 	}

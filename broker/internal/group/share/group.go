@@ -59,7 +59,7 @@ func (g *Group) Loaded(now time.Time) {
 	if len(g.state.Deleting) > 0 { // The previous coordinator's deletion may still be in flight, and deletions are not fenced by an epoch.
 		g.busyUntil = now.Add(g.jobTimeout())
 	}
-	g.NoteState(now, g.State(), "")
+	g.RecordStateChange(now, g.State(), "")
 }
 
 // maxTopics limits the size of a subscription. Processing a subscription blocks other groups, and the state for more
@@ -71,13 +71,13 @@ func Validate(req *kmsg.ShareGroupHeartbeatRequest) error {
 	const uuidLength = 36
 	switch {
 	case len(req.MemberID) > uuidLength:
-		return common.Invalid("The member ID must have at most %d characters.", uuidLength)
+		return common.InvalidRequestf("The member ID must have at most %d characters.", uuidLength)
 	case req.MemberEpoch == common.JoinEpoch && len(req.SubscribedTopicNames) == 0:
-		return common.Invalid("A member that joins must subscribe to a topic.")
+		return common.InvalidRequestf("A member that joins must subscribe to a topic.")
 	case len(req.SubscribedTopicNames) > maxTopics:
-		return common.Invalid("A member may subscribe to at most %d topics; spread them over several groups.", maxTopics)
+		return common.InvalidRequestf("A member may subscribe to at most %d topics; spread them over several groups.", maxTopics)
 	case req.MemberEpoch < common.LeaveEpoch:
-		return common.Invalid("The member epoch is %d, but must be at least -1.", req.MemberEpoch)
+		return common.InvalidRequestf("The member epoch is %d, but must be at least -1.", req.MemberEpoch)
 	}
 	return common.ValidateIDs(req.GroupID, req.MemberID, nil, req.RackID)
 }
@@ -100,7 +100,7 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *kmsg.
 		resp.MemberEpoch = common.LeaveEpoch
 		return nil, nil
 	}
-	if err := g.AdmitTopics(req.SubscribedTopicNames); err != nil {
+	if err := g.CheckTopicLimit(req.SubscribedTopicNames); err != nil {
 		return nil, err
 	}
 	subscribed := g.update(now, clientID, clientHost, req)
@@ -109,7 +109,7 @@ func (g *Group) Heartbeat(now time.Time, clientID, clientHost string, req *kmsg.
 		g.bumpEpoch()
 	}
 	config, before := g.Config(), g.current(id)
-	if g.AssignmentDue(now, config.ShareAssignmentInterval) {
+	if g.IsAssignmentDue(now, config.ShareAssignmentInterval) {
 		g.assign(now)
 	}
 	if subscribed || before.MemberEpoch != g.AssignmentEpoch {
@@ -141,9 +141,9 @@ func (g *Group) admit(req *kmsg.ShareGroupHeartbeatRequest) error {
 	_, unknown := g.Member(req.MemberID)
 	switch c := g.current(req.MemberID); {
 	case unknown != nil && req.MemberEpoch == common.JoinEpoch:
-		return g.Admit(g.Env.Broker().GroupShareMaxSize)
+		return g.CheckGroupSize(g.Env.Broker().GroupShareMaxSize)
 	case unknown == nil && req.MemberEpoch > 0 && req.MemberEpoch != c.MemberEpoch && req.MemberEpoch != c.PreviousMemberEpoch:
-		return g.Fenced(req.MemberEpoch, c.MemberEpoch)
+		return g.FencedEpochError(req.MemberEpoch, c.MemberEpoch)
 	}
 	return unknown
 }
@@ -158,7 +158,7 @@ func (g *Group) update(now time.Time, clientID, clientHost string, req *kmsg.Sha
 	if req.SubscribedTopicNames != nil {
 		m.Topics = slices.Compact(slices.Sorted(slices.Values(req.SubscribedTopicNames)))
 	}
-	if !common.Same(old, m) {
+	if !common.EqualValues(old, m) {
 		g.Write(memberType, req.MemberID, m)
 	}
 	if slices.Equal(old.Topics, m.Topics) {
@@ -170,7 +170,7 @@ func (g *Group) update(now time.Time, clientID, clientHost string, req *kmsg.Sha
 
 func (g *Group) recordEvent(now time.Time, event observed.Kind, m *member) {
 	g.History.Note(now, event, observed.NewClient(m.ClientID, m.ClientHost), "")
-	g.NoteState(now, g.State(), "")
+	g.RecordStateChange(now, g.State(), "")
 }
 
 func (g *Group) bumpEpoch() {
@@ -212,7 +212,7 @@ func (g *Group) assign(now time.Time) {
 		members, byID[id] = append(members, s), s
 	}
 	assign(members, g.Initialized())
-	g.WriteTarget(now, func(id string) *common.Target { return &common.Target{Partitions: byID[id].assigned} }, common.Same)
+	g.WriteTarget(now, func(id string) *common.Target { return &common.Target{Partitions: byID[id].assigned} }, common.EqualValues)
 }
 
 // reconcile moves a member to its target assignment, without the topics that it has unsubscribed from since.

@@ -19,11 +19,11 @@ const (
 var Kind = &common.Kind{
 	Type: "share",
 	Formats: map[common.RecordType]common.Format{
-		memberType:         {Name: "ShareGroupMemberMetadata", Named: true, New: func() common.Value { return &member{} }},
+		memberType:         {Name: "ShareGroupMemberMetadata", KeyHasName: true, New: func() common.Value { return &member{} }},
 		metadataType:       {Name: "ShareGroupMetadata", New: func() common.Value { return &groupMetadata{} }},
 		targetMetadataType: {Name: "ShareGroupTargetAssignmentMetadata", New: func() common.Value { return &common.TargetMetadata{} }},
-		targetType:         {Name: "ShareGroupTargetAssignmentMember", Named: true, New: func() common.Value { return &common.Target{} }},
-		currentType:        {Name: "ShareGroupCurrentMemberAssignment", Named: true, New: func() common.Value { return &current{} }},
+		targetType:         {Name: "ShareGroupTargetAssignmentMember", KeyHasName: true, New: func() common.Value { return &common.Target{} }},
+		currentType:        {Name: "ShareGroupCurrentMemberAssignment", KeyHasName: true, New: func() common.Value { return &current{} }},
 		stateType:          {Name: "ShareGroupStatePartitionMetadata", New: func() common.Value { return &state{} }},
 	},
 	Metadata: metadataType, Member: memberType, TargetMetadata: targetMetadataType, Target: targetType, Current: currentType,

@@ -110,10 +110,10 @@ func TestShareGroupLifecycleMatchesKafkaCapture(t *testing.T) {
 	run(t, func(s *grouptest.Harness, p *persister) {
 		id, err := kafka.ParseUUID("sa_d1WZ7Ts2HyLCThwcC2w")
 		s.Must(err)
-		s.Change(&metadata.TopicRecord{Name: "sa", TopicID: id})
-		s.Topic("sa", 1)
+		s.ApplyMetadata(&metadata.TopicRecord{Name: "sa", TopicID: id})
+		s.EnsureTopic("sa", 1)
 		p.setFaults(2*time.Second, false, false) // In the capture, Kafka first had to create the state topic.
-		s.Capture("testdata/kafka.capture", "AssignmentTimestamp|HeartbeatIntervalMillis", func(c group.Client, req kmsg.Request) kmsg.Response {
+		s.ReplayCapture("testdata/kafka.capture", "AssignmentTimestamp|HeartbeatIntervalMillis", func(c group.Client, req kmsg.Request) kmsg.Response {
 			switch ctx := s.T.Context(); req := req.(type) {
 			case *kmsg.ShareGroupHeartbeatRequest:
 				return s.ShareGroupHeartbeat(ctx, c, req)
@@ -151,7 +151,7 @@ func TestShareGroupScripts(t *testing.T) {
 			errorName := func(o share.Outcome, err error) string {
 				return protocol.ErrorName(protocol.Code(cmp.Or(err, o.Err())))
 			}
-			s.Script(path, func(d *datadriven.TestData) (out string) {
+			s.RunScript(path, func(d *datadriven.TestData) (out string) {
 				switch d.Cmd {
 				case "beat":
 					return beat(s, d)

@@ -58,7 +58,7 @@ func TestShareGroupKeepsInvariantsUnderRandomFaults(t *testing.T) {
 				for i := range 1 + s.IntN(6) {
 					s.consumers = append(s.consumers, &consumer{id: fmt.Sprint(i), topics: topics[:1]})
 				}
-				s.Topic(topics[0], 2)
+				s.EnsureTopic(topics[0], 2)
 				for range 300 {
 					s.step()
 					s.checkStates()
@@ -89,7 +89,7 @@ func (s *simulation) step() {
 	case n < 76:
 		c.topics, c.inSync = topics[s.IntN(topic+1):topic+1], false
 	case n < 82:
-		s.Topic(topics[topic], 1+s.Int32N(6))
+		s.EnsureTopic(topics[topic], 1+s.Int32N(6))
 	case n < 84:
 		s.DeleteTopic(topics[topic])
 	case n < 89:
@@ -171,11 +171,11 @@ func (s *simulation) checkStates() {
 }
 
 func (s *simulation) stopFaults() {
-	s.Log.EndFailures()
+	s.Log.ClearFailures()
 	s.persister.setFaults(0, false, false)
 	s.operators.Wait()
 	for _, topic := range topics {
-		s.Topic(topic, 1)
+		s.EnsureTopic(topic, 1)
 	}
 	for range 12 {
 		for _, c := range s.consumers {

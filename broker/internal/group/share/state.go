@@ -164,7 +164,7 @@ func (g *Group) TopicsDeleted(time.Time, map[string]kafka.UUID) {
 }
 
 func (g *Group) writeState(initializing, initialized, deleting common.Assignment) {
-	if next := (&state{g.withTopicNames(initializing), g.withTopicNames(initialized), g.withTopicNames(deleting)}); !common.Same(next, g.state) {
+	if next := (&state{g.withTopicNames(initializing), g.withTopicNames(initialized), g.withTopicNames(deleting)}); !common.EqualValues(next, g.state) {
 		g.Write(stateType, "", next)
 	}
 }

@@ -77,7 +77,7 @@ func (a *assignor) tryAssignActive(t task, to []*worker, fits func(*worker) bool
 		return
 	}
 	if w := bestWorker(to, func(w *worker) bool { return a.quota.Allows(len(w.assigned)) && fits(w) }, byLoad); w != nil {
-		a.quota.Give(len(w.assigned))
+		a.quota.RecordAssigned(len(w.assigned))
 		a.assignTask(t, w, active)
 	}
 }

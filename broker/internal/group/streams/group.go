@@ -16,7 +16,7 @@ import (
 )
 
 // delayTimer ends the initial rebalance delay.
-const delayTimer = common.OwnTimers + 8
+const delayTimer = common.FirstCustomTimer + 8
 
 // Group is the coordinator's state for one streams group. It is not safe for concurrent use.
 type Group struct {
@@ -81,11 +81,11 @@ func (g *Group) Replay(r common.Record) {
 		coordinator.Assign(j, &g.topology, t)
 	case memberType, currentType:
 		for c := range g.claimsOf(r.Name) {
-			common.Count(j, g.claims, c, -1)
+			common.AddToCounter(j, g.claims, c, -1)
 		}
 		g.Base.Replay(r)
 		for c := range g.claimsOf(r.Name) {
-			common.Count(j, g.claims, c, 1)
+			common.AddToCounter(j, g.claims, c, 1)
 		}
 	default:
 		g.Base.Replay(r)
@@ -103,7 +103,7 @@ func (g *Group) Loaded(now time.Time) {
 	// Derive the epoch from the clock. Restarting at 0 could repeat an epoch that members received from the previous
 	// coordinator.
 	g.endpointEpoch = int32(now.UnixMilli() % (1 << 30))
-	g.NoteState(now, g.State(), "its coordinator has moved")
+	g.RecordStateChange(now, g.State(), "its coordinator has moved")
 }
 
 func (g *Group) current(id string) *current {
@@ -152,7 +152,7 @@ func (g *Group) maybeBumpEpoch(now time.Time, reason string) {
 func (g *Group) bumpEpoch(now time.Time, next groupMetadata, reason string) {
 	next.Epoch = g.Epoch + 1
 	g.Write(metadataType, "", &next)
-	g.NoteState(now, g.State(), reason)
+	g.RecordStateChange(now, g.State(), reason)
 }
 
 // assign computes a new target assignment if the current one is outdated. If the computation is delayed, it returns a
@@ -164,7 +164,7 @@ func (g *Group) assign(now time.Time) (delayed *Status) {
 		return status(AssignmentDelayed, "Assignment delayed due to the configured initial rebalance delay.")
 	case g.Epoch <= g.AssignmentEpoch:
 		return nil
-	case !g.AssignmentDue(now, config.StreamsAssignmentInterval):
+	case !g.IsAssignmentDue(now, config.StreamsAssignmentInterval):
 		return status(AssignmentDelayed, "Assignment delayed due to the configured assignment interval.")
 	}
 	var workers []*worker

@@ -43,22 +43,22 @@ func Validate(req *request) error {
 		listed, idSize = listed+1+len(ids.Partitions), max(idSize, len(ids.SubtopologyID))
 	}
 	switch joins, tasksOmitted := req.MemberEpoch == common.JoinEpoch, req.ActiveTasks == nil; {
-	case req.MemberEpoch < common.AwayEpoch:
-		return common.Invalid("The member epoch is %d, but must be at least -2.", req.MemberEpoch)
-	case req.MemberEpoch == common.AwayEpoch && req.InstanceID == nil:
-		return common.Invalid("Only a member with an instance id can leave temporarily.")
+	case req.MemberEpoch < common.StaticLeaveEpoch:
+		return common.InvalidRequestf("The member epoch is %d, but must be at least -2.", req.MemberEpoch)
+	case req.MemberEpoch == common.StaticLeaveEpoch && req.InstanceID == nil:
+		return common.InvalidRequestf("Only a member with an instance id can leave temporarily.")
 	case tasksOmitted != (req.StandbyTasks == nil) || tasksOmitted != (req.WarmupTasks == nil):
-		return common.Invalid("Active, standby and warm-up tasks must be either all null or all non-null.")
+		return common.InvalidRequestf("Active, standby and warm-up tasks must be either all null or all non-null.")
 	case listed > maxHeartbeatEntries:
-		return common.Invalid("A heartbeat may list at most %d tasks and offsets; start more instances.", maxHeartbeatEntries)
+		return common.InvalidRequestf("A heartbeat may list at most %d tasks and offsets; start more instances.", maxHeartbeatEntries)
 	case len(req.ClientTags) > maxTags || idSize > maxIDSize:
-		return common.Invalid("A member may have at most %d tags, and its process and subtopology ids may have at most %d bytes each.", maxTags, maxIDSize)
+		return common.InvalidRequestf("A member may have at most %d tags, and its process and subtopology ids may have at most %d bytes each.", maxTags, maxIDSize)
 	case joins != (req.Topology != nil):
-		return common.Invalid("A member must send its topology when it joins, and must not send it at any other time.")
+		return common.InvalidRequestf("A member must send its topology when it joins, and must not send it at any other time.")
 	case !joins:
 		return nil
 	case req.RebalanceTimeoutMillis == -1 || tasksOmitted || len(lists) > 0:
-		return common.Invalid("A member that joins must send its rebalance timeout, and empty lists of tasks.")
+		return common.InvalidRequestf("A member that joins must send its rebalance timeout, and empty lists of tasks.")
 	}
 	return validateTopology(req.Topology)
 }
@@ -141,13 +141,13 @@ func (g *Group) admit(now time.Time, req *request, has tasks) error {
 	case req.MemberEpoch == c.MemberEpoch:
 	case req.MemberEpoch == c.PreviousMemberEpoch && req.MemberEpoch < c.MemberEpoch && has != nil && has.isSubsetOf(c.Assigned): // The member missed the last response.
 	default:
-		return g.Fenced(req.MemberEpoch, c.MemberEpoch)
+		return g.FencedEpochError(req.MemberEpoch, c.MemberEpoch)
 	}
 	c, l := g.current(req.MemberID), g.layout()
 	for t := range has {
 		// Allow a task that was assigned before its topic was re-created with fewer partitions.
 		if l.notReady == nil && !l.has(t) && c.Assigned[t] == "" && c.PendingRevocation[t] == "" {
-			return common.Invalid("The topology has no task %s.", t)
+			return common.InvalidRequestf("The topology has no task %s.", t)
 		}
 	}
 	return nil
@@ -156,13 +156,13 @@ func (g *Group) admit(now time.Time, req *request, has tasks) error {
 func (g *Group) admitJoin(now time.Time, req *request, holder string) error {
 	switch t := g.topology; {
 	case t.stored && req.Topology.Epoch >= t.Epoch && !slices.Equal(encode(req.Topology), encode(&t.Topology)):
-		return common.Invalid("Group %s has another topology, and that cannot be changed. Stop all instances and run one with "+
+		return common.InvalidRequestf("Group %s has another topology, and that cannot be changed. Stop all instances and run one with "+
 			"group.protocol=classic, which keeps the offsets; or choose a new application.id.", g.ID)
 	case holder == "" && g.Members[req.MemberID] == nil:
-		return g.Admit(g.Env.Broker().GroupStreamsMaxSize)
+		return g.CheckGroupSize(g.Env.Broker().GroupStreamsMaxSize)
 	case holder == "" || holder == req.MemberID:
 		return nil
-	case g.current(holder).MemberEpoch != common.AwayEpoch || g.Members[req.MemberID] != nil:
+	case g.current(holder).MemberEpoch != common.StaticLeaveEpoch || g.Members[req.MemberID] != nil:
 		return kafka.Errorf(kerr.UnreleasedInstanceID, "Member %s still has instance id %s; it must leave, or its session expire.", holder, *req.InstanceID)
 	}
 	m, target, c := g.Members[holder], g.Targets[holder], *g.current(holder)
@@ -204,7 +204,7 @@ func (g *Group) leave(now time.Time, req *request) {
 		return
 	}
 	c := *g.current(req.MemberID)
-	c.MemberEpoch, c.PendingRevocation, c.AssignmentEpochs = common.AwayEpoch, nil, map[task]int32{}
+	c.MemberEpoch, c.PendingRevocation, c.AssignmentEpochs = common.StaticLeaveEpoch, nil, map[task]int32{}
 	for t, r := range c.Assigned {
 		if r == active {
 			c.AssignmentEpochs[t] = 0
@@ -235,7 +235,7 @@ func (g *Group) update(now time.Time, clientID, clientHost string, req *request)
 			m.ClientTags[tag.Key] = tag.Value
 		}
 	}
-	if known != nil && common.Same(old, &m) {
+	if known != nil && common.EqualValues(old, &m) {
 		return ""
 	}
 	g.Write(memberType, req.MemberID, &m)

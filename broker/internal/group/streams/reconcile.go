@@ -40,13 +40,13 @@ func (g *Group) reconcile(now time.Time, id string, has tasks) {
 		return
 	}
 	after := g.nextAssignment(id, before, has)
-	if common.Same(before, after) {
+	if common.EqualValues(before, after) {
 		return
 	}
 	if g.Write(currentType, id, after); after.State == unrevoked {
 		g.awaitRevocation(now, id)
 	}
-	g.NoteState(now, g.State(), "")
+	g.RecordStateChange(now, g.State(), "")
 }
 
 func (g *Group) awaitRevocation(now time.Time, id string) {

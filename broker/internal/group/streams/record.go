@@ -25,14 +25,14 @@ var Kind = &common.Kind{
 	Type: "streams",
 	Formats: map[common.RecordType]common.Format{
 		metadataType:       {Name: "StreamsGroupMetadata", New: func() common.Value { return newGroupMetadata() }},
-		memberType:         {Name: "StreamsGroupMemberMetadata", Named: true, New: func() common.Value { return &member{} }},
+		memberType:         {Name: "StreamsGroupMemberMetadata", KeyHasName: true, New: func() common.Value { return &member{} }},
 		targetMetadataType: {Name: "StreamsGroupTargetAssignmentMetadata", New: func() common.Value { return &common.TargetMetadata{} }},
-		targetType:         {Name: "StreamsGroupTargetAssignmentMember", Named: true, New: func() common.Value { return tasks{} }},
-		currentType:        {Name: "StreamsGroupCurrentMemberAssignment", Named: true, New: func() common.Value { return newCurrent() }},
+		targetType:         {Name: "StreamsGroupTargetAssignmentMember", KeyHasName: true, New: func() common.Value { return tasks{} }},
+		currentType:        {Name: "StreamsGroupCurrentMemberAssignment", KeyHasName: true, New: func() common.Value { return newCurrent() }},
 		topologyType:       {Name: "StreamsGroupTopology", New: func() common.Value { return &storedTopology{} }},
 	},
 	Metadata: metadataType, Member: memberType, TargetMetadata: targetMetadataType, Target: targetType, Current: currentType,
-	Offsets: true, New: newGroup,
+	CommitsOffsets: true, New: newGroup,
 }
 
 const noTopologyEpoch = -1

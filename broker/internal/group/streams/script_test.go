@@ -30,11 +30,11 @@ func TestWordCountMatchesKafkaCapture(t *testing.T) {
 		"group.streams.min.session.timeout.ms=27500", "group.streams.session.timeout.ms=27500", "group.streams.num.standby.replicas=1",
 		"group.streams.min.heartbeat.interval.ms=3000", "group.streams.heartbeat.interval.ms=3000",
 	}}, func(s *grouptest.Harness) {
-		s.Topic("lines", 2)
-		s.Capture("testdata/kafka.capture", "MetadataHash|AssignmentTimestamp", func(c group.Client, req kmsg.Request) kmsg.Response {
+		s.EnsureTopic("lines", 2)
+		s.ReplayCapture("testdata/kafka.capture", "MetadataHash|AssignmentTimestamp", func(c group.Client, req kmsg.Request) kmsg.Response {
 			resp, missing := s.StreamsGroupHeartbeat(s.T.Context(), c, req.(*kmsg.StreamsGroupHeartbeatRequest))
 			for _, topic := range missing {
-				s.Topic(topic.Topic, topic.NumPartitions)
+				s.EnsureTopic(topic.Topic, topic.NumPartitions)
 			}
 			return resp
 		})
@@ -68,7 +68,7 @@ func TestStreamsGroupScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata/scripts", func(t *testing.T, path string) {
 		grouptest.Run(t, options, func(s *grouptest.Harness) {
 			var topology *streams.Topology
-			s.Script(path, func(d *datadriven.TestData) string {
+			s.RunScript(path, func(d *datadriven.TestData) string {
 				switch d.Cmd {
 				case "topology":
 					topology = parseTopology(d)

@@ -112,7 +112,7 @@ func (s *simulation) resetTopics() {
 	s.Must(err)
 	for _, topic := range topics {
 		if n := s.sources[topic]; n > 0 {
-			s.Topic(topic, n)
+			s.EnsureTopic(topic, n)
 		} else {
 			s.DeleteTopic(topic)
 		}
@@ -208,7 +208,7 @@ func (s *simulation) heartbeat(th *thread, lost, caughtUp bool) {
 	}
 	resp, missing := s.StreamsGroupHeartbeat(s.T.Context(), group.Client{ID: th.id}, req)
 	for _, t := range missing {
-		s.Topic(t.Topic, t.NumPartitions)
+		s.EnsureTopic(t.Topic, t.NumPartitions)
 	}
 	switch th.sent = nil; {
 	case lost, resp.ErrorCode == kerr.CoordinatorNotAvailable.Code, resp.ErrorCode == kerr.UnreleasedInstanceID.Code:
@@ -253,7 +253,7 @@ func (s *simulation) checkExclusive() {
 }
 
 func (s *simulation) stopFaults() {
-	s.Log.EndFailures()
+	s.Log.ClearFailures()
 	for round, stableRounds, last := 0, 0, ""; stableRounds < 3; round++ {
 		for _, th := range s.threads {
 			s.heartbeat(th, false, true)

@@ -53,7 +53,7 @@ func TestValidateRejectsOversizedHeartbeats(t *testing.T) {
 
 func TestHeartbeatReportsAssignmentTooLargeToStore(t *testing.T) {
 	grouptest.Run(t, grouptest.Options{Kind: streams.Kind}, func(s *grouptest.Harness) {
-		s.Topic("x", 300)
+		s.EnsureTopic("x", 300)
 		s.Log.SetMaxBatchSize(1000)
 		resp, _ := s.StreamsGroupHeartbeat(s.T.Context(), group.Client{}, join("a", subtopology{SourceTopics: []string{"x"}}))
 		time.Sleep(5 * time.Second)
@@ -75,7 +75,7 @@ func FuzzTopology(f *testing.F) {
 		options := grouptest.Options{Kind: streams.Kind, Settings: []string{"group.streams.initial.rebalance.delay.ms=0", "group.streams.assignment.interval.ms=0"}}
 		grouptest.Run(t, options, func(s *grouptest.Harness) {
 			for i := range int32(4) {
-				s.Topic(fmt.Sprint("t", i), 1+i%3)
+				s.EnsureTopic(fmt.Sprint("t", i), 1+i%3)
 			}
 			req := join("a", parseWiring(wiring)...)
 			resp, missing := s.StreamsGroupHeartbeat(s.T.Context(), group.Client{}, req)
@@ -83,7 +83,7 @@ func FuzzTopology(f *testing.F) {
 				return
 			}
 			for _, topic := range missing {
-				s.Topic(topic.Topic, min(topic.NumPartitions, 10))
+				s.EnsureTopic(topic.Topic, min(topic.NumPartitions, 10))
 			}
 			resp, missing = s.StreamsGroupHeartbeat(s.T.Context(), group.Client{}, req)
 			before := describe(s)

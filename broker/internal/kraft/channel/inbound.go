@@ -53,8 +53,8 @@ func (in *Inbound) Record(conn InboundConn, sender peer.Process) {
 	}
 }
 
-// Connected reports whether the node has an open connection to this controller.
-func (in *Inbound) Connected(node kafka.NodeID) bool {
+// IsConnected reports whether the node has an open connection to this controller.
+func (in *Inbound) IsConnected(node kafka.NodeID) bool {
 	return in.contains(func(conn InboundConn, sender peer.Process) bool { return sender.Node == node && conn.IsOpen() })
 }
 

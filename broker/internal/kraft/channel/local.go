@@ -194,7 +194,7 @@ func (l *Local) FenceIfDisconnected(ctx context.Context, p peer.Process, inbound
 		}
 	}
 	_, err := l.quorum.Do(ctx, 0, func(c *controller.Core, _ time.Time) controller.Result {
-		if inbound.Connected(p.Node) { // Check the connection here, because the operation may have been queued for a long time.
+		if inbound.IsConnected(p.Node) { // Check the connection here, because the operation may have been queued for a long time.
 			return controller.Result{}
 		}
 		return c.EndSession(p.Node, p.BrokerEpoch)

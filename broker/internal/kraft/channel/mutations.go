@@ -25,15 +25,15 @@ func (l *Local) withMutationQuota(op quorum.Operation, caller Caller, req kmsg.R
 		var wait time.Duration
 		admit := func(partitions int) bool {
 			if req.GetVersion() < since {
-				wait = l.Quotas.Mutate(client, partitions)
+				wait = l.Quotas.RecordMutation(client, partitions)
 				return true
 			}
 			if wait == 0 {
-				wait = l.Quotas.TryMutate(client, partitions)
+				wait = l.Quotas.TryRecordMutation(client, partitions)
 			}
 			return wait == 0
 		}
-		result := c.Metered(admit, func() controller.Result { return op(c, now) })
+		result := c.WithMutationQuota(admit, func() controller.Result { return op(c, now) })
 		if resp, ok := result.Response.(kmsg.SetThrottleResponse); ok {
 			resp.SetThrottle(int32(wait.Milliseconds()))
 		}

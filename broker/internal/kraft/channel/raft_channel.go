@@ -229,8 +229,8 @@ func (c *RaftChannel) recordResult(node kafka.NodeID, err error) {
 	}
 }
 
-// Describe returns a diagnostic text with the address of each voter and its last connection error.
-func (c *RaftChannel) Describe(voters []quorum.Voter) string {
+// DescribeVoters returns a diagnostic text with the address of each voter and its last connection error.
+func (c *RaftChannel) DescribeVoters(voters []quorum.Voter) string {
 	if len(voters) == 0 {
 		return "no voters are known yet, so this node queries controller.quorum.bootstrap.servers"
 	}
@@ -282,8 +282,8 @@ func (c *RaftChannel) Receive(req *protocol.RaftMessagesRequest) error {
 	return nil
 }
 
-// Announced returns the addresses that other controllers have announced in their messages.
-func (c *RaftChannel) Announced() map[kafka.NodeID]string {
+// AnnouncedAddresses returns the addresses that other controllers have announced in their messages.
+func (c *RaftChannel) AnnouncedAddresses() map[kafka.NodeID]string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return maps.Clone(c.announced)

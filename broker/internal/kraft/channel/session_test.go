@@ -34,7 +34,7 @@ func TestQuicklyRestartedBrokerDoesNotWaitForOldSession(t *testing.T) {
 		})
 		defer w.Close()
 		l.RecentlyDisconnected = w.RecentlyDisconnected
-		w.Follow(map[peer.Process]string{{Node: 1, BrokerEpoch: imageOf(l).Broker(1).Epoch}: "one:9092"})
+		w.SetProcesses(map[peer.Process]string{{Node: 1, BrokerEpoch: imageOf(l).Broker(1).Epoch}: "one:9092"})
 		register := func(name string, directory kafka.UUID, want error) {
 			synctest.Wait()
 			if _, err := l.RegisterRemoteBroker(t.Context(), registration(directory)); !errors.Is(err, want) {

@@ -139,7 +139,7 @@ func (c *Core) markDirectoriesOffline(b *metadata.Broker, offline [][16]byte) []
 // cordonDirectories returns the record that updates which log directories accept no new replicas. cordoned is nil if
 // the broker does not know its cordoned directories yet.
 func (c *Core) cordonDirectories(b *metadata.Broker, cordoned [][16]byte) []metadata.Record {
-	if !c.metadataVersion().CordonedSupported() || cordoned == nil {
+	if !c.metadataVersion().CordoningSupported() || cordoned == nil {
 		return nil
 	}
 	dirs := make([]kafka.UUID, len(cordoned))

@@ -135,7 +135,7 @@ func (c *Core) checkConfigRecord(r *metadata.ConfigRecord) error {
 		return kafka.Errorf(kerr.InvalidConfig, "Broker-level %s cannot be altered while ELR is enabled.", minInSyncReplicas)
 	case r.Name == minInSyncReplicas && c.image.ELREnabled() && r.Value == nil:
 		return kafka.Errorf(kerr.InvalidConfig, "Cluster-level %s cannot be removed while ELR is enabled.", minInSyncReplicas)
-	case r.Name == cordonedLogDirs && !c.metadataVersion().CordonedSupported():
+	case r.Name == cordonedLogDirs && !c.metadataVersion().CordoningSupported():
 		return kafka.Errorf(kerr.InvalidConfig, "The %s configuration value cannot be set because it requires metadata.version >= %v",
 			cordonedLogDirs, metadata.MetadataVersion43IV0)
 	}

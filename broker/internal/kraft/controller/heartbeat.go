@@ -56,7 +56,7 @@ func (c *Core) hasSession(b *metadata.Broker, now time.Time) bool {
 // isActive reports whether the broker may lead partitions and join ISRs.
 func (c *Core) isActive(id kafka.NodeID) bool {
 	b := c.image.Broker(id)
-	return b != nil && b.Active()
+	return b != nil && b.IsActive()
 }
 
 // checkBrokerEpoch returns the broker's registration, or STALE_BROKER_EPOCH if the broker was unregistered or replaced

@@ -203,7 +203,7 @@ func checkImage(t *rapid.T, c *Core, before, image *metadata.Image) {
 		for id, p := range topic.Partitions() {
 			name := fmt.Sprintf("%s-%d %s", topic.Name, id, show(p))
 			checkSets(t, image, p, name)
-			if p.Leader != kafka.NoNode && !image.Broker(p.Leader).Active() {
+			if p.Leader != kafka.NoNode && !image.Broker(p.Leader).IsActive() {
 				t.Fatalf("%s: the leader is not active", name)
 			}
 			old := before.TopicByID(topic.ID)

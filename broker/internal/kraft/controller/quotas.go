@@ -75,9 +75,9 @@ func (c *Core) AlterClientQuotas(_ time.Time, req *kmsg.AlterClientQuotasRequest
 	return result
 }
 
-// Metered runs an operation under the controller mutation quota (KIP-599). Before the operation creates or deletes the
+// WithMutationQuota runs an operation under the controller mutation quota (KIP-599). Before the operation creates or deletes the
 // partitions of a topic, it calls admit with their number, and skips the topic if admit returns false.
-func (c *Core) Metered(admit func(partitions int) bool, op func() Result) Result {
+func (c *Core) WithMutationQuota(admit func(partitions int) bool, op func() Result) Result {
 	c.admit = admit
 	defer func() { c.admit = nil }()
 	return op()

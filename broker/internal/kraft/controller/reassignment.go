@@ -100,7 +100,7 @@ func (c *Core) changeReassignment(p *partitionChange, target []kafka.NodeID, all
 // cancelReassignment restores the original replicas. If only added replicas are in sync, that requires an unclean
 // election.
 func (c *Core) cancelReassignment(topic *metadata.Topic, p *partitionChange) error {
-	if !p.partition.Reassigning() {
+	if !p.partition.IsReassigning() {
 		return kerr.NoReassignmentInProgress
 	}
 	p.replicas = without(p.partition.Replicas, p.partition.AddingReplicas...)
@@ -159,7 +159,7 @@ func addReassignments(resp *kmsg.ListPartitionReassignmentsResponse, topic *meta
 	}
 	for _, id := range ids {
 		partition := topic.Partition(id)
-		if partition == nil || !partition.Reassigning() {
+		if partition == nil || !partition.IsReassigning() {
 			continue
 		}
 		p := kmsg.NewListPartitionReassignmentsResponseTopicPartition()

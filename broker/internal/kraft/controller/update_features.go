@@ -114,7 +114,7 @@ func (c *Core) updateFeature(update *kmsg.UpdateFeaturesRequestFeatureUpdate, pr
 	if !known {
 		return nil, invalid("Feature " + update.Feature + " not found.")
 	}
-	if needs := feature.Needs(level); level >= 1 && proposedVersion < needs {
+	if needs := feature.RequiredMetadataVersion(level); level >= 1 && proposedVersion < needs {
 		return nil, invalid(update.Feature + " could not be set to " + strconv.Itoa(int(level)) + " because it depends on " +
 			metadata.FeatureMetadataVersion + " level " + strconv.Itoa(int(needs)))
 	}

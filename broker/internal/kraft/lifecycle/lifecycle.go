@@ -58,9 +58,9 @@ type Options struct {
 	PreviousBrokerEpoch kafka.BrokerEpoch
 	Controller          channel.Controller
 	Metadata            Metadata
-	// Stalled, if not nil, returns the error that keeps this broker from applying new metadata, or nil if there is
+	// StallError, if not nil, returns the error that keeps this broker from applying new metadata, or nil if there is
 	// none.
-	Stalled func() error
+	StallError func() error
 	// HeartbeatInterval is broker.heartbeat.interval.ms, SessionTimeout is broker.session.timeout.ms, and
 	// RegistrationTimeout is initial.broker.registration.timeout.ms.
 	HeartbeatInterval, SessionTimeout, RegistrationTimeout time.Duration
@@ -107,16 +107,16 @@ func (l *Lifecycle) BrokerEpoch() kafka.BrokerEpoch { return kafka.BrokerEpoch(l
 // IncarnationID returns the random ID of this broker process.
 func (l *Lifecycle) IncarnationID() kafka.UUID { return l.incarnation }
 
-// Fenced reports whether the broker is fenced, according to the last heartbeat response.
-func (l *Lifecycle) Fenced() bool {
+// IsFenced reports whether the broker is fenced, according to the last heartbeat response.
+func (l *Lifecycle) IsFenced() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.fenced
 }
 
-// Lost returns nil while the registration is valid. After the broker was unregistered or another incarnation took its
+// LostError returns nil while the registration is valid. After the broker was unregistered or another incarnation took its
 // ID, Lost returns the controller's error. Only a restart registers the broker again.
-func (l *Lifecycle) Lost() error {
+func (l *Lifecycle) LostError() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.lostErr
@@ -314,18 +314,18 @@ func (l *Lifecycle) SetOfflineDirs(dirs []kafka.UUID) {
 	l.mu.Lock()
 	l.offline = dirs
 	l.mu.Unlock()
-	l.Wake()
+	l.TriggerHeartbeat()
 }
 
-// ReportLogs sets the function that supplies the log reports for all later heartbeats. The function must not block.
-func (l *Lifecycle) ReportLogs(reports func() []logreport.Report) {
+// SetLogReporter sets the function that supplies the log reports for all later heartbeats. The function must not block.
+func (l *Lifecycle) SetLogReporter(reports func() []logreport.Report) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.logReports = reports
 }
 
-// Wake makes Run send a heartbeat now instead of at the next interval. It does not block.
-func (l *Lifecycle) Wake() {
+// TriggerHeartbeat makes Run send a heartbeat now instead of at the next interval. It does not block.
+func (l *Lifecycle) TriggerHeartbeat() {
 	select {
 	case l.wake <- struct{}{}:
 	default:
@@ -379,7 +379,7 @@ func (l *Lifecycle) heartbeat(ctx context.Context) (*kmsg.BrokerHeartbeatRespons
 	req.BrokerID, req.BrokerEpoch = int32(l.o.NodeID), l.epoch.Load()
 	req.CurrentMetadataOffset = int64(l.o.Metadata.PublishedOffset())
 	l.mu.Lock()
-	req.WantFence, req.WantShutdown = !l.ready || l.Stale(), l.shuttingDown
+	req.WantFence, req.WantShutdown = !l.ready || l.HasStaleMetadata(), l.shuttingDown
 	for _, dir := range l.offline {
 		req.OfflineLogDirs = append(req.OfflineLogDirs, dir)
 	}

@@ -115,7 +115,7 @@ func TestBrokerServesWithoutWaitingForAHeartbeat(t *testing.T) {
 		if err := l.Unfence(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if b := n.Image().Broker(1); b.Fenced || l.Fenced() {
+		if b := n.Image().Broker(1); b.Fenced || l.IsFenced() {
 			t.Fatal("still fenced")
 		}
 		// Virtual time advances only if a goroutine sleeps.
@@ -191,7 +191,7 @@ func TestInFlightHeartbeatDoesNotFenceReadyBroker(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(o.HeartbeatInterval / 2)
-		if n.Image().Broker(1).Fenced || l.Fenced() {
+		if n.Image().Broker(1).Fenced || l.IsFenced() {
 			t.Fatal("the broker was fenced by a heartbeat that was sent before it was ready")
 		}
 		cancel()
@@ -405,7 +405,7 @@ func TestStoppedBrokerStaysFenced(t *testing.T) {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Minute)
-			if !n.Image().Broker(1).Fenced || !l.Fenced() {
+			if !n.Image().Broker(1).Fenced || !l.IsFenced() {
 				t.Errorf("with %d topics a stopped broker is unfenced again", topics)
 			}
 			cancel()
@@ -459,8 +459,8 @@ func TestLostRegistrationIsLoggedOnce(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				done := make(chan error, 1)
 				go func() { done <- l.Run(ctx) }()
-				if err := l.Lost(); err != nil || l.Fenced() {
-					t.Errorf("before: lost %v, fenced %v", err, l.Fenced())
+				if err := l.LostError(); err != nil || l.IsFenced() {
+					t.Errorf("before: lost %v, fenced %v", err, l.IsFenced())
 				}
 				lose(t, n)
 				c.heartbeats.Store(0)
@@ -470,8 +470,8 @@ func TestLostRegistrationIsLoggedOnce(t *testing.T) {
 				if n := c.heartbeats.Load(); n != 1 {
 					t.Errorf("got %d heartbeats in an hour, want only the one that is rejected", n)
 				}
-				if err := l.Lost(); !errors.Is(err, kerr.StaleBrokerEpoch) || !l.Fenced() {
-					t.Errorf("lost %v, fenced %v", err, l.Fenced())
+				if err := l.LostError(); !errors.Is(err, kerr.StaleBrokerEpoch) || !l.IsFenced() {
+					t.Errorf("lost %v, fenced %v", err, l.IsFenced())
 				}
 				if err := l.ControlledShutdown(t.Context()); err != nil {
 					t.Errorf("the shutdown: %v", err)

@@ -18,7 +18,7 @@ import (
 // broker.session.timeout.ms has passed.
 func (l *Lifecycle) endPreviousSession(ctx context.Context) {
 	b := l.o.Metadata.Image().Broker(l.o.NodeID)
-	if b == nil || !b.Active() || !l.isSuccessorOf(b) {
+	if b == nil || !b.IsActive() || !l.isSuccessorOf(b) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, l.o.SessionTimeout)

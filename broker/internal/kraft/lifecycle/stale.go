@@ -2,19 +2,19 @@ package lifecycle
 
 import "time"
 
-// Stale reports whether this broker has been unable to apply new metadata for a whole session timeout. Such a broker
+// HasStaleMetadata reports whether this broker has been unable to apply new metadata for a whole session timeout. Such a broker
 // would never learn of partitions that are assigned to it, so it requests to be fenced. It cannot see the fencing
 // either and still considers itself a leader, so it must not serve clients.
 //
 // Differs from Kafka: a Kafka broker exits if it cannot write its metadata log. This broker recovers when it can write
 // again.
-func (l *Lifecycle) Stale() bool { return l.stale.Load() }
+func (l *Lifecycle) HasStaleMetadata() bool { return l.stale.Load() }
 
 func (l *Lifecycle) checkMetadata() {
-	if l.o.Stalled == nil {
+	if l.o.StallError == nil {
 		return
 	}
-	switch err := l.o.Stalled(); {
+	switch err := l.o.StallError(); {
 	case err == nil:
 		l.stalledSince = time.Time{}
 		if l.stale.Swap(false) {

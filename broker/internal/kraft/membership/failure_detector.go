@@ -52,7 +52,7 @@ func (d *FailureDetector) Follow(image *metadata.Image) {
 		}
 		addresses[peer.Process{Node: b.ID, BrokerEpoch: b.Epoch}] = address
 	}
-	d.Watcher.Follow(addresses)
+	d.Watcher.SetProcesses(addresses)
 }
 
 // BrokerDisconnected reports whether a broker has just closed both the watcher's connection and its heartbeat
@@ -66,7 +66,7 @@ func (d *FailureDetector) BrokerDisconnected(p peer.Process) bool {
 // own connections to this controller.
 func (d *FailureDetector) listenerDown(ctx context.Context, p peer.Process) {
 	switch {
-	case d.quorum == nil, d.Inbound.Connected(p.Node):
+	case d.quorum == nil, d.Inbound.IsConnected(p.Node):
 	case p.BrokerEpoch == peer.NoBrokerEpoch:
 		d.quorum.ReportVoterDown(ctx, p.Node)
 	default:

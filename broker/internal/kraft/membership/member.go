@@ -38,7 +38,7 @@ type Member struct {
 // voters. It returns nil if a controller is active.
 func (m *Member) NoControllerReason() error {
 	if err := m.Quorum.LeaderError(); err != nil {
-		return fmt.Errorf("%w (%s)", err, m.Channel.Describe(m.Quorum.Voters()))
+		return fmt.Errorf("%w (%s)", err, m.Channel.DescribeVoters(m.Quorum.Voters()))
 	}
 	return nil
 }

@@ -49,7 +49,7 @@ func (m *Member) WatchForOtherQuorum(ctx context.Context) error {
 			return nil
 		case sender = <-m.Quorum.Misaddressed():
 		}
-		address := m.Channel.Announced()[sender]
+		address := m.Channel.AnnouncedAddresses()[sender]
 		resp, err := peer.DoOnce(ctx, peers, address, describeQuorumRequest())
 		if err == nil && isOtherQuorum(resp.(*kmsg.DescribeQuorumResponse), m.Quorum.Voters(), b) {
 			return m.markSecondCluster(sender, address)

@@ -202,7 +202,7 @@ func (m *Member) findLeader(ctx context.Context) (address string, epoch kafka.Le
 		}
 	}
 	if len(m.Quorum.Voters()) == 0 { // After a disk replacement, the bootstrap servers may lead only to this node.
-		candidates = slices.AppendSeq(candidates, maps.Values(m.Channel.Announced()))
+		candidates = slices.AppendSeq(candidates, maps.Values(m.Channel.AnnouncedAddresses()))
 	}
 	peers := m.Peers
 	peers.RequestTimeout = m.Config.ControllerQuorumRequestTimeout

@@ -106,8 +106,8 @@ func Reset(o Options, offset kafka.Offset) error {
 	return errors.Join(log.Close(), o.FS.SyncDir(o.Dir))
 }
 
-// Corrupt wraps err in a segment.CorruptError that names the segment file containing offset.
-func (l *Log) Corrupt(offset kafka.Offset, err error) error {
+// CorruptionError wraps err in a segment.CorruptError that names the segment file containing offset.
+func (l *Log) CorruptionError(offset kafka.Offset, err error) error {
 	segments := l.Segments()
 	at := &segment.CorruptError{File: segments[0].Path, Err: err}
 	for _, s := range segments {
@@ -124,13 +124,13 @@ func (l *Log) Corrupt(offset kafka.Offset, err error) error {
 // Scan calls visit for each batch in the offset range [from, to). Both offsets must be batch boundaries.
 func (l *Log) Scan(from, to kafka.Offset, visit func(record.Batch)) error {
 	for from < to {
-		batches, err := l.Batches(from, to)
+		batches, err := l.ReadBatches(from, to)
 		if err != nil {
 			return err
 		}
 		for _, b := range batches {
 			if b.BaseOffset() != from {
-				return l.Corrupt(from, fmt.Errorf("a batch starts at offset %d instead of %d", b.BaseOffset(), from))
+				return l.CorruptionError(from, fmt.Errorf("a batch starts at offset %d instead of %d", b.BaseOffset(), from))
 			}
 			visit(b)
 			from = b.NextOffset()
@@ -139,9 +139,9 @@ func (l *Log) Scan(from, to kafka.Offset, visit func(record.Batch)) error {
 	return nil
 }
 
-// Batches returns the first validated batches in the offset range [from, to). It returns at least one batch, or an
+// ReadBatches returns the first validated batches in the offset range [from, to). It returns at least one batch, or an
 // error.
-func (l *Log) Batches(from, to kafka.Offset) ([]record.Batch, error) {
+func (l *Log) ReadBatches(from, to kafka.Offset) ([]record.Batch, error) {
 	slice, err := l.Read(from, readBytes, to, true)
 	if err != nil {
 		return nil, err
@@ -157,7 +157,7 @@ func (l *Log) Batches(from, to kafka.Offset) ([]record.Batch, error) {
 			err = b.Check()
 		}
 		if err != nil && len(batches) == 0 {
-			return nil, l.Corrupt(from, fmt.Errorf("the batch at offset %d: %w", from, err))
+			return nil, l.CorruptionError(from, fmt.Errorf("the batch at offset %d: %w", from, err))
 		}
 		if err != nil {
 			break // Either the read limit cut the batch, or the next read reports the corruption.
@@ -165,7 +165,7 @@ func (l *Log) Batches(from, to kafka.Offset) ([]record.Batch, error) {
 		batches = append(batches, b)
 	}
 	if len(batches) == 0 {
-		return nil, l.Corrupt(from, fmt.Errorf("there is no batch at offset %d", from))
+		return nil, l.CorruptionError(from, fmt.Errorf("there is no batch at offset %d", from))
 	}
 	return batches, nil
 }

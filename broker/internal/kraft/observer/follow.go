@@ -283,7 +283,7 @@ func (x *Observer) append(batches []byte) error {
 func (x *Observer) commit(highWatermark kafka.Offset) error {
 	end := min(highWatermark, x.log.LogEndOffset())
 	for x.applied.Offset < end {
-		batches, err := x.log.Batches(x.applied.Offset, end)
+		batches, err := x.log.ReadBatches(x.applied.Offset, end)
 		if err != nil {
 			return err
 		}
@@ -298,7 +298,7 @@ func (x *Observer) commit(highWatermark kafka.Offset) error {
 			}
 		}
 		x.log.SetHighWatermark(x.applied.Offset)
-		x.Snapshots.Committed(x.applied, x.Metadata.Image(), size)
+		x.Snapshots.RecordCommit(x.applied, x.Metadata.Image(), size)
 	}
 	if highWatermark >= 0 && x.applied.Offset >= highWatermark {
 		select {

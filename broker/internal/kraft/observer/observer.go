@@ -208,8 +208,8 @@ func (x *Observer) LeaderError() error {
 	return x.controllers.diagnose()
 }
 
-// Stalled returns the error that keeps this node from applying new metadata, or nil if there is none.
-func (x *Observer) Stalled() error {
+// StallError returns the error that keeps this node from applying new metadata, or nil if there is none.
+func (x *Observer) StallError() error {
 	if err := x.gauges.stalled.Load(); err != nil {
 		return *err
 	}

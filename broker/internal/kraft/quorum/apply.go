@@ -36,7 +36,7 @@ func (q *Quorum) apply(entries []*raftpb.Entry) error {
 		q.log.records.SetHighWatermark(q.applied.offset)
 		q.gauges.highWatermark.Store(int64(q.applied.offset))
 		q.recordApplied(b.MaxTimestamp())
-		q.Snapshots.Committed(q.snapshotHeader(b.MaxTimestamp()), q.Metadata.Image(), size)
+		q.Snapshots.RecordCommit(q.snapshotHeader(b.MaxTimestamp()), q.Metadata.Image(), size)
 	}
 	q.endEmptyStart()
 	q.completeCommitted()

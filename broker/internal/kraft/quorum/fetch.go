@@ -31,8 +31,8 @@ type FetchOptions struct {
 	MinPriority metadatalog.Priority
 }
 
-// Fetched is the result of a fetch of the metadata log. Leader and Epoch are always set.
-type Fetched struct {
+// FetchResult is the result of a fetch of the metadata log. Leader and Epoch are always set.
+type FetchResult struct {
 	Leader kafka.NodeID // kafka.NoNode if there is no leader.
 	Epoch  kafka.LeaderEpoch
 	Err    error // FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, NOT_LEADER_OR_FOLLOWER, or a read error.
@@ -51,7 +51,7 @@ type Fetched struct {
 // Fetch returns the committed records from o.Offset. If there are none, it waits up to o.MaxWait.
 //
 // Differs from Kafka: Kafka also sends uncommitted records to observers, and reports their commit in a later response.
-func (q *Quorum) Fetch(ctx context.Context, o FetchOptions) Fetched {
+func (q *Quorum) Fetch(ctx context.Context, o FetchOptions) FetchResult {
 	began := time.Now()
 	for {
 		changed := q.changeNotifier.next()
@@ -75,7 +75,7 @@ func (q *Quorum) Fetch(ctx context.Context, o FetchOptions) Fetched {
 }
 
 // maxDelay returns how long this result may be held back while waiting for new data.
-func (f *Fetched) maxDelay(o FetchOptions) time.Duration {
+func (f *FetchResult) maxDelay(o FetchOptions) time.Duration {
 	switch {
 	case errors.Is(f.Err, kerr.NotLeaderForPartition):
 		return min(o.MaxWait, notLeaderPause)
@@ -85,9 +85,9 @@ func (f *Fetched) maxDelay(o FetchOptions) time.Duration {
 	return o.MaxWait
 }
 
-func (q *Quorum) fetch(o FetchOptions) Fetched {
+func (q *Quorum) fetch(o FetchOptions) FetchResult {
 	for {
-		f := Fetched{HighWatermark: kafka.UnknownOffset, LogStartOffset: q.log.records.LogStartOffset()}
+		f := FetchResult{HighWatermark: kafka.UnknownOffset, LogStartOffset: q.log.records.LogStartOffset()}
 		f.Leader, f.Epoch = q.Leader()
 		switch {
 		case o.Epoch < f.Epoch:
@@ -123,7 +123,7 @@ func (q *Quorum) CheckFollower(o FetchOptions) error {
 }
 
 // read fills in the fetch result for a node whose epoch matches this leader's.
-func (q *Quorum) read(f *Fetched, o FetchOptions) {
+func (q *Quorum) read(f *FetchResult, o FetchOptions) {
 	f.HighWatermark = q.HighWatermark()
 	q.fullDisks.record(o.Node, o.MinPriority)
 	q.observers.recordFetch(o.Node, o.DirectoryID, o.Offset, f.HighWatermark, q.o.Now())

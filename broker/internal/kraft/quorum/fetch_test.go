@@ -60,7 +60,7 @@ func TestFetchWaitsForCommit(t *testing.T) {
 		q := start(t, testOptions(t, newFormattedFS(t)))
 		mustDo(t, q, setConfig("a", "1"))
 		o := FetchOptions{Epoch: 1, Offset: q.HighWatermark(), LastFetchedEpoch: 1, HighWatermark: q.HighWatermark(), MaxBytes: 1 << 20, MaxWait: time.Minute}
-		results := make(chan Fetched, 1)
+		results := make(chan FetchResult, 1)
 		go func() { results <- q.Fetch(t.Context(), o) }()
 		synctest.Wait()
 		began := time.Now()

@@ -66,7 +66,7 @@ func openLog(o metadatalog.Options, start kafka.Offset, at logPosition, voters v
 func (l *metadataLog) load(at logPosition, voters voterSet) error {
 	start := l.records.LogStartOffset()
 	if start > at.offset {
-		return l.records.Corrupt(start, fmt.Errorf("the log starts at offset %d, but the newest valid snapshot ends at %d: records in between are missing", start, at.offset))
+		return l.records.CorruptionError(start, fmt.Errorf("the log starts at offset %d, but the newest valid snapshot ends at %d: records in between are missing", start, at.offset))
 	}
 	l.reset(at, voters)
 	wrong := kafka.UnknownOffset // Check that epochs never decrease, because the batch checksum does not cover them.
@@ -80,10 +80,10 @@ func (l *metadataLog) load(at logPosition, voters voterSet) error {
 		return err
 	}
 	if wrong >= 0 {
-		return l.records.Corrupt(wrong, fmt.Errorf("the leader epoch at offset %d is less than the one before", wrong))
+		return l.records.CorruptionError(wrong, fmt.Errorf("the leader epoch at offset %d is less than the one before", wrong))
 	}
 	if l.end.offset != l.records.LogEndOffset() {
-		return l.records.Corrupt(l.end.offset, fmt.Errorf("the log ends at offset %d, and its last whole batch at %d", l.records.LogEndOffset(), l.end.offset))
+		return l.records.CorruptionError(l.end.offset, fmt.Errorf("the log ends at offset %d, and its last whole batch at %d", l.records.LogEndOffset(), l.end.offset))
 	}
 	l.records.SetHighWatermark(at.offset)
 	return nil
@@ -158,7 +158,7 @@ func (l *metadataLog) read(from, to kafka.Offset, maxBytes uint64) (found []reco
 	for size := uint64(0); from < to; {
 		batches := l.recent.from(from)
 		if len(batches) == 0 {
-			if batches, err = l.records.Batches(from, l.end.offset); err != nil {
+			if batches, err = l.records.ReadBatches(from, l.end.offset); err != nil {
 				return nil, err
 			}
 		}

@@ -150,7 +150,7 @@ func (q *Quorum) open() error {
 		return err
 	}
 	if end := q.log.end; q.state.epoch > 0 && end.epoch > q.state.epoch {
-		return q.log.records.Corrupt(end.offset, fmt.Errorf("the last record has leader epoch %d, but the latest epoch in %s is %d", end.epoch, quorumStateFile, q.state.epoch))
+		return q.log.records.CorruptionError(end.offset, fmt.Errorf("the last record has leader epoch %d, but the latest epoch in %s is %d", end.epoch, quorumStateFile, q.state.epoch))
 	}
 	q.Snapshots = snapshots
 	if image.Offset() >= 0 {

@@ -63,8 +63,8 @@ func (q *Quorum) checkStalled() {
 	}
 }
 
-// Stalled returns the error that keeps this node from applying new metadata while the cluster makes progress, or nil.
-func (q *Quorum) Stalled() error {
+// StallError returns the error that keeps this node from applying new metadata while the cluster makes progress, or nil.
+func (q *Quorum) StallError() error {
 	if err := q.gauges.stalled.Load(); err != nil {
 		return *err
 	}

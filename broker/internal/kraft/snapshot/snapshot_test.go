@@ -166,7 +166,7 @@ func TestStoreEnforcesRetention(t *testing.T) {
 	l := &fakeLog{}
 	for i := range kafka.Offset(6) {
 		h := Header{ID: ID{Offset: 40 + i, Epoch: 2}}
-		s.Committed(h, image.At(h.Offset-1, h.Epoch), 60) // Every second call reaches the size threshold.
+		s.RecordCommit(h, image.At(h.Offset-1, h.Epoch), 60) // Every second call reaches the size threshold.
 		s.Maintain(t.Context(), l)
 	}
 	s.Maintain(t.Context(), l)

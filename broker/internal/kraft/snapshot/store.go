@@ -148,9 +148,9 @@ func (s *Store) Newest() Header {
 	return s.newest
 }
 
-// Committed records that size more bytes were committed and resulted in image. When the size or time threshold is
+// RecordCommit records that size more bytes were committed and resulted in image. When the size or time threshold is
 // reached, it schedules the snapshot that h describes, and Run writes it.
-func (s *Store) Committed(h Header, image *metadata.Image, size int64) {
+func (s *Store) RecordCommit(h Header, image *metadata.Image, size int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.size += size

@@ -45,7 +45,7 @@ type Components struct {
 	// NoControllerReason returns the reason why no controller is active, or nil if one is.
 	NoControllerReason func() error
 	// StallError returns the reason why the node cannot keep up with the cluster's metadata, or nil if it can.
-	Stalled func() error
+	StallError func() error
 	// Lifecycle and Logs are nil on a node without the broker role.
 	Lifecycle *lifecycle.Lifecycle
 	Logs      *storage.Manager
@@ -121,16 +121,16 @@ func (m *Monitor) Readiness() Report {
 	if err := c.NoControllerReason(); err != nil {
 		r.fail("controller", "no controller is active: %v", err)
 	}
-	stalled := c.Stalled()
+	stalled := c.StallError()
 	if stalled != nil {
 		r.fail("controller", "this node cannot keep up with the cluster's metadata: %v", stalled)
 	}
 	if c.Lifecycle == nil {
 		return r
 	}
-	if err := c.Lifecycle.Lost(); err != nil {
+	if err := c.Lifecycle.LostError(); err != nil {
 		r.fail("controller", "the broker is not registered any more (%v): it was unregistered, or another node has its node.id; restart it to register it again", err)
-	} else if c.Lifecycle.Fenced() && stalled == nil {
+	} else if c.Lifecycle.IsFenced() && stalled == nil {
 		r.fail("controller", "the broker is fenced: the active controller does not receive its heartbeats")
 	}
 	r.checkLogs(c.Logs)

@@ -13,7 +13,7 @@ type Bucket struct {
 // refills at bound tokens per second, and holds at most the tokens for the duration of all windows.
 func (b *Bucket) Take(now time.Time, n, bound float64, w Windows) (left float64) {
 	b.taken, b.at = max(b.taken-bound*max(now.Sub(b.at).Seconds(), 0), 0)+n, now
-	return bound*w.All().Seconds() - b.taken
+	return bound*w.Total().Seconds() - b.taken
 }
 
 // RefillTime returns how long a bucket with the given remaining tokens stays in debt.

@@ -15,13 +15,13 @@ type Windows struct {
 }
 
 // WindowSize returns the duration of one quota window.
-func (w Windows) One() time.Duration { return cmp.Or(w.Size, time.Second) }
+func (w Windows) WindowSize() time.Duration { return cmp.Or(w.Size, time.Second) }
 
 // Total returns the combined duration of all quota windows.
-func (w Windows) All() time.Duration { return time.Duration(w.number()) * w.One() }
+func (w Windows) Total() time.Duration { return time.Duration(w.number()) * w.WindowSize() }
 
-// Shortest returns the shortest period over which a rate is measured, which applies when a window has just begun.
-func (w Windows) Shortest() time.Duration { return max(w.All()-w.One(), w.One()) }
+// MinPeriod returns the shortest period over which a rate is measured, which applies when a window has just begun.
+func (w Windows) MinPeriod() time.Duration { return max(w.Total()-w.WindowSize(), w.WindowSize()) }
 
 func (w Windows) number() int { return cmp.Or(w.Number, 11) }
 
@@ -38,7 +38,7 @@ type Rate struct {
 
 // NewRate returns a Rate with no recorded usage.
 func NewRate(w Windows) *Rate {
-	return &Rate{size: w.One(), used: make([]int64, w.number())}
+	return &Rate{size: w.WindowSize(), used: make([]int64, w.number())}
 }
 
 // Record adds n units of usage at the time now.

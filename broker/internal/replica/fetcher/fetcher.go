@@ -213,8 +213,8 @@ func (f *Fetcher) drop(p *partition) {
 	p.resumes = time.Time{}
 }
 
-// Resumes returns the time at which the next pause ends. ok is false if nothing is paused.
-func (f *Fetcher) Resumes() (at time.Time, ok bool) {
+// NextResumeTime returns the time at which the next pause ends. ok is false if nothing is paused.
+func (f *Fetcher) NextResumeTime() (at time.Time, ok bool) {
 	switch {
 	case !f.retryAt.IsZero():
 		return f.retryAt, true
@@ -267,8 +267,8 @@ const (
 	Append
 	// Truncate means that the caller truncates the log to the offset at which it diverges from the leader's log.
 	Truncate
-	// Locate means that the fetch offset is out of range, so the caller looks up the leader's log start offset.
-	Locate
+	// LookUpLogStart means that the fetch offset is out of range, so the caller looks up the leader's log start offset.
+	LookUpLogStart
 	// Pause means that the leader returned an error. The partition is fetched again after a back-off, and the caller
 	// does nothing.
 	Pause
@@ -283,7 +283,7 @@ func (f *Fetcher) HandlePartition(key Key, partitionErr error, diverging bool, n
 	}
 	switch {
 	case errors.Is(partitionErr, kerr.OffsetOutOfRange):
-		return Locate, p.sent
+		return LookUpLogStart, p.sent
 	case partitionErr != nil:
 		f.pause(p, now)
 		return Pause, p.sent
@@ -293,8 +293,8 @@ func (f *Fetcher) HandlePartition(key Key, partitionErr error, diverging bool, n
 	return Append, p.sent
 }
 
-// Advanced records the state of the log after a successful step.
-func (f *Fetcher) Advanced(requested Partition, state State) {
+// StepSucceeded records the state of the log after a successful step.
+func (f *Fetcher) StepSucceeded(requested Partition, state State) {
 	p := f.partitions[requested.Key]
 	if p == nil || !p.followed || p.wanted.LeaderEpoch != requested.LeaderEpoch {
 		return
@@ -303,8 +303,8 @@ func (f *Fetcher) Advanced(requested Partition, state State) {
 	f.move(p, state)
 }
 
-// Failed records the state of the log after a failed step, and pauses the partition.
-func (f *Fetcher) Failed(requested Partition, state State, now time.Time) {
+// StepFailed records the state of the log after a failed step, and pauses the partition.
+func (f *Fetcher) StepFailed(requested Partition, state State, now time.Time) {
 	p := f.partitions[requested.Key]
 	if p == nil || !p.followed || p.wanted.LeaderEpoch != requested.LeaderEpoch {
 		return

@@ -88,9 +88,9 @@ func (s *script) do(t *testing.T, command string, n []int, words []string) strin
 	case "result": // The arguments are the partition and "records", "diverging" or an error name.
 		return s.result(t, n[0], words[1])
 	case "advanced": // The arguments are partition, log end offset and last epoch.
-		s.f.Advanced(s.requested[keyOf(n[0])], stateOf(n[1], n[2]))
+		s.f.StepSucceeded(s.requested[keyOf(n[0])], stateOf(n[1], n[2]))
 	case "failed":
-		s.f.Failed(s.requested[keyOf(n[0])], stateOf(n[1], n[2]), s.now)
+		s.f.StepFailed(s.requested[keyOf(n[0])], stateOf(n[1], n[2]), s.now)
 	default:
 		t.Fatalf("unknown command %s", command)
 	}
@@ -122,7 +122,7 @@ func (s *script) result(t *testing.T, partition int, kind string) string {
 func (s *script) next() string {
 	r, ok := s.f.Next(s.now)
 	resumes := ""
-	if at, pausing := s.f.Resumes(); pausing {
+	if at, pausing := s.f.NextResumeTime(); pausing {
 		resumes = fmt.Sprintf(", next pause ends in %v", at.Sub(s.now))
 	}
 	if !ok {
@@ -169,7 +169,7 @@ func TestLeaderSessionMatchesFollowedPartitions(t *testing.T) {
 			case 5:
 				if step, requested := f.HandlePartition(key, nil, false, now); step == Append {
 					state := stateOf(rng.IntN(9), 0)
-					f.Advanced(requested, state)
+					f.StepSucceeded(requested, state)
 					wanted[key] = Partition{Key: key, LeaderEpoch: requested.LeaderEpoch, State: state}
 				}
 			default:

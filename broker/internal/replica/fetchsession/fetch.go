@@ -60,9 +60,9 @@ func (f *Fetch) deduplicate() {
 	f.request.Partitions, f.partitions = unique, unique
 }
 
-// Incremental reports whether the request belongs to an existing session, in which case Partition.LastSent is
+// IsIncremental reports whether the request belongs to an existing session, in which case Partition.LastSent is
 // meaningful. The result is valid until Finish.
-func (f *Fetch) Incremental() bool { return f.session != nil }
+func (f *Fetch) IsIncremental() bool { return f.session != nil }
 
 // Partitions returns the partitions to read, in the order in which they use up the response size limit. Idle partitions
 // of a session are omitted. The caller must not modify the slice.
@@ -112,9 +112,9 @@ func (f *Fetch) Finish(results []Result, now time.Time) (sessionID int32, includ
 	return f.session.id, include, nil
 }
 
-// Withhold is called instead of Finish if the response will contain no partitions. The session's next fetch checks the
+// FinishEmpty is called instead of Finish if the response will contain no partitions. The session's next fetch checks the
 // partitions again. Withhold never creates a session.
-func (f *Fetch) Withhold() (sessionID int32) {
+func (f *Fetch) FinishEmpty() (sessionID int32) {
 	if f.session == nil {
 		return NoSession
 	}

@@ -61,8 +61,8 @@ type reader struct {
 	readCommitted bool
 }
 
-// Fetched records a fetch at the given offset.
-func (t *Table) Fetched(f *Fetcher, offset, highWatermark kafka.Offset) {
+// RecordFetch records a fetch at the given offset.
+func (t *Table) RecordFetch(f *Fetcher, offset, highWatermark kafka.Offset) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if n := len(t.growth); n == 0 || f.AtMs-t.growth[n-1].atMs >= markEvery.Milliseconds() {
@@ -88,8 +88,8 @@ func (t *Table) Fetched(f *Fetcher, offset, highWatermark kafka.Offset) {
 	}
 }
 
-// Throttled records that a quota has delayed the consumer.
-func (t *Table) Throttled(f *Fetcher, delay time.Duration) {
+// RecordThrottle records that a quota has delayed the consumer.
+func (t *Table) RecordThrottle(f *Fetcher, delay time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if r := t.findLocked(f); r != nil {

@@ -30,7 +30,7 @@ func TestRestartsFromSameOffsetAreCounted(t *testing.T) {
 	} {
 		var table Table
 		for _, offset := range c.offsets {
-			table.Fetched(&Fetcher{AtMs: beginMs}, offset, 10)
+			table.RecordFetch(&Fetcher{AtMs: beginMs}, offset, 10)
 		}
 		if r := describe(&table).Readers[0]; r.Start.Offset != int64(c.start) || r.Starts != c.starts {
 			t.Errorf("%s: %d starts at %d, want %d at %d", name, r.Starts, r.Start.Offset, c.starts, c.start)
@@ -42,8 +42,8 @@ func TestTableIsBoundedAndKeepsActiveReaders(t *testing.T) {
 	var table Table
 	for i := range 1000 {
 		at := beginMs + int64(i)*1000
-		table.Fetched(&Fetcher{Connection: "steady", ClientID: "steady", AtMs: at}, kafka.Offset(i), 1000)
-		table.Fetched(&Fetcher{Connection: strconv.Itoa(i), ClientID: strings.Repeat("x", 30_000), AtMs: at}, 0, 1000)
+		table.RecordFetch(&Fetcher{Connection: "steady", ClientID: "steady", AtMs: at}, kafka.Offset(i), 1000)
+		table.RecordFetch(&Fetcher{Connection: strconv.Itoa(i), ClientID: strings.Repeat("x", 30_000), AtMs: at}, 0, 1000)
 	}
 	p := describe(&table)
 	if len(p.Readers) != maxReaders || len(p.Growth) != maxMarks || !p.Crowded || len(p.Readers[1].Client.ID) > 200 {
@@ -57,7 +57,7 @@ func TestTableIsBoundedAndKeepsActiveReaders(t *testing.T) {
 func TestFetchByKnownReaderDoesNotAllocate(t *testing.T) {
 	var table Table
 	f := &Fetcher{Connection: "c", AtMs: beginMs}
-	if n := testing.AllocsPerRun(100, func() { table.Fetched(f, 1, 2) }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() { table.RecordFetch(f, 1, 2) }); n != 0 {
 		t.Errorf("got %v allocations, want 0", n)
 	}
 }
@@ -66,6 +66,6 @@ func BenchmarkFetched(b *testing.B) {
 	var table Table
 	f := &Fetcher{Connection: "127.0.0.1:9092-127.0.0.1:50000-1", AtMs: beginMs}
 	for b.Loop() {
-		table.Fetched(f, 1, 2)
+		table.RecordFetch(f, 1, 2)
 	}
 }

@@ -84,11 +84,11 @@ func (p *Partition) follower(id kafka.NodeID) *follower {
 	return nil
 }
 
-// FollowerFetched records a follower's fetch. It ignores fetches from nodes that are not replicas. It also ignores
+// RecordFollowerFetch records a follower's fetch. It ignores fetches from nodes that are not replicas. It also ignores
 // fetches that were accepted in an earlier leader epoch, because the follower may have truncated its log since then.
 // leaderEnd must be the leader's log end offset from before the fetch was served, so that later appends do not make the
 // follower appear to lag.
-func (p *Partition) FollowerFetched(f Fetch, leaderEnd kafka.Offset, now time.Time) {
+func (p *Partition) RecordFollowerFetch(f Fetch, leaderEnd kafka.Offset, now time.Time) {
 	state := p.follower(f.Replica)
 	if state == nil || f.LeaderEpoch != p.registration.LeaderEpoch {
 		return

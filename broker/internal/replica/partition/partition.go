@@ -78,8 +78,8 @@ func (p *Partition) Update(r Registration, logEndOffset kafka.Offset, now time.T
 // brokers.
 func (p *Partition) Retire() { p.role, p.followers, p.pending = retired, nil, nil }
 
-// Retired reports whether Retire was called.
-func (p *Partition) Retired() bool { return p.role == retired }
+// IsRetired reports whether Retire was called.
+func (p *Partition) IsRetired() bool { return p.role == retired }
 
 // refreshFollowers rebuilds the follower list and keeps the state of existing followers unless reset is true. A new
 // leader does not know its followers' positions, so it treats ISR members as caught up for one replica.lag.time.max.ms.
@@ -153,9 +153,9 @@ func (p *Partition) CheckEnoughReplicas(minInSyncReplicas int) error {
 	return nil
 }
 
-// CheckCommittedEnough returns NOT_ENOUGH_REPLICAS_AFTER_APPEND if the maximal ISR is too small. Call it when the high
+// CheckEnoughReplicasAfterAppend returns NOT_ENOUGH_REPLICAS_AFTER_APPEND if the maximal ISR is too small. Call it when the high
 // watermark has passed a batch that was produced with acks=all.
-func (p *Partition) CheckCommittedEnough(minInSyncReplicas int) error {
+func (p *Partition) CheckEnoughReplicasAfterAppend(minInSyncReplicas int) error {
 	if len(p.maximalISR()) < p.effectiveMinISR(minInSyncReplicas) {
 		return kerr.NotEnoughReplicasAfterAppend
 	}

@@ -38,7 +38,7 @@ func newLeader(t *testing.T, r Registration, logEnd kafka.Offset) *Partition {
 }
 
 func fetch(p *Partition, id kafka.NodeID, offset, leaderEnd kafka.Offset, now time.Time) {
-	p.FollowerFetched(Fetch{Replica: id, BrokerEpoch: 7, LeaderEpoch: p.registration.LeaderEpoch, Offset: offset}, leaderEnd, now)
+	p.RecordFollowerFetch(Fetch{Replica: id, BrokerEpoch: 7, LeaderEpoch: p.registration.LeaderEpoch, Offset: offset}, leaderEnd, now)
 }
 
 func TestHighWatermarkIsMinimumLogEndOffsetOfISR(t *testing.T) {
@@ -198,7 +198,7 @@ func TestOlderMetadataIsIgnored(t *testing.T) {
 func TestRetiredReplicaIsNotLeader(t *testing.T) {
 	p := newLeader(t, Registration{Leader: 1, Replicas: []kafka.NodeID{1}, ISR: []kafka.NodeID{1}}, 5)
 	p.Retire()
-	if _, ok := p.HighWatermark(9, limits, start); ok || !p.Retired() || p.IsOnlyReplica() || !errors.Is(p.CheckLeader(), kerr.NotLeaderForPartition) {
+	if _, ok := p.HighWatermark(9, limits, start); ok || !p.IsRetired() || p.IsOnlyReplica() || !errors.Is(p.CheckLeader(), kerr.NotLeaderForPartition) {
 		t.Fatalf("%+v", p)
 	}
 }
@@ -255,7 +255,7 @@ func TestFetchFromOlderLeaderEpochIsIgnored(t *testing.T) {
 	again.LeaderEpoch, again.PartitionEpoch = 7, 12
 	p.Update(again, 90, start)
 	fetch(p, 2, 90, 90, start)
-	p.FollowerFetched(Fetch{Replica: 2, BrokerEpoch: 7, LeaderEpoch: 5, Offset: 100}, 100, start)
+	p.RecordFollowerFetch(Fetch{Replica: 2, BrokerEpoch: 7, LeaderEpoch: 5, Offset: 100}, 100, start)
 	fetch(p, 3, 100, 100, start)
 	if hw, ok := p.HighWatermark(100, limits, start); !ok || hw != 90 {
 		t.Fatalf("high watermark %d %v, want 90", hw, ok)
@@ -266,7 +266,7 @@ func TestFetchFromOlderLeaderEpochIsIgnored(t *testing.T) {
 func TestIdleFollowerStaysInISR(t *testing.T) {
 	p := newLeader(t, threeReplicas(1, 2), 100)
 	at := func(after time.Duration) time.Time { return start.Add(time.Hour + after) }
-	p.FollowerFetched(Fetch{Replica: 2, BrokerEpoch: 7, LeaderEpoch: p.LeaderEpoch(), Offset: 100, Idle: true}, 100, start)
+	p.RecordFollowerFetch(Fetch{Replica: 2, BrokerEpoch: 7, LeaderEpoch: p.LeaderEpoch(), Offset: 100, Idle: true}, 100, start)
 	if c := p.ProposeShrink(100, limits, at(0)); c != nil {
 		t.Fatalf("got change %+v for an idle partition, want none", c)
 	}

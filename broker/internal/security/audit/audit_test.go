@@ -44,12 +44,12 @@ func newFixture(t *testing.T, settings ...string) *fixture {
 }
 
 func (w *fixture) decide(principal string, op kmsg.ACLOperation, topic string, allowed bool) {
-	w.Decision(Origin{Principal: principal}, acl.Action{Operation: op, Resource: request.Topic(topic)}, acl.Decision{Allowed: allowed, Reason: acl.NoACL})
+	w.RecordDecision(Origin{Principal: principal}, acl.Action{Operation: op, Resource: request.Topic(topic)}, acl.Decision{Allowed: allowed, Reason: acl.NoACL})
 }
 
 // serve records a request whose response has err for every element.
 func (w *fixture) serve(req kmsg.Request, err error) {
-	w.Changes(func(context.Context, *request.Context, kmsg.Request) kmsg.Response {
+	w.RecordChanges(func(context.Context, *request.Context, kmsg.Request) kmsg.Response {
 		return protocol.ErrorResponse(req, err)
 	})(w.t.Context(), &request.Context{Key: req.Key()}, req)
 }
@@ -83,8 +83,8 @@ func TestAuditFilterNeverHidesDenials(t *testing.T) {
 		w.decide("User:a", kmsg.ACLOperationRead, "logs", allowed)
 		w.decide("User:node", kmsg.ACLOperationRead, "payments", allowed)
 	}
-	w.Login(Origin{Principal: "User:node"}, nil)
-	w.Login(Origin{Principal: "User:node"}, errors.New("wrong"))
+	w.RecordLogin(Origin{Principal: "User:node"}, nil)
+	w.RecordLogin(Origin{Principal: "User:node"}, errors.New("wrong"))
 	w.File.Flush(t.Context(), w.file)
 	w.want(`allowed User:a pay " 1`, `denied User:a pay " 1`, "denied User:a payments 1", "denied User:a logs 1", "denied User:node payments 1", "login User:node wrong 1")
 }
@@ -137,7 +137,7 @@ func TestExcessDenialsAreAggregatedPerSource(t *testing.T) {
 	for range 2 {
 		for i := range maxDenials + 1000 {
 			w.decide("User:a", kmsg.ACLOperationRead, fmt.Sprint(i), false)
-			w.Login(Origin{Principal: fmt.Sprint("User:", i)}, errors.New("wrong"))
+			w.RecordLogin(Origin{Principal: fmt.Sprint("User:", i)}, errors.New("wrong"))
 		}
 		w.decide("User:b", kmsg.ACLOperationRead, "t", false)
 		w.File.Flush(t.Context(), w.file)
@@ -209,7 +209,7 @@ func TestAuditLinesDescribeAdminChanges(t *testing.T) {
 		w.File.Flush(t.Context(), w.file)
 		w.want("change " + want + " REQUEST_TIMED_OUT 0")
 	}
-	w.Changes(func(context.Context, *request.Context, kmsg.Request) kmsg.Response {
+	w.RecordChanges(func(context.Context, *request.Context, kmsg.Request) kmsg.Response {
 		return protocol.ErrorResponse(markers, nil)
 	})(t.Context(), &request.Context{ClientID: "broker-1-txn-marker-sender"}, markers)
 	w.File.Flush(t.Context(), w.file)

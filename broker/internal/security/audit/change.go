@@ -21,10 +21,10 @@ import (
 	"moldau.dev/moldau/internal/security/scram"
 )
 
-// Changes wraps a handler to record the changes that its requests make. It writes one line per changed resource when
+// RecordChanges wraps a handler to record the changes that its requests make. It writes one line per changed resource when
 // the handler returns. Authorization decisions are not enough for this. For example, a client that may delete all
 // topics is not authorized topic by topic.
-func (t *Trail) Changes(next request.Handler) request.Handler {
+func (t *Trail) RecordChanges(next request.Handler) request.Handler {
 	if next == nil || !t.isEnabled(kindChange) {
 		return next
 	}
@@ -147,7 +147,7 @@ func (c changeRecorder) recordTransactions(rc *request.Context, req kmsg.Request
 	if !ok {
 		return
 	}
-	if _, err := fmt.Sscanf(rc.ClientID, txn.MarkerSender, new(kafka.NodeID)); err == nil {
+	if _, err := fmt.Sscanf(rc.ClientID, txn.MarkerClientIDFormat, new(kafka.NodeID)); err == nil {
 		return
 	}
 	outcomes := map[int64]string{}

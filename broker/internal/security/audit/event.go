@@ -47,8 +47,8 @@ func OriginOfLogin(c *network.Conn, mechanism, principal, clientID string) Origi
 	return Origin{Principal: principal, Host: strings.TrimPrefix(c.ClientHost, "/"), Listener: c.Listener, ClientID: clientID, Via: mechanism}
 }
 
-// Request returns the name of the request, which is Via or the name of the API key.
-func (o Origin) Request() string {
+// RequestName returns the name of the request, which is Via or the name of the API key.
+func (o Origin) RequestName() string {
 	if o.Via != "" {
 		return o.Via
 	}
@@ -123,7 +123,7 @@ func (e event) line(count int64) Line {
 		l.Mechanism, l.Error = e.Via, e.failure
 		return l
 	}
-	l.Request, l.Operation, l.Rule = e.Request(), acl.Name(e.action.Operation), Clip(e.decision.String())
+	l.Request, l.Operation, l.Rule = e.RequestName(), acl.Name(e.action.Operation), Clip(e.decision.String())
 	l.ResourceType, l.Resource = e.action.Resource.Type.String(), e.action.Resource.Name
 	return l
 }

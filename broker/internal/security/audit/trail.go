@@ -58,9 +58,9 @@ func New(b *config.Broker, logger *slog.Logger) *Trail {
 // Outlets returns the configured outlets. The caller must not modify the slice.
 func (t *Trail) Outlets() []*Outlet { return t.outlets }
 
-// Login records a login with the mechanism origin.Via. If err is not nil, the login failed, and origin.Principal is the
+// RecordLogin records a login with the mechanism origin.Via. If err is not nil, the login failed, and origin.Principal is the
 // identity that the client claimed, if any.
-func (t *Trail) Login(origin Origin, err error) {
+func (t *Trail) RecordLogin(origin Origin, err error) {
 	if !t.isEnabled(kindLogin) || err == nil && slices.Contains(t.settings.AuditExcludePrincipals, origin.Principal) {
 		return
 	}
@@ -71,8 +71,8 @@ func (t *Trail) Login(origin Origin, err error) {
 	t.record(e)
 }
 
-// Decision records an authorization decision. It does not allocate for a repeated decision.
-func (t *Trail) Decision(origin Origin, action acl.Action, d acl.Decision) {
+// RecordDecision records an authorization decision. It does not allocate for a repeated decision.
+func (t *Trail) RecordDecision(origin Origin, action acl.Action, d acl.Decision) {
 	kind := kindAllowed
 	switch op := action.Operation; {
 	case !d.Allowed:

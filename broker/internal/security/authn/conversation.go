@@ -201,7 +201,7 @@ func (c *conversation) startSession(r *network.Request, identity *sasl.Identity)
 	}
 	r.Conn.SetPrincipal(identity.Principal)
 	if identity.TokenID != "" {
-		r.Conn.MarkByToken()
+		r.Conn.MarkDelegationTokenUsed()
 	}
 	r.Conn.SetFraming(network.Framing{})
 	c.logins.o.Observe(c.event(r, identity.Principal, nil))

@@ -67,7 +67,7 @@ func connect(t *testing.T, listener string) *fixture {
 		t.Fatal(err)
 	}
 	w.log.Reset()
-	server, simNet := network.New(network.Options{Handler: w, Login: logins.Guard, Limits: network.DefaultLimits(), Logger: logger}), simnet.New()
+	server, simNet := network.New(network.Options{Handler: w, WrapHandler: logins.WrapHandler, Limits: network.DefaultLimits(), Logger: logger}), simnet.New()
 	l, _ := simNet.Host("node").Listen(t.Context(), "tcp", ":1")
 	go server.Serve(l, listener)
 	w.Conn, _ = simNet.Host("client").DialContext(t.Context(), "tcp", "node:1")

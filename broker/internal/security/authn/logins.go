@@ -61,9 +61,9 @@ type Logins struct {
 	sessions  sessions
 	// nodeLogins describes how this node authenticates to other nodes, for each listener that it connects to.
 	nodeLogins []nodeLogin
-	// AtBrokers and AtControllers are the SASL clients for connections to brokers and to controllers. Each is nil if
+	// BrokerClient and ControllerClient are the SASL clients for connections to brokers and to controllers. Each is nil if
 	// that listener does not use SASL.
-	AtBrokers, AtControllers sasl.Client
+	BrokerClient, ControllerClient sasl.Client
 }
 
 type listener struct {
@@ -92,9 +92,9 @@ func Open(o Options) (*Logins, error) {
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
-	all.AtControllers = all.openClient(b.ControllerListenerNames[0], b.SASL.ControllerMechanism, "sasl.mechanism.controller.protocol")
+	all.ControllerClient = all.openClient(b.ControllerListenerNames[0], b.SASL.ControllerMechanism, "sasl.mechanism.controller.protocol")
 	if b.IsBroker {
-		all.AtBrokers = all.openClient(b.InterBrokerListener, b.SASL.InterBrokerMechanism, "sasl.mechanism.inter.broker.protocol")
+		all.BrokerClient = all.openClient(b.InterBrokerListener, b.SASL.InterBrokerMechanism, "sasl.mechanism.inter.broker.protocol")
 	}
 	return all, nil
 }
@@ -164,9 +164,9 @@ func (all *Logins) listener(name string) *listener {
 	return nil
 }
 
-// Guard returns the handler for a new connection, which requires SASL authentication if the listener uses SASL. It is
-// used as network.Options.Login.
-func (all *Logins) Guard(conn *network.Conn, apis network.Handler) network.Handler {
+// WrapHandler returns the handler for a new connection, which requires SASL authentication if the listener uses SASL. It is
+// used as network.Options.WrapHandler.
+func (all *Logins) WrapHandler(conn *network.Conn, apis network.Handler) network.Handler {
 	l := all.listener(conn.Listener)
 	if l == nil {
 		return apis

@@ -81,9 +81,9 @@ func (a *Authorizer) Authorize(rc *request.Context, op kmsg.ACLOperation, resour
 	return d.Allowed
 }
 
-// May authorizes an action for a request that does not use the Kafka protocol. via names the request, for example "POST
+// AuthorizeAction authorizes an action for a request that does not use the Kafka protocol. via names the request, for example "POST
 // /subjects". A nil Authorizer allows everything.
-func (a *Authorizer) May(action acl.Action, via string) bool {
+func (a *Authorizer) AuthorizeAction(action acl.Action, via string) bool {
 	d := a.Decide(action)
 	if a != nil {
 		a.record(audit.Origin{Principal: action.Principal, Host: action.Host, Via: via}, action, d)
@@ -92,7 +92,7 @@ func (a *Authorizer) May(action acl.Action, via string) bool {
 }
 
 func (a *Authorizer) record(origin audit.Origin, action acl.Action, d acl.Decision) {
-	a.trail.Decision(origin, action, d)
+	a.trail.RecordDecision(origin, action, d)
 	if d.Allowed {
 		a.allowed.Add(1)
 		return
@@ -100,7 +100,7 @@ func (a *Authorizer) record(origin audit.Origin, action acl.Action, d acl.Decisi
 	a.denied.Add(1)
 	action.Resource.Name = audit.Clip(action.Resource.Name)
 	a.logger.Warn("Denied operation", "principal", action.Principal, "operation", acl.Name(action.Operation), "resource", action.Resource.String(),
-		"request", origin.Request(), "address", action.Host, "listener", origin.Listener, "client.id", audit.Clip(origin.ClientID),
+		"request", origin.RequestName(), "address", action.Host, "listener", origin.Listener, "client.id", audit.Clip(origin.ClientID),
 		"rule", d.String(), "hint", loglimit.Source(denialHint(action, d)))
 }
 

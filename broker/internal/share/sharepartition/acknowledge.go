@@ -21,8 +21,8 @@ const (
 	Renew
 )
 
-// Tally counts records by the type of their acknowledgement.
-type Tally [Renew + 1]int64
+// AckCounts counts records by the type of their acknowledgement.
+type AckCounts [Renew + 1]int64
 
 // Acknowledgement acknowledges the offsets from FirstOffset to LastOffset, inclusive.
 type Acknowledgement struct {
@@ -54,12 +54,12 @@ var ErrNotAcquired = kafka.Errorf(kerr.InvalidRecordState,
 // Acknowledge atomically applies acknowledgements that have passed Validate. It returns INVALID_RECORD_STATE if the
 // member does not hold a record, and INVALID_REQUEST for offsets that were never delivered. It ignores offsets below
 // the start offset.
-func (p *Partition) Acknowledge(now time.Time, member string, acks []Acknowledgement) (tally Tally, err error) {
+func (p *Partition) Acknowledge(now time.Time, member string, acks []Acknowledgement) (tally AckCounts, err error) {
 	if n := len(acks); n > 0 && acks[n-1].LastOffset >= p.end {
 		if len(p.runs) == 0 {
-			return Tally{}, ErrNotAcquired
+			return AckCounts{}, ErrNotAcquired
 		}
-		return Tally{}, kafka.Errorf(kerr.InvalidRequest, "this leader has not delivered offset %d: acknowledge acquired records only", acks[n-1].LastOffset)
+		return AckCounts{}, kafka.Errorf(kerr.InvalidRequest, "this leader has not delivered offset %d: acknowledge acquired records only", acks[n-1].LastOffset)
 	}
 	// next collects the updated runs below offset at. remaining holds the old runs that extend beyond at.
 	next, remaining, at := p.spare[:0], p.runs, p.start
@@ -75,9 +75,9 @@ func (p *Partition) Acknowledge(now time.Time, member string, acks []Acknowledge
 		case v.end <= p.start:
 			continue
 		case max(v.first, p.start) < at:
-			return Tally{}, ErrNotAcquired
+			return AckCounts{}, ErrNotAcquired
 		case v.kind == Renew && !p.Config.RenewEnabled:
-			return Tally{}, kafka.Errorf(kerr.InvalidRecordState, "locks cannot be renewed in this group: set its share.renew.acknowledge.enable")
+			return AckCounts{}, kafka.Errorf(kerr.InvalidRecordState, "locks cannot be renewed in this group: set its share.renew.acknowledge.enable")
 		}
 		for at < v.first {
 			advance(v.first)
@@ -85,7 +85,7 @@ func (p *Partition) Acknowledge(now time.Time, member string, acks []Acknowledge
 		for at < v.end {
 			r := advance(v.end)
 			if r.state != sharestate.Acquired || r.holder != member {
-				return Tally{}, ErrNotAcquired
+				return AckCounts{}, ErrNotAcquired
 			}
 			if tally[v.kind] += int64(r.len()); v.kind == Renew {
 				r.deadline = now.Add(p.Config.LockDuration)
@@ -97,7 +97,7 @@ func (p *Partition) Acknowledge(now time.Time, member string, acks []Acknowledge
 	for at < p.end {
 		advance(p.end)
 	}
-	if p.runs, p.spare = next, p.runs; tally != (Tally{Renew: tally[Renew]}) {
+	if p.runs, p.spare = next, p.runs; tally != (AckCounts{Renew: tally[Renew]}) {
 		p.version++
 	}
 	p.compact()

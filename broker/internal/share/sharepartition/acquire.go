@@ -8,8 +8,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Demand holds the parameters of a member's request for records.
-type Demand struct {
+// AcquireRequest holds the parameters of a member's request for records.
+type AcquireRequest struct {
 	Member string
 	// MaxRecords may be exceeded up to the end of a log batch, unless RecordLimit is set (KIP-1206).
 	MaxRecords  int
@@ -25,9 +25,9 @@ type Demand struct {
 // LogBatch is the offset range of a record batch in the log.
 type LogBatch struct {
 	First, End kafka.Offset
-	// Void indicates that the batch has no deliverable records, because it is a transaction marker, is aborted, or is
+	// Undeliverable indicates that the batch has no deliverable records, because it is a transaction marker, is aborted, or is
 	// empty.
-	Void bool
+	Undeliverable bool
 }
 
 // maxInFlight is a hard limit on in-flight records that applies even within a log batch. It ensures that a snapshot of
@@ -58,14 +58,14 @@ func (p *Partition) nextDeliverable(from kafka.Offset) (run, bool) {
 //
 // Differs from Kafka: the broker archives transaction markers and holes between batches. Kafka delivers them to a
 // member of the share group, which acknowledges them as gaps.
-func (p *Partition) Acquire(now time.Time, d Demand, log iter.Seq[LogBatch]) []sharestate.Batch {
+func (p *Partition) Acquire(now time.Time, d AcquireRequest, log iter.Seq[LogBatch]) []sharestate.Batch {
 	at, ok := p.NextFetchOffset()
 	if !ok || d.MaxRecords <= 0 {
 		return nil
 	}
-	a := acquisition{Demand: d, p: p, deadline: now.Add(p.Config.LockDuration)}
+	a := acquisition{AcquireRequest: d, p: p, deadline: now.Add(p.Config.LockDuration)}
 	for b := range log {
-		if b.Void {
+		if b.Undeliverable {
 			b.First = b.End
 		}
 		if b.First > at {
@@ -89,7 +89,7 @@ func (p *Partition) Acquire(now time.Time, d Demand, log iter.Seq[LogBatch]) []s
 
 // acquisition holds the state of one Acquire call.
 type acquisition struct {
-	Demand
+	AcquireRequest
 	p        *Partition
 	deadline time.Time
 	ranges   []sharestate.Batch

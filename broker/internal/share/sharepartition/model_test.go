@@ -75,15 +75,15 @@ func randomConfig(rng *rand.Rand) Config {
 func (sim *simulation) member() string { return string(rune('a' + sim.IntN(3))) }
 
 func (sim *simulation) produce() {
-	b := LogBatch{First: kafka.Offset(len(sim.offsets)), Void: sim.IntN(6) == 0}
-	sim.offsets = append(sim.offsets, slices.Repeat([]offsetModel{{gone: b.Void}}, 1+sim.IntN(8))...)
+	b := LogBatch{First: kafka.Offset(len(sim.offsets)), Undeliverable: sim.IntN(6) == 0}
+	sim.offsets = append(sim.offsets, slices.Repeat([]offsetModel{{gone: b.Undeliverable}}, 1+sim.IntN(8))...)
 	b.End = kafka.Offset(len(sim.offsets))
 	sim.log = append(sim.log, b)
 }
 
 func (sim *simulation) fetch() {
 	sim.Trim(sim.logStart)
-	d, n, end := Demand{sim.member(), 1 + sim.IntN(20), sim.IntN(2) == 0, sim.IntN(10)}, 0, sim.end
+	d, n, end := AcquireRequest{sim.member(), 1 + sim.IntN(20), sim.IntN(2) == 0, sim.IntN(10)}, 0, sim.end
 	for _, b := range sim.Acquire(sim.now, d, sim.unread()) {
 		for at := b.FirstOffset; at <= b.LastOffset; at++ {
 			o := &sim.offsets[at]
@@ -161,7 +161,7 @@ func (sim *simulation) write() {
 		sim.respond = nil
 	case !sim.IsSaved(sim.Version()):
 		update, version, then := sim.Unsaved(), sim.Version(), slices.Clone(sim.offsets)
-		sim.respond, sim.commit = func() { sim.Saved(version) }, func() {
+		sim.respond, sim.commit = func() { sim.MarkSaved(version) }, func() {
 			sim.store(update)
 			sim.written = append(sim.written, update)
 			for i := range then {
@@ -227,7 +227,7 @@ func (sim *simulation) check() {
 		if r.first != at || r.len() <= 0 || (r.state == sharestate.Acquired) != (r.holder != "") {
 			sim.t.Fatalf("%+v follows offset %d", r, at)
 		}
-		if at = r.end; r.state.Complete() {
+		if at = r.end; r.state.IsComplete() {
 			complete(r.first, r.end)
 		}
 	}

@@ -66,7 +66,7 @@ func New(config Config, stored sharestate.State) *Partition {
 	p := &Partition{Config: config, start: stored.StartOffset, end: stored.StartOffset}
 	for _, b := range sharestate.Combine(stored.StartOffset, stored.StateBatches) {
 		f := recordState{count: b.DeliveryCount, deliverySize: int(b.Len()), rejected: b.DeliveryCount < config.DeliveryCountLimit}
-		if b.DeliveryState.Complete() || b.DeliveryState == sharestate.Archiving {
+		if b.DeliveryState.IsComplete() || b.DeliveryState == sharestate.Archiving {
 			f.state = b.DeliveryState
 		}
 		p.extend(b.FirstOffset, recordState{})
@@ -93,7 +93,7 @@ func (p *Partition) Unsaved() sharestate.State {
 		if r.changed != 0 {
 			s.StateBatches = sharestate.Append(s.StateBatches, r.batch())
 		}
-		if r.state.Complete() {
+		if r.state.IsComplete() {
 			complete += r.len()
 		}
 	}
@@ -102,7 +102,7 @@ func (p *Partition) Unsaved() sharestate.State {
 }
 
 // MarkSaved records that the update which Unsaved returned at version v is committed.
-func (p *Partition) Saved(v Version) {
+func (p *Partition) MarkSaved(v Version) {
 	p.saved = max(p.saved, v)
 	for i := range p.runs {
 		if p.runs[i].changed <= v {
@@ -166,11 +166,11 @@ func (p *Partition) Summary() Summary {
 		if i == 0 {
 			s.Holder, s.Deliveries = r.holder, r.count
 		}
-		if r.count > 1 && !r.state.Complete() {
+		if r.count > 1 && !r.state.IsComplete() {
 			s.Redelivered += r.len()
 		}
 		switch {
-		case r.state.Complete():
+		case r.state.IsComplete():
 			s.Complete += r.len()
 		case r.state == sharestate.Archiving:
 			s.Archiving += r.len()
@@ -232,7 +232,7 @@ func (p *Partition) compact() {
 	kept := p.runs[:0]
 	for _, r := range p.runs {
 		switch n := len(kept); {
-		case n == 0 && r.state.Complete():
+		case n == 0 && r.state.IsComplete():
 			p.start = r.end
 		case n > 0 && kept[n-1].recordState == r.recordState:
 			kept[n-1].end = r.end

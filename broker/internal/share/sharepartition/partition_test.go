@@ -66,14 +66,14 @@ func (f *fixture) do(words []string) any {
 	case "log":
 		f.log = nil
 		for _, word := range words[1:] {
-			b := LogBatch{Void: strings.HasSuffix(word, "void")}
+			b := LogBatch{Undeliverable: strings.HasSuffix(word, "void")}
 			fmt.Sscanf(word, "%d-%d", &b.First, &b.End)
 			b.End++
 			f.log = append(f.log, b)
 		}
 		return nil
 	case "fetch", "fetch-exactly":
-		return f.Acquire(f.now, Demand{words[1], n, words[0] != "fetch", 20}, f.unread())
+		return f.Acquire(f.now, AcquireRequest{words[1], n, words[0] != "fetch", 20}, f.unread())
 	case "ack":
 		var acks []Acknowledgement
 		for _, word := range words[2:] {
@@ -92,7 +92,7 @@ func (f *fixture) do(words []string) any {
 	case "save":
 		update := f.Unsaved()
 		f.store(update)
-		f.Saved(f.Version())
+		f.MarkSaved(f.Version())
 		return fmt.Sprintf("start %d, %d complete, %v", update.StartOffset, update.DeliveryCompleteCount, update.StateBatches)
 	case "wait":
 		f.now = f.now.Add(time.Duration(n) * time.Second)
@@ -116,7 +116,7 @@ func (f *fixture) do(words []string) any {
 func BenchmarkAcquireAndAccept(b *testing.B) {
 	p, now := New(Config{LockDuration: time.Second, DeliveryCountLimit: 5, MaxRecordLocks: 2000}, sharestate.State{}), time.Now()
 	for b.Loop() {
-		got := p.Acquire(now, Demand{"a", 500, false, 500}, func(yield func(LogBatch) bool) {
+		got := p.Acquire(now, AcquireRequest{"a", 500, false, 500}, func(yield func(LogBatch) bool) {
 			for at := p.end; yield(LogBatch{First: at, End: at + 100}); {
 				at += 100
 			}
@@ -124,6 +124,6 @@ func BenchmarkAcquireAndAccept(b *testing.B) {
 		if _, err := p.Acknowledge(now, "a", []Acknowledgement{{got[0].FirstOffset, got[0].LastOffset, []int8{Accept}}}); err != nil {
 			b.Fatal(err)
 		}
-		p.Saved(p.Version())
+		p.MarkSaved(p.Version())
 	}
 }

@@ -21,7 +21,7 @@ func (s *Shard) Positions() (all []Position) {
 		p := Position{Group: key.Group, TopicPartition: kafka.TopicPartition{Topic: topic.Name, Partition: key.Partition}, First: state.StartOffset}
 		for _, b := range state.StateBatches {
 			switch {
-			case !b.DeliveryState.Complete():
+			case !b.DeliveryState.IsComplete():
 			case b.FirstOffset == p.First: // The start offset that Apache Kafka stores can lag by one update.
 				p.First = b.LastOffset + 1
 			default:

@@ -216,8 +216,8 @@ func (s *Shard) Expire(now time.Time, _ coordinator.TimerKey) Result {
 	return r
 }
 
-// OldestNeeded returns the offset of the oldest snapshot still in use, or limit if that is lower.
-func (s *Shard) OldestNeeded(limit kafka.Offset) kafka.Offset {
+// OldestNeededOffset returns the offset of the oldest snapshot still in use, or limit if that is lower.
+func (s *Shard) OldestNeededOffset(limit kafka.Offset) kafka.Offset {
 	for _, state := range s.states {
 		limit = min(limit, state.snapshotAt)
 	}

@@ -37,7 +37,7 @@ type fixture struct {
 func newFixture(updatesPerSnapshot int) *fixture {
 	env := coordinator.Env{Journal: &coordinator.Journal{}, Timers: &coordinator.Timers{}}
 	fx := &fixture{Shard: NewShard(Options{env, updatesPerSnapshot, coldAfter})}
-	_, fx.image = coordinatortest.Led("t", 3, 1, 0)
+	_, fx.image = coordinatortest.MetadataWithLeader("t", 3, 1, 0)
 	return fx
 }
 
@@ -123,7 +123,7 @@ func TestShareStateScript(t *testing.T) {
 			fx.now = fx.now.Add(coldAfter)
 			r = fx.Expire(fx.now, coordinator.TimerKey{})
 		case "delete-topic":
-			delta, image := coordinatortest.Changed(fx.image, &metadata.RemoveTopicRecord{TopicID: topicID})
+			delta, image := coordinatortest.ApplyRecords(fx.image, &metadata.RemoveTopicRecord{TopicID: topicID})
 			r = fx.Follow(fx.now, delta.Topics(), image)
 			r.Records = r.Records[:arg("written")]
 		default:
@@ -189,7 +189,7 @@ func TestRandomWritesMatchModel(t *testing.T) {
 			fx.now = fx.now.Add(time.Second)
 			fx.append(fx.Expire(fx.now, coordinator.TimerKey{}))
 			next := newFixture(0)
-			if next.append(Result{Records: fx.log[fx.OldestNeeded(kafka.Offset(len(fx.log))):]}); len(next.states) != len(models) {
+			if next.append(Result{Records: fx.log[fx.OldestNeededOffset(kafka.Offset(len(fx.log))):]}); len(next.states) != len(models) {
 				t.Fatalf("seed %d: %d states are loaded, want %d", seed, len(next.states), len(models))
 			}
 			for key, m := range models {

@@ -32,8 +32,8 @@ const (
 	Archived
 )
 
-// Complete reports whether the state is final.
-func (s DeliveryState) Complete() bool { return s == Acknowledged || s == Archived }
+// IsComplete reports whether the state is final.
+func (s DeliveryState) IsComplete() bool { return s == Acknowledged || s == Archived }
 
 func (s DeliveryState) String() string {
 	if s < Available || s > Archived {
@@ -87,7 +87,7 @@ func (s State) Below(end kafka.Offset) State {
 		if b.LastOffset = min(b.LastOffset, end-1); b.Len() <= 0 {
 			break
 		}
-		if s.StateBatches = append(s.StateBatches, b); b.DeliveryState.Complete() {
+		if s.StateBatches = append(s.StateBatches, b); b.DeliveryState.IsComplete() {
 			s.DeliveryCompleteCount += int32(b.Len())
 		}
 	}

@@ -195,5 +195,5 @@ func (b *broker) tick() {
 
 func (b *broker) eligible(id kafka.NodeID, epoch kafka.BrokerEpoch) bool {
 	other := b.image.Broker(id)
-	return other != nil && other.Active() && (epoch < 0 || other.Epoch == epoch)
+	return other != nil && other.IsActive() && (epoch < 0 || other.Epoch == epoch)
 }

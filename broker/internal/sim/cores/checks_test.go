@@ -162,7 +162,7 @@ func (l *log) checkEpochs() error {
 func (sm *simulation) inSync() error {
 	image := sm.quorum.image
 	for _, b := range sm.brokers {
-		if known := image.Broker(b.id); b.dead || b.shuttingDown || known == nil || known.Epoch != b.epoch || !known.Active() {
+		if known := image.Broker(b.id); b.dead || b.shuttingDown || known == nil || known.Epoch != b.epoch || !known.IsActive() {
 			return fmt.Errorf("broker %d is not active", b.id)
 		}
 	}

@@ -84,7 +84,7 @@ func (b *broker) handleFetched(f *fetcher.Fetcher, got *fetched) {
 	default:
 		return
 	}
-	f.Advanced(requested, l.state())
+	f.StepSucceeded(requested, l.state())
 }
 
 func (b *broker) serve(follower *broker, req fetcher.Request) *fetchResponse {
@@ -122,7 +122,7 @@ func (b *broker) read(follower *broker, sm *fetcher.Partition) fetched {
 		return fetched{key: sm.Key, diverging: true, divergingEpoch: epoch, divergingEnd: end}
 	}
 	r.fetched[follower.id] = sm.LogEndOffset
-	r.core.FollowerFetched(partition.Fetch{
+	r.core.RecordFollowerFetch(partition.Fetch{
 		Replica: follower.id, BrokerEpoch: follower.epoch, LeaderEpoch: sm.LeaderEpoch, Offset: sm.LogEndOffset,
 		Idle: sm.LogEndOffset == r.end(),
 	}, r.end(), b.now())

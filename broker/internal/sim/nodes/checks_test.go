@@ -107,7 +107,7 @@ func (m *machine) leaderStates(parts *metrics.Sources) (all []sim.Leader) {
 	if !m.isBroker {
 		return all
 	}
-	for _, r := range parts.Replicas.All() {
+	for _, r := range parts.Replicas.Replicas() {
 		if _, epoch, leads := r.Leadership(); leads && r.Log().Offline() == nil {
 			all = append(all, sim.Leader{
 				Partition: sim.Partition{TopicPartition: r.TopicPartition(), TopicID: r.TopicID()},
@@ -129,7 +129,7 @@ func (c *cluster) allServing() error {
 			return fmt.Errorf("%v has the metadata up to offset %d, want %d", m, parts.Metadata.PublishedOffset(), image.Offset())
 		case m.isController && len(parts.Raft.Voters()) != len(c.controllers):
 			return fmt.Errorf("%v has the incomplete voter set %v", m, parts.Raft.Voters())
-		case m.isBroker && (image.Broker(m.id) == nil || !image.Broker(m.id).Active()):
+		case m.isBroker && (image.Broker(m.id) == nil || !image.Broker(m.id).IsActive()):
 			return fmt.Errorf("%v is fenced", m)
 		}
 	}

@@ -226,7 +226,7 @@ func (c *Cleaner) clean(ctx context.Context, l *storage.Log) error {
 	logger.Debug("Beginning cleaning of log", "dirtyBytes", backlog.DirtyBytes, "cleanBytes", backlog.CleanBytes)
 	rate := func() float64 { return c.o.Config().LogCleanerIOMaxBytesPerSecond }
 	done, err := l.Clean(ctx, storage.CleanOptions{
-		Memory: memory, LoadFactor: loadFactor, BufferSize: settings.LogCleanerIOBufferSize / threads / 2, KeepsDeletes: !inSync,
+		Memory: memory, LoadFactor: loadFactor, BufferSize: settings.LogCleanerIOBufferSize / threads / 2, KeepDeletes: !inSync,
 		Throttle: func(size int) { c.throttle.wait(ctx, size, rate) },
 	})
 	if err != nil {

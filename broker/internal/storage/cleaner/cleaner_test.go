@@ -172,7 +172,7 @@ func TestUncleanableLogDoesNotBlockOtherLogs(t *testing.T) {
 		n.advance(10 * time.Second)
 		n.want(a, "uncleanable", 10)
 		n.want(b, "clean", 5)
-		if s := n.Stats(); s.UncleanableBytes["/data"] != a.Size() || full.Hits() != 1 || a.Full() {
+		if s := n.Stats(); s.UncleanableBytes["/data"] != a.Size() || full.Hits() != 1 || a.IsDiskFull() {
 			n.t.Errorf("%+v after %d attempts", s, full.Hits())
 		}
 		full.Remove()

@@ -82,7 +82,7 @@ func (Codec) Decode(key, value []byte) (Record, error) {
 	for _, topic := range v.Topics {
 		t.Partitions = AppendTopic(t.Partitions, topic.Topic, topic.Partitions)
 	}
-	t.Partitions, t.previousEpoch = Sorted(t.Partitions), t.impliedPreviousEpoch()
+	t.Partitions, t.previousEpoch = SortAndDedup(t.Partitions), t.impliedPreviousEpoch()
 	return Record{TransactionalID: k.TransactionalID, Transaction: t, ValueVersion: v.Version}, nil
 }
 

@@ -75,7 +75,7 @@ func TestRecordsMatchApacheKafka(t *testing.T) {
 
 func applyInferredRequest(s *Shard, before *Transaction, r Record) Result {
 	now, id := time.UnixMilli(r.UpdateMs), r.TransactionalID
-	req := Request{TransactionalID: id, Version: r.Version, FreshID: new(r.successor().ID)}
+	req := Request{TransactionalID: id, Version: r.Version, NewProducerID: new(r.successor().ID)}
 	if before != nil {
 		req.Producer = before.Producer
 	}

@@ -28,8 +28,8 @@ type Request struct {
 	Version Version
 	// Connection identifies the connection of a V1 client.
 	Connection producerstate.Connection
-	// FreshID is an unused producer ID, or nil.
-	FreshID *kafka.ProducerID
+	// NewProducerID is an unused producer ID, or nil.
+	NewProducerID *kafka.ProducerID
 }
 
 // Decision is the outcome of a request. The caller must submit its Result even if Err is set, because a rejection may
@@ -54,10 +54,10 @@ func retryLater(err error) Decision { return Decision{Result: Result{Soft: true}
 func (s *Shard) InitProducerID(now time.Time, req Request, timeoutMs int32) Decision {
 	id, t := req.TransactionalID, s.transactions[req.TransactionalID]
 	if t == nil {
-		if req.FreshID == nil {
+		if req.NewProducerID == nil {
 			return retryLater(ErrNeedsProducerID)
 		}
-		t = &Transaction{Producer: Producer{ID: *req.FreshID, Epoch: kafka.NoProducerEpoch}, NextID: kafka.NoProducerID}
+		t = &Transaction{Producer: Producer{ID: *req.NewProducerID, Epoch: kafka.NoProducerEpoch}, NextID: kafka.NoProducerID}
 		req.Producer = coordinator.NoProducer // The transactional ID has expired, so treat the client as a new producer.
 	}
 	isOwner := req.Producer == coordinator.NoProducer || req.Producer == t.Producer
@@ -77,17 +77,17 @@ func (s *Shard) InitProducerID(now time.Time, req Request, timeoutMs int32) Deci
 		next.PreviousID = req.ID // Allow another retry in case this response is lost too.
 	case t.Epoch < lastEpoch:
 		next.Epoch++
-	case req.FreshID == nil:
+	case req.NewProducerID == nil:
 		return retryLater(ErrNeedsProducerID)
 	default:
-		next.Producer = Producer{ID: *req.FreshID}
+		next.Producer = Producer{ID: *req.NewProducerID}
 	}
 	return Decision{Result: s.write(id, next), Producer: next.Producer}
 }
 
 // AddPartitions adds partitions to the producer's transaction. Adding the first partition starts the transaction.
 func (s *Shard) AddPartitions(now time.Time, req Request, partitions []kafka.TopicPartition) Decision {
-	t, rejection := s.Owned(req)
+	t, rejection := s.CheckProducer(req)
 	if t == nil {
 		return rejection
 	}
@@ -100,16 +100,16 @@ func (s *Shard) AddPartitions(now time.Time, req Request, partitions []kafka.Top
 		return Decision{}
 	}
 	next := t.transitionTo(Ongoing, now.UnixMilli())
-	next.Partitions, next.Version = Sorted(slices.Concat(t.Partitions, partitions)), req.Version
+	next.Partitions, next.Version = SortAndDedup(slices.Concat(t.Partitions, partitions)), req.Version
 	if t.State != Ongoing {
 		next.StartMs = next.UpdateMs
 	}
 	return Decision{Result: s.write(req.TransactionalID, next)}
 }
 
-// Owned returns the state of the transactional ID if the request comes from its current producer and no transaction is
+// CheckProducer returns the state of the transactional ID if the request comes from its current producer and no transaction is
 // ending. Otherwise it returns nil and the rejection.
-func (s *Shard) Owned(req Request) (*Transaction, Decision) {
+func (s *Shard) CheckProducer(req Request) (*Transaction, Decision) {
 	switch t := s.transactions[req.TransactionalID]; {
 	case t != nil && t.isEnding():
 		return nil, retryLater(ErrEnding)
@@ -137,7 +137,7 @@ func (s *Shard) EndTxn(now time.Time, req Request, outcome Outcome) Decision {
 	if t := s.transactions[id]; t != nil && t.wasEndedBy(req) {
 		return s.handleRepeatedEndTxn(now, req, t, outcome)
 	}
-	t, rejection := s.Owned(req)
+	t, rejection := s.CheckProducer(req)
 	switch {
 	case t == nil:
 		return rejection
@@ -149,10 +149,10 @@ func (s *Shard) EndTxn(now time.Time, req Request, outcome Outcome) Decision {
 	}
 	next := t.prepared(now, outcome, req.Version)
 	if next.Epoch > lastEpoch {
-		if req.FreshID == nil {
+		if req.NewProducerID == nil {
 			return retryLater(ErrNeedsProducerID)
 		}
-		next.NextID = *req.FreshID
+		next.NextID = *req.NewProducerID
 	}
 	return Decision{Result: s.write(id, next), Producer: next.successor()}
 }
@@ -172,11 +172,11 @@ func (s *Shard) handleRepeatedEndTxn(now time.Time, req Request, t *Transaction,
 		return reject(kerr.InvalidTxnState)
 	case t.Epoch <= lastEpoch:
 		return Decision{Producer: t.Producer}
-	case req.FreshID == nil: // The abort after a timeout exhausted the epochs.
+	case req.NewProducerID == nil: // The abort after a timeout exhausted the epochs.
 		return retryLater(ErrNeedsProducerID)
 	}
 	next := t.transitionTo(t.State, now.UnixMilli())
-	next.Producer = Producer{ID: *req.FreshID}
+	next.Producer = Producer{ID: *req.NewProducerID}
 	return Decision{Result: s.write(req.TransactionalID, next), Producer: next.Producer}
 }
 
@@ -211,10 +211,10 @@ func (t *Transaction) prepared(now time.Time, outcome Outcome, version Version) 
 		next.StartMs = next.UpdateMs
 	}
 	if next.Version = version; version == V2 {
-		next.Epoch, next.previousEpoch = Fencing(t.Epoch), t.Epoch
+		next.Epoch, next.previousEpoch = FencingEpoch(t.Epoch), t.Epoch
 	}
 	return next
 }
 
-// Fencing returns the marker epoch that fences a producer with the given epoch.
-func Fencing(epoch kafka.ProducerEpoch) kafka.ProducerEpoch { return min(epoch, lastEpoch) + 1 }
+// FencingEpoch returns the marker epoch that fences a producer with the given epoch.
+func FencingEpoch(epoch kafka.ProducerEpoch) kafka.ProducerEpoch { return min(epoch, lastEpoch) + 1 }

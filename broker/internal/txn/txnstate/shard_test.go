@@ -140,7 +140,7 @@ func (f *fixture) request(t *testing.T, d *datadriven.TestData, decide func(Requ
 	decision := decide(req)
 	if errors.Is(decision.Err, ErrNeedsProducerID) {
 		f.lastID++
-		req.FreshID = &f.lastID
+		req.NewProducerID = &f.lastID
 		decision = decide(req)
 	}
 	var code *kerr.Error

@@ -64,9 +64,9 @@ func (t *Transaction) Has(tp kafka.TopicPartition) bool {
 	return found
 }
 
-// Committed reports whether all writes of the given producer epoch are known to be committed. This can be known only in
+// IsCommitted reports whether all writes of the given producer epoch are known to be committed. This can be known only in
 // V2, where each epoch has exactly one transaction.
-func (t *Transaction) Committed(p Producer) bool {
+func (t *Transaction) IsCommitted(p Producer) bool {
 	return t.State == CompleteCommit && t.Version >= V2 && t.follows(p)
 }
 
@@ -121,8 +121,8 @@ func AppendTopic(tps []kafka.TopicPartition, topic string, partitions []int32) [
 	return tps
 }
 
-// Sorted sorts partitions in place and removes duplicates.
-func Sorted(tps []kafka.TopicPartition) []kafka.TopicPartition {
+// SortAndDedup sorts partitions in place and removes duplicates.
+func SortAndDedup(tps []kafka.TopicPartition) []kafka.TopicPartition {
 	slices.SortFunc(tps, kafka.TopicPartition.Compare)
 	return slices.Compact(tps)
 }
