@@ -44,7 +44,7 @@ func (c *call) explainConfigError(err error, name string, op kmsg.ACLOperation) 
 }
 
 func (c *call) describeConfigs(resource kmsg.ConfigResourceType, names []string) ([]admin.ConfigListing, error) {
-	listings, err := c.operations().ListConfigs(c.ctx, mapSlice(names, func(name string) admin.ConfigResource {
+	listings, err := c.operations(adminTimeout).ListConfigs(c.ctx, mapSlice(names, func(name string) admin.ConfigResource {
 		return admin.ConfigResource{Type: resource, Name: name}
 	}))
 	for _, l := range listings {
@@ -123,6 +123,6 @@ func (s configScope) alter(c *call, changes configChanges) error {
 		}
 		req.Changes = append(req.Changes, admin.ConfigChange{Key: change.Name, Op: op, Value: change.Value})
 	}
-	_, err := c.operations().AlterConfigs(c.ctx, req)
+	_, err := c.operations(adminTimeout).AlterConfigs(c.ctx, req)
 	return c.explainConfigError(brokerError(err), resource.Name, kmsg.ACLOperationAlterConfigs)
 }

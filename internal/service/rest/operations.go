@@ -6,12 +6,21 @@ import (
 
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/service"
+)
+
+// Timeouts that the proxy passes to the broker with a change to a topic.
+const (
+	// adminTimeout is shorter than the timeout of the HTTP request, so that the user gets the broker's error.
+	adminTimeout = service.Timeout / 2
+	// createTimeout is the protocol's default for CreateTopics, which takes longer for a topic with many partitions.
+	createTimeout = time.Minute
 )
 
 // operations returns an admin client that acts as the user of the request. Like Confluent's proxy, it responds as soon
 // as the controller has accepted a change to a topic.
-func (c *call) operations() *admin.Client {
-	return admin.New(c.id.Client(), admin.Options{RequestTimeout: time.Minute, NoTopicWait: true})
+func (c *call) operations(timeout time.Duration) *admin.Client {
+	return admin.New(c.id.Client(), admin.Options{RequestTimeout: timeout, NoTopicWait: true})
 }
 
 // brokerError reduces an error of package admin to the code and message that the broker sent, which is what the REST

@@ -55,7 +55,7 @@ func (c *call) createTopic() (any, error) {
 	for _, config := range body.Configs {
 		req.Configs = append(req.Configs, admin.Config{Key: config.Name, Value: config.Value})
 	}
-	created, err := c.operations().CreateTopics(c.ctx, req)
+	created, err := c.operations(createTimeout).CreateTopics(c.ctx, req)
 	if err != nil {
 		return nil, c.explainTopicError(brokerError(err), body.Name, kmsg.ACLOperationCreate)
 	}
@@ -74,14 +74,14 @@ func (c *call) addPartitions() (any, error) {
 	if err := cmp.Or(err, service.ReadJSON(c.r, &body)); err != nil {
 		return nil, err
 	}
-	err = c.operations().SetPartitionCount(c.ctx, *t.Topic, body.Partitions)
+	err = c.operations(adminTimeout).SetPartitionCount(c.ctx, *t.Topic, body.Partitions)
 	return c.topic(*t.Topic, int(body.Partitions), len(t.Partitions[0].Replicas)),
 		c.explainTopicError(brokerError(err), *t.Topic, kmsg.ACLOperationAlter)
 }
 
 func (c *call) deleteTopic() (any, error) {
 	name := c.r.PathValue("topic")
-	err := c.operations().DeleteTopics(c.ctx, &admin.Plan[admin.DeletedTopic]{Items: []admin.DeletedTopic{{Topic: name}}})
+	err := c.operations(adminTimeout).DeleteTopics(c.ctx, &admin.Plan[admin.DeletedTopic]{Items: []admin.DeletedTopic{{Topic: name}}})
 	if rejected, ok := errors.AsType[*client.KafkaError](err); ok {
 		err = rejected.Code // This endpoint reports the standard text of the code, not the broker's message.
 	}
