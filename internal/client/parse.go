@@ -10,8 +10,9 @@ import (
 	"strings"
 )
 
-// maxPartitionRange is the maximum length of one partition range. It limits the memory that a short text can claim.
-const maxPartitionRange = 100_000
+// MaxListedPartitions is the maximum number of partitions in a list of partitions and ranges. It limits the memory that
+// a short text can claim.
+const MaxListedPartitions = 100_000
 
 // ParsePartitions parses a comma-separated list of partitions and ranges, such as "0,3-5". The result is sorted and
 // has no duplicates.
@@ -27,8 +28,8 @@ func ParsePartitions(text string) ([]int32, error) {
 		if errBegin != nil || errEnd != nil || begin > end {
 			return nil, fmt.Errorf("%q is neither a partition nor a range such as 0-3", item)
 		}
-		if end-begin >= maxPartitionRange {
-			return nil, fmt.Errorf("%q is more than %d partitions", item, maxPartitionRange)
+		if int64(len(partitions))+end-begin >= MaxListedPartitions {
+			return nil, fmt.Errorf("with %q, the list has more than %d partitions", item, MaxListedPartitions)
 		}
 		for n := begin; n <= end; n++ {
 			partitions = append(partitions, int32(n))

@@ -18,6 +18,7 @@ func TestPartitions(t *testing.T) {
 	}
 	for in, want := range map[string]string{
 		"": "neither", "x": "neither", "1,": "neither", "5-3": "neither", "-1": "neither", "1-": "neither", "99999999999": "neither", "0-2147483647": "more than",
+		"0-99999,0-99999": "more than",
 	} {
 		if err := new(Partitions).Set(in); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: error %v, want %q", in, err, want)

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"net/netip"
 	"slices"
 	"strings"
@@ -14,7 +13,16 @@ import (
 	"moldau.dev/moldau/internal/kafka/acl"
 )
 
-// CreateACLsRequest describes one ACL for each combination of operation, resource and host.
+// Limits of one CreateACLsRequest. A short request can describe billions of combinations, and the console expands them
+// before the cluster has authorized the user.
+const (
+	maxNewACLs = 10_000
+	// maxNewACLBytes limits the total length of the principals, resource names and hosts of all ACLs.
+	maxNewACLBytes = 2 << 20
+)
+
+// CreateACLsRequest describes one ACL for each combination of operation, resource and host. There may be at most 10,000
+// combinations, with at most 2 MiB of names in total.
 type CreateACLsRequest struct {
 	// Permission is acl.Allow or acl.Deny.
 	Permission kmsg.ACLPermissionType
@@ -71,6 +79,7 @@ func (req *CreateACLsRequest) bindings(principal string) (all []acl.Binding, err
 	if hosts == nil {
 		hosts = []string{acl.Wildcard}
 	}
+	size := 0
 	for _, p := range req.Resources.Patterns() {
 		for _, op := range ops {
 			for _, host := range hosts {
@@ -79,6 +88,10 @@ func (req *CreateACLsRequest) bindings(principal string) (all []acl.Binding, err
 					return nil, err
 				}
 				all = append(all, b)
+				size += len(principal) + len(p.Name) + len(host)
+				if len(all) > maxNewACLs || size > maxNewACLBytes {
+					return nil, invalidf("the request expands to more than %d ACLs or %d bytes: split it", maxNewACLs, maxNewACLBytes)
+				}
 			}
 		}
 	}
@@ -116,7 +129,7 @@ type DeleteACLsRequest struct {
 	Hosts                 []string
 }
 
-// PlanDeleteACLs returns the ACLs that the request selects. It fails if there are none.
+// PlanDeleteACLs returns the ACLs that the request selects. It fails with ErrNotFound if there are none.
 func (cl *Client) PlanDeleteACLs(ctx context.Context, req DeleteACLsRequest) (_ *Plan[ACL], err error) {
 	defer classify(&err)
 	if err := req.Resources.validate(); err != nil {
@@ -142,7 +155,7 @@ func (cl *Client) PlanDeleteACLs(ctx context.Context, req DeleteACLsRequest) (_ 
 			excludes(ops, b.Operation) || excludes(patterns, b.Pattern) || excludes(req.Hosts, b.Host)
 	})
 	if len(selected) == 0 {
-		return nil, withHint(errors.New("there is no such ACL"), "'moldau acls list' lists them; check --deny and --prefixed")
+		return nil, withHint(notFoundf("there is no such ACL"), "'moldau acls list' lists them; check --deny and --prefixed")
 	}
 	return &Plan[ACL]{Items: toACLs(selected)}, nil
 }

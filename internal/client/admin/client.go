@@ -93,7 +93,7 @@ const StatusFailed = "failed"
 
 // Plan lists the changes that a destructive operation would make. A method named PlanX creates it without changing
 // the cluster. The caller can show the items and obtain confirmation, and then passes the plan to the method X. That
-// method updates the items in place with the actual outcome.
+// method updates the items in place with the actual outcome. A plan keeps its failures, so a retry needs a new plan.
 type Plan[T any] struct {
 	// Items has one entry for each planned change. It is not nil.
 	Items []T

@@ -3,6 +3,8 @@ package admin
 import (
 	"context"
 	"errors"
+	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -47,7 +49,7 @@ func wantError(t *testing.T, err error, hint string, kinds ...error) {
 	if !strings.Contains(typed.Hint, hint) {
 		t.Errorf("%v: got hint %q, want it to contain %q", err, typed.Hint, hint)
 	}
-	for _, kind := range []error{ErrInvalidRequest, ErrNotFound, ErrUnauthorized, ErrPartial} {
+	for _, kind := range []error{ErrInvalidRequest, ErrNotFound, ErrAlreadyExists, ErrGroupNotEmpty, ErrUnauthorized, ErrPartial} {
 		if got, want := errors.Is(err, kind), slices.Contains(kinds, kind); got != want {
 			t.Errorf("errors.Is(%q, %q): got %v, want %v", err, kind, got, want)
 		}
@@ -75,6 +77,8 @@ func TestMalformedRequestIsInvalid(t *testing.T) {
 	wantError(t, err, "", ErrInvalidRequest)
 	_, err = cl.PlanResetOffsets(t.Context(), ResetOffsetsRequest{Group: "billing"})
 	wantError(t, err, "", ErrInvalidRequest)
+	_, err = cl.PlanResetOffsets(t.Context(), ResetOffsetsRequest{Group: "billing", Target: &ToLatest{}})
+	wantError(t, err, "", ErrInvalidRequest)
 	_, err = ParseQuotaLimits([]string{"speed=1"})
 	wantError(t, err, "producer_byte_rate", ErrInvalidRequest)
 }
@@ -83,7 +87,7 @@ func TestPartialFailureReturnsResultAndItemErrors(t *testing.T) {
 	t.Parallel()
 	_, cl := start(t, moldautest.WithTopic("orders", 1))
 	created, err := cl.CreateTopics(t.Context(), newTopics("orders", "payments"))
-	wantError(t, err, "--if-not-exists", ErrPartial)
+	wantError(t, err, "--if-not-exists", ErrPartial, ErrAlreadyExists)
 	if len(created) != 2 || created[0].Status != StatusFailed || created[1].Status != StatusCreated {
 		t.Errorf("got %+v, want orders failed and payments created", created)
 	}
@@ -177,7 +181,7 @@ func TestResetOffsetsIsClampedAndShowsInSnapshot(t *testing.T) {
 	for _, step := range []struct {
 		target ResetTarget
 		want   int64
-	}{{ToLatest{}, 3}, {ShiftBy(-10), 0}, {ToOffset(10), 3}, {ToEarliest{}, 0}, {ToOffsets{"orders": {0: 1}}, 1}} {
+	}{{ToLatest{}, 3}, {ShiftBy(-10), 0}, {ToOffset(10), 3}, {ShiftBy(math.MaxInt64), 3}, {ToEarliest{}, 0}, {ToOffsets{"orders": {0: 1}}, 1}} {
 		plan, err := cl.PlanResetOffsets(t.Context(), ResetOffsetsRequest{
 			Group: "billing", Topics: map[string][]int32{"orders": nil}, Target: step.target,
 		})
@@ -239,5 +243,78 @@ func TestWaitingOperationReportsProgress(t *testing.T) {
 	}))
 	if len(statuses) != 2 || !strings.HasPrefix(statuses[0], "waiting for the coordinator") || statuses[1] != "" {
 		t.Errorf("got %q, want one status and then an empty one", statuses)
+	}
+}
+
+// The console expands these inputs before the cluster has authorized the user.
+func TestShortInputCannotClaimMuchMemory(t *testing.T) {
+	t.Parallel()
+	_, err := ParseTopicPartitions([]string{"a:0-99999", "b:0-99999"})
+	wantError(t, err, "", ErrInvalidRequest)
+
+	var lines strings.Builder
+	for i := range maxOffsetTopics + 1 {
+		fmt.Fprintf(&lines, "%d,0,0\n", i)
+	}
+	_, err = ParseOffsets("input", strings.NewReader(lines.String()))
+	wantError(t, err, "", ErrInvalidRequest)
+
+	for principal, hosts := range map[string]int{"alice": 101, strings.Repeat("a", 30_000): 1} {
+		_, err = New(nil, Options{}).CreateACLs(t.Context(), CreateACLsRequest{
+			Permission: acl.Allow, Principal: principal, Operations: "read", DryRun: true,
+			Resources: ACLResources{Topics: slices.Repeat([]string{"orders"}, 100)},
+			Hosts:     slices.Repeat([]string{"*"}, hosts),
+		})
+		wantError(t, err, "", ErrInvalidRequest)
+	}
+}
+
+func TestEmptySelectionIsNotFound(t *testing.T) {
+	t.Parallel()
+	_, cl := start(t, moldautest.WithConfig(
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"))
+	_, err := cl.PlanDeleteACLs(t.Context(), DeleteACLsRequest{Principal: new("alice")})
+	wantError(t, err, "moldau acls list", ErrNotFound)
+	_, err = cl.DeleteQuotas(t.Context(), DeleteQuotasRequest{Entity: QuotaEntity{User: "alice"}})
+	wantError(t, err, "moldau quotas list", ErrNotFound)
+	_, err = cl.DescribeTopics(t.Context(), Selection{Names: []string{"x.*"}, Regex: true})
+	wantError(t, err, "", ErrPartial, ErrNotFound)
+}
+
+func TestGroupWithMembersIsNotEmpty(t *testing.T) {
+	t.Parallel()
+	broker, cl := start(t, moldautest.WithTopic("orders", 1))
+	broker.Produce("orders", "a")
+	member := broker.Client(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"))
+	mustSucceed(t, member.PollFetches(t.Context()).Err())
+
+	_, err := cl.PlanResetOffsets(t.Context(), ResetOffsetsRequest{Group: "billing", Target: ToEarliest{}})
+	wantError(t, err, "", ErrGroupNotEmpty)
+	plan, err := cl.PlanDeleteGroups(t.Context(), GroupSelection{Selection: named("billing")})
+	mustSucceed(t, err)
+	wantError(t, plan.Err(), "", ErrPartial, ErrGroupNotEmpty)
+}
+
+// A caller must not conclude that an offline partition is gone, or that its records have been deleted.
+func TestOfflinePartitionIsAFailure(t *testing.T) {
+	t.Parallel()
+	broker := moldautest.Start(t, moldautest.WithTopic("orders", 1))
+	broker.Produce("orders", "a")
+	cl := New(broker.Client(kgo.RequestRetries(1)), Options{})
+	broker.Inject(moldautest.Fault{Error: "LEADER_NOT_AVAILABLE"}, "ListOffsets")
+
+	_, err := cl.PlanResetOffsets(t.Context(), ResetOffsetsRequest{
+		Group: "billing", Topics: map[string][]int32{"orders": nil}, Target: ToLatest{},
+	})
+	wantError(t, err, "")
+	if !errors.Is(err, kerr.LeaderNotAvailable) {
+		t.Errorf("got %v, want LEADER_NOT_AVAILABLE", err)
+	}
+
+	plan, err := cl.PlanDeleteRecords(t.Context(), DeleteRecordsRequest{Selection: named("orders"), BeforeOffset: EndOffset})
+	mustSucceed(t, err)
+	wantError(t, cl.DeleteRecords(t.Context(), plan), "", ErrPartial)
+	if got := plan.Items[0].Status; got != StatusFailed {
+		t.Errorf("got status %q, want %q", got, StatusFailed)
 	}
 }

@@ -20,6 +20,11 @@ var (
 	// ErrNotFound indicates that a topic, group or other resource does not exist. Kafka hides resources that the user
 	// may not describe, so they also cause this error.
 	ErrNotFound = errors.New("not found")
+	// ErrAlreadyExists indicates that a topic cannot be created because it exists.
+	ErrAlreadyExists = errors.New("already exists")
+	// ErrGroupNotEmpty indicates that a group has members, so its offsets cannot be reset and it cannot be deleted. The
+	// operation can succeed after the members have left.
+	ErrGroupNotEmpty = errors.New("group has members")
 	// ErrUnauthorized indicates that the cluster denied the operation because the user has no ACL for it. The error
 	// also matches Kafka's code, such as kerr.TopicAuthorizationFailed.
 	ErrUnauthorized = errors.New("not authorized")
@@ -30,7 +35,7 @@ var (
 
 // Error is the type of all errors that the methods of Client return.
 type Error struct {
-	// Kind is ErrInvalidRequest, ErrNotFound, ErrUnauthorized, ErrPartial or nil.
+	// Kind is one of the kinds above, or nil. If a broker sent an error code, errors.Is also matches that code.
 	Kind error
 	// Hint is advice for the user, or empty. It may quote moldau commands.
 	Hint string
@@ -85,6 +90,10 @@ func kindOf(err error) error {
 	case kerr.UnknownTopicOrPartition, kerr.UnknownTopicID, kerr.GroupIDNotFound, kerr.TransactionalIDNotFound,
 		kerr.ResourceNotFound, kerr.DelegationTokenNotFound:
 		return ErrNotFound
+	case kerr.TopicAlreadyExists:
+		return ErrAlreadyExists
+	case kerr.NonEmptyGroup:
+		return ErrGroupNotEmpty
 	default:
 		return nil
 	}
@@ -97,6 +106,9 @@ func invalidf(format string, args ...any) error {
 func notFoundf(format string, args ...any) error {
 	return &Error{Kind: ErrNotFound, Err: fmt.Errorf(format, args...)}
 }
+
+// errNoLeader returns the error for a partition that exists, but whose leader did not respond.
+func errNoLeader() error { return client.ExplainError(kerr.LeaderNotAvailable, "") }
 
 func withHint(err error, format string, args ...any) error {
 	return toError(client.WithHint(err, format, args...))

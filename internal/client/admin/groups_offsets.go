@@ -21,9 +21,10 @@ type OffsetPlan[T any] struct {
 }
 
 // ParseTopicPartitions parses arguments of the form TOPIC or TOPIC:PARTITIONS. A topic without partitions maps to nil,
-// which means all partitions.
+// which means all partitions. Together, the arguments may list at most client.MaxListedPartitions partitions.
 func ParseTopicPartitions(args []string) (map[string][]int32, error) {
 	wanted := map[string][]int32{}
+	listed := 0
 	for _, arg := range args {
 		topic, numbers, hasPartitions := strings.Cut(arg, ":")
 		if topic == "" {
@@ -40,6 +41,10 @@ func ParseTopicPartitions(args []string) (map[string][]int32, error) {
 		if err != nil {
 			return nil, invalidf("--topic %s: %w", arg, err)
 		}
+		listed += len(partitions)
+		if listed > client.MaxListedPartitions {
+			return nil, invalidf("--topic lists more than %d partitions: name whole topics instead", client.MaxListedPartitions)
+		}
 		wanted[topic] = partitions
 	}
 	return wanted, nil
@@ -53,6 +58,10 @@ func formatTopicPartitions(topics map[string][]int32) string {
 	}
 	return strings.Join(texts, ", ")
 }
+
+// maxOffsetTopics is the maximum number of topics that ParseOffsets accepts. Each topic takes far more memory than the
+// line that names it, and the console parses the input before the cluster has authorized the user.
+const maxOffsetTopics = 50_000
 
 // ParseOffsets parses lines of the form topic,partition,offset into offsets by topic and partition. It skips empty
 // lines and lines that start with "#". name identifies the input in errors.
@@ -77,6 +86,9 @@ func ParseOffsets(name string, r io.Reader) (map[string]map[int32]int64, error) 
 			return nil, invalidf("%s:%d: %q is not an offset", name, n, fields[2])
 		}
 		setOffset(given, strings.TrimSpace(fields[0]), int32(partition), at)
+		if len(given) > maxOffsetTopics {
+			return nil, invalidf("%s names more than %d topics: split it", name, maxOffsetTopics)
+		}
 	}
 	if err := lines.Err(); err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)

@@ -66,15 +66,20 @@ type MovedOffset struct {
 	Error     *string `json:"error,omitempty"`
 }
 
-// PlanResetOffsets returns the new offset of each partition, clamped to the partition's log. It fails if the group
-// has members.
+// PlanResetOffsets returns the new offset of each partition, clamped to the partition's log. It fails with
+// ErrGroupNotEmpty if the group has members, and with kerr.LeaderNotAvailable if a partition is offline.
 func (cl *Client) PlanResetOffsets(ctx context.Context, req ResetOffsetsRequest) (_ *OffsetPlan[MovedOffset], err error) {
 	defer classify(&err)
-	if req.Target == nil {
+	switch target := req.Target.(type) {
+	case nil:
 		return nil, invalidf("no target offset is given")
-	}
-	if offset, ok := req.Target.(ToOffset); ok && offset < 0 {
-		return nil, invalidf("the target offset %d is negative", offset)
+	case ToOffset:
+		if target < 0 {
+			return nil, invalidf("the target offset %d is negative", target)
+		}
+	case ToEarliest, ToLatest, ToTime, ShiftBy, ToGroup, ToOffsets:
+	default: // Pointers to the target types also implement the interface.
+		return nil, invalidf("the target has the unsupported type %T: pass it by value", target)
 	}
 	g, err := cl.findGroup(ctx, req.Group, req.Type)
 	if err != nil {
@@ -148,7 +153,8 @@ func (cl *Client) checkResettable(ctx context.Context, g *client.Group, groupTyp
 
 // errHasMembers returns the error for a group that must be empty but has members.
 func errHasMembers(g *client.Group) error {
-	return withHint(fmt.Errorf("it is %s with %s", g.State, human.Count(len(g.Members), "member")),
+	err := fmt.Errorf("it is %s with %s", g.State, human.Count(len(g.Members), "member"))
+	return withHint(&Error{Kind: ErrGroupNotEmpty, Err: err},
 		"stop its consumers first; 'moldau groups members %s' shows them and their hosts.\n"+"A member that stopped without leaving the group is removed after its session timeout", human.ShellQuote(g.Group))
 }
 
@@ -159,7 +165,11 @@ func (cl *Client) planOffsets(ctx context.Context, req *ResetOffsetsRequest, fet
 	if err != nil {
 		return nil, err
 	}
-	wanted, err := cl.partitionsToReset(ctx, req, fetched, explicit)
+	details, err := cl.kadm.ListTopicsWithInternal(ctx)
+	if err != nil {
+		return nil, err
+	}
+	wanted, err := partitionsToReset(req, details, fetched, explicit)
 	if err != nil {
 		return nil, err
 	}
@@ -179,7 +189,10 @@ func (cl *Client) planOffsets(ctx context.Context, req *ResetOffsetsRequest, fet
 		for _, p := range topic.Partitions {
 			start, end := listedOffset(logs.starts, topic.Topic, p), listedOffset(logs.ends, topic.Topic, p)
 			if start < 0 || end < 0 {
-				return nil, notFoundf("the log of %s-%d does not exist or has no leader: 'moldau topics describe %s' shows it", topic.Topic, p, topic.Topic)
+				if _, exists := details[topic.Topic].Partitions[p]; exists {
+					return nil, fmt.Errorf("read the offsets of %s-%d: %w", topic.Topic, p, errNoLeader())
+				}
+				return nil, notFoundf("partition %s-%d does not exist: 'moldau topics describe %s' shows the topic", topic.Topic, p, topic.Topic)
 			}
 			row := MovedOffset{Group: name, Topic: topic.Topic, Partition: p, Status: "would be moved"}
 			if o, ok := fetched.Lookup(topic.Topic, p); ok {
@@ -200,7 +213,7 @@ func (cl *Client) planOffsets(ctx context.Context, req *ResetOffsetsRequest, fet
 				if row.Before == nil {
 					return nil, invalidf("--shift-by: group %s has committed nothing for %s-%d", name, topic.Topic, p)
 				}
-				row.Offset = *row.Before + int64(target)
+				row.Offset = *row.Before + min(int64(target), end) // The limit prevents an overflow.
 			case ToOffset:
 				row.Offset = int64(target)
 			}
@@ -246,12 +259,8 @@ func (cl *Client) explicitOffsets(ctx context.Context, req *ResetOffsetsRequest)
 
 // partitionsToReset returns the partitions of explicit if that is not nil, restricted to the request's topics.
 // Otherwise it returns the request's topics or, if there are none, the partitions with committed offsets.
-func (cl *Client) partitionsToReset(ctx context.Context, req *ResetOffsetsRequest, fetched kadm.OffsetResponses, explicit map[string]map[int32]int64) (kadm.TopicsSet, error) {
+func partitionsToReset(req *ResetOffsetsRequest, details kadm.TopicDetails, fetched kadm.OffsetResponses, explicit map[string]map[int32]int64) (kadm.TopicsSet, error) {
 	named := req.Topics
-	details, err := cl.kadm.ListTopicsWithInternal(ctx)
-	if err != nil {
-		return nil, err
-	}
 	for topic, partitions := range named {
 		d, ok := details[topic]
 		if !ok {

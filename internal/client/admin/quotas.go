@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
 	"math"
 	"slices"
 	"strconv"
@@ -159,7 +158,7 @@ type DeleteQuotasRequest struct {
 	DryRun bool
 }
 
-// DeleteQuotas deletes the selected quotas and returns them. It fails if there are none.
+// DeleteQuotas deletes the selected quotas and returns them. It fails with ErrNotFound if there are none.
 func (cl *Client) DeleteQuotas(ctx context.Context, req DeleteQuotasRequest) (_ []Quota, err error) {
 	defer classify(&err)
 	entity, err := req.Entity.requireComponents()
@@ -175,7 +174,7 @@ func (cl *Client) DeleteQuotas(ctx context.Context, req DeleteQuotasRequest) (_ 
 	}
 	existing = slices.DeleteFunc(existing, func(l Quota) bool { return excludes(req.Keys, l.Key) })
 	if len(existing) == 0 {
-		return nil, withHint(errors.New("there is no such quota"), "'moldau quotas list' lists them")
+		return nil, withHint(notFoundf("there is no such quota"), "'moldau quotas list' lists them")
 	}
 	return cl.alterQuotas(ctx, entity, existing, "deleted", req.DryRun)
 }

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
@@ -45,7 +44,7 @@ func (sel Selection) pick(names []string, noun string) ([]string, failures, erro
 			}
 		}
 		if len(picked) == before {
-			failed = append(failed, fmt.Errorf("no %s matches %q", noun, arg))
+			failed = append(failed, notFoundf("no %s matches %q", noun, arg))
 		}
 	}
 	slices.Sort(picked)

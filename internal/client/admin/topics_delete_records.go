@@ -36,7 +36,14 @@ type DeletedRecords struct {
 	Error     *string `json:"error,omitempty"`
 }
 
-// PlanDeleteRecords returns the new start offset and the number of deleted records for each selected partition.
+// fail marks the partition as unchanged because of err, and adds err to failed.
+func (r *DeletedRecords) fail(err error, failed *failures) {
+	r.Status, r.Error, r.After, r.Records = StatusFailed, errorText(err), r.Before, 0
+	failed.add(err, "delete records of %s-%d", r.Topic, r.Partition)
+}
+
+// PlanDeleteRecords returns the new start offset and the number of deleted records for each selected partition. An
+// offline partition gets StatusFailed.
 func (cl *Client) PlanDeleteRecords(ctx context.Context, req DeleteRecordsRequest) (_ *Plan[DeletedRecords], err error) {
 	defer classify(&err)
 	if req.BeforeOffset < EndOffset {
@@ -85,6 +92,9 @@ func (cl *Client) planStartOffsets(ctx context.Context, req *DeleteRecordsReques
 			}
 			row := DeletedRecords{Topic: topic.Topic, Partition: p.Partition, Before: start, After: max(target, start), Status: "would be deleted"}
 			row.Records = min(row.After, end) - start
+			if start < 0 || end < 0 || target < 0 {
+				row.fail(errNoLeader(), failed)
+			}
 			rows = append(rows, row)
 		}
 	}
@@ -111,14 +121,15 @@ func (cl *Client) DeleteRecords(ctx context.Context, plan *Plan[DeletedRecords])
 	}
 	for i := range rows {
 		r := &rows[i]
-		response, requested := responses.Lookup(r.Topic, r.Partition)
+		response, responded := responses.Lookup(r.Topic, r.Partition)
 		switch {
-		case !requested:
+		case r.Status == StatusFailed:
+		case r.After <= r.Before:
 			r.Status = "nothing to delete"
+		case !responded:
+			r.fail(errNoLeader(), &plan.failed)
 		case response.Err != nil:
-			err := client.ExplainError(response.Err, "")
-			r.Status, r.Error, r.After, r.Records = StatusFailed, errorText(err), r.Before, 0
-			plan.failed.add(err, "delete records of %s-%d", r.Topic, r.Partition)
+			r.fail(client.ExplainError(response.Err, ""), &plan.failed)
 		default:
 			r.Status, r.After, r.Records = "deleted", response.LowWatermark, response.LowWatermark-r.Before
 		}
