@@ -13,12 +13,12 @@ type Error struct {
 	Message string
 }
 
-// Errorf returns an Error with that code and message.
+// Errorf returns an Error with the given code and a formatted message.
 func Errorf(code *kerr.Error, format string, args ...any) error {
 	return &Error{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 
 func (e *Error) Error() string { return e.Code.Message + ": " + e.Message }
 
-// Unwrap returns the code.
+// Unwrap returns the protocol error code, so that errors.Is can match it.
 func (e *Error) Unwrap() error { return e.Code }

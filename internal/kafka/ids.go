@@ -13,21 +13,21 @@ type Offset int64
 // UnknownOffset is the protocol's value for a missing offset.
 const UnknownOffset Offset = -1
 
-// LeaderEpoch counts the leaders of one partition. It is raised by the
-// controller at each change of leader, and stamped on every batch.
+// LeaderEpoch numbers the successive leaders of one partition. The controller increments it at each leader change, and
+// the leader writes it into every batch.
 type LeaderEpoch int32
 
 // NoLeaderEpoch is the protocol's value for an unknown leader epoch. It disables epoch fencing.
 const NoLeaderEpoch LeaderEpoch = -1
 
-// PartitionEpoch counts every change to a partition's record in the metadata.
+// PartitionEpoch is the version of a partition's metadata. It increases with every change to the partition.
 type PartitionEpoch int32
 
 // BrokerEpoch identifies one registration of a broker: the offset of its
 // RegisterBrokerRecord in the metadata log.
 type BrokerEpoch int64
 
-// NodeID identifies a broker or controller in its cluster, from 0.
+// NodeID identifies a broker or controller in its cluster. Valid IDs are not negative.
 type NodeID int32
 
 // NoNode is the protocol's value for a missing node, such as the leader of an offline partition.
@@ -45,7 +45,7 @@ type ProducerEpoch int16
 // NoProducerEpoch is the producer epoch of a batch without a producer ID.
 const NoProducerEpoch ProducerEpoch = -1
 
-// NoSequence is the base sequence of a batch without producer id.
+// NoSequence is the base sequence of a batch without a producer ID.
 const NoSequence int32 = -1
 
 // TopicPartition names one partition of a topic.
@@ -75,10 +75,11 @@ func (tp TopicPartition) Compare(other TopicPartition) int {
 // The zero value means "none".
 type UUID [16]byte
 
-// MetadataTopicID is the fixed id of __cluster_metadata.
+// MetadataTopicID is the fixed topic ID of __cluster_metadata.
 var MetadataTopicID = UUID{15: 1}
 
-// Directory ids below 100 are reserved (org.apache.kafka.common.DirectoryId).
+// These log directory IDs have special meanings. Kafka reserves the IDs below 100
+// (org.apache.kafka.common.DirectoryId).
 var (
 	// UnassignedDirectory indicates that a replica has no log directory yet.
 	UnassignedDirectory = UUID{}
@@ -102,7 +103,7 @@ func NewUUID() UUID {
 	}
 }
 
-// IsZero reports whether the UUID is the "none" value.
+// IsZero reports whether u is the zero UUID, which represents a missing ID.
 func (u UUID) IsZero() bool { return u == UUID{} }
 
 // String returns Kafka's text form of the UUID, which is 22 characters of unpadded URL-safe base64.

@@ -19,8 +19,8 @@ const (
 // SchemasTopic is the topic in which schema registries store their state. It is not marked as internal.
 const SchemasTopic = "_schemas"
 
-// maxTopicNameLength bounds topic names, so that a partition's directory with its
-// longest suffix still is a legal file name.
+// maxTopicNameLength limits the length of a topic name, so that the name of a partition directory is a valid file name
+// even with its longest suffix.
 const maxTopicNameLength = 249
 
 // IsInternalTopic reports whether clients see the topic marked as internal.
@@ -39,19 +39,19 @@ func ValidateTopicName(topic string) error {
 	case len(topic) > maxTopicNameLength:
 		return Errorf(kerr.InvalidTopicException,
 			"Topic name is invalid: the length of '%s' is longer than the max allowed length %d", topic, maxTopicNameLength)
-	case strings.ContainsFunc(topic, func(r rune) bool { return !legalInTopic(r) }):
+	case strings.ContainsFunc(topic, func(r rune) bool { return !isLegalTopicRune(r) }):
 		return Errorf(kerr.InvalidTopicException,
 			"Topic name is invalid: '%s' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'", topic)
 	}
 	return nil
 }
 
-func legalInTopic(r rune) bool {
+func isLegalTopicRune(r rune) bool {
 	return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '_' || r == '-'
 }
 
-// HashCode is Java's String.hashCode: Kafka maps group and transactional ids
-// to coordinator partitions with it.
+// HashCode computes Java's String.hashCode. Kafka uses it to map group IDs and transactional IDs to coordinator
+// partitions.
 func HashCode(s string) int32 {
 	var h int32
 	for _, unit := range utf16.Encode([]rune(s)) {

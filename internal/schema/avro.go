@@ -12,8 +12,8 @@ import (
 // avroSchema is a parsed Avro schema. It follows the rules of Apache Avro 1.12.
 type avroSchema struct {
 	root *AvroType
-	// named lists the records, enums and fixed types in the order in which the schema first mentions them.
-	named []*AvroType
+	// namedTypes lists the records, enums and fixed types in the order in which the schema first mentions them.
+	namedTypes []*AvroType
 }
 
 type avroName struct{ namespace, simple string }
@@ -42,7 +42,7 @@ func isAvroPrimitive(name string) bool {
 
 func (s *avroSchema) name() string { return s.root.FullName() }
 
-func (s *avroSchema) hasField(name string) bool { return s.root.fieldNamed[name] != nil }
+func (s *avroSchema) hasField(name string) bool { return s.root.fieldsByName[name] != nil }
 
 const maxAvroNames = 20_000
 
@@ -63,7 +63,7 @@ func parseAvro(source Source) (*avroSchema, error) {
 	if err := p.parseText(source.Text); err != nil {
 		return nil, err
 	}
-	for _, t := range p.named {
+	for _, t := range p.namedTypes {
 		if t.Kind == "" {
 			return nil, fmt.Errorf("the type %q is not defined: define it, or add a reference to the schema that defines it", t.FullName())
 		}
@@ -81,7 +81,7 @@ func (p *avroParser) parseText(text string) error {
 
 func (p *avroParser) parse(n *node, namespace string) (*AvroType, error) {
 	switch {
-	case len(p.named) > maxAvroNames:
+	case len(p.namedTypes) > maxAvroNames:
 		return nil, fmt.Errorf("%w: it has more than %d named types", ErrTooLarge, maxAvroNames)
 	case n.is(text):
 		return p.lookupType(n.text, namespace), nil
@@ -133,7 +133,7 @@ func (p *avroParser) lookupType(name, namespace string) *AvroType {
 func (p *avroParser) declare(name avroName) *AvroType {
 	if p.byName[name] == nil {
 		p.byName[name] = &AvroType{avroName: name}
-		p.named = append(p.named, p.byName[name])
+		p.namedTypes = append(p.namedTypes, p.byName[name])
 	}
 	return p.byName[name]
 }
@@ -235,7 +235,7 @@ func (p *avroParser) parseFields(t *AvroType) (err error) {
 	if !fields.is(array) {
 		return fmt.Errorf(`the record %s needs a list of "fields"`, t)
 	}
-	t.fieldNamed = make(map[string]*AvroField, len(fields.items))
+	t.fieldsByName = make(map[string]*AvroField, len(fields.items))
 	for _, n := range fields.items {
 		f := &AvroField{Name: n.get("name").string(), definition: n}
 		switch err := p.checkName(f.Name, n); {
@@ -243,7 +243,7 @@ func (p *avroParser) parseFields(t *AvroType) (err error) {
 			return err
 		case n.get("type") == nil:
 			return fmt.Errorf(`the field %s.%s needs a "type"`, t, f.Name)
-		case t.fieldNamed[f.Name] != nil:
+		case t.fieldsByName[f.Name] != nil:
 			return fmt.Errorf("the record %s has the field %s twice", t, f.Name)
 		case !slices.Contains([]string{"ascending", "descending", "ignore"}, f.order()):
 			return fmt.Errorf("the order of %s.%s must be ascending, descending or ignore", t, f.Name)
@@ -254,7 +254,7 @@ func (p *avroParser) parseFields(t *AvroType) (err error) {
 		if f.Aliases, err = avroAliases(n); err != nil {
 			return err
 		}
-		t.Fields, t.fieldNamed[f.Name] = append(t.Fields, f), f
+		t.Fields, t.fieldsByName[f.Name] = append(t.Fields, f), f
 	}
 	return nil
 }

@@ -3,29 +3,29 @@ package schema
 import "slices"
 
 func (s *avroSchema) compareWith(writer model, c *comparison) []Difference {
-	return c.avro(s.root, writer.(*avroSchema).root, "the top-level value")
+	return c.compareAvro(s.root, writer.(*avroSchema).root, "the top-level value")
 }
 
-// avro compares two types according to the section "Schema Resolution" of the Avro specification. path names the field
+// compareAvro compares two types according to the section "Schema Resolution" of the Avro specification. path names the field
 // that has these types.
-func (c *comparison) avro(reader, writer *AvroType, path string) (found []Difference) {
+func (c *comparison) compareAvro(reader, writer *AvroType, path string) (found []Difference) {
 	defer c.leave()
 	switch {
 	case !c.enter(1):
 	case writer.Kind == "union":
 		for _, branch := range writer.Parts {
-			found = mergeDifferences(found, c.avro(reader, branch, path))
+			found = mergeDifferences(found, c.compareAvro(reader, branch, path))
 		}
 	case reader.Kind == "union":
-		return c.avroUnion(reader, writer, path)
+		return c.compareAvroUnion(reader, writer, path)
 	case !reader.canReadKind(writer):
 		return newDifference("TYPE_MISMATCH", path, "keep its type, or add a field with a different name", "is %s for the reader, which cannot hold the writer's %s", reader, writer)
 	case !c.namesMatch(reader, writer):
 		return newDifference("NAME_MISMATCH", path, "keep the name, or add the old name as an alias", "is called %s by the reader and %s by the writer", reader, writer)
 	case len(reader.Parts) > 0:
-		return c.avro(reader.Parts[0], writer.Parts[0], path)
+		return c.compareAvro(reader.Parts[0], writer.Parts[0], path)
 	case reader.Kind == "record":
-		return c.memoize(reader, writer, func() []Difference { return c.avroFields(reader, writer) })
+		return c.memoize(reader, writer, func() []Difference { return c.compareAvroFields(reader, writer) })
 	case reader.Kind == "enum" && !reader.definition.get("default").is(text):
 		return c.memoize(reader, writer, func() []Difference {
 			if missing := c.missing(reader.Symbols, slices.Clone(writer.Symbols)); len(missing) > 0 {
@@ -41,16 +41,16 @@ func (c *comparison) avro(reader, writer *AvroType, path string) (found []Differ
 	return found
 }
 
-// missing returns the elements of wanted that are not in present. It modifies wanted.
-func (b *budget) missing(present, wanted []string) []string {
-	for _, s := range slices.Concat(present, wanted) {
+// missing returns the elements of required that are not in present. It modifies required.
+func (b *budget) missing(present, required []string) []string {
+	for _, s := range slices.Concat(present, required) {
 		b.spend(1 + len(s)/64)
 	}
 	set := make(map[string]bool, len(present))
 	for _, s := range present {
 		set[s] = true
 	}
-	return slices.DeleteFunc(wanted, func(s string) bool { return set[s] })
+	return slices.DeleteFunc(required, func(s string) bool { return set[s] })
 }
 
 func (t *AvroType) canReadKind(writer *AvroType) bool {
@@ -65,13 +65,13 @@ func (c *comparison) namesMatch(reader, writer *AvroType) bool {
 	return reader.simple == writer.simple || c.spend(len(reader.aliases)) && slices.Contains(reader.aliases, writer.avroName)
 }
 
-// avroUnion looks for a branch of the reader's union that can read the writer's type. If a branch has the right kind
-// and name but is incompatible, avroUnion returns the differences of that branch.
-func (c *comparison) avroUnion(reader, writer *AvroType, path string) (found []Difference) {
+// compareAvroUnion looks for a branch of the reader's union that can read the writer's type. If a branch has the right kind
+// and name but is incompatible, compareAvroUnion returns the differences of that branch.
+func (c *comparison) compareAvroUnion(reader, writer *AvroType, path string) (found []Difference) {
 	c.spend(len(reader.Parts))
 	for _, branch := range reader.Parts {
 		if branch.canReadKind(writer) && c.namesMatch(branch, writer) {
-			if found = c.avro(branch, writer, path); len(found) == 0 {
+			if found = c.compareAvro(branch, writer, path); len(found) == 0 {
 				return nil
 			}
 		}
@@ -82,12 +82,12 @@ func (c *comparison) avroUnion(reader, writer *AvroType, path string) (found []D
 	return newDifference("MISSING_UNION_BRANCH", path, "include that branch in both schemas", "can be %s, which is missing from the reader's union", writer)
 }
 
-func (c *comparison) avroFields(reader, writer *AvroType) (found []Difference) {
+func (c *comparison) compareAvroFields(reader, writer *AvroType) (found []Difference) {
 	for _, f := range reader.Fields {
 		c.spend(4 * (1 + len(f.Aliases)))
 		var written []*AvroField
 		for _, name := range append([]string{f.Name}, f.Aliases...) {
-			if w := writer.fieldNamed[name]; w != nil && (len(written) == 0 || written[0] != w) {
+			if w := writer.fieldsByName[name]; w != nil && (len(written) == 0 || written[0] != w) {
 				written = append(written, w)
 			}
 		}
@@ -95,7 +95,7 @@ func (c *comparison) avroFields(reader, writer *AvroType) (found []Difference) {
 		case len(written) > 1:
 			found = mergeDifferences(found, newDifference("NAME_MISMATCH", path, "remove an alias", "matches both %s and %s of the writer", written[0].Name, written[1].Name))
 		case len(written) == 1:
-			found = mergeDifferences(found, c.avro(f.Type, written[0].Type, path))
+			found = mergeDifferences(found, c.compareAvro(f.Type, written[0].Type, path))
 		case f.definition.get("default") == nil:
 			found = mergeDifferences(found, newDifference("READER_FIELD_MISSING_DEFAULT_VALUE", path, "give it a default, or include it in both schemas", "has no default in the reader and is missing in the writer"))
 		}

@@ -15,7 +15,7 @@ func (s *Schema) CheckDefaults() error {
 		return nil
 	}
 	var b budget
-	for _, t := range m.named {
+	for _, t := range m.namedTypes {
 		for _, f := range t.Fields {
 			switch value := f.definition.get("default"); {
 			case t.imported || value == nil || f.isValidDefault(value, &b):

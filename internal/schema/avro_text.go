@@ -16,10 +16,10 @@ type avroPrinter struct {
 
 func (s *avroSchema) print(style style) string {
 	p := avroPrinter{treePrinter{sorted: style == normalized, fraction: javaDouble}, map[*AvroType]bool{}}
-	for _, t := range s.named {
+	for _, t := range s.namedTypes {
 		p.known[t] = t.imported && style != resolved
 	}
-	p.typ(s.root, "")
+	p.writeType(s.root, "")
 	return p.String()
 }
 
@@ -29,7 +29,7 @@ var (
 	avroFieldKeys = []string{"type", "name", "doc", "aliases", "default", "order"}
 )
 
-func (p *avroPrinter) typ(t *AvroType, namespace string) {
+func (p *avroPrinter) writeType(t *AvroType, namespace string) {
 	if p.known[t] {
 		p.quote(t.relativeTo(namespace))
 		return
@@ -37,7 +37,7 @@ func (p *avroPrinter) typ(t *AvroType, namespace string) {
 	properties := p.properties(t)
 	switch {
 	case t.Kind == "union":
-		p.list('[', ']', len(t.Parts), func(i int) { p.typ(t.Parts[i], namespace) })
+		p.list('[', ']', len(t.Parts), func(i int) { p.writeType(t.Parts[i], namespace) })
 		return
 	case isAvroPrimitive(t.Kind) && len(properties) == 0:
 		p.quote(t.Kind)
@@ -46,20 +46,20 @@ func (p *avroPrinter) typ(t *AvroType, namespace string) {
 	p.WriteByte('{')
 	p.member("type", t.definition.get("type"))
 	if t.simple != "" {
-		p.named(t, namespace)
+		p.writeNamedType(t, namespace)
 	}
 	for _, part := range t.Parts {
 		p.WriteString(`,"` + avroPartKey(t.Kind) + `":`)
-		p.typ(part, namespace)
+		p.writeType(part, namespace)
 	}
 	for _, property := range properties {
-		p.nextMember(property.key, property)
+		p.writeNextMember(property.key, property)
 	}
 	var aliases []string
 	for _, alias := range t.aliases {
 		aliases = append(aliases, alias.relativeTo(t.namespace))
 	}
-	p.aliases(aliases)
+	p.writeAliases(aliases)
 	p.WriteByte('}')
 }
 
@@ -82,36 +82,36 @@ func (n avroName) relativeTo(namespace string) string {
 	return n.simple
 }
 
-func (p *avroPrinter) named(t *AvroType, namespace string) {
+func (p *avroPrinter) writeNamedType(t *AvroType, namespace string) {
 	p.known[t] = true
-	p.nextMember("name", newText(t.simple))
+	p.writeNextMember("name", newText(t.simple))
 	if t.namespace != namespace {
-		p.nextMember("namespace", newText(t.namespace))
+		p.writeNextMember("namespace", newText(t.namespace))
 	}
 	if doc := t.definition.get("doc"); doc.is(text) && (doc.text != "" || !p.sorted) {
-		p.nextMember("doc", doc)
+		p.writeNextMember("doc", doc)
 	}
 	switch t.Kind {
 	case "record":
 		p.WriteString(`,"fields":`)
-		p.list('[', ']', len(t.Fields), func(i int) { p.field(t.Fields[i], t.namespace) })
+		p.list('[', ']', len(t.Fields), func(i int) { p.writeField(t.Fields[i], t.namespace) })
 	case "enum":
-		p.nextMember("symbols", t.definition.get("symbols"))
+		p.writeNextMember("symbols", t.definition.get("symbols"))
 		if fallback := t.definition.get("default"); fallback.is(text) {
-			p.nextMember("default", fallback)
+			p.writeNextMember("default", fallback)
 		}
 	default:
-		p.nextMember("size", t.definition.get("size"))
+		p.writeNextMember("size", t.definition.get("size"))
 	}
 }
 
-func (p *avroPrinter) field(f *AvroField, namespace string) {
+func (p *avroPrinter) writeField(f *AvroField, namespace string) {
 	p.WriteByte('{')
 	p.member("name", newText(f.Name))
 	p.WriteString(`,"type":`)
-	p.typ(f.Type, namespace)
+	p.writeType(f.Type, namespace)
 	if doc := f.definition.get("doc"); doc.is(text) {
-		p.nextMember("doc", doc)
+		p.writeNextMember("doc", doc)
 	}
 	if value := f.definition.get("default"); value != nil {
 		if (f.Type.Kind == "float" || f.Type.Kind == "double") && (value.is(text) || p.sorted) {
@@ -119,31 +119,31 @@ func (p *avroPrinter) field(f *AvroField, namespace string) {
 				value = &node{kind: number, text: javaDouble(value.text)}
 			}
 		}
-		p.nextMember("default", value)
+		p.writeNextMember("default", value)
 	}
 	if f.order() != "ascending" {
-		p.nextMember("order", newText(f.order()))
+		p.writeNextMember("order", newText(f.order()))
 	}
-	p.aliases(f.Aliases)
+	p.writeAliases(f.Aliases)
 	for _, n := range p.ordered(f.definition) {
 		if !slices.Contains(avroFieldKeys, n.key) {
-			p.nextMember(n.key, n)
+			p.writeNextMember(n.key, n)
 		}
 	}
 	p.WriteByte('}')
 }
 
-func (p *avroPrinter) aliases(names []string) {
+func (p *avroPrinter) writeAliases(names []string) {
 	if p.sorted {
 		names = slices.Sorted(slices.Values(names))
 	}
 	if len(names) > 0 {
-		p.nextMember("aliases", newTexts(names))
+		p.writeNextMember("aliases", newTexts(names))
 	}
 }
 
-// nextMember writes a comma and then an object member.
-func (p *avroPrinter) nextMember(key string, n *node) {
+// writeNextMember writes a comma and then an object member.
+func (p *avroPrinter) writeNextMember(key string, n *node) {
 	p.WriteByte(',')
 	p.member(key, n)
 }

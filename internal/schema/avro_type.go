@@ -21,9 +21,9 @@ type AvroType struct {
 	Size int
 
 	avroName
-	aliases    []avroName
-	fieldNamed map[string]*AvroField
-	symbolSet  map[string]bool
+	aliases      []avroName
+	fieldsByName map[string]*AvroField
+	symbolSet    map[string]bool
 	// definition is the JSON object that defines the type. It is nil for unions and for primitive types that are
 	// written as a name.
 	definition *node
@@ -55,7 +55,7 @@ func (s *Schema) AvroType() *AvroType {
 func (t *AvroType) String() string { return cmp.Or(t.FullName(), t.Kind) }
 
 // Field returns the record field with the given name, or nil.
-func (t *AvroType) Field(name string) *AvroField { return t.fieldNamed[name] }
+func (t *AvroType) Field(name string) *AvroField { return t.fieldsByName[name] }
 
 // HasSymbol reports whether the type is an enum with the given symbol.
 func (t *AvroType) HasSymbol(symbol string) bool { return t.symbolSet[symbol] }

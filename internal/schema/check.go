@@ -32,8 +32,8 @@ const (
 	maxDifferences = 20
 	// maxSteps limits a comparison or validation to a few hundred milliseconds.
 	maxSteps = 4_000_000
-	// maxWalk limits the recursion depth of a comparison or validation, including references that it follows.
-	maxWalk = 4 * maxDepth
+	// maxRecursion limits the recursion depth of a comparison or validation, including references that it follows.
+	maxRecursion = 4 * maxDepth
 )
 
 // Check returns up to 20 reasons why data written with writer may not be readable with reader. It returns nil if the
@@ -95,7 +95,7 @@ func (b *budget) spend(steps int) bool {
 // enter increases the recursion depth, deducts steps, and reports whether the traversal may continue. The caller must
 // call leave afterwards, whatever the result.
 func (b *budget) enter(steps int) bool {
-	if b.depth++; b.depth > maxWalk {
+	if b.depth++; b.depth > maxRecursion {
 		steps = maxSteps + 1
 	}
 	return b.spend(steps)

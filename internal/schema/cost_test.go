@@ -9,8 +9,8 @@ import (
 	"moldau.dev/moldau/internal/base/testtier"
 )
 
-// repeated concatenates n copies of a template, and replaces # with 1, 2 and so on.
-func repeated(n int, form string) string {
+// repeatTemplate concatenates n copies of a template, and replaces # with 1, 2 and so on.
+func repeatTemplate(n int, form string) string {
 	var b strings.Builder
 	for i := range n {
 		b.WriteString(strings.ReplaceAll(form, "#", fmt.Sprint(i+1)))
@@ -18,10 +18,10 @@ func repeated(n int, form string) string {
 	return b.String()
 }
 
-// diamonds returns n imports in which each refers to the two before it, so that the number of paths to the first import
+// diamondImports returns n imports in which each refers to the two before it, so that the number of paths to the first import
 // grows exponentially. The first two imports use the template first. The others use the format string form, whose
 // arguments are the numbers of the import and of its two predecessors.
-func diamonds(n int, first, form string) []Import {
+func diamondImports(n int, first, form string) []Import {
 	var imports []Import
 	for i := range n {
 		text := strings.ReplaceAll(first, "#", fmt.Sprint(i))
@@ -35,14 +35,14 @@ func diamonds(n int, first, form string) []Import {
 
 func TestDiamondImportsTakePolynomialTime(t *testing.T) {
 	t.Parallel()
-	public := diamonds(100, "message F# {}",
+	public := diamondImports(100, "message F# {}",
 		`package a.b; import public "F%[2]d"; import public "F%[3]d"; message F%[1]d { optional F0 f = 1; }`)
 	for _, source := range []Source{
 		{Type: Protobuf, Text: `import "F99"; message M { optional F0 f = 1 [(undeclared) = 1]; }`, Imports: public},
-		{Type: Avro, Text: `"F99"`, Imports: diamonds(100, `{"type":"record","name":"F#","fields":[]}`,
+		{Type: Avro, Text: `"F99"`, Imports: diamondImports(100, `{"type":"record","name":"F#","fields":[]}`,
 			`{"type":"record","name":"F%d",`+
 				`"fields":[{"name":"a","type":["F%d","F%d"]},{"name":"b","type":"F%[2]d"}]}`)},
-		{Type: JSON, Text: `{"$ref":"F99"}`, Imports: diamonds(100, `{"const":#}`,
+		{Type: JSON, Text: `{"$ref":"F99"}`, Imports: diamondImports(100, `{"const":#}`,
 			`{"title":"%d","oneOf":[{"$ref":"F%d"},{"anyOf":[{"$ref":"F%d"},{"$ref":"F%[2]d"}]}]}`)},
 	} {
 		s := parse(t, source.Type, source.Text, source.Imports...)
@@ -80,12 +80,12 @@ func TestProtobufLinkingCostIsLimited(t *testing.T) {
 		empty = append(empty, Import{fmt.Sprint(i + 1), "package p;"})
 	}
 	for name, text := range map[string]string{
-		"map fields": "message M {" + repeated(3000, "map<bool,M> f#=#;") + "}",
-		"copied options": "message M {extensions " + repeated(1000, "#0,") + "1 [" +
-			repeated(1000, "(a#)=1,") + "(b)=1];}",
-		"oneofs":          "message M {" + repeated(15_000, "optional M f#=#;") + "}",
-		"long full names": "message " + long + " {" + repeated(15_000, "M f#=#;") + "}",
-		"lookups":         "package a.b.c.d;" + repeated(300, `import "#";`) + repeated(1000, "option (o#)=1;"),
+		"map fields": "message M {" + repeatTemplate(3000, "map<bool,M> f#=#;") + "}",
+		"copied options": "message M {extensions " + repeatTemplate(1000, "#0,") + "1 [" +
+			repeatTemplate(1000, "(a#)=1,") + "(b)=1];}",
+		"oneofs":          "message M {" + repeatTemplate(15_000, "optional M f#=#;") + "}",
+		"long full names": "message " + long + " {" + repeatTemplate(15_000, "M f#=#;") + "}",
+		"lookups":         "package a.b.c.d;" + repeatTemplate(300, `import "#";`) + repeatTemplate(1000, "option (o#)=1;"),
 	} {
 		_, err := Parse(Source{Type: Protobuf, Text: `syntax="proto3";` + text, Imports: empty})
 		if !errors.Is(err, errLinkCost) {
@@ -96,21 +96,21 @@ func TestProtobufLinkingCostIsLimited(t *testing.T) {
 
 func TestPrepareTextBreaksLongLines(t *testing.T) {
 	for _, item := range []string{`reserved "a#";`, `"a#",`, "/**/a#"} {
-		text := repeated(30_000, item)
+		text := repeatTemplate(30_000, item)
 		prepared, err := new(linkCost).prepareText(text)
 		if err != nil || strings.ReplaceAll(prepared, "\n", "") != text ||
 			strings.Index(prepared, "\n") > len(text)/4 || strings.Count(prepared, "\n") < 20_000 {
 			t.Errorf("%s is split into %d lines, error %v", item, strings.Count(prepared, "\n"), err)
 		}
 	}
-	ordinary := repeated(30_000, "  string field_# = #; // A comment.\n")
+	ordinary := repeatTemplate(30_000, "  string field_# = #; // A comment.\n")
 	if prepared, _ := new(linkCost).prepareText(ordinary); prepared != ordinary {
 		t.Error("prepareText changed the lines of an ordinary file")
 	}
 }
 
 func TestRepeatedFieldNamesAreRejectedEarly(t *testing.T) {
-	text := `syntax="proto3"; message M {` + repeated(10_000, "optional M a=#;") + "}"
+	text := `syntax="proto3"; message M {` + repeatTemplate(10_000, "optional M a=#;") + "}"
 	_, err := Parse(Source{Type: Protobuf, Text: text})
 	if err == nil || !strings.Contains(err.Error(), "has a twice") {
 		t.Error(err)
@@ -120,7 +120,7 @@ func TestRepeatedFieldNamesAreRejectedEarly(t *testing.T) {
 func TestOptionCostCountsOnlyReachableTypes(t *testing.T) {
 	t.Parallel()
 	const imports = `import "google/protobuf/descriptor.proto"; import "google/protobuf/any.proto";`
-	large := `syntax="proto3";` + imports + "enum E {Z=0;" + repeated(4000, "V#=#;") + "} message L {repeated E e=1;}"
+	large := `syntax="proto3";` + imports + "enum E {Z=0;" + repeatTemplate(4000, "V#=#;") + "} message L {repeated E e=1;}"
 	option := `message M {option (o)={doc:"` + strings.Repeat("a", 250_000) + `"};}`
 	for field, want := range map[string]error{"bool": nil, "L": errLinkCost, "google.protobuf.Any": errLinkCost} {
 		declaration := "message O {string doc=1;" + field + " f=2;} extend google.protobuf.MessageOptions {O o=5000;}"
@@ -144,7 +144,8 @@ func TestDuplicateImportKeepsPublicImports(t *testing.T) {
 	}
 }
 
-// The Google Ads API has a message like this. The time for lookups is quadratic in the number of imports.
+// The Google Ads API has a message that uses hundreds of imports. The time for lookups is quadratic in the number of
+// imports.
 func TestMessageCanUseHundredsOfImports(t *testing.T) {
 	t.Parallel()
 	const root = "com.example.ads.v1"
@@ -153,6 +154,6 @@ func TestMessageCanUseHundredsOfImports(t *testing.T) {
 	for i := range n {
 		imports = append(imports, Import{fmt.Sprint(i + 1), fmt.Sprintf("package %s.rows; message R%d {}", root, i+1)})
 	}
-	fields := repeated(n, "optional "+root+".rows.R# r#=#;")
-	parse(t, Protobuf, "package "+root+".services;"+repeated(n, `import "#";`)+"message M {"+fields+"}", imports...)
+	fields := repeatTemplate(n, "optional "+root+".rows.R# r#=#;")
+	parse(t, Protobuf, "package "+root+".services;"+repeatTemplate(n, `import "#";`)+"message M {"+fields+"}", imports...)
 }

@@ -43,9 +43,9 @@ func javaDecimal(literal string) string {
 	return pointAt(len(digits) - scale)
 }
 
-// keyword returns the JSON types that the value of a schema keyword may have, or 0 if any type is allowed. It also
+// describeKeyword returns the JSON types that the value of a schema keyword may have, or 0 if any type is allowed. It also
 // returns the subschemas in that value.
-func keyword(member *node) (want kind, schemas []*node) {
+func describeKeyword(member *node) (want kind, schemas []*node) {
 	switch member.key {
 	case "items":
 		if member.is(array) {
@@ -151,7 +151,7 @@ func (l *jsonLinker) walk(n *node, base *url.URL) error {
 		}
 	}
 	for _, member := range n.items {
-		want, schemas := keyword(member)
+		want, schemas := describeKeyword(member)
 		if want != 0 && !member.is(want) && !l.lax {
 			return fmt.Errorf("%s must be of type %s, not %s", member.path(), want, member.kind)
 		}
@@ -205,9 +205,9 @@ func resolvePointer(n *node, pointer string) *node {
 	return n
 }
 
-// tuple returns the schemas of the leading items of an array, and the schema of the remaining items. A nil schema
+// itemSchemas returns the schemas of the leading items of an array, and the schema of the remaining items. A nil schema
 // accepts any item.
-func tuple(s *node) (first []*node, others *node) {
+func itemSchemas(s *node) (first []*node, others *node) {
 	if items := s.get("items"); items.is(array) {
 		return items.items, s.get("additionalItems")
 	}

@@ -21,7 +21,7 @@ type jsonComparison struct{ *comparison }
 func (s *jsonSchema) compareWith(writer model, c *comparison) []Difference {
 	w := writer.(*jsonSchema)
 	c.ignoreRefSiblings = s.ignoreRefSiblings && w.ignoreRefSiblings
-	return jsonComparison{c}.schemas(s.root, w.root)
+	return jsonComparison{c}.compareSchemas(s.root, w.root)
 }
 
 // typeKeywords lists each JSON type followed by the keywords that apply to it. If a schema has no "type", its type is
@@ -33,12 +33,13 @@ var typeKeywords = [][]string{
 	{"string", "minLength", "maxLength", "pattern"},
 }
 
-func (f facet) isProduct() bool { return f.constraint == "" || f.constraint == "allOf" }
-func (f facet) isSum() bool {
+func (f facet) isConjunction() bool { return f.constraint == "" || f.constraint == "allOf" }
+func (f facet) isDisjunction() bool {
 	return f.constraint == "types" || f.constraint == "anyOf" || f.constraint == "oneOf"
 }
 
-// parts returns the facets that f consists of. A value must satisfy all parts of a product, or one part of a sum.
+// parts returns the facets that f consists of. A value must satisfy all parts of a conjunction such as allOf, or one
+// part of a disjunction such as anyOf.
 func (c jsonComparison) parts(f facet) (parts []facet) {
 	defer func() { c.spend(len(parts)) }()
 	s := f.schema
@@ -81,7 +82,7 @@ func (c jsonComparison) parts(f facet) (parts []facet) {
 
 // unwrap replaces a facet that has a single part, such as a $ref, with that part, repeatedly.
 func (c jsonComparison) unwrap(f facet) facet {
-	for i := 0; i < maxDepth && (f.isProduct() || f.isSum()) && !c.exhausted(); i++ {
+	for i := 0; i < maxDepth && (f.isConjunction() || f.isDisjunction()) && !c.exhausted(); i++ {
 		parts := c.parts(f)
 		if len(parts) != 1 {
 			break
@@ -96,38 +97,38 @@ func (c jsonComparison) acceptsAll(s *node) bool {
 		return true
 	}
 	f := c.unwrap(facet{schema: s})
-	return f.isProduct() && !f.schema.isFalse() && len(c.parts(f)) == 0
+	return f.isConjunction() && !f.schema.isFalse() && len(c.parts(f)) == 0
 }
 
-func (c jsonComparison) schemas(reader, writer *node) []Difference {
-	return c.facets(facet{schema: reader}, facet{schema: writer})
+func (c jsonComparison) compareSchemas(reader, writer *node) []Difference {
+	return c.compareFacets(facet{schema: reader}, facet{schema: writer})
 }
 
-func (c jsonComparison) facets(reader, writer facet) []Difference {
+func (c jsonComparison) compareFacets(reader, writer facet) []Difference {
 	reader, writer = c.unwrap(reader), c.unwrap(writer)
 	return c.memoize(reader, writer, func() (found []Difference) {
 		switch {
 		case writer.schema.isFalse():
-		case reader.schema.isFalse() && !writer.isSum():
-			if !writer.isProduct() || len(c.alternatives(reader, writer)) > 0 {
-				return narrowed("TYPE_CHANGED", reader.schema)
+		case reader.schema.isFalse() && !writer.isDisjunction():
+			if !writer.isConjunction() || len(c.compareAlternatives(reader, writer)) > 0 {
+				return narrowingDifference("TYPE_CHANGED", reader.schema)
 			}
 		case reader.constraint == "oneOf" && writer.constraint == "anyOf":
 			// The writer's alternatives may overlap, so a single alternative of the reader must accept all of them.
-			if len(c.alternatives(reader, writer)) == 0 {
+			if len(c.compareAlternatives(reader, writer)) == 0 {
 				return nil
 			}
 			return newDifference("COMBINED_TYPE_CHANGED", reader.schema.path(), "keep anyOf", "must match exactly one alternative of the reader, but may match several of the writer")
-		case reader.isProduct() && !reader.schema.isFalse():
+		case reader.isConjunction() && !reader.schema.isFalse():
 			for _, part := range c.parts(reader) {
-				found = mergeDifferences(found, c.facets(part, writer))
+				found = mergeDifferences(found, c.compareFacets(part, writer))
 			}
-		case writer.isSum():
+		case writer.isDisjunction():
 			for _, part := range c.parts(writer) {
-				found = mergeDifferences(found, c.facets(reader, part))
+				found = mergeDifferences(found, c.compareFacets(reader, part))
 			}
-		case reader.isSum() || writer.isProduct():
-			return c.alternatives(reader, writer)
+		case reader.isDisjunction() || writer.isConjunction():
+			return c.compareAlternatives(reader, writer)
 		default:
 			return c.compareLeaves(reader, writer)
 		}
@@ -135,17 +136,17 @@ func (c jsonComparison) facets(reader, writer facet) []Difference {
 	})
 }
 
-// alternatives returns nil if one branch of the reader accepts the writer, or if one constraint of the writer satisfies
+// compareAlternatives returns nil if one branch of the reader accepts the writer, or if one constraint of the writer satisfies
 // the reader. Otherwise it returns the differences of the closest match.
-func (c jsonComparison) alternatives(reader, writer facet) []Difference {
+func (c jsonComparison) compareAlternatives(reader, writer facet) []Difference {
 	var pairs [][2]facet
 	kind := "PRODUCT_TYPE_EXTENDED"
-	if writer.isProduct() {
+	if writer.isConjunction() {
 		for _, part := range c.parts(writer) {
 			pairs = append(pairs, [2]facet{reader, c.unwrap(part)})
 		}
 	}
-	if reader.isSum() {
+	if reader.isDisjunction() {
 		kind = "SUM_TYPE_NARROWED"
 		for _, part := range c.parts(reader) {
 			pairs = append(pairs, [2]facet{c.unwrap(part), writer})
@@ -158,7 +159,7 @@ func (c jsonComparison) alternatives(reader, writer facet) []Difference {
 	}
 	var nearest []Difference
 	for _, pair := range pairs {
-		found := c.facets(pair[0], pair[1])
+		found := c.compareFacets(pair[0], pair[1])
 		if len(found) == 0 {
 			return nil
 		}
@@ -169,10 +170,10 @@ func (c jsonComparison) alternatives(reader, writer facet) []Difference {
 	if nearest != nil {
 		return nearest
 	}
-	return narrowed(kind, reader.schema)
+	return narrowingDifference(kind, reader.schema)
 }
 
-func narrowed(kind string, at *node) []Difference {
+func narrowingDifference(kind string, at *node) []Difference {
 	return newDifference(kind, at.path(), "revert this change", "accepts fewer values in the reader than in the writer")
 }
 
@@ -201,29 +202,29 @@ func (c jsonComparison) compareLeaves(reader, writer facet) []Difference {
 			return newDifference("ENUM_ARRAY_NARROWED", r.path(), "include the value in both schemas", "can be %.80s, which the reader does not allow", missing[0])
 		}
 	case "not":
-		if rn, wn := r.get("not"), w.get("not"); rn != nil && wn != nil && len(c.schemas(wn, rn)) > 0 {
-			return narrowed("NOT_TYPE_EXTENDED", rn)
+		if rn, wn := r.get("not"), w.get("not"); rn != nil && wn != nil && len(c.compareSchemas(wn, rn)) > 0 {
+			return narrowingDifference("NOT_TYPE_EXTENDED", rn)
 		}
 	case "string":
-		return c.bounds(r, w, "minLength", "maxLength", "pattern")
+		return c.compareBounds(r, w, "minLength", "maxLength", "pattern")
 	case "number", "integer":
-		return c.bounds(r, w, "minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum", "multipleOf")
+		return c.compareBounds(r, w, "minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum", "multipleOf")
 	case "array":
-		return mergeDifferences(c.bounds(r, w, "minItems", "maxItems", "minContains", "maxContains", "uniqueItems"), c.items(r, w))
+		return mergeDifferences(c.compareBounds(r, w, "minItems", "maxItems", "minContains", "maxContains", "uniqueItems"), c.compareItems(r, w))
 	case "object":
-		return mergeDifferences(c.bounds(r, w, "minProperties", "maxProperties"), slices.Concat(c.required(r, w), c.properties(r, w), c.dependencies(r, w)))
+		return mergeDifferences(c.compareBounds(r, w, "minProperties", "maxProperties"), slices.Concat(c.compareRequired(r, w), c.compareProperties(r, w), c.compareDependencies(r, w)))
 	}
 	return nil
 }
 
-func (c jsonComparison) bounds(reader, writer *node, keywords ...string) (found []Difference) {
+func (c jsonComparison) compareBounds(reader, writer *node, keywords ...string) (found []Difference) {
 	for _, k := range keywords {
 		r, w, change := reader.get(k), writer.get(k), ""
 		switch lower := strings.Contains(strings.ToLower(k), "min"); {
 		case r == nil || r.isFalse() || w != nil && r.text == w.text:
 		case w == nil || w.isFalse():
 			change = "_ADDED"
-		case !r.is(number) || !w.is(number) || k == "multipleOf" && !c.meetsNumber(r, w):
+		case !r.is(number) || !w.is(number) || k == "multipleOf" && !c.satisfiesNumberRule(r, w):
 			change = "_CHANGED"
 		case k == "multipleOf":
 		case lower && c.rational(r).Cmp(c.rational(w)) > 0:
@@ -232,7 +233,7 @@ func (c jsonComparison) bounds(reader, writer *node, keywords ...string) (found 
 			change = "_DECREASED"
 		}
 		if change != "" {
-			found = mergeDifferences(found, narrowed(upperSnakeCase(k)+change, r))
+			found = mergeDifferences(found, narrowingDifference(upperSnakeCase(k)+change, r))
 		}
 	}
 	return found
@@ -252,16 +253,16 @@ func (c jsonComparison) compareAdditional(reader, writer *node) []Difference {
 	case c.acceptsAll(reader) || writer.isFalse():
 		return nil
 	case reader.isFalse():
-		return narrowed(upperSnakeCase(reader.key)+"_REMOVED", reader)
+		return narrowingDifference(upperSnakeCase(reader.key)+"_REMOVED", reader)
 	case c.acceptsAll(writer):
-		return narrowed(upperSnakeCase(reader.key)+"_NARROWED", reader)
+		return narrowingDifference(upperSnakeCase(reader.key)+"_NARROWED", reader)
 	}
-	return c.schemas(reader, writer)
+	return c.compareSchemas(reader, writer)
 }
 
-func (c jsonComparison) items(reader, writer *node) []Difference {
-	read, readOthers := tuple(reader)
-	written, writtenOthers := tuple(writer)
+func (c jsonComparison) compareItems(reader, writer *node) []Difference {
+	read, readOthers := itemSchemas(reader)
+	written, writtenOthers := itemSchemas(writer)
 	readOthers = cmp.Or(readOthers, reader.get("additionalItems"), reader.get("unevaluatedItems"))
 	writtenOthers = cmp.Or(writtenOthers, writer.get("additionalItems"), writer.get("unevaluatedItems"))
 	found := c.compareAdditional(readOthers, writtenOthers)
@@ -276,17 +277,17 @@ func (c jsonComparison) items(reader, writer *node) []Difference {
 		switch {
 		case c.acceptsAll(r) || w.isFalse():
 		case i >= len(written) && c.acceptsAll(w):
-			found = mergeDifferences(found, narrowed("ITEM_ADDED_TO_OPEN_CONTENT_MODEL", r))
+			found = mergeDifferences(found, narrowingDifference("ITEM_ADDED_TO_OPEN_CONTENT_MODEL", r))
 		case i >= len(read) && r.isFalse():
-			found = mergeDifferences(found, narrowed("ITEM_REMOVED_FROM_CLOSED_CONTENT_MODEL", w))
+			found = mergeDifferences(found, narrowingDifference("ITEM_REMOVED_FROM_CLOSED_CONTENT_MODEL", w))
 		default:
-			found = mergeDifferences(found, c.schemas(r, w))
+			found = mergeDifferences(found, c.compareSchemas(r, w))
 		}
 	}
 	return found
 }
 
-func (c jsonComparison) required(reader, writer *node) (found []Difference) {
+func (c jsonComparison) compareRequired(reader, writer *node) (found []Difference) {
 	for _, name := range c.missing(writer.get("required").strings(), reader.get("required").strings()) {
 		if property := reader.get("properties").get(name); property.get("default") == nil && len(found) < maxDifferences {
 			found = mergeDifferences(found, newDifference("REQUIRED_ATTRIBUTE_ADDED", cmp.Or(property, reader).path(), "make it optional, or give it a default",
@@ -300,7 +301,7 @@ func otherProperties(s *node) *node {
 	return cmp.Or(s.get("additionalProperties"), s.get("unevaluatedProperties"))
 }
 
-func (c jsonComparison) properties(reader, writer *node) (found []Difference) {
+func (c jsonComparison) compareProperties(reader, writer *node) (found []Difference) {
 	read, written := reader.get("properties"), writer.get("properties")
 	if !c.spend(pairSteps * (len(read.all()) + len(written.all()))) {
 		return nil
@@ -328,12 +329,12 @@ func (c jsonComparison) properties(reader, writer *node) (found []Difference) {
 					"declare it in both schemas, or set the subject's compatibilityPolicy to LENIENT", "is declared only by the writer, and the reader allows no additional properties"))
 			}
 		default:
-			found = mergeDifferences(found, c.schemas(r, w))
+			found = mergeDifferences(found, c.compareSchemas(r, w))
 		}
 	}
 	for _, r := range reader.get("patternProperties").all() {
 		if w := writer.get("patternProperties").get(r.key); c.spend(1+len(r.key)/64) && w != nil {
-			found = mergeDifferences(found, c.schemas(r, w))
+			found = mergeDifferences(found, c.compareSchemas(r, w))
 		}
 	}
 	if r, w := otherProperties(reader), otherProperties(writer); strict || !r.isFalse() && !c.acceptsAll(w) {
@@ -342,7 +343,7 @@ func (c jsonComparison) properties(reader, writer *node) (found []Difference) {
 	return found
 }
 
-func (c jsonComparison) dependencies(reader, writer *node) (found []Difference) {
+func (c jsonComparison) compareDependencies(reader, writer *node) (found []Difference) {
 	for _, k := range dependencyKeywords {
 		for _, r := range reader.get(k).all() {
 			var w *node
@@ -355,12 +356,12 @@ func (c jsonComparison) dependencies(reader, writer *node) (found []Difference) 
 			case !c.spend(pairSteps + len(r.key)/64):
 			case r.is(array):
 				if len(c.missing(w.strings(), r.strings())) > 0 {
-					found = mergeDifferences(found, narrowed("DEPENDENCY_ARRAY_EXTENDED", r))
+					found = mergeDifferences(found, narrowingDifference("DEPENDENCY_ARRAY_EXTENDED", r))
 				}
 			case w == nil:
-				found = mergeDifferences(found, narrowed("DEPENDENCY_SCHEMA_ADDED", r))
+				found = mergeDifferences(found, narrowingDifference("DEPENDENCY_SCHEMA_ADDED", r))
 			default:
-				found = mergeDifferences(found, c.schemas(r, w))
+				found = mergeDifferences(found, c.compareSchemas(r, w))
 			}
 		}
 	}

@@ -65,7 +65,7 @@ func (v *validation) check(s, n *node) (evaluated []*node, _ *violation) {
 		return evaluated, f
 	}
 	for _, rule := range s.items {
-		if !v.spend(len(rule.items)) || !v.meets(rule, n) {
+		if !v.spend(len(rule.items)) || !v.satisfies(rule, n) {
 			return nil, &violation{n, rule}
 		}
 		more, f := v.apply(rule, n)
@@ -77,8 +77,8 @@ func (v *validation) check(s, n *node) (evaluated []*node, _ *violation) {
 	return v.checkChildren(s, n, evaluated)
 }
 
-// meets reports whether the value n satisfies an assertion keyword, which is a keyword without subschemas.
-func (v *validation) meets(rule, n *node) bool {
+// satisfies reports whether the value n satisfies an assertion keyword, which is a keyword without subschemas.
+func (v *validation) satisfies(rule, n *node) bool {
 	switch key := rule.key; {
 	case key == "type":
 		types := rule.strings()
@@ -98,11 +98,11 @@ func (v *validation) meets(rule, n *node) bool {
 	case !rule.is(number):
 		return true
 	case n.is(number):
-		return v.meetsNumber(rule, n)
+		return v.satisfiesNumberRule(rule, n)
 	case n.is(text) && (key == "minLength" || key == "maxLength"):
-		return v.spend(len(n.text)/64) && v.within(rule, utf8.RuneCountInString(n.text))
+		return v.spend(len(n.text)/64) && v.isWithinLimit(rule, utf8.RuneCountInString(n.text))
 	case n.is(array) && (key == "minItems" || key == "maxItems"), n.is(object) && (key == "minProperties" || key == "maxProperties"):
-		return v.within(rule, len(n.items))
+		return v.isWithinLimit(rule, len(n.items))
 	}
 	return true
 }
@@ -111,8 +111,8 @@ func (v *validation) hasAll(n, names *node) bool {
 	return !slices.ContainsFunc(names.items, func(name *node) bool { return !v.spend(1+len(name.text)/64) || n.get(name.text) == nil })
 }
 
-// within reports whether count satisfies a limit keyword such as minItems or maxLength. A nil rule sets no limit.
-func (v *validation) within(rule *node, count int) bool {
+// isWithinLimit reports whether count satisfies a limit keyword such as minItems or maxLength. A nil rule sets no limit.
+func (v *validation) isWithinLimit(rule *node, count int) bool {
 	if !rule.is(number) {
 		return true
 	}
@@ -120,7 +120,7 @@ func (v *validation) within(rule *node, count int) bool {
 	return order == 0 || order > 0 == strings.HasPrefix(rule.key, "min")
 }
 
-func (v *validation) meetsNumber(rule, n *node) bool {
+func (v *validation) satisfiesNumberRule(rule, n *node) bool {
 	x, bound := v.rational(n), v.rational(rule)
 	switch order := x.Cmp(bound); rule.key {
 	case "minimum":
@@ -172,7 +172,7 @@ func (v *validation) apply(rule, n *node) (evaluated []*node, f *violation) {
 	case key == "contains" && n.is(array):
 		evaluated = slices.DeleteFunc(slices.Clone(n.items), func(item *node) bool { return !matches(rule, item) })
 		least, count := rule.parent.get("minContains"), len(evaluated)
-		ok = (least != nil || count > 0) && v.within(least, count) && v.within(rule.parent.get("maxContains"), count)
+		ok = (least != nil || count > 0) && v.isWithinLimit(least, count) && v.isWithinLimit(rule.parent.get("maxContains"), count)
 	case slices.Contains(dependencyKeywords, key):
 		for _, d := range rule.items {
 			if n.get(d.key) != nil && (d.is(array) && !v.hasAll(n, d) || !d.is(array) && !matches(d, n)) {
@@ -193,7 +193,7 @@ func (v *validation) checkChildren(s, n *node, before []*node) (evaluated []*nod
 	for _, item := range before {
 		seen[item] = true
 	}
-	first, others := tuple(s)
+	first, others := itemSchemas(s)
 	unevaluated := s.get("unevaluatedItems")
 	if n.is(object) {
 		first, others, unevaluated = nil, s.get("additionalProperties"), s.get("unevaluatedProperties")

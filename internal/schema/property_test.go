@@ -92,10 +92,10 @@ func TestPrintedRandomSchemasParseAgain(t *testing.T) {
 
 func TestVeryComplexSchemaIsCompatibleWithItself(t *testing.T) {
 	text := `{"$ref":"#/$defs/0","$defs":{`
-	for i := range maxWalk {
+	for i := range maxRecursion {
 		text += fmt.Sprintf(`"%d":{"items":{"$ref":"#/$defs/%d"}},`, i, i+1)
 	}
-	s := parse(t, JSON, text+fmt.Sprintf(`"%d":false}}`, maxWalk))
+	s := parse(t, JSON, text+fmt.Sprintf(`"%d":false}}`, maxRecursion))
 	if normal := parse(t, JSON, s.Normalized()); compare(s, normal, Strict) == nil || Check(s, normal, Strict) != nil {
 		t.Error(compare(s, normal, Strict), Check(s, normal, Strict))
 	}

@@ -12,7 +12,7 @@ func (s *protoSchema) compareWith(writer model, c *comparison) (found []Differen
 	if r.Package() != w.Package() {
 		found = newDifference("PACKAGE_CHANGED", "the package", "keep its name", "is %q for the reader and %q for the writer", r.Package(), w.Package())
 	}
-	return mergeDifferences(found, c.messages(r.Messages(), w.Messages()))
+	return mergeDifferences(found, c.compareMessages(r.Messages(), w.Messages()))
 }
 
 // localName returns the full name of a declaration without its package.
@@ -20,7 +20,7 @@ func localName(d protoreflect.Descriptor) string {
 	return strings.TrimPrefix(string(d.FullName()), string(d.ParentFile().Package())+".")
 }
 
-func (c *comparison) messages(reader, writer protoreflect.MessageDescriptors) (found []Difference) {
+func (c *comparison) compareMessages(reader, writer protoreflect.MessageDescriptors) (found []Difference) {
 	c.spend(reader.Len() + writer.Len())
 	named := map[protoreflect.Name]protoreflect.MessageDescriptor{}
 	for _, r := range listOf(reader) {
@@ -32,7 +32,7 @@ func (c *comparison) messages(reader, writer protoreflect.MessageDescriptors) (f
 		case r == nil:
 			found = mergeDifferences(found, newDifference("MESSAGE_REMOVED", localName(w), "include it in both schemas", "is a message that only the writer has"))
 		default:
-			found = mergeDifferences(found, c.message(r, w))
+			found = mergeDifferences(found, c.compareMessage(r, w))
 		}
 	}
 	return found
@@ -49,13 +49,13 @@ func fieldsOf(m protoreflect.MessageDescriptor) fieldsByNumber {
 	return fields
 }
 
-func (c *comparison) message(reader, writer protoreflect.MessageDescriptor) []Difference {
+func (c *comparison) compareMessage(reader, writer protoreflect.MessageDescriptor) []Difference {
 	return c.memoize(reader, writer, func() (found []Difference) {
 		read, written := fieldsOf(reader), fieldsOf(writer)
 		c.spend(4*(len(read)+len(written)) + reader.Oneofs().Len()*writer.Oneofs().Len()/16)
 		for _, w := range listOf(writer.Fields()) {
 			if r := read[w.Number()]; r != nil {
-				found = mergeDifferences(found, c.field(r, w))
+				found = mergeDifferences(found, c.compareField(r, w))
 			} else if w.Cardinality() == protoreflect.Required {
 				found = mergeDifferences(found, newDifference("REQUIRED_FIELD_REMOVED", localName(w), "include it in both schemas", "is required by the writer and missing in the reader"))
 			}
@@ -66,7 +66,7 @@ func (c *comparison) message(reader, writer protoreflect.MessageDescriptor) []Di
 			}
 		}
 		for _, oneof := range listOf(reader.Oneofs()) {
-			found = mergeDifferences(found, joinedInOneof(oneof, written))
+			found = mergeDifferences(found, checkOneofMerge(oneof, written))
 		}
 		for _, oneof := range listOf(writer.Oneofs()) {
 			lost := slices.DeleteFunc(listOf(oneof.Fields()), func(w protoreflect.FieldDescriptor) bool { return read[w.Number()] != nil })
@@ -74,12 +74,12 @@ func (c *comparison) message(reader, writer protoreflect.MessageDescriptor) []Di
 				found = mergeDifferences(found, newDifference("ONEOF_FIELD_REMOVED", localName(lost[0]), "include it in both schemas", "is a member of the oneof %s, which the reader would see as unset", oneof.Name()))
 			}
 		}
-		return mergeDifferences(found, c.messages(reader.Messages(), writer.Messages()))
+		return mergeDifferences(found, c.compareMessages(reader.Messages(), writer.Messages()))
 	})
 }
 
-// joinedInOneof returns a difference if a oneof of the reader contains fields that the writer may set at the same time.
-func joinedInOneof(oneof protoreflect.OneofDescriptor, written fieldsByNumber) []Difference {
+// checkOneofMerge returns a difference if a oneof of the reader contains fields that the writer may set at the same time.
+func checkOneofMerge(oneof protoreflect.OneofDescriptor, written fieldsByNumber) []Difference {
 	free, oneofs := 0, map[protoreflect.Name]bool{}
 	for _, r := range listOf(oneof.Fields()) {
 		switch w := written[r.Number()]; {
@@ -116,7 +116,7 @@ func wireKind(f protoreflect.FieldDescriptor) protoreflect.Kind {
 	return f.Kind()
 }
 
-func (c *comparison) field(r, w protoreflect.FieldDescriptor) []Difference {
+func (c *comparison) compareField(r, w protoreflect.FieldDescriptor) []Difference {
 	const hint = "revert this change and add a field with a new number"
 	changed := func(kind string) []Difference {
 		return newDifference(kind, localName(r), hint, "(number %d) is %s for the reader and %s for the writer", r.Number(), typeName(r), typeName(w))
@@ -129,7 +129,7 @@ func (c *comparison) field(r, w protoreflect.FieldDescriptor) []Difference {
 	case r.Message() != nil && !r.IsMap() && localName(r.Message()) != localName(w.Message()):
 		return changed("FIELD_NAMED_TYPE_CHANGED")
 	case r.Message() != nil:
-		return c.message(r.Message(), w.Message())
+		return c.compareMessage(r.Message(), w.Message())
 	case r.Cardinality() != w.Cardinality() && wireKind(r) != protoreflect.BytesKind:
 		return newDifference("FIELD_NUMERIC_LABEL_CHANGED", localName(r), hint, "is %s for the reader and %s for the writer", r.Cardinality(), w.Cardinality())
 	}

@@ -142,7 +142,7 @@ func (c *linkCost) chargeSource(e *element) error {
 // chargeFile checks the name lengths of a file that is about to be linked, and charges for the searches within the
 // file.
 func (c *linkCost) chargeFile(file *descriptorpb.FileDescriptorProto) error {
-	longest, total := declaredNames(file.ProtoReflect(), len(file.GetPackage()))
+	longest, total := declaredNameSizes(file.ProtoReflect(), len(file.GetPackage()))
 	for _, name := range append(referencedNames(file), file.Dependency...) {
 		longest = max(longest, len(strings.TrimPrefix(name, ".")))
 	}
@@ -154,7 +154,7 @@ func (c *linkCost) chargeFile(file *descriptorpb.FileDescriptorProto) error {
 		switch m := m.(type) {
 		case *descriptorpb.DescriptorProto:
 			c.longestList = max(c.longestList, int64(len(m.Field)), int64(len(m.ExtensionRange)))
-			steps += int64(len(m.Field)) * int64(len(m.OneofDecl)+nameSteps*mapsAndGroups(m))
+			steps += int64(len(m.Field)) * int64(len(m.OneofDecl)+nameSteps*countMapsAndGroups(m))
 		case *descriptorpb.EnumDescriptorProto:
 			c.longestList = max(c.longestList, int64(len(m.Value)))
 		case *descriptorpb.FieldDescriptorProto:
@@ -211,9 +211,9 @@ func (c *linkCost) addOptionType(f protoreflect.FieldDescriptor) {
 	}
 }
 
-// mapsAndGroups counts the map and group fields of m. The linker searches for their types by name among the nested
+// countMapsAndGroups counts the map and group fields of m. The linker searches for their types by name among the nested
 // messages.
-func mapsAndGroups(m *descriptorpb.DescriptorProto) (n int) {
+func countMapsAndGroups(m *descriptorpb.DescriptorProto) (n int) {
 	for _, nested := range m.NestedType {
 		if nested.GetOptions().GetMapEntry() {
 			n++
@@ -227,14 +227,14 @@ func mapsAndGroups(m *descriptorpb.DescriptorProto) (n int) {
 	return n
 }
 
-// declaredNames returns the size in bytes of the longest full name that is declared in m, and of all of them together.
+// declaredNameSizes returns the size in bytes of the longest full name that is declared in m, and of all of them together.
 // scope is the size of the full name of m.
-func declaredNames(m protoreflect.Message, scope int) (longest int, total int64) {
+func declaredNameSizes(m protoreflect.Message, scope int) (longest int, total int64) {
 	longest = scope
 	for _, part := range childMessages(m) {
 		if named, ok := part.Interface().(interface{ GetName() string }); ok {
 			size := scope + 1 + len(named.GetName())
-			innerLongest, innerTotal := declaredNames(part, size)
+			innerLongest, innerTotal := declaredNameSizes(part, size)
 			longest, total = max(longest, innerLongest), total+int64(size)+innerTotal
 		}
 	}

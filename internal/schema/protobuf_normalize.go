@@ -19,7 +19,7 @@ type protoNormalizer struct {
 // handwritten text and for text that a serializer generated from a descriptor. It is nil for a map entry message.
 func (s protoNormalizer) normalize(e *element, scope string) *element {
 	n := &element{keyword: e.keyword, label: e.label, name: e.name, number: e.number, types: e.types, spans: e.spans}
-	n.options = s.normalOptions(e.options, cmp.Or(scope, s.file.name))
+	n.options = s.normalizeOptions(e.options, cmp.Or(scope, s.file.name))
 	switch e.keyword {
 	case "file":
 		n.label, scope = strings.TrimPrefix(e.label, `syntax = "proto2"`), e.name
@@ -112,8 +112,8 @@ func typeName(f protoreflect.FieldDescriptor) string {
 	return f.Kind().String()
 }
 
-// normalOptions sorts options by full name. It merges options such as (a).b = 1 and (a).c = 2 into one value.
-func (s protoNormalizer) normalOptions(options []option, scope string) (normal []option) {
+// normalizeOptions sorts options by full name. It merges options such as (a).b = 1 and (a).c = 2 into one value.
+func (s protoNormalizer) normalizeOptions(options []option, scope string) (normal []option) {
 	all := &node{kind: object}
 	for _, o := range options {
 		at := all
@@ -124,14 +124,14 @@ func (s protoNormalizer) normalOptions(options []option, scope string) (normal [
 				part = "[" + s.resolve(scope, name) + "]"
 			}
 			if i == len(o.name)-1 {
-				at.setRepeated(part, normalValue(o.value))
+				at.setRepeated(part, normalizeValue(o.value))
 			} else if !at.get(part).is(object) {
 				at.set(part, &node{kind: object})
 			}
 			at = at.get(part)
 		}
 	}
-	for _, o := range normalValue(all).items {
+	for _, o := range normalizeValue(all).items {
 		for _, value := range o.asList() {
 			normal = append(normal, option{[]string{o.key}, value})
 		}
@@ -139,14 +139,14 @@ func (s protoNormalizer) normalOptions(options []option, scope string) (normal [
 	return normal
 }
 
-// normalValue returns a copy of an option value with sorted keys and numbers in decimal notation. It removes empty
+// normalizeValue returns a copy of an option value with sorted keys and numbers in decimal notation. It removes empty
 // lists, and replaces a list of one element with that element.
-func normalValue(n *node) *node {
+func normalizeValue(n *node) *node {
 	normal := &node{kind: n.kind, text: n.text}
 	switch n.kind {
 	case array:
 		for _, item := range n.items {
-			normal.items = append(normal.items, normalValue(item))
+			normal.items = append(normal.items, normalizeValue(item))
 		}
 		if len(n.items) == 1 {
 			return normal.items[0]
@@ -154,7 +154,7 @@ func normalValue(n *node) *node {
 	case object:
 		for _, member := range slices.SortedFunc(slices.Values(n.items), byKey) {
 			if len(member.asList()) > 0 {
-				normal.set(member.key, normalValue(member))
+				normal.set(member.key, normalizeValue(member))
 			}
 		}
 	case number:

@@ -93,7 +93,7 @@ func (n *node) setTexts(key string, texts []string) {
 }
 
 func (s *avroSchema) tagTargets() (all []tagTarget) {
-	for _, t := range s.named {
+	for _, t := range s.namedTypes {
 		if t.Kind != "record" || t.imported {
 			continue
 		}

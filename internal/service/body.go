@@ -16,9 +16,10 @@ import (
 )
 
 const (
-	// smallBody is the size in bytes up to which a body need not wait for memory.
+	// smallBody is the maximum size in bytes of a request body that is read without reserving memory from the shared
+	// pool.
 	smallBody = 64 << 10
-	// largeBodies is how many bodies of the largest size fit in memory at once.
+	// largeBodies is the number of request bodies of the maximum size that may be in memory at once.
 	largeBodies = 4
 	// maxLoginBody limits, in bytes, the body of a client that has not logged in. It is less than smallBody.
 	maxLoginBody = 16 << 10
@@ -33,7 +34,8 @@ type Body struct {
 	source     io.Reader
 	pushedBack []byte
 	read       int64
-	// memory is nil while the current piece is no larger than smallBody.
+	// memory is the reservation for the current piece of the body. It is nil while that piece is no larger than
+	// smallBody.
 	memory *fair.Lease
 }
 

@@ -18,7 +18,7 @@ const (
 	// headerLineCost is the memory in bytes that net/http needs for a header line in addition to its text. It was
 	// measured: 51,000 empty headers take 4.8 MB.
 	headerLineCost = 100
-	// smallHeader is the memory in bytes up to which a request header needs no lease.
+	// smallHeader is the memory in bytes that a request header may use without a reservation from the shared pool.
 	smallHeader = 32 << 10
 )
 
@@ -57,10 +57,11 @@ type conn struct {
 	net.Conn
 	server *Server
 	client fair.Client
-	// lease is the connection's unit of Server.connections.
+	// lease is this connection's slot in the server's connection limit.
 	lease *fair.Lease
 
-	// The header fields need no lock, because net/http never reads while it reports a change of state.
+	// The fields that track the request header need no lock, because net/http never reads while it reports a change of
+	// state.
 	inHeader    bool
 	headerCost  int64
 	headerLease *fair.Lease
@@ -116,8 +117,9 @@ func (c *conn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Write holds a lease while the client receives a large response. The buffers of net/http pass large writes through,
-// so p is about as large as the handler's buffer. A Stream writes small pieces and has its own limits.
+// Write reserves memory from the shared pool while the client receives a large response. The buffers of net/http pass
+// large writes through, so p is about as large as the handler's buffer. A Stream writes small pieces and has its own
+// limits.
 func (c *conn) Write(p []byte) (int, error) {
 	if len(p) > smallBody {
 		defer c.server.responses.Seize(c.client, int64(len(p))).Release()
@@ -140,7 +142,7 @@ type tlsConn struct{ *conn }
 // After a failed handshake the first read fails, which ends the connection.
 func (c tlsConn) ConnectionState() tls.ConnectionState {
 	secure := c.Conn.(*tls.Conn)
-	_ = c.SetDeadline(time.Now().Add(Timeout)) // It fails only if the connection is closed.
+	_ = c.SetDeadline(time.Now().Add(Timeout)) // SetDeadline fails only if the connection is closed.
 	if err := secure.HandshakeContext(context.Background()); err != nil {
 		if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil {
 			_, _ = io.WriteString(plain.Conn, "HTTP/1.0 400 Bad Request\r\n\r\nThis port expects HTTPS.\n")

@@ -25,7 +25,7 @@ const (
 	Console Name = "console"
 )
 
-// Handler is an open service. Close is called once, after the service's last request has returned.
+// Handler serves the HTTP requests of an open service. Close is called once, after the last request has returned.
 type Handler interface {
 	http.Handler
 	Close()
@@ -68,7 +68,7 @@ func (s Services) Has(name Name) bool {
 type lazyService struct {
 	Definition
 	opened atomic.Pointer[Handler]
-	// opening serializes the calls of Open, and orders them with close.
+	// opening serializes opening and closing the service.
 	opening sync.Mutex
 }
 

@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// Guard prevents web pages of other origins from reaching the ports through a user's browser. It protects against
+// Guard prevents web pages of other origins from reaching the HTTP ports through a user's browser. It protects against
 // cross-site request forgery and DNS rebinding.
 type Guard struct {
 	hosts, origins []string
@@ -47,7 +47,7 @@ func (g Guard) check(service Name, w http.ResponseWriter, r *http.Request) (resp
 	if len(r.Host)+len(r.Header.Get("X-Forwarded-Proto"))+len(r.Header.Get("X-Forwarded-Host"))+len(r.Header.Get("X-Forwarded-Prefix")) > maxBaseURL {
 		return false, Errorf(http.StatusRequestHeaderFieldsTooLarge, "The headers Host, X-Forwarded-Proto, X-Forwarded-Host and X-Forwarded-Prefix together exceed %d bytes: use a shorter address for this server", maxBaseURL)
 	}
-	if !fromBrowser(r) {
+	if !isFromBrowser(r) {
 		return false, nil // Other clients may use any host name, because containers often use names that are not configured here.
 	}
 	header.Set("X-Frame-Options", "DENY")
@@ -102,11 +102,11 @@ func (g Guard) allowsHost(host string) bool {
 	})
 }
 
-// fromBrowser reports whether a request shows any sign of a browser. It checks several headers because a page can
+// isFromBrowser reports whether a request shows any sign of a browser. It checks several headers because a page can
 // suppress some of them. Firefox lets a page choose the User-Agent, and browsers send no Sec-Fetch-Site over plain
 // HTTP. A page can change Accept-Language but cannot remove it. The fetch function of Node.js also sends
 // Accept-Language, but unlike a browser it sends Sec-Fetch-Mode without Sec-Fetch-Site.
-func fromBrowser(r *http.Request) bool {
+func isFromBrowser(r *http.Request) bool {
 	has := func(name string) bool { return r.Header[name] != nil }
 	return has("Origin") || has("Sec-Fetch-Site") || has("Referer") || strings.HasPrefix(r.UserAgent(), "Mozilla/") ||
 		has("Accept-Language") && !has("Sec-Fetch-Mode")
@@ -128,7 +128,7 @@ func BaseURL(r *http.Request) string {
 		scheme = "https"
 	}
 	mount := ""
-	if r.RequestURI != "" { // A request from Host.Call has none, and must not inherit its caller's mount point.
+	if r.RequestURI != "" { // An internal request from Host.Call has no RequestURI, and must not inherit its caller's mount point.
 		mount, _ = r.Context().Value(mountKey{}).(string)
 	}
 	return cmp.Or(forwarded("Proto"), scheme) + "://" + cmp.Or(forwarded("Host"), r.Host) + strings.TrimSuffix(forwarded("Prefix"), "/") + mount

@@ -21,12 +21,13 @@ import (
 
 // Cluster describes how the services and their users connect to a Kafka cluster.
 type Cluster struct {
-	// Brokers is the value of -b with which a user's shell reaches the cluster, for the commands that errors suggest.
+	// Brokers holds the bootstrap servers at which users reach the cluster. Error messages use it as the -b flag of
+	// suggested commands.
 	Brokers string
-	// Own holds the options of a client that has the credentials of the services themselves.
+	// ServiceOpts holds the Kafka client options that authenticate as the services themselves.
 	Own []kgo.Opt
-	// User returns the options of a client without credentials that acts for a principal at an address. The options
-	// are valid until ctx ends.
+	// UserOpts returns the options, without credentials, of a Kafka client that acts for a principal at an address. The
+	// options are valid until ctx ends.
 	User func(ctx context.Context, principal string, from netip.Addr) []kgo.Opt
 	// PasswordVersion, if not nil, returns a value that changes whenever the user's password for a SASL mechanism is
 	// set or deleted. It is called for each request and must not block. See also Host.PasswordsChanged.
@@ -35,7 +36,7 @@ type Cluster struct {
 	Mechanisms []string
 	// SubjectClaim is the claim of a bearer token that holds the user name. The default is "sub".
 	SubjectClaim string
-	// Admit, if not nil, returns an *Error for a client address from which the cluster could not be used without HTTP.
+	// Admit, if not nil, returns an *Error for a client address that could not connect to the cluster directly.
 	Admit func(from netip.Addr) error
 }
 
@@ -75,7 +76,7 @@ type Host struct {
 	// starting tracks the goroutines that open eager services.
 	starting   sync.WaitGroup
 	guard      Guard
-	identities identities
+	identities identityCache
 	sessions   sessions
 	clusterID  atomic.Pointer[string]
 
@@ -83,7 +84,7 @@ type Host struct {
 	stop context.CancelFunc
 	// serving is read-locked by every request, so that Close can wait for them.
 	serving sync.RWMutex
-	// requests has one unit for each request that is being served, and bodies has one for each byte of large bodies.
+	// requests limits the number of concurrent requests, and bodies limits the total bytes of large request bodies.
 	requests, bodies *fair.Pool
 	stats            *fair.Stats
 }
@@ -108,7 +109,7 @@ func NewHost(o Options) *Host {
 		h.services = slices.Insert(h.services, 0, &lazyService{Definition: external})
 	}
 	logins := fair.NewPool(fair.Limit{Name: "logins", Size: maxLogins})
-	h.identities = identities{host: h, logins: logins, recheck: cmp.Or(o.Recheck, 30*time.Second)}
+	h.identities = identityCache{host: h, logins: logins, recheck: cmp.Or(o.Recheck, 30*time.Second)}
 	h.ctx, h.stop = context.WithCancel(context.Background())
 	return h
 }
@@ -238,11 +239,11 @@ func (h *Host) Serve(service Name, w http.ResponseWriter, r *http.Request) {
 	defer context.AfterFunc(h.ctx, func() { cancel(nil) })()
 	resp := &response{ResponseWriter: w, ctx: ctx, timeout: time.AfterFunc(Timeout, func() { cancel(errTimeout) })}
 	defer resp.timeout.Stop()
-	resp.unread.Store(r.ContentLength != 0)
+	resp.bodyUnread.Store(r.ContentLength != 0)
 	defer afterFuncSync(ctx, resp.interrupt)()
 	ctx = fair.NewContext(ctx, fair.Client{Addr: remoteAddr(r), Revoke: cancel, Stats: h.stats})
 	if err := h.serve(service, resp, r.WithContext(ctx), cancel); err != nil {
-		if AsError(err).Status() == http.StatusUnauthorized && !fromBrowser(r) { // With this header, a browser would open its own login dialog.
+		if AsError(err).Status() == http.StatusUnauthorized && !isFromBrowser(r) { // Do not send WWW-Authenticate to a browser, because it would open its own login dialog.
 			w.Header().Set("WWW-Authenticate", `Basic realm="Kafka", charset="UTF-8"`)
 		}
 		WriteError(resp, err)
@@ -264,7 +265,7 @@ func afterFuncSync(ctx context.Context, fn func()) (end func()) {
 	}
 }
 
-// enter read-locks h.serving, or returns ErrNotReady if the host is closing.
+// enter registers a request in progress by read-locking h.serving. It returns ErrNotReady if the host is closing.
 func (h *Host) enter() error {
 	if !h.serving.TryRLock() {
 		return ErrNotReady
@@ -276,9 +277,9 @@ func (h *Host) enter() error {
 	return nil
 }
 
-// serve authenticates a request and passes it to its service. It takes a unit of h.requests only after the login and
+// serve authenticates a request and passes it to its service. It takes a slot of h.requests only after the login and
 // after the body has arrived. Until then the request holds only its connection, which the Server may close, so a
-// stalled sender cannot keep other requests out.
+// stalled sender cannot block other requests.
 func (h *Host) serve(service Name, w *response, r *http.Request, cancel context.CancelCauseFunc) error {
 	if responded, err := h.guard.check(service, w, r); responded || err != nil {
 		return err
@@ -311,7 +312,7 @@ func (h *Host) serve(service Name, w *response, r *http.Request, cancel context.
 			return err
 		}
 		defer release()
-		w.unread.Store(false)
+		w.bodyUnread.Store(false)
 	}
 	slot, err := h.requests.TryAcquire(fair.FromContext(r.Context()), 1)
 	if err != nil {

@@ -34,7 +34,7 @@ func (s *Server) Secure(b *config.Broker) error {
 	if err != nil {
 		return fmt.Errorf("moldau.http.ssl.enable: %w", err)
 	}
-	var mu sync.Mutex // Guards current and lastCheck.
+	var mu sync.Mutex // mu guards current and lastCheck.
 	lastCheck := time.Now()
 	s.tls = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		mu.Lock()

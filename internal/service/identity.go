@@ -50,19 +50,19 @@ type Identity struct {
 	mechanism string
 	// expires is when a bearer token expires. It is zero for other credentials.
 	expires time.Time
-	// verified is the Cluster.PasswordVersion that the credentials were last accepted under.
-	verified atomic.Pointer[string]
+	// verifiedVersion is the Cluster.PasswordVersion at the time when the cluster last accepted the credentials.
+	verifiedVersion atomic.Pointer[string]
 	// revoked is set before ctx ends if the cluster has rejected the credentials.
 	revoked atomic.Bool
 	// wake makes the identity's watcher goroutine check for a changed password. Its capacity is 1.
 	wake chan struct{}
 
-	// users is the number of references to the identity, and used is the time of the last Hold or Release. Both are
-	// guarded by identities.mu.
-	users int
-	used  time.Time
+	// refs is the number of references to the identity, and lastUsed is the time of the last Hold or Release. Both are
+	// guarded by identityCache.mu.
+	refs     int
+	lastUsed time.Time
 
-	mu       sync.Mutex // Guards the fields below.
+	mu       sync.Mutex // mu guards the fields below.
 	shared   *kgo.Client
 	producer *producer
 	// operations caches the authorized operations of each resource as a bit mask (KIP-430). The cache was last cleared
@@ -85,8 +85,8 @@ func (id *Identity) FairClient(revoke func(cause error)) fair.Client {
 	return fair.Client{Principal: id.Principal, Addr: id.Addr, Revoke: revoke, Stats: id.host.stats}
 }
 
-// At returns the identity that has the same credentials and another address. If there is none yet, At logs in to the
-// cluster. It must not be called on a Forwarded identity. The caller must call Release on the result.
+// AtAddress returns the identity that has the same credentials and another client address. If there is none yet, it
+// logs in to the cluster. It must not be called on a Forwarded identity. The caller must call Release on the result.
 func (id *Identity) At(ctx context.Context, addr netip.Addr) (*Identity, error) {
 	return id.host.identities.get(ctx, id.credentials, addr)
 }
@@ -132,7 +132,7 @@ func (id *Identity) Authorize(ctx context.Context, kind kmsg.ACLResourceType, na
 	if err != nil || allowed {
 		return err
 	}
-	return id.denied(kind, name, op)
+	return id.deniedError(kind, name, op)
 }
 
 // May is like Authorize, but does not log denials, and treats errors as denials. Use it to filter lists.
@@ -149,12 +149,12 @@ func (id *Identity) Explain(err error, kind kmsg.ACLResourceType, name string, o
 		kmsg.ACLResourceTypeCluster: kerr.ClusterAuthorizationFailed, kmsg.ACLResourceTypeTransactionalId: kerr.TransactionalIDAuthorizationFailed,
 	}[kind]
 	if err != nil && errors.Is(err, authErr) {
-		return id.denied(kind, name, op)
+		return id.deniedError(kind, name, op)
 	}
 	return err
 }
 
-func (id *Identity) denied(kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) error {
+func (id *Identity) deniedError(kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) error {
 	action := acl.Action{Principal: id.Principal, Operation: op, Resource: acl.Resource{Type: kind, Name: name}}
 	return Errorf(codeDenied, "%s does not have the ACL %v on %s %s. Unless a DENY rule applies, this command grants it: %s",
 		id.Principal, op, acl.Word(kind), name, id.Suggest(action.Hint(acl.Decision{})))

@@ -74,7 +74,7 @@ func TestStalledSendersDoNotLockOutTheirOwnAddress(t *testing.T) {
 			}
 		}
 	}
-	// The first stream has kept its connection and its slot, so the second one takes the last slot.
+	// The first stream still holds one of the two request slots, so the second stream takes the last slot.
 	for _, want := range []int{http.StatusOK, http.StatusTooManyRequests} {
 		if status := servicetest.Status(servicetest.Send(t, port, get("/stream"))); status != want {
 			t.Errorf("got status %d, want %d", status, want)
@@ -200,7 +200,7 @@ func TestMonitoringMayUseAnyHostName(t *testing.T) {
 	}
 }
 
-// stalledWriter is a client that stops reading until the test ends.
+// stalledWriter simulates a client that stops reading until the test ends.
 type stalledWriter struct {
 	http.ResponseWriter
 	stalled chan<- struct{}

@@ -49,10 +49,10 @@ func (c credentials) mechanisms(enabled []string) []sasl.Mechanism {
 	return slices.DeleteFunc(all, func(m sasl.Mechanism) bool { return !slices.Contains(enabled, m.Name()) })
 }
 
-// wellFormed reports whether the credentials are complete and contain no control characters. Such characters separate
+// isWellFormed reports whether the credentials are complete and contain no control characters. Such characters separate
 // the fields of SASL messages, so they could make the cluster authenticate another user than the one that the host
 // assumes.
-func (c credentials) wellFormed() bool {
+func (c credentials) isWellFormed() bool {
 	return (c.token != "" || c.user != "" && c.password != "") && !strings.ContainsFunc(c.user+c.password+c.token, unicode.IsControl)
 }
 
@@ -103,14 +103,14 @@ func (h *Host) identifySession(r *http.Request) (*Identity, error) {
 	return id, err
 }
 
-// identities caches the identities that the cluster has accepted, so that a request usually needs no new login.
-type identities struct {
+// identityCache caches the identities that the cluster has accepted, so that a request usually needs no new login.
+type identityCache struct {
 	host     *Host
 	logins   *fair.Pool
 	recheck  time.Duration
 	watchers sync.WaitGroup
 
-	mu  sync.Mutex // Guards all, and the fields users and used of each Identity.
+	mu  sync.Mutex // mu guards the identity cache, and the fields refs and lastUsed of each Identity.
 	all map[identityKey]*Identity
 }
 
@@ -123,13 +123,13 @@ type identityKey struct {
 
 // get returns the identity for credentials and an address, and logs in if it is not cached. The caller must release the
 // identity.
-func (p *identities) get(ctx context.Context, c credentials, addr netip.Addr) (*Identity, error) {
+func (p *identityCache) get(ctx context.Context, c credentials, addr netip.Addr) (*Identity, error) {
 	cluster := p.host.cluster
-	if len(cluster.Mechanisms) > 0 && !c.wellFormed() {
+	if len(cluster.Mechanisms) > 0 && !c.isWellFormed() {
 		return nil, errCredentials
 	}
 	key := identityKey{sha256.Sum256([]byte(c.user + "\x00" + c.password + "\x00" + c.token)), addr}
-	if id := p.hold(key, nil); id != nil {
+	if id := p.acquire(key, nil); id != nil {
 		err := p.confirm(ctx, key, id)
 		if err == nil {
 			return id, nil
@@ -146,7 +146,7 @@ func (p *identities) get(ctx context.Context, c credentials, addr netip.Addr) (*
 			return nil, err
 		}
 	}
-	id := p.hold(key, fresh)
+	id := p.acquire(key, fresh)
 	if id != fresh {
 		fresh.end()
 	}
@@ -156,9 +156,9 @@ func (p *identities) get(ctx context.Context, c credentials, addr netip.Addr) (*
 	return id, nil
 }
 
-// newIdentity returns an identity that has not logged in yet. The caller must either pass it to
-// hold or cancel it with Identity.end.
-func (p *identities) newIdentity(c credentials, addr netip.Addr) *Identity {
+// newIdentity returns an identity that has not logged in yet. The caller must either pass it to acquire or cancel it
+// with Identity.end.
+func (p *identityCache) newIdentity(c credentials, addr netip.Addr) *Identity {
 	cluster := p.host.cluster
 	id := &Identity{Principal: Anonymous, Addr: addr, host: p.host, credentials: c, wake: make(chan struct{}, 1)}
 	if len(cluster.Mechanisms) > 0 {
@@ -171,8 +171,8 @@ func (p *identities) newIdentity(c credentials, addr netip.Addr) *Identity {
 }
 
 // login tries each suitable SASL mechanism until the cluster accepts the credentials, and stores that mechanism in id.
-func (p *identities) login(ctx context.Context, id *Identity) error {
-	if id.expired() {
+func (p *identityCache) login(ctx context.Context, id *Identity) error {
+	if id.isExpired() {
 		return errTokenExpired
 	}
 	ctx, cancel := context.WithTimeout(ctx, Timeout*2/3)
@@ -189,7 +189,7 @@ func (p *identities) login(ctx context.Context, id *Identity) error {
 
 // verify checks whether the cluster accepts the credentials of an identity, and records the version of the password if
 // it does. If the cluster rejects them, the error is errCredentials or errTokenExpired.
-func (p *identities) verify(ctx context.Context, id *Identity, opts ...kgo.Opt) error {
+func (p *identityCache) verify(ctx context.Context, id *Identity, opts ...kgo.Opt) error {
 	slot, err := p.logins.Acquire(ctx, 1)
 	if err != nil {
 		return err
@@ -199,17 +199,17 @@ func (p *identities) verify(ctx context.Context, id *Identity, opts ...kgo.Opt) 
 	err = p.tryLogin(ctx, id, opts...)
 	// The token may have expired meanwhile. A broker then accepts the login, because it allows for clock skew, but it
 	// closes the connection at the first request.
-	if id.expired() {
+	if id.isExpired() {
 		return errTokenExpired
 	}
 	if err == nil {
-		id.verified.Store(&version)
+		id.verifiedVersion.Store(&version)
 	}
 	return err
 }
 
 // tryLogin logs in on a new connection. It returns errCredentials if the cluster rejects the credentials.
-func (p *identities) tryLogin(ctx context.Context, id *Identity, opts ...kgo.Opt) error {
+func (p *identityCache) tryLogin(ctx context.Context, id *Identity, opts ...kgo.Opt) error {
 	ctx, cancel := context.WithTimeout(ctx, Timeout/2)
 	defer cancel()
 	client, err := id.NewClient(append(opts, kgo.WithContext(ctx))...)
@@ -225,9 +225,9 @@ func (p *identities) tryLogin(ctx context.Context, id *Identity, opts ...kgo.Opt
 	return err
 }
 
-// hold adds a reference to the cached identity of key and returns it. If there is none, hold caches fresh. It returns
-// nil if fresh is nil or the cache is full.
-func (p *identities) hold(key identityKey, fresh *Identity) *Identity {
+// acquire adds a reference to the cached identity for key and returns it. If there is none, acquire caches the identity
+// fresh. It returns nil if fresh is nil or the cache is full.
+func (p *identityCache) acquire(key identityKey, fresh *Identity) *Identity {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	id := p.all[key]
@@ -238,11 +238,11 @@ func (p *identities) hold(key identityKey, fresh *Identity) *Identity {
 		id, p.all[key] = fresh, fresh
 		p.watchers.Go(func() { p.watch(key, fresh) })
 	}
-	id.users++
+	id.refs++
 	return id
 }
 
-func (p *identities) makeRoomLocked() bool {
+func (p *identityCache) makeRoomLocked() bool {
 	if p.all == nil {
 		p.all = map[identityKey]*Identity{}
 	}
@@ -250,7 +250,7 @@ func (p *identities) makeRoomLocked() bool {
 		if len(p.all) < maxIdentities {
 			break
 		}
-		if id.users == 0 {
+		if id.refs == 0 {
 			delete(p.all, key)
 			id.end()
 		}
@@ -260,7 +260,7 @@ func (p *identities) makeRoomLocked() bool {
 
 // watch revalidates an identity until it is no longer used, its token expires, or the cluster rejects its credentials.
 // It then closes the identity's clients.
-func (p *identities) watch(key identityKey, id *Identity) {
+func (p *identityCache) watch(key identityKey, id *Identity) {
 	var expiry <-chan time.Time
 	if !id.expires.IsZero() {
 		expiry = time.After(time.Until(id.expires))
@@ -278,7 +278,7 @@ func (p *identities) watch(key identityKey, id *Identity) {
 				p.revoke(key, id)
 			}
 			p.mu.Lock()
-			if p.all[key] == id && id.users == 0 && time.Since(id.used) > p.recheck {
+			if p.all[key] == id && id.refs == 0 && time.Since(id.lastUsed) > p.recheck {
 				delete(p.all, key)
 				id.end()
 			}
@@ -292,12 +292,12 @@ func (p *identities) watch(key identityKey, id *Identity) {
 // Hold keeps the identity valid after the current request has returned, until Release is called.
 func (id *Identity) Hold() { id.addReferences(1) }
 
-// Release drops a reference that Hold or At has added.
+// Release drops a reference that Hold or AtAddress has added.
 func (id *Identity) Release() { id.addReferences(-1) }
 
 func (id *Identity) addReferences(n int) {
 	id.host.identities.mu.Lock()
 	defer id.host.identities.mu.Unlock()
-	id.users += n
-	id.used = time.Now()
+	id.refs += n
+	id.lastUsed = time.Now()
 }

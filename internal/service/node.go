@@ -25,8 +25,8 @@ type Node struct {
 	Brokers func() []int32
 	// Authorize reports whether the broker's authorizer allows an action.
 	Authorize func(Action) bool
-	// Relay passes a message to Host.Relayed on another broker, and returns the response. It uses the inter-broker
-	// listener, so it needs no HTTP port and is as secure as other requests between brokers.
+	// Relay passes a message to Host.HandleRelayed on another broker, and returns the response. It uses the
+	// inter-broker listener, so it needs no HTTP port and is as secure as other requests between brokers.
 	Relay func(ctx context.Context, to int32, message []byte) ([]byte, error)
 }
 
@@ -37,13 +37,13 @@ type Action struct {
 	Operation kmsg.ACLOperation
 	Kind      kmsg.ACLResourceType
 	Name      string
-	// Via is the method and path of the request.
+	// HTTPRequest is the method and path of the HTTP request that caused the action.
 	Via string
-	// Quiet is true if a denial should not be logged.
+	// SkipLogging is true if a denial should not be logged.
 	Quiet bool
 }
 
-// Here is the node ID that stands for this process in Call and Forward.
+// LocalNode is the node ID that selects this process in Call and Forward.
 const Here int32 = -1
 
 // call is an HTTP request from one service to another. Its JSON form is the message of Node.Relay.
@@ -69,7 +69,7 @@ func (a *BufferedResponse) Decode(v any) error {
 	return httperror.DecodeResponse(a.Status, a.Body, v)
 }
 
-// Call sends a request to a service on behalf of id. node is Here or, for a Relayable service, the ID of another
+// Call sends a request to a service on behalf of id. node is LocalNode or, for a Relayable service, the ID of another
 // broker. target is the path with the query, and body is JSON or nil. An error means that no response arrived, and that
 // the request may still have taken effect.
 func (h *Host) Call(ctx context.Context, id *Identity, node int32, service Name, method, target string, body []byte) (*BufferedResponse, error) {

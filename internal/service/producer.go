@@ -11,8 +11,8 @@ import (
 type producer struct {
 	client *kgo.Client
 	topics map[string]topicLayout
-	// users counts the requests that use the producer, plus one while it is the identity's current producer.
-	users int
+	// refs counts the requests that use the producer, plus one while it is the identity's current producer.
+	refs int
 }
 
 type topicLayout struct {
@@ -47,7 +47,7 @@ func (id *Identity) Producer(t *kmsg.MetadataResponseTopic) (_ *kgo.Client, done
 	}
 	p := id.producer
 	p.topics[*t.Topic] = layout
-	p.users++
+	p.refs++
 	return p.client, func(err error) {
 		if err != nil {
 			id.retireProducer()
@@ -70,8 +70,8 @@ func (id *Identity) releaseProducer(p *producer) {
 		return
 	}
 	id.mu.Lock()
-	p.users--
-	last := p.users == 0
+	p.refs--
+	last := p.refs == 0
 	id.mu.Unlock()
 	if last {
 		p.client.Close()

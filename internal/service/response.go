@@ -24,15 +24,15 @@ type response struct {
 	ctx context.Context
 	// timeout cancels the context after Timeout. NewStream stops it.
 	timeout *time.Timer
-	// unread is true while the handler may still read the body from the connection.
-	unread atomic.Bool
+	// bodyUnread is true while the handler may still read the body from the connection.
+	bodyUnread atomic.Bool
 	// id is nil before the login, and session is nil unless a session cookie authenticated the request.
 	id      *Identity
 	session *session
 	// replaced is true if WriteHeader has sent another response, so that the handler's body is discarded.
 	replaced bool
 
-	mu sync.Mutex // Orders changes of the write deadline, so that none undoes interrupt.
+	mu sync.Mutex // mu serializes changes of the write deadline, so that a later change cannot undo an interruption.
 }
 
 // interrupt unblocks the reads and writes of the connection. It is called when the request's context has ended.
@@ -44,7 +44,7 @@ func (w *response) interrupt() {
 	_ = control.SetWriteDeadline(time.Now().Add(finalWriteTimeout))
 	// An expired read deadline makes net/http cancel all later requests on the connection, so set it only if the
 	// handler may still be reading the body.
-	if w.unread.Load() {
+	if w.bodyUnread.Load() {
 		_ = control.SetReadDeadline(time.Now())
 	}
 }

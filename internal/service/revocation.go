@@ -22,11 +22,11 @@ func (h *Host) PasswordsChanged() {
 
 // confirm returns nil if a cached identity is still valid. It logs in again only if the user's password has been set
 // or deleted since the last login, so an identity survives when the same password is set again.
-func (p *identities) confirm(ctx context.Context, key identityKey, id *Identity) error {
+func (p *identityCache) confirm(ctx context.Context, key identityKey, id *Identity) error {
 	if err := id.invalidReason(); err != nil {
 		return err
 	}
-	if verified := id.verified.Load(); verified == nil || *verified == id.passwordVersion() {
+	if verified := id.verifiedVersion.Load(); verified == nil || *verified == id.passwordVersion() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, Timeout*2/3)
@@ -42,7 +42,7 @@ func (p *identities) confirm(ctx context.Context, key identityKey, id *Identity)
 }
 
 // revoke ends an identity whose credentials are no longer valid, even if it is in use.
-func (p *identities) revoke(key identityKey, id *Identity) {
+func (p *identityCache) revoke(key identityKey, id *Identity) {
 	id.revoked.Store(true)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -59,12 +59,12 @@ func (id *Identity) passwordVersion() string {
 	return ""
 }
 
-func (id *Identity) expired() bool { return !id.expires.IsZero() && !time.Now().Before(id.expires) }
+func (id *Identity) isExpired() bool { return !id.expires.IsZero() && !time.Now().Before(id.expires) }
 
 // invalidReason returns the 401 error of an identity that is known to be invalid, and nil otherwise.
 func (id *Identity) invalidReason() error {
 	switch {
-	case id.expired():
+	case id.isExpired():
 		return errTokenExpired
 	case id.revoked.Load():
 		return errCredentials

@@ -32,7 +32,7 @@ const (
 // waiting longest, from the address that holds the most. A new client is therefore always served, even if stalled
 // clients share its address. The limit on connections never closes a connection whose request a Host is serving.
 type Server struct {
-	// MaxConnections must be positive.
+	// MaxConnections limits the number of open connections on all ports together. It must be positive.
 	MaxConnections int
 	// Logger receives the error messages of net/http.
 	Logger *slog.Logger
@@ -58,15 +58,15 @@ func (s *Server) Serve(l net.Listener, handler http.Handler) {
 		Handler: handler, ErrorLog: slog.NewLogLogger(s.Logger.Handler(), slog.LevelWarn),
 		MaxHeaderBytes:    maxHeaderBytes,
 		ReadHeaderTimeout: Timeout, ReadTimeout: Timeout, WriteTimeout: Timeout, IdleTimeout: idleTimeout,
-		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return c.(tracked).newContext(ctx) },
-		ConnState:   func(c net.Conn, state http.ConnState) { c.(tracked).setState(state) },
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return c.(trackedConn).newContext(ctx) },
+		ConnState:   func(c net.Conn, state http.ConnState) { c.(trackedConn).setState(state) },
 	}
 	s.servers = append(s.servers, server)
 	s.serving.Go(func() { _ = server.Serve(listener{l, s}) }) // http.Server.Serve returns only after Close.
 }
 
-// tracked is a *conn or a tlsConn.
-type tracked interface {
+// trackedConn is the interface that plain and TLS connections of the server have in common.
+type trackedConn interface {
 	newContext(context.Context) context.Context
 	setState(http.ConnState)
 }

@@ -17,14 +17,14 @@ import (
 
 const (
 	sessionLifetime = 12 * time.Hour
-	// When either limit is reached, the oldest session ends. The limit per user keeps one user from ending the sessions
-	// of all others.
+	// These constants limit the number of console sessions. At either limit, the oldest session ends. The limit per
+	// user keeps one user from ending the sessions of all others.
 	maxSessions, maxSessionsPerUser = 10_000, 32
 )
 
 // sessions holds the browser logins of this process. A session cookie is only a random key and contains no credentials.
 type sessions struct {
-	mu       sync.Mutex // Guards the fields below.
+	mu       sync.Mutex // mu guards the fields below.
 	all      []*session // The oldest session is first.
 	byCookie map[[sha256.Size]byte]*session
 	provider *oauth2.Endpoint
@@ -37,7 +37,8 @@ type session struct {
 	ctx      context.Context
 	end      context.CancelFunc
 	password credentials
-	// tokens replaces password after a login with OpenID Connect.
+	// tokens provides the access tokens of a session that logged in with OpenID Connect. Such a session has no
+	// password.
 	tokens oauth2.TokenSource
 }
 

@@ -19,7 +19,7 @@ const (
 	all      = kmsg.ACLOperationAll
 )
 
-// hosts maps each ACL host to the addresses in clients that it matches.
+// hosts maps each ACL host to the sample client addresses that it matches.
 var (
 	clients = []string{"10.0.0.1", "10.1.0.1", "0:0:0:0:0:0:0:1"}
 	hosts   = map[string][]string{
@@ -27,8 +27,8 @@ var (
 	}
 )
 
-// naive is a reference authorizer that scans every ACL.
-func naive(acls []Binding, allowIfNoACL bool, a Action) bool {
+// decideByLinearScan is a reference authorizer that scans every ACL.
+func decideByLinearScan(acls []Binding, allowIfNoACL bool, a Action) bool {
 	var found, allowed bool
 	for _, b := range acls {
 		if b.Type != a.Resource.Type || !b.Covers(a.Resource.Name) {
@@ -65,8 +65,8 @@ func TestIndexMatchesLinearScan(t *testing.T) {
 				some := false
 				for _, name := range slices.Concat(names, []string{"", "z", "az", "abz", "abcz", "bz", "*z"}) {
 					a := Action{"User:a", host, op, Resource{Type: topic, Name: name}}
-					d, want := policy.Decide(x, a), naive(acls, policy.AllowIfNoACL, a)
-					if d.Allowed != want || d.Rule != nil && naive([]Binding{*d.Rule}, false, a) != want {
+					d, want := policy.Decide(x, a), decideByLinearScan(acls, policy.AllowIfNoACL, a)
+					if d.Allowed != want || d.Rule != nil && decideByLinearScan([]Binding{*d.Rule}, false, a) != want {
 						t.Fatalf("%+v: %v by %v", a, d.Allowed, d)
 					}
 					some = some || want

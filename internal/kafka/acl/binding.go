@@ -58,7 +58,7 @@ func Name(value fmt.Stringer) string {
 	return value.String()
 }
 
-// Word returns Name in the command-line spelling, such as transactional-id.
+// CLIName returns the name of a resource type or operation as the command line spells it, such as transactional-id.
 func Word(value fmt.Stringer) string {
 	return strings.ReplaceAll(strings.ToLower(Name(value)), "_", "-")
 }
@@ -122,7 +122,7 @@ type Binding struct {
 	Pattern
 	// Principal is a type and a name, such as User:alice, or WildcardPrincipal.
 	Principal string
-	// Host is an IP address, a range of them in CIDR notation, or Wildcard.
+	// Host is an IP address, an address range in CIDR notation, or Wildcard.
 	Host       string
 	Operation  kmsg.ACLOperation
 	Permission kmsg.ACLPermissionType
@@ -171,18 +171,18 @@ func (b Binding) Validate() error {
 		return invalid("Could not parse principal from `%s` (no colon is present separating the principal type from the principal name)", b.Principal)
 	case b.Host == "":
 		return invalid("Host pattern cannot be null or empty")
-	case b.HasRange() && !hostsOf(b.Host).IsValid():
+	case b.HasRange() && !parseHostRange(b.Host).IsValid():
 		return invalid("Invalid CIDR notation '%s': write an address and a prefix length, as in 10.0.0.0/8 or 2001:db8::/32", b.Host)
 	}
 	return nil
 }
 
-// hostsOf returns the address range of an ACL's host. It returns an invalid prefix if the host is not an IP address or
+// parseHostRange returns the address range of an ACL's host. It returns an invalid prefix if the host is not an IP address or
 // a CIDR range.
 //
 // Differs from Kafka: an IPv6 address in an ACL matches in any notation. In Kafka, 0:0:0:0:0:0:0:1 matches but ::1
 // never does.
-func hostsOf(host string) netip.Prefix {
+func parseHostRange(host string) netip.Prefix {
 	if host == Wildcard {
 		return netip.Prefix{}
 	}
@@ -198,7 +198,7 @@ func hostsOf(host string) netip.Prefix {
 // operations returns a bit set of the operations that the ACL applies to. An ALLOW ACL may imply the corresponding
 // describe operation. A DENY ACL implies no other operation.
 func (b Binding) operations() uint32 {
-	bits := bit(b.Operation)
+	bits := operationBit(b.Operation)
 	switch {
 	case b.Operation == kmsg.ACLOperationAll:
 		return ^uint32(0)
@@ -211,7 +211,7 @@ func (b Binding) operations() uint32 {
 	return bits
 }
 
-func bit(op kmsg.ACLOperation) uint32 { return 1 << uint8(op) }
+func operationBit(op kmsg.ACLOperation) uint32 { return 1 << uint8(op) }
 
 // Creation converts the ACL to an entry of a CreateAcls request.
 func (b Binding) Creation() kmsg.CreateACLsRequestCreation {

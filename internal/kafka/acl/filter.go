@@ -49,15 +49,15 @@ func (f Filter) Request() *kmsg.DescribeACLsRequest {
 // closes the connection.
 func (f Filter) Validate() error {
 	switch {
-	case !known(f.ResourceType, kmsg.ACLResourceTypeUser) || !known(f.ResourcePatternType, Prefixed):
+	case !isKnownEnum(f.ResourceType, kmsg.ACLResourceTypeUser) || !isKnownEnum(f.ResourcePatternType, Prefixed):
 		return kafka.Errorf(kerr.InvalidRequest, "Unknown patternFilter.")
-	case !known(f.Operation, TwoPhaseCommit) || !known(f.PermissionType, Allow):
+	case !isKnownEnum(f.Operation, TwoPhaseCommit) || !isKnownEnum(f.PermissionType, Allow):
 		return kafka.Errorf(kerr.InvalidRequest, "Unknown entryFilter.")
 	}
 	return nil
 }
 
-func known[T ~int8](value, last T) bool { return value > 0 && value <= last }
+func isKnownEnum[T ~int8](value, last T) bool { return value > 0 && value <= last }
 
 // Matches reports whether the filter selects the ACL.
 func (f Filter) Matches(b Binding) bool {
@@ -77,4 +77,4 @@ func (f Filter) matchesPattern(p Pattern) bool {
 	}
 }
 
-func matchesOptional(wanted *string, value string) bool { return wanted == nil || *wanted == value }
+func matchesOptional(filter *string, value string) bool { return filter == nil || *filter == value }

@@ -15,10 +15,10 @@ type Index struct {
 	types [kmsg.ACLResourceTypeUser + 1]patterns
 }
 
-// patterns are the ACLs of one type of resource.
+// patterns holds the ACLs of one resource type, indexed by resource pattern.
 type patterns struct {
 	literal, prefixed map[string]principals
-	// lengths holds the distinct lengths of the keys of prefixed, in ascending order.
+	// lengths holds the distinct lengths of the name prefixes of prefixed ACLs, in ascending order.
 	lengths []int
 	// all holds every ACL of the resource type, regardless of its pattern.
 	all principals
@@ -30,8 +30,8 @@ type principals map[string][]*rule
 // rule is an ACL with its operation set and host range precomputed for matching.
 type rule struct {
 	Binding
-	decides uint32
-	hosts   netip.Prefix
+	operationMask uint32
+	hosts         netip.Prefix
 }
 
 // NewIndex indexes a copy of the ACLs. ACLs with an unknown resource type never match.
@@ -40,7 +40,7 @@ func NewIndex(bindings []Binding) *Index {
 	rules := make([]rule, len(bindings))
 	for i, b := range bindings {
 		if Operations(b.Type) != 0 {
-			rules[i] = rule{b, b.operations(), hostsOf(b.Host)}
+			rules[i] = rule{b, b.operations(), parseHostRange(b.Host)}
 			x.types[b.Type].add(&rules[i])
 		}
 	}
@@ -118,7 +118,7 @@ func (p principals) matching(a *Action) iter.Seq[*rule] {
 	return func(yield func(*rule) bool) {
 		for _, principal := range [...]string{WildcardPrincipal, a.Principal} {
 			for _, r := range p[principal] {
-				if r.decides&bit(a.Operation) != 0 && r.matchesHost(a.Host) && !yield(r) {
+				if r.operationMask&operationBit(a.Operation) != 0 && r.matchesHost(a.Host) && !yield(r) {
 					return
 				}
 			}

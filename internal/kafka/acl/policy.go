@@ -11,23 +11,23 @@ import (
 type Policy struct {
 	// Open indicates that the node has no authorizer, so that every action is allowed.
 	Open bool
-	// SuperUsers is super.users.
+	// SuperUsers is the value of super.users.
 	SuperUsers []string
-	// AllowIfNoACL is allow.everyone.if.no.acl.found.
+	// AllowIfNoACL is the value of allow.everyone.if.no.acl.found.
 	AllowIfNoACL bool
 }
 
 // Action is an operation that a principal attempts on a resource.
 type Action struct {
 	Principal string
-	// Host is the IP address, without a port. Anything else matches only ACLs for all hosts.
+	// Host is the client's IP address, without a port. Any other value matches only ACLs with the wildcard host.
 	Host      string
 	Operation kmsg.ACLOperation
 	// Resource must have one of the six known resource types.
 	Resource Resource
 }
 
-// Decision is whether an action is allowed, and why.
+// Decision is the result of authorizing an action, together with the reason.
 type Decision struct {
 	Allowed bool
 	Reason  Reason

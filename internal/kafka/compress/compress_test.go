@@ -51,7 +51,7 @@ func inputs() map[string][]byte {
 	}
 }
 
-func TestRoundTrip(t *testing.T) {
+func TestEveryCodecAndLevelRoundTrips(t *testing.T) {
 	t.Parallel()
 	for _, c := range append([]Codec{None}, compressingCodecs...) {
 		for _, level := range levels(c) {
@@ -135,7 +135,7 @@ func TestZstdMissingOrWrongContentSize(t *testing.T) {
 	}
 }
 
-func TestZstdFramesConcatenated(t *testing.T) {
+func TestDecompressConcatenatedZstdFrames(t *testing.T) {
 	t.Parallel()
 	one := compressZstd(nil, 3, bytes.Repeat([]byte("a"), 100_000))
 	both := compressZstd(one, 3, bytes.Repeat([]byte("b"), 100_000))
@@ -177,7 +177,7 @@ func TestGzipMultipleMembersAndTrailingBytes(t *testing.T) {
 	}
 }
 
-func TestRawSnappy(t *testing.T) {
+func TestDecompressAcceptsUnframedSnappy(t *testing.T) {
 	t.Parallel()
 	in := []byte(strings.Repeat("raw snappy ", 10_000))
 	out, err := Decompress(nil, Snappy, s2.EncodeSnappy(nil, in), len(in))
@@ -186,7 +186,7 @@ func TestRawSnappy(t *testing.T) {
 	}
 }
 
-func TestSnappyStreamsConcatenated(t *testing.T) {
+func TestDecompressConcatenatedSnappyStreams(t *testing.T) {
 	t.Parallel()
 	compressed := compressSnappy(compressSnappy(nil, []byte("one ")), []byte("two"))
 	out, err := Decompress(nil, Snappy, compressed, 100)
@@ -253,7 +253,7 @@ func TestLZ4RejectsInvalidFrameHeader(t *testing.T) {
 }
 
 // The reference lz4 tool writes frames with a content size, block checksums and a content checksum.
-func TestLZ4OptionalFields(t *testing.T) {
+func TestLZ4AcceptsOptionalFrameFields(t *testing.T) {
 	t.Parallel()
 	descriptor := []byte{lz4Version | lz4Independent | lz4BlockSums | lz4ContentSize | lz4ContentSum, 0x70}
 	descriptor = binary.LittleEndian.AppendUint64(descriptor, 5)
@@ -278,7 +278,7 @@ func TestLZ4OptionalFields(t *testing.T) {
 	}
 }
 
-func TestXXH32(t *testing.T) {
+func TestXXH32MatchesReferenceVectors(t *testing.T) {
 	t.Parallel()
 	// These test vectors come from the reference implementation of xxHash.
 	for in, want := range map[string]uint32{
@@ -293,7 +293,7 @@ func TestXXH32(t *testing.T) {
 	}
 }
 
-func TestXerialHeader(t *testing.T) {
+func TestSnappyWritesXerialHeader(t *testing.T) {
 	t.Parallel()
 	got := hex.EncodeToString(compressSnappy(nil, nil))
 	if got != "82534e41505059000000000100000001" {
@@ -301,7 +301,7 @@ func TestXerialHeader(t *testing.T) {
 	}
 }
 
-func TestUnknownCodec(t *testing.T) {
+func TestUnknownCodecIsRejected(t *testing.T) {
 	t.Parallel()
 	for c := Codec(5); c < 8; c++ {
 		if _, err := Compress(nil, c, DefaultLevel, nil); !errors.Is(err, ErrUnknownCodec) {
@@ -331,7 +331,7 @@ func TestParseCodec(t *testing.T) {
 	}
 }
 
-func TestCheckLevel(t *testing.T) {
+func TestCheckLevelEnforcesCodecRange(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		codec Codec
@@ -361,7 +361,7 @@ func TestCheckLevel(t *testing.T) {
 	}
 }
 
-func TestConcurrentUse(t *testing.T) {
+func TestCodecsAreSafeForConcurrentUse(t *testing.T) {
 	t.Parallel()
 	var wg sync.WaitGroup
 	for i := range 8 {
@@ -386,7 +386,7 @@ func TestConcurrentUse(t *testing.T) {
 	wg.Wait()
 }
 
-func TestRoundTripProperty(t *testing.T) {
+func TestRandomDataRoundTrips(t *testing.T) {
 	t.Parallel()
 	proptest.Check(t, func(t *rapid.T) {
 		c := rapid.SampledFrom(compressingCodecs).Draw(t, "codec")

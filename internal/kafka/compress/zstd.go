@@ -71,8 +71,8 @@ func newZstdDecoder(maxSize int) *zstdDecoder {
 	return &zstdDecoder{d: d, maxSize: maxSize}
 }
 
-// limit sets the maximum output size of DecodeAll, in bytes.
-func (z *zstdDecoder) limit(maxSize int) {
+// setLimit sets the maximum output size of DecodeAll, in bytes.
+func (z *zstdDecoder) setLimit(maxSize int) {
 	if z.maxSize == maxSize {
 		return
 	}
@@ -96,7 +96,7 @@ func decompressZstd(dst, src []byte, maxSize int) ([]byte, error) {
 	if ok || !inBubble() {
 		defer zstdDecoders.Put(z)
 	}
-	z.limit(bound)
+	z.setLimit(bound)
 	start := len(dst)
 	out, err := z.d.DecodeAll(src, dst[start:start:cap(dst)])
 	switch {

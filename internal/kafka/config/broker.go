@@ -27,7 +27,7 @@ type Broker struct {
 	AdvertisedListeners []Listener
 	// AdvertisedControllerListeners are the controller endpoints advertised to other nodes.
 	AdvertisedControllerListeners []Listener
-	// InterBrokerListener is the name of the listener other brokers use.
+	// InterBrokerListener is the name of the listener that other brokers connect to.
 	InterBrokerListener string
 	// ListenerProtocols maps every known listener name to its protocol.
 	ListenerProtocols map[string]SecurityProtocol

@@ -21,7 +21,7 @@ const (
 // Policy returns the authorization policy that the given broker settings define in addition to the ACLs.
 func Policy(set map[string]string) acl.Policy {
 	return acl.Policy{
-		Open: javaTrim(set["authorizer.class.name"]) == "", SuperUsers: principals(set[SuperUsersKey]),
+		Open: javaTrim(set["authorizer.class.name"]) == "", SuperUsers: splitPrincipals(set[SuperUsersKey]),
 		AllowIfNoACL: strings.EqualFold(javaTrim(set[AllowIfNoACLKey]), "true"),
 	}
 }
@@ -29,32 +29,32 @@ func Policy(set map[string]string) acl.Policy {
 // auditKeys are the keys of the audit log, which Kafka does not have.
 var auditKeys = []Key{
 	{
-		Name: "moldau.audit.file", Type: String, Default: "", Importance: Medium, Own: true,
+		Name: "moldau.audit.file", Type: String, Default: "", Importance: Medium, MoldauOnly: true,
 		Doc: "The file to which the node appends audit events as JSON lines. If empty, no audit file is written.",
 	},
 	{
-		Name: "moldau.audit.topic", Type: String, Default: "", Importance: Medium, Own: true,
+		Name: "moldau.audit.topic", Type: String, Default: "", Importance: Medium, MoldauOnly: true,
 		Doc: "The topic to which the broker writes audit events, one record per event. The topic is created if it does not exist. If empty, no audit topic is written.",
 	},
 	{
-		Name: "moldau.audit.max.bytes", Type: Long, Default: int64(1 << 30), Valid: atLeast(16 << 20), Importance: Low, Own: true,
+		Name: "moldau.audit.max.bytes", Type: Long, Default: int64(1 << 30), Validator: atLeast(16 << 20), Importance: Low, MoldauOnly: true,
 		Doc: "The maximum size in bytes of the audit log. The limit covers the audit file and its nine rotated files together, and is used as retention.bytes when the audit topic is created.",
 	},
 	{
-		Name: "moldau.audit.events", Type: List, Default: []string{"login", "denied", "change", "allowed"}, Importance: Low, Own: true,
-		Valid: listOf{allowed: []string{"login", "denied", "change", "allowed", "describe", "cluster"}},
-		Doc:   "The event types to audit: login (including failures), denied, change (to topics, groups, configurations, users or ACLs) and allowed. Allowed describe and CLUSTER_ACTION operations have their own types, describe and cluster.",
+		Name: "moldau.audit.events", Type: List, Default: []string{"login", "denied", "change", "allowed"}, Importance: Low, MoldauOnly: true,
+		Validator: listOf{allowed: []string{"login", "denied", "change", "allowed", "describe", "cluster"}},
+		Doc:       "The event types to audit: login (including failures), denied, change (to topics, groups, configurations, users or ACLs) and allowed. Allowed describe and CLUSTER_ACTION operations have their own types, describe and cluster.",
 	},
 	{
-		Name: "moldau.audit.exclude.principals", Type: String, Default: "", Importance: Low, Own: true,
+		Name: "moldau.audit.exclude.principals", Type: String, Default: "", Importance: Low, MoldauOnly: true,
 		Doc: "A semicolon-separated list of principals for which only changes and denied operations are audited.",
 	},
 	{
-		Name: "moldau.audit.resource.prefixes", Type: List, Default: []string{}, Importance: Low, Own: true,
+		Name: "moldau.audit.resource.prefixes", Type: List, Default: []string{}, Importance: Low, MoldauOnly: true,
 		Doc: "Allowed operations are audited only for resources whose names start with one of these prefixes. If empty, all resources are audited.",
 	},
 	{
-		Name: "moldau.audit.repeat.interval.ms", Type: Long, Default: int64(60_000), Valid: atLeast(0), Importance: Low, Own: true,
+		Name: "moldau.audit.repeat.interval.ms", Type: Long, Default: int64(60_000), Validator: atLeast(0), Importance: Low, MoldauOnly: true,
 		Doc: "The interval in milliseconds over which repeated audit events are aggregated. The first event is written immediately, and repeats are written once per interval with a count. 0 disables aggregation. Changes are never aggregated.",
 	},
 }
@@ -80,7 +80,7 @@ func authorizerSettings(v values) AuthorizerSettings {
 		AuditTopic:             v.text("moldau.audit.topic"),
 		AuditMaxBytes:          v.int64("moldau.audit.max.bytes"),
 		AuditEvents:            v.list("moldau.audit.events"),
-		AuditExcludePrincipals: principals(v.text("moldau.audit.exclude.principals")),
+		AuditExcludePrincipals: splitPrincipals(v.text("moldau.audit.exclude.principals")),
 		AuditResourcePrefixes:  v.list("moldau.audit.resource.prefixes"),
 		AuditRepeatInterval:    v.duration("moldau.audit.repeat.interval.ms", time.Millisecond),
 	}
@@ -90,9 +90,9 @@ func authorizerSettings(v values) AuthorizerSettings {
 	return s
 }
 
-// principals splits a list of principals at semicolons. Commas cannot be used, because distinguished names contain
+// splitPrincipals splits a list of principals at semicolons. Commas cannot be used, because distinguished names contain
 // them.
-func principals(list string) (all []string) {
+func splitPrincipals(list string) (all []string) {
 	for p := range strings.SplitSeq(list, ";") {
 		if p = javaTrim(p); p != "" {
 			all = append(all, p)

@@ -8,7 +8,7 @@ import (
 // cleanerKeys are the keys of the log cleaner (compaction).
 var cleanerKeys = []Key{
 	{
-		Name: "log.cleaner.threads", Type: Int, Default: int32(1), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
+		Name: "log.cleaner.threads", Type: Int, Default: int32(1), Validator: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
 		Doc: "The number of log cleaner threads.",
 	},
 	{
@@ -20,7 +20,7 @@ var cleanerKeys = []Key{
 		Doc: "The total memory in bytes that the log cleaner threads use to deduplicate keys.",
 	},
 	{
-		Name: "log.cleaner.io.buffer.size", Type: Int, Default: int32(524288), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
+		Name: "log.cleaner.io.buffer.size", Type: Int, Default: int32(524288), Validator: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
 		Doc: "The total memory in bytes that the log cleaner threads use for I/O buffers.",
 	},
 	{
@@ -28,11 +28,11 @@ var cleanerKeys = []Key{
 		Doc: "The maximum load factor of the deduplication buffer, from 0 to 1. A higher value compacts more keys per pass but causes more hash collisions.",
 	},
 	{
-		Name: "log.cleaner.backoff.ms", Type: Long, Default: int64(15000), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
+		Name: "log.cleaner.backoff.ms", Type: Long, Default: int64(15000), Validator: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
 		Doc: "The time in milliseconds that the log cleaner sleeps when no log needs compaction.",
 	},
 	{
-		Name: "log.cleaner.min.cleanable.ratio", Type: Double, Default: 0.5, Valid: between{0, 1}, Importance: Medium, Dynamic: ClusterWide,
+		Name: "log.cleaner.min.cleanable.ratio", Type: Double, Default: 0.5, Validator: between{0, 1}, Importance: Medium, Dynamic: ClusterWide,
 		Doc: "The minimum ratio of uncompacted bytes to total bytes, from 0 to 1, at which a log becomes eligible for compaction.",
 	},
 	{
@@ -40,15 +40,15 @@ var cleanerKeys = []Key{
 		Doc: "Whether the log cleaner runs. If it is disabled, topics with cleanup.policy=compact grow without limit.",
 	},
 	{
-		Name: "log.cleaner.delete.retention.ms", Type: Long, Default: int64(86400000), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
+		Name: "log.cleaner.delete.retention.ms", Type: Long, Default: int64(86400000), Validator: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
 		Doc: "The time in milliseconds for which compacted topics retain tombstones and transaction markers.",
 	},
 	{
-		Name: "log.cleaner.min.compaction.lag.ms", Type: Long, Default: int64(0), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
+		Name: "log.cleaner.min.compaction.lag.ms", Type: Long, Default: int64(0), Validator: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
 		Doc: "The minimum time in milliseconds before a record becomes eligible for compaction.",
 	},
 	{
-		Name: "log.cleaner.max.compaction.lag.ms", Type: Long, Default: int64(math.MaxInt64), Valid: atLeast(1), Importance: Medium, Dynamic: ClusterWide,
+		Name: "log.cleaner.max.compaction.lag.ms", Type: Long, Default: int64(math.MaxInt64), Validator: atLeast(1), Importance: Medium, Dynamic: ClusterWide,
 		Doc: "The maximum time in milliseconds for which a record may remain uncompacted.",
 	},
 }

@@ -9,39 +9,39 @@ import (
 // groupCoordinatorKeys are the keys of the group coordinator.
 var groupCoordinatorKeys = []Key{
 	{
-		Name: "group.coordinator.rebalance.protocols", Type: List, Default: []string{"classic", "consumer", "streams"}, Valid: listOf{allowed: []string{"consumer", "classic", "share", "streams"}}, Importance: Medium,
+		Name: "group.coordinator.rebalance.protocols", Type: List, Default: []string{"classic", "consumer", "streams"}, Validator: listOf{allowed: []string{"consumer", "classic", "share", "streams"}}, Importance: Medium,
 		Doc: "The rebalance protocols that the broker supports. Deprecated: the cluster's feature versions control this instead.",
 	},
 	{
-		Name: "group.coordinator.threads", Type: Int, Default: int32(4), Valid: atLeast(1),
+		Name: "group.coordinator.threads", Type: Int, Default: int32(4), Validator: atLeast(1),
 		Doc: "The number of threads over which the group coordinator distributes its partitions.",
 	},
 	{
-		Name: "group.coordinator.background.threads", Type: Int, Default: int32(2), Valid: atLeast(1),
+		Name: "group.coordinator.background.threads", Type: Int, Default: int32(2), Validator: atLeast(1),
 		Doc: "The number of background threads that the group coordinator uses to resolve regular expression subscriptions.",
 	},
 	{
-		Name: "group.coordinator.append.linger.ms", Type: Int, Default: int32(-1), Valid: atLeast(-1), Importance: Medium,
+		Name: "group.coordinator.append.linger.ms", Type: Int, Default: int32(-1), Validator: atLeast(-1), Importance: Medium,
 		Doc: "The time in milliseconds for which the group coordinator batches records before writing them. 0 writes immediately, and -1 adapts the time to the load.",
 	},
 	{
-		Name: "offsets.commit.timeout.ms", Type: Int, Default: int32(5000), Valid: atLeast(1),
+		Name: "offsets.commit.timeout.ms", Type: Int, Default: int32(5000), Validator: atLeast(1),
 		Doc: "The maximum time in milliseconds that an offset commit waits for replication before it fails.",
 	},
 	{
-		Name: "offsets.load.buffer.size", Type: Int, Default: int32(5242880), Valid: atLeast(1),
+		Name: "offsets.load.buffer.size", Type: Int, Default: int32(5242880), Validator: atLeast(1),
 		Doc: "The size in bytes of the buffer for reading __consumer_offsets when a coordinator loads a partition.",
 	},
 	{
-		Name: "offsets.topic.replication.factor", Type: Short, Default: int16(3), Valid: atLeast(1),
+		Name: "offsets.topic.replication.factor", Type: Short, Default: int16(3), Validator: atLeast(1),
 		Doc: "The replication factor of __consumer_offsets. With fewer brokers, the topic starts with one replica per broker and gains replicas as brokers join.",
 	},
 	{
-		Name: "offsets.topic.num.partitions", Type: Int, Default: int32(50), Valid: atLeast(1),
+		Name: "offsets.topic.num.partitions", Type: Int, Default: int32(50), Validator: atLeast(1),
 		Doc: "The number of partitions of __consumer_offsets. Do not change it after the topic has been created.",
 	},
 	{
-		Name: "offsets.topic.segment.bytes", Type: Int, Default: int32(104857600), Valid: atLeast(1),
+		Name: "offsets.topic.segment.bytes", Type: Int, Default: int32(104857600), Validator: atLeast(1),
 		Doc: "The segment size in bytes of __consumer_offsets. Smaller segments make coordinator loading faster.",
 	},
 	{
@@ -49,7 +49,7 @@ var groupCoordinatorKeys = []Key{
 		Doc: "The ID of the compression codec for __consumer_offsets: 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd).",
 	},
 	{
-		Name: "group.coordinator.cached.buffer.max.bytes", Type: Int, Default: int32(1048588), Valid: atLeast(524288), Importance: Medium, Dynamic: ClusterWide,
+		Name: "group.coordinator.cached.buffer.max.bytes", Type: Int, Default: int32(1048588), Validator: atLeast(524288), Importance: Medium, Dynamic: ClusterWide,
 		Doc: "The maximum size in bytes of a write buffer that the group coordinator keeps for reuse.",
 	},
 	{
@@ -57,11 +57,11 @@ var groupCoordinatorKeys = []Key{
 		Doc: "The maximum size in bytes of the metadata that a consumer can attach to a committed offset.",
 	},
 	{
-		Name: "offsets.retention.minutes", Type: Int, Default: int32(10080), Valid: atLeast(1),
+		Name: "offsets.retention.minutes", Type: Int, Default: int32(10080), Validator: atLeast(1),
 		Doc: "The time in minutes for which committed offsets are retained after a group becomes empty. For consumers with manual assignment, the time starts at the commit.",
 	},
 	{
-		Name: "offsets.retention.check.interval.ms", Type: Long, Default: int64(600000), Valid: atLeast(1),
+		Name: "offsets.retention.check.interval.ms", Type: Long, Default: int64(600000), Validator: atLeast(1),
 		Doc: "The interval in milliseconds at which the coordinator checks for expired offsets.",
 	},
 	{
@@ -77,55 +77,55 @@ var groupCoordinatorKeys = []Key{
 		Doc: "The time in milliseconds that an empty classic group waits for more members before its first rebalance.",
 	},
 	{
-		Name: "group.max.size", Type: Int, Default: int32(math.MaxInt32), Valid: atLeast(1), Importance: Medium,
+		Name: "group.max.size", Type: Int, Default: int32(math.MaxInt32), Validator: atLeast(1), Importance: Medium,
 		Doc: "The maximum number of members in a classic group.",
 	},
 	{
-		Name: "group.consumer.session.timeout.ms", Type: Int, Default: int32(45000), Valid: atLeast(1), Importance: Medium,
+		Name: "group.consumer.session.timeout.ms", Type: Int, Default: int32(45000), Validator: atLeast(1), Importance: Medium,
 		Doc: "The time in milliseconds without a heartbeat after which a member is removed from a consumer group.",
 	},
 	{
-		Name: "group.consumer.min.session.timeout.ms", Type: Int, Default: int32(45000), Valid: atLeast(1), Importance: Medium,
+		Name: "group.consumer.min.session.timeout.ms", Type: Int, Default: int32(45000), Validator: atLeast(1), Importance: Medium,
 		Doc: "The minimum value that a group can set for consumer.session.timeout.ms.",
 	},
 	{
-		Name: "group.consumer.max.session.timeout.ms", Type: Int, Default: int32(60000), Valid: atLeast(1), Importance: Medium,
+		Name: "group.consumer.max.session.timeout.ms", Type: Int, Default: int32(60000), Validator: atLeast(1), Importance: Medium,
 		Doc: "The maximum value that a group can set for consumer.session.timeout.ms.",
 	},
 	{
-		Name: "group.consumer.heartbeat.interval.ms", Type: Int, Default: int32(5000), Valid: atLeast(1), Importance: Medium,
+		Name: "group.consumer.heartbeat.interval.ms", Type: Int, Default: int32(5000), Validator: atLeast(1), Importance: Medium,
 		Doc: "The interval in milliseconds at which members of consumer groups send heartbeats.",
 	},
 	{
-		Name: "group.consumer.min.heartbeat.interval.ms", Type: Int, Default: int32(5000), Valid: atLeast(1), Importance: Medium,
+		Name: "group.consumer.min.heartbeat.interval.ms", Type: Int, Default: int32(5000), Validator: atLeast(1), Importance: Medium,
 		Doc: "The minimum value that a group can set for consumer.heartbeat.interval.ms.",
 	},
 	{
-		Name: "group.consumer.max.heartbeat.interval.ms", Type: Int, Default: int32(15000), Valid: atLeast(1), Importance: Medium,
+		Name: "group.consumer.max.heartbeat.interval.ms", Type: Int, Default: int32(15000), Validator: atLeast(1), Importance: Medium,
 		Doc: "The maximum value that a group can set for consumer.heartbeat.interval.ms.",
 	},
 	{
-		Name: "group.consumer.max.size", Type: Int, Default: int32(math.MaxInt32), Valid: atLeast(1), Importance: Medium,
+		Name: "group.consumer.max.size", Type: Int, Default: int32(math.MaxInt32), Validator: atLeast(1), Importance: Medium,
 		Doc: "The maximum number of members in a consumer group.",
 	},
 	{
-		Name: "group.consumer.assignors", Type: List, Default: []string{"uniform", "range"}, Valid: listOf{}, Importance: Medium,
+		Name: "group.consumer.assignors", Type: List, Default: []string{"uniform", "range"}, Validator: listOf{}, Importance: Medium,
 		Doc: "The server-side assignors available to consumer groups. The first one is the default. uniform distributes partitions evenly, and range assigns partitions with the same number to the same member.",
 	},
 	{
-		Name: "group.consumer.migration.policy", Type: String, Default: "bidirectional", Valid: oneOfFold{"DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL"}, Importance: Medium,
+		Name: "group.consumer.migration.policy", Type: String, Default: "bidirectional", Validator: oneOfFold{"DISABLED", "DOWNGRADE", "UPGRADE", "BIDIRECTIONAL"}, Importance: Medium,
 		Doc: "The directions in which a running group can migrate between the classic and consumer protocols: disabled, upgrade, downgrade or bidirectional.",
 	},
 	{
-		Name: "group.consumer.assignment.interval.ms", Type: Int, Default: int32(1000), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
+		Name: "group.consumer.assignment.interval.ms", Type: Int, Default: int32(1000), Validator: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
 		Doc: "The minimum time in milliseconds between two assignment computations for a consumer group. Changes within the interval are batched.",
 	},
 	{
-		Name: "group.consumer.min.assignment.interval.ms", Type: Int, Default: int32(0), Valid: atLeast(0), Importance: Medium,
+		Name: "group.consumer.min.assignment.interval.ms", Type: Int, Default: int32(0), Validator: atLeast(0), Importance: Medium,
 		Doc: "The minimum value that a group can set for consumer.assignment.interval.ms.",
 	},
 	{
-		Name: "group.consumer.max.assignment.interval.ms", Type: Int, Default: int32(15000), Valid: atLeast(0), Importance: Medium,
+		Name: "group.consumer.max.assignment.interval.ms", Type: Int, Default: int32(15000), Validator: atLeast(0), Importance: Medium,
 		Doc: "The maximum value that a group can set for consumer.assignment.interval.ms.",
 	},
 	{
@@ -133,51 +133,51 @@ var groupCoordinatorKeys = []Key{
 		Doc: "Whether assignments for consumer groups are computed on background threads.",
 	},
 	{
-		Name: "group.consumer.regex.refresh.interval.ms", Type: Int, Default: int32(600000), Valid: atLeast(10000), Importance: Medium, Internal: true,
+		Name: "group.consumer.regex.refresh.interval.ms", Type: Int, Default: int32(600000), Validator: atLeast(10000), Importance: Medium, Internal: true,
 		Doc: "The interval in milliseconds at which regular expression subscriptions are re-evaluated.",
 	},
 	{
-		Name: "group.share.session.timeout.ms", Type: Int, Default: int32(45000), Valid: atLeast(1), Importance: Medium,
+		Name: "group.share.session.timeout.ms", Type: Int, Default: int32(45000), Validator: atLeast(1), Importance: Medium,
 		Doc: "The time in milliseconds without a heartbeat after which a member is removed from a share group.",
 	},
 	{
-		Name: "group.share.min.session.timeout.ms", Type: Int, Default: int32(45000), Valid: atLeast(1), Importance: Medium,
+		Name: "group.share.min.session.timeout.ms", Type: Int, Default: int32(45000), Validator: atLeast(1), Importance: Medium,
 		Doc: "The minimum value that a group can set for share.session.timeout.ms.",
 	},
 	{
-		Name: "group.share.max.session.timeout.ms", Type: Int, Default: int32(60000), Valid: atLeast(1), Importance: Medium,
+		Name: "group.share.max.session.timeout.ms", Type: Int, Default: int32(60000), Validator: atLeast(1), Importance: Medium,
 		Doc: "The maximum value that a group can set for share.session.timeout.ms.",
 	},
 	{
-		Name: "group.share.heartbeat.interval.ms", Type: Int, Default: int32(5000), Valid: atLeast(1), Importance: Medium,
+		Name: "group.share.heartbeat.interval.ms", Type: Int, Default: int32(5000), Validator: atLeast(1), Importance: Medium,
 		Doc: "The interval in milliseconds at which members of share groups send heartbeats.",
 	},
 	{
-		Name: "group.share.min.heartbeat.interval.ms", Type: Int, Default: int32(5000), Valid: atLeast(1), Importance: Medium,
+		Name: "group.share.min.heartbeat.interval.ms", Type: Int, Default: int32(5000), Validator: atLeast(1), Importance: Medium,
 		Doc: "The minimum value that a group can set for share.heartbeat.interval.ms.",
 	},
 	{
-		Name: "group.share.max.heartbeat.interval.ms", Type: Int, Default: int32(15000), Valid: atLeast(1), Importance: Medium,
+		Name: "group.share.max.heartbeat.interval.ms", Type: Int, Default: int32(15000), Validator: atLeast(1), Importance: Medium,
 		Doc: "The maximum value that a group can set for share.heartbeat.interval.ms.",
 	},
 	{
-		Name: "group.share.max.size", Type: Int, Default: int32(200), Valid: between{1, 1000}, Importance: Medium,
+		Name: "group.share.max.size", Type: Int, Default: int32(200), Validator: between{1, 1000}, Importance: Medium,
 		Doc: "The maximum number of members in a share group.",
 	},
 	{
-		Name: "group.share.assignors", Type: List, Default: []string{"simple"}, Valid: listOf{}, Importance: Medium,
+		Name: "group.share.assignors", Type: List, Default: []string{"simple"}, Validator: listOf{}, Importance: Medium,
 		Doc: "The assignor for share groups. The list must have exactly one entry.",
 	},
 	{
-		Name: "group.share.assignment.interval.ms", Type: Int, Default: int32(1000), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
+		Name: "group.share.assignment.interval.ms", Type: Int, Default: int32(1000), Validator: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
 		Doc: "The minimum time in milliseconds between two assignment computations for a share group.",
 	},
 	{
-		Name: "group.share.min.assignment.interval.ms", Type: Int, Default: int32(0), Valid: atLeast(0), Importance: Medium,
+		Name: "group.share.min.assignment.interval.ms", Type: Int, Default: int32(0), Validator: atLeast(0), Importance: Medium,
 		Doc: "The minimum value that a group can set for share.assignment.interval.ms.",
 	},
 	{
-		Name: "group.share.max.assignment.interval.ms", Type: Int, Default: int32(15000), Valid: atLeast(0), Importance: Medium,
+		Name: "group.share.max.assignment.interval.ms", Type: Int, Default: int32(15000), Validator: atLeast(0), Importance: Medium,
 		Doc: "The maximum value that a group can set for share.assignment.interval.ms.",
 	},
 	{
@@ -185,7 +185,7 @@ var groupCoordinatorKeys = []Key{
 		Doc: "Whether assignments for share groups are computed on background threads.",
 	},
 	{
-		Name: "group.share.initialize.retry.interval.ms", Type: Int, Default: int32(30000), Valid: atLeast(1), Importance: Low, Internal: true,
+		Name: "group.share.initialize.retry.interval.ms", Type: Int, Default: int32(30000), Validator: atLeast(1), Importance: Low, Internal: true,
 		Doc: "The time in milliseconds to wait before retrying a failed initialization of a share partition.",
 	},
 	{
@@ -197,59 +197,59 @@ var groupCoordinatorKeys = []Key{
 		Doc: "The required name prefix of automatically created dead-letter topics.",
 	},
 	{
-		Name: "group.streams.session.timeout.ms", Type: Int, Default: int32(45000), Valid: atLeast(1), Importance: Medium,
+		Name: "group.streams.session.timeout.ms", Type: Int, Default: int32(45000), Validator: atLeast(1), Importance: Medium,
 		Doc: "The time in milliseconds without a heartbeat after which a member is removed from a streams group.",
 	},
 	{
-		Name: "group.streams.min.session.timeout.ms", Type: Int, Default: int32(45000), Valid: atLeast(1), Importance: Medium,
+		Name: "group.streams.min.session.timeout.ms", Type: Int, Default: int32(45000), Validator: atLeast(1), Importance: Medium,
 		Doc: "The minimum value that a group can set for streams.session.timeout.ms.",
 	},
 	{
-		Name: "group.streams.max.session.timeout.ms", Type: Int, Default: int32(60000), Valid: atLeast(1), Importance: Medium,
+		Name: "group.streams.max.session.timeout.ms", Type: Int, Default: int32(60000), Validator: atLeast(1), Importance: Medium,
 		Doc: "The maximum value that a group can set for streams.session.timeout.ms.",
 	},
 	{
-		Name: "group.streams.heartbeat.interval.ms", Type: Int, Default: int32(5000), Valid: atLeast(1), Importance: Medium,
+		Name: "group.streams.heartbeat.interval.ms", Type: Int, Default: int32(5000), Validator: atLeast(1), Importance: Medium,
 		Doc: "The interval in milliseconds at which members of streams groups send heartbeats.",
 	},
 	{
-		Name: "group.streams.min.heartbeat.interval.ms", Type: Int, Default: int32(5000), Valid: atLeast(1), Importance: Medium,
+		Name: "group.streams.min.heartbeat.interval.ms", Type: Int, Default: int32(5000), Validator: atLeast(1), Importance: Medium,
 		Doc: "The minimum value that a group can set for streams.heartbeat.interval.ms.",
 	},
 	{
-		Name: "group.streams.max.heartbeat.interval.ms", Type: Int, Default: int32(15000), Valid: atLeast(1), Importance: Medium,
+		Name: "group.streams.max.heartbeat.interval.ms", Type: Int, Default: int32(15000), Validator: atLeast(1), Importance: Medium,
 		Doc: "The maximum value that a group can set for streams.heartbeat.interval.ms.",
 	},
 	{
-		Name: "group.streams.max.size", Type: Int, Default: int32(math.MaxInt32), Valid: atLeast(1), Importance: Medium,
+		Name: "group.streams.max.size", Type: Int, Default: int32(math.MaxInt32), Validator: atLeast(1), Importance: Medium,
 		Doc: "The maximum number of members in a streams group.",
 	},
 	{
-		Name: "group.streams.num.standby.replicas", Type: Int, Default: int32(0), Valid: atLeast(0), Importance: Medium,
+		Name: "group.streams.num.standby.replicas", Type: Int, Default: int32(0), Validator: atLeast(0), Importance: Medium,
 		Doc: "The default number of standby replicas for each task of a streams group.",
 	},
 	{
-		Name: "group.streams.max.standby.replicas", Type: Int, Default: int32(2), Valid: atLeast(0), Importance: Medium,
+		Name: "group.streams.max.standby.replicas", Type: Int, Default: int32(2), Validator: atLeast(0), Importance: Medium,
 		Doc: "The maximum value that a group can set for streams.num.standby.replicas.",
 	},
 	{
-		Name: "group.streams.initial.rebalance.delay.ms", Type: Int, Default: int32(3000), Valid: atLeast(0), Importance: Medium,
+		Name: "group.streams.initial.rebalance.delay.ms", Type: Int, Default: int32(3000), Validator: atLeast(0), Importance: Medium,
 		Doc: "The time in milliseconds that an empty streams group waits for more members before its first rebalance.",
 	},
 	{
-		Name: "group.streams.assignment.interval.ms", Type: Int, Default: int32(1000), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
+		Name: "group.streams.assignment.interval.ms", Type: Int, Default: int32(1000), Validator: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
 		Doc: "The minimum time in milliseconds between two assignment computations for a streams group.",
 	},
 	{
-		Name: "group.streams.min.assignment.interval.ms", Type: Int, Default: int32(0), Valid: atLeast(0), Importance: Medium,
+		Name: "group.streams.min.assignment.interval.ms", Type: Int, Default: int32(0), Validator: atLeast(0), Importance: Medium,
 		Doc: "The minimum value that a group can set for streams.assignment.interval.ms.",
 	},
 	{
-		Name: "group.streams.max.assignment.interval.ms", Type: Int, Default: int32(15000), Valid: atLeast(0), Importance: Medium,
+		Name: "group.streams.max.assignment.interval.ms", Type: Int, Default: int32(15000), Validator: atLeast(0), Importance: Medium,
 		Doc: "The maximum value that a group can set for streams.assignment.interval.ms.",
 	},
 	{
-		Name: "group.streams.assignors", Type: List, Default: []string{"sticky"}, Valid: listOf{}, Importance: Medium,
+		Name: "group.streams.assignors", Type: List, Default: []string{"sticky"}, Validator: listOf{}, Importance: Medium,
 		Doc: "The task assignors available to streams groups. The first one is the default.",
 	},
 	{
@@ -257,23 +257,23 @@ var groupCoordinatorKeys = []Key{
 		Doc: "Whether assignments for streams groups are computed on background threads.",
 	},
 	{
-		Name: "group.streams.task.offset.interval.ms", Type: Int, Default: int32(60000), Valid: atLeast(1), Importance: Medium, Internal: true,
+		Name: "group.streams.task.offset.interval.ms", Type: Int, Default: int32(60000), Validator: atLeast(1), Importance: Medium, Internal: true,
 		Doc: "The interval in milliseconds at which members of streams groups report their task offsets.",
 	},
 	{
-		Name: "group.streams.min.task.offset.interval.ms", Type: Int, Default: int32(15000), Valid: atLeast(1), Importance: Medium, Internal: true,
+		Name: "group.streams.min.task.offset.interval.ms", Type: Int, Default: int32(15000), Validator: atLeast(1), Importance: Medium, Internal: true,
 		Doc: "The minimum value that a group can set for streams.task.offset.interval.ms.",
 	},
 	{
-		Name: "group.streams.num.warmup.replicas", Type: Int, Default: int32(2), Valid: atLeast(0), Importance: Medium, Internal: true,
+		Name: "group.streams.num.warmup.replicas", Type: Int, Default: int32(2), Validator: atLeast(0), Importance: Medium, Internal: true,
 		Doc: "The maximum number of warm-up replicas, which restore a task's state on another member before the task moves there.",
 	},
 	{
-		Name: "group.streams.max.warmup.replicas", Type: Int, Default: int32(20), Valid: atLeast(0), Importance: Medium, Internal: true,
+		Name: "group.streams.max.warmup.replicas", Type: Int, Default: int32(20), Validator: atLeast(0), Importance: Medium, Internal: true,
 		Doc: "The maximum value that a group can set for streams.num.warmup.replicas.",
 	},
 	{
-		Name: "group.streams.rack.aware.assignment.tags", Type: List, Default: []string{}, Valid: listOf{empty: true}, Importance: Low,
+		Name: "group.streams.rack.aware.assignment.tags", Type: List, Default: []string{}, Validator: listOf{allowEmpty: true}, Importance: Low,
 		Doc: "A comma-separated list of the client tags across which standby tasks are distributed.",
 	},
 	{
@@ -281,7 +281,7 @@ var groupCoordinatorKeys = []Key{
 		Doc: "The plug-in class that stores the topology descriptions of streams groups.",
 	},
 	{
-		Name: "group.streams.acceptable.recovery.lag", Type: Long, Default: int64(10000), Valid: atLeast(0), Importance: Medium, Internal: true,
+		Name: "group.streams.acceptable.recovery.lag", Type: Long, Default: int64(10000), Validator: atLeast(0), Importance: Medium, Internal: true,
 		Doc: "The maximum lag, in records, at which a task replica counts as caught up.",
 	},
 }

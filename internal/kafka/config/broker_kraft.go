@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// kraftKeys are the keys of roles, controllers and the metadata log.
+// kraftKeys are the configuration keys for node roles, controllers and the metadata log.
 var kraftKeys = []Key{
 	{
-		Name: "process.roles", Type: List, Required: true, Valid: listOf{allowed: []string{"broker", "controller"}},
+		Name: "process.roles", Type: List, Required: true, Validator: listOf{allowed: []string{"broker", "controller"}},
 		Doc: "The roles of this node: broker, controller, or broker,controller for a combined node.",
 	},
 	{
-		Name: "node.id", Type: Int, Required: true, Valid: atLeast(0),
+		Name: "node.id", Type: Int, Required: true, Validator: atLeast(0),
 		Doc: "The ID of this node. It must be unique in the cluster and must not change across restarts.",
 	},
 	{
@@ -28,7 +28,7 @@ var kraftKeys = []Key{
 		Doc: "The time in milliseconds without a heartbeat after which the controller fences a broker and moves its partition leaderships.",
 	},
 	{
-		Name: "controller.listener.names", Type: List, Required: true, Valid: listOf{},
+		Name: "controller.listener.names", Type: List, Required: true, Validator: listOf{},
 		Doc: "A comma-separated list of the controller listener names. Brokers use the first one to connect to the controllers.",
 	},
 	{
@@ -36,23 +36,23 @@ var kraftKeys = []Key{
 		Doc: "The SASL mechanism that this node uses to authenticate to the controllers.",
 	},
 	{
-		Name: "controller.performance.sample.period.ms", Type: Long, Default: int64(60000), Valid: atLeast(100), Importance: Medium, Internal: true,
+		Name: "controller.performance.sample.period.ms", Type: Long, Default: int64(60000), Validator: atLeast(100), Importance: Medium, Internal: true,
 		Doc: "The interval in milliseconds at which the controller summarizes event processing times.",
 	},
 	{
-		Name: "controller.performance.always.log.threshold.ms", Type: Long, Default: int64(2000), Valid: atLeast(0), Importance: Medium, Internal: true,
+		Name: "controller.performance.always.log.threshold.ms", Type: Long, Default: int64(2000), Validator: atLeast(0), Importance: Medium, Internal: true,
 		Doc: "The processing time in milliseconds above which a controller event is always logged.",
 	},
 	{
-		Name: "server.max.startup.time.ms", Type: Long, Default: int64(math.MaxInt64), Valid: atLeast(0), Importance: Medium, Internal: true,
+		Name: "server.max.startup.time.ms", Type: Long, Default: int64(math.MaxInt64), Validator: atLeast(0), Importance: Medium, Internal: true,
 		Doc: "The maximum time in milliseconds that startup may take before the node shuts down.",
 	},
 	{
-		Name: "metadata.log.max.record.bytes.between.snapshots", Type: Long, Default: int64(20971520), Valid: atLeast(1),
+		Name: "metadata.log.max.record.bytes.between.snapshots", Type: Long, Default: int64(20971520), Validator: atLeast(1),
 		Doc: "The number of bytes of new metadata records after which a snapshot is written.",
 	},
 	{
-		Name: "metadata.log.max.snapshot.interval.ms", Type: Long, Default: int64(3600000), Valid: atLeast(0),
+		Name: "metadata.log.max.snapshot.interval.ms", Type: Long, Default: int64(3600000), Validator: atLeast(0),
 		Doc: "The maximum time in milliseconds between metadata snapshots while the metadata is changing. 0 disables time-based snapshots.",
 	},
 	{
@@ -60,7 +60,7 @@ var kraftKeys = []Key{
 		Doc: "The directory of the metadata log. If not set, the first log directory is used.",
 	},
 	{
-		Name: "metadata.log.segment.bytes", Type: Int, Default: int32(1073741824), Valid: atLeast(8388608),
+		Name: "metadata.log.segment.bytes", Type: Int, Default: int32(1073741824), Validator: atLeast(8388608),
 		Doc: "The size in bytes at which a metadata log segment is rolled.",
 	},
 	{
@@ -76,7 +76,7 @@ var kraftKeys = []Key{
 		Doc: "The time in milliseconds for which metadata log segments and snapshots are retained. Only data covered by a newer snapshot is deleted. A negative value means no limit.",
 	},
 	{
-		Name: "metadata.max.idle.interval.ms", Type: Int, Default: int32(500), Valid: atLeast(0), Importance: Low,
+		Name: "metadata.max.idle.interval.ms", Type: Int, Default: int32(500), Validator: atLeast(0), Importance: Low,
 		Doc: "The interval in milliseconds at which an idle active controller writes a no-op record, so that followers can observe progress. 0 disables no-op records.",
 	},
 	{
@@ -92,35 +92,35 @@ var kraftKeys = []Key{
 		Doc: "The delay in milliseconds before deleted metadata log files are removed from disk.",
 	},
 	{
-		Name: "controller.quorum.voters", Type: List, Default: []string{}, Valid: quorumVoters{},
+		Name: "controller.quorum.voters", Type: List, Default: []string{}, Validator: quorumVoters{},
 		Doc: "The static controller quorum, as a comma-separated list of id@host:port entries. For a dynamic quorum, leave this empty and set controller.quorum.bootstrap.servers.",
 	},
 	{
-		Name: "controller.quorum.bootstrap.servers", Type: List, Default: []string{}, Valid: bootstrapServers{},
+		Name: "controller.quorum.bootstrap.servers", Type: List, Default: []string{}, Validator: bootstrapServers{},
 		Doc: "A comma-separated list of host:port pairs used to discover the controller quorum.",
 	},
 	{
-		Name: "controller.quorum.election.timeout.ms", Type: Int, Default: int32(1000), Valid: atLeast(0),
+		Name: "controller.quorum.election.timeout.ms", Type: Int, Default: int32(1000), Validator: atLeast(0),
 		Doc: "The time in milliseconds that a candidate controller waits for votes before it starts a new election.",
 	},
 	{
-		Name: "controller.quorum.fetch.timeout.ms", Type: Int, Default: int32(2000), Valid: atLeast(0),
+		Name: "controller.quorum.fetch.timeout.ms", Type: Int, Default: int32(2000), Validator: atLeast(0),
 		Doc: "The time in milliseconds without contact after which a follower starts an election and a leader resigns.",
 	},
 	{
-		Name: "controller.quorum.election.backoff.max.ms", Type: Int, Default: int32(1000), Valid: atLeast(0),
+		Name: "controller.quorum.election.backoff.max.ms", Type: Int, Default: int32(1000), Validator: atLeast(0),
 		Doc: "The maximum backoff in milliseconds before a failed election is retried.",
 	},
 	{
-		Name: "controller.quorum.append.linger.ms", Type: Int, Default: int32(25), Valid: atLeast(0), Importance: Medium,
+		Name: "controller.quorum.append.linger.ms", Type: Int, Default: int32(25), Validator: atLeast(0), Importance: Medium,
 		Doc: "The time in milliseconds for which the active controller batches records before writing them to disk.",
 	},
 	{
-		Name: "controller.quorum.request.timeout.ms", Type: Int, Default: int32(2000), Valid: atLeast(0), Importance: Medium,
+		Name: "controller.quorum.request.timeout.ms", Type: Int, Default: int32(2000), Validator: atLeast(0), Importance: Medium,
 		Doc: "The timeout in milliseconds for requests between controllers. A request that times out is retried.",
 	},
 	{
-		Name: "controller.quorum.retry.backoff.ms", Type: Int, Default: int32(20), Valid: atLeast(0), Importance: Low,
+		Name: "controller.quorum.retry.backoff.ms", Type: Int, Default: int32(20), Validator: atLeast(0), Importance: Low,
 		Doc: "The backoff in milliseconds before a failed request between controllers is retried.",
 	},
 	{
@@ -128,11 +128,11 @@ var kraftKeys = []Key{
 		Doc: "Whether a controller that is not a voter joins the quorum automatically.",
 	},
 	{
-		Name: "controller.quorum.fetch.snapshot.max.bytes", Type: Int, Default: int32(1048576), Valid: atLeast(1), Importance: Low,
+		Name: "controller.quorum.fetch.snapshot.max.bytes", Type: Int, Default: int32(1048576), Validator: atLeast(1), Importance: Low,
 		Doc: "The maximum number of bytes of a metadata snapshot to fetch in one request.",
 	},
 	{
-		Name: "controller.quorum.fetch.max.bytes", Type: Int, Default: int32(1048576), Valid: atLeast(1), Importance: Low,
+		Name: "controller.quorum.fetch.max.bytes", Type: Int, Default: int32(1048576), Validator: atLeast(1), Importance: Low,
 		Doc: "The maximum number of bytes of the metadata log to fetch in one request.",
 	},
 }

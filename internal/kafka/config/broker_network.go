@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// networkKeys are the keys of listeners and connections.
+// networkKeys are the configuration keys for listeners and connections.
 var networkKeys = []Key{
 	{
-		Name: "listeners", Type: List, Default: []string{"PLAINTEXT://:9092"}, Valid: listOf{}, Dynamic: PerBroker,
+		Name: "listeners", Type: List, Default: []string{"PLAINTEXT://:9092"}, Validator: listOf{}, Dynamic: PerBroker,
 		Doc: "A comma-separated list of the listeners to bind, each as NAME://host:port. An empty host binds all interfaces, and port 0 selects a free port.",
 	},
 	{
-		Name: "advertised.listeners", Type: List, Valid: listOf{null: true},
+		Name: "advertised.listeners", Type: List, Validator: listOf{allowNull: true},
 		Doc: "A comma-separated list of the addresses that clients connect to, each as NAME://host:port. If not set, the value of listeners is used, with this machine's host name for listeners that bind all interfaces.",
 	},
 	{
@@ -28,15 +28,15 @@ var networkKeys = []Key{
 		Doc: "The size in bytes of each connection's socket receive buffer (SO_RCVBUF). -1 uses the operating system's default.",
 	},
 	{
-		Name: "socket.request.max.bytes", Type: Int, Default: int32(104857600), Valid: atLeast(1),
+		Name: "socket.request.max.bytes", Type: Int, Default: int32(104857600), Validator: atLeast(1),
 		Doc: "The maximum size of a request in bytes. A connection that sends a larger request is closed.",
 	},
 	{
-		Name: "socket.listen.backlog.size", Type: Int, Default: int32(50), Valid: atLeast(1), Importance: Medium,
+		Name: "socket.listen.backlog.size", Type: Int, Default: int32(50), Validator: atLeast(1), Importance: Medium,
 		Doc: "The maximum number of connections waiting to be accepted. The operating system may impose a lower limit.",
 	},
 	{
-		Name: "max.connections.per.ip", Type: Int, Default: int32(math.MaxInt32), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
+		Name: "max.connections.per.ip", Type: Int, Default: int32(math.MaxInt32), Validator: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
 		Doc: "The maximum number of connections from one IP address. 0 rejects all addresses that are not listed in max.connections.per.ip.overrides.",
 	},
 	{
@@ -44,11 +44,11 @@ var networkKeys = []Key{
 		Doc: "Connection limits for individual IP addresses or host names, as a comma-separated list of address:limit pairs.",
 	},
 	{
-		Name: "max.connections", Type: Int, Default: int32(math.MaxInt32), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
+		Name: "max.connections", Type: Int, Default: int32(math.MaxInt32), Validator: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
 		Doc: "The maximum number of connections to the broker or, with a listener prefix, to that listener. At the limit, connections on other listeners are closed to admit inter-broker connections.",
 	},
 	{
-		Name: "max.connection.creation.rate", Type: Int, Default: int32(math.MaxInt32), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
+		Name: "max.connection.creation.rate", Type: Int, Default: int32(math.MaxInt32), Validator: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
 		Doc: "The maximum number of new connections per second for the broker or, with a listener prefix, for that listener.",
 	},
 	{
@@ -56,11 +56,11 @@ var networkKeys = []Key{
 		Doc: "The idle time in milliseconds after which a connection is closed. A negative value disables the timeout.",
 	},
 	{
-		Name: "connection.failed.authentication.delay.ms", Type: Int, Default: int32(100), Valid: atLeast(0), Importance: Low,
+		Name: "connection.failed.authentication.delay.ms", Type: Int, Default: int32(100), Validator: atLeast(0), Importance: Low,
 		Doc: "The delay in milliseconds before responding to a failed authentication. The delay slows down password guessing.",
 	},
 	{
-		Name: "queued.max.requests", Type: Int, Default: int32(500), Valid: atLeast(1),
+		Name: "queued.max.requests", Type: Int, Default: int32(500), Validator: atLeast(1),
 		Doc: "The maximum number of queued requests. At the limit, the broker stops reading new requests.",
 	},
 	{
@@ -68,7 +68,7 @@ var networkKeys = []Key{
 		Doc: "The maximum total size in bytes of queued requests. At the limit, the broker stops reading new requests. Zero or a negative value means no limit.",
 	},
 	{
-		Name: "num.network.threads", Type: Int, Default: int32(3), Valid: atLeast(1), Dynamic: ClusterWide,
+		Name: "num.network.threads", Type: Int, Default: int32(3), Validator: atLeast(1), Dynamic: ClusterWide,
 		Doc: "The number of threads that Apache Kafka uses for network I/O.",
 	},
 }

@@ -23,7 +23,7 @@ var oauthKeys = []Key{
 		Doc: "The client secret used to request tokens.",
 	},
 	{
-		Name: "sasl.oauthbearer.assertion.algorithm", Type: String, Default: "RS256", Valid: oneOfFold{"ES256", "RS256"}, Importance: Medium,
+		Name: "sasl.oauthbearer.assertion.algorithm", Type: String, Default: "RS256", Validator: oneOfFold{"ES256", "RS256"}, Importance: Medium,
 		Doc: "The algorithm used to sign assertions: RS256 or ES256.",
 	},
 	{
@@ -31,7 +31,7 @@ var oauthKeys = []Key{
 		Doc: "The audience (aud) claim of generated assertions.",
 	},
 	{
-		Name: "sasl.oauthbearer.assertion.claim.exp.seconds", Type: Int, Default: int32(300), Valid: between{0, 86400}, Importance: Low,
+		Name: "sasl.oauthbearer.assertion.claim.exp.seconds", Type: Int, Default: int32(300), Validator: between{0, 86400}, Importance: Low,
 		Doc: "The lifetime in seconds of generated assertions.",
 	},
 	{
@@ -43,7 +43,7 @@ var oauthKeys = []Key{
 		Doc: "Whether each generated assertion includes a unique ID (jti) claim.",
 	},
 	{
-		Name: "sasl.oauthbearer.assertion.claim.nbf.seconds", Type: Int, Default: int32(60), Valid: between{0, 3600}, Importance: Low,
+		Name: "sasl.oauthbearer.assertion.claim.nbf.seconds", Type: Int, Default: int32(60), Validator: between{0, 3600}, Importance: Low,
 		Doc: "The number of seconds by which the not-before (nbf) claim of an assertion is backdated to allow for clock skew.",
 	},
 	{
@@ -103,7 +103,7 @@ var oauthKeys = []Key{
 		Doc: "Whether tokens are accepted when no expected audience is configured.",
 	},
 	{
-		Name: "sasl.oauthbearer.expected.audience", Type: List, Default: []string{}, Valid: listOf{empty: true},
+		Name: "sasl.oauthbearer.expected.audience", Type: List, Default: []string{}, Validator: listOf{allowEmpty: true},
 		Doc: "A comma-separated list of accepted audiences. A token must contain at least one of them.",
 	},
 	{

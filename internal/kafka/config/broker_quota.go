@@ -5,38 +5,38 @@ import (
 	"time"
 )
 
-// quotaKeys are the keys of the windows over which quotas are measured.
+// quotaKeys are the configuration keys for the sample windows over which quotas are measured.
 var quotaKeys = []Key{
 	{
-		Name: "quota.window.num", Type: Int, Default: int32(11), Valid: atLeast(1), Importance: Low,
+		Name: "quota.window.num", Type: Int, Default: int32(11), Validator: atLeast(1), Importance: Low,
 		Doc: "The number of sample windows used to measure client quotas.",
 	},
 	{
-		Name: "replication.quota.window.num", Type: Int, Default: int32(11), Valid: atLeast(1), Importance: Low,
+		Name: "replication.quota.window.num", Type: Int, Default: int32(11), Validator: atLeast(1), Importance: Low,
 		Doc: "The number of sample windows used to measure replication quotas.",
 	},
 	{
-		Name: "alter.log.dirs.replication.quota.window.num", Type: Int, Default: int32(11), Valid: atLeast(1), Importance: Low,
+		Name: "alter.log.dirs.replication.quota.window.num", Type: Int, Default: int32(11), Validator: atLeast(1), Importance: Low,
 		Doc: "The number of sample windows used to measure the quota for moving replicas between log directories.",
 	},
 	{
-		Name: "controller.quota.window.num", Type: Int, Default: int32(11), Valid: atLeast(1), Importance: Low,
+		Name: "controller.quota.window.num", Type: Int, Default: int32(11), Validator: atLeast(1), Importance: Low,
 		Doc: "The number of sample windows used to measure controller mutation quotas.",
 	},
 	{
-		Name: "quota.window.size.seconds", Type: Int, Default: int32(1), Valid: atLeast(1), Importance: Low,
+		Name: "quota.window.size.seconds", Type: Int, Default: int32(1), Validator: atLeast(1), Importance: Low,
 		Doc: "The duration in seconds of each sample window for client quotas.",
 	},
 	{
-		Name: "replication.quota.window.size.seconds", Type: Int, Default: int32(1), Valid: atLeast(1), Importance: Low,
+		Name: "replication.quota.window.size.seconds", Type: Int, Default: int32(1), Validator: atLeast(1), Importance: Low,
 		Doc: "The duration in seconds of each sample window for replication quotas.",
 	},
 	{
-		Name: "alter.log.dirs.replication.quota.window.size.seconds", Type: Int, Default: int32(1), Valid: atLeast(1), Importance: Low,
+		Name: "alter.log.dirs.replication.quota.window.size.seconds", Type: Int, Default: int32(1), Validator: atLeast(1), Importance: Low,
 		Doc: "The duration in seconds of each sample window for the quota for moving replicas between log directories.",
 	},
 	{
-		Name: "controller.quota.window.size.seconds", Type: Int, Default: int32(1), Valid: atLeast(1), Importance: Low,
+		Name: "controller.quota.window.size.seconds", Type: Int, Default: int32(1), Validator: atLeast(1), Importance: Low,
 		Doc: "The duration in seconds of each sample window for controller mutation quotas.",
 	},
 	{
@@ -48,15 +48,15 @@ var quotaKeys = []Key{
 // dynamicQuotaKeys are the replication throttle keys, which can be set only dynamically.
 var dynamicQuotaKeys = []Key{
 	{
-		Name: "leader.replication.throttled.rate", Type: Long, Default: int64(math.MaxInt64), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
+		Name: "leader.replication.throttled.rate", Type: Long, Default: int64(math.MaxInt64), Validator: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
 		Doc: "The maximum rate in bytes per second at which this broker sends data as a leader, for the replicas in leader.replication.throttled.replicas.",
 	},
 	{
-		Name: "follower.replication.throttled.rate", Type: Long, Default: int64(math.MaxInt64), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
+		Name: "follower.replication.throttled.rate", Type: Long, Default: int64(math.MaxInt64), Validator: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
 		Doc: "The maximum rate in bytes per second at which this broker fetches data as a follower, for the replicas in follower.replication.throttled.replicas.",
 	},
 	{
-		Name: "replica.alter.log.dirs.io.max.bytes.per.second", Type: Long, Default: int64(math.MaxInt64), Valid: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
+		Name: "replica.alter.log.dirs.io.max.bytes.per.second", Type: Long, Default: int64(math.MaxInt64), Validator: atLeast(0), Importance: Medium, Dynamic: ClusterWide,
 		Doc: "The maximum rate in bytes per second at which this broker copies replicas between its log directories.",
 	},
 }

@@ -27,7 +27,7 @@ var replicationKeys = []Key{
 		Doc: "The size in bytes of the socket receive buffer for a follower's connections.",
 	},
 	{
-		Name: "replica.fetch.max.bytes", Type: Int, Default: int32(1048576), Valid: atLeast(0), Importance: Medium,
+		Name: "replica.fetch.max.bytes", Type: Int, Default: int32(1048576), Validator: atLeast(0), Importance: Medium,
 		Doc: "The maximum number of bytes that a follower fetches per partition in one request. The first batch is returned even if it is larger.",
 	},
 	{
@@ -35,7 +35,7 @@ var replicationKeys = []Key{
 		Doc: "The maximum time in milliseconds that a leader delays a follower's fetch while waiting for data. It must not exceed replica.lag.time.max.ms.",
 	},
 	{
-		Name: "replica.fetch.backoff.ms", Type: Int, Default: int32(1000), Valid: atLeast(0), Importance: Medium,
+		Name: "replica.fetch.backoff.ms", Type: Int, Default: int32(1000), Validator: atLeast(0), Importance: Medium,
 		Doc: "The time in milliseconds that a follower waits before fetching a partition again after an error.",
 	},
 	{
@@ -43,11 +43,11 @@ var replicationKeys = []Key{
 		Doc: "The minimum number of bytes in a response to a follower's fetch. The leader waits up to replica.fetch.wait.max.ms for this much data.",
 	},
 	{
-		Name: "replica.fetch.response.max.bytes", Type: Int, Default: int32(10485760), Valid: atLeast(0), Importance: Medium,
+		Name: "replica.fetch.response.max.bytes", Type: Int, Default: int32(10485760), Validator: atLeast(0), Importance: Medium,
 		Doc: "The maximum number of bytes that a follower fetches for all partitions in one request. The first batch is returned even if it is larger.",
 	},
 	{
-		Name: "num.replica.fetchers", Type: Int, Default: int32(1), Valid: atLeast(1), Dynamic: ClusterWide,
+		Name: "num.replica.fetchers", Type: Int, Default: int32(1), Validator: atLeast(1), Dynamic: ClusterWide,
 		Doc: "The number of fetchers that replicate from each source broker. More fetchers increase parallelism, and also the load on the network and the leader.",
 	},
 	{
@@ -71,11 +71,11 @@ var replicationKeys = []Key{
 		Doc: "Whether the controller automatically moves leadership back to the preferred replica when that replica is available.",
 	},
 	{
-		Name: "leader.imbalance.check.interval.seconds", Type: Long, Default: int64(300), Valid: atLeast(1),
+		Name: "leader.imbalance.check.interval.seconds", Type: Long, Default: int64(300), Validator: atLeast(1),
 		Doc: "The interval in seconds at which the controller checks for partitions whose leader is not the preferred replica.",
 	},
 	{
-		Name: "unclean.leader.election.interval.ms", Type: Long, Default: int64(300000), Valid: atLeast(1), Importance: Medium, Internal: true,
+		Name: "unclean.leader.election.interval.ms", Type: Long, Default: int64(300000), Validator: atLeast(1), Importance: Medium, Internal: true,
 		Doc: "The interval in milliseconds at which the controller checks for leaderless partitions that allow an unclean election.",
 	},
 	{
@@ -83,7 +83,7 @@ var replicationKeys = []Key{
 		Doc: "Whether an out-of-sync replica can be elected leader when no in-sync replica is available. This restores availability but can lose records.",
 	},
 	{
-		Name: "security.inter.broker.protocol", Type: String, Default: "PLAINTEXT", Valid: oneOf{"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}, Importance: Medium,
+		Name: "security.inter.broker.protocol", Type: String, Default: "PLAINTEXT", Validator: oneOf{"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"}, Importance: Medium,
 		Doc: "The security protocol for communication between brokers. It selects the listener with the same name. Do not set it together with inter.broker.listener.name.",
 	},
 	{
@@ -91,7 +91,7 @@ var replicationKeys = []Key{
 		Doc: "The listener for communication between brokers. If not set, the listener named by security.inter.broker.protocol is used.",
 	},
 	{
-		Name: "replica.selector.class", Type: String, Valid: oneOfOrNull{RackAwareReplicaSelector}, Importance: Medium,
+		Name: "replica.selector.class", Type: String, Validator: oneOfOrNull{RackAwareReplicaSelector}, Importance: Medium,
 		Doc: "The class that selects the replica from which a consumer fetches. org.apache.kafka.common.replica.RackAwareReplicaSelector prefers a replica in the consumer's rack. If not set, consumers fetch from the leader.",
 	},
 	{

@@ -1,6 +1,6 @@
 package config
 
-// saslKeys are the keys of SASL.
+// saslKeys are the configuration keys for SASL authentication.
 var saslKeys = []Key{
 	{
 		Name: "connections.max.reauth.ms", Type: Long, Default: int64(0), Importance: Medium,
@@ -15,7 +15,7 @@ var saslKeys = []Key{
 		Doc: "The SASL mechanism for communication between brokers.",
 	},
 	{
-		Name: "sasl.enabled.mechanisms", Type: List, Default: []string{"GSSAPI"}, Valid: listOf{empty: true}, Importance: Medium, Dynamic: PerBroker,
+		Name: "sasl.enabled.mechanisms", Type: List, Default: []string{"GSSAPI"}, Validator: listOf{allowEmpty: true}, Importance: Medium, Dynamic: PerBroker,
 		Doc: "A comma-separated list of the SASL mechanisms that clients can use.",
 	},
 	{
@@ -23,7 +23,7 @@ var saslKeys = []Key{
 		Doc: "The callback handler class that verifies client credentials. The key must have a listener and mechanism prefix.",
 	},
 	{
-		Name: "sasl.kerberos.principal.to.local.rules", Type: List, Default: []string{"DEFAULT"}, Valid: listOf{empty: true}, Importance: Medium, Dynamic: PerBroker,
+		Name: "sasl.kerberos.principal.to.local.rules", Type: List, Default: []string{"DEFAULT"}, Validator: listOf{allowEmpty: true}, Importance: Medium, Dynamic: PerBroker,
 		Doc: "A comma-separated list of rules that map Kerberos principals to user names. DEFAULT uses the first component of the principal.",
 	},
 	{

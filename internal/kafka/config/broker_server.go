@@ -4,22 +4,22 @@ import (
 	"time"
 )
 
-// serverKeys are the general keys of a node.
+// serverKeys are the general configuration keys of a node.
 var serverKeys = []Key{
 	{
 		Name: "broker.id", Type: Int, Default: int32(-1),
 		Doc: "A deprecated alias of node.id. If both keys are set, they must have the same value.",
 	},
 	{
-		Name: "message.max.bytes", Type: Int, Default: int32(1048588), Valid: atLeast(0), Dynamic: ClusterWide,
+		Name: "message.max.bytes", Type: Int, Default: int32(1048588), Validator: atLeast(0), Dynamic: ClusterWide,
 		Doc: "The maximum size in bytes of a record batch, after compression. A topic can override it with max.message.bytes.",
 	},
 	{
-		Name: "max.decompressed.message.bytes", Type: Int, Default: int32(2147483639), Valid: between{1, 2147483639}, Importance: Medium, Dynamic: ClusterWide,
+		Name: "max.decompressed.message.bytes", Type: Int, Default: int32(2147483639), Validator: between{1, 2147483639}, Importance: Medium, Dynamic: ClusterWide,
 		Doc: "The maximum decompressed size in bytes of a record in a compressed batch. Larger records are rejected. A topic can override it with the key of the same name.",
 	},
 	{
-		Name: "num.io.threads", Type: Int, Default: int32(8), Valid: atLeast(1), Dynamic: ClusterWide,
+		Name: "num.io.threads", Type: Int, Default: int32(8), Validator: atLeast(1), Dynamic: ClusterWide,
 		Doc: "The number of threads that Apache Kafka uses to process requests.",
 	},
 	{
@@ -27,7 +27,7 @@ var serverKeys = []Key{
 		Doc: "The maximum number of replicas that are moved between log directories concurrently. If not set, it is the number of log directories.",
 	},
 	{
-		Name: "background.threads", Type: Int, Default: int32(10), Valid: atLeast(1), Dynamic: ClusterWide,
+		Name: "background.threads", Type: Int, Default: int32(10), Validator: atLeast(1), Dynamic: ClusterWide,
 		Doc: "The number of threads that Apache Kafka uses for background tasks.",
 	},
 	{
@@ -43,15 +43,15 @@ var serverKeys = []Key{
 		Doc: "The maximum timeout in milliseconds for connecting to another node.",
 	},
 	{
-		Name: "config.providers", Type: List, Default: []string{}, Valid: listOf{empty: true}, Importance: Low, Dynamic: ClusterWide,
+		Name: "config.providers", Type: List, Default: []string{}, Validator: listOf{allowEmpty: true}, Importance: Low, Dynamic: ClusterWide,
 		Doc: "A comma-separated list of config provider names. Each provider requires config.providers.<name>.class. Other values can then contain references of the form ${name:path:key}.",
 	},
 	{
-		Name: "authorizer.class.name", Type: String, Default: "", Valid: nonNull{}, Importance: Low,
+		Name: "authorizer.class.name", Type: String, Default: "", Validator: nonNull{}, Importance: Low,
 		Doc: "The authorizer class. If empty, all operations are allowed. Set it to org.apache.kafka.metadata.authorizer.StandardAuthorizer to enforce ACLs.",
 	},
 	{
-		Name: "early.start.listeners", Type: List, Valid: listOf{empty: true, null: true},
+		Name: "early.start.listeners", Type: List, Validator: listOf{allowEmpty: true, allowNull: true},
 		Doc: "The listeners that accept requests before the authorizer has loaded the ACLs. If not set, these are the controller listeners.",
 	},
 	{
@@ -67,31 +67,31 @@ var serverKeys = []Key{
 		Doc: "Whether topics can be deleted.",
 	},
 	{
-		Name: "compression.type", Type: String, Default: "producer", Valid: oneOf{"uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"}, Dynamic: ClusterWide,
+		Name: "compression.type", Type: String, Default: "producer", Validator: oneOf{"uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"}, Dynamic: ClusterWide,
 		Doc: "The default compression type of topics: producer keeps the producer's codec, uncompressed removes compression, and a codec name recompresses batches with that codec.",
 	},
 	{
-		Name: "compression.gzip.level", Type: Int, Default: int32(-1), Valid: gzipLevel{}, Importance: Medium, Dynamic: ClusterWide,
+		Name: "compression.gzip.level", Type: Int, Default: int32(-1), Validator: gzipLevel{}, Importance: Medium, Dynamic: ClusterWide,
 		Doc: "The gzip level that the broker uses to compress batches, from 1 (fastest) to 9 (smallest). -1 uses the codec's default.",
 	},
 	{
-		Name: "compression.lz4.level", Type: Int, Default: int32(9), Valid: between{1, 17}, Importance: Medium, Dynamic: ClusterWide,
+		Name: "compression.lz4.level", Type: Int, Default: int32(9), Validator: between{1, 17}, Importance: Medium, Dynamic: ClusterWide,
 		Doc: "The lz4 level that the broker uses to compress batches, from 1 (fastest) to 17 (smallest).",
 	},
 	{
-		Name: "compression.zstd.level", Type: Int, Default: int32(3), Valid: between{-131072, 22}, Importance: Medium, Dynamic: ClusterWide,
+		Name: "compression.zstd.level", Type: Int, Default: int32(3), Validator: between{-131072, 22}, Importance: Medium, Dynamic: ClusterWide,
 		Doc: "The zstd level that the broker uses to compress batches. Higher levels are slower and produce smaller output.",
 	},
 	{
-		Name: "max.incremental.fetch.session.cache.slots", Type: Int, Default: int32(1000), Valid: atLeast(0), Importance: Medium,
+		Name: "max.incremental.fetch.session.cache.slots", Type: Int, Default: int32(1000), Validator: atLeast(0), Importance: Medium,
 		Doc: "The maximum number of incremental fetch sessions for consumers and followers. 0 disables fetch sessions.",
 	},
 	{
-		Name: "fetch.max.bytes", Type: Int, Default: int32(57671680), Valid: atLeast(1024), Importance: Medium,
+		Name: "fetch.max.bytes", Type: Int, Default: int32(57671680), Validator: atLeast(1024), Importance: Medium,
 		Doc: "The maximum size in bytes of a fetch response. The first batch is returned even if it is larger.",
 	},
 	{
-		Name: "max.request.partition.size.limit", Type: Int, Default: int32(2000), Valid: atLeast(1), Importance: Medium,
+		Name: "max.request.partition.size.limit", Type: Int, Default: int32(2000), Validator: atLeast(1), Importance: Medium,
 		Doc: "The maximum number of partitions in one DescribeTopicPartitions response. The remaining partitions are returned in later pages.",
 	},
 	{

@@ -2,7 +2,7 @@ package config
 
 import "strings"
 
-// sslKeys are the keys of TLS and principals.
+// sslKeys are the configuration keys for TLS and for mapping clients to principals.
 var sslKeys = []Key{
 	{
 		Name: "security.providers", Type: String, Importance: Low,
@@ -13,7 +13,7 @@ var sslKeys = []Key{
 		Doc: "The class that builds the principal from a SASL login or a client certificate.",
 	},
 	{
-		Name: "ssl.client.auth", Type: String, Default: "none", Valid: oneOf{"required", "requested", "none"}, Importance: Medium, Dynamic: PerBroker,
+		Name: "ssl.client.auth", Type: String, Default: "none", Validator: oneOf{"required", "requested", "none"}, Importance: Medium, Dynamic: PerBroker,
 		Doc: "Whether clients must present a certificate: required, requested or none.",
 	},
 	{
@@ -37,7 +37,7 @@ var sslKeys = []Key{
 		Doc: "The Java security provider for TLS.",
 	},
 	{
-		Name: "ssl.enabled.protocols", Type: List, Default: []string{"TLSv1.2", "TLSv1.3"}, Valid: listOf{empty: true}, Importance: Medium, Dynamic: PerBroker,
+		Name: "ssl.enabled.protocols", Type: List, Default: []string{"TLSv1.2", "TLSv1.3"}, Validator: listOf{allowEmpty: true}, Importance: Medium, Dynamic: PerBroker,
 		Doc: "A comma-separated list of the accepted TLS versions.",
 	},
 	{
@@ -97,7 +97,7 @@ var sslKeys = []Key{
 		Doc: "The Java SecureRandom implementation for TLS.",
 	},
 	{
-		Name: "ssl.cipher.suites", Type: List, Default: []string{}, Valid: listOf{empty: true}, Importance: Medium, Dynamic: PerBroker,
+		Name: "ssl.cipher.suites", Type: List, Default: []string{}, Validator: listOf{allowEmpty: true}, Importance: Medium, Dynamic: PerBroker,
 		Doc: "A comma-separated list of the accepted cipher suites. If empty, a secure default set is used.",
 	},
 	{

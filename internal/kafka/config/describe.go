@@ -48,8 +48,8 @@ type describer struct {
 func newDescriber(static *Static, dynDefault, dynBroker map[string]string) *describer {
 	return &describer{
 		static:     static,
-		dynDefault: applicable(dynDefault, false),
-		dynBroker:  applicable(dynBroker, true),
+		dynDefault: applicableEntries(dynDefault, false),
+		dynBroker:  applicableEntries(dynBroker, true),
 		broker:     ResolveBroker(static, dynDefault, dynBroker),
 	}
 }
@@ -86,7 +86,7 @@ func staticKey(name string) (*Key, bool) {
 	if k, ok := brokerDef.Lookup(name); ok {
 		return k, true
 	}
-	return ownDef.Lookup(name)
+	return moldauDef.Lookup(name)
 }
 
 func redact(value string, sensitive bool) *string {
@@ -96,7 +96,7 @@ func redact(value string, sensitive bool) *string {
 	return &value
 }
 
-func text(value any, sensitive bool) *string {
+func formatRedacted(value any, sensitive bool) *string {
 	if value == nil {
 		return nil
 	}
@@ -120,10 +120,10 @@ func DescribeTopic(static *Static, dynDefault, dynBroker, topic map[string]strin
 	for i := range topicDef.keys {
 		k := &topicDef.keys[i]
 		_, own := topic[k.Name]
-		if (k.Internal || k.Own) && !own {
+		if (k.Internal || k.MoldauOnly) && !own {
 			continue
 		}
-		e := Entry{Name: k.Name, Value: text(v[k.Name], k.Sensitive()), Sensitive: k.Sensitive(), Type: k.Type, Doc: k.doc(v[k.Name])}
+		e := Entry{Name: k.Name, Value: formatRedacted(v[k.Name], k.Sensitive()), Sensitive: k.Sensitive(), Type: k.Type, Doc: k.doc(v[k.Name])}
 		if own {
 			e.Synonyms = append(e.Synonyms, Synonym{Name: k.Name, Value: e.Value, Source: sourceTopic})
 		}
@@ -146,14 +146,14 @@ func DescribeGroup(static *Static, dynDefault, dynBroker, group map[string]strin
 		if k.Internal && !own && !d.setOnBroker(k) {
 			continue
 		}
-		e := Entry{Name: k.Name, Value: text(v[k.Name], false), Type: k.Type, Doc: k.doc(v[k.Name])}
+		e := Entry{Name: k.Name, Value: formatRedacted(v[k.Name], false), Type: k.Type, Doc: k.doc(v[k.Name])}
 		if own {
 			e.Synonyms = append(e.Synonyms, Synonym{Name: k.Name, Value: e.Value, Source: sourceGroup})
 		}
 		if len(k.Synonyms) > 0 {
 			e.Synonyms = append(e.Synonyms, d.synonyms(k.Synonyms[0], false)...)
 		} else if k.Default != nil {
-			e.Synonyms = append(e.Synonyms, Synonym{Name: k.Name, Value: text(k.Default, false), Source: sourceDefault})
+			e.Synonyms = append(e.Synonyms, Synonym{Name: k.Name, Value: formatRedacted(k.Default, false), Source: sourceDefault})
 		}
 		out = append(out, e.withSource())
 	}
@@ -169,10 +169,10 @@ func DescribeClientMetrics(subscription map[string]string) []Entry {
 	out := make([]Entry, 0, len(clientMetricsDef.keys))
 	for i := range clientMetricsDef.keys {
 		k := &clientMetricsDef.keys[i]
-		e := Entry{Name: k.Name, Value: text(k.Default, false), Type: k.Type, Doc: k.Doc}
+		e := Entry{Name: k.Name, Value: formatRedacted(k.Default, false), Type: k.Type, Doc: k.Doc}
 		if raw, own := subscription[k.Name]; own {
 			if value, err := k.Parse(raw); err == nil {
-				e.Value, e.Doc = text(value, false), k.doc(value)
+				e.Value, e.Doc = formatRedacted(value, false), k.doc(value)
 			}
 			e.Synonyms = []Synonym{{Name: k.Name, Value: e.Value, Source: sourceClientMetrics}}
 		}
@@ -186,10 +186,10 @@ func DescribeBroker(static *Static, dynDefault, dynBroker map[string]string) []E
 	d := newDescriber(static, dynDefault, dynBroker)
 	var out []Entry
 	described := map[string]bool{}
-	for _, def := range []*Def{brokerDef, ownDef} {
+	for _, def := range []*Def{brokerDef, moldauDef} {
 		for i := range def.keys {
 			if k := &def.keys[i]; !k.Internal {
-				out = append(out, d.brokerEntry(k.Name, text(d.broker.values[k.Name], k.Sensitive())))
+				out = append(out, d.brokerEntry(k.Name, formatRedacted(d.broker.values[k.Name], k.Sensitive())))
 				described[k.Name] = true
 			}
 		}

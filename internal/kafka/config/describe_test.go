@@ -15,7 +15,7 @@ import (
 // testdata/describe.properties. They were recorded after altering the topic, group and subscription, and again after
 // setting dynamic broker configurations. Kafka itself set min.insync.replicas, because the cluster was formatted with
 // eligible leader replicas.
-func TestDescribeMatchesKafka(t *testing.T) {
+func TestDescribeConfigsMatchesKafka(t *testing.T) {
 	static, _, err := Load(Sources{File: "testdata/describe.properties"})
 	if err != nil {
 		t.Fatal(err)
@@ -91,7 +91,7 @@ func render(entries []Entry) []string {
 	}
 	var lines []string
 	for _, e := range entries {
-		if _, own := ownDef.Lookup(e.Name); own {
+		if _, own := moldauDef.Lookup(e.Name); own {
 			continue
 		}
 		flags := ""

@@ -15,18 +15,18 @@ func dynamicKey(name string) (*Key, bool) {
 	return k, ok && k.Dynamic != ReadOnly
 }
 
-// needsRestart lists the keys that Kafka can update dynamically but Moldau cannot.
+// restartRequiredKeys lists the keys that Kafka can update dynamically but Moldau cannot.
 //
 // Differs from Kafka: a dynamic change that would have no effect is rejected.
-var needsRestart = []string{"listeners", "listener.security.protocol.map", "cordoned.log.dirs"}
+var restartRequiredKeys = []string{"listeners", "listener.security.protocol.map", "cordoned.log.dirs"}
 
-// isStartOnly reports whether name is read only at startup although it is not in Kafka's key table. Kafka accepts any
+// isStartupOnly reports whether name is read only at startup although it is not in Kafka's key table. Kafka accepts any
 // dynamic value for such a key.
 //
 // Differs from Kafka: a new dynamic value of super.users or allow.everyone.if.no.acl.found is rejected, and an existing
 // one is not described. Kafka accepts and shows these values, but keeps using the static ones.
-func isStartOnly(name string) bool {
-	_, own := ownDef.Lookup(name)
+func isStartupOnly(name string) bool {
+	_, own := moldauDef.Lookup(name)
 	return own || name == SuperUsersKey || name == AllowIfNoACLKey
 }
 
@@ -38,21 +38,21 @@ func isReadOnly(name string) bool {
 	return known && !dynamic
 }
 
-// securityFiles are the key store and trust store keys. They can be updated dynamically only with a listener prefix.
-var securityFiles = map[string]bool{
+// storeKeys are the key store and trust store keys. They can be updated dynamically only with a listener prefix.
+var storeKeys = map[string]bool{
 	"ssl.keystore.type": true, "ssl.keystore.location": true, "ssl.keystore.password": true,
 	"ssl.key.password": true, "ssl.keystore.key": true, "ssl.keystore.certificate.chain": true,
 	"ssl.truststore.type": true, "ssl.truststore.location": true, "ssl.truststore.password": true,
 	"ssl.truststore.certificates": true,
 }
 
-// clusterLevelListenerKeys may be set for the cluster although listeners may
-// override them.
+// clusterLevelListenerKeys lists the keys that can be set as cluster-wide defaults even though listeners can override
+// them.
 var clusterLevelListenerKeys = map[string]bool{
 	"max.connections": true, "max.connection.creation.rate": true, "num.network.threads": true,
 }
 
-// mechanismKeys are set as listener.name.<listener>.<mechanism>.<key>.
+// mechanismKeys lists the keys that are set per SASL mechanism, as listener.name.<listener>.<mechanism>.<key>.
 var mechanismKeys = []string{
 	"sasl.jaas.config", "sasl.login.callback.handler.class", "sasl.login.class",
 	"sasl.server.callback.handler.class", "connections.max.reauth.ms",
@@ -60,20 +60,20 @@ var mechanismKeys = []string{
 
 var listenerPrefix = regexp.MustCompile(`^listener\.name\.[^.]*\.(.*)$`)
 
-// listenerBase strips the prefix of a listener's override.
-func listenerBase(name string) (base string, isOverride bool) {
+// cutListenerPrefix returns the key that a listener override refers to, and reports whether name is an override.
+func cutListenerPrefix(name string) (base string, isOverride bool) {
 	if m := listenerPrefix.FindStringSubmatch(name); m != nil {
 		return m[1], true
 	}
 	return name, false
 }
 
-// perBrokerOnly reports whether a key cannot be set as a cluster-wide default.
-func perBrokerOnly(name string) bool {
+// isPerBrokerOnly reports whether a key cannot be set as a cluster-wide default.
+func isPerBrokerOnly(name string) bool {
 	if k, ok := brokerDef.Lookup(name); ok {
 		return k.Dynamic == PerBroker
 	}
-	base, isOverride := listenerBase(name)
+	base, isOverride := cutListenerPrefix(name)
 	return isOverride && !clusterLevelListenerKeys[base]
 }
 
@@ -94,7 +94,7 @@ func brokerSynonyms(name string, listeners bool) []string {
 	if name == "log.flush.interval.ms" {
 		return []string{name, "log.flush.scheduler.interval.ms"}
 	}
-	if base, isOverride := listenerBase(name); listeners && isOverride {
+	if base, isOverride := cutListenerPrefix(name); listeners && isOverride {
 		for _, key := range mechanismKeys {
 			if strings.HasSuffix(base, key) {
 				return []string{name, key}

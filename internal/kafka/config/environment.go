@@ -56,12 +56,12 @@ func (l *loader) readEnvironment() {
 		}
 		l.set(name, value, originVariable+variable)
 	}
-	l.secretFiles()
+	l.readSecretFiles()
 }
 
-// secretFiles reads the variables with which the Apache and Confluent images name key stores, trust stores and password
+// readSecretFiles reads the variables with which the Apache and Confluent images name key stores, trust stores and password
 // files. A variable that sets the target key directly takes precedence.
-func (l *loader) secretFiles() {
+func (l *loader) readSecretFiles() {
 	const dir = "/etc/kafka/secrets/"
 	for _, v := range []struct{ name, key string }{
 		{"ssl.keystore.filename", "ssl.keystore.location"},

@@ -17,7 +17,7 @@ var loadDifferences = map[string]string{
 	"listeners=PLAINTEXT://:9092":          "controller.listener.names must only contain values appearing in the 'listeners' configuration",
 }
 
-func TestLoadMatchesKafka(t *testing.T) {
+func TestStartupValidationMatchesKafka(t *testing.T) {
 	golden, err := os.ReadFile("testdata/load.txt")
 	if err != nil {
 		t.Fatal(err)

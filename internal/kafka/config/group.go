@@ -81,7 +81,7 @@ func newGroup(v values) *Group {
 // groupBound names the broker keys that bound a group key.
 type groupBound struct{ key, min, max string }
 
-// groupBounds are checked, in this order, when a group is altered.
+// groupBounds lists the bounds that are checked, in order, when a group's configuration is altered.
 var groupBounds = []groupBound{
 	{"consumer.heartbeat.interval.ms", "group.consumer.min.heartbeat.interval.ms", "group.consumer.max.heartbeat.interval.ms"},
 	{"consumer.session.timeout.ms", "group.consumer.min.session.timeout.ms", "group.consumer.max.session.timeout.ms"},
@@ -100,7 +100,7 @@ var groupBounds = []groupBound{
 	{"streams.num.warmup.replicas", "", "group.streams.max.warmup.replicas"},
 }
 
-// groupValues returns the value of every group key, not clamped.
+// groupValues returns the value of every group key, before it is clamped to the broker's bounds.
 func groupValues(broker values, group map[string]string) values {
 	v := make(values, len(groupDef.keys))
 	for i := range groupDef.keys {
@@ -121,7 +121,7 @@ func brokerGroupValue(broker values, k *Key) any {
 	case len(k.Synonyms) == 0:
 		return k.Default
 	case k.Name == "streams.assignor.name":
-		// The broker lists its assignors; the first is the default.
+		// The first assignor in the broker's list is the default.
 		if names := broker.list(k.Synonyms[0]); len(names) > 0 {
 			return names[0]
 		}

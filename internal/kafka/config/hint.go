@@ -43,8 +43,8 @@ var formerKeys = map[string]string{
 
 const zookeeperHint = "there is no ZooKeeper since Kafka 4.0: set process.roles, node.id and controller.quorum.bootstrap.servers"
 
-// openPrefixes are the key prefixes of plug-ins, config providers and listeners, under which unknown keys are expected.
-var openPrefixes = []string{
+// pluginPrefixes are the key prefixes of plug-ins, config providers and listeners, under which unknown keys are expected.
+var pluginPrefixes = []string{
 	"listener.name.", "config.providers.", "rsm.config.", "rlmm.config.", "ssl.", "sasl.",
 }
 
@@ -59,7 +59,7 @@ var base64Line = regexp.MustCompile(`^[A-Za-z0-9+/]{20,}$`)
 // warnUnknown warns about an unknown key. As in Kafka, unknown keys do not prevent startup.
 func (l *loader) warnUnknown(name string) {
 	if slices.Contains(pluginKeys, name) ||
-		slices.ContainsFunc(openPrefixes, func(p string) bool { return strings.HasPrefix(name, p) }) && !isLikelyTypo(name) {
+		slices.ContainsFunc(pluginPrefixes, func(p string) bool { return strings.HasPrefix(name, p) }) && !isLikelyTypo(name) {
 		return
 	}
 	where := l.origins[name]
@@ -130,7 +130,7 @@ func isMechanismKey(name string) bool {
 // isLikelyTypo reports whether name is within two edits of a broker key.
 func isLikelyTypo(name string) bool {
 	near, ok := brokerDef.Nearest(name)
-	return ok && distance(name, near, 3) < 3
+	return ok && editDistance(name, near, 3) < 3
 }
 
 // suggestion returns a message suffix that suggests the intended key for an unknown name, or "".

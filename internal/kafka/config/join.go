@@ -11,12 +11,12 @@ import (
 // node is then only a broker, unless process.roles or listeners make it a controller, and it listens on an interface
 // that the controllers can reach.
 func (l *loader) adaptToJoin() {
-	if !l.given("controller.quorum.bootstrap.servers") || l.given("controller.quorum.voters") {
+	if !l.isExplicit("controller.quorum.bootstrap.servers") || l.isExplicit("controller.quorum.voters") {
 		return
 	}
 	_, listens := l.controllerListener()
-	controller := l.given("listeners") && listens
-	if l.given("process.roles") {
+	controller := l.isExplicit("listeners") && listens
+	if l.isExplicit("process.roles") {
 		controller = slices.Contains(l.list("process.roles"), "controller")
 	}
 	allLoopback := true
@@ -38,15 +38,15 @@ func (l *loader) adaptToJoin() {
 		defaults["controller.quorum.auto.join.enable"] = "true"
 	}
 	for name, value := range defaults {
-		if !l.given(name) {
+		if !l.isExplicit(name) {
 			l.set(name, value, "")
 		}
 	}
 }
 
-// isOwnController reports whether the address server is known to lead to this node's controller listener and
-// to no other. Port 0 stands for the listener wherever it is. Names are not resolved: a name that all
-// controllers share resolves to this node alone while the others are down.
+// isOwnController reports whether the address server certainly refers only to this node's controller listener. Port 0
+// matches any port of that listener. Host names are not resolved, because a name that all controllers share resolves
+// only to this node while the other controllers are down.
 func (l *loader) isOwnController(server string) bool {
 	host, port, ok := ParseHostPort(server)
 	own, listens := l.controllerListener()
@@ -71,15 +71,15 @@ func (l *loader) isOwnController(server string) bool {
 	case port == advertisedPort && slices.ContainsFunc(advertised, sameHost):
 		return true // A different port on an advertised host may be mapped to another container, so the port must match too.
 	case isLoopback(host):
-		return own.wildcard() || isLocalhost(host) && isLocalhost(own.Host)
-	case !own.wildcard():
+		return own.isWildcard() || isLocalhost(host) && isLocalhost(own.Host)
+	case !own.isWildcard():
 		return false
 	}
-	return sameMachine(host, l.src.Hostname())
+	return isSameMachine(host, l.src.Hostname())
 }
 
-// sameMachine reports whether two host names are equal, or one is the other without its domain.
-func sameMachine(a, b string) bool {
+// isSameMachine reports whether two host names are equal, or one is the other without its domain.
+func isSameMachine(a, b string) bool {
 	shortA, _, _ := strings.Cut(a, ".")
 	shortB, _, _ := strings.Cut(b, ".")
 	return strings.EqualFold(a, b) || strings.EqualFold(a, shortB) || strings.EqualFold(shortA, b)

@@ -30,7 +30,7 @@ func TestBootstrapServersSelectJoinDefaults(t *testing.T) {
 	}
 }
 
-func TestBootstrapsFromItself(t *testing.T) {
+func TestNodeRecognizesItselfAsOnlyBootstrapServer(t *testing.T) {
 	for _, test := range []struct {
 		servers, listener, advertised string
 		want                          bool

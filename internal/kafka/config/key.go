@@ -40,11 +40,11 @@ func (i Importance) String() string {
 type Dynamic int8
 
 const (
-	// ReadOnly keys are read at start-up only.
+	// ReadOnly keys are read only at startup.
 	ReadOnly Dynamic = iota
 	// PerBroker keys can be altered for one broker.
 	PerBroker
-	// ClusterWide keys can be altered for one broker and for all of them.
+	// ClusterWide keys can be altered for one broker or as a default for all brokers.
 	ClusterWide
 )
 
@@ -60,16 +60,16 @@ type Key struct {
 	Default any
 	// Required indicates that the key has no default and must be set for the node to start.
 	Required   bool
-	Valid      Validator // nil accepts every value of the type.
+	Validator  Validator // If Validator is nil, every value of the type is accepted.
 	Importance Importance
 	// Dynamic is the update mode. It applies only to broker keys.
 	Dynamic Dynamic
 	// Synonyms are the broker keys that a topic or group key falls back on, in order of precedence.
 	Synonyms []string
-	// Internal keys are accepted, but neither documented nor described.
+	// Internal marks keys that are accepted but omitted from the documentation and from DescribeConfigs.
 	Internal bool
-	// Own marks keys that Moldau has and Apache Kafka does not.
-	Own bool
+	// MoldauOnly marks keys that Moldau has and Apache Kafka does not.
+	MoldauOnly bool
 	// Doc describes the effect and the unit of the value in a few sentences.
 	Doc string
 
@@ -80,7 +80,7 @@ type Key struct {
 // Sensitive reports whether the key's value must be hidden in DescribeConfigs responses and in logs.
 func (k *Key) Sensitive() bool { return k.Type == Password }
 
-// Def is an ordered table of keys.
+// Def is an ordered table of configuration keys, like Kafka's ConfigDef.
 type Def struct {
 	keys  []Key
 	index map[string]*Key
@@ -95,8 +95,7 @@ func newDef(areas ...[]Key) *Def {
 	return d
 }
 
-// Keys returns the keys in the order of their tables. The slice is shared: do
-// not change it.
+// Keys returns the configuration keys in table order. The caller must not modify the slice.
 func (d *Def) Keys() []Key { return d.keys }
 
 // Lookup finds a key by its exact name.
@@ -111,7 +110,7 @@ var (
 		groupCoordinatorKeys, shareKeys, transactionKeys, quotaKeys, metricsKeys,
 		sslKeys, saslKeys, oauthKeys, tokenKeys, remoteKeys,
 	).markUnsupported(func(l *unsupportedFeature) []string { return l.broker })
-	ownDef = newDef(ownKeys, httpKeys, auditKeys)
+	moldauDef = newDef(moldauKeys, httpKeys, auditKeys)
 	// dynamicQuotaDef holds the broker keys that exist only as dynamic configs.
 	dynamicQuotaDef  = newDef(dynamicQuotaKeys)
 	topicDef         = newDef(topicKeys, schemaKeys).markUnsupported(func(l *unsupportedFeature) []string { return l.topic })
@@ -123,7 +122,7 @@ var (
 func BrokerKeys() *Def { return brokerDef }
 
 // OwnKeys returns the server.properties keys that only Moldau has. Their names start with "moldau.".
-func OwnKeys() *Def { return ownDef }
+func OwnKeys() *Def { return moldauDef }
 
 // DynamicQuotaKeys returns the broker's replication throttle keys. They can be set only dynamically, not in
 // server.properties.

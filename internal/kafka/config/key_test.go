@@ -10,7 +10,7 @@ import (
 
 func TestKeyTablesAreConsistent(t *testing.T) {
 	for name, d := range map[string]*Def{
-		"broker": brokerDef, "own": ownDef, "quota": dynamicQuotaDef, "topic": topicDef, "group": groupDef, "client metrics": clientMetricsDef,
+		"broker": brokerDef, "own": moldauDef, "quota": dynamicQuotaDef, "topic": topicDef, "group": groupDef, "client metrics": clientMetricsDef,
 	} {
 		if len(d.index) != len(d.keys) {
 			t.Errorf("%s: a name appears twice", name)
@@ -22,8 +22,8 @@ func TestKeyTablesAreConsistent(t *testing.T) {
 			if k.Required {
 				continue
 			}
-			if k.Valid != nil {
-				if err := k.Valid.Check(k.Name, k.Default); err != nil {
+			if k.Validator != nil {
+				if err := k.Validator.Check(k.Name, k.Default); err != nil {
 					t.Errorf("%s: the default: %v", k.Name, err)
 				}
 			}
@@ -53,7 +53,7 @@ func TestKeyTablesAreConsistent(t *testing.T) {
 	}
 }
 
-func TestNearest(t *testing.T) {
+func TestNearestSuggestsKeyForTypo(t *testing.T) {
 	for name, want := range map[string]string{
 		"log.retention.hour": "log.retention.hours", "log.dir": "log.dir", "num.partition": "num.partitions", "advertised.listener": "advertised.listeners",
 		"process.role": "process.roles", "min.insync.replica": "min.insync.replicas", "nmu.io.threads": "num.io.threads",
@@ -110,7 +110,7 @@ func TestDurationConversionAndISOParsing(t *testing.T) {
 	}
 }
 
-func TestMarkdown(t *testing.T) {
+func TestKeyTableRendersAsMarkdown(t *testing.T) {
 	text := brokerDef.Markdown()
 	for _, want := range []string{"| `node.id` | int | (required) | [0,...] | high | read-only | The ID", "| `listeners` | list | `PLAINTEXT://:9092` |", "| `log.dirs` | list | (not set) |"} {
 		if !strings.Contains(text, want) {

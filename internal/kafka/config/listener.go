@@ -40,9 +40,9 @@ func ParseSecurityProtocol(s string) (SecurityProtocol, bool) {
 
 // Listener is an endpoint that the node binds or advertises.
 type Listener struct {
-	// Name is in upper case.
+	// Name is the listener name in upper case.
 	Name string
-	// Host is empty for all interfaces. IPv6 addresses come without brackets.
+	// Host is empty if the listener binds all interfaces. An IPv6 address has no brackets.
 	Host             string
 	Port             int
 	SecurityProtocol SecurityProtocol
@@ -77,7 +77,7 @@ func ParseListeners(list []string, protocols map[string]SecurityProtocol, distin
 	for _, entry := range list {
 		l, err := parseListener(entry, protocols)
 		if err == nil && slices.ContainsFunc(listeners, func(other Listener) bool { return other.Name == l.Name }) {
-			err = messageError("Each listener must have a different name, listeners: %s", show(list))
+			err = messageError("Each listener must have a different name, listeners: %s", javaString(list))
 		}
 		if err != nil {
 			return nil, listenersError(list, err)
@@ -93,7 +93,7 @@ func ParseListeners(list []string, protocols map[string]SecurityProtocol, distin
 }
 
 func listenersError(list []string, err error) error {
-	whole := &Error{Reason: fmt.Sprintf("Error creating broker listeners from '%s': %v", show(list), err)}
+	whole := &Error{Reason: fmt.Sprintf("Error creating broker listeners from '%s': %v", javaString(list), err)}
 	if e := (*Error)(nil); errors.As(err, &e) {
 		whole.Hint = e.Hint
 	}
@@ -152,15 +152,15 @@ func checkPorts(listeners []Listener, list []string) error {
 		}
 		switch {
 		case names > 1:
-			return messageError("Each listener must have a different port, listeners: %s", show(list))
+			return messageError("Each listener must have a different port, listeners: %s", javaString(list))
 		case v4+v6 == 2 && (v4 != 1 || names > 0):
-			return messageError("If you have two listeners on the same port then one needs to be IPv4 and the other IPv6, listeners: %s, port: %d", show(list), l.Port)
+			return messageError("If you have two listeners on the same port then one needs to be IPv4 and the other IPv6, listeners: %s, port: %d", javaString(list), l.Port)
 		case v4+v6 > 2:
-			return messageError("Each listener must have a different port unless exactly one listener has an IPv4 address and the other IPv6 address, listeners: %s, port: %d", show(list), l.Port)
+			return messageError("Each listener must have a different port unless exactly one listener has an IPv4 address and the other IPv6 address, listeners: %s, port: %d", javaString(list), l.Port)
 		case v4+v6 == 1 && names == 1:
 			// Differs from Kafka: an IP address and a host name on the same port are rejected. Kafka accepts them and
 			// then fails to bind.
-			return messageError("Each listener must have a different port, listeners: %s", show(list))
+			return messageError("Each listener must have a different port, listeners: %s", javaString(list))
 		}
 	}
 	return nil

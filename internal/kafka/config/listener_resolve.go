@@ -63,7 +63,7 @@ func addControllerProtocols(protocols map[string]SecurityProtocol, controllers, 
 	}
 }
 
-// IsControllerListener reports whether controller.listener.names has the name.
+// IsControllerListener reports whether controller.listener.names contains the given name.
 func (b *Broker) IsControllerListener(name string) bool {
 	return slices.ContainsFunc(b.ControllerListenerNames, func(c string) bool { return strings.EqualFold(c, name) })
 }
@@ -78,9 +78,9 @@ func (b *Broker) brokerListeners(all []Listener) []Listener {
 	return out
 }
 
-// controllerListeners returns one advertised endpoint per controller listener:
-// from advertised.listeners, else the listener itself, with the address of
-// controller.quorum.voters where the default listener is on all interfaces.
+// controllerListeners returns one advertised endpoint for each controller listener. It uses the entry in
+// advertised.listeners if there is one, and otherwise the listener itself. If the first controller listener binds all
+// interfaces, its address comes from controller.quorum.voters.
 func (b *Broker) controllerListeners(advertised []Listener) []Listener {
 	var out []Listener
 	for i, name := range b.ControllerListenerNames {
@@ -94,7 +94,7 @@ func (b *Broker) controllerListeners(advertised []Listener) []Listener {
 			continue
 		}
 		l := b.Listeners[j]
-		if l.wildcard() {
+		if l.isWildcard() {
 			l.Host = ""
 			self := slices.IndexFunc(b.Voters, func(voter Voter) bool { return voter.ID == b.NodeID })
 			if i == 0 && self >= 0 {
@@ -106,8 +106,8 @@ func (b *Broker) controllerListeners(advertised []Listener) []Listener {
 	return out
 }
 
-// wildcard reports whether the listener is on all interfaces.
-func (l Listener) wildcard() bool { return isWildcard(l.Host) }
+// isWildcard reports whether the listener binds all interfaces.
+func (l Listener) isWildcard() bool { return isWildcard(l.Host) }
 
 // isWildcard reports whether host is empty or an unspecified address such as 0.0.0.0, which clients cannot connect to.
 func isWildcard(host string) bool {

@@ -24,13 +24,12 @@ type Sources struct {
 	// Environ holds "NAME=value" entries as returned by os.Environ. Load reads CLUSTER_ID and the KAFKA_* variables in
 	// the same way as the official container image.
 	Environ []string
-	// Overrides are "key=value", from --override.
+	// Overrides holds the "key=value" arguments of the --override flag.
 	Overrides []string
 	// Hostname returns the name by which other machines reach this one. It is needed only if a listener binds all
 	// interfaces. If it is nil, Load uses the package's Hostname function.
 	Hostname func() string
-	// ReadFile reads File and the files of config providers; nil means
-	// os.ReadFile.
+	// ReadFile reads the properties file and the files of config providers. If it is nil, Load uses os.ReadFile.
 	ReadFile func(name string) ([]byte, error)
 }
 
@@ -109,7 +108,7 @@ func (l *loader) readSources() error {
 	if defaults == nil {
 		defaults = Defaults()
 	}
-	useDefaults := l.src.File == "" && l.src.Properties == nil && !l.configuredByEnvironment()
+	useDefaults := l.src.File == "" && l.src.Properties == nil && !l.isConfiguredByEnvironment()
 	if useDefaults {
 		for name, value := range defaults {
 			l.set(name, value, "")
@@ -149,9 +148,9 @@ func (l *loader) readSources() error {
 	return nil
 }
 
-// configuredByEnvironment reports whether the environment holds a complete node configuration, for KRaft or for
+// isConfiguredByEnvironment reports whether the environment holds a complete node configuration, for KRaft or for
 // ZooKeeper mode, as with the official image. The single-node defaults are not applied in that case.
-func (l *loader) configuredByEnvironment() bool {
+func (l *loader) isConfiguredByEnvironment() bool {
 	return slices.ContainsFunc(l.src.Environ, func(entry string) bool {
 		variable, _, _ := strings.Cut(entry, "=")
 		key, ok := EnvironmentKey(variable)
@@ -162,39 +161,39 @@ func (l *loader) configuredByEnvironment() bool {
 // adaptDefaults adjusts the single-node defaults to match the explicitly set keys.
 func (l *loader) adaptDefaults() {
 	drop := func(name string) {
-		if !l.given(name) {
+		if !l.isExplicit(name) {
 			delete(l.explicit, name)
 			delete(l.origins, name)
 		}
 	}
-	if l.given("log.dir") {
+	if l.isExplicit("log.dir") {
 		drop("log.dirs")
 	}
-	if l.given("controller.quorum.voters") {
+	if l.isExplicit("controller.quorum.voters") {
 		drop("controller.quorum.bootstrap.servers")
 	}
 	l.adaptToJoin()
 	switch roles := l.list("process.roles"); {
 	case !slices.Contains(roles, "controller"):
-		if !l.given("listeners") && !l.joins {
+		if !l.isExplicit("listeners") && !l.joins {
 			l.explicit["listeners"] = "PLAINTEXT://localhost:9092"
 		}
 		return
-	case !slices.Contains(roles, "broker") && !l.given("listeners"):
+	case !slices.Contains(roles, "broker") && !l.isExplicit("listeners"):
 		l.explicit["listeners"] = "CONTROLLER://localhost:9093"
 	}
 	l.addControllerListener(l.list("controller.listener.names"))
 	// A single node bootstraps from its own controller listener.
-	if own, ok := l.controllerListener(); ok && l.given("listeners") && !l.given("controller.quorum.bootstrap.servers") {
-		if own.wildcard() {
+	if own, ok := l.controllerListener(); ok && l.isExplicit("listeners") && !l.isExplicit("controller.quorum.bootstrap.servers") {
+		if own.isWildcard() {
 			own.Host = "localhost"
 		}
 		l.explicit["controller.quorum.bootstrap.servers"] = own.Address()
 	}
 }
 
-// given reports whether a key was set explicitly and not by the defaults.
-func (l *loader) given(name string) bool { return l.origins[name] != "" }
+// isExplicit reports whether a key was set explicitly and not by the defaults.
+func (l *loader) isExplicit(name string) bool { return l.origins[name] != "" }
 
 func (l *loader) list(name string) []string { return splitList(javaTrim(l.explicit[name])) }
 
@@ -217,7 +216,7 @@ func (l *loader) addControllerListener(controllers []string) {
 	}
 }
 
-// build parses every value, then checks them together.
+// build parses every configuration value and then checks the constraints between the values.
 func (l *loader) build() *Static {
 	l.syncNodeID()
 	v := l.parse()
@@ -264,7 +263,7 @@ func (l *loader) parse() values {
 			}
 			continue
 		}
-		if quoted(l.explicit[name]) {
+		if isQuoted(l.explicit[name]) {
 			l.warn("%s is enclosed in quotes, which become part of the value: remove them", name)
 		}
 		if list, ok := value.([]string); ok && len(list) < len(splitList(javaTrim(l.explicit[name]))) {
@@ -274,7 +273,7 @@ func (l *loader) parse() values {
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.explicit)) {
 		if feature := rejectedFeature(name, l.explicit[name]); feature != nil {
-			l.fail(fmt.Errorf("%s=%s%s requires an unsupported feature: %s. %s", name, l.explicit[name], l.setAt(name), feature.reason, feature.hint))
+			l.fail(fmt.Errorf("%s=%s%s requires an unsupported feature: %s. %s", name, l.explicit[name], l.originSuffix(name), feature.reason, feature.hint))
 		}
 	}
 	if ineffective := brokerDef.Ineffective(l.explicit); ineffective != "" {
@@ -283,8 +282,8 @@ func (l *loader) parse() values {
 	return v
 }
 
-// quoted reports whether a value is enclosed in quotes. Properties files treat quotes as part of the value.
-func quoted(value string) bool {
+// isQuoted reports whether a value is enclosed in quotes. Properties files treat quotes as part of the value.
+func isQuoted(value string) bool {
 	return len(value) > 1 && (value[0] == '"' || value[0] == '\'') && value[len(value)-1] == value[0]
 }
 
@@ -307,18 +306,18 @@ func (l *loader) explain(k *Key, err error) error {
 		err = fmt.Errorf("the value of %s is not valid", k.Name)
 	}
 	hint := valueHint(k)
-	if quoted(l.explicit[k.Name]) {
+	if isQuoted(l.explicit[k.Name]) {
 		hint = "Remove the quotes, because they become part of the value."
 	}
-	return fmt.Errorf("%s%s. %s", strings.TrimSuffix(err.Error(), "."), l.setAt(k.Name), hint)
+	return fmt.Errorf("%s%s. %s", strings.TrimSuffix(err.Error(), "."), l.originSuffix(k.Name), hint)
 }
 
-// setAt returns the origin of a value as a parenthesized message suffix, or "" for a default.
-func (l *loader) setAt(name string) string {
+// originSuffix returns the origin of a value as a parenthesized message suffix, or "" for a default.
+func (l *loader) originSuffix(name string) string {
 	if l.origins[name] == "" {
 		return ""
 	}
-	return " (set " + placeOf(l.origins[name]) + ")"
+	return " (set " + originPhrase(l.origins[name]) + ")"
 }
 
 // reportConflicts records errors about conflicting values. Each error has Kafka's message, the values with their
@@ -337,7 +336,7 @@ func (l *loader) reportConflicts(errs []error) {
 		conflicting = append(conflicting, e.Keys...)
 		var settings []string
 		for _, key := range e.Keys {
-			if value := l.valueOf(key); value != "" {
+			if value := l.describeSetting(key); value != "" {
 				settings = append(settings, value)
 			}
 		}
@@ -348,16 +347,16 @@ func (l *loader) reportConflicts(errs []error) {
 	}
 }
 
-// valueOf formats a key with its value and origin for an error message. It returns "" if the key is not set and has no
+// describeSetting formats a key with its value and origin for an error message. It returns "" if the key is not set and has no
 // default.
-func (l *loader) valueOf(key string) string {
+func (l *loader) describeSetting(key string) string {
 	k, _ := brokerDef.Lookup(key)
 	value, set := l.explicit[key]
 	switch {
 	case k.Sensitive():
 		return key
 	case set && l.origins[key] != "":
-		return key + "=" + value + " " + placeOf(l.origins[key])
+		return key + "=" + value + " " + originPhrase(l.origins[key])
 	case set:
 		return key + "=" + value
 	case k.Default == nil || format(k.Default) == "":
@@ -369,11 +368,11 @@ func (l *loader) valueOf(key string) string {
 // valueHint returns a hint that describes the values that a key accepts.
 func valueHint(k *Key) string {
 	var allowed string
-	switch valid := k.Valid.(type) {
+	switch valid := k.Validator.(type) {
 	case atLeast:
-		allowed = "Set a number of " + bound(float64(valid)) + " or more"
+		allowed = "Set a number of " + formatBound(float64(valid)) + " or more"
 	case between:
-		allowed = "Set a number from " + bound(valid.min) + " to " + bound(valid.max)
+		allowed = "Set a number from " + formatBound(valid.min) + " to " + formatBound(valid.max)
 	case gzipLevel:
 		allowed = "Set a number from 1 to 9, or -1"
 	case oneOf:

@@ -19,7 +19,7 @@ func files(m map[string]string) func(string) ([]byte, error) {
 
 func host() string { return "box" }
 
-func TestDefaultsLoad(t *testing.T) {
+func TestDefaultConfigurationIsValid(t *testing.T) {
 	s, warnings, err := Load(Sources{})
 	if err != nil || len(warnings) > 0 {
 		t.Fatalf("Load: %v, warnings %q", err, warnings)
@@ -74,7 +74,7 @@ controller.listener.names=CONTROLLER
 log.dirs=/d
 `
 
-func TestSourcePrecedence(t *testing.T) {
+func TestConfigSourcesApplyInOrderOfPrecedence(t *testing.T) {
 	read := files(map[string]string{"f": combined + "num.partitions=2\nnum.io.threads=2\nnum.network.threads=2\nbackground.threads=2"})
 	s, _, err := Load(Sources{
 		File: "f", ReadFile: read,
@@ -103,7 +103,7 @@ func TestSourcePrecedence(t *testing.T) {
 	}
 }
 
-func TestEnvironmentKeys(t *testing.T) {
+func TestEnvironmentVariablesMapToConfigKeys(t *testing.T) {
 	for variable, want := range map[string]string{
 		"KAFKA_LOG_DIRS": "log.dirs", "KAFKA_SASL_ENABLED_MECHANISMS": "sasl.enabled.mechanisms",
 		"KAFKA_LISTENER_NAME_MY__LISTENER_SSL_KEYSTORE_LOCATION": "listener.name.my_listener.ssl.keystore.location",
@@ -323,7 +323,7 @@ func TestLoadWarnings(t *testing.T) {
 	}
 }
 
-func TestConfigProviders(t *testing.T) {
+func TestConfigProvidersExpandVariables(t *testing.T) {
 	text := combined + `
 config.providers=env,file,dir
 config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider
@@ -384,7 +384,7 @@ func FuzzLoad(f *testing.F) {
 }
 
 // A client listener is enough to start a second node on a machine, because the controller listener is derived from it.
-func TestControllerListenerIsImplied(t *testing.T) {
+func TestControllerListenerIsDerivedFromClientListener(t *testing.T) {
 	for listeners, want := range map[string]string{
 		"PLAINTEXT://localhost:9192":                          "localhost:9193",
 		"PLAINTEXT://localhost:0":                             "localhost:0",
@@ -444,7 +444,7 @@ func TestEnvironmentWithZooKeeperIsTranslated(t *testing.T) {
 			}
 		}
 		s, _, err := Load(Sources{Environ: old})
-		if err != nil || s.Broker.NodeID != 3 || show(names(s.Broker.Listeners)) != show([]string{"INSIDE", "OUTSIDE", "CONTROLLER"}) {
+		if err != nil || s.Broker.NodeID != 3 || javaString(listenerNames(s.Broker.Listeners)) != javaString([]string{"INSIDE", "OUTSIDE", "CONTROLLER"}) {
 			t.Fatalf("%v: %v", old, err)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 func (d *Def) Markdown() string {
 	var out strings.Builder
 	out.WriteString("| Key | Type | Default | Valid values | Importance | Update mode | Description |\n|---|---|---|---|---|---|---|\n")
-	broker := d == brokerDef || d == ownDef
+	broker := d == brokerDef || d == moldauDef
 	for i := range d.keys {
 		k := &d.keys[i]
 		if k.Internal {
@@ -21,7 +21,7 @@ func (d *Def) Markdown() string {
 			changes = k.Dynamic.String()
 		}
 		fmt.Fprintf(&out, "| `%s` | %s | %s | %s | %s | %s | %s |\n", k.Name, strings.ToLower(k.Type.String()),
-			k.describeDefault(), cell(k.describeValidValues()), k.Importance, changes, cell(k.Doc+k.unsupportedNote()))
+			k.describeDefault(), escapeCell(k.describeValidValues()), k.Importance, changes, escapeCell(k.Doc+k.unsupportedNote()))
 	}
 	return out.String()
 }
@@ -39,10 +39,10 @@ func (k *Key) describeDefault() string {
 }
 
 func (k *Key) describeValidValues() string {
-	if k.Valid == nil {
+	if k.Validator == nil {
 		return ""
 	}
-	return k.Valid.String()
+	return k.Validator.String()
 }
 
 func (k *Key) unsupportedNote() string {
@@ -55,5 +55,5 @@ func (k *Key) unsupportedNote() string {
 	return " It" + noEffect + k.unsupported.reason + "."
 }
 
-// cell escapes text for a Markdown table cell, so that it neither ends the cell nor is parsed as HTML.
-func cell(s string) string { return strings.NewReplacer("|", `\|`, "<", "&lt;").Replace(s) }
+// escapeCell escapes text for a Markdown table cell, so that it neither ends the cell nor is parsed as HTML.
+func escapeCell(s string) string { return strings.NewReplacer("|", `\|`, "<", "&lt;").Replace(s) }

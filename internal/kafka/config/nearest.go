@@ -20,16 +20,16 @@ func Nearest(name string, candidates iter.Seq[string]) (string, bool) {
 	// For a short name, limit the distance so that at least one letter must match.
 	best, bestDistance := "", min(len(name)/4+2, max(len(name), 1))
 	for candidate := range candidates {
-		if n := distance(name, candidate, bestDistance); n < bestDistance {
+		if n := editDistance(name, candidate, bestDistance); n < bestDistance {
 			best, bestDistance = candidate, n
 		}
 	}
 	return best, best != ""
 }
 
-// distance returns the edit distance (optimal string alignment) between a and b. It may stop early and return limit if
+// editDistance returns the edit distance (optimal string alignment) between a and b. It may stop early and return limit if
 // the distance is at least limit.
-func distance(a, b string, limit int) int {
+func editDistance(a, b string, limit int) int {
 	if len(a)-len(b) >= limit || len(b)-len(a) >= limit {
 		return limit
 	}

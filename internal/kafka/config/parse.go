@@ -12,12 +12,12 @@ import (
 
 // Error describes why a value was rejected, using Kafka's wording.
 type Error struct {
-	// Name is the key, empty where Kafka's message does not follow the form
-	// "Invalid value ... for configuration ...".
+	// Name is the configuration key. It is empty if Kafka's message does not have the form "Invalid value ... for
+	// configuration ...".
 	Name string
 	// Value is the rejected value as shown in the message, or "null".
 	Value string
-	// Reason ends the message, or is all of it if Name is empty.
+	// Reason is the last part of the error message, or the whole message if Name is empty.
 	Reason string
 	// Keys lists the keys involved, for errors about conflicting values.
 	Keys []string
@@ -37,15 +37,15 @@ func (e *Error) Error() string {
 }
 
 func valueError(name string, value any, reason string) error {
-	return &Error{Name: name, Value: show(value), Reason: reason}
+	return &Error{Name: name, Value: javaString(value), Reason: reason}
 }
 
 func messageError(format string, args ...any) error {
 	return &Error{Reason: fmt.Sprintf(format, args...)}
 }
 
-// show prints a parsed value the way Java's string concatenation does.
-func show(value any) string {
+// javaString formats a parsed value in the same way as Java's string concatenation.
+func javaString(value any) string {
 	switch v := value.(type) {
 	case nil:
 		return "null"
@@ -64,12 +64,12 @@ func (k *Key) Parse(raw string) (any, error) {
 		return nil, err
 	}
 	if l, ok := v.([]string); ok {
-		if _, ok := k.Valid.(listOf); ok {
+		if _, ok := k.Validator.(listOf); ok {
 			v = distinct(l)
 		}
 	}
-	if k.Valid != nil {
-		if err := k.Valid.Check(k.Name, v); err != nil {
+	if k.Validator != nil {
+		if err := k.Validator.Check(k.Name, v); err != nil {
 			return nil, err
 		}
 	}

@@ -110,10 +110,10 @@ func (s *lineScanner) physicalLine() []byte {
 	return rest
 }
 
-func blank(c byte) bool { return c == ' ' || c == '\t' || c == '\f' }
+func isBlank(c byte) bool { return c == ' ' || c == '\t' || c == '\f' }
 
 func trimBlank(b []byte) []byte {
-	for len(b) > 0 && blank(b[0]) {
+	for len(b) > 0 && isBlank(b[0]) {
 		b = b[1:]
 	}
 	return b
@@ -136,7 +136,7 @@ func splitProperty(line []byte) (name, value []byte) {
 			i++
 			continue
 		}
-		if c == '=' || c == ':' || blank(c) {
+		if c == '=' || c == ':' || isBlank(c) {
 			end = i
 			break
 		}

@@ -42,7 +42,7 @@ func (l *loader) resolveProviders() {
 		if err != nil {
 			l.invalidKeys[key] = true
 			if !errors.Is(err, errNoProvider) {
-				l.fail(fmt.Errorf("%s%s: %w", key, l.setAt(key), err))
+				l.fail(fmt.Errorf("%s%s: %w", key, l.originSuffix(key), err))
 			}
 			continue
 		}
@@ -121,9 +121,8 @@ func (l *loader) environmentProvider(allowed string) (provider, error) {
 	}, nil
 }
 
-// within reports whether the path lies in one of the allowed directories; an empty
-// list allows all.
-func within(path string, allowed []string) bool {
+// isPathAllowed reports whether path is inside one of the allowed directories. An empty list allows every path.
+func isPathAllowed(path string, allowed []string) bool {
 	if len(allowed) == 0 {
 		return true
 	}
@@ -137,7 +136,7 @@ func within(path string, allowed []string) bool {
 // fileProvider returns a provider that resolves ${file:/path:key} to a value in a properties file.
 func (l *loader) fileProvider(allowed []string) provider {
 	return func(path, key string) (string, bool, error) {
-		if path == "" || !within(path, allowed) {
+		if path == "" || !isPathAllowed(path, allowed) {
 			return "", false, nil
 		}
 		text, err := l.src.ReadFile(path)
@@ -161,7 +160,7 @@ func (l *loader) fileProvider(allowed []string) provider {
 // directoryProvider returns a provider that resolves ${directory:/path:file} to the content of a file.
 func (l *loader) directoryProvider(allowed []string) provider {
 	return func(path, key string) (string, bool, error) {
-		if path == "" || !within(path, allowed) || key == "" || key == ".." || strings.ContainsAny(key, `/\`) {
+		if path == "" || !isPathAllowed(path, allowed) || key == "" || key == ".." || strings.ContainsAny(key, `/\`) {
 			return "", false, nil
 		}
 		text, err := l.src.ReadFile(filepath.Join(path, key))

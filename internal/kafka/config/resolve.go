@@ -13,8 +13,8 @@ func ResolveBroker(static *Static, dynDefault, dynBroker map[string]string) *Bro
 		return static.Broker
 	}
 	v, raw := static.values.clone(), maps.Clone(static.explicit)
-	overlay(v, raw, applicable(dynDefault, false))
-	overlay(v, raw, applicable(dynBroker, true))
+	overlay(v, raw, applicableEntries(dynDefault, false))
+	overlay(v, raw, applicableEntries(dynBroker, true))
 	clampIntervals(v, raw)
 	b, errs := newBroker(v, raw)
 	if len(errs) > 0 {
@@ -26,20 +26,20 @@ func ResolveBroker(static *Static, dynDefault, dynBroker map[string]string) *Bro
 	return b
 }
 
-// applicable returns the entries of a dynamic configuration that ResolveBroker may apply.
-func applicable(dynamic map[string]string, perBroker bool) map[string]string {
+// applicableEntries returns the entries of a dynamic configuration that ResolveBroker may apply.
+func applicableEntries(dynamic map[string]string, perBroker bool) map[string]string {
 	out := make(map[string]string, len(dynamic))
 	for name, raw := range dynamic {
-		base, listener := listenerBase(name)
+		base, listener := cutListenerPrefix(name)
 		k, known := dynamicKey(base)
 		if known {
 			if _, err := k.Parse(raw); err != nil {
 				continue
 			}
-		} else if isReadOnly(name) || isStartOnly(name) {
+		} else if isReadOnly(name) || isStartupOnly(name) {
 			continue
 		}
-		if !listener && securityFiles[name] || !perBroker && perBrokerOnly(name) {
+		if !listener && storeKeys[name] || !perBroker && isPerBrokerOnly(name) {
 			continue
 		}
 		out[name] = raw
@@ -59,7 +59,7 @@ func overlay(v values, raw, set map[string]string) {
 		}
 		raw[name] = text
 		if k, ok := dynamicKey(name); ok {
-			v[name], _ = k.Parse(text) // The function applicable has already validated the value.
+			v[name], _ = k.Parse(text) // applicableEntries has already validated the value.
 		}
 	}
 }
@@ -81,7 +81,7 @@ func clampIntervals(v values, raw map[string]string) {
 // per-broker configuration instead of the cluster-wide defaults. Callers should log these keys, because a different
 // software version must have accepted them.
 func IgnoredDynamic(dynamic map[string]string, perBroker bool) []string {
-	used := applicable(dynamic, perBroker)
+	used := applicableEntries(dynamic, perBroker)
 	var ignored []string
 	for _, name := range slices.Sorted(maps.Keys(dynamic)) {
 		if _, ok := used[name]; !ok {

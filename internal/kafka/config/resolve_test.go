@@ -20,7 +20,7 @@ func load(t *testing.T, overrides ...string) *Static {
 	return s
 }
 
-func TestTopicPrecedence(t *testing.T) {
+func TestTopicConfigPrecedence(t *testing.T) {
 	static := load(t, "log.segment.bytes=2000000")
 	dynDefault := map[string]string{"log.segment.bytes": "3000000"}
 	dynBroker := map[string]string{"log.segment.bytes": "4000000"}
@@ -35,7 +35,7 @@ func TestTopicPrecedence(t *testing.T) {
 	}
 }
 
-func TestSynonymPrecedence(t *testing.T) {
+func TestConfigSynonymPrecedence(t *testing.T) {
 	hour, minute := int64(3600000), int64(60000)
 	for _, c := range []struct {
 		static          []string

@@ -10,11 +10,11 @@ import (
 // checkConsistency validates the constraints between keys. Kafka runs the same checks at startup and for every dynamic
 // change.
 func checkConsistency(b *Broker, v values) []error {
-	errs := groupRequirements(v)
+	errs := checkGroupDefaults(v)
 	for _, rule := range []func(*Broker) []error{checkID, checkRoles, checkBrokerListeners, checkAuthorizer} {
 		errs = append(errs, rule(b)...)
 	}
-	return append(errs, requirements(b, v)...)
+	return append(errs, checkSizesAndTimeouts(b, v)...)
 }
 
 // keyNames lists the keys whose values a rule compares.
@@ -27,8 +27,8 @@ func require(errs *[]error, ok bool, keys keyNames, hint, format string, args ..
 	}
 }
 
-// requirements checks the constraints between sizes and between timeouts.
-func requirements(b *Broker, v values) []error {
+// checkSizesAndTimeouts checks the constraints between sizes and between timeouts.
+func checkSizesAndTimeouts(b *Broker, v values) []error {
 	var errs []error
 	retention := v.retentionMs()
 	require(&errs, v.rollMs() >= 1, keyNames{"log.roll.ms"}, "Set 1 or more, or remove the line to use log.roll.hours.",
@@ -67,8 +67,8 @@ func requirements(b *Broker, v values) []error {
 	return errs
 }
 
-// groupRequirements checks that each group default lies between its configured minimum and maximum.
-func groupRequirements(v values) []error {
+// checkGroupDefaults checks that each group default lies between its configured minimum and maximum.
+func checkGroupDefaults(v values) []error {
 	var errs []error
 	atMost := func(low, high, message string, args ...any) {
 		require(&errs, v.int(low) <= v.int(high), keyNames{low, high}, "Decrease the former or increase the latter.", message, args...)
@@ -135,7 +135,7 @@ func checkRoles(b *Broker) []error {
 		errs = append(errs, checkControllerOnly(b)...)
 	}
 	for _, name := range b.ControllerListenerNames {
-		require(&errs, slices.Contains(names(b.Listeners), strings.ToUpper(name)), controllerListeners, "Add "+name+"://:9093 to listeners.",
+		require(&errs, slices.Contains(listenerNames(b.Listeners), strings.ToUpper(name)), controllerListeners, "Add "+name+"://:9093 to listeners.",
 			"controller.listener.names must only contain values appearing in the 'listeners' configuration when running the KRaft controller role")
 	}
 	return errs
@@ -173,7 +173,7 @@ func checkControllerOnly(b *Broker) []error {
 // checkBrokerListeners checks the advertised, inter-broker and early-start listeners.
 func checkBrokerListeners(b *Broker) []error {
 	var errs []error
-	advertised, listeners := names(b.AdvertisedListeners), names(b.Listeners)
+	advertised, listeners := listenerNames(b.AdvertisedListeners), listenerNames(b.Listeners)
 	if b.IsBroker {
 		if len(advertised) == 0 {
 			require(&errs, false, keyNames{"listeners", "advertised.listeners", "controller.listener.names"}, "Add a listener for clients to listeners, for instance PLAINTEXT://localhost:9092.",
@@ -193,7 +193,7 @@ func checkBrokerListeners(b *Broker) []error {
 				continue // This controller endpoint is derived from other keys, not from advertised.listeners.
 			}
 			// Differs from Kafka: the IPv6 wildcard address [::] is rejected too.
-			require(&errs, l.Host == "" || !l.wildcard(), keyNames{"advertised.listeners"}, "Clients connect to the advertised address. Set the host name or IP address by which they reach this node, or "+l.Name+"://localhost:"+strconv.Itoa(l.Port)+" if they all run on this machine.",
+			require(&errs, l.Host == "" || !l.isWildcard(), keyNames{"advertised.listeners"}, "Clients connect to the advertised address. Set the host name or IP address by which they reach this node, or "+l.Name+"://localhost:"+strconv.Itoa(l.Port)+" if they all run on this machine.",
 				"advertised.listeners cannot use the nonroutable meta-address %s. Use a routable IP address.", l.Host)
 		}
 	}
@@ -210,7 +210,7 @@ func checkBrokerListeners(b *Broker) []error {
 	return errs
 }
 
-func names(listeners []Listener) []string {
+func listenerNames(listeners []Listener) []string {
 	out := make([]string, len(listeners))
 	for i, l := range listeners {
 		out[i] = l.Name

@@ -19,7 +19,7 @@ type SASL struct {
 	JAASConfig, JAASFile                      string
 	// Classes maps each key that names a Java class to its value, which is empty if the key is not set.
 	Classes map[string]string
-	// Retry is sasl.login.retry.backoff.*.
+	// Retry holds the values of the sasl.login.retry.backoff.* keys.
 	Retry    Backoff
 	Kerberos Kerberos
 	OAuth    OAuth

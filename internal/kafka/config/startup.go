@@ -15,7 +15,7 @@ import (
 func (b *Broker) fillAdvertised(hostname func() string) {
 	for _, list := range [][]Listener{b.AdvertisedListeners, b.AdvertisedControllerListeners} {
 		for i := range list {
-			if list[i].wildcard() {
+			if list[i].isWildcard() {
 				list[i].Host, list[i].Derived = hostname(), true
 			}
 		}
@@ -41,7 +41,7 @@ func (l *loader) addWarnings(b *Broker) {
 		l.warn("message.max.bytes (%d) is above socket.request.max.bytes (%d): a producer that sends a batch between the two loses its connection. Increase the latter or decrease the former",
 			largest, b.SocketRequestMaxBytes)
 	}
-	for _, user := range principals(l.explicit[SuperUsersKey]) {
+	for _, user := range splitPrincipals(l.explicit[SuperUsersKey]) {
 		if strings.Count(user, "User:") > 1 {
 			l.warn("super.users treats %q as one principal: separate principals with semicolons", user)
 		}
@@ -66,7 +66,7 @@ func (l *loader) addWarnings(b *Broker) {
 	}
 	if !b.IsController {
 		if len(b.ControllerListenerNames) > 1 {
-			l.warn("controller.listener.names has multiple entries; only the first will be used since process.roles=broker: %s", show(b.ControllerListenerNames))
+			l.warn("controller.listener.names has multiple entries; only the first will be used since process.roles=broker: %s", javaString(b.ControllerListenerNames))
 		}
 		for _, name := range []string{"create.topic.policy.class.name", "alter.config.policy.class.name", "num.partitions", "default.replication.factor"} {
 			if _, set := l.explicit[name]; set {

@@ -6,9 +6,9 @@ import (
 	"strings"
 )
 
-// Static is the configuration a node started with. It does not change.
+// Static is the configuration that a node started with. It is immutable.
 type Static struct {
-	// Broker is the typed view, without any dynamic configuration.
+	// Broker holds the parsed static values, without any dynamic configuration.
 	Broker *Broker
 	// ClusterID is the cluster ID from the environment (CLUSTER_ID in the container image), or empty. It is used to
 	// format an empty log directory.
@@ -47,9 +47,9 @@ func (s *Static) Origin(name string) string { return s.origins[name] }
 
 // Place is like Origin but returns a phrase for use in a sentence, such as "at server.properties:12", "by --override"
 // or "by default".
-func (s *Static) Place(name string) string { return placeOf(s.origins[name]) }
+func (s *Static) Place(name string) string { return originPhrase(s.origins[name]) }
 
-func placeOf(origin string) string {
+func originPhrase(origin string) string {
 	switch {
 	case origin == "":
 		return "by default"

@@ -37,7 +37,7 @@ func (b *Broker) setTelemetry(v values) error {
 type ClientMetrics struct {
 	MetricPrefixes []string                  // metrics
 	PushInterval   time.Duration             // interval.ms
-	ClientPatterns map[string]*regexp.Regexp // The match key, parsed by ParseClientMatch.
+	ClientPatterns map[string]*regexp.Regexp // ClientPatterns is the value of the key match, parsed by ParseClientMatch.
 }
 
 // ResolveClientMetrics parses the values of a subscription and fills in the defaults. It returns an error if a value is

@@ -5,7 +5,8 @@ import "slices"
 // SchemaValidation specifies which schema IDs the broker validates when records are produced to a topic.
 type SchemaValidation struct {
 	KeySubject, ValueSubject SubjectStrategy
-	// ChecksKeys and ChecksValues are confluent.key.schema.validation and confluent.value.schema.validation.
+	// ChecksKeys and ChecksValues are the values of confluent.key.schema.validation and
+	// confluent.value.schema.validation.
 	ChecksKeys, ChecksValues bool
 	// OnlyCounts indicates that invalid records are counted but still accepted.
 	OnlyCounts bool
@@ -32,23 +33,23 @@ var subjectStrategies = oneOf{strategyPackage + "TopicNameStrategy", strategyPac
 // topic's configuration to an Apache Kafka cluster.
 var schemaKeys = []Key{
 	{
-		Name: "confluent.key.schema.validation", Type: Boolean, Default: false, Importance: Medium, Own: true,
+		Name: "confluent.key.schema.validation", Type: Boolean, Default: false, Importance: Medium, MoldauOnly: true,
 		Doc: "Whether each non-null key must carry the ID of a schema registered under its subject, either as a prefix or in the __key_schema_id header.",
 	},
 	{
-		Name: "confluent.value.schema.validation", Type: Boolean, Default: false, Importance: Medium, Own: true,
+		Name: "confluent.value.schema.validation", Type: Boolean, Default: false, Importance: Medium, MoldauOnly: true,
 		Doc: "Whether each non-null value must carry the ID of a schema registered under its subject, either as a prefix or in the __value_schema_id header.",
 	},
 	{
-		Name: "confluent.key.subject.name.strategy", Type: String, Default: subjectStrategies[0], Valid: subjectStrategies, Importance: Low, Own: true,
+		Name: "confluent.key.subject.name.strategy", Type: String, Default: subjectStrategies[0], Validator: subjectStrategies, Importance: Low, MoldauOnly: true,
 		Doc: "The subject name strategy for keys. The subject is derived from the topic name, the record name, or both.",
 	},
 	{
-		Name: "confluent.value.subject.name.strategy", Type: String, Default: subjectStrategies[0], Valid: subjectStrategies, Importance: Low, Own: true,
+		Name: "confluent.value.subject.name.strategy", Type: String, Default: subjectStrategies[0], Validator: subjectStrategies, Importance: Low, MoldauOnly: true,
 		Doc: "The subject name strategy for values. The subject is derived from the topic name, the record name, or both.",
 	},
 	{
-		Name: "moldau.schema.validation.count.only", Type: Boolean, Default: false, Importance: Low, Own: true,
+		Name: "moldau.schema.validation.count.only", Type: Boolean, Default: false, Importance: Low, MoldauOnly: true,
 		Doc: "Whether records that fail schema validation are accepted and only counted in moldau_schema_invalid_records_total.",
 	},
 }

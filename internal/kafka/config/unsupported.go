@@ -147,7 +147,7 @@ func (k *Key) missingFeature(raw string) *unsupportedFeature {
 // rejectedFeature returns the unsupported feature that causes a broker or listener setting to be rejected. It returns
 // nil if the setting is accepted.
 func rejectedFeature(name, raw string) *unsupportedFeature {
-	base, _ := listenerBase(name)
+	base, _ := cutListenerPrefix(name)
 	if k, ok := brokerDef.Lookup(base); ok {
 		if l := k.missingFeature(raw); l != nil && l.hint != "" {
 			return l

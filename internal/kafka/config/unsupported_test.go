@@ -44,7 +44,7 @@ func TestIneffectiveListsUnsupportedSettings(t *testing.T) {
 	}
 }
 
-func TestIneffectiveNote(t *testing.T) {
+func TestIneffectiveNoteIsExtractedFromKeyDocumentation(t *testing.T) {
 	for _, c := range []struct{ name, value, want string }{
 		{"local.retention.ms", "5", "local.retention.ms=5 has no effect here: tiered storage is not supported yet"},
 		{"local.retention.ms", "-2", ""},

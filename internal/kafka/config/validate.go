@@ -183,7 +183,7 @@ func (b *Broker) checkGroupBounds(parsed map[string]any) error {
 func (b *Broker) checkAssignor(parsed map[string]any) error {
 	name, set := parsed["streams.assignor.name"].(string)
 	if known := b.values.list("group.streams.assignors"); set && !slices.Contains(known, name) {
-		return messageError("streams.assignor.name '%s' is not a registered task assignor. Registered assignors are: %s.", name, show(known))
+		return messageError("streams.assignor.name '%s' is not a registered task assignor. Registered assignors are: %s.", name, javaString(known))
 	}
 	return nil
 }
@@ -268,14 +268,14 @@ func ValidateBroker(static *Static, dynDefault, dynBroker map[string]string, per
 	v, raw, before := static.values.clone(), maps.Clone(static.explicit), dynDefault
 	if perBroker {
 		before = dynBroker
-		overlay(v, raw, applicable(dynDefault, false))
-		overlay(v, raw, applicable(next, true))
+		overlay(v, raw, applicableEntries(dynDefault, false))
+		overlay(v, raw, applicableEntries(next, true))
 	} else {
-		overlay(v, raw, applicable(next, false))
-		overlay(v, raw, applicable(dynBroker, true))
+		overlay(v, raw, applicableEntries(next, false))
+		overlay(v, raw, applicableEntries(dynBroker, true))
 	}
 	for _, name := range slices.Sorted(maps.Keys(next)) {
-		if was, set := before[name]; isStartOnly(name) && (!set || was != next[name]) {
+		if was, set := before[name]; isStartupOnly(name) && (!set || was != next[name]) {
 			return invalidRequest("Invalid dynamic configuration: "+restartRequiredMessage, name)
 		}
 	}
@@ -283,7 +283,7 @@ func ValidateBroker(static *Static, dynDefault, dynBroker map[string]string, per
 	if len(errs) > 0 {
 		return invalidRequest("%v", errs[0])
 	}
-	if errs := groupRequirements(v); len(errs) > 0 {
+	if errs := checkGroupDefaults(v); len(errs) > 0 {
 		return invalidRequest("%v", errs[0])
 	}
 	if errs := checkConsistency(b, v); len(errs) > 0 {
@@ -302,7 +302,7 @@ func ValidateBrokerDynamic(perBroker bool, next map[string]string) error {
 	names := slices.Sorted(maps.Keys(next))
 	reject := func(message string, bad func(name string) bool) error {
 		if found := slices.DeleteFunc(slices.Clone(names), func(n string) bool { return !bad(n) }); len(found) > 0 {
-			return invalidRequest("%s: %s", message, show(found))
+			return invalidRequest("%s: %s", message, javaString(found))
 		}
 		return nil
 	}
@@ -310,11 +310,11 @@ func ValidateBrokerDynamic(perBroker bool, next map[string]string) error {
 		return err
 	}
 	if err := reject("These security configs can be dynamically updated only per-listener using the listener prefix",
-		func(name string) bool { return securityFiles[name] }); err != nil {
+		func(name string) bool { return storeKeys[name] }); err != nil {
 		return err
 	}
 	for _, name := range names {
-		base, _ := listenerBase(name)
+		base, _ := cutListenerPrefix(name)
 		if k, ok := dynamicKey(base); ok {
 			if _, err := k.Parse(next[name]); err != nil {
 				return invalidRequest("%v", err)
@@ -324,7 +324,7 @@ func ValidateBrokerDynamic(perBroker bool, next map[string]string) error {
 	if perBroker {
 		return nil
 	}
-	return reject("Cannot update these configs at default cluster level, broker id must be specified", perBrokerOnly)
+	return reject("Cannot update these configs at default cluster level, broker id must be specified", isPerBrokerOnly)
 }
 
 // checkChange checks that a dynamic update from one configuration to the other is allowed.
@@ -349,7 +349,7 @@ func checkNeedsRestart(from, to *Broker) error {
 			return messageError("%s requires an unsupported feature: %s. %s", name, l.reason, l.hint)
 		}
 	}
-	for _, key := range needsRestart {
+	for _, key := range restartRequiredKeys {
 		was, _ := from.Value(key)
 		if now, _ := to.Value(key); now != was {
 			return messageError(restartRequiredMessage, key)
@@ -399,10 +399,10 @@ func checkRetentionDefaults(_, to *Broker) error {
 
 // checkListenerChange checks that no advertised listener is removed and that no listener changes its security protocol.
 func checkListenerChange(from, to *Broker) error {
-	old, next, advertised := names(from.Listeners), names(to.Listeners), names(from.AdvertisedListeners)
+	old, next, advertised := listenerNames(from.Listeners), listenerNames(to.Listeners), listenerNames(from.AdvertisedListeners)
 	for _, name := range advertised {
 		if !slices.Contains(next, name) {
-			return messageError("Advertised listeners '%s' must be a subset of listeners '%s'", show(advertised), show(next))
+			return messageError("Advertised listeners '%s' must be a subset of listeners '%s'", javaString(advertised), javaString(next))
 		}
 	}
 	for _, name := range next {

@@ -25,8 +25,8 @@ var messageDifferences = map[string]string{
 	"Invalid dynamic configuration: Security protocol cannot be updated for existing listener ListenerName(PLAINTEXT)":                                         "Invalid dynamic configuration: Security protocol cannot be updated for existing listener PLAINTEXT",
 }
 
-// The golden file starts from the dynamic configurations that are set at the end of TestDescribeMatchesKafka.
-func TestAlterMatchesKafka(t *testing.T) {
+// The golden file starts from the dynamic configurations that are set at the end of TestDescribeConfigsMatchesKafka.
+func TestAlterConfigsValidationMatchesKafka(t *testing.T) {
 	static, _, err := Load(Sources{File: "testdata/describe.properties"})
 	if err != nil {
 		t.Fatal(err)
@@ -62,7 +62,7 @@ func TestAlterMatchesKafka(t *testing.T) {
 			next[changes[i]] = changes[i+1]
 		}
 		got := formatResult(alter(static, state, resource, next))
-		want = expected(want)
+		want = expectedResult(want)
 		if want == "OK" && changes[0] == "listeners" {
 			want = "INVALID_REQUEST|Invalid dynamic configuration: listeners is only read at startup: change it in server.properties and restart the node"
 		}
@@ -129,8 +129,8 @@ func formatResult(err error) string {
 	return "not a protocol error: " + err.Error()
 }
 
-// expected translates Kafka's result to the result that is expected from Moldau.
-func expected(want string) string {
+// expectedResult translates Kafka's result to the result that is expected from Moldau.
+func expectedResult(want string) string {
 	code, message, ok := strings.Cut(want, "|")
 	if !ok {
 		return want

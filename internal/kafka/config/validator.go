@@ -22,7 +22,7 @@ type between struct{ min, max float64 }
 // atLeast accepts numbers greater than or equal to its value.
 type atLeast float64
 
-func number(value any) (float64, bool) {
+func toFloat(value any) (float64, bool) {
 	switch v := value.(type) {
 	case int16:
 		return float64(v), true
@@ -36,38 +36,40 @@ func number(value any) (float64, bool) {
 	return 0, false
 }
 
-func bound(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }
+func formatBound(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }
 
 func (min atLeast) Check(name string, value any) error {
-	n, ok := number(value)
+	n, ok := toFloat(value)
 	if !ok {
 		return valueError(name, nil, "Value must be non-null")
 	}
 	if n < float64(min) {
-		return valueError(name, value, "Value must be at least "+bound(float64(min)))
+		return valueError(name, value, "Value must be at least "+formatBound(float64(min)))
 	}
 	return nil
 }
 
-func (min atLeast) String() string { return "[" + bound(float64(min)) + ",...]" }
+func (min atLeast) String() string { return "[" + formatBound(float64(min)) + ",...]" }
 
 func (r between) Check(name string, value any) error {
 	if err := atLeast(r.min).Check(name, value); err != nil {
 		return err
 	}
-	if n, _ := number(value); n > r.max {
-		return valueError(name, value, "Value must be no more than "+bound(r.max))
+	if n, _ := toFloat(value); n > r.max {
+		return valueError(name, value, "Value must be no more than "+formatBound(r.max))
 	}
 	return nil
 }
 
-func (r between) String() string { return "[" + bound(r.min) + ",...," + bound(r.max) + "]" }
+func (r between) String() string {
+	return "[" + formatBound(r.min) + ",...," + formatBound(r.max) + "]"
+}
 
-// gzipLevel allows the levels of gzip and -1 for the codec's default.
+// gzipLevel accepts the gzip compression levels, and -1 for the default level.
 type gzipLevel struct{}
 
 func (gzipLevel) Check(name string, value any) error {
-	if n, _ := number(value); n > 9 || n < 1 && n != -1 {
+	if n, _ := toFloat(value); n > 9 || n < 1 && n != -1 {
 		return valueError(name, value, "Value must be between 1 and 9 or equal to -1")
 	}
 	return nil
@@ -138,20 +140,20 @@ func (nonEmptyText) String() string { return "non-empty string" }
 
 // listOf validates lists (KIP-1161). It rejects empty entries, duplicates, and entries that are not in allowed.
 type listOf struct {
-	allowed []string // If allowed is nil, any entry is accepted.
-	empty   bool     // The list may be empty.
-	null    bool     // The list may be null, that is not set.
+	allowed    []string // If allowed is nil, any entry is accepted.
+	allowEmpty bool     // The list may be empty.
+	allowNull  bool     // The list may be null, which means that the key is not set.
 }
 
 func (l listOf) Check(name string, value any) error {
 	items, ok := value.([]string)
 	if !ok || items == nil {
-		if l.null {
+		if l.allowNull {
 			return nil
 		}
 		return messageError("Configuration '%s' values must not be null.", name)
 	}
-	if !l.empty && len(items) == 0 {
+	if !l.allowEmpty && len(items) == 0 {
 		valid := "any non-empty value"
 		if l.allowed != nil {
 			valid = l.String()
@@ -181,7 +183,7 @@ func (l listOf) String() string {
 	return oneOf(l.allowed).String()
 }
 
-// throttledReplicas allows "*" and lists of partition:broker.
+// throttledReplicas accepts "*" and lists of partition:broker pairs.
 type throttledReplicas struct{}
 
 var throttledReplica = regexp.MustCompile(`^([0-9]+:[0-9]+)?$`)

@@ -7,13 +7,13 @@ import (
 	"moldau.dev/moldau/internal/base/invariant"
 )
 
-// values holds the parsed value of every broker key, nil for null.
+// values maps every broker key to its parsed value. A null value is nil.
 type values map[string]any
 
 // defaultValues returns the defaults of all broker keys.
 func defaultValues() values {
-	v := make(values, len(brokerDef.keys)+len(ownDef.keys)+len(dynamicQuotaDef.keys))
-	for _, d := range []*Def{brokerDef, ownDef, dynamicQuotaDef} {
+	v := make(values, len(brokerDef.keys)+len(moldauDef.keys)+len(dynamicQuotaDef.keys))
+	for _, d := range []*Def{brokerDef, moldauDef, dynamicQuotaDef} {
 		for i := range d.keys {
 			v[d.keys[i].Name] = d.keys[i].Default
 		}

@@ -26,7 +26,7 @@ func Code(err error) int16 {
 	return kerr.UnknownServerError.Code
 }
 
-// ErrorName is Kafka's name of an error code, such as NOT_ENOUGH_REPLICAS.
+// ErrorName returns Kafka's name for an error code, such as NOT_ENOUGH_REPLICAS.
 func ErrorName(code int16) string {
 	switch code {
 	case 0:

@@ -25,7 +25,7 @@ func ErrorResponse(req kmsg.Request, err error) kmsg.Response {
 	resp := req.ResponseKind()
 	from, to := requestedElements(req), reflect.ValueOf(resp).Elem()
 	r := responseError{code: Code(err), message: Message(err)}
-	top, each := errorAt(req, to)
+	top, each := errorPlacement(req, to)
 	r.shapeOf(to, from.Type(), top, each).fill(to, from)
 	switch resp := resp.(type) {
 	case *kmsg.FetchResponse:
@@ -39,7 +39,8 @@ func ErrorResponse(req kmsg.Request, err error) kmsg.Response {
 	return resp
 }
 
-// requestedElements returns the struct whose lists the response to req mirrors.
+// requestedElements returns the struct with the request's lists, such as its topics. The error response has one element
+// for each element of those lists.
 func requestedElements(req kmsg.Request) reflect.Value {
 	alter, ok := req.(*kmsg.AlterReplicaLogDirsRequest)
 	if !ok {
@@ -54,9 +55,9 @@ func requestedElements(req kmsg.Request) reflect.Value {
 	return reflect.ValueOf(all)
 }
 
-// errorAt reports whether a response carries the error at the top level, and whether it carries it in each requested
+// errorPlacement reports whether a response carries the error at the top level, and whether it carries it in each requested
 // element. Some APIs do both, and others have moved the error between versions.
-func errorAt(req kmsg.Request, resp reflect.Value) (top, each bool) {
+func errorPlacement(req kmsg.Request, resp reflect.Value) (top, each bool) {
 	version := req.GetVersion()
 	switch kmsg.Key(req.Key()) {
 	case kmsg.Metadata, kmsg.ElectLeaders, kmsg.AlterPartitionAssignments, kmsg.ListPartitionReassignments, kmsg.DescribeUserSCRAMCredentials:
@@ -105,9 +106,9 @@ type responseError struct {
 // shape is a plan for building a response struct from a request struct. It is computed once for all elements of a list,
 // because a request may have a million elements.
 type shape struct {
-	blank reflect.Value // blank is the template, with the error set but without the fields copied from the request.
-	named []link
-	lists []link
+	blank  reflect.Value // blank is the template, with the error set but without the fields copied from the request.
+	copied []link
+	lists  []link
 }
 
 // link maps a response field to a request field by index. from is -1 if the source is a list element that is not a
@@ -139,7 +140,7 @@ func (r *responseError) shapeOf(blank reflect.Value, from reflect.Type, here, be
 			s.lists = append(s.lists, r.listsOf(i, blank.Type().Field(i), from)...)
 		case !top && identityFields[name] != "":
 			if source, ok := sourceOf(field.Type(), from, identityFields[name]); ok {
-				s.named = append(s.named, link{to: i, from: source})
+				s.copied = append(s.copied, link{to: i, from: source})
 			}
 		}
 	}
@@ -186,7 +187,7 @@ func (r *responseError) listsOf(to int, list reflect.StructField, from reflect.T
 // fill builds the response struct to from the request struct from.
 func (s *shape) fill(to, from reflect.Value) {
 	to.Set(s.blank)
-	for _, l := range s.named {
+	for _, l := range s.copied {
 		value := from
 		if l.from >= 0 {
 			value = from.Field(l.from)

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// APIVersionsKey is the one API whose response header is never flexible.
+// APIVersionsKey is the API key of ApiVersions, the only API whose response header is never flexible.
 const APIVersionsKey int16 = 18
 
 // MaxKey is the highest API key of Apache Kafka. Moldau's RaftMessagesKey is higher.
@@ -126,11 +126,11 @@ var firstFlexible = func() (first [MaxKey + 1]int16) {
 	return first
 }()
 
-// kafkaNames turns kmsg's names into Kafka's.
+// kafkaNames converts the API names of package kmsg to Kafka's spelling.
 var kafkaNames = strings.NewReplacer("ProducerID", "ProducerId", "SCRAM", "Scram", "ACL", "Acl", "SASL", "Sasl",
 	"AlterPartitionAssignments", "AlterPartitionReassignments", "AndISR", "AndIsr")
 
-// KeyName is Kafka's name of an API, such as Produce, or its number if unknown.
+// KeyName returns Kafka's name for an API key, such as Produce. For an unknown key it returns the number.
 func KeyName(key int16) string {
 	switch {
 	case key == RaftMessagesKey:

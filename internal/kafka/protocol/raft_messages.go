@@ -124,7 +124,7 @@ func (r *RaftMessagesRequest) AppendTo(dst []byte) []byte {
 	return dst
 }
 
-// ReadFrom implements kmsg.Request. The byte slices alias src, which has been checked.
+// ReadFrom implements kmsg.Request. src must already be validated. The decoded byte slices alias src.
 func (r *RaftMessagesRequest) ReadFrom(src []byte) error {
 	b := kbin.Reader{Src: src}
 	r.ClusterID, r.From, r.To, r.Host, r.Port = b.String(), b.Int32(), b.Int32(), b.String(), b.Uint16()

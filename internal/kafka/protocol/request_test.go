@@ -76,7 +76,7 @@ func TestEveryRequestOfEveryVersionDecodes(t *testing.T) {
 	formatter := kmsg.NewRequestFormatter(kmsg.FormatterClientID("test"))
 	eachRequest(func(req kmsg.Request, want Header) {
 		if want.Key == controlledShutdownKey && want.Version == 0 {
-			return // kmsg does not write its body.
+			return // Package kmsg does not encode the body of this request.
 		}
 		for range 4 {
 			fill(reflect.ValueOf(req).Elem(), r, 3)
@@ -148,7 +148,7 @@ func TestNegativeLengthsAreNull(t *testing.T) {
 	}
 }
 
-func TestHeaderErrors(t *testing.T) {
+func TestMalformedRequestHeadersAreRejected(t *testing.T) {
 	tests := map[string]string{
 		"":                                                     "less than the smallest header",
 		"\x00\x12\x00\x00\x00\x00\x00":                         "less than the smallest header",
@@ -231,7 +231,7 @@ func TestEveryResponseOfEveryVersionDecodes(t *testing.T) {
 	})
 }
 
-func TestCodeAndMessage(t *testing.T) {
+func TestErrorsMapToProtocolCodeAndMessage(t *testing.T) {
 	if Code(nil) != 0 || Message(nil) != nil {
 		t.Error("nil is not NONE")
 	}
@@ -273,8 +273,8 @@ func BenchmarkDecodeProduce(b *testing.B) {
 	})
 }
 
-// maxAmplification is the memory that decoding may allocate per byte of frame.
-// The worst are arrays of large structures whose fields are nearly all empty.
+// maxAmplification is the number of bytes that decoding may allocate per byte of a frame. The worst case is an array of
+// large structures whose fields are nearly all empty.
 const maxAmplification = 300
 
 func FuzzDecode(f *testing.F) {

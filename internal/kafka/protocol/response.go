@@ -24,8 +24,8 @@ func AppendResponse(dst []byte, correlationID int32, resp kmsg.Response) []byte 
 	return dst
 }
 
-// AppendResponseHeader appends the size and the header of a response whose
-// body of bodySize bytes the caller writes by itself.
+// AppendResponseHeader appends the size and the header of a response to dst. The caller must then write a body of
+// bodySize bytes.
 func AppendResponseHeader(dst []byte, h Header, bodySize int) []byte {
 	flexible := h.Key != APIVersionsKey && Flexible(h.Key, h.Version)
 	size := 4 + bodySize

@@ -13,7 +13,7 @@ import (
 // every request, which would be nearly all of a broker's garbage. checkBody has already validated the bodies. The loops
 // over topics and partitions are written inline, because calling a function per element is 50% slower.
 
-// These are the first versions that identify topics by ID.
+// These are the first versions of Produce and Fetch that identify topics by ID.
 const (
 	produceTopicIDs = 13
 	fetchTopicIDs   = 13

@@ -24,7 +24,7 @@ const (
 	tags
 )
 
-// forever is the last version of a field that has not been removed.
+// forever is the value of field.last for a message field that no API version has removed.
 const forever = 1<<15 - 1
 
 // field is one field of a message, or the tagged fields that end a structure.
@@ -34,10 +34,9 @@ type field struct {
 	first, last int16
 	// nullableSince is the first version in which a field of a nullable kind may be null.
 	nullableSince int16
-	// tag is the number of a tagged field, within the fields of kind tags.
+	// tag is the tag number if this field is a tagged field.
 	tag uint32
-	// fields are the fields of a structure, of an array's elements, or the
-	// tagged fields that are known.
+	// fields holds the fields of a structure, the fields of an array's elements, or the known tagged fields.
 	fields []field
 }
 

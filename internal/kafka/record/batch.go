@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/compress"
 )
 
-// These sizes of the batch format are in bytes.
+// These constants are sizes in the record batch format, in bytes.
 const (
 	// HeaderSize is the size of a v2 batch header, which precedes the records.
 	HeaderSize = 61
@@ -111,7 +111,7 @@ func (b Batch) Magic() int8 { return int8(b[offMagic]) }
 // CRC returns the stored CRC-32C, which covers the bytes from the attributes to the end of the batch.
 func (b Batch) CRC() uint32 { return binary.BigEndian.Uint32(b[offCRC:]) }
 
-// Attributes returns the raw flags.
+// Attributes returns the attribute bits of the batch.
 func (b Batch) Attributes() Attributes { return Attributes(b.int16(offAttributes)) }
 
 // Codec returns the compression codec of the payload. The codec may be invalid, in which case Check rejects the batch.

@@ -122,7 +122,7 @@ func TestCheckRejectsInvalidHeaders(t *testing.T) {
 	}
 }
 
-func TestDeleteHorizon(t *testing.T) {
+func TestBatchStoresDeleteHorizon(t *testing.T) {
 	t.Parallel()
 	o := NewOptions(10)
 	o.DeleteHorizonMs, o.HasDeleteHorizon = 5000, true
@@ -143,7 +143,7 @@ func TestDeleteHorizon(t *testing.T) {
 	}
 }
 
-func TestAddSequence(t *testing.T) {
+func TestAddSequenceWrapsAround(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct{ sequence, increment, want int32 }{
 		{0, 0, 0},
@@ -158,7 +158,7 @@ func TestAddSequence(t *testing.T) {
 	}
 }
 
-func TestVarints(t *testing.T) {
+func TestVarintEncodingAndDecoding(t *testing.T) {
 	t.Parallel()
 	proptest.Check(t, func(t *rapid.T) {
 		v32, v64 := rapid.Int32().Draw(t, "v32"), rapid.Int64().Draw(t, "v64")
@@ -216,7 +216,7 @@ func build(o Options, records []absoluteRecord) Batch {
 	return b.Build()
 }
 
-func TestBuildAndReadBack(t *testing.T) {
+func TestBuiltBatchesRoundTrip(t *testing.T) {
 	t.Parallel()
 	proptest.Check(t, func(rt *rapid.T) {
 		records := genRecords(rt)
@@ -244,7 +244,7 @@ func TestBuildAndReadBack(t *testing.T) {
 }
 
 // The test compares the builder with franz-go's kmsg package, which is an independent implementation of the format.
-func TestBuilderAgainstKmsg(t *testing.T) {
+func TestBuilderMatchesKmsgEncoding(t *testing.T) {
 	t.Parallel()
 	proptest.Check(t, func(t *rapid.T) {
 		records := genRecords(t)

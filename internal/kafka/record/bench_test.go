@@ -46,8 +46,8 @@ func BenchmarkFraming(b *testing.B) {
 			v := validation()
 			b.SetBytes(int64(len(batch)))
 			for b.Loop() {
-				c := check{v: v, batch: batch, payload: batch.Payload(), maxTimestamp: NoTimestamp}
-				if err := c.records(); err != nil {
+				c := validationPass{v: v, batch: batch, payload: batch.Payload(), maxTimestamp: NoTimestamp}
+				if err := c.validateRecords(); err != nil {
 					b.Fatal(err)
 				}
 			}

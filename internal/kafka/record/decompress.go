@@ -38,7 +38,7 @@ func (b Batch) decompressInto(s *scratch, maxSize int) ([]byte, *scratch, error)
 // scratch is a pooled buffer for decompressed records.
 type scratch struct {
 	buf []byte
-	// sem is the semaphore that release must release, or nil.
+	// sem is the semaphore to release together with the buffer, or nil.
 	sem semaphore
 	// large is the pool that a large scratch buffer returns to, or nil for a small buffer. kept is a weak reference to
 	// a large buffer's memory while the buffer is idle.

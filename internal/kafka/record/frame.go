@@ -17,11 +17,11 @@ type frame struct {
 
 // These are the reasons that scan and its callers give for a malformed record.
 const (
-	reasonCut      = "premature end of the records"
-	reasonLength   = "invalid record size"
-	reasonFields   = "invalid record structure"
-	reasonHeaders  = "invalid number of record headers"
-	reasonTrailing = "bytes remain after the last record"
+	reasonTruncated = "premature end of the records"
+	reasonLength    = "invalid record size"
+	reasonFields    = "invalid record structure"
+	reasonHeaders   = "invalid number of record headers"
+	reasonTrailing  = "bytes remain after the last record"
 )
 
 // scan parses the framing of the record that starts at payload[at]. It returns the reason why the record is malformed,
@@ -29,7 +29,7 @@ const (
 func (f *frame) scan(payload []byte, at int) (reason string) {
 	length, body := readVarint(payload, at)
 	if body < 0 {
-		return reasonCut
+		return reasonTruncated
 	}
 	if length < 1 || int(length) > len(payload)-body {
 		return reasonLength

@@ -18,9 +18,9 @@ func addSeeds(f *testing.F) {
 		f.Add(b)
 	}
 	for c := compress.None; c <= compress.Zstd; c++ {
-		f.Add([]byte(produced(c, 3)))
+		f.Add([]byte(producerBatch(c, 3)))
 	}
-	f.Add([]byte(raw(compress.None, 1, []byte{0xfe, 0xff, 0xff, 0xff, 0x0f, 0, 0, 0})))
+	f.Add([]byte(batchWithPayload(compress.None, 1, []byte{0xfe, 0xff, 0xff, 0xff, 0x0f, 0, 0, 0})))
 }
 
 func FuzzRead(f *testing.F) {
@@ -75,10 +75,10 @@ func FuzzRecords(f *testing.F) {
 // again does not change it.
 func FuzzValidate(f *testing.F) {
 	for c := compress.None; c <= compress.Zstd; c++ {
-		f.Add([]byte(produced(c, 3)), int8(ProducerCodec), false)
-		f.Add([]byte(produced(c, 3)), int8(compress.Zstd), true)
+		f.Add([]byte(producerBatch(c, 3)), int8(ProducerCodec), false)
+		f.Add([]byte(producerBatch(c, 3)), int8(compress.Zstd), true)
 	}
-	f.Add([]byte(raw(compress.None, 2, encoded(Record{OffsetDelta: 1}, Record{OffsetDelta: 1}))), int8(-1), false)
+	f.Add([]byte(batchWithPayload(compress.None, 2, encodeRecords(Record{OffsetDelta: 1}, Record{OffsetDelta: 1}))), int8(-1), false)
 	f.Fuzz(func(t *testing.T, in []byte, target int8, compacted bool) {
 		b, _, err := Read(bytes.Clone(in))
 		if err != nil || target < -1 || target > 4 {

@@ -173,7 +173,7 @@ func TestBuilderMatchesKafkaEncoding(t *testing.T) {
 	}
 }
 
-func TestPeekOldMessages(t *testing.T) {
+func TestPeekRecognizesLegacyMessageFormats(t *testing.T) {
 	t.Parallel()
 	for magic, name := range []string{"legacy-v0", "legacy-v1"} {
 		log := golden(t)[name]

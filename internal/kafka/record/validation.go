@@ -141,8 +141,8 @@ func (v *Validation) Validate(b Batch) (ValidationResult, error) {
 	if err != nil {
 		return ValidationResult{}, v.decompressError(b, err)
 	}
-	c := check{v: v, batch: b, payload: payload, maxTimestamp: NoTimestamp}
-	if err := c.records(); err != nil {
+	c := validationPass{v: v, batch: b, payload: payload, maxTimestamp: NoTimestamp}
+	if err := c.validateRecords(); err != nil {
 		return ValidationResult{RecordErrors: c.errors}, err
 	}
 	return v.accept(&c)
@@ -233,7 +233,7 @@ func (v *Validation) decompressError(b Batch, err error) error {
 }
 
 // accept converts a valid batch to the form in which it is stored.
-func (v *Validation) accept(c *check) (ValidationResult, error) {
+func (v *Validation) accept(c *validationPass) (ValidationResult, error) {
 	result := ValidationResult{
 		Batch:                c.batch,
 		MaxTimestamp:         c.maxTimestamp,
@@ -250,7 +250,7 @@ func (v *Validation) accept(c *check) (ValidationResult, error) {
 	if target == ProducerCodec || (source == compress.None && c.batch.IsControl()) {
 		target = source
 	}
-	if target == source && c.dense {
+	if target == source && c.consecutive {
 		c.batch.SetMaxTimestamp(v.TimestampType, result.MaxTimestamp)
 		return result, nil
 	}
@@ -272,10 +272,10 @@ func (v *Validation) accept(c *check) (ValidationResult, error) {
 //
 // Differs from Kafka: Kafka stores invalid offset deltas if the batch is uncompressed, and responds with
 // UNKNOWN_SERVER_ERROR if a compressed batch keeps its codec.
-func (v *Validation) rebuild(c *check, target compress.Codec, maxTimestamp int64) (Batch, error) {
+func (v *Validation) rebuild(c *validationPass, target compress.Codec, maxTimestamp int64) (Batch, error) {
 	records := c.payload
-	if !c.dense {
-		records = c.renumbered()
+	if !c.consecutive {
+		records = c.renumber()
 	}
 	out := make(Batch, HeaderSize, HeaderSize+len(records))
 	out, err := compress.Compress(out, target, levelOf(v.Level), records)
@@ -306,13 +306,13 @@ func (v *Validation) rebuild(c *check, target compress.Codec, maxTimestamp int64
 	return out, nil
 }
 
-// check holds the state of one validation pass over the records of a batch.
-type check struct {
+// validationPass holds the state of one validation pass over the records of a batch.
+type validationPass struct {
 	v       *Validation
 	batch   Batch
 	payload []byte
-	// dense is true if the offset deltas are consecutive and start at 0.
-	dense        bool
+	// consecutive is true if the offset deltas are consecutive and start at 0.
+	consecutive  bool
 	maxTimestamp int64
 	indexOfMax   int32
 	// errors holds the first maxRecordErrors record errors, and total counts all of them.
@@ -321,13 +321,13 @@ type check struct {
 	badTimestamp bool
 }
 
-// records checks that the payload consists of exactly the number of well-formed records stated in the header, and
+// validateRecords checks that the payload consists of exactly the number of well-formed records stated in the header, and
 // validates each record against the topic's configuration.
 //
 // Differs from Kafka: field lengths must fit within the record's size even in compressed batches, where Kafka skips the
 // fields unchecked. Only the length -1 means null. A record with more than 2²⁰ headers is rejected, because it could
 // not be compacted.
-func (c *check) records() error {
+func (c *validationPass) validateRecords() error {
 	var (
 		f        frame
 		at       int
@@ -335,10 +335,10 @@ func (c *check) records() error {
 		appended = c.batch.TimestampType() == LogAppendTime
 		largest  = c.v.maxRecord(c.batch)
 	)
-	c.dense = true
+	c.consecutive = true
 	for i := range c.batch.Count() {
 		if reason := f.scan(c.payload, at); reason != "" {
-			return c.malformed(reason, i, at)
+			return c.malformedError(reason, i, at)
 		}
 		if f.size > largest {
 			return c.v.reject(kerr.InvalidRecord, "Invalid record size: %d exceeds the configured maximum record size of %d", f.size, largest)
@@ -348,20 +348,20 @@ func (c *check) records() error {
 		}
 		at = f.end
 		if f.offsetDelta != i {
-			c.dense = false
+			c.consecutive = false
 		}
 		timestamp := baseTime + f.timestampDelta
 		if timestamp > c.maxTimestamp {
 			c.maxTimestamp, c.indexOfMax = timestamp, i
 		}
 		if f.keyLen < 0 && c.v.Compacted {
-			c.keyMissing(i)
-		} else if appended || (timestamp != NoTimestamp && c.v.TimestampType == CreateTime && c.v.outOfRange(timestamp)) {
+			c.rejectMissingKey(i)
+		} else if appended || (timestamp != NoTimestamp && c.v.TimestampType == CreateTime && c.v.isTimestampOutOfRange(timestamp)) {
 			c.rejectTimestamp(i, timestamp, &f)
 		}
 	}
 	if at != len(c.payload) {
-		return c.malformed(reasonTrailing, c.batch.Count(), at)
+		return c.malformedError(reasonTrailing, c.batch.Count(), at)
 	}
 	if c.total > 0 {
 		return c.batchError()
@@ -377,25 +377,25 @@ func (v *Validation) maxRecord(b Batch) int32 {
 	return math.MaxInt32
 }
 
-// outOfRange reports whether a timestamp is too far from NowMs. It uses the same arithmetic as Kafka, including integer
+// isTimestampOutOfRange reports whether a timestamp is too far from NowMs. It uses the same arithmetic as Kafka, including integer
 // overflow.
-func (v *Validation) outOfRange(timestamp int64) bool {
+func (v *Validation) isTimestampOutOfRange(timestamp int64) bool {
 	age := v.NowMs - timestamp
 	return age > v.BeforeMaxMs || -age > v.AfterMaxMs
 }
 
-func (c *check) malformed(reason string, index int32, at int) error {
+func (c *validationPass) malformedError(reason string, index int32, at int) error {
 	return c.v.reject(kerr.InvalidRecord, "Record %d of the batch is malformed at byte %d of its records: %s", index, at, reason)
 }
 
-func (c *check) add(index int32, format string, args ...any) {
+func (c *validationPass) add(index int32, format string, args ...any) {
 	c.total++
 	if len(c.errors) < maxRecordErrors {
 		c.errors = append(c.errors, RecordError{Index: index, Message: fmt.Sprintf(format, args...)})
 	}
 }
 
-func (c *check) keyMissing(index int32) {
+func (c *validationPass) rejectMissingKey(index int32) {
 	c.add(index, "Compacted topic cannot accept message without key in topic partition %s", c.v.Topic)
 }
 
@@ -404,7 +404,7 @@ func (c *check) keyMissing(index int32) {
 //
 // Differs from Kafka: with message.timestamp.type=CreateTime, Kafka accepts a LogAppendTime batch and stores a maximum
 // timestamp that no record has.
-func (c *check) rejectTimestamp(index int32, timestamp int64, f *frame) {
+func (c *validationPass) rejectTimestamp(index int32, timestamp int64, f *frame) {
 	c.badTimestamp = true
 	offset := c.batch.BaseOffset() + kafka.Offset(f.offsetDelta)
 	if c.batch.TimestampType() == LogAppendTime {
@@ -419,7 +419,7 @@ func (c *check) rejectTimestamp(index int32, timestamp int64, f *frame) {
 
 // batchError summarizes the record errors as one protocol error. The code is INVALID_TIMESTAMP if any timestamp is
 // invalid, and INVALID_RECORD otherwise.
-func (c *check) batchError() error {
+func (c *validationPass) batchError() error {
 	if c.badTimestamp {
 		return kafka.Errorf(kerr.InvalidTimestamp, "One or more records have been rejected due to invalid timestamp")
 	}
@@ -432,8 +432,8 @@ func (c *check) batchError() error {
 		c.total, strings.Join(shown, ", "))
 }
 
-// renumbered re-encodes the records with consecutive offset deltas.
-func (c *check) renumbered() []byte {
+// renumber re-encodes the records with consecutive offset deltas.
+func (c *validationPass) renumber() []byte {
 	var (
 		f       frame
 		headers []Header

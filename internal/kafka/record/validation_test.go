@@ -32,8 +32,8 @@ func validation() *Validation {
 	}
 }
 
-// produced builds a batch as a producer sends it.
-func produced(codec compress.Codec, count int) Batch {
+// producerBatch builds a batch as a producer sends it.
+func producerBatch(codec compress.Codec, count int) Batch {
 	o := NewOptions(0)
 	o.Codec = codec
 	b := NewBuilder(o)
@@ -43,15 +43,15 @@ func produced(codec compress.Codec, count int) Batch {
 	return b.Build()
 }
 
-// changed applies change to a batch and recomputes its checksum.
-func changed(b Batch, change func(b Batch)) Batch {
+// modifyBatch applies change to a batch and recomputes its checksum.
+func modifyBatch(b Batch, change func(b Batch)) Batch {
 	change(b)
 	b.updateCRC()
 	return b
 }
 
-// raw returns a batch whose payload is the given bytes, compressed with codec.
-func raw(codec compress.Codec, count int32, records []byte) Batch {
+// batchWithPayload returns a batch whose payload is the given bytes, compressed with codec.
+func batchWithPayload(codec compress.Codec, count int32, records []byte) Batch {
 	compressed, err := compress.Compress(make([]byte, HeaderSize), codec, compress.DefaultLevel, records)
 	if err != nil {
 		panic(err)
@@ -63,7 +63,7 @@ func raw(codec compress.Codec, count int32, records []byte) Batch {
 	return compressed
 }
 
-func encoded(records ...Record) []byte {
+func encodeRecords(records ...Record) []byte {
 	var dst []byte
 	for i := range records {
 		dst = appendRecord(dst, &records[i])
@@ -75,11 +75,11 @@ func put32(at int, v int32) func(Batch) {
 	return func(b Batch) { binary.BigEndian.PutUint32(b[at:], uint32(v)) }
 }
 
-func TestValidateInPlace(t *testing.T) {
+func TestValidateReusesInputBatch(t *testing.T) {
 	t.Parallel()
 	for codec := compress.None; codec <= compress.Zstd; codec++ {
 		for _, target := range []compress.Codec{ProducerCodec, codec} {
-			b := produced(codec, 10)
+			b := producerBatch(codec, 10)
 			want := b.Clone()
 			v := validation()
 			v.TargetCodec = target
@@ -100,7 +100,7 @@ func TestValidateInPlace(t *testing.T) {
 func TestValidateCorrectsMaxTimestamp(t *testing.T) {
 	t.Parallel()
 	for _, codec := range []compress.Codec{compress.None, compress.Zstd} {
-		b := changed(produced(codec, 3), func(b Batch) { binary.BigEndian.PutUint64(b[offMaxTimestamp:], 5) })
+		b := modifyBatch(producerBatch(codec, 3), func(b Batch) { binary.BigEndian.PutUint64(b[offMaxTimestamp:], 5) })
 		result, err := validation().Validate(b)
 		if err != nil {
 			t.Fatal(err)
@@ -130,7 +130,7 @@ func TestValidateWithoutTimestamps(t *testing.T) {
 func TestValidateLogAppendTime(t *testing.T) {
 	t.Parallel()
 	for codec := compress.None; codec <= compress.Zstd; codec++ {
-		b := produced(codec, 4)
+		b := producerBatch(codec, 4)
 		v := validation()
 		v.TimestampType, v.BeforeMaxMs, v.AfterMaxMs = LogAppendTime, 0, 0
 		result, err := v.Validate(b)
@@ -182,12 +182,12 @@ func TestValidateRecompresses(t *testing.T) {
 func TestValidateRepairsOffsetDeltas(t *testing.T) {
 	t.Parallel()
 	for _, codec := range []compress.Codec{compress.None, compress.LZ4} {
-		records := encoded(
+		records := encodeRecords(
 			Record{OffsetDelta: 5, Key: []byte("a")},
 			Record{OffsetDelta: 5, Value: []byte("b"), Headers: []Header{{Key: "h"}}, TimestampDelta: 9},
 			Record{OffsetDelta: -1, Attributes: 3},
 		)
-		result, err := validation().Validate(raw(codec, 3, records))
+		result, err := validation().Validate(batchWithPayload(codec, 3, records))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -207,7 +207,7 @@ func TestValidateRepairsOffsetDeltas(t *testing.T) {
 
 func TestValidateRejectsInvalidBatchHeaders(t *testing.T) {
 	t.Parallel()
-	none := func() Batch { return produced(compress.None, 3) }
+	none := func() Batch { return producerBatch(compress.None, 3) }
 	for name, test := range map[string]struct {
 		batch       Batch
 		code        *kerr.Error
@@ -215,18 +215,18 @@ func TestValidateRejectsInvalidBatchHeaders(t *testing.T) {
 	}{
 		"short":           {none()[:40], kerr.CorruptMessage, "incomplete"},
 		"cut":             {none()[:len(none())-1], kerr.CorruptMessage, "incomplete"},
-		"old magic":       {changed(none(), func(b Batch) { b[offMagic] = 1 }), kerr.InvalidRecord, "magic 1"},
+		"old magic":       {modifyBatch(none(), func(b Batch) { b[offMagic] = 1 }), kerr.InvalidRecord, "magic 1"},
 		"checksum":        {Batch(append(none()[:len(none())-1], 'x')), kerr.CorruptMessage, "Record is corrupt (stored crc = "},
-		"base offset":     {changed(none(), func(b Batch) { b.SetBaseOffset(1) }), kerr.InvalidRecord, "orders-3 should be 0, but it is 1"},
-		"codec 5":         {changed(none(), func(b Batch) { b[offAttributes+1] = 5 }), kerr.UnsupportedCompressionType, "5"},
-		"negative range":  {changed(none(), put32(offLastOffsetDelta, -1)), kerr.InvalidRecord, "invalid offset range: [0, -1] in topic partition orders-3"},
-		"no records":      {changed(none(), put32(offCount, 0)), kerr.InvalidRecord, "Invalid reported count for record batch: 0"},
-		"negative count":  {changed(none(), put32(offCount, -3)), kerr.InvalidRecord, "Invalid reported count for record batch: -3"},
-		"count too large": {changed(none(), put32(offCount, 4)), kerr.InvalidRecord, "Inconsistent batch offset range [0, 2] and count of records 4"},
-		"count too small": {changed(none(), put32(offCount, 2)), kerr.InvalidRecord, "Inconsistent batch offset range [0, 2] and count of records 2"},
-		"control":         {changed(none(), func(b Batch) { b[offAttributes+1] |= byte(attrControl) }), kerr.InvalidRecord, "Clients are not allowed to write control records"},
+		"base offset":     {modifyBatch(none(), func(b Batch) { b.SetBaseOffset(1) }), kerr.InvalidRecord, "orders-3 should be 0, but it is 1"},
+		"codec 5":         {modifyBatch(none(), func(b Batch) { b[offAttributes+1] = 5 }), kerr.UnsupportedCompressionType, "5"},
+		"negative range":  {modifyBatch(none(), put32(offLastOffsetDelta, -1)), kerr.InvalidRecord, "invalid offset range: [0, -1] in topic partition orders-3"},
+		"no records":      {modifyBatch(none(), put32(offCount, 0)), kerr.InvalidRecord, "Invalid reported count for record batch: 0"},
+		"negative count":  {modifyBatch(none(), put32(offCount, -3)), kerr.InvalidRecord, "Invalid reported count for record batch: -3"},
+		"count too large": {modifyBatch(none(), put32(offCount, 4)), kerr.InvalidRecord, "Inconsistent batch offset range [0, 2] and count of records 4"},
+		"count too small": {modifyBatch(none(), put32(offCount, 2)), kerr.InvalidRecord, "Inconsistent batch offset range [0, 2] and count of records 2"},
+		"control":         {modifyBatch(none(), func(b Batch) { b[offAttributes+1] |= byte(attrControl) }), kerr.InvalidRecord, "Clients are not allowed to write control records"},
 		"no sequence": {
-			changed(none(), func(b Batch) { binary.BigEndian.PutUint64(b[offProducerID:], 9) }), kerr.InvalidRecord,
+			modifyBatch(none(), func(b Batch) { binary.BigEndian.PutUint64(b[offProducerID:], 9) }), kerr.InvalidRecord,
 			"Invalid sequence number -1 in record batch with producerId 9",
 		},
 	} {
@@ -239,7 +239,7 @@ func TestValidateRejectsInvalidBatchHeaders(t *testing.T) {
 
 func TestValidateRejectsMalformedRecords(t *testing.T) {
 	t.Parallel()
-	good := encoded(Record{Key: []byte("k"), Value: []byte("v"), Headers: []Header{{Key: "h", Value: []byte("x")}}})
+	good := encodeRecords(Record{Key: []byte("k"), Value: []byte("v"), Headers: []Header{{Key: "h", Value: []byte("x")}}})
 	body := func(b ...byte) []byte { return append(appendVarint(nil, int32(len(b))), b...) }
 	for name, records := range map[string][]byte{
 		"nothing":                     {},
@@ -264,7 +264,7 @@ func TestValidateRejectsMalformedRecords(t *testing.T) {
 		"record longer than its body": body(0, 0, 0, 1, 1, 2, 0, 1, 0),
 	} {
 		for codec := compress.None; codec <= compress.Zstd; codec++ {
-			b := raw(codec, 1, records)
+			b := batchWithPayload(codec, 1, records)
 			before := b.Clone()
 			if result, err := validation().Validate(b); !errors.Is(err, kerr.InvalidRecord) {
 				t.Errorf("%s, %v: %+v, %v", name, codec, result, err)
@@ -287,7 +287,7 @@ func TestValidateRejectsMalformedRecords(t *testing.T) {
 func TestValidateRejectsUndecodablePayload(t *testing.T) {
 	t.Parallel()
 	for codec := compress.Gzip; codec <= compress.Zstd; codec++ {
-		b := changed(produced(compress.None, 3), func(b Batch) { b[offAttributes+1] |= byte(codec) })
+		b := modifyBatch(producerBatch(compress.None, 3), func(b Batch) { b[offAttributes+1] |= byte(codec) })
 		if _, err := validation().Validate(b); !errors.Is(err, kerr.InvalidRecord) || !strings.Contains(err.Error(), "decompress") {
 			t.Errorf("%v: %v", codec, err)
 		}
@@ -297,7 +297,7 @@ func TestValidateRejectsUndecodablePayload(t *testing.T) {
 func TestValidateBoundsDecompression(t *testing.T) {
 	t.Parallel()
 	for codec := compress.Gzip; codec <= compress.Zstd; codec++ {
-		b := raw(codec, 1, encoded(Record{Value: make([]byte, 100_000)}))
+		b := batchWithPayload(codec, 1, encodeRecords(Record{Value: make([]byte, 100_000)}))
 		v := validation()
 		v.MaxDecompressed = 50_000
 		if _, err := v.Validate(b); !errors.Is(err, kerr.MessageTooLarge) {
@@ -314,8 +314,8 @@ func TestValidateBoundsDecompression(t *testing.T) {
 func TestValidateBoundsDecompressedRecords(t *testing.T) {
 	t.Parallel()
 	for codec := compress.None; codec <= compress.Zstd; codec++ {
-		record := encoded(Record{Value: make([]byte, 1000)})
-		b := raw(codec, 1, record)
+		record := encodeRecords(Record{Value: make([]byte, 1000)})
+		b := batchWithPayload(codec, 1, record)
 		v := validation()
 		_, body := readVarint(record, 0)
 		v.MaxRecord = len(record) - body
@@ -333,10 +333,10 @@ func TestValidateBoundsDecompressedRecords(t *testing.T) {
 // deadlocks.
 func TestValidateReleasesDecompressionSemaphores(t *testing.T) {
 	t.Parallel()
-	large := raw(compress.Zstd, 1, encoded(Record{Value: make([]byte, maxPooledScratch+1)}))
-	bomb := raw(compress.Gzip, 1, encoded(Record{Value: make([]byte, 2*maxPooledScratch)}))
-	small := produced(compress.LZ4, 10)
-	broken := raw(compress.LZ4, 1, []byte("no record"))
+	large := batchWithPayload(compress.Zstd, 1, encodeRecords(Record{Value: make([]byte, maxPooledScratch+1)}))
+	bomb := batchWithPayload(compress.Gzip, 1, encodeRecords(Record{Value: make([]byte, 2*maxPooledScratch)}))
+	small := producerBatch(compress.LZ4, 10)
+	broken := batchWithPayload(compress.LZ4, 1, []byte("no record"))
 	v := validation()
 	v.MaxDecompressed = maxPooledScratch + 100
 	var wg sync.WaitGroup
@@ -363,7 +363,7 @@ func TestValidateReleasesDecompressionSemaphores(t *testing.T) {
 
 func TestValidateEnforcesMaxMessageBytes(t *testing.T) {
 	t.Parallel()
-	b := produced(compress.None, 3)
+	b := producerBatch(compress.None, 3)
 	v := validation()
 	v.MaxMessageBytes = len(b)
 	if _, err := v.Validate(b); err != nil {
@@ -378,7 +378,7 @@ func TestValidateEnforcesMaxMessageBytes(t *testing.T) {
 		t.Errorf("a replicated batch must have no size limit: %v", err)
 	}
 	// A batch can exceed the size limit once it is stored uncompressed.
-	compressed := raw(compress.Zstd, 1, encoded(Record{Value: make([]byte, 100_000)}))
+	compressed := batchWithPayload(compress.Zstd, 1, encodeRecords(Record{Value: make([]byte, 100_000)}))
 	v = validation()
 	v.MaxMessageBytes, v.TargetCodec = 50_000, compress.None
 	if _, err := v.Validate(compressed); !errors.Is(err, kerr.MessageTooLarge) {
@@ -386,7 +386,7 @@ func TestValidateEnforcesMaxMessageBytes(t *testing.T) {
 	}
 }
 
-func TestValidateRecordErrors(t *testing.T) {
+func TestValidateReportsPerRecordErrors(t *testing.T) {
 	t.Parallel()
 	batch := func(codec compress.Codec) Batch {
 		o := NewOptions(0)
@@ -449,7 +449,7 @@ func TestValidateBoundsRecordErrors(t *testing.T) {
 func TestValidateRejectsLogAppendTimeFromClient(t *testing.T) {
 	t.Parallel()
 	for _, topic := range []TimestampType{CreateTime, LogAppendTime} {
-		b := produced(compress.None, 1)
+		b := producerBatch(compress.None, 1)
 		b.SetMaxTimestamp(LogAppendTime, 77)
 		v := validation()
 		v.TimestampType = topic
@@ -480,7 +480,7 @@ func TestValidateDependsOnAppendOrigin(t *testing.T) {
 		}
 	}
 	// A compacted batch with offset gaps must be accepted for replication.
-	holes := changed(goldenBuilder(compress.None).Build(), put32(offLastOffsetDelta, 100))
+	holes := modifyBatch(goldenBuilder(compress.None).Build(), put32(offLastOffsetDelta, 100))
 	for origin, ok := range map[Origin]bool{Coordinator: false, RaftLeader: true, Replication: true} {
 		v := validation()
 		v.Origin = origin
@@ -499,10 +499,10 @@ func TestValidateDependsOnAppendOrigin(t *testing.T) {
 	}
 }
 
-func TestReadProduce(t *testing.T) {
+func TestReadProduceRequiresOneValidBatch(t *testing.T) {
 	t.Parallel()
-	good := produced(compress.None, 2)
-	zstd := produced(compress.Zstd, 2)
+	good := producerBatch(compress.None, 2)
+	zstd := producerBatch(compress.Zstd, 2)
 	for name, test := range map[string]struct {
 		records []byte
 		version int16
@@ -517,7 +517,7 @@ func TestReadProduce(t *testing.T) {
 		"cut header":            {good[:10], 9, kerr.InvalidRecord},
 		"magic 0":               {golden(t)["legacy-v0"], 9, kerr.InvalidRecord},
 		"magic 1":               {golden(t)["legacy-v1"], 9, kerr.InvalidRecord},
-		"magic 9":               {changed(good.Clone(), func(b Batch) { b[offMagic] = 9 }), 9, kerr.CorruptMessage},
+		"magic 9":               {modifyBatch(good.Clone(), func(b Batch) { b[offMagic] = 9 }), 9, kerr.CorruptMessage},
 	} {
 		b, err := ReadProduce(test.records, test.version)
 		switch {
@@ -530,7 +530,7 @@ func TestReadProduce(t *testing.T) {
 }
 
 func TestValidateAllocatesNothing(t *testing.T) {
-	b := produced(compress.None, 100)
+	b := producerBatch(compress.None, 100)
 	v := validation()
 	if n := testing.AllocsPerRun(100, func() {
 		if _, err := v.Validate(b); err != nil {

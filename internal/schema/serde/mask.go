@@ -13,8 +13,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// hidden is the placeholder that replaces masked data.
-const hidden = "***"
+// maskPlaceholder is the placeholder that replaces masked data.
+const maskPlaceholder = "***"
 
 // Mask maps "key", "value" and "headers" to the paths of the fields to hide in that part of a record. Names are
 // compared without regard to case and underscores, because a Protobuf field card_number is named cardNumber in JSON.
@@ -59,14 +59,16 @@ func (m Mask) headers(headers []kgo.RecordHeader) []kgo.RecordHeader {
 	headers = slices.Clone(headers)
 	for i, h := range headers {
 		if slices.ContainsFunc(m["headers"], func(p []string) bool { return len(p) == 0 || namesMatch(p[0], h.Key) }) {
-			headers[i].Value = []byte(hidden)
+			headers[i].Value = []byte(maskPlaceholder)
 		}
 	}
 	return headers
 }
 
 // hide replaces the whole content of d with the placeholder.
-func (d *Data) hide() { *d = Data{Type: String, Bytes: []byte(hidden), Size: d.Size, Masked: true} }
+func (d *Data) hide() {
+	*d = Data{Type: String, Bytes: []byte(maskPlaceholder), Size: d.Size, Masked: true}
+}
 
 func (d *Data) mask(paths [][]string, aliases aliases) {
 	if !d.IsJSON() || slices.ContainsFunc(paths, func(p []string) bool { return len(p) == 0 }) {
@@ -75,7 +77,7 @@ func (d *Data) mask(paths [][]string, aliases aliases) {
 	}
 	m := masker{in: json.NewDecoder(bytes.NewReader(d.Bytes)), aliases: aliases}
 	m.in.UseNumber()
-	if m.value(selection{paths: paths, named: true}, 0); m.masked {
+	if m.value(selection{paths: paths, byName: true}, 0); m.masked {
 		d.Bytes, d.Masked = m.out, true
 	}
 }
@@ -84,9 +86,9 @@ func (d *Data) mask(paths [][]string, aliases aliases) {
 type selection struct {
 	// paths are relative to the value. An empty path hides the whole value.
 	paths [][]string
-	// named is set if a path reaches the value by its name rather than by a wildcard. The mask then expects an object.
+	// byName is set if a path reaches the value by its name rather than by a wildcard. The mask then expects an object.
 	// A scalar in its place is hidden, because it may hold the masked field in an encoding such as Base64.
-	named bool
+	byName bool
 }
 
 // masker copies a valid JSON document token by token and hides the masked fields. Working on tokens preserves the order
@@ -103,7 +105,7 @@ func (m *masker) value(s selection, depth int) {
 	if hide || len(s.paths) == 0 {
 		var whole json.RawMessage
 		if m.in.Decode(&whole) != nil || hide {
-			whole, m.masked = appendString(nil, hidden), true
+			whole, m.masked = appendString(nil, maskPlaceholder), true
 		}
 		m.out = append(m.out, whole...)
 		return
@@ -115,8 +117,8 @@ func (m *masker) value(s selection, depth int) {
 		text := strings.TrimLeftFunc(as[string](token), func(r rune) bool {
 			return unicode.IsSpace(r) || r == '"' || r == '\\' || r == '\ufeff'
 		})
-		if s.named && token != nil || strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[") {
-			token, m.masked = hidden, true
+		if s.byName && token != nil || strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[") {
+			token, m.masked = maskPlaceholder, true
 		}
 		m.out = append(m.out, Marshal(token)...)
 		return
@@ -128,7 +130,7 @@ func (m *masker) value(s selection, depth int) {
 		if opening == '{' {
 			name, _ := m.in.Token()
 			m.out = append(appendString(m.out, as[string](name)), ':')
-			inner = m.within(s.paths, as[string](name))
+			inner = m.descend(s.paths, as[string](name))
 		}
 		m.value(inner, depth+1)
 	}
@@ -136,8 +138,9 @@ func (m *masker) value(s selection, depth int) {
 	m.out = append(m.out, byte(as[json.Delim](closing)))
 }
 
-// within returns what remains of paths inside the field with the given name. None of the paths may be empty.
-func (m *masker) within(paths [][]string, name string) (inner selection) {
+// descend returns the parts of the mask paths that apply inside the field with the given name. None of the paths may be
+// empty.
+func (m *masker) descend(paths [][]string, name string) (inner selection) {
 	add := func(p []string) {
 		if !slices.ContainsFunc(inner.paths, func(q []string) bool { return slices.Equal(p, q) }) {
 			inner.paths = append(inner.paths, p)
@@ -149,7 +152,7 @@ func (m *masker) within(paths [][]string, name string) (inner selection) {
 		}
 		if namesMatch(p[0], name) || len(m.aliases) > 0 && m.aliases[alias{normalizeName(name), normalizeName(p[0])}] {
 			add(p[1:])
-			inner.named = inner.named || !isWildcard(p[0])
+			inner.byName = inner.byName || !isWildcard(p[0])
 		}
 	}
 	return inner

@@ -197,7 +197,7 @@ func (s *Schema) readMessageType(payload []byte) (protoreflect.MessageDescriptor
 func (s *Schema) hasUndeclaredFields(payload []byte) bool {
 	descriptor, payload, err := s.readMessageType(payload)
 	walk := protobufWalk{budget: maxJSON}
-	return err != nil || !s.withinLimits(descriptor, payload, &walk, 0) || walk.undeclared
+	return err != nil || !s.isWithinLimits(descriptor, payload, &walk, 0) || walk.undeclared
 }
 
 func (s *Schema) decodeProtobuf(payload []byte) ([]byte, error) {
@@ -205,7 +205,7 @@ func (s *Schema) decodeProtobuf(payload []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !s.withinLimits(descriptor, payload, &protobufWalk{budget: maxJSON}, 0) {
+	if !s.isWithinLimits(descriptor, payload, &protobufWalk{budget: maxJSON}, 0) {
 		return nil, errTooLarge
 	}
 	message := dynamicpb.NewMessage(descriptor)
@@ -219,7 +219,7 @@ func (s *Schema) decodeProtobuf(payload []byte) ([]byte, error) {
 	return Compact(nil, document)
 }
 
-// protobufWalk holds the state of withinLimits for one payload.
+// protobufWalk holds the state of isWithinLimits for one payload.
 type protobufWalk struct {
 	// budget is the remaining budget in bytes.
 	budget int
@@ -227,10 +227,10 @@ type protobufWalk struct {
 	undeclared bool
 }
 
-// withinLimits reports whether decoding the message b stays within the limits on size and depth. It deducts the memory
+// isWithinLimits reports whether decoding the message b stays within the limits on size and depth. It deducts the memory
 // of each message, and the names that JSON repeats, from the budget. It leaves malformed input for the decoder to
 // reject.
-func (s *Schema) withinLimits(message protoreflect.MessageDescriptor, b []byte, walk *protobufWalk, depth int) bool {
+func (s *Schema) isWithinLimits(message protoreflect.MessageDescriptor, b []byte, walk *protobufWalk, depth int) bool {
 	const messageSize = 100
 	budget := &walk.budget
 	*budget -= messageSize
@@ -268,7 +268,7 @@ func (s *Schema) withinLimits(message protoreflect.MessageDescriptor, b []byte, 
 		case field == nil:
 		case field.Enum() != nil:
 			*budget -= len(value) * longestName(field.Enum(), budget)
-		case field.Message() != nil && !s.withinLimits(field.Message(), value, walk, depth+1):
+		case field.Message() != nil && !s.isWithinLimits(field.Message(), value, walk, depth+1):
 			return false
 		case number == 1 && wire == protowire.BytesType:
 			anyURL = value
@@ -279,7 +279,7 @@ func (s *Schema) withinLimits(message protoreflect.MessageDescriptor, b []byte, 
 	if message.FullName() == anyName {
 		if inner, err := s.types.FindMessageByURL(string(anyURL)); err == nil {
 			*budget -= len(anyValue)
-			return s.withinLimits(inner.Descriptor(), anyValue, walk, depth+1)
+			return s.isWithinLimits(inner.Descriptor(), anyValue, walk, depth+1)
 		}
 	}
 	return *budget >= 0 && depth <= maxDepth

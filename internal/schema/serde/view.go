@@ -53,10 +53,10 @@ type View struct {
 func (v *View) Show(r *kgo.Record) Record {
 	headers := v.Mask.headers(r.Headers)
 	masked := !slices.EqualFunc(headers, r.Headers, func(a, b kgo.RecordHeader) bool { return bytes.Equal(a.Value, b.Value) })
-	return Record{r, v.part(r, "key", r.Key, schema.KeyIDHeader), v.part(r, "value", r.Value, schema.ValueIDHeader), headers, masked}
+	return Record{r, v.decodePart(r, "key", r.Key, schema.KeyIDHeader), v.decodePart(r, "value", r.Value, schema.ValueIDHeader), headers, masked}
 }
 
-func (v *View) part(r *kgo.Record, name string, b []byte, idHeader string) *Data {
+func (v *View) decodePart(r *kgo.Record, name string, b []byte, idHeader string) *Data {
 	if b == nil {
 		return nil
 	}
@@ -75,7 +75,7 @@ func (v *View) part(r *kgo.Record, name string, b []byte, idHeader string) *Data
 	id, payload, ok := schema.ReadID(framed)
 	if ok && id != (schema.ID{}) {
 		var err error
-		if s, err = v.decode(&d, id, r.Topic+"-"+name, payload, paths != nil); errors.Is(err, errAmbiguous) {
+		if s, err = v.decodePayload(&d, id, r.Topic+"-"+name, payload, paths != nil); errors.Is(err, errAmbiguous) {
 			d.hide()
 			d.Problem = fmt.Sprintf("The data is hidden because of its schema ID %v: %v", id, err)
 			return &d
@@ -107,8 +107,8 @@ func (v *View) part(r *kgo.Record, name string, b []byte, idHeader string) *Data
 // with field names that no mask matches.
 var errAmbiguous = errors.New("fields are masked, and the ID may mean a different schema in another context")
 
-// decode stores the payload in d as JSON, and returns its schema. It leaves d unchanged if it fails.
-func (v *View) decode(d *Data, id schema.ID, subject string, payload []byte, masked bool) (*Schema, error) {
+// decodePayload stores the payload in d as JSON, and returns its schema. It leaves d unchanged if it fails.
+func (v *View) decodePayload(d *Data, id schema.ID, subject string, payload []byte, masked bool) (*Schema, error) {
 	if len(payload) > maxDecoded {
 		return nil, fmt.Errorf("cannot decode more than %d MiB", maxDecoded>>20)
 	}

@@ -50,7 +50,7 @@ func decodeBase64(text string) ([]byte, error) {
 			return '-'
 		case '/':
 			return '_'
-		case '=', ' ', '\t': // The decoder skips line breaks itself.
+		case '=', ' ', '\t': // These characters are ignored. The Base64 decoder skips line breaks itself.
 			return -1
 		}
 		return r

@@ -37,7 +37,7 @@ func OpenClient(o Options) (Client, error) {
 	auth := franzscram.Auth{User: entry["username"], Pass: entry["password"], IsToken: strings.EqualFold(entry["tokenauth"], "true")}
 	switch {
 	case auth.User == "" || auth.Pass == "":
-		return nil, o.missing("a user and a password", `username="..." password="..."`)
+		return nil, o.missingOptionsError("a user and a password", `username="..." password="..."`)
 	case o.Mechanism == Plain:
 		return plain.Auth{User: auth.User, Pass: auth.Pass}.AsMechanism(), nil
 	case o.Mechanism == scram.SHA256.String():
@@ -47,16 +47,16 @@ func OpenClient(o Options) (Client, error) {
 }
 
 // Failing returns a Client that fails every login with err.
-func Failing(mechanism string, err error) Client { return failing{mechanism, err} }
+func Failing(mechanism string, err error) Client { return failingClient{mechanism, err} }
 
-type failing struct {
+type failingClient struct {
 	mechanism string
 	err       error
 }
 
-func (f failing) Name() string { return f.mechanism }
+func (f failingClient) Name() string { return f.mechanism }
 
-func (f failing) Authenticate(context.Context, string) (franz.Session, []byte, error) {
+func (f failingClient) Authenticate(context.Context, string) (franz.Session, []byte, error) {
 	return nil, nil, f.err
 }
 

@@ -39,7 +39,7 @@ func openEndpoint(address string, o *Options, entry map[string]string) (*endpoin
 	}
 	connect, read := cmp.Or(o.OAuth.ConnectTimeout, endpointTimeout), cmp.Or(o.OAuth.ReadTimeout, endpointTimeout)
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: connect}).DialContext, DisableKeepAlives: true}
-	if len(prefixed(entry, "ssl.")) > 0 {
+	if len(optionsWithPrefix(entry, "ssl.")) > 0 {
 		stores, err := ssl.Load(func(key string) string { return entry[key] })
 		if err != nil {
 			return nil, err

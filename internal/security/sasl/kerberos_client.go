@@ -53,7 +53,7 @@ func openKerberosClient(o *Options, entry map[string]string) (Client, error) {
 	case c.service == "":
 		return nil, errors.New("GSSAPI needs the service name of the nodes' principals: set sasl.kerberos.service.name, usually to kafka")
 	case c.keytab != "" && c.principal == "":
-		return nil, o.missing("a principal", `useKeyTab=true keyTab="..." principal="NAME@REALM"`)
+		return nil, o.missingOptionsError("a principal", `useKeyTab=true keyTab="..." principal="NAME@REALM"`)
 	}
 	var err error
 	c.conf, err = readKrb5Conf(o.Kerberos.ConfFile)

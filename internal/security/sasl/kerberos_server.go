@@ -40,7 +40,7 @@ type kerberosServer struct {
 func openKerberosServer(o *Options, entry map[string]string) (Server, error) {
 	if entry["keyTab"] == "" || entry["principal"] == "" {
 		return nil, fmt.Errorf("%w or name other mechanisms in sasl.enabled.mechanisms",
-			o.missing("the node's key", `useKeyTab=true storeKey=true keyTab="..." principal="kafka/HOST@REALM"`))
+			o.missingOptionsError("the node's key", `useKeyTab=true storeKey=true keyTab="..." principal="kafka/HOST@REALM"`))
 	}
 	name, realm := types.ParseSPNString(entry["principal"])
 	s := &kerberosServer{keytab: entry["keyTab"], defaultRealm: realm, skew: 5 * time.Minute, seen: cmp.Or(o.ReplayCache, new(ReplayCache))}
@@ -99,7 +99,7 @@ func (s *kerberosServer) accept(token []byte, client netip.Addr) (*acceptedTicke
 	var req messages.APReq
 	message, ok := openGSSToken(gssRequest, token)
 	if !ok || catchPanic(func() error { return req.Unmarshal(message) }) != nil {
-		return nil, malformed(GSSAPI).Rejection
+		return nil, rejectMalformed(GSSAPI).Rejection
 	}
 	if err := catchPanic(func() error { return s.verify(&req, client) }); err != nil {
 		return nil, &Rejection{

@@ -19,8 +19,8 @@ const (
 
 // lease is a value with a limited lifetime from an external service, such as a key set, a token or a ticket.
 type lease[T any] struct {
-	value      T
-	renew, end time.Time
+	value              T
+	renewAt, expiresAt time.Time
 }
 
 // leaseUntil returns a lease that expires at end. It is due for renewal after the fraction factor of its lifetime.
@@ -61,7 +61,7 @@ func (r *renewer[T]) get(ctx context.Context, sufficient func(T) bool) (value T,
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
-	case time.Now().Before(r.current.end):
+	case time.Now().Before(r.current.expiresAt):
 		return r.current.value, nil
 	case r.err != nil:
 		return value, r.err
@@ -80,8 +80,8 @@ func (r *renewer[T]) renewIfDue(sufficient func(T) bool) (fetched <-chan struct{
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
-	usable = now.Before(r.current.end) && (sufficient == nil || sufficient(r.current.value))
-	if usable && now.Before(r.current.renew) {
+	usable = now.Before(r.current.expiresAt) && (sufficient == nil || sufficient(r.current.value))
+	if usable && now.Before(r.current.renewAt) {
 		return nil, true
 	}
 	if r.fetched == nil && !now.Before(r.notBefore) {

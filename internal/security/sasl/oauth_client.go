@@ -37,9 +37,9 @@ func openOAuthClient(o *Options, entry map[string]string) (Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &oauthClient{extensions: prefixed(entry, "extension_")}
+	c := &oauthClient{extensions: optionsWithPrefix(entry, "extension_")}
 	if o.OAuth.TokenURL == "" {
-		c.extensions = prefixed(entry, "unsecuredLoginExtension_")
+		c.extensions = optionsWithPrefix(entry, "unsecuredLoginExtension_")
 	}
 	c.tokens.retry = o.Retry
 	c.tokens.fetch = func() (lease[string], error) {
@@ -71,7 +71,7 @@ func (c *oauthClient) Authenticate(ctx context.Context, address string) (franz.S
 func openRetriever(o *Options, entry map[string]string) (func() (string, error), error) {
 	const key = "sasl.oauthbearer.token.endpoint.url"
 	if o.OAuth.TokenURL == "" {
-		options := prefixed(entry, "unsecuredLogin")
+		options := optionsWithPrefix(entry, "unsecuredLogin")
 		if len(options) == 0 {
 			return nil, fmt.Errorf("OAUTHBEARER needs tokens: set %s to the token_endpoint of the identity provider, or to a file: URL that contains a token", o.key(key))
 		}

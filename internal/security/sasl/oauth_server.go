@@ -36,7 +36,7 @@ func openOAuthServer(o *Options, entry map[string]string) (Server, error) {
 	switch {
 	case strings.HasSuffix(handler, ".OAuthBearerUnsecuredValidatorCallbackHandler"),
 		entry != nil && entry["username"] == "" && handler+s.JWKSURL+s.Issuer == "" && len(s.Audiences) == 0:
-		return newUnsecuredServer(prefixed(entry, "unsecuredValidator"))
+		return newUnsecuredServer(optionsWithPrefix(entry, "unsecuredValidator"))
 	case s.JWKSURL == "":
 		return nil, fmt.Errorf("OAUTHBEARER needs the keys of the identity provider: set %s to its jwks_uri", o.key(jwks))
 	case len(s.Audiences) == 0 && !s.AnyAudience:
@@ -76,14 +76,14 @@ func (s *oauthServer) Begin(netip.Addr) Exchange {
 	return func(ctx context.Context, message []byte) Step {
 		authzID, token, ok := parseBearerMessage(string(message))
 		if !ok {
-			return malformed(OAuthBearer)
+			return rejectMalformed(OAuthBearer)
 		}
 		step := s.check(ctx, token)
 		if step.Identity == nil || authzID == "" || step.Identity.Principal == identityOf(authzID).Principal {
 			return step
 		}
 		_, user, _ := strings.Cut(step.Identity.Principal, ":")
-		step = impersonation(user)
+		step = rejectImpersonation(user)
 		step.Rejection.Message = fmt.Sprintf("Authentication failed: Client requested an authorization id (%.256s) that is different from the token's principal name (%.256s)", authzID, user)
 		return step
 	}

@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/security/scram"
 )
 
-// Names of the SASL mechanisms other than SCRAM, which package scram defines.
+// These are the names of the SASL mechanisms. Package scram defines the SCRAM mechanisms.
 const (
 	Plain       = "PLAIN"
 	OAuthBearer = "OAUTHBEARER"
@@ -40,7 +40,7 @@ func (o *Options) key(name string) string {
 	return config.SASLPrefix(o.Listener, o.Mechanism) + name
 }
 
-// Class names of the JAAS login modules.
+// These are the class names of the JAAS login modules.
 const (
 	kafkaClasses   = "org.apache.kafka.common.security."
 	plainModule    = kafkaClasses + "plain.PlainLoginModule"
@@ -58,8 +58,8 @@ func (o *Options) module() string {
 	return map[string]string{Plain: plainModule, OAuthBearer: oauthModule, GSSAPI: kerberosModule}[o.Mechanism]
 }
 
-// missing returns the error for an incomplete JAAS entry. The message shows an example entry with the given options.
-func (o *Options) missing(requirement, options string) error {
+// missingOptionsError returns the error for an incomplete JAAS entry. The message shows an example entry with the given options.
+func (o *Options) missingOptionsError(requirement, options string) error {
 	return fmt.Errorf("%s needs %s: set %s=%s required %s", o.Mechanism, requirement, o.key("sasl.jaas.config"), o.module(), options+";")
 }
 
@@ -128,8 +128,8 @@ func (o *Options) entries() ([]jaasEntry, error) {
 	return sections["KafkaServer"], nil
 }
 
-// prefixed returns the options whose names start with prefix, with the prefix removed.
-func prefixed(options map[string]string, prefix string) map[string]string {
+// optionsWithPrefix returns the options whose names start with prefix, with the prefix removed.
+func optionsWithPrefix(options map[string]string, prefix string) map[string]string {
 	found := map[string]string{}
 	for name, value := range options {
 		if rest, ok := strings.CutPrefix(name, prefix); ok {

@@ -18,13 +18,13 @@ type plainServer struct {
 
 func newPlainServer(o *Options, entry map[string]string) (Server, error) {
 	if entry == nil {
-		return nil, o.missing("a list of users", `user_alice="..."`)
+		return nil, o.missingOptionsError("a list of users", `user_alice="..."`)
 	}
 	s := &plainServer{passwords: map[[sha256.Size]byte][sha256.Size]byte{}, key: o.key("sasl.jaas.config")}
 	if o.JAASConfig == "" {
 		s.key = o.JAASFile
 	}
-	for user, password := range prefixed(entry, "user_") {
+	for user, password := range optionsWithPrefix(entry, "user_") {
 		s.passwords[sha256.Sum256([]byte(user))] = sha256.Sum256([]byte(password))
 	}
 	return s, nil
@@ -34,14 +34,14 @@ func (s *plainServer) Begin(netip.Addr) Exchange {
 	return func(_ context.Context, message []byte) Step {
 		parts := strings.SplitN(string(message), "\x00", 4)
 		if len(parts) != 3 {
-			step := malformed(Plain)
+			step := rejectMalformed(Plain)
 			step.Rejection.Message = fmt.Sprintf("Invalid SASL/PLAIN response: expected 3 tokens, got %d", len(parts))
 			return step
 		}
 		authzID, user := parts[0], parts[1]
 		step := s.check(user, parts[2])
 		if step.Identity != nil && authzID != "" && authzID != user {
-			return impersonation(user)
+			return rejectImpersonation(user)
 		}
 		return step
 	}

@@ -225,9 +225,9 @@ func TestInvalidSettingsAreReportedWithoutSecrets(t *testing.T) {
 	}
 }
 
-// FuzzMessages sends two messages to every mechanism, and also parses the second as a JAAS file and as a name rule. The
+// FuzzSASLMessages sends two messages to every mechanism, and also parses the second as a JAAS file and as a name rule. The
 // seeds use credentials that the servers do not accept, so no login may succeed.
-func FuzzMessages(f *testing.F) {
+func FuzzSASLMessages(f *testing.F) {
 	provider := sasltest.New(f)
 	servers := []Server{
 		must(OpenServer(options(Plain, "user_alice="+string(scram.NewSalt())), nil)),

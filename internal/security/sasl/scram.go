@@ -40,8 +40,9 @@ type scramServer struct {
 	// entry's setting.
 	configured map[string]scram.Credential
 	key        string
-	// model is a random credential. Decoys are derived from it while the cluster has no users or no secret.
-	model scram.Credential
+	// decoyTemplate is a random credential. The fake credentials of unknown users are derived from it while the cluster
+	// has no users or no secret.
+	decoyTemplate scram.Credential
 }
 
 // newSCRAMServer creates a SCRAM server. The JAAS entry is optional.
@@ -52,12 +53,12 @@ func newSCRAMServer(o *Options, entry map[string]string, users Users) (Server, e
 	m, _ := scram.Parse(o.Mechanism)
 	s := &scramServer{
 		mechanism: m, users: users, configured: map[string]scram.Credential{}, key: o.key("sasl.jaas.config"),
-		model: m.Credential(scram.NewSalt(), scram.NewSalt(), scram.MinIterations),
+		decoyTemplate: m.Credential(scram.NewSalt(), scram.NewSalt(), scram.MinIterations),
 	}
 	if !users.NeedsQuorum() {
 		return s, nil
 	}
-	passwords := prefixed(entry, "user_")
+	passwords := optionsWithPrefix(entry, "user_")
 	passwords[entry["username"]] = entry["password"]
 	for user, password := range passwords {
 		if user == "" || password == "" {
@@ -86,7 +87,7 @@ const maxSCRAMBytes = 8 << 10
 
 func (s *scramServer) Begin(netip.Addr) Exchange {
 	var claimed *account
-	find := s.user
+	find := s.userAccount
 	server, _ := xdg.HashGeneratorFcn(s.mechanism.Hash).NewServer(func(name string) (xdg.StoredCredentials, error) { // NewServer never fails.
 		claimed = find(name)
 		return xdg.StoredCredentials{
@@ -97,10 +98,10 @@ func (s *scramServer) Begin(netip.Addr) Exchange {
 	return func(_ context.Context, message []byte) Step {
 		first := claimed == nil
 		if len(message) > maxSCRAMBytes || first && !bytes.HasPrefix(message, []byte("n,")) {
-			return malformed(s.mechanism.String() + " without channel binding")
+			return rejectMalformed(s.mechanism.String() + " without channel binding")
 		}
 		if first && slices.Contains(strings.Split(strings.ToLower(string(message)), ","), "tokenauth=true") {
-			find = s.token
+			find = s.tokenAccount
 		}
 		resp, err := conversation.Step(string(message)) // Do not log this error, because it quotes the client's message.
 		switch authzID, user := conversation.AuthzID(), conversation.Username(); {
@@ -114,17 +115,17 @@ func (s *scramServer) Begin(netip.Addr) Exchange {
 				Hint: "upgrade the client: librdkafka before 2.6.1 has this bug, and Apache Kafka also rejects it since 4.0",
 			}}
 		case err != nil:
-			return malformed(s.mechanism.String())
+			return rejectMalformed(s.mechanism.String())
 		case authzID != "" && authzID != user:
-			return impersonation(user)
+			return rejectImpersonation(user)
 		}
 		return Step{Response: []byte(resp)}
 	}
 }
 
-// user returns the account for a user name. It does the same work for known and unknown users, so that timing does not
+// userAccount returns the account for a user name. It does the same work for known and unknown users, so that timing does not
 // reveal which users exist.
-func (s *scramServer) user(name string) *account {
+func (s *scramServer) userAccount(name string) *account {
 	decoy := s.decoy(name)
 	credential, known := s.users.Credential(s.mechanism, name)
 	set := "moldau users set NAME --mechanism " + s.mechanism.String()
@@ -146,13 +147,13 @@ func (s *scramServer) user(name string) *account {
 	return a
 }
 
-// token returns the account for a delegation token. It may take longer for an existing token, which is safe because
+// tokenAccount returns the account for a delegation token. It may take longer for an existing token, which is safe because
 // token IDs cannot be guessed.
 //
 // Differs from Kafka: an expired delegation token is rejected. Kafka accepts the login until the token is purged, and
 // closes the connection at its first request.
-func (s *scramServer) token(id string) *account {
-	a := &account{Credential: s.model, rejection: Rejection{User: id, Hint: "create a new token with moldau tokens create"}}
+func (s *scramServer) tokenAccount(id string) *account {
+	a := &account{Credential: s.decoyTemplate, rejection: Rejection{User: id, Hint: "create a new token with moldau tokens create"}}
 	a.Salt = scram.NewSalt() // Use a random salt. Returning the decoy salt for this name would let a client detect unknown users by comparing salts.
 	switch password, owner := s.users.Token(id); {
 	case owner == nil:
@@ -177,11 +178,11 @@ func (s *scramServer) token(id string) *account {
 func (s *scramServer) decoy(name string) scram.Credential {
 	model, ok := s.users.AnyCredential(s.mechanism)
 	if !ok {
-		model = s.model
+		model = s.decoyTemplate
 	}
 	key := s.users.Secret()
 	if key == nil {
-		key = s.model.ServerKey
+		key = s.decoyTemplate.ServerKey
 	}
 	secret := s.mechanism.HMAC(key, "decoy "+name)
 	random := sha3.SumSHAKE256(secret, max(len(model.Salt), 17))

@@ -52,15 +52,15 @@ type Rejection struct {
 
 func (r *Rejection) Error() string { return r.Reason + ": " + r.Hint }
 
-// malformed returns the rejection for a message that is not valid for the mechanism.
-func malformed(mechanism string) Step {
+// rejectMalformed returns the rejection for a message that is not valid for the mechanism.
+func rejectMalformed(mechanism string) Step {
 	return Step{Rejection: &Rejection{
 		Reason: fmt.Sprintf("the message is not a valid message of %s", mechanism), Hint: "check that the client's sasl.jaas.config matches its sasl.mechanism",
 	}}
 }
 
-// impersonation returns the rejection for a client that requests the authorization ID of another user.
-func impersonation(user string) Step {
+// rejectImpersonation returns the rejection for a client that requests the authorization ID of another user.
+func rejectImpersonation(user string) Step {
 	return Step{Rejection: &Rejection{
 		Message: "Authentication failed: Client requested an authorization id that is different from username",
 		User:    user, Reason: "the client wants to act as another user", Hint: "leave the authorization id empty",

@@ -20,13 +20,13 @@ import (
 // Mechanism identifies a SCRAM mechanism by the number used in the wire protocol and in metadata records.
 type Mechanism int8
 
-// The supported SCRAM mechanisms.
+// These are the supported SCRAM mechanisms.
 const (
 	SHA256 Mechanism = 1
 	SHA512 Mechanism = 2
 )
 
-// The inclusive bounds of Credential.Iterations.
+// These are the inclusive bounds of Credential.Iterations.
 const (
 	MinIterations = 4096
 	MaxIterations = 16384

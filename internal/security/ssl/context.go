@@ -112,8 +112,8 @@ func CheckHost(certificate *x509.Certificate, host string) error {
 	return named.VerifyHostname(host)
 }
 
-// ClientOfAnyName is like ClientOf but accepts any certificate from a trusted CA, regardless of host name. It
-// implements an empty ssl.endpoint.identification.algorithm.
+// ClientWithoutHostCheck is like ClientForHost but accepts any certificate from a trusted CA, regardless of host name.
+// It implements an empty ssl.endpoint.identification.algorithm.
 func (c *Context) ClientOfAnyName(host string) *tls.Config {
 	return c.client(host, func(*x509.Certificate) error { return nil })
 }

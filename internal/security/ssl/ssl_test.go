@@ -187,7 +187,7 @@ func TestHandshakeUsesConfiguredVersionsAndCipherSuites(t *testing.T) {
 }
 
 // Name must handle arbitrary input, because subjects of untrusted certificates are logged.
-func FuzzName(f *testing.F) {
+func FuzzDistinguishedName(f *testing.F) {
 	f.Add(must(ReadCertificates("testdata/aes.pem", ""))[0].RawSubject, "RULE:^CN=(.*?),.*$/$1/L,DEFAULT")
 	f.Fuzz(func(_ *testing.T, raw []byte, text string) {
 		all, _ := parseRules(text)

@@ -30,14 +30,14 @@ type call struct {
 	path    []string
 	query   url.Values
 	body    []byte
-	// modern is true if the client accepts the response fields that version 8 of Confluent's registry added.
-	modern bool
+	// acceptsV8Fields is true if the client accepts the response fields that version 8 of Confluent's registry added.
+	acceptsV8Fields bool
 
 	// subject is the subject in the request path, qualified with its context and with any alias resolved.
 	subject catalog.Subject
 	// beginStep waits until the call may start a CPU-intensive step. A handler must authorize the caller first.
 	beginStep func() error
-	// stable is set by a handler if only a permanent delete could change its response.
+	// stable is set by a handler if only a permanent deletion of a schema could change its response.
 	stable bool
 }
 
@@ -67,7 +67,7 @@ func (c *call) authorizeSubject(op kmsg.ACLOperation) error {
 	return c.authorize(c.subject, op)
 }
 
-// authorizeUnnamed is authorize for a subject that the registry has looked up and that the request does not name.
+// authorizeUnnamed is like authorize, for a subject that the registry has looked up and that the request does not name.
 // Unless the caller may describe the subject's topic, the error contains description instead of the name.
 func (c *call) authorizeUnnamed(subject catalog.Subject, op kmsg.ACLOperation, description string) error {
 	err := c.authorize(subject, op)
@@ -178,7 +178,7 @@ func (c *call) render(v *catalog.Version, err error) (*versionResponse, error) {
 		return nil, err
 	}
 	s := &versionResponse{Subject: v.Subject, Version: v.Version, ID: &v.ID, Content: v.Content}
-	if c.modern {
+	if c.acceptsV8Fields {
 		s.GUID, s.Type, s.TimestampMs, s.Deleted = v.GUID.String(), cmp.Or(v.Type, schema.Avro), v.TimestampMs, &v.Deleted
 	}
 	if strings.EqualFold(c.query.Get("referenceFormat"), "qualified") {

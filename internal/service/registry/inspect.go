@@ -32,7 +32,7 @@ func (r *registry) CatchUp(ctx context.Context) error {
 func (r *registry) Inspect(
 	ctx context.Context, topic string, rules *config.SchemaValidation, batch record.Batch,
 ) (found validation.Findings, timeoutErr error) {
-	view := catalog.View{State: r.store.known(), Parse: func(source schema.Source) (*schema.Schema, error) {
+	view := catalog.View{State: r.store.knownState(), Parse: func(source schema.Source) (*schema.Schema, error) {
 		s, err := r.parseThrottled(ctx, source)
 		if errors.Is(err, errParseTimeout) {
 			timeoutErr = err

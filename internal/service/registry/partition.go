@@ -43,7 +43,7 @@ var (
 	errDiverged         = errors.New("the topic has lost records that the registry had already read")
 )
 
-func describe(ctx context.Context, client *kgo.Client, broker kmsg.Requestor) (partition, error) {
+func describePartition(ctx context.Context, client *kgo.Client, broker kmsg.Requestor) (partition, error) {
 	p := partition{client: client, leaderEpoch: -1}
 	resp, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new(kafka.SchemasTopic)}}}).RequestWith(ctx, broker)
 	if err != nil || len(resp.Topics) != 1 || len(resp.Brokers) == 0 {
@@ -67,14 +67,14 @@ func describe(ctx context.Context, client *kgo.Client, broker kmsg.Requestor) (p
 	return partition{client, true, t.TopicID, first.Leader, first.LeaderEpoch, first.ISR}, nil
 }
 
-// confirmLeader returns an error if a witness is unreachable or knows a newer leader epoch. This check is needed
-// because an isolated leader does not know that it has been replaced, and a broker may not yet know of a topic that
-// already has records.
+// confirmLeader returns an error if one of the brokers in witnesses is unreachable or knows a newer leader epoch. This
+// check is needed because an isolated leader does not know that it has been replaced, and a broker may not yet know of
+// a topic that already has records.
 func (p partition) confirmLeader(ctx context.Context) error {
 	var group errgroup.Group
 	for _, id := range p.witnesses {
 		group.Go(func() error {
-			seen, err := describe(ctx, p.client, p.client.Broker(int(id)))
+			seen, err := describePartition(ctx, p.client, p.client.Broker(int(id)))
 			if err == nil && seen.leaderEpoch > p.leaderEpoch {
 				return kerr.FencedLeaderEpoch
 			}

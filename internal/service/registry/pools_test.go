@@ -18,9 +18,9 @@ import (
 	"moldau.dev/moldau/internal/service/servicetest"
 )
 
-// startOpened starts a node. It returns the URL of the node's registry, and a channel that receives the registry
+// startAndCaptureRegistry starts a node. It returns the URL of the node's registry, and a channel that receives the registry
 // instance after the first request.
-func startOpened(t *testing.T, settings ...string) (string, <-chan *registry) {
+func startAndCaptureRegistry(t *testing.T, settings ...string) (string, <-chan *registry) {
 	opened := make(chan *registry, 1)
 	open := func(host *service.Host) (service.Handler, error) {
 		handler, err := Open(host)
@@ -40,7 +40,7 @@ func writeStale(t *testing.T, r *registry, handle func(*call) (any, error)) (any
 }
 
 func TestBusyPoolsDoNotStarveRetriedWrite(t *testing.T) {
-	base, opened := startOpened(t)
+	base, opened := startAndCaptureRegistry(t)
 	expect(t, send(base, `PUT /config {"compatibility":"FULL"}`), "200")
 	r := <-opened
 	defer must(r.cpuPool.Acquire(t.Context(), math.MaxInt64)).Release()
@@ -50,7 +50,7 @@ func TestBusyPoolsDoNotStarveRetriedWrite(t *testing.T) {
 }
 
 func TestSlowHandlerIsRetriedWithoutWriteLock(t *testing.T) {
-	base, opened := startOpened(t)
+	base, opened := startAndCaptureRegistry(t)
 	expect(t, send(base, `PUT /config {"compatibility":"FULL"}`), "200")
 	r, decisions := <-opened, 0
 	_, err := writeStale(t, r, func(c *call) (any, error) {
@@ -72,7 +72,7 @@ func TestSlowHandlerIsRetriedWithoutWriteLock(t *testing.T) {
 }
 
 func TestInspectWaitsForCPUPoolOnlyOnCacheMiss(t *testing.T) {
-	base, opened := startOpened(t)
+	base, opened := startAndCaptureRegistry(t)
 	for _, name := range []string{"A", "B"} {
 		text := fmt.Sprintf(`{"type":"fixed","name":%q,"size":1}`, name)
 		expect(t, send(base, fmt.Sprintf(`POST /subjects/%s/versions {"schema":%q}`, name, text)), "200")

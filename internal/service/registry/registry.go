@@ -82,8 +82,8 @@ func (r *registry) poll(ctx context.Context) {
 	}
 }
 
-// outcome is the result of running a handler on the snapshot base. The response is valid only if the records are
-// appended directly after that snapshot.
+// outcome is the result of running a request handler on a snapshot of _schemas. The response is valid only if the
+// records are appended directly after that snapshot.
 type outcome struct {
 	base     *snapshot
 	response any
@@ -97,7 +97,7 @@ func (o outcome) isRead() bool { return o.err == nil && len(o.records) == 0 }
 func (r *registry) execute(c *call) (any, error) {
 	known := r.store.current.Load()
 	if known != nil && c.route.byID {
-		if o := r.decide(c, known); o.isRead() && c.stable {
+		if o := r.evaluate(c, known); o.isRead() && c.stable {
 			return o.response, nil
 		}
 	}
@@ -109,7 +109,7 @@ func (r *registry) execute(c *call) (any, error) {
 	at, err := r.store.catchUp(shortCtx)
 	if err != nil {
 		if known != nil {
-			if o := r.decide(c, known); o.isRead() {
+			if o := r.evaluate(c, known); o.isRead() {
 				return o.response, nil
 			}
 		}
@@ -117,12 +117,12 @@ func (r *registry) execute(c *call) (any, error) {
 			return nil, readError(err)
 		}
 	}
-	o := r.decide(c, at)
+	o := r.evaluate(c, at)
 	if e, ok := errors.AsType[*catalog.Error](o.err); ok && e.Code == catalog.SchemaNotFound && c.route.byID {
 		if at, err = r.store.catchUpConfirmed(ctx); err != nil {
 			return nil, readError(err)
 		}
-		o = r.decide(c, at)
+		o = r.evaluate(c, at)
 	}
 	if o.err != nil || o.isRead() {
 		return o.response, o.err
@@ -139,7 +139,7 @@ func (r *registry) write(c *call, o outcome) (any, error) {
 		if o = r.writeExclusively(c, o); !errors.Is(o.err, errBusy) || c.ctx.Err() != nil {
 			break
 		}
-		o = r.decide(c, o.base) // The handler is slow, so run it without blocking other writes.
+		o = r.evaluate(c, o.base) // The handler is slow, so run it without blocking other writes.
 	}
 	return o.response, o.err
 }
@@ -158,7 +158,7 @@ func (r *registry) writeExclusively(c *call, o outcome) outcome {
 			return outcome{err: readError(err)}
 		}
 		if at.State != o.base.State {
-			if o = r.decideAsWriter(c, at); o.err != nil || o.isRead() {
+			if o = r.evaluateAsWriter(c, at); o.err != nil || o.isRead() {
 				return o
 			}
 		}
@@ -170,21 +170,21 @@ func (r *registry) writeExclusively(c *call, o outcome) outcome {
 		if appended {
 			shortCtx, cancel := context.WithTimeout(c.ctx, staleReadTimeout)
 			defer cancel()
-			_, _ = r.store.round(shortCtx) // Read the write back, so that this node stops serving a deleted ID at once. The write is durable even if this read fails.
+			_, _ = r.store.tryCatchUp(shortCtx) // Read the write back, so that this node stops serving a deleted ID at once. The write is durable even if this read fails.
 			return o
 		}
 	}
 }
 
-// maxDecodedRequests is the size of registry.requestPool.
+// maxDecodedRequests limits the number of concurrent requests that hold a decoded body.
 const maxDecodedRequests = 8
 
 var errBusy = catalog.Errorf(catalog.TimedOut, "The registry is busy with other schemas, or this subject has too many versions to compare with: try again")
 
-// decide runs the handler of a call on a snapshot. The call queues for cpuPool before it decodes its body and before
+// evaluate runs the handler of a call on a snapshot. The call queues for cpuPool before it decodes its body and before
 // each schema that it parses, so other principals wait for one such step and not for the whole call. The outcome has
 // errBusy if the request ends before the last of these steps begins.
-func (r *registry) decide(c *call, at *snapshot) outcome {
+func (r *registry) evaluate(c *call, at *snapshot) outcome {
 	var requestLease, cpuLease *fair.Lease
 	defer func() {
 		cpuLease.Release()
@@ -201,10 +201,10 @@ func (r *registry) decide(c *call, at *snapshot) outcome {
 	})
 }
 
-// decideAsWriter is like decide, for the call that holds registry.writePool. The outcome has errBusy if a step would
-// begin after maxWriteLockTime. The call does not queue for the other pools, because the steps of other principals
-// would use up its time on every attempt while all writes are blocked.
-func (r *registry) decideAsWriter(c *call, at *snapshot) outcome {
+// evaluateAsWriter is like evaluate, for the call that holds registry.writePool. The outcome has errBusy if a step
+// would begin after maxWriteLockTime. The call does not queue for the other pools, because the steps of other
+// principals would use up its time on every attempt while all writes are blocked.
+func (r *registry) evaluateAsWriter(c *call, at *snapshot) outcome {
 	shortCtx, cancel := context.WithTimeout(c.ctx, maxWriteLockTime)
 	defer cancel()
 	return r.run(c, at, shortCtx.Err)

@@ -190,7 +190,7 @@ func TestJSONScalarsAreCoercedLikeJackson(t *testing.T) {
 }
 
 func TestAuthorizationPrecedesSchemaParsing(t *testing.T) {
-	base, opened := startOpened(t, securedSettings...)
+	base, opened := startAndCaptureRegistry(t, securedSettings...)
 	alice := strings.Replace(base, "//", "//alice:p@", 1)
 	await(t, "the registry", func() bool { return send(alice, "GET /subjects") == "200 []" })
 	defer must((<-opened).cpuPool.Acquire(t.Context(), math.MaxInt64)).Release() // Occupy the whole pool.

@@ -28,8 +28,8 @@ type route struct {
 	byID bool
 }
 
-// These are the permissions that routes require. A handler with the permission none must return only data that the
-// caller may read.
+// These are the permissions that routes require. A handler whose route requires no permission must return only data
+// that the caller may read.
 const (
 	none      = kmsg.ACLOperationUnknown
 	read      = kmsg.ACLOperationRead
@@ -141,7 +141,7 @@ func contextName(segment string) string {
 func (r *registry) newCall(req *http.Request) (_ *call, err error) {
 	c := &call{
 		ctx: req.Context(), host: r.host, identity: service.IdentityOf(req), path: segments(req.URL.EscapedPath()), query: req.URL.Query(),
-		modern: strings.EqualFold(req.Header.Get("Confluent-Accept-Unknown-Properties"), "true"),
+		acceptsV8Fields: strings.EqualFold(req.Header.Get("Confluent-Accept-Unknown-Properties"), "true"),
 	}
 	if len(c.path) > 2 && c.path[0] == "contexts" {
 		c.context, c.path = contextName(c.path[1]), c.path[2:]

@@ -14,9 +14,9 @@ import (
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
-// uses returns the versions that have the schema ID in the request path and that the caller may read. It returns at
+// readableVersionsWithID returns the versions that have the schema ID in the request path and that the caller may read. It returns at
 // least one version or an error. If limit is not 0, it returns at most limit versions.
-func (c *call) uses(limit int) (visible []*catalog.Version, _ error) {
+func (c *call) readableVersionsWithID(limit int) (visible []*catalog.Version, _ error) {
 	id, ok := parseID(c.segment("{id}"), c.segment("{guid}"))
 	if !ok {
 		return nil, statusError(http.StatusNotFound)
@@ -57,7 +57,7 @@ func (c *call) requestedSubject() catalog.Subject {
 }
 
 func (c *call) schemaByID() (any, error) {
-	uses, err := c.uses(1)
+	uses, err := c.readableVersionsWithID(1)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +70,7 @@ func (c *call) schemaByID() (any, error) {
 	if c.flag("fetchMaxId") {
 		s.MaxID, c.stable = c.HighestID(s.Subject.Context()), false
 	}
-	if s.ID = nil; !c.modern {
+	if s.ID = nil; !c.acceptsV8Fields {
 		s.Subject, s.Version = "", 0
 	}
 	return s, nil
@@ -78,7 +78,7 @@ func (c *call) schemaByID() (any, error) {
 
 // listUses applies project to each version that has the requested ID, and returns the results without duplicates.
 func listUses[T comparable](c *call, f catalog.Filter, project func(*catalog.Version) T) (any, error) {
-	uses, err := c.uses(0)
+	uses, err := c.readableVersionsWithID(0)
 	slices.SortFunc(uses, func(a, b *catalog.Version) int {
 		return cmp.Or(cmp.Compare(a.Subject.Context(), b.Subject.Context()), cmp.Compare(a.Subject, b.Subject), cmp.Compare(a.Version, b.Version))
 	})
@@ -148,7 +148,7 @@ func (c *call) listSchemas() (any, error) {
 	}
 	subjects := slices.AppendSeq(c.Subjects(c.prefix(), catalog.All), maps.Keys(aliases))
 	slices.Sort(subjects)
-	for _, subject := range c.visible(slices.Compact(subjects)) {
+	for _, subject := range c.filterReadable(slices.Compact(subjects)) {
 		matching, _ := c.Versions(subject, c.filter()) // A subject without matching versions is skipped.
 		if c.flag("latestOnly") {
 			matching = matching[max(0, len(matching)-1):]
@@ -167,7 +167,7 @@ func (c *call) listSchemas() (any, error) {
 		if size += len(s.Schema); size > maxFormatted && i > 0 && c.query.Get("format") != "" {
 			return nil, catalog.Errorf(catalog.TooLarge, "In this format the schemas are larger than %d bytes: request them in pages, and use limit=%d for this page", maxFormatted, i)
 		}
-		list[i], s.Aliases = s, c.visible(slices.Clone(aliases[s.Subject]))
+		list[i], s.Aliases = s, c.filterReadable(slices.Clone(aliases[s.Subject]))
 	}
 	return list, nil
 }

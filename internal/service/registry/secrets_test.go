@@ -10,8 +10,8 @@ import (
 	"moldau.dev/moldau/internal/base/testtier"
 )
 
-// TestNoRouteRevealsSecretNames calls every route with every parameter that the caller could guess. All names that the
-// caller must not learn contain "secret", and no request does.
+// TestNoRouteRevealsSecretNames calls every route with every parameter that the caller could guess. The names that the
+// caller must not learn all contain the word "secret", which appears in no request.
 func TestNoRouteRevealsSecretNames(t *testing.T) {
 	_, root, alice, allow := startSecured(t)
 	const (

@@ -27,23 +27,23 @@ type store struct {
 	logger *slog.Logger
 	// current is nil until the topic has been read to its end once.
 	current atomic.Pointer[snapshot]
-	// rounds counts the attempts to catch up that have started. failing is true if the last attempt failed.
-	rounds  atomic.Uint64
-	failing atomic.Bool
+	// attempts counts the started attempts to read _schemas to its end. failing is true if the last attempt failed.
+	attempts atomic.Uint64
+	failing  atomic.Bool
 
-	// reading is held during a round, and guards read. read may be ahead of current. It is a semaphore, so that waiting
-	// can be cancelled.
+	// reading is held during an attempt to catch up with _schemas, and guards the field read, which may be ahead of
+	// current. It is a semaphore, so that waiting can be cancelled.
 	reading *semaphore.Weighted
 	read    snapshot
 }
 
-// snapshot is the state of the topic up to a position. round identifies the attempt to catch up that found this
-// position to be the end of the topic.
+// snapshot is the state of _schemas up to a position. attempt identifies the catch-up attempt that found this position
+// to be the end of the topic.
 type snapshot struct {
 	*catalog.State
 	position
 	partition
-	round uint64
+	attempt uint64
 }
 
 const (
@@ -80,7 +80,7 @@ func retry(ctx context.Context, try func(context.Context) error) (last error) {
 // catchUp returns a snapshot with all records that the leader had acknowledged when catchUp was called.
 func (s *store) catchUp(ctx context.Context) (at *snapshot, err error) {
 	err = retry(ctx, func(ctx context.Context) (err error) {
-		at, err = s.round(ctx)
+		at, err = s.tryCatchUp(ctx)
 		return err
 	})
 	return at, err
@@ -90,7 +90,7 @@ func (s *store) catchUp(ctx context.Context) (at *snapshot, err error) {
 // includes all records that any leader had acknowledged.
 func (s *store) catchUpConfirmed(ctx context.Context) (at *snapshot, err error) {
 	err = retry(ctx, func(ctx context.Context) (err error) {
-		if at, err = s.round(ctx); err == nil && at.exists {
+		if at, err = s.tryCatchUp(ctx); err == nil && at.exists {
 			if err = at.confirmLeader(ctx); err != nil {
 				s.failing.Store(true)
 			}
@@ -100,18 +100,19 @@ func (s *store) catchUpConfirmed(ctx context.Context) (at *snapshot, err error) 
 	return at, err
 }
 
-// round makes one attempt to catch up with the topic. Callers that arrive during a round share the next round.
-func (s *store) round(ctx context.Context) (*snapshot, error) {
-	startedBefore := s.rounds.Load()
+// tryCatchUp makes one attempt to read _schemas to its end. Callers that arrive during an attempt share the next
+// attempt.
+func (s *store) tryCatchUp(ctx context.Context) (*snapshot, error) {
+	startedBefore := s.attempts.Load()
 	if err := s.reading.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
 	defer s.reading.Release(1)
-	if at := s.current.Load(); at != nil && at.round > startedBefore {
+	if at := s.current.Load(); at != nil && at.attempt > startedBefore {
 		return at, nil
 	}
-	round := s.rounds.Add(1)
-	err := s.locate(ctx)
+	round := s.attempts.Add(1)
+	err := s.refreshMetadata(ctx)
 	if err == nil {
 		err = s.readToEnd(ctx)
 	}
@@ -124,18 +125,19 @@ func (s *store) round(ctx context.Context) (*snapshot, error) {
 		return nil, err
 	}
 	at := s.read
-	at.round = round
+	at.attempt = round
 	s.current.Store(&at)
 	return &at, nil
 }
 
-// locate refreshes the metadata of the partition. It queries the known leader, or any broker if the last round failed.
-func (s *store) locate(ctx context.Context) error {
+// refreshMetadata refreshes the metadata of _schemas-0. It queries the known leader, or any broker if the last attempt
+// to catch up failed.
+func (s *store) refreshMetadata(ctx context.Context) error {
 	var broker kmsg.Requestor = s.client
 	if s.read.exists && !s.failing.Load() {
 		broker = s.read.broker()
 	}
-	p, err := describe(ctx, s.client, broker)
+	p, err := describePartition(ctx, s.client, broker)
 	if err == nil && !p.exists {
 		err = p.confirmLeader(ctx)
 	}
@@ -187,7 +189,7 @@ func (s *store) readToEnd(ctx context.Context) error {
 // written later.
 func (s *store) append(ctx context.Context, base *snapshot, records []catalog.Record) (appended bool, err error) {
 	err = retry(ctx, func(ctx context.Context) error {
-		at, err := s.round(ctx)
+		at, err := s.tryCatchUp(ctx)
 		switch {
 		case err != nil:
 			return err
@@ -214,8 +216,8 @@ func (s *store) append(ctx context.Context, base *snapshot, records []catalog.Re
 	return appended, err
 }
 
-// known returns the state that has been read so far, without blocking.
-func (s *store) known() *catalog.State {
+// knownState returns the registry state that has been read from _schemas so far, without blocking.
+func (s *store) knownState() *catalog.State {
 	if at := s.current.Load(); at != nil {
 		return at.State
 	}

@@ -8,8 +8,8 @@ import (
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
-// visible removes the subjects that the caller may not read from the slice, in place.
-func (c *call) visible(subjects []catalog.Subject) []catalog.Subject {
+// filterReadable removes the subjects that the caller may not read from the slice, in place.
+func (c *call) filterReadable(subjects []catalog.Subject) []catalog.Subject {
 	return slices.DeleteFunc(subjects, func(s catalog.Subject) bool { return !c.canRead(s) })
 }
 
@@ -18,10 +18,10 @@ func (c *call) listSubjects() (any, error) {
 	if !c.query.Has("subjectPrefix") { // Without a prefix, the list of subjects covers all contexts, unlike the list of schemas.
 		prefix = catalog.Subject("").In(cmp.Or(c.context, catalog.AnyContext))
 	}
-	return page(c, c.visible(c.Subjects(prefix, c.filter()))), nil
+	return page(c, c.filterReadable(c.Subjects(prefix, c.filter()))), nil
 }
 
-func (c *call) numbers(versions []*catalog.Version, err error) (any, error) {
+func (c *call) versionNumbers(versions []*catalog.Version, err error) (any, error) {
 	numbers := make([]int32, len(versions))
 	for i, v := range versions {
 		if numbers[i] = v.Version; v.Deleted && c.flag("deletedAsNegative") {
@@ -31,7 +31,9 @@ func (c *call) numbers(versions []*catalog.Version, err error) (any, error) {
 	return page(c, numbers), err
 }
 
-func (c *call) listVersions() (any, error) { return c.numbers(c.Versions(c.subject, c.filter())) }
+func (c *call) listVersions() (any, error) {
+	return c.versionNumbers(c.Versions(c.subject, c.filter()))
+}
 
 // version returns the version of subject whose number is in the request path.
 func (c *call) version(subject catalog.Subject, f catalog.Filter) (*catalog.Version, error) {
@@ -74,9 +76,9 @@ func (c *call) referencedBy() (any, error) {
 	return page(c, slices.Compact(ids)), nil
 }
 
-// proposal decodes the schema in the request body. The caller needs read permission on each referenced subject, because
+// decodeProposal decodes the schema in the request body. The caller needs read permission on each referenced subject, because
 // a schema exposes the content of its references.
-func (c *call) proposal() (catalog.Proposal, error) {
+func (c *call) decodeProposal() (catalog.Proposal, error) {
 	p := catalog.Proposal{Normalize: c.flag("normalize"), Force: c.flag("force")}
 	if err := c.decode(&p); err != nil {
 		return p, err
@@ -96,7 +98,7 @@ func (c *call) proposal() (catalog.Proposal, error) {
 }
 
 func (c *call) lookUp() (any, error) {
-	p, err := c.proposal()
+	p, err := c.decodeProposal()
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +106,7 @@ func (c *call) lookUp() (any, error) {
 }
 
 func (c *call) register() (any, error) {
-	p, err := c.proposal()
+	p, err := c.decodeProposal()
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +120,7 @@ func (c *call) registerResponse(v *catalog.Version, err error) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.Subject = ""; !c.modern && v.Metadata == nil && v.RuleSet == nil {
+	if s.Subject = ""; !c.acceptsV8Fields && v.Metadata == nil && v.RuleSet == nil {
 		s = &versionResponse{ID: s.ID}
 	}
 	return s, nil
@@ -141,7 +143,7 @@ func (c *call) check() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := c.proposal()
+	p, err := c.decodeProposal()
 	if err != nil {
 		return nil, err
 	}
@@ -158,9 +160,9 @@ func (c *call) check() (any, error) {
 
 func (c *call) deleteSubject() (any, error) {
 	if c.flag("permanent") {
-		return c.numbers(c.PurgeSubject(c.subject))
+		return c.versionNumbers(c.PurgeSubject(c.subject))
 	}
-	return c.numbers(c.DeleteSubject(c.subject))
+	return c.versionNumbers(c.DeleteSubject(c.subject))
 }
 
 func (c *call) deleteVersion() (any, error) {

@@ -93,7 +93,7 @@ func (c *call) createACL() (any, error) {
 	}
 	c.w.Header().Set("Location", c.aclURL(b))
 	c.w.WriteHeader(http.StatusCreated)
-	return written{}, nil
+	return responseWritten{}, nil
 }
 
 func (c *call) createACLs() (any, error) {

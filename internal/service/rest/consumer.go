@@ -23,12 +23,12 @@ import (
 // consumer is a v2 consumer instance. It has a position in each assigned partition and, while subscribed, is a member
 // of its group. It buffers no records, so each poll fetches from the positions.
 type consumer struct {
-	proxy                   *proxy
-	name                    consumerName
-	format                  serde.Type
-	reset                   string
-	autoCommit, uncommitted bool
-	minBytes, waitMs        int
+	proxy                       *proxy
+	name                        consumerName
+	format                      serde.Type
+	reset                       string
+	autoCommit, readUncommitted bool
+	minBytes, waitMs            int
 
 	// requests serializes the requests to the instance. A request gains exclusive access by sending a channel, and
 	// closes that channel when it has finished.
@@ -43,7 +43,7 @@ type consumer struct {
 	owner *service.Identity
 	conn  *browse.Conn
 
-	// The following fields may be used only with exclusive access to the instance (see requests).
+	// The following fields may be used only by the request that has exclusive access to the consumer instance.
 	member       *kgo.Client        // member is nil unless the instance is subscribed.
 	cancelMember context.CancelFunc // cancelMember cancels the pending operations of member.
 	deleted      bool
@@ -89,14 +89,14 @@ func (k *consumer) run() {
 	k.owner.Release()
 }
 
-// followCaller moves the instance to the client address of a request. The cluster then checks host ACLs against that
+// switchToCallerAddress moves the instance to the client address of a request. The cluster then checks host ACLs against that
 // address and writes it to the audit trail. An instance cannot be bound to one address, because the address of a client
 // behind a pool of proxies changes between requests.
 //
 // Some requests, such as a seek, change the instance without contacting the cluster. The new address must therefore be
 // allowed to read everything that the instance reads. The group membership keeps the address that subscribed, since a
 // new member would cause a rebalance.
-func (k *consumer) followCaller(c *call) error {
+func (k *consumer) switchToCallerAddress(c *call) error {
 	if c.id.Addr == k.owner.Addr {
 		return nil
 	}
@@ -271,16 +271,16 @@ func (k *consumer) subscription(*call) (any, error) {
 	return object{"topics": topics}, nil
 }
 
-// namedPartition is a topic partition in the JSON format of API v2.
-type namedPartition struct {
+// partitionJSON is a topic partition in the JSON format of API v2.
+type partitionJSON struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 }
 
 func (c *call) readPartitions() ([]kafka.TopicPartition, error) {
-	var body struct{ Partitions bounded[namedPartition] }
+	var body struct{ Partitions boundedList[partitionJSON] }
 	err := service.ReadJSON(c.r, &body)
-	return mapSlice(body.Partitions, func(p namedPartition) kafka.TopicPartition { return kafka.TopicPartition(p) }), err
+	return mapSlice(body.Partitions, func(p partitionJSON) kafka.TopicPartition { return kafka.TopicPartition(p) }), err
 }
 
 func sortedPartitions(p positions) []kafka.TopicPartition {
@@ -311,5 +311,5 @@ func (k *consumer) assign(c *call) (any, error) {
 
 func (k *consumer) assignment(*call) (any, error) {
 	assigned, _ := k.snapshot()
-	return object{"partitions": mapSlice(sortedPartitions(assigned), func(id kafka.TopicPartition) namedPartition { return namedPartition(id) })}, nil
+	return object{"partitions": mapSlice(sortedPartitions(assigned), func(id kafka.TopicPartition) partitionJSON { return partitionJSON(id) })}, nil
 }

@@ -20,8 +20,8 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-type namedOffset struct {
-	namedPartition
+type offsetJSON struct {
+	partitionJSON
 	Offset   int64  `json:"offset"`
 	Metadata string `json:"metadata"`
 }
@@ -37,7 +37,7 @@ func (p *proxy) connectConsumer(id *service.Identity) (*browse.Conn, error) {
 
 func (k *consumer) resolve(ctx context.Context, at browse.Position, ids []kafka.TopicPartition) (positions, error) {
 	resolver := browse.Resolver{Client: k.conn.Client}
-	if !k.uncommitted {
+	if !k.readUncommitted {
 		resolver.Isolation = 1
 	}
 	return resolver.Resolve(ctx, at, ids)
@@ -45,9 +45,9 @@ func (k *consumer) resolve(ctx context.Context, at browse.Position, ids []kafka.
 
 func (k *consumer) seek(c *call) (any, error) {
 	var body struct {
-		Offsets    bounded[namedOffset]
-		Timestamps bounded[struct {
-			namedPartition
+		Offsets    boundedList[offsetJSON]
+		Timestamps boundedList[struct {
+			partitionJSON
 			Timestamp jsonTime
 		}]
 	}
@@ -56,18 +56,18 @@ func (k *consumer) seek(c *call) (any, error) {
 	}
 	to := positions{}
 	for _, o := range body.Offsets {
-		if to[kafka.TopicPartition(o.namedPartition)] = o.Offset; o.Offset < 0 {
+		if to[kafka.TopicPartition(o.partitionJSON)] = o.Offset; o.Offset < 0 {
 			return nil, service.Errorf(http.StatusUnprocessableEntity, "An offset must not be negative. To seek to the beginning or end, use positions/beginning or positions/end")
 		}
 	}
 	for _, t := range body.Timestamps {
-		found, err := k.resolve(c.ctx, browse.Since(t.Timestamp.Time), []kafka.TopicPartition{kafka.TopicPartition(t.namedPartition)})
+		found, err := k.resolve(c.ctx, browse.Since(t.Timestamp.Time), []kafka.TopicPartition{kafka.TopicPartition(t.partitionJSON)})
 		if err != nil {
 			return nil, err
 		}
 		maps.Copy(to, found)
 	}
-	return nil, k.seekWithin(sortedPartitions(to), func() (positions, error) { return to, nil })
+	return nil, k.seekAssigned(sortedPartitions(to), func() (positions, error) { return to, nil })
 }
 
 func (k *consumer) seekToBeginning(c *call) (any, error) { return nil, k.seekTo(c, browse.Position{}) }
@@ -81,12 +81,12 @@ func (k *consumer) seekTo(c *call, at browse.Position) error {
 	if err != nil || len(ids) == 0 {
 		return err
 	}
-	return k.seekWithin(ids, func() (positions, error) { return k.resolve(c.ctx, at, ids) })
+	return k.seekAssigned(ids, func() (positions, error) { return k.resolve(c.ctx, at, ids) })
 }
 
-// seekWithin seeks to the positions that find returns. It fails unless all partitions in ids are assigned to the
+// seekAssigned seeks to the positions that find returns. It fails unless all partitions in ids are assigned to the
 // instance.
-func (k *consumer) seekWithin(ids []kafka.TopicPartition, find func() (positions, error)) error {
+func (k *consumer) seekAssigned(ids []kafka.TopicPartition, find func() (positions, error)) error {
 	assigned, revision := k.snapshot()
 	for _, id := range ids {
 		if _, ok := assigned[id]; !ok {
@@ -109,9 +109,9 @@ func (k *consumer) findPositions(ctx context.Context, all positions) error {
 			unresolved = append(unresolved, id)
 		}
 	}
-	committed, err := k.committed(ctx, unresolved)
+	committed, err := k.fetchCommitted(ctx, unresolved)
 	for _, o := range committed {
-		all[kafka.TopicPartition(o.namedPartition)] = o.Offset
+		all[kafka.TopicPartition(o.partitionJSON)] = o.Offset
 	}
 	if unresolved = slices.DeleteFunc(unresolved, func(id kafka.TopicPartition) bool { return all[id] != unknownOffset }); err != nil || len(unresolved) == 0 {
 		return err
@@ -125,8 +125,8 @@ func (k *consumer) findPositions(ctx context.Context, all positions) error {
 	return err
 }
 
-func (k *consumer) committed(ctx context.Context, ids []kafka.TopicPartition) ([]namedOffset, error) {
-	found := []namedOffset{}
+func (k *consumer) fetchCommitted(ctx context.Context, ids []kafka.TopicPartition) ([]offsetJSON, error) {
+	found := []offsetJSON{}
 	if len(ids) == 0 {
 		return found, nil
 	}
@@ -137,7 +137,7 @@ func (k *consumer) committed(ctx context.Context, ids []kafka.TopicPartition) ([
 	for _, id := range ids {
 		o, ok := all.Lookup(id.Topic, id.Partition)
 		if err = cmp.Or(err, o.Err); ok && o.At >= 0 {
-			found = append(found, namedOffset{namedPartition(id), o.At, o.Metadata})
+			found = append(found, offsetJSON{partitionJSON(id), o.At, o.Metadata})
 		}
 	}
 	return found, err
@@ -151,14 +151,14 @@ func (k *consumer) committedOffsets(c *call) (any, error) {
 	if assigned, _ := k.snapshot(); len(ids) == 0 { // Default to the assigned partitions, because many HTTP clients cannot send a GET with a body.
 		ids = sortedPartitions(assigned)
 	}
-	offsets, err := k.committed(c.ctx, ids)
+	offsets, err := k.fetchCommitted(c.ctx, ids)
 	return object{"offsets": offsets}, err
 }
 
 // commitOffsets handles a commit request. The request contains the offsets of the last processed records, so each
 // offset is incremented before the commit. A request without offsets commits the current positions.
 func (k *consumer) commitOffsets(c *call) (any, error) {
-	var body struct{ Offsets bounded[namedOffset] }
+	var body struct{ Offsets boundedList[offsetJSON] }
 	if err := service.ReadJSON(c.r, &body); err != nil {
 		return nil, err
 	}
@@ -171,11 +171,11 @@ func (k *consumer) commitOffsets(c *call) (any, error) {
 	return []object{}, k.commit(c.ctx, k.member, body.Offsets)
 }
 
-func (k *consumer) currentOffsets() (offsets []namedOffset) {
+func (k *consumer) currentOffsets() (offsets []offsetJSON) {
 	all, _ := k.snapshot()
 	for _, id := range sortedPartitions(all) {
 		if all[id] != unknownOffset {
-			offsets = append(offsets, namedOffset{namedPartition: namedPartition(id), Offset: all[id]})
+			offsets = append(offsets, offsetJSON{partitionJSON: partitionJSON(id), Offset: all[id]})
 		}
 	}
 	return offsets
@@ -200,7 +200,7 @@ func (k *consumer) maybeAutoCommit(ctx context.Context, member *kgo.Client) erro
 }
 
 // commit commits offsets as the given group member, or without a member ID if member is nil.
-func (k *consumer) commit(ctx context.Context, member *kgo.Client, offsets []namedOffset) error {
+func (k *consumer) commit(ctx context.Context, member *kgo.Client, offsets []offsetJSON) error {
 	if len(offsets) == 0 {
 		return nil
 	}

@@ -51,7 +51,7 @@ func (k *consumer) poll(c *call) (any, error) {
 		}
 		if len(from) > 0 && k.setPositions(revision, from) {
 			if sent, err := k.deliver(c, from, revision, deadline, maxBytes); sent || err != nil {
-				return written{}, err
+				return responseWritten{}, err
 			}
 		}
 		if time.Now().After(deadline) || pause.For(c.ctx, retryDelay) != nil {
@@ -79,7 +79,7 @@ func (k *consumer) fatalGroupError() error {
 // deliver fetches records and writes them to the response, unless the assignment changes meanwhile. The reader stays
 // open until the records are written, so that they count against the reader's limits.
 func (k *consumer) deliver(c *call, from positions, revision int, deadline time.Time, maxBytes int) (sent bool, err error) {
-	reader, err := k.conn.Open(c.ctx, browse.Query{Offsets: from, Follow: true, Uncommitted: k.uncommitted, Render: k.renderer(c)})
+	reader, err := k.conn.Open(c.ctx, browse.Query{Offsets: from, Follow: true, Uncommitted: k.readUncommitted, Render: k.renderer(c)})
 	if err != nil {
 		return false, err
 	}

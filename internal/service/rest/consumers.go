@@ -106,7 +106,7 @@ func (c *call) createConsumer() (any, error) {
 		proxy: c.proxy, owner: c.id, name: c.consumerName(), requests: make(chan (<-chan struct{})), done: make(chan struct{}),
 		reset: q.choice("auto.offset.reset", "latest", "earliest", "none"), autoCommit: q.choice("auto.commit.enable", "true", "false") == "true",
 		minBytes: q.number("fetch.min.bytes", 1), waitMs: q.number("consumer.request.timeout.ms", 1000),
-		uncommitted: q.choice("isolation.level", "read_uncommitted", "read_committed") == "read_uncommitted",
+		readUncommitted: q.choice("isolation.level", "read_uncommitted", "read_committed") == "read_uncommitted",
 	}
 	k.revoked = make(chan struct{})
 	k.format, _ = parseFormat(q.choice("format", "binary", "json", "avro", "protobuf", "jsonschema"))
@@ -173,13 +173,13 @@ func onInstance(serve func(*consumer, *call) (any, error)) func(*call) (any, err
 			if err != nil {
 				return nil, err
 			}
-			return written{}, c.host.Forward(c.w, c.r, node)
+			return responseWritten{}, c.host.Forward(c.w, c.r, node)
 		}
 		finished := make(chan struct{})
 		defer close(finished)
 		select {
 		case k.requests <- finished:
-			if err := k.followCaller(c); err != nil {
+			if err := k.switchToCallerAddress(c); err != nil {
 				return nil, err
 			}
 			k.slot.Renew()

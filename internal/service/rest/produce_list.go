@@ -24,11 +24,11 @@ type v2Record struct {
 // produceList handles a v2 produce request. It sends no records unless all of them can be encoded.
 func (c *call) produceList() (any, error) {
 	var body struct {
-		Records     bounded[v2Record] `json:"records"`
-		KeySchema   string            `json:"key_schema"`
-		KeyID       string            `json:"key_schema_id"`
-		ValueSchema string            `json:"value_schema"`
-		ValueID     string            `json:"value_schema_id"`
+		Records     boundedList[v2Record] `json:"records"`
+		KeySchema   string                `json:"key_schema"`
+		KeyID       string                `json:"key_schema_id"`
+		ValueSchema string                `json:"value_schema"`
+		ValueID     string                `json:"value_schema_id"`
 	}
 	format, err := c.requestFormat()
 	if err := cmp.Or(err, service.ReadJSON(c.r, &body)); err != nil {

@@ -48,7 +48,7 @@ func (c *call) produceStream() (any, error) {
 	for in, started := json.NewDecoder(body), false; ; started = true {
 		_ = control.SetReadDeadline(time.Now().Add(2 * service.Timeout)) // Not every ResponseWriter supports deadlines.
 		if c.r.Context().Err() != nil {
-			return written{}, nil
+			return responseWritten{}, nil
 		}
 		entries, err := readAvailable(in)
 		if !started && len(entries) == 0 {
@@ -67,7 +67,7 @@ func (c *call) produceStream() (any, error) {
 			_, _ = out.Write(append(serde.Marshal(report), "\r\n"...)) // Flush reports any write error.
 		}
 		if out.Flush() != nil || err != nil {
-			return written{}, nil
+			return responseWritten{}, nil
 		}
 		// Replace the JSON decoder, because it retains a buffer as large as its largest record.
 		buffered, _ := io.ReadAll(in.Buffered()) // Reading from an in-memory buffer cannot fail.
@@ -95,7 +95,7 @@ func readAvailable(in *json.Decoder) (entries []json.RawMessage, err error) {
 }
 
 func (c *call) produceBatch() (any, error) {
-	var body struct{ Entries bounded[json.RawMessage] }
+	var body struct{ Entries boundedList[json.RawMessage] }
 	if err := service.ReadJSON(c.r, &body); err != nil {
 		return nil, err
 	}

@@ -76,7 +76,7 @@ func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05
 
 func (p *producer) record(e envelope, partition *int32) (*kgo.Record, error) {
 	r := &kgo.Record{Topic: *p.topic.Topic, Partition: client.AnyPartition, Timestamp: e.Timestamp.Time}
-	var headers bounded[struct {
+	var headers boundedList[struct {
 		Name, Key string // Confluent's proxy uses the field "name", and Strimzi's bridge uses "key".
 		Value     []byte
 	}]
@@ -290,11 +290,11 @@ func produce(ctx context.Context, kafkaClient *kgo.Client, records []*kgo.Record
 	return errs
 }
 
-// bounded is a JSON list with at most maxRecords elements. The limit is needed because three bytes of JSON can decode
+// boundedList is a JSON list with at most maxRecords elements. The limit is needed because three bytes of JSON can decode
 // to a record that uses hundreds of bytes.
-type bounded[T any] []T
+type boundedList[T any] []T
 
-func (l *bounded[T]) UnmarshalJSON(b []byte) error {
+func (l *boundedList[T]) UnmarshalJSON(b []byte) error {
 	var count []struct{}
 	if err := json.Unmarshal(b, &count); err != nil {
 		return service.Errorf(http.StatusBadRequest, "Records and headers must be lists of objects")

@@ -28,8 +28,8 @@ const requestTimeout = service.Timeout * 5 / 6
 // as large, and each consumer instance retains one.
 const maxPlainBody = 256 << 10
 
-// maxDescribing limits the number of concurrent requests that describe groups.
-const maxDescribing = 16
+// maxGroupDescribes limits the number of concurrent requests that describe groups.
+const maxGroupDescribes = 16
 
 // proxy is the REST proxy of a process.
 type proxy struct {
@@ -48,7 +48,7 @@ func Open(host *service.Host) (service.Handler, error) {
 	p := &proxy{host: host, browser: browse.New(host.Config.ReadBytesPerSecond)}
 	p.encoders = fair.NewPool(fair.Limit{Name: "record encodings", Size: int64(max(1, runtime.GOMAXPROCS(0)/4))})
 	p.consumers.slots = fair.NewPool(fair.Limit{Name: "consumer instances", Size: maxConsumers, Revocable: true})
-	p.describing = fair.NewPool(fair.Limit{Name: "group descriptions", Size: maxDescribing, Revocable: true})
+	p.describing = fair.NewPool(fair.Limit{Name: "group descriptions", Size: maxGroupDescribes, Revocable: true})
 	methods := map[string][]string{}
 	for _, route := range routes() {
 		p.mux.HandleFunc(route.pattern, func(w http.ResponseWriter, r *http.Request) { p.serve(route, w, r) })
@@ -98,8 +98,8 @@ type call struct {
 // object is a JSON object.
 type object = map[string]any
 
-// written is the result of a handler that has already written its response.
-type written struct{}
+// responseWritten is the result of a handler that has already written its response.
+type responseWritten struct{}
 
 func (p *proxy) serve(route route, w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
@@ -110,7 +110,7 @@ func (p *proxy) serve(route route, w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		resp, err = route.serve(c)
 	}
-	switch _, sent := resp.(written); {
+	switch _, sent := resp.(responseWritten); {
 	case err != nil:
 		service.WriteError(w, c.explain(err))
 	case resp == nil:
@@ -132,7 +132,7 @@ func (c *call) admit(route route) (err error) {
 	if forInstance && c.r.Method == http.MethodHead {
 		return service.Errorf(http.StatusMethodNotAllowed, "A consumer instance does not support HEAD, which would discard records: use GET")
 	}
-	if c.r.ContentLength > maxPlainBody && !route.produces() {
+	if c.r.ContentLength > maxPlainBody && !route.isProduce() {
 		return service.Errorf(http.StatusRequestEntityTooLarge, "A request without records is limited to %d bytes: send less at once", maxPlainBody)
 	}
 	// The cluster checks this permission too, but only after filters and schemas have been compiled and records have

@@ -82,7 +82,7 @@ func (c *call) read() (any, error) {
 		return nil, err
 	}
 	r.finish(err)
-	return written{}, nil
+	return responseWritten{}, nil
 }
 
 func (c *call) connect() (*browse.Conn, error) {
@@ -308,5 +308,5 @@ func (c *call) compare() (any, error) {
 			}
 		}),
 	}))
-	return written{}, nil
+	return responseWritten{}, nil
 }

@@ -66,8 +66,8 @@ func startWithCredentials(t *testing.T) *securedNode {
 	return n
 }
 
-// credentialHolder is a test client that has one credential.
-type credentialHolder struct {
+// credentialUser is a test client that has one credential.
+type credentialUser struct {
 	*securedNode
 	t    *testing.T
 	name string
@@ -88,15 +88,15 @@ func scramLogin(m kadm.ScramMechanism, auth franzscram.Auth) sasl.Client {
 	return auth.AsSha512Mechanism()
 }
 
-func (n *securedNode) withPassword(t *testing.T, m kadm.ScramMechanism) *credentialHolder {
-	h := &credentialHolder{securedNode: n, t: t, name: rand.Text(), mechanism: m}
+func (n *securedNode) withPassword(t *testing.T, m kadm.ScramMechanism) *credentialUser {
+	h := &credentialUser{securedNode: n, t: t, name: rand.Text(), mechanism: m}
 	h.setPassword(m, "secret")
 	h.login = scramLogin(m, franzscram.Auth{User: h.name, Pass: "secret"})
 	h.authorization = "Basic " + base64.StdEncoding.EncodeToString([]byte(h.name+":secret"))
 	return h
 }
 
-func (n *securedNode) withDelegationToken(t *testing.T, m kadm.ScramMechanism) *credentialHolder {
+func (n *securedNode) withDelegationToken(t *testing.T, m kadm.ScramMechanism) *credentialUser {
 	h := n.withPassword(t, m)
 	resp, err := h.connect(h.login)(kmsg.NewPtrCreateDelegationTokenRequest())
 	if err != nil {
@@ -108,33 +108,33 @@ func (n *securedNode) withDelegationToken(t *testing.T, m kadm.ScramMechanism) *
 	return h
 }
 
-func (n *securedNode) withBearerToken(t *testing.T, expires time.Time) *credentialHolder {
-	h := &credentialHolder{securedNode: n, t: t, name: rand.Text()}
+func (n *securedNode) withBearerToken(t *testing.T, expires time.Time) *credentialUser {
+	h := &credentialUser{securedNode: n, t: t, name: rand.Text()}
 	token := n.provider.Token(h.name, map[string]any{"exp": float64(expires.UnixMilli()) / 1000})
 	h.login, h.authorization = oauth.Auth{Token: token}.AsMechanism(), "Bearer "+token
 	return h
 }
 
-func (h *credentialHolder) alter(deletions []kadm.DeleteSCRAM, upsertions ...kadm.UpsertSCRAM) {
+func (h *credentialUser) alter(deletions []kadm.DeleteSCRAM, upsertions ...kadm.UpsertSCRAM) {
 	results, err := kadm.NewClient(h.root).AlterUserSCRAMs(h.t.Context(), deletions, upsertions)
 	if err != nil || !results.Ok() {
 		h.t.Fatal(results, err)
 	}
 }
 
-func (h *credentialHolder) setPassword(m kadm.ScramMechanism, password string) {
+func (h *credentialUser) setPassword(m kadm.ScramMechanism, password string) {
 	h.alter(nil, kadm.UpsertSCRAM{User: h.name, Mechanism: m, Iterations: 4096, Password: password})
 }
 
-func (h *credentialHolder) deletePassword(m kadm.ScramMechanism) {
+func (h *credentialUser) deletePassword(m kadm.ScramMechanism) {
 	h.alter([]kadm.DeleteSCRAM{{User: h.name, Mechanism: m}})
 }
 
-func (h *credentialHolder) otherMechanism() kadm.ScramMechanism {
+func (h *credentialUser) otherMechanism() kadm.ScramMechanism {
 	return kadm.ScramSha256 + kadm.ScramSha512 - h.mechanism
 }
 
-func (h *credentialHolder) expireToken(as sasl.Client, periodMs int64) {
+func (h *credentialUser) expireToken(as sasl.Client, periodMs int64) {
 	resp, err := h.connect(as)(&kmsg.ExpireDelegationTokenRequest{HMAC: h.tokenHMAC, ExpiryPeriodMillis: periodMs})
 	if err != nil || resp.(*kmsg.ExpireDelegationTokenResponse).ErrorCode != 0 {
 		h.t.Fatalf("expire the token: %+v, %v", resp, err)
@@ -143,7 +143,7 @@ func (h *credentialHolder) expireToken(as sasl.Client, periodMs int64) {
 
 // connect opens a single Kafka connection that never reconnects. After a failed login, every request returns the
 // login's error.
-func (h *credentialHolder) connect(login sasl.Client) sasl.RoundTrip {
+func (h *credentialUser) connect(login sasl.Client) sasl.RoundTrip {
 	conn, err := net.Dial("tcp", h.Kafka)
 	if err != nil {
 		h.t.Fatal(err)
@@ -167,8 +167,8 @@ func (h *credentialHolder) connect(login sasl.Client) sasl.RoundTrip {
 	return roundTrip
 }
 
-// accepted reports whether an HTTP request succeeds. The only other allowed outcome is 401.
-func accepted(u testClient, request string) bool {
+// isAccepted reports whether an HTTP request succeeds. The only other allowed outcome is the status 401.
+func isAccepted(u testClient, request string) bool {
 	resp := u.open(request)
 	defer resp.Body.Close()
 	body, _ := io.ReadAll(resp.Body)
@@ -178,11 +178,11 @@ func accepted(u testClient, request string) bool {
 	return resp.StatusCode == http.StatusOK
 }
 
-func (h *credentialHolder) overHTTP() testClient {
+func (h *credentialUser) overHTTP() testClient {
 	return clientAt(h.t, h.REST).with("Authorization", h.authorization)
 }
 
-func (h *credentialHolder) consoleSession() testClient {
+func (h *credentialUser) consoleSession() testClient {
 	browser := clientAt(h.t, h.Console)
 	browser.client = &http.Client{}
 	browser.client.Jar, _ = cookiejar.New(nil)
@@ -192,7 +192,7 @@ func (h *credentialHolder) consoleSession() testClient {
 }
 
 // follow starts a streaming read, and returns a probe that reports whether a new record arrives on it.
-func (h *credentialHolder) follow(u testClient, prefix string) func() bool {
+func (h *credentialUser) follow(u testClient, prefix string) func() bool {
 	resp := u.open("GET " + prefix + v3 + "/topics/t/records?format=ndjson&follow=true")
 	h.t.Cleanup(func() { resp.Body.Close() })
 	lines := bufio.NewScanner(resp.Body)
@@ -215,13 +215,13 @@ func (h *credentialHolder) follow(u testClient, prefix string) func() bool {
 // credential, and returns a probe that reports whether the access still works.
 type accessPath struct {
 	name string
-	open func(h *credentialHolder) (works func() bool)
+	open func(h *credentialUser) (works func() bool)
 	// background is set if access ends shortly after the revocation is acknowledged, instead of before.
 	background bool
 }
 
 func requestPath(name string, req func() kmsg.Request) accessPath {
-	return accessPath{name: name, open: func(h *credentialHolder) func() bool {
+	return accessPath{name: name, open: func(h *credentialUser) func() bool {
 		roundTrip := h.connect(h.login)
 		return func() bool {
 			_, err := roundTrip(req())
@@ -233,31 +233,31 @@ func requestPath(name string, req func() kmsg.Request) accessPath {
 var (
 	openConnection = requestPath("open connection", func() kmsg.Request { return &kmsg.MetadataRequest{} })
 	tokenCreation  = requestPath("token creation", func() kmsg.Request { return &kmsg.CreateDelegationTokenRequest{} })
-	newConnection  = accessPath{name: "new connection", open: func(h *credentialHolder) func() bool {
+	newConnection  = accessPath{name: "new connection", open: func(h *credentialUser) func() bool {
 		return func() bool { return openConnection.open(h)() }
 	}}
-	consoleSession = accessPath{name: "console session", open: func(h *credentialHolder) func() bool {
+	consoleSession = accessPath{name: "console session", open: func(h *credentialUser) func() bool {
 		browser := h.consoleSession()
-		return func() bool { return accepted(browser, "GET /rest/topics") }
+		return func() bool { return isAccepted(browser, "GET /rest/topics") }
 	}}
 	httpPaths = []accessPath{
-		{name: "stream", background: true, open: func(h *credentialHolder) func() bool { return h.follow(h.overHTTP(), "") }},
-		{name: "consumer instance", background: true, open: func(h *credentialHolder) func() bool {
-			accepted(h.overHTTP().withFormat("json"), `POST /consumers/g {"name":"i"}`)
+		{name: "stream", background: true, open: func(h *credentialUser) func() bool { return h.follow(h.overHTTP(), "") }},
+		{name: "consumer instance", background: true, open: func(h *credentialUser) func() bool {
+			isAccepted(h.overHTTP().withFormat("json"), `POST /consumers/g {"name":"i"}`)
 			return func() bool { return h.proxy.Load().consumers.get(consumerName{"User:" + h.name, "g", "i"}) != nil }
 		}},
-		{name: "cached login", open: func(h *credentialHolder) func() bool {
-			return func() bool { return accepted(h.overHTTP(), "GET /topics") }
+		{name: "cached login", open: func(h *credentialUser) func() bool {
+			return func() bool { return isAccepted(h.overHTTP(), "GET /topics") }
 		}},
-		{name: "pooled producer", open: func(h *credentialHolder) func() bool {
+		{name: "pooled producer", open: func(h *credentialUser) func() bool {
 			producer := h.overHTTP().withFormat("json")
-			return func() bool { return accepted(producer, `POST /topics/t {"records":[{"value":1}]}`) }
+			return func() bool { return isAccepted(producer, `POST /topics/t {"records":[{"value":1}]}`) }
 		}},
 	}
 )
 
 // openPaths opens the access paths. It returns their probes and the names of the paths that do not work.
-func (h *credentialHolder) openPaths(paths []accessPath) (probes []func() bool, broken []string) {
+func (h *credentialUser) openPaths(paths []accessPath) (probes []func() bool, broken []string) {
 	for _, path := range paths {
 		works := path.open(h)
 		if probes = append(probes, works); !works() {
@@ -282,7 +282,7 @@ func awaitRevoked(t *testing.T, path string, works func() bool) {
 // credentialChange is an operation that an administrator or the owner performs on a credential.
 type credentialChange struct {
 	name  string
-	apply func(h *credentialHolder)
+	apply func(h *credentialUser)
 	// harmless is set if every access path must keep working. Otherwise only the path named by exempt keeps working.
 	harmless bool
 	exempt   string
@@ -290,7 +290,7 @@ type credentialChange struct {
 	delayed bool
 }
 
-func (c credentialChange) check(h *credentialHolder, paths []accessPath) {
+func (c credentialChange) check(h *credentialUser, paths []accessPath) {
 	probes, broken := h.openPaths(paths)
 	if broken != nil {
 		h.t.Fatalf("%q do not work before the change", broken)
@@ -310,13 +310,13 @@ func (c credentialChange) check(h *credentialHolder, paths []accessPath) {
 }
 
 var (
-	deleteUser     = func(h *credentialHolder) { h.deletePassword(h.mechanism) }
-	changePassword = func(h *credentialHolder) { h.setPassword(h.mechanism, "new") }
-	recreateUser   = func(h *credentialHolder) {
+	deleteUser     = func(h *credentialUser) { h.deletePassword(h.mechanism) }
+	changePassword = func(h *credentialUser) { h.setPassword(h.mechanism, "new") }
+	recreateUser   = func(h *credentialUser) {
 		deleteUser(h)
 		changePassword(h)
 	}
-	deleteOtherMechanism = func(h *credentialHolder) {
+	deleteOtherMechanism = func(h *credentialUser) {
 		h.setPassword(h.otherMechanism(), "other")
 		h.deletePassword(h.otherMechanism())
 	}
@@ -343,7 +343,7 @@ func TestRevokedCredentialsLoseAccess(t *testing.T) {
 			})
 		}
 		t.Run(fmt.Sprint(m, " password/same password set again"), func(t *testing.T) {
-			change := credentialChange{apply: func(h *credentialHolder) { h.setPassword(m, "secret") }, harmless: true}
+			change := credentialChange{apply: func(h *credentialUser) { h.setPassword(m, "secret") }, harmless: true}
 			// The broker cannot distinguish setting the same password from setting a new one, so a client must
 			// reconnect to create a token.
 			change.check(n.withPassword(t, m), slices.DeleteFunc(slices.Clone(paths), func(path accessPath) bool {
@@ -351,13 +351,13 @@ func TestRevokedCredentialsLoseAccess(t *testing.T) {
 			}))
 		})
 		for _, change := range []credentialChange{
-			{name: "removed by the owner", apply: func(h *credentialHolder) { h.expireToken(h.ownerLogin, -1) }},
-			{name: "removed by a super user", apply: func(h *credentialHolder) { h.expireToken(root, -1) }},
-			{name: "expired now", apply: func(h *credentialHolder) { h.expireToken(h.ownerLogin, 0) }, delayed: true},
-			{name: "expired soon by a super user", apply: func(h *credentialHolder) { h.expireToken(root, 50) }, delayed: true},
+			{name: "removed by the owner", apply: func(h *credentialUser) { h.expireToken(h.ownerLogin, -1) }},
+			{name: "removed by a super user", apply: func(h *credentialUser) { h.expireToken(root, -1) }},
+			{name: "expired now", apply: func(h *credentialUser) { h.expireToken(h.ownerLogin, 0) }, delayed: true},
+			{name: "expired soon by a super user", apply: func(h *credentialUser) { h.expireToken(root, 50) }, delayed: true},
 			{name: "owner deleted", apply: deleteUser},
 			{name: "owner deleted and created again", apply: recreateUser},
-			{name: "shortened", apply: func(h *credentialHolder) { h.expireToken(h.ownerLogin, 3_600_000) }, harmless: true},
+			{name: "shortened", apply: func(h *credentialUser) { h.expireToken(h.ownerLogin, 3_600_000) }, harmless: true},
 			{name: "owner's password changed", apply: changePassword, harmless: true},
 			{name: "owner's other mechanism deleted", apply: deleteOtherMechanism, harmless: true},
 		} {

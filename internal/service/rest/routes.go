@@ -12,8 +12,8 @@ type route struct {
 	serve   func(*call) (any, error)
 }
 
-// produces reports whether the route's request body may contain records.
-func (r route) produces() bool {
+// isProduce reports whether the route's request body may contain records.
+func (r route) isProduce() bool {
 	return strings.HasPrefix(r.pattern, "POST /topics/") || strings.Contains(r.pattern, "{topic}/records")
 }
 
@@ -23,7 +23,7 @@ func (r route) recordOperation() (kmsg.ACLOperation, bool) {
 	if strings.HasPrefix(r.pattern, "GET ") {
 		return kmsg.ACLOperationRead, strings.HasSuffix(r.pattern, "{topic}/records")
 	}
-	return kmsg.ACLOperationWrite, r.produces()
+	return kmsg.ACLOperationWrite, r.isProduce()
 }
 
 func routes() []route {

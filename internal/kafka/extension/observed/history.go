@@ -21,7 +21,7 @@ type timedEvent struct {
 	Event
 }
 
-// Note records an event. client is the zero value for Rebalance.
+// Record adds an event to the group's history. client is the zero value for a Rebalance event.
 func (h *History) Note(now time.Time, kind Kind, client Client, reason string) {
 	isRebalance := func(e timedEvent) bool { return e.Kind == Rebalance }
 	if i := len(h.events) - maxEventsBetween; i >= 0 && kind != Rebalance && !slices.ContainsFunc(h.events[i:], isRebalance) {

@@ -65,7 +65,7 @@ type Client struct {
 	Host string `json:"host"`
 }
 
-// NewClient returns a Client whose ID is truncated by Clip.
+// NewClient returns a Client whose ID is shortened by Truncate.
 func NewClient(id, host string) Client { return Client{ID: Clip(id), Host: host} }
 
 // Clip truncates a client-supplied string to 160 bytes. A truncated result does not retain the memory of s.
@@ -77,7 +77,7 @@ func Clip(s string) string {
 	return strings.Clone(strings.ToValidUTF8(s[:limit], ""))
 }
 
-// Mark is the value of an advancing offset at an earlier time.
+// Mark is a sample of an offset, together with the age of the sample.
 type Mark struct {
 	Ago    time.Duration `json:"ago"`
 	Offset int64         `json:"offset"`
@@ -155,7 +155,7 @@ type Partition struct {
 	// Growth holds samples of the high watermark taken during fetches, oldest first.
 	Growth  []Mark   `json:"growth"`
 	Readers []Reader `json:"readers"`
-	// Crowded indicates that the partition has more readers than the broker tracks.
+	// HasUntrackedReaders indicates that the partition has more readers than the broker tracks.
 	Crowded bool `json:"crowded"`
 	// Queue is nil unless the request named a ShareGroup that fetches from this leader.
 	Queue *Queue `json:"queue,omitempty"`

@@ -48,7 +48,7 @@ type node struct {
 	symbolIndex map[string]int
 	// isStructUnion is true for a union that has several non-null branches and therefore becomes a struct.
 	isStructUnion bool
-	// fieldIndex is the position of a union branch in that struct.
+	// fieldIndex is the position of a union branch in the struct that represents the union.
 	fieldIndex int
 	// nullIndex is the position of the null branch in a nullable union.
 	nullIndex int

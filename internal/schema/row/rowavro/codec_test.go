@@ -66,7 +66,7 @@ func TestNamesDocsAndDefaultsSurviveSchemaGeneration(t *testing.T) {
 	}
 }
 
-func TestEncodingMatchesLibrary(t *testing.T) {
+func TestEncodingMatchesAvroLibrary(t *testing.T) {
 	instant := rowtest.Time("1969-07-20T20:17:40.123Z")
 	const id = "ab000000-0000-0000-0000-000000000001"
 	for _, test := range []struct {
@@ -128,7 +128,7 @@ func TestSchemaReplacesReservedAndLongNames(t *testing.T) {
 	}
 }
 
-func TestSchemaRejectsRepeatedTextsEarly(t *testing.T) {
+func TestSchemaGenerationRejectsOversizedOutputEarly(t *testing.T) {
 	rowtest.CheckRepeatedTexts(t, Schema)
 
 	// A default repeats the names of its fields for each element.
@@ -143,7 +143,7 @@ func TestSchemaRejectsRepeatedTextsEarly(t *testing.T) {
 	})
 }
 
-func TestExpansionsOfTypeShareItsName(t *testing.T) {
+func TestRepeatedTypeSharesMemoryOfItsName(t *testing.T) {
 	fields := `{"name":"f","type":` + record("E", "") + "}"
 	for i := range 5000 {
 		fields += fmt.Sprintf(`,{"name":"f%d","type":"E"}`, i)
@@ -175,7 +175,7 @@ func TestMapDefaultIsChargedForEachUnionBranch(t *testing.T) {
 
 func TestNullDoesNotVisitOtherUnionBranches(t *testing.T) {
 	c := codecOf(wideUnion(2, ""))
-	// Visiting one of these branches now panics.
+	// Clear the non-null branches, so that the encoder panics if it visits one.
 	clear(c.root.children[:2])
 	if got := rowtest.Must(c.Append(nil, nil)); string(got) != "\x04" {
 		t.Errorf("got %x, want 04", got)

@@ -136,7 +136,9 @@ func TestConnectDecimalAcceptsBothFormats(t *testing.T) {
 	}
 }
 
-func TestSchemaRejectsRepeatedTextsEarly(t *testing.T) { rowtest.CheckRepeatedTexts(t, Schema) }
+func TestSchemaGenerationRejectsOversizedOutputEarly(t *testing.T) {
+	rowtest.CheckRepeatedTexts(t, Schema)
+}
 
 func TestRepeatedDefaultsCountTowardsSizeLimit(t *testing.T) {
 	c := codecOf(`{"type":"array","items":{"properties":{"a":{"default":"` + strings.Repeat("a", 100_000) + `"}}}}`)

@@ -78,7 +78,7 @@ func (b *builder) build(s schema.JSONNode) (*row.Type, error) {
 	if len(types) == 1 {
 		typeName = types[0].Text()
 	}
-	// inner lists the other schemas that define this one, apart from a null alternative.
+	// inner lists the subschemas from which this schema's type is derived, except for a null alternative.
 	var inner []schema.JSONNode
 	switch {
 	case s.Target().Exists():

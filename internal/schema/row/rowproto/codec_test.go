@@ -79,14 +79,16 @@ func TestSchemaReplacesConflictingNames(t *testing.T) {
 	}
 }
 
-func TestSchemaNamesEnumSymbolThatIsKeyword(t *testing.T) {
+func TestSchemaErrorNamesEnumSymbolThatIsKeyword(t *testing.T) {
 	_, err := Schema(rowtest.Struct(&row.Type{Kind: row.Enum, Symbols: []string{"free", "reserved"}}))
 	rowtest.CheckError(t, err, `f0: the enum symbol "reserved" is a keyword`)
 }
 
-func TestSchemaRejectsRepeatedTextsEarly(t *testing.T) { rowtest.CheckRepeatedTexts(t, Schema) }
+func TestSchemaGenerationRejectsOversizedOutputEarly(t *testing.T) {
+	rowtest.CheckRepeatedTexts(t, Schema)
+}
 
-func TestEncodingMatchesLibrary(t *testing.T) {
+func TestEncodingMatchesProtobufLibrary(t *testing.T) {
 	for _, test := range []struct {
 		schema, text, typ string
 		want              []any

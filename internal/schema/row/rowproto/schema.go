@@ -168,7 +168,7 @@ func (g *generator) enum(t *row.Type) (string, error) {
 		}
 		fmt.Fprintf(&body, "%s = %d;", symbol, i)
 	}
-	// The enum is in the same scope as its symbols.
+	// In Protobuf, an enum is in the same scope as its symbols, so its name must differ from theirs.
 	enum := "Symbol"
 	for slices.Contains(t.Symbols, enum) {
 		enum += "_"

@@ -16,7 +16,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 )
 
-// The issuer and audience of the provider's tokens, and the secret that all clients share.
+// These are the issuer and audience of the provider's tokens, and the secret that all clients share.
 const (
 	Issuer   = "https://issuer.example"
 	Audience = "kafka"

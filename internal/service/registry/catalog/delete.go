@@ -10,7 +10,7 @@ func (v *View) DeleteSubject(subject Subject) ([]*Version, error) {
 	all, live := v.subjects[subject], v.versions(subject, Live)
 	switch {
 	case len(all) == 0:
-		return nil, noSubject(subject)
+		return nil, subjectNotFoundError(subject)
 	case len(live) == 0:
 		return nil, Errorf(SubjectSoftDeleted, "Subject '%s' was soft deleted.Set permanent=true to delete permanently", subject)
 	}
@@ -77,17 +77,17 @@ func (v *View) checkDeletable(subject Subject, number int32, f Filter) error {
 	if err := v.checkWritable(subject); err != nil || len(referring) == 0 {
 		return err
 	}
-	return stillReferenced(subject, slices.MinFunc(referring, func(a, b *Version) int { return cmp.Compare(a.ID, b.ID) }))
+	return stillReferencedError(subject, slices.MinFunc(referring, func(a, b *Version) int { return cmp.Compare(a.ID, b.ID) }))
 }
 
-func stillReferenced(subject Subject, from *Version) error {
+func stillReferencedError(subject Subject, from *Version) error {
 	return Errorf(StillReferenced, "One or more references exist to the schema of %s, for example from the schema with id %d: delete the referring schemas first", subject, from.ID)
 }
 
 // DeleteContext removes a context that has no subjects.
 func (v *View) DeleteContext(context string) error {
 	switch {
-	case len(v.coveredBy(Subject("").In(context))) > 0:
+	case len(v.versionsInScope(Subject("").In(context))) > 0:
 		return Errorf(ContextNotEmpty, "The context %s is not empty: delete its subjects permanently first", context)
 	case !v.contexts[context]:
 		return Errorf(SubjectNotFound, "Context '%s' not found.", context)

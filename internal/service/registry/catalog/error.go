@@ -45,4 +45,6 @@ func Errorf(code int, format string, args ...any) error {
 // use exactly Confluent's wording.
 var ErrNoSchema = Errorf(SchemaNotFound, "Schema not found")
 
-func noSubject(s Subject) error { return Errorf(SubjectNotFound, "Subject '%s' not found.", s) }
+func subjectNotFoundError(s Subject) error {
+	return Errorf(SubjectNotFound, "Subject '%s' not found.", s)
+}

@@ -61,7 +61,7 @@ func (s *State) versions(subject Subject, f Filter) []*Version {
 func (s *State) Versions(subject Subject, f Filter) ([]*Version, error) {
 	versions := s.versions(subject, f)
 	if len(versions) == 0 && (f == Live || s.subjects[subject] == nil) {
-		return nil, noSubject(subject)
+		return nil, subjectNotFoundError(subject)
 	}
 	return versions, nil
 }

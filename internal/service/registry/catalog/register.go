@@ -29,11 +29,11 @@ type Proposal struct {
 
 // candidate is a proposal that has been parsed and converted to its stored form.
 type candidate struct {
-	// given has only the metadata and rules of the proposal. merged also has those inherited from the config and the
-	// previous version.
-	given, merged Content
-	parsed        *schema.Schema
-	config        Config
+	// submitted has only the metadata and rules that the client sent. merged also has those inherited from the config
+	// and the previous version.
+	submitted, merged Content
+	parsed            *schema.Schema
+	config            Config
 }
 
 // prepare parses a proposal. The versions that the proposal refers to must match the filter.
@@ -48,36 +48,36 @@ func (v *View) prepare(subject Subject, p Proposal, f Filter) (*candidate, error
 		}
 		p.Type, p.Schema, p.References = previous.Type, previous.Schema, previous.References
 	}
-	c := &candidate{config: v.Config(subject), given: Content{Metadata: mergeMetadata(p.Metadata), RuleSet: mergeRules(p.RuleSet)}}
+	c := &candidate{config: v.Config(subject), submitted: Content{Metadata: mergeMetadata(p.Metadata), RuleSet: mergeRules(p.RuleSet)}}
 	for _, r := range p.References {
-		target, err := v.referenced(subject, r, f)
+		target, err := v.resolveReference(subject, r, f)
 		if err != nil {
 			return nil, err
 		}
-		c.given.References = append(c.given.References, Reference{r.Name, r.Subject, target.Version})
+		c.submitted.References = append(c.submitted.References, Reference{r.Name, r.Subject, target.Version})
 	}
-	p.References = c.given.References
+	p.References = c.submitted.References
 	if c.parsed, err = v.parseProposal(subject, p, previous); err != nil {
 		return nil, err
 	}
 	// An import copies a schema from another registry together with its ID, so the text is not normalized.
-	if c.given.Schema = c.parsed.Text(); (p.Normalize || isTrue(c.config.Normalize)) && v.Mode(subject) != Import {
-		c.given.Schema = c.parsed.Normalized()
-		slices.SortStableFunc(c.given.References, func(a, b Reference) int {
+	if c.submitted.Schema = c.parsed.Text(); (p.Normalize || isTrue(c.config.Normalize)) && v.Mode(subject) != Import {
+		c.submitted.Schema = c.parsed.Normalized()
+		slices.SortStableFunc(c.submitted.References, func(a, b Reference) int {
 			return cmp.Or(cmp.Compare(a.Subject, b.Subject), cmp.Compare(a.Version, b.Version))
 		})
 	}
 	if p.Type != schema.Avro {
-		c.given.Type = p.Type
+		c.submitted.Type = p.Type
 	}
-	c.merged = c.given
+	c.merged = c.submitted
 	c.merged.Metadata = mergeMetadata(c.config.DefaultMetadata, cmp.Or(p.Metadata, previous.Metadata.withVersion("")), c.config.OverrideMetadata)
 	c.merged.RuleSet = mergeRules(c.config.DefaultRuleSet, cmp.Or(p.RuleSet, previous.RuleSet), c.config.OverrideRuleSet)
 	return c, p.RuleSet.check()
 }
 
 func (v *View) parseProposal(subject Subject, p Proposal, previous *Version) (*schema.Schema, error) {
-	imports, err := v.imports(subject, p.References)
+	imports, err := v.resolveImports(subject, p.References)
 	if err != nil {
 		return nil, err
 	}
@@ -99,18 +99,18 @@ func (v *View) parseProposal(subject Subject, p Proposal, previous *Version) (*s
 // validate checks a new schema strictly against the rules of its language. It parses exactly the text that will be
 // stored, so that every stored schema can be parsed again.
 func (v *View) validate(subject Subject, c *candidate) error {
-	imports, err := v.imports(subject, c.given.References)
+	imports, err := v.resolveImports(subject, c.submitted.References)
 	if err != nil {
 		return err
 	}
 	lax := v.Mode(subject) == Import || c.config.ValidateNewSchemas != nil && !*c.config.ValidateNewSchemas
-	parsed, err := v.Parse(schema.Source{Type: c.given.Type, Text: c.given.Schema, Imports: imports, Lax: lax})
+	parsed, err := v.Parse(schema.Source{Type: c.submitted.Type, Text: c.submitted.Schema, Imports: imports, Lax: lax})
 	if err == nil && !lax {
 		if err = parsed.CheckDefaults(); err != nil {
 			err = fmt.Errorf("%w. Older registries accepted this; to accept it here, set validateNewSchemas to false for the subject", err)
 		}
 	}
-	return invalidSchemaError(c.given.Type, err)
+	return invalidSchemaError(c.submitted.Type, err)
 }
 
 func invalidSchemaError(t schema.Type, err error) error {
@@ -134,7 +134,7 @@ func (v *View) Lookup(subject Subject, p Proposal, f Filter) (*Version, error) {
 	if err != nil {
 		return nil, err
 	}
-	if found := v.match(versions, c.given, c.merged); found != nil {
+	if found := v.match(versions, c.submitted, c.merged); found != nil {
 		return found, nil
 	}
 	return nil, ErrNoSchema
@@ -194,7 +194,7 @@ func (v *View) Register(subject Subject, p Proposal) (*Version, error) {
 		return nil, err
 	}
 	if importing {
-		c.merged = c.given
+		c.merged = c.submitted
 	}
 	if found := v.findRegistered(subject, p, c); found != nil {
 		return found, nil
@@ -233,7 +233,7 @@ func (v *View) findRegistered(subject Subject, p Proposal, c *candidate) *Versio
 	if cmp.Or(c.config.DefaultMetadata, c.config.OverrideMetadata) != nil || cmp.Or(c.config.DefaultRuleSet, c.config.OverrideRuleSet) != nil {
 		return v.match(live, c.merged)
 	}
-	return v.match(live, c.given, c.merged)
+	return v.match(live, c.submitted, c.merged)
 }
 
 // assignNext checks that version may become the next version of its subject, and assigns its ID.

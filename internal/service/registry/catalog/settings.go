@@ -132,7 +132,7 @@ func (v *View) Configure(subject Subject, changes map[string]json.RawMessage) er
 func (v *View) DeleteConfig(subject Subject) (Config, error) {
 	c, err := v.OwnConfig(subject)
 	if err != nil {
-		return c, noSubject(subject)
+		return c, subjectNotFoundError(subject)
 	}
 	v.unset(configKey, subject)
 	return c, v.checkWritable(subject)
@@ -185,16 +185,16 @@ func (v *View) SetMode(subject Subject, mode Mode) error {
 // ClearForImport permanently deletes the soft-deleted versions of a subject or context. It fails if there are live
 // versions.
 func (v *View) ClearForImport(scope Subject) error {
-	for _, version := range v.coveredBy(scope) {
+	for _, version := range v.versionsInScope(scope) {
 		if !version.Deleted {
 			return Errorf(NotPermitted, "Cannot import since found existing subjects: delete them, or add force=true")
 		}
 		v.purge(version)
 	}
-	for _, from := range v.coveredBy(global) {
+	for _, from := range v.versionsInScope(global) {
 		for _, r := range from.References {
 			if to := r.Subject.In(from.Subject.Context()); scope.covers(to) && !scope.covers(from.Subject) {
-				return stillReferenced(to, from)
+				return stillReferencedError(to, from)
 			}
 		}
 	}
@@ -205,7 +205,7 @@ func (v *View) ClearForImport(scope Subject) error {
 func (v *View) DeleteMode(subject Subject) (Mode, error) {
 	mode, err := v.OwnMode(subject)
 	if err != nil {
-		return "", noSubject(subject)
+		return "", subjectNotFoundError(subject)
 	}
 	v.unset(modeKey, subject)
 	return mode, nil

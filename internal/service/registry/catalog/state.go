@@ -90,7 +90,7 @@ func (s *State) replay(r Record) error {
 	case deleteSubjectKey:
 		s.softDelete(k.Subject, v.Version)
 	case clearSubjectKey:
-		for _, version := range s.coveredBy(k.Subject) {
+		for _, version := range s.versionsInScope(k.Subject) {
 			if present && version.Deleted {
 				s.remove(version)
 				s.trackKeyEncoding(version.key(), Record{}, true)
@@ -216,8 +216,8 @@ func (s *State) at(k key) *Version {
 	return nil
 }
 
-// coveredBy returns the versions of a subject, or of all subjects in a context.
-func (s *State) coveredBy(scope Subject) (versions []*Version) {
+// versionsInScope returns the versions of a subject, or of all subjects in a context.
+func (s *State) versionsInScope(scope Subject) (versions []*Version) {
 	if scope.Name() != "" {
 		return s.subjects[scope]
 	}

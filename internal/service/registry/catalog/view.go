@@ -32,7 +32,8 @@ const (
 // ErrTooManyImports is the error for a schema with more than MaxImports references.
 var ErrTooManyImports = Errorf(TooLarge, "The schema refers to more than %d other schemas", MaxImports)
 
-// Records returns the records that the caller must append atomically. It returns nil if the request changes nothing.
+// Records returns the records that the caller must append atomically to _schemas. It returns nil if the request changes
+// nothing.
 func (v *View) Records() []Record {
 	if len(v.records) == 0 {
 		return nil
@@ -87,7 +88,7 @@ func (v *View) admit(subject Subject) error {
 
 // Schema parses a version together with all schemas that it refers to.
 func (v *View) Schema(version *Version) (*schema.Schema, error) {
-	imports, err := v.imports(version.Subject, version.References)
+	imports, err := v.resolveImports(version.Subject, version.References)
 	if err != nil {
 		return nil, err
 	}
@@ -98,8 +99,8 @@ func (v *View) Schema(version *Version) (*schema.Schema, error) {
 	return s, nil
 }
 
-// imports resolves references recursively. It visits each name only once, so cyclic references terminate.
-func (v *View) imports(subject Subject, references []Reference) (imports []schema.Import, _ error) {
+// resolveImports resolves references recursively. It visits each name only once, so cyclic references terminate.
+func (v *View) resolveImports(subject Subject, references []Reference) (imports []schema.Import, _ error) {
 	seen := map[string]bool{}
 	var follow func(Subject, []Reference) error
 	follow = func(from Subject, references []Reference) error {
@@ -110,7 +111,7 @@ func (v *View) imports(subject Subject, references []Reference) (imports []schem
 			if seen[r.Name] = true; len(seen) > MaxImports {
 				return ErrTooManyImports
 			}
-			target, err := v.referenced(from, r, All)
+			target, err := v.resolveReference(from, r, All)
 			if err == nil {
 				err = follow(target.Subject, target.References)
 			}
@@ -125,7 +126,7 @@ func (v *View) imports(subject Subject, references []Reference) (imports []schem
 	return imports, err
 }
 
-func (v *View) referenced(from Subject, r Reference, f Filter) (*Version, error) {
+func (v *View) resolveReference(from Subject, r Reference, f Filter) (*Version, error) {
 	target, err := v.Version(r.Subject.In(from.Context()), r.Version, f)
 	if err != nil || r.Name == "" {
 		return nil, Errorf(InvalidSchema, "Invalid schema: the reference %.200q points to version %d of %.200q, which does not exist: register that schema first", r.Name, r.Version, r.Subject)
