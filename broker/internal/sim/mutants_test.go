@@ -23,9 +23,11 @@ var cores = []string{"./cores", "-seeds=0:5000"}
 
 var consumers = []string{"../group", "-run=TestConsumerGroupKeepsInvariantsUnderRandomFaults", "-consumer-seeds=3000"}
 
-func nodes(faults string) []string { return []string{"./nodes", "-seeds=0:60", "-faults=" + faults} }
+func nodesArgs(faults string) []string {
+	return []string{"./nodes", "-seeds=0:60", "-faults=" + faults}
+}
 
-func groups(kind string) []string {
+func groupsArgs(kind string) []string {
 	return []string{"../group/" + kind, "-run=KeepsInvariantsUnderRandomFaults", "-seeds=500"}
 }
 
@@ -40,7 +42,7 @@ var bugs = []bug{
 		file:       "storage/segment/handles.go",
 		right:      "return h.file.Sync()",
 		wrong:      `if n := h.file.Name(); len(n) > 7 && n[3:7] == "kept" { return nil }; return h.file.Sync()`,
-		simulation: nodes("blackout"),
+		simulation: nodesArgs("blackout"),
 		violation:  lost + "|kept",
 	},
 	{
@@ -48,7 +50,7 @@ var bugs = []bug{
 		file:       "storage/offsets.go",
 		right:      "func (l *Log) DurableEnd() kafka.Offset {",
 		wrong:      "func (l *Log) DurableEnd() kafka.Offset { return l.LogEndOffset()",
-		simulation: nodes("blackout"),
+		simulation: nodesArgs("blackout"),
 		violation:  lost,
 	},
 	{
@@ -56,7 +58,7 @@ var bugs = []bug{
 		file:       "kraft/quorum/log.go",
 		right:      "l.records.Flush(ctx, l.records.LogEndOffset())",
 		wrong:      "ctx.Err()",
-		simulation: nodes("blackout"),
+		simulation: nodesArgs("blackout"),
 		violation:  lost + "|images differ|exited unexpectedly",
 	},
 	{
@@ -64,7 +66,7 @@ var bugs = []bug{
 		file:       "replica/append.go",
 		right:      "r.reached(r.Log().HighWatermark(),",
 		wrong:      "r.reached(r.Log().LogEndOffset(),",
-		simulation: nodes("partition"),
+		simulation: nodesArgs("partition"),
 		violation:  lost,
 	},
 	{
@@ -72,7 +74,7 @@ var bugs = []bug{
 		file:       "coordinator/batch.go",
 		right:      "p.raiseHighWatermark(p.rt.opts.Log.HighWatermark(p.tp))",
 		wrong:      "p.raiseHighWatermark(p.lastWritten)",
-		simulation: nodes("partition"),
+		simulation: nodesArgs("partition"),
 		violation:  "committed offset",
 	},
 	{
@@ -80,7 +82,7 @@ var bugs = []bug{
 		file:       "replica/fetch.go",
 		right:      "default:\n\t\treturn r.Log().HighWatermark()",
 		wrong:      "default:\n\t\treturn r.Log().LogEndOffset()",
-		simulation: nodes("partition"),
+		simulation: nodesArgs("partition"),
 		violation:  "has read|acknowledged with offset",
 	},
 	{
@@ -88,7 +90,7 @@ var bugs = []bug{
 		file:       "storage/append.go",
 		right:      "if duplicate != nil {",
 		wrong:      "if duplicate != nil && false {",
-		simulation: nodes("resets,partition"),
+		simulation: nodesArgs("resets,partition"),
 		violation:  "twice|second time|acknowledged with offset",
 	},
 	{
@@ -96,7 +98,7 @@ var bugs = []bug{
 		file:       "replica/fetch.go",
 		right:      "if epoch < w.LastFetchedEpoch || end < w.Offset {",
 		wrong:      "if false {",
-		simulation: nodes("unclean election"),
+		simulation: nodesArgs("unclean election"),
 		violation:  "replicas differ|not in sync|twice|second time|" + lost,
 	},
 	{
@@ -104,7 +106,7 @@ var bugs = []bug{
 		file:       "replica/follow.go",
 		right:      "min(kafka.Offset(p.LogStartOffset),",
 		wrong:      "min(0,",
-		simulation: nodes("kill"),
+		simulation: nodesArgs("kill"),
 		violation:  "DeleteRecords|replicas differ",
 	},
 	{
@@ -112,7 +114,7 @@ var bugs = []bug{
 		file:       "../metadata_publisher.go",
 		right:      "b.replicas.RemoveStrays(f.latest, f.removedReplicas)",
 		wrong:      "",
-		simulation: nodes("kill"),
+		simulation: nodesArgs("kill"),
 		violation:  "stray directory|recreated",
 	},
 	{
@@ -120,7 +122,7 @@ var bugs = []bug{
 		file:       "metadata/snapshot.go",
 		right:      "im.nextProducerID < 0 ||",
 		wrong:      "true ||",
-		simulation: nodes("kill"),
+		simulation: nodesArgs("kill"),
 		violation:  "images differ",
 	},
 	{
@@ -128,7 +130,7 @@ var bugs = []bug{
 		file:       "storage/cleaner/cleaner.go",
 		right:      "KeepsDeletes: !inSync",
 		wrong:      "KeepsDeletes: false",
-		simulation: nodes("partition"),
+		simulation: nodesArgs("partition"),
 		violation:  "latest value|transactions are open",
 	},
 	{
@@ -136,7 +138,7 @@ var bugs = []bug{
 		file:       "storage/offsets.go",
 		right:      "if target <= old {",
 		wrong:      "if target == old {",
-		simulation: nodes("pause,delay and reorder,reassignment"),
+		simulation: nodesArgs("pause,delay and reorder,reassignment"),
 		violation:  "high watermark decreased",
 	},
 	{
@@ -144,7 +146,7 @@ var bugs = []bug{
 		file:       "txn/txnstate/requests.go",
 		right:      "t.prepared(now, Abort, V2)",
 		wrong:      "t.prepared(now, Commit, V2)",
-		simulation: nodes("kill"),
+		simulation: nodesArgs("kill"),
 		violation:  "aborted read|zombie",
 	},
 	{
@@ -152,7 +154,7 @@ var bugs = []bug{
 		file:       "txn/txnstate/shard.go",
 		right:      "return t.State == Ongoing || t.isEnding()",
 		wrong:      "return false",
-		simulation: nodes("kill"),
+		simulation: nodesArgs("kill"),
 		violation:  "stuck last stable offset|has not completed an operation|UNSTABLE",
 	},
 	{
@@ -160,7 +162,7 @@ var bugs = []bug{
 		file:       "txn/markers.go",
 		right:      "failures[i].add(tp, err)",
 		wrong:      "_ = err",
-		simulation: nodes("restart,reassignment"),
+		simulation: nodesArgs("restart,reassignment"),
 		violation:  "torn transaction|lost write|aborted read|zombie",
 	},
 	{
@@ -168,7 +170,7 @@ var bugs = []bug{
 		file:       "share/acknowledge.go",
 		right:      "r.core.IsSaved(r.version),",
 		wrong:      "true,",
-		simulation: nodes("kill,partition"),
+		simulation: nodesArgs("kill,partition"),
 		violation:  "delivers it again",
 	},
 	{
@@ -176,7 +178,7 @@ var bugs = []bug{
 		file:       "share/sharepartition/partition.go",
 		right:      "f.state = b.DeliveryState",
 		wrong:      "f.state = sharestate.Archived",
-		simulation: nodes("kill,restart storm"),
+		simulation: nodesArgs("kill,restart storm"),
 		violation:  "share group has lost",
 	},
 	{
@@ -184,7 +186,7 @@ var bugs = []bug{
 		file:       "group/streams/reconcile.go",
 		right:      ", will == active && taken(claim{task: t, running: true})",
 		wrong:      "",
-		simulation: groups("streams"),
+		simulation: groupsArgs("streams"),
 		violation:  "have .* active",
 	},
 	{
@@ -192,7 +194,7 @@ var bugs = []bug{
 		file:       "group/streams/reconcile.go",
 		right:      "taken(claim{task: t, processID: g.Members[id].ProcessID}), ",
 		wrong:      "",
-		simulation: groups("streams"),
+		simulation: groupsArgs("streams"),
 		violation:  "have .* in process",
 	},
 	{
@@ -200,7 +202,7 @@ var bugs = []bug{
 		file:       "group/streams/endpoints.go",
 		right:      "l.current != c || ",
 		wrong:      "",
-		simulation: groups("streams"),
+		simulation: groupsArgs("streams"),
 		violation:  "sends queries",
 	},
 	{
@@ -208,7 +210,7 @@ var bugs = []bug{
 		file:       "group/share/group.go",
 		right:      "assign(members, g.Initialized())",
 		wrong:      "assign(members, union(g.Initialized(), g.deleting(), flatten(g.state.Initializing)))",
-		simulation: groups("share"),
+		simulation: groupsArgs("share"),
 		violation:  "whose state",
 	},
 	{
@@ -216,7 +218,7 @@ var bugs = []bug{
 		file:       "group/share/group.go",
 		right:      " || req.MemberEpoch != before.MemberEpoch",
 		wrong:      "",
-		simulation: groups("share"),
+		simulation: groupsArgs("share"),
 		violation:  "subscribes to|partitions are unassigned",
 	},
 	{

@@ -71,8 +71,8 @@ func (n *node) connect(opts ...kgo.Opt) *kgo.Client {
 	return client
 }
 
-// moldau runs CLI commands whose arguments contain no spaces. A command that reads a password receives "secret".
-func (n *node) moldau(lines ...string) {
+// runCommands runs CLI commands whose arguments contain no spaces. A command that reads a password receives "secret".
+func (n *node) runCommands(lines ...string) {
 	for _, line := range lines {
 		cmd := exec.Command(*binary, append(strings.Fields(line), "-b", n.kafka)...)
 		cmd.Stdin = strings.NewReader("secret")
@@ -105,7 +105,7 @@ func (n *node) produceAtRate(topic string, perSecond float64) {
 	})
 }
 
-func (n *node) browse(script string, args ...string) {
+func (n *node) runBrowserScript(script string, args ...string) {
 	cmd := exec.Command("node", append([]string{"../../../internal/service/console/ui/test/" + script}, args...)...)
 	cmd.Env = append(os.Environ(), "MOLDAU_BROKERS="+n.kafka, "PATH="+filepath.Dir(*binary)+string(os.PathListSeparator)+os.Getenv("PATH"))
 	cmd.Stdout, cmd.Stderr = n.Output(), n.Output()
@@ -119,7 +119,7 @@ func startDemoNode(t *testing.T) *node {
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS;User:admin",
 		"moldau.http.masked.fields=payments:value.card", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
 		"share.coordinator.state.topic.num.partitions=1")
-	n.moldau("users set admin", "topics create orders -p 3", "topics create clicks oddities payments", "topics create mirror -p 3 -c retention.ms=86400000")
+	n.runCommands("users set admin", "topics create orders -p 3", "topics create clicks oddities payments", "topics create mirror -p 3 -c retention.ms=86400000")
 	records := []*kgo.Record{
 		{Topic: "oddities", Key: []byte("gone"), Headers: []kgo.RecordHeader{{Key: "none"}, {Key: "blank", Value: []byte{}}, {Key: "bytes", Value: []byte{0xff}}}},
 		{Topic: "oddities", Value: []byte{}},
@@ -144,7 +144,7 @@ func startDemoNode(t *testing.T) *node {
 	}
 	n.must(n.client.ProduceSync(t.Context(), records...).FirstErr())
 
-	n.moldau("groups reset billing -t orders --to-latest -y", "groups reset billing -t orders:1 --to-offset 12 -y")
+	n.runCommands("groups reset billing -t orders --to-latest -y", "groups reset billing -t orders:1 --to-offset 12 -y")
 	for range 3 { // Simulate a consumer that repeatedly crashes on the same record.
 		member := n.connect(kgo.ClientID("invoicer"), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
 		n.must(member.PollFetches(t.Context()).Err())
@@ -153,7 +153,7 @@ func startDemoNode(t *testing.T) *node {
 	n.produceAtRate("clicks", 2)
 	reader := n.connect(kgo.ClientID("counter"), kgo.ConsumerGroup("analytics"), kgo.ConsumeTopics("clicks"), kgo.AutoCommitInterval(time.Second), kgo.ServerSideBalancer())
 	n.repeatInBackground(func(ctx context.Context) { reader.PollFetches(ctx) })
-	n.moldau("share reset packers -t mirror --to-offset 15 -y")
+	n.runCommands("share reset packers -t mirror --to-offset 15 -y")
 	worker := n.connect(kgo.ClientID("archiver"), kgo.ShareGroup("archive"), kgo.ConsumeTopics("clicks"))
 	n.repeatInBackground(func(ctx context.Context) { worker.PollFetches(ctx) })
 	writer := n.connect(kgo.TransactionalID("payments-7"), kgo.TransactionTimeout(15*time.Minute))
@@ -165,7 +165,7 @@ func startDemoNode(t *testing.T) *node {
 func TestConsoleWalkthrough(t *testing.T) {
 	t.Run("mouse", func(t *testing.T) {
 		n := startDemoNode(t)
-		n.browse("walk.js", "http://"+n.http+"/", "mouse", "light", "1280", *pictures)
+		n.runBrowserScript("walk.js", "http://"+n.http+"/", "mouse", "light", "1280", *pictures)
 	})
 	t.Run("keyboard behind a proxy", func(t *testing.T) {
 		n := startDemoNode(t)
@@ -173,7 +173,7 @@ func TestConsoleWalkthrough(t *testing.T) {
 		forward.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
 		proxy := httptest.NewServer(http.StripPrefix("/tools/kafka", forward))
 		defer proxy.Close()
-		n.browse("walk.js", proxy.URL+"/tools/kafka/", "keyboard", "dark", "320", *pictures)
+		n.runBrowserScript("walk.js", proxy.URL+"/tools/kafka/", "keyboard", "dark", "320", *pictures)
 	})
 }
 
@@ -186,7 +186,7 @@ func TestConsolePerformance(t *testing.T) {
 	for i := range *topics {
 		names = append(names, fmt.Sprintf("topic-%04d", i))
 	}
-	n.moldau("topics create ticks", "groups reset first -t ticks --to-earliest -y", "groups delete first -y")
+	n.runCommands("topics create ticks", "groups reset first -t ticks --to-earliest -y", "groups delete first -y")
 	for chunk := range slices.Chunk(names, 100) {
 		created, err := admin.CreateTopics(t.Context(), 10, 1, nil, chunk...)
 		n.must(err)
@@ -202,8 +202,8 @@ func TestConsolePerformance(t *testing.T) {
 		n.must(admin.CommitAllOffsets(t.Context(), "group-of-"+name, offsets))
 	}
 	n.must(n.client.ProduceSync(t.Context(), records...).FirstErr())
-	n.browse("numbers.js", "http://"+n.http+"/", "pages")
+	n.runBrowserScript("numbers.js", "http://"+n.http+"/", "pages")
 	n.client = n.connect()
 	n.produceAtRate("ticks", 1000)
-	n.browse("numbers.js", "http://"+n.http+"/", "live")
+	n.runBrowserScript("numbers.js", "http://"+n.http+"/", "live")
 }

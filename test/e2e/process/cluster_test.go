@@ -156,7 +156,8 @@ func activeController(ctx context.Context, t *testing.T, cl *kgo.Client) int32 {
 	return id
 }
 
-// Without a quorum majority, a paused broker is never fenced, so the status command runs into it with every request.
+// Without a quorum majority, a paused broker is never fenced, so "moldau cluster status" keeps sending requests to the
+// unresponsive broker.
 func TestStatusReportsPausedBrokerWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, "broker.session.timeout.ms=600000")
@@ -164,7 +165,7 @@ func TestStatusReportsPausedBrokerWithoutQuorum(t *testing.T) {
 		defer p.Kill()
 	}
 	for began := time.Now(); ; { // Wait until the queried node sees all nodes as up.
-		if out, _ := command(t, c.nodes[2], "cluster", "status"); strings.Count(out, " up ") == clusterSize {
+		if out, _ := runCommand(t, c.nodes[2], "cluster", "status"); strings.Count(out, " up ") == clusterSize {
 			break
 		} else if time.Since(began) > time.Minute {
 			t.Fatal(out)
@@ -172,7 +173,7 @@ func TestStatusReportsPausedBrokerWithoutQuorum(t *testing.T) {
 	}
 	c.nodes[0].Signal(syscall.SIGSTOP)
 	c.nodes[1].Kill()
-	out, code := command(t, c.nodes[2], "cluster", "status")
+	out, code := runCommand(t, c.nodes[2], "cluster", "status")
 	if code != 1 || !strings.Contains(out, "there is no active controller") || !regexp.MustCompile(`(?m)^ +1 .* unreachable `).MatchString(out) {
 		t.Errorf("exit code %d: %s", code, out)
 	}

@@ -13,8 +13,8 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-// command runs a CLI command against a node and returns its output and exit code.
-func command(t *testing.T, node *moldau.Process, args ...string) (out string, code int) {
+// runCommand runs a CLI command against a node and returns its output and exit code.
+func runCommand(t *testing.T, node *moldau.Process, args ...string) (out string, code int) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), binary, args...)
 	cmd.Env = append(os.Environ(), "MOLDAU_BROKERS="+node.Addr())
@@ -47,27 +47,27 @@ func corruptByte(t *testing.T, file string, at int64) {
 func TestConsumeErrorSuggestsLogRepair(t *testing.T) {
 	dir := t.TempDir()
 	n := start(t, dir)
-	if out, code := command(t, n, "produce", "events", "--create", "one", "two", "three"); code != 0 {
+	if out, code := runCommand(t, n, "produce", "events", "--create", "one", "two", "three"); code != 0 {
 		t.Fatal(out)
 	}
 	consume := []string{"consume", "events", "--to", "end", "-X", "request.timeout.ms=2000"}
 	corruptByte(t, filepath.Join(dir, "events-0", "00000000000000000000.log"), 70) // Byte 70 is inside the first record.
-	out, code := command(t, n, consume...)
+	out, code := runCommand(t, n, consume...)
 	if code != 1 || !strings.Contains(out, "consume events-0: ") || !strings.Contains(out, "damaged") || !strings.Contains(out, "moldau log repair") {
 		t.Errorf("consume a corrupt batch: exit code %d: %s", code, out)
 	}
 	n.Kill() // After an unclean shutdown, the next start validates the log.
 	n = start(t, dir)
-	out, code = command(t, n, consume...)
+	out, code = runCommand(t, n, consume...)
 	if code != 1 || !strings.Contains(out, "consume events-0: the partition is offline") || !strings.Contains(out, "moldau log repair") {
 		t.Errorf("consume an offline partition: exit code %d: %s", code, out)
 	}
 	stop(t, n)
-	if out, code := command(t, n, "log", "repair", "--yes", dir); code != 0 {
+	if out, code := runCommand(t, n, "log", "repair", "--yes", dir); code != 0 {
 		t.Errorf("repair: %s", out)
 	}
 	n = start(t, dir)
-	if out, code = command(t, n, consume...); code != 0 {
+	if out, code = runCommand(t, n, consume...); code != 0 {
 		t.Errorf("after the repair: exit code %d: %s", code, out)
 	}
 	stop(t, n)

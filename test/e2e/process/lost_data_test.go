@@ -24,8 +24,8 @@ const (
 	lostGroup = "billing"
 )
 
-// serve starts a node, calls use with clients for it, and stops the node.
-func serve(t *testing.T, dirs string, overrides []string, use func(ctx context.Context, cl *kgo.Client, admin *kadm.Client)) {
+// withNode starts a node, calls use with clients for it, and stops the node.
+func withNode(t *testing.T, dirs string, overrides []string, use func(ctx context.Context, cl *kgo.Client, admin *kadm.Client)) {
 	t.Helper()
 	p, err := moldau.Launch(moldau.Options{Binary: binary, Dir: dirs, Overrides: overrides})
 	if err != nil {
@@ -44,10 +44,10 @@ func serve(t *testing.T, dirs string, overrides []string, use func(ctx context.C
 	stop(t, p)
 }
 
-// fill creates a topic, produces records to it, and commits offsets.
-func fill(t *testing.T, dirs string, overrides ...string) {
+// writeTestData creates a topic, produces records to it, and commits offsets.
+func writeTestData(t *testing.T, dirs string, overrides ...string) {
 	t.Helper()
-	serve(t, dirs, overrides, func(ctx context.Context, cl *kgo.Client, admin *kadm.Client) {
+	withNode(t, dirs, overrides, func(ctx context.Context, cl *kgo.Client, admin *kadm.Client) {
 		_, err := admin.CreateTopic(ctx, 3, 1, nil, lostTopic)
 		for i := range 30 {
 			err = errors.Join(err, cl.ProduceSync(ctx, kgo.StringRecord(fmt.Sprint(i))).FirstErr())
@@ -66,7 +66,7 @@ func fill(t *testing.T, dirs string, overrides ...string) {
 // offsets.
 func checkDataIntact(t *testing.T, dirs string, overrides ...string) {
 	t.Helper()
-	serve(t, dirs, overrides, func(ctx context.Context, cl *kgo.Client, admin *kadm.Client) {
+	withNode(t, dirs, overrides, func(ctx context.Context, cl *kgo.Client, admin *kadm.Client) {
 		if err := cl.ProduceSync(ctx, kgo.StringRecord("30")).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
@@ -142,7 +142,7 @@ func TestStartupHintRecoversFromLostMetadata(t *testing.T) {
 			for i := range overrides {
 				overrides[i] = place(overrides[i])
 			}
-			fill(t, a+","+b, overrides...)
+			writeTestData(t, a+","+b, overrides...)
 			if c.damage != nil {
 				if err := c.damage(a, b); err != nil {
 					t.Fatal(err)
@@ -178,7 +178,7 @@ func adopt(t *testing.T, message string) {
 func TestStartupFailsIfMetadataDiskIsMissing(t *testing.T) {
 	root := t.TempDir()
 	a, b := filepath.Join(root, "a"), filepath.Join(root, "b")
-	fill(t, a)
+	writeTestData(t, a)
 	stop(t, start(t, a+","+b))
 	if err := os.Rename(a, a+".unmounted"); err != nil {
 		t.Fatal(err)
@@ -204,7 +204,7 @@ func TestStrayTopicIsRestoredWithItsMetadata(t *testing.T) {
 	if err := os.CopyFS(old, os.DirFS(metadata)); err != nil {
 		t.Fatal(err)
 	}
-	fill(t, dir)
+	writeTestData(t, dir)
 	if err := errors.Join(os.Rename(metadata, newer), os.Rename(old, metadata)); err != nil {
 		t.Fatal(err)
 	}

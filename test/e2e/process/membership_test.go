@@ -155,7 +155,7 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 	o.must(lagging.Stop(o.ctx))
 	controllers[3].Kill()
 	controllers[4].Kill()
-	snapshots := func(dir string) []string { // The names are sorted from oldest to newest. The metadata log starts at the oldest snapshot.
+	snapshots := func(dir string) []string { // The snapshot file names are sorted from oldest to newest. The metadata log starts at the oldest snapshot.
 		names, err := fs.Glob(os.DirFS(dir), "moldau-data/__cluster_metadata-0/*.checkpoint")
 		o.must(err)
 		return names
@@ -190,7 +190,7 @@ func TestFiveControllerQuorumLifecycle(t *testing.T) {
 	}
 
 	o.awaitOutput(broker, "cluster unregister --controller 1", "it is a voter")
-	o.awaitOutput(broker, "quorum remove 1 --yes", "is not a voter") // The expected output appears on the second attempt, after the voter is removed.
+	o.awaitOutput(broker, "quorum remove 1 --yes", "is not a voter") // The first attempt removes the voter, and the second attempt prints the expected output.
 	o.awaitOutput(broker, "cluster unregister --controller 1", "CONTROLLER_ID_NOT_REGISTERED")
 	controllers[1].Kill() // The two restarted controllers are now needed for a majority.
 	o.setFeature(lagging, "group.version", 0, moldau.SafeDowngrade)

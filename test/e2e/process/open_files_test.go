@@ -47,7 +47,7 @@ func TestIdleConnectionsDoNotExhaustFileDescriptors(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
-	for { // Retry, because a connection counts as idle only after several seconds of silence.
+	for { // Retry, because a connection counts as idle only after several seconds without traffic.
 		out, err := exec.CommandContext(ctx, binary, "produce", "events", "--create", "-b", p.Addr(), "hello").CombinedOutput()
 		if err == nil {
 			break

@@ -20,7 +20,6 @@ import (
 
 var binary string
 
-// TestMain builds the binary once.
 func TestMain(m *testing.M) { os.Exit(moldau.Main(m, &binary)) }
 
 // timeout bounds each start and stop of a node.
@@ -57,7 +56,7 @@ func stop(t *testing.T, p *moldau.Process) {
 	}
 }
 
-// SIGHUP is included because a node receives it when its terminal is closed.
+// SIGHUP is tested too, because a node receives that signal when its terminal is closed.
 func TestSignalsStopCleanly(t *testing.T) {
 	// Under nohup, the node would inherit an ignored SIGHUP. Handling the signal here makes the child use the default
 	// action.
@@ -107,7 +106,7 @@ func TestCLIDetectsControllerListener(t *testing.T) {
 	if address == nil {
 		t.Fatal(p.Output())
 	}
-	if out, code := command(t, p, "topics", "list", "-b", address[1]); code != 1 || !strings.Contains(out, address[1]+" is a controller's listener, not a broker's") {
+	if out, code := runCommand(t, p, "topics", "list", "-b", address[1]); code != 1 || !strings.Contains(out, address[1]+" is a controller's listener, not a broker's") {
 		t.Errorf("exit code %d: %s", code, out)
 	}
 }

@@ -39,7 +39,7 @@ type registrars struct {
 	acknowledged  int
 }
 
-type registered struct {
+type schemaVersion struct {
 	Subject, Schema string
 	Version, ID     int
 }
@@ -80,7 +80,7 @@ func startRegistrars(o *operator) *registrars {
 }
 
 func (r *registrars) register(ctx context.Context, subject, schema string) {
-	var acked registered
+	var acked schemaVersion
 	if status := r.request(ctx, r.addresses[rand.N(len(r.addresses))], "POST", "/subjects/"+subject+"/versions", fmt.Sprintf(`{"schema":%q}`, schema), &acked); status != http.StatusOK {
 		if status/100 == 4 {
 			r.t.Errorf("registering %s under %s was rejected with status %d", schema, subject, status)
@@ -88,18 +88,18 @@ func (r *registrars) register(ctx context.Context, subject, schema string) {
 		return
 	}
 	for _, address := range r.addresses {
-		var found registered
+		var found schemaVersion
 		if status := r.request(ctx, address, "GET", fmt.Sprint("/schemas/ids/", acked.ID), "", &found); status != 0 && status < 500 && found.Schema != schema {
 			r.t.Errorf("ID %d was acknowledged for %s, but %s responds with %d %s", acked.ID, schema, address, status, found.Schema)
 		}
 	}
-	r.record(registered{subject, schema, acked.Version, acked.ID})
+	r.record(schemaVersion{subject, schema, acked.Version, acked.ID})
 }
 
-func (v registered) path() string { return fmt.Sprint(v.Subject, "/versions/", v.Version) }
+func (v schemaVersion) path() string { return fmt.Sprint(v.Subject, "/versions/", v.Version) }
 
 // record stores a registered version and fails the test if it conflicts with an earlier one.
-func (r *registrars) record(v registered) {
+func (r *registrars) record(v schemaVersion) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if schema, id, other := r.schemas[v.ID], r.ids[v.Schema], r.versions[v.path()]; schema != "" && schema != v.Schema || id != 0 && id != v.ID || other != 0 && other != v.ID {
@@ -140,7 +140,7 @@ func (r *registrars) verify() {
 		r.awaitThat("all versions at "+address, func() bool {
 			listed := map[string]bool{}
 			for offset := 0; ; offset += 1000 {
-				var page []registered
+				var page []schemaVersion
 				if r.request(r.ctx, address, "GET", fmt.Sprint("/schemas?offset=", offset), "", &page); len(page) == 0 {
 					return len(listed) == len(r.versions)
 				}
@@ -190,7 +190,7 @@ func TestRegistryIDsSurviveLeaderFailures(t *testing.T) {
 		})
 		if fault%3 == 0 {
 			c.nodes[leader].Signal(syscall.SIGSTOP)
-			r.awaitMore(9) // Nine is more than the number of requests that can be in flight.
+			r.awaitMore(9) // At most eight requests are in flight, so the ninth registration must have been sent after the leader was paused.
 			c.nodes[leader].Signal(syscall.SIGCONT)
 			continue
 		}

@@ -37,27 +37,27 @@ func TestSecuringRunningClusterCausesNoErrors(t *testing.T) {
 			t.Parallel() // Run in parallel only after the nodes have bound their ports.
 			w.shell("moldau topics create orders --partitions 3 --replicas 3 -c min.insync.replicas=2")
 			ledger := history.NewLedger()
-			stopOpen := w.produce(ledger, "open", kgo.SeedBrokers(w.at(9092)...))
+			stopOpen := w.produce(ledger, "open", kgo.SeedBrokers(w.addressesFor(9092)...))
 
-			w.shell(w.next("sh"))
+			w.shell(w.nextBlock("sh"))
 			w.restartAll()
 
-			w.shell(w.next("sh"))
-			stopSecured := w.produce(ledger, "secured", w.as("shop")...)
+			w.shell(w.nextBlock("sh"))
+			stopSecured := w.produce(ledger, "secured", w.clientOptions("shop")...)
 			w.restartAll()
 
 			stopOpen()
 			w.restartAll()
-			w.shell(w.next("sh"))
+			w.shell(w.nextBlock("sh"))
 			stopSecured()
 
 			t.Logf("%d records were acknowledged", ledger.AckedRecords())
-			w.must(ledger.ReadAll(w.ctx, w.client(w.as("billing")...)))
-			member := w.client(append(w.as("billing"), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"))...)
+			w.must(ledger.ReadAll(w.ctx, w.client(w.clientOptions("billing")...)))
+			member := w.client(append(w.clientOptions("billing"), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"))...)
 			w.must(member.PollFetches(w.ctx).Err())
 			w.must(member.CommitUncommittedOffsets(w.ctx))
 			member.Close()
-			intruder := w.client(append(w.as("billing"), kgo.DisableIdempotentWrite())...)
+			intruder := w.client(append(w.clientOptions("billing"), kgo.DisableIdempotentWrite())...)
 			if err := intruder.ProduceSync(w.ctx, &kgo.Record{Topic: "orders"}).FirstErr(); !errors.Is(err, kerr.TopicAuthorizationFailed) {
 				t.Errorf("a read-only user got %v from produce, want TOPIC_AUTHORIZATION_FAILED", err)
 			}
@@ -99,9 +99,9 @@ func newWalkthrough(t *testing.T, quorum string) *walkthrough {
 	pairs := []string{"/etc/moldau", w.dir, "/var/log/moldau", w.dir}
 	for i, name := range nodeNames {
 		for port := 9092; port <= 9096; port++ {
-			pairs = append(pairs, fmt.Sprint(name, ".example.com:", port), w.at(port)[i])
+			pairs = append(pairs, fmt.Sprint(name, ".example.com:", port), w.addressesFor(port)[i])
 			if port >= 9094 {
-				l, err := net.Listen("tcp", w.at(port)[i])
+				l, err := net.Listen("tcp", w.addressesFor(port)[i])
 				w.must(err)
 				w.reserved[i] = append(w.reserved[i], l)
 			}
@@ -111,7 +111,7 @@ func newWalkthrough(t *testing.T, quorum string) *walkthrough {
 			pairs = append(pairs, fixedQuorum, quorum, fmt.Sprint(i+1, "@"), "")
 		}
 	}
-	w.localize, w.exports = strings.NewReplacer(pairs...), "export MOLDAU_BROKERS="+strings.Join(w.at(9092), ",")+"\n"
+	w.localize, w.exports = strings.NewReplacer(pairs...), "export MOLDAU_BROKERS="+strings.Join(w.addressesFor(9092), ",")+"\n"
 	return w
 }
 
@@ -128,12 +128,12 @@ func (w *walkthrough) must(err error) {
 	w.t.Fatal(err)
 }
 
-// at returns the test addresses, one per node, that replace a port number in the guide.
-func (w *walkthrough) at(port int) []string {
+// addressesFor returns the test addresses, one per node, that replace a port number in the guide.
+func (w *walkthrough) addressesFor(port int) []string {
 	return w.addresses[(port-9092)*clusterSize:][:clusterSize]
 }
 
-func (w *walkthrough) next(language string) string {
+func (w *walkthrough) nextBlock(language string) string {
 	if len(w.blocks) == 0 || w.blocks[0][1] != language {
 		w.t.Fatalf("the guide's next code block is not %s: %q", language, w.blocks)
 	}
@@ -160,7 +160,7 @@ func (w *walkthrough) shell(script string) {
 
 // configure adds the guide's next properties block to each node's configuration file.
 func (w *walkthrough) configure() {
-	w.settings += w.next("properties")
+	w.settings += w.nextBlock("properties")
 	for i, name := range nodeNames {
 		text := fmt.Sprintf("node.id=%d\nprocess.roles=broker,controller\nlog.dirs=%s\nmoldau.http.listener=\n", i+1, filepath.Join(w.dir, name)) +
 			"offsets.topic.num.partitions=1\ngroup.initial.rebalance.delay.ms=0\n"
@@ -181,7 +181,7 @@ func (w *walkthrough) begin() {
 	format := "moldau format --cluster-id MoldauTestCluster00001 "
 	if w.quorum != fixedQuorum {
 		var voters []string
-		for i, at := range w.at(9093) {
+		for i, at := range w.addressesFor(9093) {
 			voters = append(voters, fmt.Sprintf("%d@%s:MoldauTestDirectory0%dA", i+1, at, i))
 		}
 		format += "--initial-controllers " + strings.Join(voters, ",")
@@ -230,12 +230,12 @@ func (w *walkthrough) read(name string) string {
 	return strings.TrimSpace(string(text))
 }
 
-// as returns the client options for authenticating as the given user.
-func (w *walkthrough) as(user string) []kgo.Opt {
+// clientOptions returns the client options for authenticating as the given user.
+func (w *walkthrough) clientOptions(user string) []kgo.Opt {
 	trusted := x509.NewCertPool()
 	trusted.AppendCertsFromPEM([]byte(w.read("certs/ca.pem")))
 	return []kgo.Opt{
-		kgo.SeedBrokers(w.at(9094)...), kgo.DialTLSConfig(&tls.Config{RootCAs: trusted}),
+		kgo.SeedBrokers(w.addressesFor(9094)...), kgo.DialTLSConfig(&tls.Config{RootCAs: trusted}),
 		kgo.SASL(scram.Auth{User: user, Pass: w.read(user + ".password")}.AsSha512Mechanism()),
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
-func TestSystemdNotifications(t *testing.T) {
+func TestNodeNotifiesSystemdOfItsState(t *testing.T) {
 	dir, err := os.MkdirTemp("", "notify") // The path from t.TempDir may be too long for a Unix socket.
 	if err != nil {
 		t.Fatal(err)

@@ -24,7 +24,7 @@ import (
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
 
-func TestEveryClientWithEveryMechanism(t *testing.T) {
+func TestClientsAuthenticateWithEverySASLMechanism(t *testing.T) {
 	f := newFixture(t)
 	n := f.start("PLAIN")[0]
 	admin := kadm.NewClient(f.franz(n.broker, login{"PLAIN", "alice", secret, false}))
@@ -39,15 +39,15 @@ func TestEveryClientWithEveryMechanism(t *testing.T) {
 	}
 	admin.Close()
 	rejected := regexp.MustCompile(`(?i)Authentication.failed|invalid_token|expired|unexpected data in oauth`)
-	for name, client := range map[string]func(string, []login) []string{"Java": f.java, "librdkafka": each(f.librdkafka), "franz-go": each(f.franzGo), "moldau": each(f.cli)} {
-		reauthsBefore, all := n.count("successful_reauthentication"), append(good, bad...)
+	for name, client := range map[string]func(string, []login) []string{"Java": f.java, "librdkafka": forEachLogin(f.librdkafka), "franz-go": forEachLogin(f.franzGo), "moldau": forEachLogin(f.cli)} {
+		reauthsBefore, all := n.metricSum("successful_reauthentication"), append(good, bad...)
 		for i, outcome := range client(n.broker, all) {
 			t.Logf("%s, %s as %s: %.150s", name, all[i].mechanism, all[i].user, strings.ReplaceAll(outcome, "\n", " "))
 			if outcome != noTokens && (i < len(good) && outcome != "ok" || i >= len(good) && !rejected.MatchString(outcome)) {
 				t.Errorf("%s, %+v: %s", name, all[i], outcome)
 			}
 		}
-		if name != "moldau" && n.count("successful_reauthentication") == reauthsBefore {
+		if name != "moldau" && n.metricSum("successful_reauthentication") == reauthsBefore {
 			t.Errorf("%s did not reauthenticate", name)
 		}
 	}
@@ -57,7 +57,7 @@ func TestEveryClientWithEveryMechanism(t *testing.T) {
 
 // Five Moldau nodes, each authenticating with a different mechanism, and an Apache Kafka broker replicate from each
 // other.
-func TestEveryMechanismBetweenNodes(t *testing.T) {
+func TestNodesAuthenticateWithEverySASLMechanism(t *testing.T) {
 	f := newFixture(t)
 	nodes := f.start(mechanisms...)
 	settings := f.settings("GSSAPI")
@@ -75,18 +75,18 @@ func TestEveryMechanismBetweenNodes(t *testing.T) {
 	defer client.Close()
 	must(kadm.NewClient(client).CreateTopic(f.ctx, 6, 6, map[string]*string{"min.insync.replicas": new("6")}, "t"))
 	for _, n := range nodes {
-		for before := n.count("successful_reauthentication"); n.count("successful_reauthentication") < before+len(nodes); time.Sleep(session / 10) {
+		for before := n.metricSum("successful_reauthentication"); n.metricSum("successful_reauthentication") < before+len(nodes); time.Sleep(sessionLifetime / 10) {
 			for p := range int32(6) {
 				must(0, client.ProduceSync(f.ctx, &kgo.Record{Topic: "t", Partition: p}).FirstErr())
 			}
 		}
-		if failed := n.count("failed_authentication") + n.count("failed_reauthentication"); failed > 0 {
+		if failed := n.metricSum("failed_authentication") + n.metricSum("failed_reauthentication"); failed > 0 {
 			t.Errorf("%d logins have failed", failed)
 		}
 	}
 }
 
-func each(one func(broker string, l login) string) func(string, []login) []string {
+func forEachLogin(one func(broker string, l login) string) func(string, []login) []string {
 	return func(broker string, logins []login) (outcomes []string) {
 		for _, l := range logins {
 			outcomes = append(outcomes, one(broker, l))
@@ -95,11 +95,11 @@ func each(one func(broker string, l login) string) func(string, []login) []strin
 	}
 }
 
-// stay returns how long a client keeps sending requests. For one mechanism, it exceeds the session lifetime, which
+// sendDuration returns how long a client keeps sending requests. For one mechanism, it exceeds the session lifetime, which
 // forces a reauthentication.
-func (l login) stay() time.Duration {
+func (l login) sendDuration() time.Duration {
 	if l.mechanism == "SCRAM-SHA-256" {
-		return session * 3 / 2
+		return sessionLifetime * 3 / 2
 	}
 	return 0
 }
@@ -122,7 +122,7 @@ func (f *fixture) cli(broker string, l login) string {
 func (f *fixture) java(broker string, logins []login) []string {
 	args := []string{"-XX:+UseSerialGC", "-Dlog4j2.level=OFF", "-cp", filepath.Join(os.Getenv("KAFKA_LIBS"), "*"), "testdata/Login.java"}
 	for i, l := range logins {
-		args = append(args, f.write(fmt.Sprint("java", i), append(f.properties(broker, l), fmt.Sprint("stay.ms=", l.stay().Milliseconds()))...))
+		args = append(args, f.write(fmt.Sprint("java", i), append(f.properties(broker, l), fmt.Sprint("stay.ms=", l.sendDuration().Milliseconds()))...))
 	}
 	out, err := exec.CommandContext(f.ctx, "java", args...).CombinedOutput()
 	var outcomes []string
@@ -140,7 +140,7 @@ const noTokens = "the client does not support delegation tokens"
 // librdkafka authenticates with Python's librdkafka. That build has no GSSAPI support, so GSSAPI uses kcat with the
 // system's librdkafka.
 func (f *fixture) librdkafka(broker string, l login) string {
-	args := append([]string{"testdata/login.py", fmt.Sprint("stay.ms=", l.stay().Milliseconds())}, f.properties(broker, l)[:4]...)
+	args := append([]string{"testdata/login.py", fmt.Sprint("stay.ms=", l.sendDuration().Milliseconds())}, f.properties(broker, l)[:4]...)
 	switch {
 	case l.token:
 		return noTokens
@@ -161,7 +161,7 @@ func (f *fixture) franzGo(broker string, l login) string {
 	client := f.franz(broker, l)
 	defer client.Close()
 	err := client.Ping(f.ctx)
-	for end := time.Now().Add(l.stay()); err == nil && time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+	for end := time.Now().Add(l.sendDuration()); err == nil && time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 		err = client.Ping(f.ctx)
 	}
 	if err != nil {

@@ -130,8 +130,8 @@ func (f *fixture) jaas(l login) string {
 	return fmt.Sprintf("%sscram.ScramLoginModule required username=%q password=%q tokenauth=%v", classes, l.user, l.password, l.token)
 }
 
-// settings returns the configuration of a Moldau or Apache Kafka node that accepts all mechanisms and uses the
-// mechanism own to connect to other nodes.
+// settings returns the configuration of a Moldau or Apache Kafka node that accepts all SASL mechanisms. The argument is
+// the mechanism that the node uses to connect to other nodes.
 func (f *fixture) settings(own string) map[string]string {
 	s := map[string]string{
 		"listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT", "inter.broker.listener.name": "PLAINTEXT",
@@ -139,7 +139,7 @@ func (f *fixture) settings(own string) map[string]string {
 		"sasl.oauthbearer.jwks.endpoint.url": f.provider.URL + "/keys", "sasl.oauthbearer.token.endpoint.url": f.provider.URL + "/token",
 		"sasl.oauthbearer.expected.audience": sasltest.Audience, "sasl.oauthbearer.expected.issuer": sasltest.Issuer,
 		"sasl.kerberos.service.name": "kafka", "moldau.sasl.kerberos.conf": f.path("krb5.conf"),
-		"delegation.token.secret.key": "key", "connections.max.reauth.ms": strconv.Itoa(int(session.Milliseconds())),
+		"delegation.token.secret.key": "key", "connections.max.reauth.ms": strconv.Itoa(int(sessionLifetime.Milliseconds())),
 	}
 	for _, listener := range []string{"PLAINTEXT", "CONTROLLER"} {
 		for _, m := range mechanisms {
@@ -159,8 +159,8 @@ func (f *fixture) settings(own string) map[string]string {
 	return s
 }
 
-// session is the value of connections.max.reauth.ms.
-const session = 3 * time.Second
+// sessionLifetime is the value of connections.max.reauth.ms.
+const sessionLifetime = 3 * time.Second
 
 type process struct {
 	*moldau.Process
@@ -216,8 +216,8 @@ func voters(nodes []process) string {
 	return strings.Join(all, ",")
 }
 
-// count returns the sum of a metric over all listeners.
-func (p process) count(metric string) (n int) {
+// metricSum returns the sum of a metric over all listeners.
+func (p process) metricSum(metric string) (n int) {
 	resp := must(http.Get("http://" + p.http + "/metrics"))
 	defer resp.Body.Close()
 	for _, m := range regexp.MustCompile(`(?m)_`+metric+`\w*\{.*\} (\d+)$`).FindAllSubmatch(must(io.ReadAll(resp.Body)), -1) {

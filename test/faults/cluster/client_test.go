@@ -43,9 +43,9 @@ var libraries = []struct {
 			kgo.SessionTimeout(2*requestTimeout), kgo.RebalanceTimeout(2*requestTimeout),
 		), w)
 	}},
-	// librdkafka gets a window of one record. If a batch is rejected and the next batch is therefore out of order,
-	// librdkafka bumps the producer epoch for all partitions and resends the unacknowledged records. No broker can
-	// detect those records as duplicates.
+	// librdkafka may have only one unacknowledged record per partition. If a batch is rejected and the next batch is
+	// therefore out of order, librdkafka bumps the producer epoch for all partitions and resends the unacknowledged
+	// records. No broker can detect those records as duplicates.
 	{"librdkafka", 1, func(c *cluster, w *tracker) client {
 		return startProgram(c, w, filepath.Join(*clients, "python/bin/python"), "testdata/client.py")
 	}},

@@ -59,7 +59,7 @@ func reexecInNamespaces() error {
 	return syscall.Exec(unshare, append(args, os.Args...), append(os.Environ(), inNamespacesEnv+"=1"))
 }
 
-func TestFaults(t *testing.T) {
+func TestClusterLosesNoDataUnderFaults(t *testing.T) {
 	if *binary == "" {
 		t.Skip("requires root on Linux, Java and Python; run it with make cluster")
 	}
@@ -70,7 +70,7 @@ func TestFaults(t *testing.T) {
 	results := make([]result, len(topologies))
 	t.Cleanup(func() {
 		if *report != "" {
-			must(t, os.WriteFile(*report, []byte(page(results)), 0o644))
+			must(t, os.WriteFile(*report, []byte(renderReport(results)), 0o644))
 		}
 	})
 	for i, s := range topologies {
@@ -85,7 +85,7 @@ func TestFaults(t *testing.T) {
 func injectFaults(c *cluster, r *result) {
 	c.load = startLoad(c)
 	c.load.awaitProgress()
-	c.settleAndVerify()
+	c.awaitRecoveryAndVerify()
 	r.survived = map[string]int{}
 	chosen := slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return !regexp.MustCompile(*only).MatchString(f.name) })
 	for range *rounds {
@@ -96,13 +96,13 @@ func injectFaults(c *cluster, r *result) {
 			chosen[i].inject(c)
 			c.logf("fault removed")
 			c.load.awaitProgress()
-			r.compared = c.settleAndVerify()
+			r.compared = c.awaitRecoveryAndVerify()
 			r.survived[chosen[i].name]++
 		}
 	}
 	c.load.readAgain()
 	c.load.table.awaitCleaning()
-	r.count(c.load)
+	r.recordLoad(c.load)
 	c.load.stop()
 	c.stop(c.nodes...)
 	for _, n := range c.nodes {

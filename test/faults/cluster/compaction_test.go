@@ -22,7 +22,8 @@ const (
 	tableInterval = 100 * time.Millisecond
 )
 
-// table is a compacted topic with a producer and a consumer. Its tombstones expire sooner than a fault ends.
+// table is a compacted topic with a producer and a consumer. Its tombstone retention is shorter than the duration of a
+// fault.
 type table struct {
 	*history.Table
 	c      *cluster
@@ -60,7 +61,8 @@ func (t *table) step(n int) {
 	}
 }
 
-// verify compares the consumed records and every replica's files with the model. The load must be paused.
+// verify compares the consumed records and every replica's files with the acknowledged records. The load must be
+// paused.
 func (t *table) verify(replicas assignment) (removed int) {
 	t.c.eventually("all acknowledgements of "+tableTopic, t.client.Flush)
 	must(t.c.t, t.CheckReads())

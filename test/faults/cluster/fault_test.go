@@ -28,7 +28,7 @@ const staysWritable = " All partitions must accept writes during the fault."
 
 var faults = []fault{
 	{"kill -9", "The active controller is killed. After it has restarted, a random node is killed." + staysWritable, func(c *cluster) {
-		for _, n := range []*node{c.controller(), c.others()[0]} {
+		for _, n := range []*node{c.activeController(), c.others()[0]} {
 			c.awaitInSync()
 			c.kill(n)
 			c.load.awaitProgress()
@@ -49,27 +49,27 @@ var faults = []fault{
 	}},
 	{"restart storm", "One or two nodes are killed and restarted ten times, without waiting for recovery.", restartStorm},
 	{"SIGSTOP", "A node is paused, and resumes after it has lost its leaderships." + staysWritable, func(c *cluster) {
-		n := c.victim()
+		n := c.randomVictim()
 		c.signal(syscall.SIGSTOP, n)
 		c.load.awaitProgress()
 		c.signal(syscall.SIGCONT, n)
 	}},
 	{"inbound packet loss", "A node can send packets but receives none." + staysWritable, func(c *cluster) {
-		n := c.victim()
+		n := c.randomVictim()
 		c.logf("%v drops all inbound packets", n)
 		n.drop("")
 		c.load.awaitProgress()
-		n.dropNothing()
+		n.clearDropRules()
 	}},
 	{"partition", "The active controller is cut off from the majority, together with one other node in a cluster of five. Clients can reach both sides.", func(c *cluster) {
-		controller := c.controller()
+		controller := c.activeController()
 		minority := append(c.others(controller)[:len(c.nodes)/2-1], controller)
 		c.cut(minority, c.others(minority...), "")
 		c.cut(c.others(minority...), minority, "")
 		c.reconnectAfter(faultDuration)
 	}},
 	{"one-way partition", "A node can connect to the other nodes but they cannot connect to it, or the reverse.", func(c *cluster) {
-		from := []*node{c.victim()}
+		from := []*node{c.randomVictim()}
 		to := c.others(from...)
 		if c.rng.IntN(2) == 0 {
 			from, to = to, from
@@ -78,12 +78,12 @@ var faults = []fault{
 		c.reconnectAfter(faultDuration)
 	}},
 	{"partial partition", "Packets from one node to one other node are dropped. All other links work.", func(c *cluster) {
-		n := c.victim()
+		n := c.randomVictim()
 		c.cut([]*node{n}, c.others(n)[:1], "")
 		c.reconnectAfter(faultDuration)
 	}},
 	{"slow disk", "Each write and sync on one node first takes 100 ms and then hangs.", func(c *cluster) {
-		n := c.victim()
+		n := c.randomVictim()
 		for _, delay := range []time.Duration{100 * time.Millisecond, waitTimeout} {
 			end := c.delayDisk(n, "pwrite64,pwritev,fsync,fdatasync", delay)
 			time.Sleep(sessionTimeout)
@@ -91,7 +91,7 @@ var faults = []fault{
 		}
 	}},
 	{"full disk", "One node's disk has no free blocks. In half of the cases, the node is also killed and restarted on the full disk." + staysWritable, func(c *cluster) {
-		n := c.victim()
+		n := c.randomVictim()
 		c.logf("the disk of %v is full", n)
 		free := n.fill()
 		time.Sleep(sessionTimeout) // Wait until the partly used last blocks of the node's files are full too.
@@ -105,14 +105,14 @@ var faults = []fault{
 		free()
 	}},
 	{"lost disk", "A node is killed and restarts with an empty disk." + staysWritable, func(c *cluster) {
-		n := c.victim()
+		n := c.randomVictim()
 		c.kill(n)
 		c.load.awaitProgress()
 		must(c.t, os.RemoveAll(n.dir()))
 		c.launch(n)
 	}},
 	{"reassignment", "All partitions, including those of the internal topics, are reassigned to two replicas and then to three others while a node is killed.", func(c *cluster) {
-		n := c.victim()
+		n := c.randomVictim()
 		c.reassign(2)
 		c.reassign(3)
 		c.kill(n)
@@ -144,7 +144,7 @@ func (c *cluster) cut(from, to []*node, match string) {
 func (c *cluster) reconnectAfter(d time.Duration) {
 	time.Sleep(d)
 	for _, n := range c.nodes {
-		n.dropNothing()
+		n.clearDropRules()
 	}
 }
 

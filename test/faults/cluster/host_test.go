@@ -48,18 +48,18 @@ func newHosts(t *testing.T, network, count int) []*host {
 	return hosts
 }
 
-// inside returns a command line that runs command in the host's network namespace.
-func (h *host) inside(command ...string) []string {
+// inNamespace returns a command line that runs command in the host's network namespace.
+func (h *host) inNamespace(command ...string) []string {
 	return append([]string{"nsenter", "--net=" + filepath.Join(scratch, "netns", h.name)}, command...)
 }
 
-func (h *host) nft(commands string) { run(h.t, h.inside("nft", commands)...) }
+func (h *host) nft(commands string) { run(h.t, h.inNamespace("nft", commands)...) }
 
 // drop drops the inbound packets that satisfy the nftables expression match. It drops them at the receiver, because a
 // drop at the sender would return an error to the sending process.
 func (h *host) drop(match string) { h.nft("add rule ip faults in iifname eth0 " + match + " drop") }
 
-func (h *host) dropNothing() { h.nft("flush chain ip faults in") }
+func (h *host) clearDropRules() { h.nft("flush chain ip faults in") }
 
 // fill uses up all free space on the host's disk.
 func (h *host) fill() (free func()) {

@@ -127,8 +127,8 @@ func (l *load) awaitProgress() {
 	l.transactions.awaitProgress()
 }
 
-// ends returns the expected end offsets, assuming that every sent record is stored exactly once.
-func (l *load) ends() counts {
+// expectedEndOffsets returns the expected end offsets, assuming that every sent record is stored exactly once.
+func (l *load) expectedEndOffsets() counts {
 	ends := counts{}
 	for _, w := range l.trackers {
 		for p, n := range w.sentSoFar() {
@@ -144,7 +144,7 @@ func (l *load) verify() {
 		l.c.eventually("all acknowledgements for "+w.name, func(context.Context) error { return w.ackedUpTo(w.sentSoFar()) })
 	}
 	for _, w := range l.trackers {
-		l.c.eventually("the consumer of "+w.name, func(context.Context) error { return w.verify(l.ends()) })
+		l.c.eventually("the consumer of "+w.name, func(context.Context) error { return w.verify(l.expectedEndOffsets()) })
 	}
 	l.c.eventually("committed offsets", l.verifyCommits)
 	l.transactions.verify()
@@ -175,7 +175,7 @@ func (l *load) verifyCommits(ctx context.Context) error {
 func (l *load) readAgain() {
 	w := newTracker(l.c.t, "the final reader", l.ledger)
 	defer consume(l.c.connect(kgo.ConsumeTopics(topicNames()...)), w).close()
-	l.c.eventually(w.name, func(context.Context) error { return w.verify(l.ends()) })
+	l.c.eventually(w.name, func(context.Context) error { return w.verify(l.expectedEndOffsets()) })
 }
 
 func (l *load) stop() {

@@ -38,7 +38,7 @@ type cluster struct {
 	load   *load
 	topics int // topics is the number of topics created so far.
 
-	secured secured
+	secured securitySettings
 }
 
 type node struct {
@@ -102,7 +102,7 @@ func (c *cluster) launch(nodes ...*node) {
 		}
 		var err error
 		n.process, err = moldau.Launch(moldau.Options{
-			Wrapper: n.inside(), Binary: *binary, Dir: n.dir(), Log: n.log, Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
+			Wrapper: n.inNamespace(), Binary: *binary, Dir: n.dir(), Log: n.log, Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
 			Overrides: append([]string{
 				fmt.Sprint("node.id=", n.id), "process.roles=" + roles, "listeners=" + listeners,
 				"controller.quorum.bootstrap.servers=", "controller.quorum.voters=" + strings.Join(voters, ","),
@@ -177,8 +177,8 @@ func (c *cluster) stop(nodes ...*node) {
 	stopping.Wait()
 }
 
-// controller returns the active controller.
-func (c *cluster) controller() *node {
+// activeController returns the active controller.
+func (c *cluster) activeController() *node {
 	var id int32
 	c.eventually("an active controller", func(ctx context.Context) (err error) {
 		id, err = moldau.ActiveController(ctx, c.client)
@@ -194,10 +194,10 @@ func (c *cluster) others(except ...*node) []*node {
 	return nodes
 }
 
-// victim returns the active controller in half of the cases, and a random other node otherwise. Every node leads some
+// randomVictim returns the active controller in half of the cases, and a random other node otherwise. Every node leads some
 // partitions.
-func (c *cluster) victim() *node {
-	controller := c.controller()
+func (c *cluster) randomVictim() *node {
+	controller := c.activeController()
 	if c.rng.IntN(2) == 0 {
 		c.logf("%v is the active controller", controller)
 		return controller

@@ -19,8 +19,8 @@ type result struct {
 	compared                   int64 // compared is the total size of the compared replicas in bytes.
 }
 
-// count copies the statistics of a verified load into the result.
-func (r *result) count(l *load) {
+// recordLoad copies the statistics of a verified load into the result.
+func (r *result) recordLoad(l *load) {
 	r.acked, r.read, r.commits = map[string]int64{}, map[string]int64{}, len(l.commits.Snapshot())
 	r.transactions, r.notCommitted = l.transactions.Count()
 	for _, w := range l.trackers {
@@ -54,8 +54,8 @@ At the end, all records are read once more, and ` + "`moldau log verify`" + ` ch
 
 `
 
-// page returns the report as Markdown.
-func page(results []result) string {
+// renderReport returns the report as Markdown.
+func renderReport(results []result) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, introduction, *rounds, time.Now().UTC().Format(time.DateOnly), runtime.GOOS, runtime.GOARCH, runtime.NumCPU(),
 		runtime.Version(), *seed, sessionTimeout, requestTimeout)

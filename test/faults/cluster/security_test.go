@@ -18,8 +18,8 @@ var security = flag.String("security", "", "security `protocol` of all listeners
 
 const login = `org.apache.kafka.common.security.plain.PlainLoginModule required username="%s" password="secret" user_node="secret" user_client="secret";`
 
-// secured holds the node and client settings for the -security flag. The zero value means PLAINTEXT.
-type secured struct {
+// securitySettings holds the node and client settings for the -security flag. The zero value means PLAINTEXT.
+type securitySettings struct {
 	nodes   map[*node][]string
 	options []kgo.Opt
 	// environ holds environment variables with the settings of the client programs, one setting per line.
@@ -27,7 +27,7 @@ type secured struct {
 }
 
 // secure creates certificates with "moldau certs", as an operator would, and returns the matching settings.
-func (c *cluster) secure() (s secured) {
+func (c *cluster) secure() (s securitySettings) {
 	if *security == "" {
 		return s
 	}

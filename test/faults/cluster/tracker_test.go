@@ -27,7 +27,7 @@ type tracker struct {
 
 	mu          sync.Mutex // mu guards the fields below.
 	sent, acked counts
-	waiting     map[int64]history.Attempt // waiting holds the unacknowledged records, keyed by ticket.
+	waiting     map[int64]history.Attempt // waiting holds the unacknowledged records, keyed by the ticket number that identifies each send.
 	tickets     int64
 	// unverified holds consumed records until all sent records are acknowledged. Only then can the test detect that a
 	// record was read at an offset that was finally assigned to a different record.

@@ -16,15 +16,15 @@ import (
 	"moldau.dev/moldau/test/harness/history"
 )
 
-// internalTopics counts the topics __consumer_offsets and __transaction_state.
+// internalTopics is the number of internal topics, which are __consumer_offsets and __transaction_state.
 const internalTopics = 2
 
 // assignment maps each partition to its replicas.
 type assignment map[history.Partition][]int32
 
-// settleAndVerify waits until the cluster has recovered, pauses the producers, and runs all checks. It returns the
+// awaitRecoveryAndVerify waits until the cluster has recovered, pauses the producers, and runs all checks. It returns the
 // total size of all replicas in bytes.
-func (c *cluster) settleAndVerify() (compared int64) {
+func (c *cluster) awaitRecoveryAndVerify() (compared int64) {
 	c.awaitReady()
 	replicas := c.awaitInSync()
 	c.load.pause()
@@ -33,7 +33,7 @@ func (c *cluster) settleAndVerify() (compared int64) {
 	c.eventually("equal replicas", func(ctx context.Context) error {
 		compared = 0
 		for p, ids := range replicas {
-			size, err := c.compare(ctx, p, ids)
+			size, err := c.compareReplicas(ctx, p, ids)
 			if err != nil {
 				return err
 			}
@@ -51,7 +51,7 @@ func (c *cluster) awaitInSync() assignment {
 	c.eventually("replicas in sync", func(ctx context.Context) error {
 		replicas = assignment{}
 		for _, n := range c.nodes {
-			if err := c.inSync(ctx, n, replicas); err != nil {
+			if err := c.checkInSync(ctx, n, replicas); err != nil {
 				_, electErr := c.admin.ElectLeaders(ctx, kadm.ElectPreferredReplica, nil)
 				return errors.Join(fmt.Errorf("%v: %w", n, err), electErr)
 			}
@@ -61,9 +61,9 @@ func (c *cluster) awaitInSync() assignment {
 	return replicas
 }
 
-// inSync checks the metadata of one node. The node must agree with the assignments in reported, to which inSync adds
-// the node's own.
-func (c *cluster) inSync(ctx context.Context, n *node, reported assignment) error {
+// checkInSync checks the partition metadata that one node returns. The node's replica assignments must match those that
+// other nodes have already added to reported, and are then added too.
+func (c *cluster) checkInSync(ctx context.Context, n *node, reported assignment) error {
 	resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c.client.SeedBrokers()[n.id-1])
 	if err != nil {
 		return err
@@ -83,9 +83,9 @@ func (c *cluster) inSync(ctx context.Context, n *node, reported assignment) erro
 	return nil
 }
 
-// compare checks that all replicas have the same batches, regardless of segment boundaries, and that no other node has
+// compareReplicas checks that all replicas have the same batches, regardless of segment boundaries, and that no other node has
 // data of the partition.
-func (c *cluster) compare(ctx context.Context, p history.Partition, replicas []int32) (size int64, err error) {
+func (c *cluster) compareReplicas(ctx context.Context, p history.Partition, replicas []int32) (size int64, err error) {
 	leader := c.nodes[replicas[0]-1]
 	want, err := leader.segments(p)
 	if err != nil {

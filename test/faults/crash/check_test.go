@@ -38,7 +38,7 @@ func (expected *expectedState) check(t *testing.T, addr string) (records int64, 
 			}
 		}
 	}
-	ends, err := expected.ends(ctx, adm, listed)
+	ends, err := expected.endOffsets(ctx, adm, listed)
 	if err != nil {
 		return 0, err
 	}
@@ -48,8 +48,8 @@ func (expected *expectedState) check(t *testing.T, addr string) (records int64, 
 	return expected.checkRecords(ctx, t, addr, ends)
 }
 
-// ends returns the end offsets of the partitions that have records or are expected to have records.
-func (expected *expectedState) ends(ctx context.Context, adm *kadm.Client, listed kadm.TopicDetails) (map[history.Partition]int64, error) {
+// endOffsets returns the end offsets of the partitions that have records or are expected to have records.
+func (expected *expectedState) endOffsets(ctx context.Context, adm *kadm.Client, listed kadm.TopicDetails) (map[history.Partition]int64, error) {
 	var names []string
 	for name := range listed {
 		if !listed[name].IsInternal {

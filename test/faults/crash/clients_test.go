@@ -25,8 +25,8 @@ type event int
 
 const (
 	acked      event = iota // A record was acknowledged.
-	committing              // Offsets are about to be committed.
-	committed               // A commit was acknowledged.
+	committing              // The event committing means that offsets are about to be committed.
+	committed               // The event committed means that an offset commit was acknowledged.
 	joining                 // A group member is about to join or was assigned partitions.
 	creating                // A topic is about to be created.
 	deleting                // A topic is about to be deleted.
@@ -80,10 +80,10 @@ func (c *clients) begin(steady ...*producer) {
 		c.group.Go(func() { p.run(ctx, c) })
 	}
 	for i := range 2 {
-		c.group.Go(func() { c.member(ctx, fmt.Sprintf("member-%d", i)) })
+		c.group.Go(func() { c.runMember(ctx, fmt.Sprintf("member-%d", i)) })
 	}
-	c.group.Go(func() { c.transientMembers(ctx) })
-	c.group.Go(func() { c.churn(ctx) })
+	c.group.Go(func() { c.runTransientMembers(ctx) })
+	c.group.Go(func() { c.churnTopics(ctx) })
 }
 
 // end stops the clients after their node has crashed or while it is shutting down.
@@ -172,16 +172,16 @@ func (c *clients) groupClient(opts ...kgo.Opt) *kgo.Client {
 	}, opts...)...)
 }
 
-// member consumes and commits as a static group member, which can rejoin after a crash without waiting for its session
+// runMember consumes and commits as a static group member, which can rejoin after a crash without waiting for its session
 // to expire.
-func (c *clients) member(ctx context.Context, instance string) {
+func (c *clients) runMember(ctx context.Context, instance string) {
 	cl := c.groupClient(kgo.InstanceID(instance))
 	defer cl.CloseAllowingRebalance()
 	c.readAndCommit(ctx, cl)
 }
 
-// transientMembers makes one short-lived member after another join and leave the group.
-func (c *clients) transientMembers(ctx context.Context) {
+// runTransientMembers makes one short-lived member after another join and leave the group.
+func (c *clients) runTransientMembers(ctx context.Context) {
 	for ctx.Err() == nil {
 		c.notify(joining)
 		cl := c.groupClient()
@@ -237,8 +237,8 @@ func (c *clients) commit(ctx context.Context, cl *kgo.Client) {
 // topicNumbers makes topic names unique across all rounds and kinds of crashes.
 var topicNumbers atomic.Int64
 
-// churn creates topics, writes a record to each, and deletes two out of three.
-func (c *clients) churn(ctx context.Context) {
+// churnTopics creates topics, writes a record to each, and deletes two out of three.
+func (c *clients) churnTopics(ctx context.Context) {
 	cl := client(c.t, c.addr, append(producerOptions(kgo.NoCompression()), kgo.AllowIdempotentProduceCancellation())...)
 	defer cl.Close()
 	adm := kadm.NewClient(cl)

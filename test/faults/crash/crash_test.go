@@ -33,7 +33,7 @@ func TestMain(m *testing.M) { os.Exit(run(m)) }
 func run(m *testing.M) int {
 	code := moldau.Main(m, &binary)
 	if *report != "" {
-		if err := os.WriteFile(*report, []byte(page()), 0o644); err != nil {
+		if err := os.WriteFile(*report, []byte(renderReport()), 0o644); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			return 1
 		}
@@ -69,8 +69,8 @@ var settings = []string{
 	"log.flush.offset.checkpoint.interval.ms=500", "log.flush.start.offset.checkpoint.interval.ms=500",
 }
 
-// synced makes the broker sync records before it acknowledges them.
-const synced = "log.flush.interval.messages=1"
+// syncEveryWrite is the setting that makes the broker sync records before it acknowledges them.
+const syncEveryWrite = "log.flush.interval.messages=1"
 
 // createLoadTopic creates loadTopic unless it has survived an earlier crash.
 func (expected *expectedState) createLoadTopic(t *testing.T, addr string) {

@@ -25,9 +25,9 @@ import (
 type killPoint struct {
 	name      string
 	event     event
-	maxEvents int // The kill follows between 1 and maxEvents events.
+	maxEvents int // The process is killed after a random number of events between 1 and maxEvents.
 	maxDelay  time.Duration
-	signal    syscall.Signal // signal, if set, is sent first, and the delay starts with it.
+	signal    syscall.Signal // signal, if set, is sent to the process before the delay that precedes the kill.
 }
 
 // killPoints are used in turn, one per round.
@@ -66,7 +66,7 @@ func TestKilledProcessLosesNothing(t *testing.T) {
 		k.steady = append(k.steady, &producer{name: fmt.Sprintf("steady-%d", i), cl: cl, inFlight: make(chan struct{}, 6), steady: true})
 	}
 	for round := range *rounds {
-		k.round(round)
+		k.runRound(round)
 	}
 	p := k.start(nil)
 	k.check(p, "the last round")
@@ -78,7 +78,7 @@ func TestKilledProcessLosesNothing(t *testing.T) {
 	if created, _ := k.expected.topics.Counts(); created < 2 || len(k.expected.commits.Snapshot()) == 0 {
 		t.Error("the run created too few topics or committed no offsets, so the checks prove little")
 	}
-	results.kill.end(k.expected)
+	results.kill.recordTotals(k.expected)
 	inspect(t, &results.kill, k.options.Dir, k.options.Dir)
 }
 
@@ -100,7 +100,7 @@ func (k *killTest) startOptions(rng *rand.Rand) moldau.Options {
 	o := k.options
 	o.Overrides = append(slices.Clone(settings), "listeners=PLAINTEXT://"+k.addr+",CONTROLLER://127.0.0.1:0")
 	if rng != nil && rng.IntN(3) == 0 {
-		o.Overrides = append(o.Overrides, synced)
+		o.Overrides = append(o.Overrides, syncEveryWrite)
 	}
 	return o
 }
@@ -128,8 +128,8 @@ func (k *killTest) check(p *moldau.Process, when string) {
 	results.kill.compared.Add(records)
 }
 
-// round starts the node, checks its data, and kills it under load.
-func (k *killTest) round(round int) {
+// runRound starts the node, checks its data, and kills it under load.
+func (k *killTest) runRound(round int) {
 	rng := newRoundRNG("kill", round)
 	m := killPoints[round%len(killPoints)]
 	count := 1 + rng.IntN(m.maxEvents)
@@ -166,7 +166,7 @@ func (k *killTest) round(round int) {
 	time.Sleep(later)
 	p.Kill()
 	c.end()
-	results.kill.round(m.name)
+	results.kill.countCrash(m.name)
 	k.killDuringStartup(rng)
 	if k.t.Failed() {
 		k.t.Fatalf("in round %d, seed %d", round, *seed)
@@ -185,7 +185,7 @@ func (k *killTest) killDuringStartup(rng *rand.Rand) {
 		case <-time.After(time.Duration(rng.IntN(80)) * time.Millisecond):
 		}
 		p.Kill()
-		results.kill.round("recovery")
+		results.kill.countCrash("recovery")
 	}
 }
 

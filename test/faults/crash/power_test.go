@@ -28,7 +28,7 @@ type outage struct {
 	name   string
 	kinds  []faultfs.Kind
 	path   string // path is a substring of the operation's path. An empty path matches every operation.
-	maxOps int    // The power fails before a random one of the first maxOps matching operations.
+	maxOps int    // The power fails just before an operation that is chosen at random from the first maxOps matching operations.
 }
 
 // outages are used in turn, one per round.
@@ -89,7 +89,7 @@ func TestPowerFailureLosesNothing(t *testing.T) {
 	t.Logf("seed %d", *seed)
 	mem, expected := memfs.New(), newExpectedState()
 	for round := range *rounds {
-		mem, expected = powerRound(t, mem, expected, round)
+		mem, expected = runPowerFailureRound(t, mem, expected, round)
 	}
 	n := startNode(t, mem)
 	records, err := expected.check(t, n.addr())
@@ -101,14 +101,14 @@ func TestPowerFailureLosesNothing(t *testing.T) {
 	if expected.ledger.AckedRecords() == 0 {
 		t.Error("no record was acknowledged, so nothing was checked")
 	}
-	results.power.end(expected)
+	results.power.recordTotals(expected)
 	dir := t.TempDir()
 	export(t, mem, dataDir, dir)
 	inspect(t, &results.power, dir, filepath.Join(dir, "a"), filepath.Join(dir, "b"))
 }
 
-// powerRound starts a node, checks its data, and simulates a power failure during startup or under load.
-func powerRound(t *testing.T, mem *memfs.FS, expected *expectedState, round int) (*memfs.FS, *expectedState) {
+// runPowerFailureRound starts a node, checks its data, and simulates a power failure during startup or under load.
+func runPowerFailureRound(t *testing.T, mem *memfs.FS, expected *expectedState, round int) (*memfs.FS, *expectedState) {
 	t.Helper()
 	rng := newRoundRNG("power", round)
 	o := outages[round%len(outages)]
@@ -131,7 +131,7 @@ func powerRound(t *testing.T, mem *memfs.FS, expected *expectedState, round int)
 	}
 	c.end()
 	n.stop()
-	results.power.round(o.name)
+	results.power.countCrash(o.name)
 	if t.Failed() {
 		t.Fatalf("in round %d, seed %d, a power failure before %v, %+v", round, *seed, f.op, f.crashOptions)
 	}
@@ -168,7 +168,7 @@ func startNode(t *testing.T, fsys vfs.FS) *memNode {
 	log := &logTail{}
 	node, err := broker.Start(ctx, broker.Config{Internal: nodehooks.Hooks{FS: fsys}, Logger: slog.New(slog.NewTextHandler(log, nil)), Overrides: append([]string{
 		"log.dirs=" + dataDir + "/a," + dataDir + "/b", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "moldau.http.listener=",
-		"controller.quorum.bootstrap.servers=127.0.0.1:0", synced,
+		"controller.quorum.bootstrap.servers=127.0.0.1:0", syncEveryWrite,
 	}, settings...)})
 	if err != nil {
 		t.Fatalf("%v\n%s", err, log.text())

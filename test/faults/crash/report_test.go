@@ -35,8 +35,8 @@ type tally struct {
 	compared atomic.Int64
 }
 
-// round counts one crash at the named crash point.
-func (r *tally) round(when string) {
+// countCrash counts one crash at the named crash point.
+func (r *tally) countCrash(when string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.rounds == nil {
@@ -45,8 +45,8 @@ func (r *tally) round(when string) {
 	r.rounds[when]++
 }
 
-// end records the final numbers of records and topics.
-func (r *tally) end(expected *expectedState) {
+// recordTotals records the final numbers of records and topics.
+func (r *tally) recordTotals(expected *expectedState) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.acked = expected.ledger.AckedRecords()
@@ -106,8 +106,8 @@ func verify(ctx context.Context, t *testing.T, logDirs []string) {
 	}
 }
 
-// page returns the report as Markdown.
-func page() string {
+// renderReport returns the report as Markdown.
+func renderReport() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Crashes\n\nWritten by `make crash ROUNDS=%d` on %s, %s/%s, %d CPUs, %s, seed %d.\n\n",
 		*rounds, time.Now().UTC().Format(time.DateOnly), runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), runtime.Version(), *seed)

@@ -41,21 +41,21 @@ type attack struct {
 	run         func(*attacker, context.Context, *rand.Rand, net.Conn) int64 // run returns the number of attempts to add to the attack's count.
 }
 
-// attacks all run concurrently. Closed connections are reopened.
+// attacks lists all attacks, which run concurrently. Each attack reconnects when its connection is closed.
 var attacks = []attack{
-	{"random and corrupted requests", 6, (*attacker).frames},
+	{"random and corrupted requests", 6, (*attacker).sendRandomFrames},
 	{"requests with giant arrays", 2, (*attacker).giantArrays},
 	{"huge size prefixes without the announced data", 100, (*attacker).giantLengths},
-	{"decompression bombs", 3, (*attacker).bombs},
+	{"decompression bombs", 3, (*attacker).sendBombs},
 	{"large fetches whose responses are never read", 40, (*attacker).neverRead},
 	{"requests sent at one byte per second", 300, (*attacker).slowWrite},
 	{"connections that stop in the middle of a request", 400, (*attacker).halfOpen},
 	{"connections that are reset immediately", 2, (*attacker).reset},
-	{"idle connections", 4100, (*attacker).silent},
+	{"idle connections", 4100, (*attacker).stayIdle},
 }
 
-// chosen returns the attacks selected by the -only flag.
-func chosen() []attack {
+// selectedAttacks returns the attacks selected by the -only flag.
+func selectedAttacks() []attack {
 	return slices.DeleteFunc(slices.Clone(attacks), func(a attack) bool { return !strings.Contains(a.name, *only) })
 }
 
@@ -66,10 +66,10 @@ func attackProcess(addrs []string) int {
 	a.nextSeed.Store(*seed)
 	bombs()
 	fmt.Println()
-	a.attackFor(*duration, chosen())
+	a.attackFor(*duration, selectedAttacks())
 	// In a short run on a busy machine, some attacks may not have run yet.
 	for range 10 {
-		a.attackFor(4*time.Second, slices.DeleteFunc(chosen(), func(kind attack) bool { return a.counts[kind.name] > 0 }))
+		a.attackFor(4*time.Second, slices.DeleteFunc(selectedAttacks(), func(kind attack) bool { return a.counts[kind.name] > 0 }))
 	}
 	if err := json.NewEncoder(os.Stdout).Encode(a.counts); err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -95,7 +95,7 @@ func (a *attacker) attackFor(d time.Duration, kinds []attack) {
 func (a *attacker) keepAttacking(ctx context.Context, kind attack) {
 	rng := rand.New(rand.NewPCG(a.nextSeed.Add(1), 0))
 	for ctx.Err() == nil {
-		conn, err := (&net.Dialer{Timeout: 10 * time.Second}).DialContext(ctx, "tcp", a.addrs[a.pick(rng, kind)])
+		conn, err := (&net.Dialer{Timeout: 10 * time.Second}).DialContext(ctx, "tcp", a.addrs[a.pickListener(rng, kind)])
 		if err != nil {
 			sleep(ctx, 100*time.Millisecond)
 			continue
@@ -110,8 +110,8 @@ func (a *attacker) keepAttacking(ctx context.Context, kind attack) {
 	}
 }
 
-// pick returns the index of the listener to attack, which is sometimes the controller listener.
-func (a *attacker) pick(rng *rand.Rand, kind attack) int {
+// pickListener returns the index of the listener to attack, which is sometimes the controller listener.
+func (a *attacker) pickListener(rng *rand.Rand, kind attack) int {
 	if kind.connections < 10 && rng.IntN(4) == 0 {
 		return len(a.addrs) - 1
 	}
@@ -137,7 +137,7 @@ func readResponse(conn net.Conn, wait time.Duration) ([]byte, error) {
 	return body, err
 }
 
-func (a *attacker) frames(ctx context.Context, rng *rand.Rand, conn net.Conn) (sent int64) {
+func (a *attacker) sendRandomFrames(ctx context.Context, rng *rand.Rand, conn net.Conn) (sent int64) {
 	f := NewFrames(rng.Uint64())
 	for ; sent < 50 && ctx.Err() == nil; sent++ {
 		if _, err := conn.Write(f.Next()); err != nil {
@@ -216,8 +216,8 @@ var bombs = sync.OnceValue(func() [][]byte {
 	}
 })
 
-// bombs sends decompression bombs to a topic that stores batches unchanged or to a topic that recompresses them.
-func (a *attacker) bombs(ctx context.Context, rng *rand.Rand, conn net.Conn) (sent int64) {
+// sendBombs sends decompression bombs to a topic that stores batches unchanged or to a topic that recompresses them.
+func (a *attacker) sendBombs(ctx context.Context, rng *rand.Rand, conn net.Conn) (sent int64) {
 	for ; sent < 20 && ctx.Err() == nil; sent++ {
 		req := kmsg.NewPtrProduceRequest()
 		req.Version, req.Acks, req.TimeoutMillis = 9, -1, 10_000
@@ -300,8 +300,8 @@ func (a *attacker) reset(ctx context.Context, rng *rand.Rand, conn net.Conn) int
 	return 1
 }
 
-// silent keeps a connection idle until the node closes it after connections.max.idle.ms.
-func (a *attacker) silent(ctx context.Context, _ *rand.Rand, conn net.Conn) int64 {
+// stayIdle keeps a connection idle until the node closes it after connections.max.idle.ms.
+func (a *attacker) stayIdle(ctx context.Context, _ *rand.Rand, conn net.Conn) int64 {
 	_, _ = readResponse(conn, 2*time.Minute)
 	sleep(ctx, 50*time.Millisecond)
 	return 1

@@ -114,7 +114,7 @@ func TestHostileClientsDoNotHarmOthers(t *testing.T) {
 	s.awaitCleanup()
 	s.verify()
 	if *report != "" {
-		if err := os.WriteFile(*report, []byte(s.page()), 0o644); err != nil {
+		if err := os.WriteFile(*report, []byte(s.renderReport()), 0o644); err != nil {
 			t.Error(err)
 		}
 	}
@@ -184,7 +184,7 @@ func (s *harness) watch() (stop func()) {
 		defer tick.Stop()
 		for ctx.Err() == nil {
 			s.peakRSS = max(s.peakRSS, s.rss())
-			s.connections = max(s.connections, s.files())
+			s.connections = max(s.connections, s.openFiles())
 			select {
 			case <-tick.C:
 			case <-ctx.Done():
@@ -225,8 +225,8 @@ func (s *harness) rss() int64 {
 	return -1
 }
 
-// files returns the number of the broker's open files, most of which are connections.
-func (s *harness) files() int {
+// openFiles returns the number of the broker's open files, most of which are connections.
+func (s *harness) openFiles() int {
 	entries, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", s.process.PID()))
 	if err != nil {
 		return -1
@@ -255,5 +255,5 @@ func (s *harness) goroutines() int {
 	return 0
 }
 
-// sequence numbers the records of the well-behaved client.
+// sequence is the counter that numbers the records of the well-behaved client.
 var sequence atomic.Int64

@@ -25,7 +25,7 @@ const (
 
 // verify fails the test if the node has exited or a measurement exceeds its bound.
 func (s *harness) verify() {
-	s.t.Log(s.page())
+	s.t.Log(s.renderReport())
 	select {
 	case <-s.process.Exited():
 		s.t.Fatalf("the node exited unexpectedly:\n%s", s.process.Output())
@@ -43,20 +43,20 @@ func (s *harness) verify() {
 	if p99 := s.during.percentile(99); p99 > maxP99 && *duration >= minLatencyCheckDuration {
 		s.t.Errorf("the well-behaved client's 99th percentile latency is %v, which exceeds the bound", p99)
 	}
-	for _, a := range chosen() {
+	for _, a := range selectedAttacks() {
 		if s.attacks[a.name] == 0 {
 			s.t.Errorf("the attack %q never ran", a.name)
 		}
 	}
 }
 
-// page returns the report as Markdown.
-func (s *harness) page() string {
+// renderReport returns the report as Markdown.
+func (s *harness) renderReport() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# Hostile clients\n\nWritten by `make hostile DURATION=%v` on %s, %s/%s, %d CPUs, %s, seed %d.\n\n",
 		*duration, time.Now().UTC().Format(time.DateOnly), runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), runtime.Version(), *seed)
 	b.WriteString("Another process on the same machine runs all of these attacks against `bin/moldau`, concurrently and at full\nspeed:\n\n| attack | connections | attempts |\n|---|---|---|\n")
-	for _, a := range chosen() {
+	for _, a := range selectedAttacks() {
 		fmt.Fprintf(&b, "| %s | %d | %d |\n", a.name, a.connections, s.attacks[a.name])
 	}
 	b.WriteString("\nA well-behaved client produces one record at a time with acks=all and reads it back:\n\n| round-trip time | before the attack | during the attack |\n|---|---|---|\n")

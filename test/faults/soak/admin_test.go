@@ -23,11 +23,11 @@ const adminTimeout = 20 * time.Second
 
 // churnTopics creates, uses and deletes topics. It reuses the names for new topics.
 func (s *soak) churnTopics(ctx context.Context) {
-	for n := 0; wait(ctx, 4*time.Second); n++ {
+	for n := 0; sleepWithJitter(ctx, 4*time.Second); n++ {
 		name := fmt.Sprintf("churn-%d", n%7)
 		if err := s.topicLifecycle(ctx, name, n); err != nil {
 			s.stats.adminFailed.Add(1)
-			s.deleteTopic(ctx, name) // Free the name for its next use.
+			s.deleteTopic(ctx, name) // Delete the topic, so that its name can be reused.
 		}
 		s.ledger.Forget(name)
 	}
@@ -62,7 +62,7 @@ func (s *soak) topicLifecycle(ctx context.Context, name string, n int) error {
 			return err
 		}
 		if err := s.ledger.Acked(a, a.Record.Offset); err != nil {
-			s.violation(err)
+			s.reportViolation(err)
 		}
 	}
 	if err := s.readBack(ctx, name, offsets); err != nil {
@@ -75,7 +75,7 @@ func (s *soak) topicLifecycle(ctx context.Context, name string, n int) error {
 	s.stats.topicsDeleted.Add(1)
 	listed, err := adm.ListTopics(ctx)
 	if err == nil && listed.Has(name) {
-		s.violation(fmt.Errorf("topic %s was deleted but is still listed", name))
+		s.reportViolation(fmt.Errorf("topic %s was deleted but is still listed", name))
 	}
 	return err
 }
@@ -100,27 +100,27 @@ func (s *soak) readBack(ctx context.Context, topic string, offsets map[int32]kgo
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
 			if err := reader.Read(r); err != nil {
-				s.violation(err)
+				s.reportViolation(err)
 			}
 		})
 	}
 	for partition := range offsets {
 		if err := reader.AtEnd(history.Partition{Topic: topic, Partition: partition}); err != nil {
-			s.violation(err)
+			s.reportViolation(err)
 		}
 	}
 	return nil
 }
 
-// change is a configuration key and the values that it cycles through.
-type change struct {
+// configChange is a configuration key and the values that it cycles through.
+type configChange struct {
 	topic  string // topic is empty for the cluster-wide broker default.
 	key    string
 	values []string
 }
 
 // changes lists configuration changes that do not invalidate any check.
-var changes = []change{
+var changes = []configChange{
 	{timedTopic, "segment.ms", []string{"10000", "7000", "13000"}},
 	{timedTopic, "compression.type", []string{"producer", "zstd", "lz4"}},
 	{timedTopic, "retention.ms", []string{"45000", "50000"}},
@@ -140,7 +140,7 @@ func (s *soak) changeConfigs(ctx context.Context) {
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
 	expected := map[int]string{} // expected holds the acknowledged values, keyed by index in changes.
-	for n := 0; wait(ctx, 5*time.Second); n++ {
+	for n := 0; sleepWithJitter(ctx, 5*time.Second); n++ {
 		i := rand.IntN(len(changes))
 		value := changes[i].values[n%len(changes[i].values)]
 		delete(expected, i)
@@ -153,14 +153,14 @@ func (s *soak) changeConfigs(ctx context.Context) {
 		}
 		for i, want := range expected {
 			if got, err := changes[i].get(reqCtx, adm); err == nil && got != want {
-				s.violation(fmt.Errorf("%s of topic %q is %q, want %q", changes[i].key, changes[i].topic, got, want))
+				s.reportViolation(fmt.Errorf("%s of topic %q is %q, want %q", changes[i].key, changes[i].topic, got, want))
 			}
 		}
 		cancel()
 	}
 }
 
-func (c change) set(ctx context.Context, adm *kadm.Client, value string) error {
+func (c configChange) set(ctx context.Context, adm *kadm.Client, value string) error {
 	alter := []kadm.AlterConfig{{Op: kadm.SetConfig, Name: c.key, Value: &value}}
 	var responses kadm.AlterConfigsResponses
 	var err error
@@ -180,7 +180,7 @@ func (c change) set(ctx context.Context, adm *kadm.Client, value string) error {
 	return nil
 }
 
-func (c change) get(ctx context.Context, adm *kadm.Client) (string, error) {
+func (c configChange) get(ctx context.Context, adm *kadm.Client) (string, error) {
 	var resources kadm.ResourceConfigs
 	var err error
 	if c.topic == "" {
@@ -207,7 +207,7 @@ func (s *soak) deleteRecords(ctx context.Context) {
 	cl := s.client()
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
-	for wait(ctx, 8*time.Second) {
+	for sleepWithJitter(ctx, 8*time.Second) {
 		reqCtx, cancel := context.WithTimeout(ctx, adminTimeout)
 		s.deleteOnce(reqCtx, adm)
 		cancel()
@@ -222,7 +222,7 @@ func (s *soak) deleteOnce(ctx context.Context, adm *kadm.Client) {
 		return
 	}
 	before := rand.Int64N(end.Offset) + 1
-	s.deletions.trim(p, before)
+	s.deletions.recordDeleteRequest(p, before)
 	offsets := kadm.Offsets{}
 	offsets.AddOffset(p.Topic, p.Partition, before, -1)
 	responses, err := adm.DeleteRecords(ctx, offsets)
@@ -237,7 +237,7 @@ func (s *soak) deleteOnce(ctx context.Context, adm *kadm.Client) {
 	case !ok || r.Err != nil:
 		s.stats.adminFailed.Add(1)
 	case r.LowWatermark < before:
-		s.violation(fmt.Errorf("%v: records before %d were deleted, but the log starts at %d", p, before, r.LowWatermark))
+		s.reportViolation(fmt.Errorf("%v: records before %d were deleted, but the log starts at %d", p, before, r.LowWatermark))
 	default:
 		s.stats.recordsDeleted.Add(1)
 	}
@@ -248,7 +248,7 @@ func (s *soak) watchLogs(ctx context.Context) {
 	cl := s.client()
 	defer cl.Close()
 	w := &logWatch{soak: s, adm: kadm.NewClient(cl), starts: map[history.Partition]start{}}
-	for wait(ctx, 4*time.Second) {
+	for sleepWithJitter(ctx, 4*time.Second) {
 		reqCtx, cancel := context.WithTimeout(ctx, adminTimeout)
 		w.check(reqCtx)
 		cancel()
@@ -270,7 +270,7 @@ type start struct {
 func (w *logWatch) check(ctx context.Context) {
 	ends := w.ledger.Partitions()
 	_, generation, _ := w.node.current()
-	starts, err := w.adm.ListStartOffsets(ctx, names()...)
+	starts, err := w.adm.ListStartOffsets(ctx, topicNames()...)
 	if err != nil {
 		return
 	}
@@ -279,14 +279,14 @@ func (w *logWatch) check(ctx context.Context) {
 			w.checkStart(history.Partition{Topic: o.Topic, Partition: o.Partition}, start{o.Offset, generation})
 		}
 	})
-	listed, err := w.adm.ListEndOffsets(ctx, names()...)
+	listed, err := w.adm.ListEndOffsets(ctx, topicNames()...)
 	if err != nil {
 		return
 	}
 	listed.Each(func(o kadm.ListedOffset) {
 		p := history.Partition{Topic: o.Topic, Partition: o.Partition}
 		if o.Err == nil && o.Offset < ends[p] {
-			w.violation(fmt.Errorf("%v ends at %d, but offset %d was acknowledged", p, o.Offset, ends[p]-1))
+			w.reportViolation(fmt.Errorf("%v ends at %d, but offset %d was acknowledged", p, o.Offset, ends[p]-1))
 		}
 	})
 	w.checkSizes(ctx)
@@ -295,12 +295,12 @@ func (w *logWatch) check(ctx context.Context) {
 // checkStart checks that no record was deleted too early and that the log start offset never decreases. As in Apache
 // Kafka, a kill may restore records that DeleteRecords deleted after the last checkpoint.
 func (w *logWatch) checkStart(p history.Partition, now start) {
-	if allowed := w.deletions.allowed(p); now.offset > allowed && p.Topic != probeTopic {
-		w.violation(fmt.Errorf("%v starts at %d, but records at or above %d must not be deleted yet", p, now.offset, allowed))
+	if allowed := w.deletions.deletableBelow(p); now.offset > allowed && p.Topic != probeTopic {
+		w.reportViolation(fmt.Errorf("%v starts at %d, but records at or above %d must not be deleted yet", p, now.offset, allowed))
 	}
 	before := w.starts[p]
 	if now.offset < before.offset && (p.Topic != trimmedTopic || now.generation == before.generation) {
-		w.violation(fmt.Errorf("%v starts at %d, but previously started at %d", p, now.offset, before.offset))
+		w.reportViolation(fmt.Errorf("%v starts at %d, but previously started at %d", p, now.offset, before.offset))
 	}
 	w.starts[p] = now
 }
@@ -315,13 +315,13 @@ func (w *logWatch) checkSizes(ctx context.Context) {
 		dir.Topics.Each(func(d kadm.DescribedLogDirPartition) {
 			p := history.Partition{Topic: d.Topic, Partition: d.Partition}
 			if p.Topic == sizedTopic && w.starts[p].offset > 0 && d.Size < sizedRetention {
-				w.violation(fmt.Errorf("%v has %d bytes, want at least retention.bytes=%d", p, d.Size, sizedRetention))
+				w.reportViolation(fmt.Errorf("%v has %d bytes, want at least retention.bytes=%d", p, d.Size, sizedRetention))
 			}
 		})
 	})
 }
 
-func names() []string {
+func topicNames() []string {
 	var all []string
 	for _, t := range topics {
 		all = append(all, t.name)
@@ -329,8 +329,8 @@ func names() []string {
 	return all
 }
 
-// restarts alternately stops and kills the broker at the times that restartTimes returns.
-func (s *soak) restarts(ctx context.Context) {
+// runRestarts alternately stops and kills the broker at the times that restartTimes returns.
+func (s *soak) runRestarts(ctx context.Context) {
 	for i, at := range restartTimes(*duration) {
 		select {
 		case <-time.After(time.Until(s.began.Add(at))):
@@ -344,7 +344,7 @@ func (s *soak) restarts(ctx context.Context) {
 			s.stats.kills.Add(1)
 		}
 		if err := s.node.restart(clean, true); err != nil {
-			s.violation(err)
+			s.reportViolation(err)
 			return
 		}
 	}

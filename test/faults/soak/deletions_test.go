@@ -31,8 +31,8 @@ func newDeletions() *deletions {
 	return &deletions{marks: map[history.Partition][]mark{}, trimmed: map[history.Partition]int64{}, next: map[history.Partition]int64{}}
 }
 
-// written records the timestamp and offset of an acknowledged record.
-func (d *deletions) written(p history.Partition, timestamp time.Time, offset int64) {
+// recordWrite records the timestamp and offset of an acknowledged record.
+func (d *deletions) recordWrite(p history.Partition, timestamp time.Time, offset int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	marks := d.marks[p]
@@ -45,22 +45,22 @@ func (d *deletions) written(p history.Partition, timestamp time.Time, offset int
 	d.marks[p] = append(marks, mark{timestamp, offset})
 }
 
-// trim records that a DeleteRecords request is about to be sent.
-func (d *deletions) trim(p history.Partition, before int64) {
+// recordDeleteRequest records that a DeleteRecords request is about to be sent.
+func (d *deletions) recordDeleteRequest(p history.Partition, before int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.trimmed[p] = max(d.trimmed[p], before)
 }
 
-// verified records the offset up to which a partition has been verified.
-func (d *deletions) verified(p history.Partition, next int64) {
+// recordVerified records the offset up to which a partition has been verified.
+func (d *deletions) recordVerified(p history.Partition, next int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.next[p] = next
 }
 
-// behind describes a partition that has not been verified up to its end offset, or returns "" if there is none.
-func (d *deletions) behind(ends map[history.Partition]int64) string {
+// describeUnverified describes a partition that has not been verified up to its end offset, or returns "" if there is none.
+func (d *deletions) describeUnverified(ends map[history.Partition]int64) string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for p, end := range ends {
@@ -80,8 +80,8 @@ func isPermanent(topic string) bool {
 	return false
 }
 
-// allowed returns the offset below which records may have been deleted by now.
-func (d *deletions) allowed(p history.Partition) int64 {
+// deletableBelow returns the offset below which records may have been deleted by now.
+func (d *deletions) deletableBelow(p history.Partition) int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch p.Topic {
@@ -92,7 +92,8 @@ func (d *deletions) allowed(p history.Partition) int64 {
 				allowed = m.offset + 1
 			}
 		}
-		// Records between two marks are at most about a second newer than the first, so they may have expired too.
+		// Timestamps are sampled about once per second. The records up to the next sample are at most that much newer,
+		// so they may have expired too.
 		for _, m := range d.marks[p] {
 			if m.offset >= allowed {
 				return m.offset
@@ -100,7 +101,7 @@ func (d *deletions) allowed(p history.Partition) int64 {
 		}
 		return allowed
 	case sizedTopic:
-		return math.MaxInt64 // checkSizes checks size-based retention instead.
+		return math.MaxInt64 // Size-based retention is checked by checkSizes, so any offset is allowed here.
 	case trimmedTopic:
 		return d.trimmed[p]
 	default:

@@ -34,8 +34,8 @@ var groups = []groupSpec{
 	{name: "static", topics: []string{keptTopic}, transient: 3, static: true, balancer: kgo.StickyBalancer()},
 }
 
-// group runs the members of a group until ctx is done.
-func (s *soak) group(ctx context.Context, g groupSpec) {
+// runGroup runs the members of a group until ctx is done.
+func (s *soak) runGroup(ctx context.Context, g groupSpec) {
 	var members sync.WaitGroup
 	for i := range g.steady + g.transient {
 		members.Go(func() {
@@ -44,17 +44,17 @@ func (s *soak) group(ctx context.Context, g groupSpec) {
 				if i >= g.steady {
 					lifetime = 5*time.Second + rand.N(25*time.Second)
 				}
-				s.member(ctx, g, i, lifetime)
-				wait(ctx, 4*time.Second) // The pause sometimes exceeds a static member's session timeout.
+				s.runMember(ctx, g, i, lifetime)
+				sleepWithJitter(ctx, 4*time.Second) // The pause sometimes exceeds a static member's session timeout.
 			}
 		})
 	}
 	members.Wait()
 }
 
-// member consumes and commits as one group member for the given lifetime. A dynamic member then leaves the group. A
+// runMember consumes and commits as one group member for the given lifetime. A dynamic member then leaves the group. A
 // static member just disconnects, so either its session expires or it rejoins in time.
-func (s *soak) member(ctx context.Context, g groupSpec, index int, lifetime time.Duration) {
+func (s *soak) runMember(ctx context.Context, g groupSpec, index int, lifetime time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, lifetime)
 	defer cancel()
 	opts := []kgo.Opt{
@@ -73,8 +73,8 @@ func (s *soak) member(ctx context.Context, g groupSpec, index int, lifetime time
 		poll, cancel := context.WithTimeout(ctx, 2*time.Second)
 		cl.PollFetches(poll).EachRecord(func(r *kgo.Record) {
 			p := history.Partition{Topic: r.Topic, Partition: r.Partition}
-			if err := s.deliveries.Delivered(history.GroupPartition{Group: g.name, Partition: p}, r.Offset, s.deletions.allowed(p)); err != nil {
-				s.violation(err)
+			if err := s.deliveries.Delivered(history.GroupPartition{Group: g.name, Partition: p}, r.Offset, s.deletions.deletableBelow(p)); err != nil {
+				s.reportViolation(err)
 			}
 		})
 		cancel()
@@ -116,7 +116,7 @@ func (s *soak) watchGroups(ctx context.Context) {
 	cl := s.client()
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
-	for wait(ctx, 3*time.Second) {
+	for sleepWithJitter(ctx, 3*time.Second) {
 		for _, g := range groups {
 			before := s.commits.Snapshot()
 			reqCtx, cancel := context.WithTimeout(ctx, 10*time.Second)
@@ -143,7 +143,7 @@ func (s *soak) checkCommitted(group string, responses kadm.OffsetResponses, befo
 			continue
 		}
 		if err := s.commits.Check(gp, o.At, before); err != nil {
-			s.violation(err)
+			s.reportViolation(err)
 		}
 	}
 }

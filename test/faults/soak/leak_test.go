@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// bound limits how much a column may grow from the second to the last quarter of the period without restarts. The limit
-// is a fraction of the earlier value plus an absolute amount for noise.
+// bound limits how much a measured quantity may grow from the second to the last quarter of the period without
+// restarts. The limit is a fraction of the earlier value plus an absolute amount for noise.
 type bound struct {
 	column   column
 	fraction float64
@@ -27,7 +27,7 @@ var bounds = []bound{
 	{disk, 0.10, 10},
 }
 
-// trend describes how a column changed during the period without restarts.
+// trend describes how a measured quantity changed during the period without restarts.
 type trend struct {
 	bound
 	second, last float64 // second and last are the medians of the second and the last quarter.
@@ -80,7 +80,7 @@ func median(samples []sample, c column) float64 {
 	return values[len(values)/2]
 }
 
-// slope fits a line to a column and returns its growth per hour.
+// slope fits a line to the samples of a measured quantity and returns its growth per hour.
 func slope(samples []sample, c column) float64 {
 	var n, sx, sy, sxx, sxy float64
 	for _, s := range samples {

@@ -58,8 +58,8 @@ func configs(pairs ...string) map[string]*string {
 // topicsWithDeletion returns the topics whose records are deleted during the run.
 func topicsWithDeletion() []string { return []string{timedTopic, sizedTopic, trimmedTopic} }
 
-// producers writes to a topic with a series of short-lived idempotent producers.
-func (s *soak) producers(ctx context.Context, topic topicSpec, index int, codec kgo.CompressionCodec) {
+// runProducers writes to a topic with a series of short-lived idempotent producers.
+func (s *soak) runProducers(ctx context.Context, topic topicSpec, index int, codec kgo.CompressionCodec) {
 	for generation := 0; ctx.Err() == nil; generation++ {
 		name := fmt.Sprintf("%s.%d.%d", topic.name, index, generation)
 		producerCtx, cancel := context.WithTimeout(ctx, 20*time.Second+rand.N(100*time.Second))
@@ -88,7 +88,7 @@ func (s *soak) produce(ctx context.Context, name string, topic topicSpec, codec 
 	flush, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	if err := cl.Flush(flush); err != nil {
-		s.violation(fmt.Errorf("producer %s did not receive its acknowledgements: %w", name, err))
+		s.reportViolation(fmt.Errorf("producer %s did not receive its acknowledgements: %w", name, err))
 	}
 }
 
@@ -101,13 +101,13 @@ func (s *soak) send(cl *kgo.Client, producer string, topic topicSpec) {
 		if err != nil {
 			s.ledger.Failed(a)
 			s.stats.failed.Add(1)
-			s.violation(fmt.Errorf("produce to %v: %w", p, err))
+			s.reportViolation(fmt.Errorf("produce to %v: %w", p, err))
 			return
 		}
 		s.stats.produced.Add(1)
-		s.deletions.written(p, r.Timestamp, r.Offset)
+		s.deletions.recordWrite(p, r.Timestamp, r.Offset)
 		if err := s.ledger.Acked(a, r.Offset); err != nil {
-			s.violation(err)
+			s.reportViolation(err)
 		}
 	})
 }
@@ -133,7 +133,7 @@ func (s *soak) probe(ctx context.Context) {
 		case err == nil:
 			s.latencies.produce.add(time.Since(began))
 		case ctx.Err() == nil && !errors.Is(err, context.Canceled):
-			s.violation(fmt.Errorf("produce a latency probe: %w", err))
+			s.reportViolation(fmt.Errorf("produce a latency probe: %w", err))
 		}
 		select {
 		case <-tick.C:
@@ -170,15 +170,15 @@ func (s *soak) verify(ctx context.Context) {
 		cl.PollFetches(ctx).EachRecord(func(r *kgo.Record) {
 			p := history.Partition{Topic: r.Topic, Partition: r.Partition}
 			if next := reader.Next(p); r.Offset > next {
-				if err := reader.Jump(p, r.Offset, s.deletions.allowed(p)); err != nil {
-					s.violation(err)
+				if err := reader.Jump(p, r.Offset, s.deletions.deletableBelow(p)); err != nil {
+					s.reportViolation(err)
 				}
 			}
 			if err := reader.Read(r); err != nil {
-				s.violation(err)
+				s.reportViolation(err)
 			}
 			s.stats.read.Add(1)
-			s.deletions.verified(p, r.Offset+1)
+			s.deletions.recordVerified(p, r.Offset+1)
 		})
 	}
 }

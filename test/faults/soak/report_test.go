@@ -18,7 +18,7 @@ func (s *soak) write(dir string, samples []sample, v leakReport) error {
 	for _, p := range samples {
 		csv.WriteString(p.csv() + "\n")
 	}
-	for name, text := range map[string]string{"soak.csv": csv.String(), "soak.svg": renderSVG(samples), "soak.md": s.page(v)} {
+	for name, text := range map[string]string{"soak.csv": csv.String(), "soak.svg": renderSVG(samples), "soak.md": s.renderReport(v)} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 			return err
 		}
@@ -26,8 +26,8 @@ func (s *soak) write(dir string, samples []sample, v leakReport) error {
 	return nil
 }
 
-// page returns the report as Markdown.
-func (s *soak) page(v leakReport) string {
+// renderReport returns the report as Markdown.
+func (s *soak) renderReport(v leakReport) string {
 	var b strings.Builder
 	d := &s.stats
 	fmt.Fprintf(&b, "# Soak test\n\nWritten by `make soak DURATION=%v` on %s, %s/%s, %d CPUs, %s. Raw data: [soak.csv](soak.csv).\n\n",
@@ -66,7 +66,7 @@ func (s *soak) page(v leakReport) string {
 	return b.String()
 }
 
-// chart is one panel of the SVG image. Its columns share a scale.
+// chart is one panel of the SVG image. All quantities in a panel share the same scale.
 type chart struct {
 	title   string
 	columns []column

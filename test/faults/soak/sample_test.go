@@ -39,7 +39,7 @@ const (
 	threads
 	cpu
 	loadCPU
-	disk // disk does not include diskKept.
+	disk // disk is the disk usage without the topics that have no retention, which diskKept measures.
 	diskKept
 	produced
 	read

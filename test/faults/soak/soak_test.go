@@ -75,8 +75,8 @@ func TestSoakHasNoDataLossOrLeaks(t *testing.T) {
 	}
 	defer s.node.kill()
 	s.createTopics()
-	samples := s.load()
-	s.audit()
+	samples := s.runLoad()
+	s.rereadKeptTopic()
 	s.stopNode()
 	v := checkLeaks(samples, *duration)
 	for _, line := range v.failures() {
@@ -90,8 +90,8 @@ func TestSoakHasNoDataLossOrLeaks(t *testing.T) {
 	}
 }
 
-// violation records incorrect broker behavior and fails the test.
-func (s *soak) violation(err error) {
+// reportViolation records incorrect broker behavior and fails the test.
+func (s *soak) reportViolation(err error) {
 	const maxReported = 50
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -129,20 +129,20 @@ func (s *soak) createTopics() {
 	}
 }
 
-// load runs all workloads for the configured duration, waits for their outstanding requests, and returns the samples.
-func (s *soak) load() []sample {
+// runLoad runs all workloads for the configured duration, waits for their outstanding requests, and returns the samples.
+func (s *soak) runLoad() []sample {
 	ctx, cancel := context.WithTimeout(context.Background(), *duration)
 	defer cancel()
 	var load, watch sync.WaitGroup
 	for _, topic := range topics {
 		for i, codec := range topic.codecs {
-			load.Go(func() { s.producers(ctx, topic, i, codec) })
+			load.Go(func() { s.runProducers(ctx, topic, i, codec) })
 		}
 	}
 	for _, g := range groups {
-		load.Go(func() { s.group(ctx, g) })
+		load.Go(func() { s.runGroup(ctx, g) })
 	}
-	for _, loop := range []func(context.Context){s.probe, s.churnTopics, s.changeConfigs, s.deleteRecords, s.watchGroups, s.watchLogs, s.restarts} {
+	for _, loop := range []func(context.Context){s.probe, s.churnTopics, s.changeConfigs, s.deleteRecords, s.watchGroups, s.watchLogs, s.runRestarts} {
 		load.Go(func() { loop(ctx) })
 	}
 	watching, stop := context.WithCancel(context.Background())
@@ -157,9 +157,9 @@ func (s *soak) load() []sample {
 	return samples
 }
 
-// wait sleeps for a random time between d/2 and 3d/2, and reports whether ctx is still active. The jitter varies how
+// sleepWithJitter sleeps for a random time between d/2 and 3d/2, and reports whether ctx is still active. The jitter varies how
 // the workloads interleave.
-func wait(ctx context.Context, d time.Duration) bool {
+func sleepWithJitter(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d/2 + rand.N(d)):
 		return ctx.Err() == nil
@@ -171,17 +171,17 @@ func wait(ctx context.Context, d time.Duration) bool {
 // awaitVerified waits until the verifying consumer has read all acknowledged records.
 func (s *soak) awaitVerified() {
 	deadline := time.Now().Add(time.Minute)
-	for s.deletions.behind(s.ledger.Partitions()) != "" {
+	for s.deletions.describeUnverified(s.ledger.Partitions()) != "" {
 		if time.Now().After(deadline) {
-			s.violation(errors.New("some acknowledged records cannot be read: " + s.deletions.behind(s.ledger.Partitions())))
+			s.reportViolation(errors.New("some acknowledged records cannot be read: " + s.deletions.describeUnverified(s.ledger.Partitions())))
 			return
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
 }
 
-// audit reads and verifies keptTopic once more from its start.
-func (s *soak) audit() {
+// rereadKeptTopic reads and verifies keptTopic once more from its start.
+func (s *soak) rereadKeptTopic() {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
 	reader := s.ledger.Reader()
@@ -197,12 +197,12 @@ func (s *soak) audit() {
 	for len(ends) > 0 {
 		fetches := cl.PollFetches(ctx)
 		if err := fetches.Err0(); err != nil {
-			s.violation(fmt.Errorf("the audit did not finish: %w", err))
+			s.reportViolation(fmt.Errorf("the audit did not finish: %w", err))
 			return
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
 			if err := reader.Read(r); err != nil {
-				s.violation(fmt.Errorf("audit: %w", err))
+				s.reportViolation(fmt.Errorf("audit: %w", err))
 			}
 			if end, ok := ends[r.Partition]; ok && r.Offset+1 >= end {
 				delete(ends, r.Partition)
@@ -211,7 +211,7 @@ func (s *soak) audit() {
 	}
 	for partition := range offsets {
 		if err := reader.AtEnd(history.Partition{Topic: keptTopic, Partition: partition}); err != nil {
-			s.violation(err)
+			s.reportViolation(err)
 		}
 	}
 }
@@ -219,6 +219,6 @@ func (s *soak) audit() {
 // stopNode shuts the node down and checks that it exits cleanly.
 func (s *soak) stopNode() {
 	if err := s.node.restart(true, false); err != nil {
-		s.violation(err)
+		s.reportViolation(err)
 	}
 }

@@ -19,7 +19,7 @@ const LibsVariable = "KAFKA_LIBS"
 // ErrNotInstalled indicates that Java or Apache Kafka's jars are missing.
 var ErrNotInstalled = errors.New("cannot find Apache Kafka")
 
-// Main classes of Apache Kafka's tools.
+// These constants are the main classes of Apache Kafka's tools.
 const (
 	DumpLogSegments      = "org.apache.kafka.tools.DumpLogSegments"
 	TopicCommand         = "org.apache.kafka.tools.TopicCommand"
@@ -99,7 +99,7 @@ func (i *Install) command(ctx context.Context, log4j, class string, args ...stri
 	return cmd
 }
 
-// jvm returns the command that runs a main class with these flags.
+// jvm returns the command that runs a main class with the given JVM flags.
 func (i *Install) jvm(ctx context.Context, libs, log4j string, flags []string, class string, args ...string) *exec.Cmd {
 	all := slices.Clone(flags)
 	if log4j != "" {

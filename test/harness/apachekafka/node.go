@@ -15,8 +15,7 @@ import (
 // Options configure a node. By default the node is a combined broker and controller in a single-node cluster.
 // Controllers and ControllerOnly select other roles.
 type Options struct {
-	// LogDirs are the data directories (log.dirs), which must exist; their names
-	// must not hold a comma.
+	// LogDirs are the data directories (log.dirs). They must exist, and their paths must not contain a comma.
 	LogDirs []string
 	// WorkDir is the directory for the node's configuration files. It must not be one of LogDirs.
 	WorkDir string

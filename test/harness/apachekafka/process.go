@@ -16,15 +16,15 @@ import (
 type Process struct {
 	cmd    *exec.Cmd
 	cancel context.CancelFunc
-	exited chan struct{} // Closed after the process has exited and err is set.
+	exited chan struct{} // exited is closed after the process has exited and err is set.
 	err    error
 
-	mu  sync.Mutex // Guards log.
+	mu  sync.Mutex // mu guards log.
 	log strings.Builder
 }
 
-// readyMark is part of the last line that a node logs during startup.
-const readyMark = "Kafka Server started"
+// readyMessage is part of the last line that a node logs during startup.
+const readyMessage = "Kafka Server started"
 
 // Start starts the node and waits until it is ready. ctx limits only the startup. The caller must end the process with
 // Stop or Kill.
@@ -57,7 +57,7 @@ func (n *Node) Start(ctx context.Context) (*Process, error) {
 }
 
 // collectOutput records the output of the process until the process exits. It closes ready when the node logs
-// readyMark.
+// readyMessage.
 func (p *Process) collectOutput(out io.Reader, ready chan struct{}) {
 	markReady := sync.OnceFunc(func() { close(ready) })
 	for lines := bufio.NewReader(out); ; {
@@ -65,7 +65,7 @@ func (p *Process) collectOutput(out io.Reader, ready chan struct{}) {
 		p.mu.Lock()
 		p.log.WriteString(line)
 		p.mu.Unlock()
-		if strings.Contains(line, readyMark) {
+		if strings.Contains(line, readyMessage) {
 			markReady()
 		}
 		if err != nil {

@@ -16,8 +16,8 @@ type GroupPartition struct {
 // is safe for concurrent use.
 type Commits struct {
 	mu        sync.Mutex
-	committed map[GroupPartition]int64 // The highest offset that a broker acknowledged or returned.
-	attempted map[GroupPartition]int64 // The highest offset that was sent in a commit request.
+	committed map[GroupPartition]int64 // committed holds the highest offset that a broker acknowledged or returned.
+	attempted map[GroupPartition]int64 // attempted holds the highest offset that was sent in a commit request.
 }
 
 // NewCommits returns an empty Commits.
@@ -97,7 +97,7 @@ func (d *Deliveries) Delivered(g GroupPartition, offset, deletedBelow int64) err
 	return nil
 }
 
-// Records returns the number of deliveries.
+// Records returns the total number of records that were delivered to groups.
 func (d *Deliveries) Records() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// at returns the record of an attempt as a consumer would receive it at the given offset.
-func at(a Attempt, offset int64) *kgo.Record {
+// consumedAt returns the record of an attempt as a consumer would receive it at the given offset.
+func consumedAt(a Attempt, offset int64) *kgo.Record {
 	r := *a.Record
 	r.Offset = offset
 	return &r
@@ -33,33 +33,39 @@ func TestReaderDetectsAnomalies(t *testing.T) {
 		want string
 	}{
 		"correct log": {func(a []Attempt) []*kgo.Record {
-			return []*kgo.Record{at(a[0], 0), at(a[1], 1), at(a[2], 2), at(a[3], 3)}
+			return []*kgo.Record{consumedAt(a[0], 0), consumedAt(a[1], 1), consumedAt(a[2], 2), consumedAt(a[3], 3)}
 		}, ""},
-		"last record lost":   {func(a []Attempt) []*kgo.Record { return []*kgo.Record{at(a[0], 0), at(a[1], 1), at(a[2], 2)} }, "1 acknowledged records are lost"},
-		"middle record lost": {func(a []Attempt) []*kgo.Record { return []*kgo.Record{at(a[0], 0), at(a[2], 1), at(a[3], 2)} }, "was acknowledged with offset 1, but that offset holds"},
-		"offset gap":         {func(a []Attempt) []*kgo.Record { return []*kgo.Record{at(a[0], 0), at(a[1], 1), at(a[3], 3)} }, "offset 3 follows 1"},
+		"last record lost": {func(a []Attempt) []*kgo.Record {
+			return []*kgo.Record{consumedAt(a[0], 0), consumedAt(a[1], 1), consumedAt(a[2], 2)}
+		}, "1 acknowledged records are lost"},
+		"middle record lost": {func(a []Attempt) []*kgo.Record {
+			return []*kgo.Record{consumedAt(a[0], 0), consumedAt(a[2], 1), consumedAt(a[3], 2)}
+		}, "was acknowledged with offset 1, but that offset holds"},
+		"offset gap": {func(a []Attempt) []*kgo.Record {
+			return []*kgo.Record{consumedAt(a[0], 0), consumedAt(a[1], 1), consumedAt(a[3], 3)}
+		}, "offset 3 follows 1"},
 		"record at wrong offset": {func(a []Attempt) []*kgo.Record {
-			return []*kgo.Record{at(a[0], 0), at(a[1], 1), at(a[3], 2)}
+			return []*kgo.Record{consumedAt(a[0], 0), consumedAt(a[1], 1), consumedAt(a[3], 2)}
 		}, "was acknowledged with offset 3, but is at 2"},
 		"adjacent duplicate": {func(a []Attempt) []*kgo.Record {
-			return []*kgo.Record{at(a[0], 0), at(a[1], 1), at(a[2], 2), at(a[3], 3), at(a[3], 4)}
+			return []*kgo.Record{consumedAt(a[0], 0), consumedAt(a[1], 1), consumedAt(a[2], 2), consumedAt(a[3], 3), consumedAt(a[3], 4)}
 		}, "a second time"},
 		"later duplicate": {func(a []Attempt) []*kgo.Record {
-			return []*kgo.Record{at(a[0], 0), at(a[1], 1), at(a[2], 2), at(a[3], 3), at(a[2], 4)}
+			return []*kgo.Record{consumedAt(a[0], 0), consumedAt(a[1], 1), consumedAt(a[2], 2), consumedAt(a[3], 3), consumedAt(a[2], 4)}
 		}, "twice or out of order"},
 		"value changed": {func(a []Attempt) []*kgo.Record {
-			r := at(a[1], 1)
+			r := consumedAt(a[1], 1)
 			r.Value = append([]byte{}, r.Value...)
 			r.Value[len(r.Value)-1] ^= 1
-			return []*kgo.Record{at(a[0], 0), r}
+			return []*kgo.Record{consumedAt(a[0], 0), r}
 		}, "content has changed"},
 		"header lost": {func(a []Attempt) []*kgo.Record {
-			r := at(a[1], 1)
+			r := consumedAt(a[1], 1)
 			r.Headers = nil
-			return []*kgo.Record{at(a[0], 0), r}
+			return []*kgo.Record{consumedAt(a[0], 0), r}
 		}, "content has changed"},
 		"record in wrong partition": {func(a []Attempt) []*kgo.Record {
-			r := at(a[0], 0)
+			r := consumedAt(a[0], 0)
 			r.Partition = 1
 			return []*kgo.Record{r}
 		}, "sent to another partition"},
@@ -91,9 +97,9 @@ func TestReaderDetectsAnomalies(t *testing.T) {
 	}
 }
 
-// TestLedgerWithExpiringTopic covers acknowledgements that arrive before and after the record is read, and records that
+// TestLedgerChecksTopicWithRetention covers acknowledgements that arrive before and after the record is read, and records that
 // are deleted before they are read.
-func TestLedgerWithExpiringTopic(t *testing.T) {
+func TestLedgerChecksTopicWithRetention(t *testing.T) {
 	l := NewLedger("t")
 	r := l.Reader()
 	var a []Attempt
@@ -101,10 +107,10 @@ func TestLedgerWithExpiringTopic(t *testing.T) {
 		a = append(a, l.Attempt("p", p0, 100))
 	}
 	expect(t, "ack 0", l.Acked(a[0], 0), "")
-	expect(t, "read 0", r.Read(at(a[0], 0)), "")
-	expect(t, "read 1 before its ack", r.Read(at(a[1], 1)), "")
+	expect(t, "read 0", r.Read(consumedAt(a[0], 0)), "")
+	expect(t, "read 1 before its ack", r.Read(consumedAt(a[1], 1)), "")
 	expect(t, "ack 1", l.Acked(a[1], 1), "")
-	expect(t, "read 2", r.Read(at(a[2], 2)), "")
+	expect(t, "read 2", r.Read(consumedAt(a[2], 2)), "")
 	expect(t, "ack 2 with another offset", l.Acked(a[2], 3), "was read at 2")
 	expect(t, "ack 3 where 1 was read", l.Acked(a[3], 1), "a different record was read")
 	expect(t, "ack 4", l.Acked(a[4], 4), "")

@@ -146,8 +146,8 @@ func (l *Ledger) Snapshot() *Ledger {
 	return s
 }
 
-// lost returns an error if an acknowledged record has an offset in [from, to). The caller must hold the Ledger's lock.
-func (t *partitionState) lost(from, to int64) error {
+// checkNoneAcked returns an error if an acknowledged record has an offset in [from, to). The caller must hold the Ledger's lock.
+func (t *partitionState) checkNoneAcked(from, to int64) error {
 	var offsets []int64
 	for offset := range t.acked {
 		if offset >= from && offset < to {

@@ -76,8 +76,9 @@ func (l *Ledger) read(i id, offset int64) error {
 	return nil
 }
 
-// Jump advances to offset to because the broker has deleted the earlier records. Deletion is legitimate only below the
-// offset allowed. Jump returns an error if it skips an acknowledged record at or above that offset.
+// SkipTo advances the reader to the given offset after the broker has deleted the earlier records. The broker may only
+// delete records below the offset allowed, so SkipTo returns an error if it skips an acknowledged record at or above
+// that offset.
 func (r *Reader) Jump(p Partition, to, allowed int64) error {
 	from := r.next[p]
 	r.next[p] = to
@@ -88,7 +89,7 @@ func (r *Reader) Jump(p Partition, to, allowed int64) error {
 	if to < from {
 		return fmt.Errorf("%v: offset %d follows %d", p, to, from-1)
 	}
-	lost := t.lost(max(from, allowed), to)
+	lost := t.checkNoneAcked(max(from, allowed), to)
 	if l.expiring[p.Topic] {
 		for offset, i := range t.acked {
 			if offset < to {
@@ -108,7 +109,7 @@ func (r *Reader) Jump(p Partition, to, allowed int64) error {
 func (r *Reader) AtEnd(p Partition) error {
 	r.ledger.mu.Lock()
 	defer r.ledger.mu.Unlock()
-	if err := r.ledger.state(p).lost(r.next[p], math.MaxInt64); err != nil {
+	if err := r.ledger.state(p).checkNoneAcked(r.next[p], math.MaxInt64); err != nil {
 		return fmt.Errorf("%v ends at offset %d: %w", p, r.next[p], err)
 	}
 	return nil

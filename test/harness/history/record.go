@@ -25,7 +25,7 @@ type stream struct {
 	Partition
 }
 
-// id identifies one record.
+// id identifies a record by its producer, its partition and its sequence number.
 type id struct {
 	stream
 	number int64

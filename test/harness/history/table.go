@@ -22,13 +22,13 @@ type Table struct {
 	mu    sync.Mutex
 	made  int
 	acked map[int32]map[int64]*kgo.Record
-	read  []reading
+	read  []consumedRecord
 	next  map[int32]int64
 }
 
-// reading is a record that the consumer received, with the consumer's position before the record and the time of
+// consumedRecord is a record that the consumer received, with the consumer's position before the record and the time of
 // receipt.
-type reading struct {
+type consumedRecord struct {
 	*kgo.Record
 	from int64
 	at   time.Time
@@ -60,7 +60,7 @@ func (t *Table) Record(partition int32, choose func(n int) int) *kgo.Record {
 	return r
 }
 
-// Acked records an acknowledged record and its offset.
+// Acked adds an acknowledged record to the model, at the record's offset.
 func (t *Table) Acked(r *kgo.Record) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -78,7 +78,7 @@ func (t *Table) Acked(r *kgo.Record) error {
 func (t *Table) Read(r *kgo.Record) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.read = append(t.read, reading{r, t.next[r.Partition], time.Now()})
+	t.read = append(t.read, consumedRecord{r, t.next[r.Partition], time.Now()})
 	t.next[r.Partition] = r.Offset + 1
 }
 

@@ -25,11 +25,11 @@ import (
 // In a compacted topic, a record may be missing if a later record has the same key. Transactions is safe for concurrent
 // use.
 type Transactions struct {
-	compacted map[string]bool // Has an entry for every topic. The value is true if the topic is compacted.
+	compacted map[string]bool // compacted has an entry for every topic. The value is true if the topic is compacted.
 
-	mu     sync.Mutex // Guards the fields below and the values that they point to.
+	mu     sync.Mutex // mu guards the fields below and the values that they point to.
 	all    []*transaction
-	writes map[string]*write // Keyed by record value.
+	writes map[string]*write // writes is keyed by record value.
 }
 
 // txnState is the result of a transaction, as far as the client knows it.
@@ -150,7 +150,7 @@ func (t *transaction) markVisible() error {
 // Outcome holds the committed records and offsets of a cluster that has no open transaction.
 type Outcome struct {
 	records []*kgo.Record
-	offsets map[string]bool // Keyed by group ID. The value is true if the group has a committed offset.
+	offsets map[string]bool // offsets is keyed by group ID. The value is true if the group has a committed offset.
 }
 
 // ReadOutcome reads all committed records and offsets with a new client. No producer may be writing. Every error may be

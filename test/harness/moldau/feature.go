@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Upgrade types of UpdateFeatures.
+// These constants are the upgrade types of an UpdateFeatures request.
 const (
 	Upgrade       int8 = 1
 	SafeDowngrade int8 = 2

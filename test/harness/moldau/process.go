@@ -38,9 +38,9 @@ type Process struct {
 	cmd    *exec.Cmd
 	ready  chan struct{}
 	exited chan struct{}
-	err    error // The result of cmd.Wait. It is valid after exited is closed.
+	err    error // err is the result of cmd.Wait. It is valid after exited is closed.
 
-	mu   sync.Mutex // Guards the fields below.
+	mu   sync.Mutex // mu guards the fields below.
 	addr string
 	log  []string
 	// logged is the total number of bytes logged, including discarded lines.

@@ -41,7 +41,7 @@ func TestMoldauAuthorizationMatrix(t *testing.T) {
 	t.Cleanup(func() { check(t, running.Shutdown(context.Background())) })
 	m := runMatrix(n)
 	for at := range n.addresses {
-		for _, key := range n.served(at) {
+		for _, key := range n.advertisedAPIs(at) {
 			if !slices.Contains(m.sentKeys[at], key) {
 				t.Errorf("the %[2]s serves %[1]s, but its authorization is not tested: add a request to testdata/matrix", protocol.KeyName(key), at)
 			}
@@ -87,9 +87,9 @@ func runMatrix(n *node) *matrix {
 			grant.Creations = append(grant.Creations, b.Creation())
 		}
 	}
-	n.until("broker", grant, "")
+	n.retryUntilOK("broker", grant, "")
 	m := &matrix{node: n, sentKeys: map[string][]int16{}, values: []string{
-		"$t1", numbers(n.createTopic("t1")), "$t2", numbers(n.createTopic("t2")), "$unknown", numbers([16]byte{1, 2, 3}),
+		"$t1", formatUUIDBytes(n.createTopic("t1")), "$t2", formatUUIDBytes(n.createTopic("t2")), "$unknown", formatUUIDBytes([16]byte{1, 2, 3}),
 		"$batch", batch(record.NewOptions(0)), "$transactional", batch(record.Options{Transactional: true, ProducerID: 999}),
 	}}
 	var differences []string
@@ -119,7 +119,7 @@ func (m *matrix) run(d *datadriven.TestData) string {
 		for _, version := range argument(d, "v", "0") {
 			switch {
 			case d.HasArg("prepare"):
-				if resp, ok := m.until(at, m.request(d, root, version), "").(*kmsg.InitProducerIDResponse); ok {
+				if resp, ok := m.retryUntilOK(at, m.request(d, root, version), "").(*kmsg.InitProducerIDResponse); ok {
 					m.values = append(m.values, "$producer", fmt.Sprint(resp.ProducerID), "$epoch", fmt.Sprint(resp.ProducerEpoch))
 				}
 			case d.HasArg("root"):
@@ -180,7 +180,7 @@ func (m *matrix) request(d *datadriven.TestData, username, version string) kmsg.
 		m.disposable = m.newName()
 		m.disposableID = m.createTopic(m.disposable)
 	}
-	text := strings.NewReplacer(append(m.values, "$disposableID", numbers(m.disposableID), "$disposable", m.disposable, "$user", username, "$new", m.newName())...).Replace(d.Input)
+	text := strings.NewReplacer(append(m.values, "$disposableID", formatUUIDBytes(m.disposableID), "$disposable", m.disposable, "$user", username, "$new", m.newName())...).Replace(d.Input)
 	for key := range int16(kmsg.MaxKey + 1) {
 		if protocol.KeyName(key) != d.Cmd {
 			continue
@@ -210,7 +210,7 @@ func argument(d *datadriven.TestData, key, fallback string) []string {
 	return []string{fallback}
 }
 
-// grouping groups names by the text that they received, so that each distinct text is printed once.
+// grouping groups names that have the same output text, so that each distinct text is printed only once.
 type grouping struct {
 	texts []string
 	names [][]string
@@ -232,7 +232,7 @@ func (g *grouping) format(layout, between string) string {
 	return out.String()
 }
 
-func numbers(id [16]byte) string { return strings.ReplaceAll(fmt.Sprint(id), " ", ",") }
+func formatUUIDBytes(id [16]byte) string { return strings.ReplaceAll(fmt.Sprint(id), " ", ",") }
 
 func batch(options record.Options) string {
 	b := record.NewBuilder(options)

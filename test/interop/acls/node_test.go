@@ -72,8 +72,8 @@ func check(t *testing.T, err error) {
 	}
 }
 
-// send sends a request as the given user. The route at is "broker", "controller" or "envelope". send returns nil if the
-// node closes the connection.
+// send sends a request as the given user. The argument at selects the route and is "broker", "controller" or
+// "envelope". send returns nil if the node closes the connection.
 func (n *node) send(username, at string, req kmsg.Request) kmsg.Response {
 	frame := kmsg.NewRequestFormatter(kmsg.FormatterClientID("acls")).AppendRequest(nil, req, 1)
 	var respBytes []byte
@@ -122,16 +122,16 @@ func (n *node) exchange(username, at string, frame []byte) []byte {
 	return respBytes
 }
 
-// until repeats a request as the super user until the response has no error and its summary contains text.
-func (n *node) until(at string, req kmsg.Request, text string) kmsg.Response {
-	return n.repeat(root, at, req, func(resp kmsg.Response) bool {
+// retryUntilOK repeats a request as the super user until the response has no error and its summary contains text.
+func (n *node) retryUntilOK(at string, req kmsg.Request, text string) kmsg.Response {
+	return n.retryAs(root, at, req, func(resp kmsg.Response) bool {
 		got := summary(resp)
 		return !strings.Contains(got, "!") && strings.Contains(got, text)
 	})
 }
 
-// repeat repeats a request as the given user until good accepts the response.
-func (n *node) repeat(username, at string, req kmsg.Request, good func(kmsg.Response) bool) kmsg.Response {
+// retryAs repeats a request as the given user until the predicate good returns true for the response.
+func (n *node) retryAs(username, at string, req kmsg.Request, good func(kmsg.Response) bool) kmsg.Response {
 	for deadline := time.Now().Add(timeout); ; time.Sleep(5 * time.Millisecond) {
 		resp := n.send(username, at, req)
 		if good(resp) {
@@ -148,11 +148,11 @@ func (n *node) repeat(username, at string, req kmsg.Request, good func(kmsg.Resp
 func (n *node) awaitMetadata() {
 	mark := wildcardACL(acl.Allow, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeDelegationToken)
 	mark.Principal = "Mark:" + n.newName()
-	n.until("broker", &kmsg.CreateACLsRequest{Version: 3, Creations: []kmsg.CreateACLsRequestCreation{mark.Creation()}}, "")
+	n.retryUntilOK("broker", &kmsg.CreateACLsRequest{Version: 3, Creations: []kmsg.CreateACLsRequestCreation{mark.Creation()}}, "")
 	describe := mark.Filter().Request()
 	describe.Version = 3
-	n.until("broker", describe, "Mark:")
-	n.until("controller", describe, "Mark:")
+	n.retryUntilOK("broker", describe, "Mark:")
+	n.retryUntilOK("controller", describe, "Mark:")
 }
 
 func (n *node) newName() string {
@@ -162,13 +162,13 @@ func (n *node) newName() string {
 
 func (n *node) createTopic(name string) [16]byte {
 	req := &kmsg.CreateTopicsRequest{Version: 7, TimeoutMillis: 120_000, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: 1, ReplicationFactor: 1}}}
-	id := n.until("broker", req, "").(*kmsg.CreateTopicsResponse).Topics[0].TopicID
-	n.until("broker", &kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{{TopicID: id}}}, "")
+	id := n.retryUntilOK("broker", req, "").(*kmsg.CreateTopicsResponse).Topics[0].TopicID
+	n.retryUntilOK("broker", &kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{{TopicID: id}}}, "")
 	return id
 }
 
-// served returns the keys of the Kafka APIs that a listener advertises.
-func (n *node) served(at string) (keys []int16) {
+// advertisedAPIs returns the keys of the Kafka APIs that a listener advertises.
+func (n *node) advertisedAPIs(at string) (keys []int16) {
 	for _, k := range n.send(root, at, new(kmsg.ApiVersionsRequest)).(*kmsg.ApiVersionsResponse).ApiKeys {
 		if kmsg.RequestForKey(k.ApiKey) != nil { // Skip Moldau's own APIs. The tests of the API table check that they require CLUSTER_ACTION.
 			keys = append(keys, k.ApiKey)

@@ -12,8 +12,8 @@ import (
 // user is a test principal with a set of ACLs.
 type user struct {
 	name, label string
-	// baseline is the user with no permissions or with all permissions. The output omits this user if both get the same
-	// response.
+	// baseline is the user to compare with, which has either no permissions or all permissions. The output omits a user
+	// that gets the same response as its baseline.
 	baseline *user
 	acls     []acl.Binding
 }

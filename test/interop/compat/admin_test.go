@@ -54,8 +54,8 @@ func assignment(partition int32, replicas ...int32) kmsg.CreateTopicsRequestTopi
 }
 
 func createTopics(c *client) {
-	c.create("existing", 1)
-	c.create("with.dot", 1)
+	c.createTopic("existing", 1)
+	c.createTopic("with.dot", 1)
 	for _, test := range []struct {
 		name, topic string
 		change      func(*kmsg.CreateTopicsRequestTopic)
@@ -82,28 +82,28 @@ func createTopics(c *client) {
 		{"replication factor -1", "c-7", func(t *kmsg.CreateTopicsRequestTopic) { t.ReplicationFactor = -1 }},
 		{"replication factor -2", "c-8", func(t *kmsg.CreateTopicsRequestTopic) { t.ReplicationFactor = -2 }},
 		{"replication factor 2", "c-9", func(t *kmsg.CreateTopicsRequestTopic) { t.ReplicationFactor = 2 }},
-		{"an assignment", "c-10", assigned(-1, -1, assignment(0, 1), assignment(1, 1))},
-		{"an assignment and a count", "c-11", assigned(1, -1, assignment(0, 1))},
-		{"an assignment and a factor", "c-12", assigned(-1, 1, assignment(0, 1))},
-		{"an assignment without replicas", "c-13", assigned(-1, -1, assignment(0))},
-		{"an assignment to an unknown broker", "c-14", assigned(-1, -1, assignment(0, 9))},
-		{"an assignment to a broker twice", "c-15", assigned(-1, -1, assignment(0, 1, 1))},
-		{"an assignment of a partition twice", "c-16", assigned(-1, -1, assignment(0, 1), assignment(0, 1))},
-		{"an assignment with a gap", "c-17", assigned(-1, -1, assignment(0, 1), assignment(2, 1))},
-		{"an assignment to broker -1", "c-18", assigned(-1, -1, assignment(0, -1))},
-		{"a config", "c-19", configured(config("retention.ms", "1000"))},
-		{"an unknown config", "c-20", configured(config("retention", "1000"))},
-		{"an invalid value", "c-21", configured(config("retention.ms", "long"))},
-		{"a value out of range", "c-22", configured(config("segment.bytes", "5"))},
-		{"a null value", "c-23", configured(kmsg.CreateTopicsRequestTopicConfig{Name: "retention.ms"})},
-		{"an empty config name", "c-24", configured(config("", "1"))},
-		{"a config twice", "c-25", configured(config("retention.ms", "1"), config("retention.ms", "2"))},
-		{"conflicting configs", "c-26", configured(config("local.retention.ms", "2000"), config("retention.ms", "1000"))},
-		{"compact,delete", "c-27", configured(config("cleanup.policy", "compact,delete"))},
-		{"no cleanup policy", "c-28", configured(config("cleanup.policy", ""))},
-		{"an unknown cleanup policy", "c-29", configured(config("cleanup.policy", "keep"))},
-		{"min.insync.replicas 2", "c-30", configured(config("min.insync.replicas", "2"))},
-		{"tiered storage", "c-31", configured(config("remote.storage.enable", "true"))},
+		{"an assignment", "c-10", withAssignments(-1, -1, assignment(0, 1), assignment(1, 1))},
+		{"an assignment and a count", "c-11", withAssignments(1, -1, assignment(0, 1))},
+		{"an assignment and a factor", "c-12", withAssignments(-1, 1, assignment(0, 1))},
+		{"an assignment without replicas", "c-13", withAssignments(-1, -1, assignment(0))},
+		{"an assignment to an unknown broker", "c-14", withAssignments(-1, -1, assignment(0, 9))},
+		{"an assignment to a broker twice", "c-15", withAssignments(-1, -1, assignment(0, 1, 1))},
+		{"an assignment of a partition twice", "c-16", withAssignments(-1, -1, assignment(0, 1), assignment(0, 1))},
+		{"an assignment with a gap", "c-17", withAssignments(-1, -1, assignment(0, 1), assignment(2, 1))},
+		{"an assignment to broker -1", "c-18", withAssignments(-1, -1, assignment(0, -1))},
+		{"a config", "c-19", withConfigs(config("retention.ms", "1000"))},
+		{"an unknown config", "c-20", withConfigs(config("retention", "1000"))},
+		{"an invalid value", "c-21", withConfigs(config("retention.ms", "long"))},
+		{"a value out of range", "c-22", withConfigs(config("segment.bytes", "5"))},
+		{"a null value", "c-23", withConfigs(kmsg.CreateTopicsRequestTopicConfig{Name: "retention.ms"})},
+		{"an empty config name", "c-24", withConfigs(config("", "1"))},
+		{"a config twice", "c-25", withConfigs(config("retention.ms", "1"), config("retention.ms", "2"))},
+		{"conflicting configs", "c-26", withConfigs(config("local.retention.ms", "2000"), config("retention.ms", "1000"))},
+		{"compact,delete", "c-27", withConfigs(config("cleanup.policy", "compact,delete"))},
+		{"no cleanup policy", "c-28", withConfigs(config("cleanup.policy", ""))},
+		{"an unknown cleanup policy", "c-29", withConfigs(config("cleanup.policy", "keep"))},
+		{"min.insync.replicas 2", "c-30", withConfigs(config("min.insync.replicas", "2"))},
+		{"tiered storage", "c-31", withConfigs(config("remote.storage.enable", "true"))},
 	} {
 		c.call(test.name, createTopic(test.topic, test.change))
 	}
@@ -118,20 +118,20 @@ func createTopics(c *client) {
 	}
 }
 
-func assigned(partitions int32, factor int16, assignments ...kmsg.CreateTopicsRequestTopicReplicaAssignment) func(*kmsg.CreateTopicsRequestTopic) {
+func withAssignments(partitions int32, factor int16, assignments ...kmsg.CreateTopicsRequestTopicReplicaAssignment) func(*kmsg.CreateTopicsRequestTopic) {
 	return func(t *kmsg.CreateTopicsRequestTopic) {
 		t.NumPartitions, t.ReplicationFactor, t.ReplicaAssignment = partitions, factor, assignments
 	}
 }
 
-func configured(configs ...kmsg.CreateTopicsRequestTopicConfig) func(*kmsg.CreateTopicsRequestTopic) {
+func withConfigs(configs ...kmsg.CreateTopicsRequestTopicConfig) func(*kmsg.CreateTopicsRequestTopic) {
 	return func(t *kmsg.CreateTopicsRequestTopic) { t.Configs = configs }
 }
 
 func createTopicsVersions(c *client) {
 	for v := int16(2); v <= 7; v++ {
 		for _, validate := range []bool{true, false} {
-			req := createTopic(fmt.Sprintf("version-%d", v), assigned(-1, -1))
+			req := createTopic(fmt.Sprintf("version-%d", v), withAssignments(-1, -1))
 			req.SetVersion(v)
 			req.ValidateOnly = validate
 			c.call(fmt.Sprintf("defaults, validate only %v, v%d", validate, v), req)
@@ -141,13 +141,13 @@ func createTopicsVersions(c *client) {
 		again.ValidateOnly = true
 		c.call(fmt.Sprintf("an existing topic, v%d", v), again)
 	}
-	c.each("an invalid config", 2, 7, func(int16) kmsg.Request { return createTopic("wrong", configured(config("retention.ms", "long"))) })
+	c.callEachVersion("an invalid config", 2, 7, func(int16) kmsg.Request { return createTopic("wrong", withConfigs(config("retention.ms", "long"))) })
 }
 
 func deleteTopics(c *client) {
-	id := c.create("to-delete", 1)
+	id := c.createTopic("to-delete", 1)
 	for v := int16(1); v <= 6; v++ {
-		c.create(fmt.Sprintf("to-delete-%d", v), 1)
+		c.createTopic(fmt.Sprintf("to-delete-%d", v), 1)
 	}
 	request := func(topics ...string) *kmsg.DeleteTopicsRequest {
 		req := kmsg.NewPtrDeleteTopicsRequest()
@@ -157,11 +157,11 @@ func deleteTopics(c *client) {
 		}
 		return req
 	}
-	c.each("a topic", 1, 6, func(v int16) kmsg.Request { return request(fmt.Sprintf("to-delete-%d", v)) })
-	c.each("an unknown topic", 1, 6, func(int16) kmsg.Request { return request("to-delete-1") })
-	c.each("a topic twice", 1, 6, func(int16) kmsg.Request { return request("to-delete", "to-delete") })
-	c.each("an invalid name", 1, 6, func(int16) kmsg.Request { return request("not a name", "") })
-	c.each("no topics", 1, 6, func(int16) kmsg.Request { return request() })
+	c.callEachVersion("a topic", 1, 6, func(v int16) kmsg.Request { return request(fmt.Sprintf("to-delete-%d", v)) })
+	c.callEachVersion("an unknown topic", 1, 6, func(int16) kmsg.Request { return request("to-delete-1") })
+	c.callEachVersion("a topic twice", 1, 6, func(int16) kmsg.Request { return request("to-delete", "to-delete") })
+	c.callEachVersion("an invalid name", 1, 6, func(int16) kmsg.Request { return request("not a name", "") })
+	c.callEachVersion("no topics", 1, 6, func(int16) kmsg.Request { return request() })
 	byID := func(name string, topics ...kmsg.DeleteTopicsRequestTopic) {
 		req := kmsg.NewPtrDeleteTopicsRequest()
 		req.SetVersion(6)
@@ -178,7 +178,7 @@ func deleteTopics(c *client) {
 }
 
 func createPartitions(c *client) {
-	c.create("grow", 2)
+	c.createTopic("grow", 2)
 	request := func(topic string, count int32, assignments ...[]int32) *kmsg.CreatePartitionsRequest {
 		req := kmsg.NewPtrCreatePartitionsRequest()
 		req.SetVersion(3)
@@ -192,7 +192,7 @@ func createPartitions(c *client) {
 		return req
 	}
 	for _, count := range []int32{2, 1, 0, -1, math.MinInt32, math.MaxInt32, 10_003} {
-		c.each(fmt.Sprintf("to %d", count), 0, 3, func(int16) kmsg.Request { return request("grow", count) })
+		c.callEachVersion(fmt.Sprintf("to %d", count), 0, 3, func(int16) kmsg.Request { return request("grow", count) })
 	}
 	c.call("unknown topic", request("grow-unknown", 3))
 	c.call("invalid topic", request("not a name", 3))
@@ -208,7 +208,7 @@ func createPartitions(c *client) {
 	twice := request("grow", 5)
 	twice.Topics = append(twice.Topics, twice.Topics[0])
 	c.call("a topic twice", twice)
-	c.each("add one partition", 0, 3, func(v int16) kmsg.Request { return request("grow", 4+int32(v)) })
+	c.callEachVersion("add one partition", 0, 3, func(v int16) kmsg.Request { return request("grow", 4+int32(v)) })
 	c.call("no topics", &kmsg.CreatePartitionsRequest{Version: 3, TimeoutMillis: 1000})
 }
 
@@ -222,9 +222,9 @@ func describeResource(kind kmsg.ConfigResourceType, name string, keys ...string)
 }
 
 func describeConfigs(c *client) {
-	c.create("described", 1, "retention.ms", "1000")
-	c.each("a topic", 1, 4, func(int16) kmsg.Request { return describeResource(kmsg.ConfigResourceTypeTopic, "described") })
-	c.each("synonyms", 1, 4, func(int16) kmsg.Request {
+	c.createTopic("described", 1, "retention.ms", "1000")
+	c.callEachVersion("a topic", 1, 4, func(int16) kmsg.Request { return describeResource(kmsg.ConfigResourceTypeTopic, "described") })
+	c.callEachVersion("synonyms", 1, 4, func(int16) kmsg.Request {
 		req := describeResource(kmsg.ConfigResourceTypeTopic, "described", "retention.ms", "segment.bytes", "cleanup.policy", "unknown")
 		req.IncludeSynonyms = true
 		return req
@@ -258,20 +258,20 @@ func describeConfigs(c *client) {
 	} {
 		c.call(test.name, test.req)
 	}
-	c.each("every key of a topic, with synonyms", 1, 4, func(int16) kmsg.Request {
+	c.callEachVersion("every key of a topic, with synonyms", 1, 4, func(int16) kmsg.Request {
 		req := describeResource(kmsg.ConfigResourceTypeTopic, "described")
 		req.IncludeSynonyms = true
 		return req
 	})
-	c.each("a topic twice", 1, 4, func(int16) kmsg.Request {
+	c.callEachVersion("a topic twice", 1, 4, func(int16) kmsg.Request {
 		req := describeResource(kmsg.ConfigResourceTypeTopic, "described", "retention.ms")
 		req.Resources = append(req.Resources, req.Resources[0])
 		return req
 	})
-	c.each("a key twice", 1, 4, func(int16) kmsg.Request {
+	c.callEachVersion("a key twice", 1, 4, func(int16) kmsg.Request {
 		return describeResource(kmsg.ConfigResourceTypeTopic, "described", "retention.ms", "retention.ms")
 	})
-	c.each("every key of the broker", 1, 4, func(int16) kmsg.Request { return describeResource(kmsg.ConfigResourceTypeBroker, "1") })
+	c.callEachVersion("every key of the broker", 1, 4, func(int16) kmsg.Request { return describeResource(kmsg.ConfigResourceTypeBroker, "1") })
 }
 
 func alterKey(kind kmsg.ConfigResourceType, name, key string, op kmsg.IncrementalAlterConfigOp, value *string) *kmsg.IncrementalAlterConfigsRequest {
@@ -285,7 +285,7 @@ func alterKey(kind kmsg.ConfigResourceType, name, key string, op kmsg.Incrementa
 }
 
 func incrementalAlterConfigs(c *client) {
-	c.create("altered", 1)
+	c.createTopic("altered", 1)
 	const topic, broker, logger, metrics, group = kmsg.ConfigResourceTypeTopic, kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger, kmsg.ConfigResourceTypeClientMetrics, kmsg.ConfigResourceTypeGroupConfig
 	const set, remove, add, subtract = kmsg.IncrementalAlterConfigOpSet, kmsg.IncrementalAlterConfigOpDelete, kmsg.IncrementalAlterConfigOpAppend, kmsg.IncrementalAlterConfigOpSubtract
 	v := kmsg.StringPtr
@@ -345,7 +345,7 @@ func incrementalAlterConfigs(c *client) {
 		{"empty client metrics", metrics, "", "interval.ms", set, v("1000")},
 		{"an unknown type", 99, "x", "y", set, v("1")},
 	} {
-		c.each(test.name, 0, 1, func(int16) kmsg.Request {
+		c.callEachVersion(test.name, 0, 1, func(int16) kmsg.Request {
 			return alterKey(test.kind, test.of, test.key, test.op, test.value)
 		})
 	}
@@ -365,7 +365,7 @@ func incrementalAlterConfigs(c *client) {
 }
 
 func alterConfigs(c *client) {
-	c.create("replaced", 1, "retention.ms", "1000")
+	c.createTopic("replaced", 1, "retention.ms", "1000")
 	request := func(kind kmsg.ConfigResourceType, name string, configs ...string) *kmsg.AlterConfigsRequest {
 		req := kmsg.NewPtrAlterConfigsRequest()
 		req.SetVersion(2)
@@ -398,7 +398,7 @@ func alterConfigs(c *client) {
 		{"reset the cluster-wide defaults", request(kmsg.ConfigResourceTypeBroker, "")},
 		{"a key twice", request(topic, "replaced", "segment.ms", "100000", "segment.ms", "200000")},
 	} {
-		c.each(test.name, 0, 2, func(int16) kmsg.Request { return test.req })
+		c.callEachVersion(test.name, 0, 2, func(int16) kmsg.Request { return test.req })
 	}
 	only := request(topic, "replaced", "segment.ms", "300000")
 	only.ValidateOnly = true
@@ -410,7 +410,7 @@ func alterConfigs(c *client) {
 	c.call("a null value", null)
 	twice := request(topic, "replaced", "segment.ms", "100000")
 	twice.Resources = append(twice.Resources, twice.Resources[0])
-	shortTimeout := c.other("compat")
+	shortTimeout := c.newConnection("compat")
 	defer shortTimeout.close()
 	shortTimeout.timeout = time.Second
 	shortTimeout.call("a resource twice", twice)
@@ -418,19 +418,19 @@ func alterConfigs(c *client) {
 
 func listConfigResources(c *client) {
 	for _, types := range [][]int8{{16}, {32}, {8}, {4}, {1}, {0}, {99}, {-1}, {16, 32}, {16, 16}, {16, 99}} {
-		c.each(fmt.Sprintf("types %v", types), 1, 1, func(int16) kmsg.Request {
+		c.callEachVersion(fmt.Sprintf("types %v", types), 1, 1, func(int16) kmsg.Request {
 			req := kmsg.NewPtrListConfigResourcesRequest()
 			req.ResourceTypes = types
 			return req
 		})
 	}
-	c.each("client metrics", 0, 0, func(int16) kmsg.Request { return kmsg.NewPtrListConfigResourcesRequest() })
+	c.callEachVersion("client metrics", 0, 0, func(int16) kmsg.Request { return kmsg.NewPtrListConfigResourcesRequest() })
 }
 
 func describeCluster(c *client) {
 	for _, endpoint := range []int8{0, 1, 2, 3, -1} {
 		for _, fenced := range []bool{false, true} {
-			c.each(fmt.Sprintf("endpoint type %d, fenced %v", endpoint, fenced), 0, 2, func(v int16) kmsg.Request {
+			c.callEachVersion(fmt.Sprintf("endpoint type %d, fenced %v", endpoint, fenced), 0, 2, func(v int16) kmsg.Request {
 				req := kmsg.NewPtrDescribeClusterRequest()
 				if v >= 1 {
 					req.EndpointType = endpoint
@@ -442,7 +442,7 @@ func describeCluster(c *client) {
 			})
 		}
 	}
-	c.each("with operations", 0, 2, func(int16) kmsg.Request {
+	c.callEachVersion("with operations", 0, 2, func(int16) kmsg.Request {
 		req := kmsg.NewPtrDescribeClusterRequest()
 		req.IncludeClusterAuthorizedOperations = true
 		return req
@@ -450,49 +450,49 @@ func describeCluster(c *client) {
 }
 
 func describeLogDirs(c *client) {
-	id := c.create("dirs", 2)
+	id := c.createTopic("dirs", 2)
 	c.fill("dirs", id, 3, 100)
 	request := func(topic string, partitions ...int32) *kmsg.DescribeLogDirsRequest {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		req.Topics = []kmsg.DescribeLogDirsRequestTopic{{Topic: topic, Partitions: partitions}}
 		return req
 	}
-	c.each("partitions", 1, 5, func(int16) kmsg.Request { return request("dirs", 0, 1) })
-	c.each("known and unknown partitions", 1, 5, func(int16) kmsg.Request { return request("dirs", 0, 9, -1) })
-	c.each("unknown topic", 1, 5, func(int16) kmsg.Request { return request("dirs-not", 0) })
-	c.each("no partitions", 1, 5, func(int16) kmsg.Request { return request("dirs") })
-	c.each("no topics", 1, 5, func(int16) kmsg.Request {
+	c.callEachVersion("partitions", 1, 5, func(int16) kmsg.Request { return request("dirs", 0, 1) })
+	c.callEachVersion("known and unknown partitions", 1, 5, func(int16) kmsg.Request { return request("dirs", 0, 9, -1) })
+	c.callEachVersion("unknown topic", 1, 5, func(int16) kmsg.Request { return request("dirs-not", 0) })
+	c.callEachVersion("no partitions", 1, 5, func(int16) kmsg.Request { return request("dirs") })
+	c.callEachVersion("no topics", 1, 5, func(int16) kmsg.Request {
 		return &kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{}}
 	})
 }
 
 func electLeaders(c *client) {
-	c.create("elect", 2)
+	c.createTopic("elect", 2)
 	request := func(kind int8, topic string, partitions ...int32) *kmsg.ElectLeadersRequest {
 		req := kmsg.NewPtrElectLeadersRequest()
 		req.ElectionType, req.TimeoutMillis = kind, 5000
 		req.Topics = []kmsg.ElectLeadersRequestTopic{{Topic: topic, Partitions: partitions}}
 		return req
 	}
-	c.each("not needed", 0, 2, func(int16) kmsg.Request { return request(0, "elect", 0, 1) })
-	c.each("unclean, not needed", 1, 2, func(int16) kmsg.Request { return request(1, "elect", 0) })
-	c.each("unknown type", 1, 2, func(int16) kmsg.Request { return request(5, "elect", 0) })
-	c.each("unknown partition", 0, 2, func(int16) kmsg.Request { return request(0, "elect", 0, 7) })
-	c.each("unknown topic", 0, 2, func(int16) kmsg.Request { return request(0, "elect-not", 0) })
-	c.each("a partition twice, and -1", 0, 2, func(int16) kmsg.Request { return request(0, "elect", 0, 0, -1) })
-	c.each("a topic without partitions", 0, 2, func(int16) kmsg.Request { return request(0, "elect") })
-	c.each("all", 0, 2, func(int16) kmsg.Request { return &kmsg.ElectLeadersRequest{TimeoutMillis: 5000} })
-	c.each("no topics and an unknown type", 1, 2, func(int16) kmsg.Request {
+	c.callEachVersion("not needed", 0, 2, func(int16) kmsg.Request { return request(0, "elect", 0, 1) })
+	c.callEachVersion("unclean, not needed", 1, 2, func(int16) kmsg.Request { return request(1, "elect", 0) })
+	c.callEachVersion("unknown type", 1, 2, func(int16) kmsg.Request { return request(5, "elect", 0) })
+	c.callEachVersion("unknown partition", 0, 2, func(int16) kmsg.Request { return request(0, "elect", 0, 7) })
+	c.callEachVersion("unknown topic", 0, 2, func(int16) kmsg.Request { return request(0, "elect-not", 0) })
+	c.callEachVersion("a partition twice, and -1", 0, 2, func(int16) kmsg.Request { return request(0, "elect", 0, 0, -1) })
+	c.callEachVersion("a topic without partitions", 0, 2, func(int16) kmsg.Request { return request(0, "elect") })
+	c.callEachVersion("all", 0, 2, func(int16) kmsg.Request { return &kmsg.ElectLeadersRequest{TimeoutMillis: 5000} })
+	c.callEachVersion("no topics and an unknown type", 1, 2, func(int16) kmsg.Request {
 		return &kmsg.ElectLeadersRequest{TimeoutMillis: 5000, ElectionType: 5, Topics: []kmsg.ElectLeadersRequestTopic{}}
 	})
 	for _, timeout := range []int32{0, -1} {
-		c.each(fmt.Sprintf("a timeout of %d", timeout), 0, 2, func(int16) kmsg.Request {
+		c.callEachVersion(fmt.Sprintf("a timeout of %d", timeout), 0, 2, func(int16) kmsg.Request {
 			req := request(0, "elect", 0)
 			req.TimeoutMillis = timeout
 			return req
 		})
 	}
-	c.each("no topics", 0, 2, func(int16) kmsg.Request {
+	c.callEachVersion("no topics", 0, 2, func(int16) kmsg.Request {
 		return &kmsg.ElectLeadersRequest{TimeoutMillis: 5000, Topics: []kmsg.ElectLeadersRequestTopic{}}
 	})
 }
@@ -526,12 +526,12 @@ func updateFeatures(c *client) {
 		{"nonsense", 0, 2},
 		{"", 1, 1},
 	} {
-		c.each(fmt.Sprintf("%q to %d, kind %d", test.name, test.level, test.kind), 1, 2, func(int16) kmsg.Request { return request(test.name, test.level, test.kind) })
+		c.callEachVersion(fmt.Sprintf("%q to %d, kind %d", test.name, test.level, test.kind), 1, 2, func(int16) kmsg.Request { return request(test.name, test.level, test.kind) })
 	}
 	twice := request("group.version", 1, 1)
 	twice.FeatureUpdates = append(twice.FeatureUpdates, twice.FeatureUpdates[0])
-	c.each("a feature twice", 1, 2, func(int16) kmsg.Request { return twice })
-	c.each("nothing", 1, 2, func(int16) kmsg.Request { return &kmsg.UpdateFeaturesRequest{TimeoutMillis: 1000, ValidateOnly: true} })
+	c.callEachVersion("a feature twice", 1, 2, func(int16) kmsg.Request { return twice })
+	c.callEachVersion("nothing", 1, 2, func(int16) kmsg.Request { return &kmsg.UpdateFeaturesRequest{TimeoutMillis: 1000, ValidateOnly: true} })
 }
 
 func describeQuorum(c *client) {
@@ -540,16 +540,16 @@ func describeQuorum(c *client) {
 		req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: topic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{Partition: partition}}}}
 		return req
 	}
-	c.each("the metadata log", 0, 2, func(int16) kmsg.Request { return request("__cluster_metadata", 0) })
-	c.each("another topic", 0, 2, func(int16) kmsg.Request { return request("nonsense", 0) })
-	c.each("another partition", 0, 2, func(int16) kmsg.Request { return request("__cluster_metadata", 1) })
-	c.each("no topics", 0, 2, func(int16) kmsg.Request { return &kmsg.DescribeQuorumRequest{} })
-	c.each("the metadata log and another topic", 0, 2, func(int16) kmsg.Request {
+	c.callEachVersion("the metadata log", 0, 2, func(int16) kmsg.Request { return request("__cluster_metadata", 0) })
+	c.callEachVersion("another topic", 0, 2, func(int16) kmsg.Request { return request("nonsense", 0) })
+	c.callEachVersion("another partition", 0, 2, func(int16) kmsg.Request { return request("__cluster_metadata", 1) })
+	c.callEachVersion("no topics", 0, 2, func(int16) kmsg.Request { return &kmsg.DescribeQuorumRequest{} })
+	c.callEachVersion("the metadata log and another topic", 0, 2, func(int16) kmsg.Request {
 		req := request("__cluster_metadata", 0)
 		req.Topics = append(req.Topics, request("nonsense", 0).Topics...)
 		return req
 	})
-	c.each("the metadata log twice", 0, 2, func(int16) kmsg.Request {
+	c.callEachVersion("the metadata log twice", 0, 2, func(int16) kmsg.Request {
 		req := request("__cluster_metadata", 0)
 		req.Topics = append(req.Topics, req.Topics[0])
 		return req
@@ -557,7 +557,7 @@ func describeQuorum(c *client) {
 }
 
 func reassignments(c *client) {
-	c.create("reassign", 2)
+	c.createTopic("reassign", 2)
 	alter := func(topic string, partition int32, replicas []int32) *kmsg.AlterPartitionAssignmentsRequest {
 		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 		req.TimeoutMillis = 10_000
@@ -580,17 +580,17 @@ func reassignments(c *client) {
 		{"an unknown topic", alter("reassign-not", 0, []int32{1})},
 		{"nothing", &kmsg.AlterPartitionAssignmentsRequest{TimeoutMillis: 10_000}},
 	} {
-		c.each(test.name, 0, 1, func(int16) kmsg.Request { return test.req })
+		c.callEachVersion(test.name, 0, 1, func(int16) kmsg.Request { return test.req })
 	}
 	fixed := alter("reassign", 0, []int32{1})
 	fixed.AllowReplicationFactorChange = false
-	c.each("replication factor change not allowed", 0, 1, func(int16) kmsg.Request { return fixed })
+	c.callEachVersion("replication factor change not allowed", 0, 1, func(int16) kmsg.Request { return fixed })
 	fixed = alter("reassign", 0, []int32{1, 9})
 	fixed.AllowReplicationFactorChange = false
 	c.call("a new replication factor although changes are not allowed", fixed)
 	twice := alter("reassign", 0, []int32{1})
 	twice.Topics[0].Partitions = append(twice.Topics[0].Partitions, twice.Topics[0].Partitions[0])
-	c.each("a partition twice", 0, 1, func(int16) kmsg.Request { return twice })
+	c.callEachVersion("a partition twice", 0, 1, func(int16) kmsg.Request { return twice })
 	list := kmsg.NewPtrListPartitionReassignmentsRequest()
 	list.TimeoutMillis = 10_000
 	c.call("list all", list)

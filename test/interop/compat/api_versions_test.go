@@ -25,7 +25,7 @@ func apiVersions(name, version string) *kmsg.ApiVersionsRequest {
 }
 
 func apiVersionsVersions(c *client) {
-	c.each("versions", 0, 7, func(int16) kmsg.Request { return apiVersions("compat", "1.0") })
+	c.callEachVersion("versions", 0, 7, func(int16) kmsg.Request { return apiVersions("compat", "1.0") })
 	for _, v := range []int16{99, 32767, -1} {
 		req := apiVersions("compat", "1.0")
 		req.SetVersion(v)
@@ -53,7 +53,7 @@ func apiVersionsSoftware(c *client) {
 		{"-", "1"},
 		{"a..b", "1--2"},
 	} {
-		c.each(fmt.Sprintf("%q %q", names[0], names[1]), 2, 5, func(int16) kmsg.Request { return apiVersions(names[0], names[1]) })
+		c.callEachVersion(fmt.Sprintf("%q %q", names[0], names[1]), 2, 5, func(int16) kmsg.Request { return apiVersions(names[0], names[1]) })
 	}
 }
 
@@ -74,7 +74,7 @@ func apiVersionsCluster(c *client) {
 	} {
 		req := apiVersions("compat", "1")
 		req.ClusterID, req.NodeID = test.cluster, test.node
-		c.each(test.name, 4, 5, func(int16) kmsg.Request { return req })
+		c.callEachVersion(test.name, 4, 5, func(int16) kmsg.Request { return req })
 	}
 }
 

@@ -17,7 +17,7 @@ const headerSize = 61
 // rec is one record of a batch under test.
 type rec struct {
 	key, value []byte
-	ms         int64 // Milliseconds after the batch's first timestamp.
+	ms         int64 // ms is the record's timestamp in milliseconds after the batch's first timestamp.
 	delta      int32 // A non-zero delta is added to the record's offset delta to make it invalid.
 	headers    []kmsg.Header
 }
@@ -29,7 +29,7 @@ func keyed(key, value string) rec { return rec{key: []byte(key), value: []byte(v
 func newBatch(records ...rec) *kmsg.RecordBatch {
 	b := &kmsg.RecordBatch{
 		PartitionLeaderEpoch: -1, Magic: 2, ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1,
-		FirstTimestamp: epoch - 10_000, NumRecords: int32(len(records)), LastOffsetDelta: int32(len(records)) - 1,
+		FirstTimestamp: startMillis - 10_000, NumRecords: int32(len(records)), LastOffsetDelta: int32(len(records)) - 1,
 	}
 	b.MaxTimestamp = b.FirstTimestamp
 	for i, r := range records {
@@ -41,14 +41,14 @@ func newBatch(records ...rec) *kmsg.RecordBatch {
 	return b
 }
 
-// idempotent sets the producer ID, epoch and base sequence of a batch.
-func idempotent(b *kmsg.RecordBatch, id int64, epoch int16, sequence int32) *kmsg.RecordBatch {
+// withProducer sets the producer ID, epoch and base sequence of a batch.
+func withProducer(b *kmsg.RecordBatch, id int64, epoch int16, sequence int32) *kmsg.RecordBatch {
 	b.ProducerID, b.ProducerEpoch, b.FirstSequence = id, epoch, sequence
 	return b
 }
 
-// compressed compresses the records of a batch.
-func compressed(b *kmsg.RecordBatch, codec kgo.CompressionCodec, attribute int16) *kmsg.RecordBatch {
+// withCompression compresses the records of a batch.
+func withCompression(b *kmsg.RecordBatch, codec kgo.CompressionCodec, attribute int16) *kmsg.RecordBatch {
 	compressor, err := kgo.DefaultCompressor(codec)
 	if err != nil {
 		panic(err) // This cannot happen, because the tests use only valid codecs.
@@ -58,8 +58,8 @@ func compressed(b *kmsg.RecordBatch, codec kgo.CompressionCodec, attribute int16
 	return b
 }
 
-// seal encodes the batch with a correct length and CRC.
-func seal(b *kmsg.RecordBatch) []byte {
+// encodeBatch encodes the batch with a correct length and CRC.
+func encodeBatch(b *kmsg.RecordBatch) []byte {
 	b.Length = int32(headerSize - 12 + len(b.Records))
 	raw := b.AppendTo(nil)
 	binary.BigEndian.PutUint32(raw[17:], crc32.Checksum(raw[21:], crc32.MakeTable(crc32.Castagnoli)))

@@ -58,7 +58,7 @@ type result struct {
 	differences []*difference
 }
 
-// difference is a diff together with all steps that produced it.
+// difference is a diff between the responses of the two brokers, together with all steps that produced the same diff.
 type difference struct {
 	diff  string
 	steps []string
@@ -146,7 +146,7 @@ func compareOnNewBrokers(t *testing.T, install *apachekafka.Install, settings ma
 	return results
 }
 
-// compare runs a scenario on both brokers and compares all responses.
+// compare runs a scenario on Apache Kafka and on Moldau, and compares all responses.
 func compare(t *testing.T, s scenario, kafka, moldau *node) result {
 	t.Helper()
 	var scripts [2]*script

@@ -17,11 +17,12 @@ func controllerScenarios() []scenario {
 		{name: "Controllers: broker lifecycle", run: brokerLifecycle},
 		{name: "Controllers: quorum voters", run: voters},
 		{name: "Controllers: the metadata log", run: metadataLog},
-		{name: "Controllers: forwarded requests", run: forwarded},
+		{name: "Controllers: forwarded requests", run: sendEnvelopes},
 	}
 }
 
-// atController returns a client that connects to the node's controller listener and records into the same script.
+// atController returns a client that connects to the node's controller listener. Its responses are recorded together
+// with those of c.
 func (c *client) atController() *client {
 	return &client{ctx: c.ctx, node: c.node.atController, clientID: c.clientID, script: c.script}
 }
@@ -30,7 +31,7 @@ func controllerAdmin(c *client) {
 	at := c.atController()
 	defer at.close()
 	for _, endpoint := range []int8{0, 1, 2, 3} {
-		at.each(fmt.Sprintf("describe the cluster, endpoint type %d", endpoint), 0, 2, func(v int16) kmsg.Request {
+		at.callEachVersion(fmt.Sprintf("describe the cluster, endpoint type %d", endpoint), 0, 2, func(v int16) kmsg.Request {
 			req := kmsg.NewPtrDescribeClusterRequest()
 			if v >= 1 {
 				req.EndpointType = endpoint
@@ -38,7 +39,7 @@ func controllerAdmin(c *client) {
 			return req
 		})
 	}
-	at.each("versions", 0, 6, func(int16) kmsg.Request { return apiVersions("compat", "1") })
+	at.callEachVersion("versions", 0, 6, func(int16) kmsg.Request { return apiVersions("compat", "1") })
 	at.call("create", createTopic("at-controller", nil))
 	at.call("create again", createTopic("at-controller", nil))
 	c.awaitTopic("at-controller", 1)
@@ -68,7 +69,7 @@ const fakeNodeID = 77
 func (c *client) features() []kmsg.ApiVersionsResponseSupportedFeature {
 	versions := apiVersions("compat", "1")
 	versions.SetVersion(4)
-	return c.quiet(versions).(*kmsg.ApiVersionsResponse).SupportedFeatures
+	return c.callUnrecorded(versions).(*kmsg.ApiVersionsResponse).SupportedFeatures
 }
 
 // registration returns a BrokerRegistration request for fakeNodeID.
@@ -85,7 +86,7 @@ func (c *client) registration() *kmsg.BrokerRegistrationRequest {
 func brokerLifecycle(c *client) {
 	at := c.atController()
 	defer at.close()
-	topic := c.create("not-its-own", 1)
+	topic := c.createTopic("not-its-own", 1)
 	const newest = 4
 	register := func(name string, change func(*kmsg.BrokerRegistrationRequest)) {
 		req := at.registration()
@@ -97,10 +98,10 @@ func brokerLifecycle(c *client) {
 	register("register without features", func(r *kmsg.BrokerRegistrationRequest) { r.Features = nil })
 	register("register without log directories", func(r *kmsg.BrokerRegistrationRequest) { r.LogDirs = nil })
 	register("register with a reserved directory id", func(r *kmsg.BrokerRegistrationRequest) { r.LogDirs = [][16]byte{{15: 1}} })
-	at.each("register", 0, newest, func(int16) kmsg.Request { return at.registration() })
+	at.callEachVersion("register", 0, newest, func(int16) kmsg.Request { return at.registration() })
 	req := at.registration()
 	req.SetVersion(newest)
-	epoch := at.quiet(req).(*kmsg.BrokerRegistrationResponse).BrokerEpoch
+	epoch := at.callUnrecorded(req).(*kmsg.BrokerRegistrationResponse).BrokerEpoch
 
 	heartbeat := func(epoch, offset int64, fence, stop bool) func(int16) kmsg.Request {
 		return func(int16) kmsg.Request {
@@ -109,9 +110,9 @@ func brokerLifecycle(c *client) {
 			return req
 		}
 	}
-	at.each("heartbeat of a broker that has not caught up", 0, 2, heartbeat(epoch, 0, false, false))
-	at.each("heartbeat of a broker that has caught up", 0, 2, heartbeat(epoch, 1<<40, true, false))
-	at.each("heartbeat of another epoch", 0, 2, heartbeat(epoch+1, 0, true, false))
+	at.callEachVersion("heartbeat of a broker that has not caught up", 0, 2, heartbeat(epoch, 0, false, false))
+	at.callEachVersion("heartbeat of a broker that has caught up", 0, 2, heartbeat(epoch, 1<<40, true, false))
+	at.callEachVersion("heartbeat of another epoch", 0, 2, heartbeat(epoch+1, 0, true, false))
 	register("register another incarnation", func(r *kmsg.BrokerRegistrationRequest) { r.IncarnationID = [16]byte{2} })
 
 	for _, e := range []int64{epoch, epoch + 1} {
@@ -119,7 +120,7 @@ func brokerLifecycle(c *client) {
 		ids := kmsg.NewPtrAllocateProducerIDsRequest()
 		ids.BrokerID, ids.BrokerEpoch = fakeNodeID, e
 		at.call(step("producer ids"), ids)
-		at.each(step("change the ISR of another leader's partition"), 2, 3, func(v int16) kmsg.Request {
+		at.callEachVersion(step("change the ISR of another leader's partition"), 2, 3, func(v int16) kmsg.Request {
 			p := kmsg.NewAlterPartitionRequestTopicPartition()
 			if v < 3 {
 				p.NewISR = []int32{fakeNodeID}
@@ -146,12 +147,12 @@ func brokerLifecycle(c *client) {
 		at.call(step("assign another broker's replicas to directories"), assign)
 	}
 
-	at.each("heartbeat of a broker that stops", 0, 2, heartbeat(epoch, 1<<40, false, true))
+	at.callEachVersion("heartbeat of a broker that stops", 0, 2, heartbeat(epoch, 1<<40, false, true))
 	gone := kmsg.NewPtrUnregisterBrokerRequest()
 	gone.BrokerID = fakeNodeID
 	c.call("unregister", gone)
 	c.call("unregister again", gone)
-	at.quiet(req)
+	at.callUnrecorded(req)
 	at.call("unregister, on the controller's listener", gone)
 	at.call("unregister again, on the controller's listener", gone)
 	at.call("heartbeat of an unregistered broker", heartbeat(epoch, 0, false, false)(0))
@@ -168,7 +169,7 @@ func (c *client) quorum() quorum {
 	req := kmsg.NewPtrDescribeQuorumRequest()
 	req.SetVersion(2)
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: metadataTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
-	resp := c.quiet(req).(*kmsg.DescribeQuorumResponse)
+	resp := c.callUnrecorded(req).(*kmsg.DescribeQuorumResponse)
 	p := resp.Topics[0].Partitions[0]
 	return quorum{epoch: p.LeaderEpoch, directory: p.CurrentVoters[0].ReplicaDirectoryID, listener: resp.Nodes[0].Listeners[0]}
 }
@@ -214,7 +215,7 @@ func voters(c *client) {
 		{"of another listener", nil, apachekafka.NodeID, known.directory, "ANOTHER", true},
 	} {
 		for _, via := range []*client{c, at} {
-			via.each("add a voter: "+voter.name, 0, 1, func(int16) kmsg.Request {
+			via.callEachVersion("add a voter: "+voter.name, 0, 1, func(int16) kmsg.Request {
 				req := kmsg.NewPtrAddRaftVoterRequest()
 				req.ClusterID, req.TimeoutMillis, req.VoterID, req.VoterDirectoryID = voter.cluster, 5000, voter.id, voter.directory
 				req.Listeners = []kmsg.AddRaftVoterRequestListener{{Name: voter.listener, Host: known.listener.Host, Port: known.listener.Port}}
@@ -278,7 +279,7 @@ func metadataLog(c *client) {
 		{"nothing", func(r *kmsg.FetchRequest, _ *kmsg.FetchRequestTopicPartition) { r.Topics = nil }},
 		{"with MaxBytes 0", func(r *kmsg.FetchRequest, _ *kmsg.FetchRequestTopicPartition) { r.MaxBytes = 0 }},
 	} {
-		at.each("fetch "+test.name, 4, 18, fetch(test.change))
+		at.callEachVersion("fetch "+test.name, 4, 18, fetch(test.change))
 	}
 	snapshot := func(topic string, partition, epoch int32, offset int64) func(int16) kmsg.Request {
 		return func(int16) kmsg.Request {
@@ -290,16 +291,16 @@ func metadataLog(c *client) {
 			return req
 		}
 	}
-	at.each("the bootstrap snapshot, which is not served", 0, 1, snapshot(metadataTopic, 0, known.epoch, 0))
-	at.each("an unknown snapshot", 0, 1, snapshot(metadataTopic, 0, known.epoch, 1))
-	at.each("a snapshot, with an old epoch", 0, 1, snapshot(metadataTopic, 0, known.epoch-1, 1))
-	at.each("a snapshot, with a new epoch", 0, 1, snapshot(metadataTopic, 0, known.epoch+1, 1))
-	at.each("a snapshot of another partition", 0, 1, snapshot(metadataTopic, 1, known.epoch, 1))
-	at.each("a snapshot of another topic", 0, 1, snapshot("orders", 0, known.epoch, 1))
+	at.callEachVersion("the bootstrap snapshot, which is not served", 0, 1, snapshot(metadataTopic, 0, known.epoch, 0))
+	at.callEachVersion("an unknown snapshot", 0, 1, snapshot(metadataTopic, 0, known.epoch, 1))
+	at.callEachVersion("a snapshot, with an old epoch", 0, 1, snapshot(metadataTopic, 0, known.epoch-1, 1))
+	at.callEachVersion("a snapshot, with a new epoch", 0, 1, snapshot(metadataTopic, 0, known.epoch+1, 1))
+	at.callEachVersion("a snapshot of another partition", 0, 1, snapshot(metadataTopic, 1, known.epoch, 1))
+	at.callEachVersion("a snapshot of another topic", 0, 1, snapshot("orders", 0, known.epoch, 1))
 }
 
-// forwarded sends Envelope requests, as a broker does when it forwards a client's request.
-func forwarded(c *client) {
+// sendEnvelopes sends Envelope requests, as a broker does when it forwards a client's request.
+func sendEnvelopes(c *client) {
 	at := c.atController()
 	defer at.close()
 	list := kmsg.NewPtrListPartitionReassignmentsRequest()

@@ -38,7 +38,7 @@ type tally struct {
 // coverage holds the request counts of each API version that the scenarios used.
 type coverage map[apiVersion]tally
 
-// count adds a step that was recorded on Apache Kafka.
+// count adds one request and its result on Apache Kafka to the coverage counts.
 func (c coverage) count(s step) {
 	if s.api == nil {
 		return

@@ -85,7 +85,7 @@ func requestOf(frame []byte) kmsg.Request {
 // populated one, one with unknown tags, a truncated one and one with a trailing byte.
 func everyAPI(c *client) {
 	if !c.node.controller {
-		c.coordinator(" xy")
+		c.awaitCoordinator(" xy")
 		c.newProducerID()
 	}
 	defer c.close()
@@ -113,7 +113,7 @@ func everyAPI(c *client) {
 				tagged := empty()
 				populate(reflect.ValueOf(tagged).Elem())
 				tagged.SetVersion(v)
-				tag(reflect.ValueOf(tagged).Elem())
+				addUnknownTags(reflect.ValueOf(tagged).Elem())
 				c.call(step("unknown tags"), tagged)
 				c.callFrame(step("an unknown tag in the header"), tagHeader(c.frame(full)), full)
 			}
@@ -188,8 +188,8 @@ var notPopulated = []string{
 	"SecurityProtocol", // Apache Kafka's controller resigns if it receives an unknown security protocol.
 }
 
-// tag adds an unknown tagged field to every struct in v.
-func tag(v reflect.Value) {
+// addUnknownTags adds an unknown tagged field to every struct in v.
+func addUnknownTags(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {
@@ -197,14 +197,14 @@ func tag(v reflect.Value) {
 			case f.Name == "UnknownTags":
 				v.Field(i).Addr().Interface().(*kmsg.Tags).Set(77, []byte("abc"))
 			case f.IsExported() && !slices.Contains(notPopulated, f.Name):
-				tag(v.Field(i))
+				addUnknownTags(v.Field(i))
 			}
 		}
 	case reflect.Pointer:
-		tag(v.Elem())
+		addUnknownTags(v.Elem())
 	case reflect.Slice:
 		for i := range v.Len() {
-			tag(v.Index(i))
+			addUnknownTags(v.Index(i))
 		}
 	}
 }

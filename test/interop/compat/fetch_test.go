@@ -57,25 +57,25 @@ func fetchScenarios() []scenario {
 // fill appends single-record batches to partition 0. Each record has a value of size bytes.
 func (c *client) fill(topic string, id [16]byte, batches, size int) {
 	for range batches {
-		c.quiet(produce(topic, id, -1, seal(newBatch(value(strings.Repeat("x", size))))))
+		c.callUnrecorded(produce(topic, id, -1, encodeBatch(newBatch(value(strings.Repeat("x", size))))))
 	}
 }
 
 func fetchVersions(c *client) {
-	id := c.create("fetch-versions", 1)
+	id := c.createTopic("fetch-versions", 1)
 	c.fill("fetch-versions", id, 2, 10)
-	c.quiet(produce("fetch-versions", id, -1, seal(compressed(newBatch(value("a"), value("b")), kgo.ZstdCompression(), 4))))
-	c.each("from 0", 0, 19, func(int16) kmsg.Request { return fetch(id, "fetch-versions", 0) })
-	c.each("within a batch", 4, 18, func(int16) kmsg.Request { return fetch(id, "fetch-versions", 3) })
-	c.each("at the end", 4, 18, func(int16) kmsg.Request { return fetch(id, "fetch-versions", 4) })
-	c.each("out of range", 4, 18, func(int16) kmsg.Request { return fetch(id, "fetch-versions", 5) })
-	c.each("unknown", 4, 18, func(int16) kmsg.Request { return fetch([16]byte{1}, "fetch-unknown", 5) })
-	c.each("with a rack", 11, 18, func(int16) kmsg.Request {
+	c.callUnrecorded(produce("fetch-versions", id, -1, encodeBatch(withCompression(newBatch(value("a"), value("b")), kgo.ZstdCompression(), 4))))
+	c.callEachVersion("from 0", 0, 19, func(int16) kmsg.Request { return fetch(id, "fetch-versions", 0) })
+	c.callEachVersion("within a batch", 4, 18, func(int16) kmsg.Request { return fetch(id, "fetch-versions", 3) })
+	c.callEachVersion("at the end", 4, 18, func(int16) kmsg.Request { return fetch(id, "fetch-versions", 4) })
+	c.callEachVersion("out of range", 4, 18, func(int16) kmsg.Request { return fetch(id, "fetch-versions", 5) })
+	c.callEachVersion("unknown", 4, 18, func(int16) kmsg.Request { return fetch([16]byte{1}, "fetch-unknown", 5) })
+	c.callEachVersion("with a rack", 11, 18, func(int16) kmsg.Request {
 		req := fetch(id, "fetch-versions", 0)
 		req.Rack = "rack"
 		return req
 	})
-	c.each("with a cluster id", 12, 18, func(int16) kmsg.Request {
+	c.callEachVersion("with a cluster id", 12, 18, func(int16) kmsg.Request {
 		req := fetch(id, "fetch-versions", 0)
 		req.ClusterID = kmsg.StringPtr("another")
 		return req
@@ -83,7 +83,7 @@ func fetchVersions(c *client) {
 }
 
 func fetchOffsets(c *client) {
-	id := c.create("fetch-offsets", 1)
+	id := c.createTopic("fetch-offsets", 1)
 	c.fill("fetch-offsets", id, 3, 10)
 	for _, offset := range []int64{0, 1, 2, 3, 4, -1, -2, -3, math.MaxInt64, math.MinInt64} {
 		c.call(fmt.Sprint(offset), fetch(id, "fetch-offsets", offset))
@@ -91,7 +91,7 @@ func fetchOffsets(c *client) {
 }
 
 func fetchUnknown(c *client) {
-	id := c.create("fetch-known", 2)
+	id := c.createTopic("fetch-known", 2)
 	for _, v := range []int16{4, 12, 13, 18} {
 		call := func(name string, topics ...kmsg.FetchRequestTopic) {
 			req := fetchOf(topics...)
@@ -110,12 +110,12 @@ func fetchUnknown(c *client) {
 }
 
 func fetchLimits(c *client) {
-	id := c.create("fetch-limits", 3)
+	id := c.createTopic("fetch-limits", 3)
 	for p := range int32(3) {
 		for range 3 {
 			req := produce("", id, -1, nil)
-			req.Topics[0] = produceTopic("fetch-limits", id, map[int32][]byte{p: seal(newBatch(value(strings.Repeat("x", 1000))))})
-			c.quiet(req)
+			req.Topics[0] = produceTopic("fetch-limits", id, map[int32][]byte{p: encodeBatch(newBatch(value(strings.Repeat("x", 1000))))})
+			c.callUnrecorded(req)
 		}
 	}
 	three := func(partitionMax int32) *kmsg.FetchRequest {
@@ -147,7 +147,7 @@ func fetchLimits(c *client) {
 }
 
 func fetchWaiting(c *client) {
-	id := c.create("fetch-waiting", 2)
+	id := c.createTopic("fetch-waiting", 2)
 	c.fill("fetch-waiting", id, 1, 100)
 	for _, test := range []struct {
 		name                        string
@@ -169,24 +169,24 @@ func fetchWaiting(c *client) {
 		req.MinBytes, req.MaxBytes, req.MaxWaitMillis = test.minBytes, test.maxBytes, test.maxWait
 		start := time.Now()
 		c.call(test.name, req)
-		c.script.note(test.name+": it waited", waited(start, test.maxWait))
+		c.script.note(test.name+": it waited", isLongWait(start, test.maxWait))
 	}
 	req := fetchOf(fetchTopic(id, "fetch-waiting", fetchPartition(1, 0)), fetchTopic([16]byte{1}, "unknown", fetchPartition(0, 0)))
 	req.MinBytes, req.MaxWaitMillis = 1, 5000
 	start := time.Now()
 	c.call("another topic is unknown", req)
-	c.script.note("another topic is unknown: it waited", waited(start, req.MaxWaitMillis))
+	c.script.note("another topic is unknown: it waited", isLongWait(start, req.MaxWaitMillis))
 	c.longPoll(id)
 }
 
-// waited reports whether a fetch took more than two thirds of its maximum wait time.
-func waited(start time.Time, maxWait int32) bool {
+// isLongWait reports whether a fetch took more than two thirds of its maximum wait time.
+func isLongWait(start time.Time, maxWait int32) bool {
 	return maxWait > 0 && time.Since(start) > time.Duration(maxWait)*time.Millisecond*2/3
 }
 
 // longPoll sends a fetch that has to wait, and then produces a record that completes it.
 func (c *client) longPoll(id [16]byte) {
-	reader := c.other("reader")
+	reader := c.newConnection("reader")
 	defer reader.close()
 	req := fetch(id, "fetch-waiting", 1)
 	req.MinBytes, req.MaxWaitMillis = 1, 10_000
@@ -194,13 +194,13 @@ func (c *client) longPoll(id [16]byte) {
 	if err := reader.write(formatter.AppendRequest(nil, req, reader.last+1)); err != nil {
 		c.fail("%v", err)
 	}
-	c.quiet(produce("fetch-waiting", id, -1, seal(newBatch(value("late")))))
+	c.callUnrecorded(produce("fetch-waiting", id, -1, encodeBatch(newBatch(value("late")))))
 	resp, err := reader.read(req)
 	c.script.recordResponse("records arrive while it waits", c.node, req, resp, err)
 }
 
 func fetchEpochs(c *client) {
-	id := c.create("fetch-epochs", 1)
+	id := c.createTopic("fetch-epochs", 1)
 	c.fill("fetch-epochs", id, 2, 10)
 	for _, v := range []int16{9, 12, 16, 18} {
 		for _, current := range []int32{-1, 0, 1, 5, -2} {
@@ -221,10 +221,10 @@ func fetchEpochs(c *client) {
 }
 
 func fetchIsolation(c *client) {
-	id := c.create("fetch-isolation", 1)
+	id := c.createTopic("fetch-isolation", 1)
 	c.fill("fetch-isolation", id, 2, 10)
 	for _, level := range []int8{0, 1, 2, -1} {
-		c.each(fmt.Sprintf("level %d", level), 4, 18, func(int16) kmsg.Request {
+		c.callEachVersion(fmt.Sprintf("level %d", level), 4, 18, func(int16) kmsg.Request {
 			req := fetch(id, "fetch-isolation", 0)
 			req.IsolationLevel = level
 			return req
@@ -233,10 +233,10 @@ func fetchIsolation(c *client) {
 }
 
 func fetchDeleted(c *client) {
-	id := c.create("fetch-deleted", 1)
+	id := c.createTopic("fetch-deleted", 1)
 	c.fill("fetch-deleted", id, 2, 10)
-	c.quiet(produce("fetch-deleted", id, -1, plain()))
-	c.quiet(deleteRecords("fetch-deleted", map[int32]int64{0: 3}))
+	c.callUnrecorded(produce("fetch-deleted", id, -1, plain()))
+	c.callUnrecorded(deleteRecords("fetch-deleted", map[int32]int64{0: 3}))
 	for _, offset := range []int64{0, 2, 3, 4, 5} {
 		c.call(fmt.Sprint(offset), fetch(id, "fetch-deleted", offset))
 	}
@@ -251,7 +251,7 @@ func sessionOf(resp kmsg.Response) int32 {
 }
 
 func fetchSessions(c *client, version int16, topic string) {
-	id, otherID := c.create(topic, 3), c.create(topic+"-other", 2)
+	id, otherID := c.createTopic(topic, 3), c.createTopic(topic+"-other", 2)
 	c.fill(topic, id, 1, 10)
 	session, epoch := int32(0), int32(0)
 	call := func(name string, forgotten []kmsg.FetchRequestForgottenTopic, topics ...kmsg.FetchRequestTopic) kmsg.Response {
@@ -286,7 +286,7 @@ func fetchSessions(c *client, version int16, topic string) {
 	call("in range again", nil, fetchTopic(id, topic, fetchPartition(0, 0)))
 	call("forgotten and added at once", forget(id, topic, 0), fetchTopic(id, topic, fetchPartition(0, 0)))
 	call("after that", nil)
-	c.quiet(deleteRecords(topic, map[int32]int64{0: 1}))
+	c.callUnrecorded(deleteRecords(topic, map[int32]int64{0: 1}))
 	call("the log start offset moved", nil, fetchTopic(id, topic, fetchPartition(0, 2)))
 	call("all partitions are forgotten", append(forget(id, topic, 0, 1, 2), forget(otherID, topic+"-other", 0, 1)...))
 	call("an empty session", nil)
@@ -301,7 +301,7 @@ func fetchSessions(c *client, version int16, topic string) {
 }
 
 func fetchSessionErrors(c *client) {
-	id := c.create("session-errors", 1)
+	id := c.createTopic("session-errors", 1)
 	topic := fetchTopic(id, "session-errors", fetchPartition(0, 0))
 	call := func(name string, version int16, session, epoch int32, topics ...kmsg.FetchRequestTopic) int32 {
 		req := fetchOf(topics...)
@@ -336,10 +336,10 @@ func fetchSessionErrors(c *client) {
 }
 
 func fetchReplica(c *client) {
-	id := c.create("fetch-replica", 1)
+	id := c.createTopic("fetch-replica", 1)
 	c.fill("fetch-replica", id, 2, 10)
 	for _, replica := range []int32{-2, 0, 1, 2, 99} {
-		c.each(fmt.Sprintf("replica %d", replica), 4, 18, func(v int16) kmsg.Request {
+		c.callEachVersion(fmt.Sprintf("replica %d", replica), 4, 18, func(v int16) kmsg.Request {
 			req := fetch(id, "fetch-replica", 0)
 			if req.ReplicaID = replica; v >= 15 {
 				req.ReplicaState.ID = replica

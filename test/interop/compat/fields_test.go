@@ -49,9 +49,9 @@ var masks = []struct{ what, why string }{
 // ownSettings lists the settings that necessarily differ between the two brokers.
 var ownSettings = []string{"listeners", "log.dirs", "controller.quorum.bootstrap.servers"}
 
-// epoch is the start time of the test, in Unix milliseconds. Scenarios set timestamps relative to it, and all
+// startMillis is the start time of the test, in Unix milliseconds. Scenarios set timestamps relative to it, and all
 // timestamps from a broker's clock are later.
-var epoch = time.Now().UnixMilli()
+var startMillis = time.Now().UnixMilli()
 
 func newScript() *script {
 	return &script{names: &names{topics: map[[16]byte]string{}, producers: map[int64]string{}}}
@@ -126,7 +126,7 @@ func (s *script) normalize(from *node, resp kmsg.Response) {
 		})
 	case *kmsg.ProduceResponse:
 		for _, t := range r.Topics {
-			sortBy(t.Partitions, func(p kmsg.ProduceResponseTopicPartition) string { return number(p.Partition) })
+			sortBy(t.Partitions, func(p kmsg.ProduceResponseTopicPartition) string { return sortableNumber(p.Partition) })
 		}
 		sortBy(r.Topics, func(t kmsg.ProduceResponseTopic) string { return t.Topic + s.names.topic(t.TopicID) })
 	case *kmsg.FetchResponse:
@@ -144,11 +144,11 @@ func (s *script) normalize(from *node, resp kmsg.Response) {
 		r.CurrentLeader.LeaderEpoch = min(r.CurrentLeader.LeaderEpoch, 1)
 	case *kmsg.DeleteRecordsResponse:
 		for _, t := range r.Topics {
-			sortBy(t.Partitions, func(p kmsg.DeleteRecordsResponseTopicPartition) string { return number(p.Partition) })
+			sortBy(t.Partitions, func(p kmsg.DeleteRecordsResponseTopicPartition) string { return sortableNumber(p.Partition) })
 		}
 	case *kmsg.MetadataResponse:
 		for _, t := range r.Topics {
-			sortBy(t.Partitions, func(p kmsg.MetadataResponseTopicPartition) string { return number(p.Partition) })
+			sortBy(t.Partitions, func(p kmsg.MetadataResponseTopicPartition) string { return sortableNumber(p.Partition) })
 		}
 		sortBy(r.Topics, func(t kmsg.MetadataResponseTopic) string {
 			if t.Topic == nil {
@@ -169,7 +169,9 @@ func (s *script) normalize(from *node, resp kmsg.Response) {
 	case *kmsg.ListGroupsResponse:
 		sortBy(r.Groups, func(g kmsg.ListGroupsResponseGroup) string { return g.Group })
 	case *kmsg.ListConfigResourcesResponse:
-		sortBy(r.ConfigResources, func(c kmsg.ListConfigResourcesResponseConfigResource) string { return number(int32(c.Type)) + c.Name })
+		sortBy(r.ConfigResources, func(c kmsg.ListConfigResourcesResponseConfigResource) string {
+			return sortableNumber(int32(c.Type)) + c.Name
+		})
 	case *kmsg.JoinGroupResponse:
 		sortBy(r.Members, func(m kmsg.JoinGroupResponseMember) string { return uuids.ReplaceAllString(m.MemberID, "") })
 	case *kmsg.DescribeGroupsResponse:
@@ -192,15 +194,15 @@ func (s *script) normalize(from *node, resp kmsg.Response) {
 			}
 		}
 		sortBy(r.Resources, func(c kmsg.DescribeConfigsResponseResource) string {
-			return number(int32(c.ResourceType)) + c.ResourceName
+			return sortableNumber(int32(c.ResourceType)) + c.ResourceName
 		})
 	case *kmsg.AlterConfigsResponse:
 		sortBy(r.Resources, func(c kmsg.AlterConfigsResponseResource) string {
-			return number(int32(c.ResourceType)) + c.ResourceName
+			return sortableNumber(int32(c.ResourceType)) + c.ResourceName
 		})
 	case *kmsg.IncrementalAlterConfigsResponse:
 		sortBy(r.Resources, func(c kmsg.IncrementalAlterConfigsResponseResource) string {
-			return number(int32(c.ResourceType)) + c.ResourceName
+			return sortableNumber(int32(c.ResourceType)) + c.ResourceName
 		})
 	case *kmsg.DeleteTopicsResponse:
 		sortBy(r.Topics, func(t kmsg.DeleteTopicsResponseTopic) string {
@@ -211,19 +213,19 @@ func (s *script) normalize(from *node, resp kmsg.Response) {
 		})
 	case *kmsg.ElectLeadersResponse:
 		for _, t := range r.Topics {
-			sortBy(t.Partitions, func(p kmsg.ElectLeadersResponseTopicPartition) string { return number(p.Partition) })
+			sortBy(t.Partitions, func(p kmsg.ElectLeadersResponseTopicPartition) string { return sortableNumber(p.Partition) })
 		}
 		sortBy(r.Topics, func(t kmsg.ElectLeadersResponseTopic) string { return t.Topic })
 	case *kmsg.AlterReplicaLogDirsResponse:
 		for _, t := range r.Topics {
-			sortBy(t.Partitions, func(p kmsg.AlterReplicaLogDirsResponseTopicPartition) string { return number(p.Partition) })
+			sortBy(t.Partitions, func(p kmsg.AlterReplicaLogDirsResponseTopicPartition) string { return sortableNumber(p.Partition) })
 		}
 		sortBy(r.Topics, func(t kmsg.AlterReplicaLogDirsResponseTopic) string { return t.Topic })
 	case *kmsg.DescribeLogDirsResponse:
 		sortBy(r.Dirs, func(d kmsg.DescribeLogDirsResponseDir) string { return d.Dir })
 		for _, d := range r.Dirs {
 			for _, t := range d.Topics {
-				sortBy(t.Partitions, func(p kmsg.DescribeLogDirsResponseDirTopicPartition) string { return number(p.Partition) })
+				sortBy(t.Partitions, func(p kmsg.DescribeLogDirsResponseDirTopicPartition) string { return sortableNumber(p.Partition) })
 			}
 			sortBy(d.Topics, func(t kmsg.DescribeLogDirsResponseDirTopic) string { return t.Topic })
 		}
@@ -242,7 +244,7 @@ func (s *script) normalizeFetch(r *kmsg.FetchResponse) {
 		}
 	}
 	for _, t := range topics {
-		sortBy(t.Partitions, func(p kmsg.FetchResponseTopicPartition) string { return number(p.Partition) })
+		sortBy(t.Partitions, func(p kmsg.FetchResponseTopicPartition) string { return sortableNumber(p.Partition) })
 	}
 	sortBy(topics, func(t kmsg.FetchResponseTopic) string { return t.Topic + s.names.topic(t.TopicID) })
 	r.Topics = topics
@@ -261,13 +263,13 @@ func normalizeMetadataLog(r *kmsg.FetchResponse) {
 	}
 }
 
-func number(n int32) string { return fmt.Sprintf("%012d", int64(n)+1<<31) }
+func sortableNumber(n int32) string { return fmt.Sprintf("%012d", int64(n)+1<<31) }
 
 func sortBy[E any](s []E, key func(E) string) {
 	slices.SortStableFunc(s, func(a, b E) int { return strings.Compare(key(a), key(b)) })
 }
 
-// note adds a step with a value that the scenario computed, rather than a response.
+// note records a value that the scenario computed, so that the value is compared between the brokers like a response.
 func (s *script) note(name string, value any) {
 	s.steps = append(s.steps, step{name: name, fields: map[string]string{"value": fmt.Sprint(value)}})
 }
@@ -396,7 +398,7 @@ func (w *flattener) number(path, field string, n int64) {
 	case (field == "FinalizedFeaturesEpoch" || field == "BrokerEpoch") && n > 0:
 		w.put(path, "some offset")
 	case strings.HasSuffix(field, "Timestamp") || field == "LogAppendTime":
-		w.put(path, "%s", stamp(n))
+		w.put(path, "%s", formatTimestamp(n))
 	default:
 		w.put(path, "%d", n)
 	}
@@ -412,17 +414,17 @@ func codeName(code int16) string {
 	return fmt.Sprint(code)
 }
 
-// stamp formats a timestamp. A timestamp from the broker's clock becomes "now", and a timestamp within a day of epoch
-// becomes relative to epoch.
-func stamp(ms int64) string {
+// formatTimestamp formats a timestamp for comparison. A timestamp from the broker's clock becomes "now", and a
+// timestamp within a day of the test's start becomes relative to that start.
+func formatTimestamp(ms int64) string {
 	const day = 24 * 60 * 60 * 1000
 	switch now := time.Now().UnixMilli(); {
-	case ms < epoch-day || ms > epoch+day:
+	case ms < startMillis-day || ms > startMillis+day:
 		return fmt.Sprint(ms)
-	case ms > epoch && ms <= now:
+	case ms > startMillis && ms <= now:
 		return "now"
 	default:
-		return fmt.Sprintf("epoch%+d", ms-epoch)
+		return fmt.Sprintf("epoch%+d", ms-startMillis)
 	}
 }
 
@@ -467,6 +469,6 @@ func (w *flattener) batch(b []byte) string {
 	}
 	sum := sha256.Sum256(payload)
 	return fmt.Sprintf("base %d, %s, epoch %d, magic %d, %s, attributes %x, last %d, times %s %s, %s epoch %d sequence %d, %d records %s",
-		batch.FirstOffset, size, batch.PartitionLeaderEpoch, batch.Magic, crc, batch.Attributes, batch.LastOffsetDelta, stamp(batch.FirstTimestamp),
-		stamp(batch.MaxTimestamp), w.names.producer(batch.ProducerID), batch.ProducerEpoch, batch.FirstSequence, batch.NumRecords, hex.EncodeToString(sum[:4]))
+		batch.FirstOffset, size, batch.PartitionLeaderEpoch, batch.Magic, crc, batch.Attributes, batch.LastOffsetDelta, formatTimestamp(batch.FirstTimestamp),
+		formatTimestamp(batch.MaxTimestamp), w.names.producer(batch.ProducerID), batch.ProducerEpoch, batch.FirstSequence, batch.NumRecords, hex.EncodeToString(sum[:4]))
 }

@@ -124,7 +124,7 @@ func (c *client) appendBatches(topic string, id [16]byte, partition int32, batch
 	for _, b := range batches {
 		req := produce(topic, id, -1, nil)
 		req.Topics[0].Partitions[0].Partition, req.Topics[0].Partitions[0].Records = partition, b
-		if code := c.quiet(req).(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode; code != 0 {
+		if code := c.callUnrecorded(req).(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode; code != 0 {
 			c.fail("produce to %s: %s", topic, codeName(code))
 		}
 	}
@@ -132,7 +132,7 @@ func (c *client) appendBatches(topic string, id [16]byte, partition int32, batch
 
 // fillSegments writes batches of many sizes that span several segments and index entries.
 func fillSegments(c *client) {
-	id := c.create("segments", 2, "segment.bytes", "1048576", "index.interval.bytes", "512", "segment.index.bytes", "1024")
+	id := c.createTopic("segments", 2, "segment.bytes", "1048576", "index.interval.bytes", "512", "segment.index.bytes", "1024")
 	for partition := range int32(2) {
 		for i := range 400 {
 			records := []rec{keyed(fmt.Sprint("key-", i), strings.Repeat("v", 1+(i*37)%(3000+2000*int(partition))))}
@@ -143,52 +143,52 @@ func fillSegments(c *client) {
 			// Make the timestamps non-monotonic.
 			b.FirstTimestamp += int64((i%11)*13 - i%3)
 			b.MaxTimestamp += int64((i%11)*13 - i%3)
-			c.appendBatches("segments", id, partition, seal(b))
+			c.appendBatches("segments", id, partition, encodeBatch(b))
 		}
 	}
 }
 
 // fillCodecs writes one batch per compression codec. The broker must store the batches unchanged.
 func fillCodecs(c *client) {
-	id := c.create("codecs", 1)
+	id := c.createTopic("codecs", 1)
 	for attribute, codec := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()} {
 		b := newBatch(value(strings.Repeat("some text ", 200)), rec{key: []byte("k"), headers: []kmsg.Header{{Key: "h", Value: []byte("v")}}}, rec{})
 		if attribute > 0 {
-			b = compressed(b, codec, int16(attribute))
+			b = withCompression(b, codec, int16(attribute))
 		}
-		c.appendBatches("codecs", id, 0, seal(b))
+		c.appendBatches("codecs", id, 0, encodeBatch(b))
 	}
 }
 
 // fillIdempotent writes with two idempotent producers across a segment roll, which creates a producer snapshot.
 func fillIdempotent(c *client) {
-	id := c.create("idempotent", 1, "segment.bytes", "1048576")
+	id := c.createTopic("idempotent", 1, "segment.bytes", "1048576")
 	first, second := c.newProducerID(), c.newProducerID()
 	for i := range int32(12) {
 		c.appendBatches("idempotent", id, 0,
-			seal(idempotent(newBatch(value(strings.Repeat("a", 90_000)), value("b")), first, 0, 2*i)),
-			seal(idempotent(newBatch(value("c")), second, int16(i/7), i%7)))
+			encodeBatch(withProducer(newBatch(value(strings.Repeat("a", 90_000)), value("b")), first, 0, 2*i)),
+			encodeBatch(withProducer(newBatch(value("c")), second, int16(i/7), i%7)))
 	}
 }
 
 // fillDeleted deletes the records of whole segments and of part of a segment.
 func fillDeleted(c *client) {
-	id := c.create("deleted", 1, "segment.bytes", "1048576")
+	id := c.createTopic("deleted", 1, "segment.bytes", "1048576")
 	for range 30 {
-		c.appendBatches("deleted", id, 0, seal(newBatch(value(strings.Repeat("x", 100_000)), value("y"))))
+		c.appendBatches("deleted", id, 0, encodeBatch(newBatch(value(strings.Repeat("x", 100_000)), value("y"))))
 	}
 	req := kmsg.NewPtrDeleteRecordsRequest()
 	req.SetVersion(2)
 	req.TimeoutMillis = 5000
 	req.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: "deleted", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Partition: 0, Offset: 45}}}}
-	c.quiet(req)
+	c.callUnrecorded(req)
 }
 
 // fillOffsets commits offsets without group membership and as the only member of a group.
 func fillOffsets(c *client) {
-	c.create("committed", 3)
+	c.createTopic("committed", 3)
 	for _, group := range []string{"alone", "member"} {
-		c.coordinator(group)
+		c.awaitCoordinator(group)
 	}
 	commit := func(group, member string, generation int32, partition int32, offset int64, metadata string) {
 		req := kmsg.NewPtrOffsetCommitRequest()
@@ -197,33 +197,33 @@ func fillOffsets(c *client) {
 		req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: "committed", Partitions: []kmsg.OffsetCommitRequestTopicPartition{
 			{Partition: partition, Offset: offset, LeaderEpoch: -1, Metadata: kmsg.StringPtr(metadata)},
 		}}}
-		if code := c.quiet(req).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode; code != 0 {
+		if code := c.callUnrecorded(req).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode; code != 0 {
 			c.fail("commit: %s", codeName(code))
 		}
 	}
 	for i := range int64(5) {
 		commit("alone", "", -1, int32(i%3), i*10, fmt.Sprint("note ", i))
 	}
-	joined := c.joined("member", "range")
+	joined := c.completeJoin("member", "range")
 	sync := kmsg.NewPtrSyncGroupRequest()
 	sync.SetVersion(5)
 	sync.Group, sync.MemberID, sync.Generation = "member", joined.MemberID, joined.Generation
 	sync.ProtocolType, sync.Protocol = kmsg.StringPtr("consumer"), kmsg.StringPtr("range")
 	sync.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{{MemberID: joined.MemberID, MemberAssignment: []byte("assigned")}}
-	c.quiet(sync)
+	c.callUnrecorded(sync)
 	commit("member", joined.MemberID, joined.Generation, 2, 77, "")
 	leave := kmsg.NewPtrLeaveGroupRequest()
 	leave.SetVersion(5)
 	leave.Group = "member"
 	leave.Members = []kmsg.LeaveGroupRequestMember{{MemberID: joined.MemberID}}
-	c.quiet(leave)
+	c.callUnrecorded(leave)
 	del := kmsg.NewPtrDeleteGroupsRequest()
 	del.SetVersion(2)
 	del.Groups = []string{"alone"}
-	c.quiet(del)
+	c.callUnrecorded(del)
 }
 
-// readDir adds a step for each file of a directory.
+// readDir records the contents of each file in a directory as one step of the comparison.
 func (s *script) readDir(root, dir string) error {
 	entries, err := os.ReadDir(filepath.Join(root, dir))
 	if err != nil {
@@ -241,7 +241,7 @@ func (s *script) readDir(root, dir string) error {
 		}
 		list[entry.Name()] = fmt.Sprint(len(raw), " bytes")
 		if dir == "." || strings.HasPrefix(dir, "__") || strings.HasSuffix(entry.Name(), ".snapshot") {
-			list[entry.Name()] = "present" // The sizes of these files depend on random IDs and on masked snapshot entries.
+			list[entry.Name()] = "present" // Compare only the presence of these files, because their sizes depend on random IDs and on masked snapshot entries.
 		}
 		steps = append(steps, step{name: filepath.Join(dir, entry.Name()), fields: fileFields(dir, entry.Name(), raw)})
 	}
@@ -393,10 +393,10 @@ func offsetsRecord(key, value []byte) string {
 		if err := v.ReadFrom(value); err != nil {
 			return err.Error()
 		}
-		if v.CommitTimestamp > epoch {
+		if v.CommitTimestamp > startMillis {
 			v.CommitTimestamp = 1
 		}
-		if v.ExpireTimestamp > epoch {
+		if v.ExpireTimestamp > startMillis {
 			v.ExpireTimestamp = 1
 		}
 		if v.TopicID != ([16]byte{}) {
@@ -408,7 +408,7 @@ func offsetsRecord(key, value []byte) string {
 		if err := v.ReadFrom(value); err != nil {
 			return err.Error()
 		}
-		if v.CurrentStateTimestamp > epoch {
+		if v.CurrentStateTimestamp > startMillis {
 			v.CurrentStateTimestamp = 1
 		}
 		if v.Leader != nil {
@@ -427,7 +427,7 @@ func offsetsRecord(key, value []byte) string {
 
 // The file comparison must detect a difference of a single byte.
 func TestFileComparisonDetectsDifferences(t *testing.T) {
-	batch := seal(newBatch(value("a"), value("b")))
+	batch := encodeBatch(newBatch(value("a"), value("b")))
 	other := bytes.Clone(batch)
 	other[len(other)-2] ^= 1
 	for name, pair := range map[string][2][]byte{

@@ -28,16 +28,16 @@ func groupScenarios() []scenario {
 	}
 }
 
-// coordinator waits until the coordinator of a group is available and has loaded its state.
-func (c *client) coordinator(group string) {
+// awaitCoordinator waits until the coordinator of a group is available and has loaded its state.
+func (c *client) awaitCoordinator(group string) {
 	req := kmsg.NewPtrFindCoordinatorRequest()
 	req.SetVersion(3)
 	req.CoordinatorKey = group
-	c.until("there is a coordinator", req, func(r kmsg.Response) bool { return r.(*kmsg.FindCoordinatorResponse).ErrorCode == 0 })
+	c.retryUntil("there is a coordinator", req, func(r kmsg.Response) bool { return r.(*kmsg.FindCoordinatorResponse).ErrorCode == 0 })
 	beat := kmsg.NewPtrHeartbeatRequest()
 	beat.SetVersion(3)
 	beat.Group, beat.MemberID = group, "unknown"
-	c.until("the coordinator has loaded", beat, func(r kmsg.Response) bool {
+	c.retryUntil("the coordinator has loaded", beat, func(r kmsg.Response) bool {
 		code := codeName(r.(*kmsg.HeartbeatResponse).ErrorCode)
 		return code != "COORDINATOR_LOAD_IN_PROGRESS" && code != "NOT_COORDINATOR" && code != "COORDINATOR_NOT_AVAILABLE"
 	})
@@ -102,7 +102,7 @@ func describe(groups ...string) *kmsg.DescribeGroupsRequest {
 }
 
 func joinErrors(c *client) {
-	c.coordinator("join-errors")
+	c.awaitCoordinator("join-errors")
 	for _, test := range []struct {
 		name   string
 		change func(*kmsg.JoinGroupRequest)
@@ -118,7 +118,7 @@ func joinErrors(c *client) {
 		{"an empty protocol type and no protocols", func(r *kmsg.JoinGroupRequest) { r.ProtocolType, r.Protocols = "", nil }},
 		{"unknown member and no protocols", func(r *kmsg.JoinGroupRequest) { r.MemberID, r.Protocols = "unknown", nil }},
 	} {
-		c.each(test.name, 0, 9, func(v int16) kmsg.Request {
+		c.callEachVersion(test.name, 0, 9, func(v int16) kmsg.Request {
 			req := join("join-errors", "", "range")
 			if test.name == "no member id" && v < 4 {
 				req.SessionTimeoutMillis = 0 // Before v4, a request without a member ID would join the group, so make it invalid.
@@ -127,12 +127,12 @@ func joinErrors(c *client) {
 			return req
 		})
 	}
-	c.each("an empty instance id", 5, 9, func(v int16) kmsg.Request {
+	c.callEachVersion("an empty instance id", 5, 9, func(v int16) kmsg.Request {
 		req := join(fmt.Sprintf("join-instance-%d", v), "", "range")
 		req.InstanceID = kmsg.StringPtr("")
 		return req
 	})
-	c.each("an unknown member with an instance id", 5, 9, func(int16) kmsg.Request {
+	c.callEachVersion("an unknown member with an instance id", 5, 9, func(int16) kmsg.Request {
 		req := join("join-errors", "unknown", "range")
 		req.InstanceID = kmsg.StringPtr("i")
 		return req
@@ -150,7 +150,7 @@ func joinErrors(c *client) {
 		func(r *kmsg.JoinGroupRequest) { r.InstanceID = kmsg.StringPtr(strings.Repeat("i", 250)) },
 	} {
 		req := join(fmt.Sprintf("join-odd-%d", i), "", "range")
-		c.coordinator(req.Group)
+		c.awaitCoordinator(req.Group)
 		change(req)
 		first, ok := c.call(fmt.Sprintf("odd %d", i), req).(*kmsg.JoinGroupResponse)
 		if ok && codeName(first.ErrorCode) == "MEMBER_ID_REQUIRED" {
@@ -158,7 +158,7 @@ func joinErrors(c *client) {
 			first, ok = c.call(fmt.Sprintf("odd %d again", i), req).(*kmsg.JoinGroupResponse)
 		}
 		if req.RebalanceTimeoutMillis <= 0 {
-			continue // With such a timeout, a timer removes the member at an unpredictable time unless it has synced.
+			continue // Skip this case, because with such a timeout the coordinator removes the member at an unpredictable time unless it has sent SyncGroup.
 		}
 		c.call(fmt.Sprintf("odd %d, the group", i), describe(req.Group))
 		if ok && first.ErrorCode == 0 {
@@ -168,20 +168,20 @@ func joinErrors(c *client) {
 	c.call("the group", describe("join-errors"))
 }
 
-// joined joins a group without recording any step. It returns the response to the second JoinGroup request, which has
-// the member ID.
-func (c *client) joined(group string, protocols ...string) *kmsg.JoinGroupResponse {
-	first := c.quiet(join(group, "", protocols...)).(*kmsg.JoinGroupResponse)
+// completeJoin joins a group without recording the responses for comparison. It returns the response to the second
+// JoinGroup request, which has the member ID.
+func (c *client) completeJoin(group string, protocols ...string) *kmsg.JoinGroupResponse {
+	first := c.callUnrecorded(join(group, "", protocols...)).(*kmsg.JoinGroupResponse)
 	if codeName(first.ErrorCode) != "MEMBER_ID_REQUIRED" {
 		c.fail("join without a member id: %s", codeName(first.ErrorCode))
 	}
-	return c.quiet(join(group, first.MemberID, protocols...)).(*kmsg.JoinGroupResponse)
+	return c.callUnrecorded(join(group, first.MemberID, protocols...)).(*kmsg.JoinGroupResponse)
 }
 
 func groupVersions(c *client) {
 	for v := int16(0); v <= 9; v++ {
 		group := fmt.Sprintf("every-version-%d", v)
-		c.coordinator(group)
+		c.awaitCoordinator(group)
 		step := func(name string) string { return fmt.Sprintf("%s, v%d", name, v) }
 		at := func(req kmsg.Request, last int16) kmsg.Request {
 			req.SetVersion(min(v, last))
@@ -211,47 +211,47 @@ func groupVersions(c *client) {
 	}
 }
 
-// begin sends a request without waiting for the response. The caller must read the response with end.
-func (c *client) begin(req kmsg.Request) {
+// sendAsync sends a request without waiting for the response. The caller must read the response with receive.
+func (c *client) sendAsync(req kmsg.Request) {
 	formatter := kmsg.NewRequestFormatter(kmsg.FormatterClientID(c.clientID))
 	if err := c.write(formatter.AppendRequest(nil, req, c.last+1)); err != nil {
 		c.fail("%v", err)
 	}
 }
 
-// end reads and records the response to a request that begin sent.
-func (c *client) end(name string, req kmsg.Request) kmsg.Response {
+// receive reads and records the response to a request that was sent with sendAsync.
+func (c *client) receive(name string, req kmsg.Request) kmsg.Response {
 	resp, err := c.read(req)
 	c.script.recordResponse(name, c.node, req, resp, err)
 	return resp
 }
 
 func groupLifecycle(c *client) {
-	c.coordinator("life")
-	a, b := c.other("a"), c.other("b")
+	c.awaitCoordinator("life")
+	a, b := c.newConnection("a"), c.newConnection("b")
 	defer a.close()
 	defer b.close()
-	first := a.joined("life", "range", "roundrobin")
+	first := a.completeJoin("life", "range", "roundrobin")
 	c.call("describe before the sync", describe("life"))
 	a.call("sync of the only member", syncGroup("life", first.MemberID, first.Generation, first.MemberID, "all"))
 	a.call("sync again", syncGroup("life", first.MemberID, first.Generation))
-	id := b.quiet(join("life", "", "range")).(*kmsg.JoinGroupResponse).MemberID
+	id := b.callUnrecorded(join("life", "", "range")).(*kmsg.JoinGroupResponse).MemberID
 	second := join("life", id, "range")
-	b.begin(second)
-	c.until("the group rebalances", describe("life"), func(r kmsg.Response) bool {
+	b.sendAsync(second)
+	c.retryUntil("the group rebalances", describe("life"), func(r kmsg.Response) bool {
 		return r.(*kmsg.DescribeGroupsResponse).Groups[0].State == "PreparingRebalance"
 	})
 	a.call("heartbeat while it rebalances", heartbeat("life", first.MemberID, first.Generation))
 	a.call("sync while it rebalances", syncGroup("life", first.MemberID, first.Generation))
 	a.call("commit while it rebalances", memberCommit("life", first.MemberID, first.Generation))
 	again := a.call("the first joins again", join("life", first.MemberID, "range", "roundrobin")).(*kmsg.JoinGroupResponse)
-	b.end("the second has joined", second)
+	b.receive("the second has joined", second)
 	generation := again.Generation
 	a.call("commit before the sync", memberCommit("life", first.MemberID, generation))
 	follower := syncGroup("life", id, generation)
-	b.begin(follower)
+	b.sendAsync(follower)
 	a.call("the leader syncs", syncGroup("life", first.MemberID, generation, first.MemberID, "half", id, "other half"))
-	b.end("the follower has synced", follower)
+	b.receive("the follower has synced", follower)
 	c.call("describe the stable group", describe("life"))
 	a.call("commit", memberCommit("life", first.MemberID, generation))
 	b.call("the follower joins again unchanged", join("life", id, "range"))
@@ -272,7 +272,7 @@ func memberCommit(group, member string, generation int32) *kmsg.OffsetCommitRequ
 }
 
 func groupStatic(c *client) {
-	c.coordinator("static")
+	c.awaitCoordinator("static")
 	instance := func(req *kmsg.JoinGroupRequest, id string) *kmsg.JoinGroupRequest {
 		req.InstanceID = &id
 		return req
@@ -311,23 +311,23 @@ func groupStatic(c *client) {
 }
 
 func groupErrors(c *client) {
-	c.coordinator("wrong")
+	c.awaitCoordinator("wrong")
 	for _, group := range []string{"", "not there"} {
 		name := fmt.Sprintf("group %q", group)
-		c.each(name+", heartbeat", 0, 4, func(int16) kmsg.Request { return heartbeat(group, "m", 1) })
-		c.each(name+", sync", 0, 5, func(int16) kmsg.Request { return syncGroup(group, "m", 1) })
-		c.each(name+", leave", 0, 5, func(int16) kmsg.Request { return leave(group, "m") })
-		c.each(name+", leave without members", 3, 5, func(int16) kmsg.Request { return leave(group) })
+		c.callEachVersion(name+", heartbeat", 0, 4, func(int16) kmsg.Request { return heartbeat(group, "m", 1) })
+		c.callEachVersion(name+", sync", 0, 5, func(int16) kmsg.Request { return syncGroup(group, "m", 1) })
+		c.callEachVersion(name+", leave", 0, 5, func(int16) kmsg.Request { return leave(group, "m") })
+		c.callEachVersion(name+", leave without members", 3, 5, func(int16) kmsg.Request { return leave(group) })
 	}
-	joined := c.joined("wrong", "range")
-	c.quiet(syncGroup("wrong", joined.MemberID, joined.Generation, joined.MemberID, "all"))
-	c.each("unknown member, heartbeat", 0, 4, func(int16) kmsg.Request { return heartbeat("wrong", "m", joined.Generation) })
-	c.each("unknown member, sync", 0, 5, func(int16) kmsg.Request { return syncGroup("wrong", "m", joined.Generation) })
-	c.each("unknown member, leave", 0, 5, func(int16) kmsg.Request { return leave("wrong", "m") })
-	c.each("no member, heartbeat", 0, 4, func(int16) kmsg.Request { return heartbeat("wrong", "", joined.Generation) })
+	joined := c.completeJoin("wrong", "range")
+	c.callUnrecorded(syncGroup("wrong", joined.MemberID, joined.Generation, joined.MemberID, "all"))
+	c.callEachVersion("unknown member, heartbeat", 0, 4, func(int16) kmsg.Request { return heartbeat("wrong", "m", joined.Generation) })
+	c.callEachVersion("unknown member, sync", 0, 5, func(int16) kmsg.Request { return syncGroup("wrong", "m", joined.Generation) })
+	c.callEachVersion("unknown member, leave", 0, 5, func(int16) kmsg.Request { return leave("wrong", "m") })
+	c.callEachVersion("no member, heartbeat", 0, 4, func(int16) kmsg.Request { return heartbeat("wrong", "", joined.Generation) })
 	for _, generation := range []int32{-1, 0, joined.Generation + 1} {
-		c.each(fmt.Sprintf("generation %d, heartbeat", generation), 0, 4, func(int16) kmsg.Request { return heartbeat("wrong", joined.MemberID, generation) })
-		c.each(fmt.Sprintf("generation %d, sync", generation), 0, 5, func(int16) kmsg.Request { return syncGroup("wrong", joined.MemberID, generation) })
+		c.callEachVersion(fmt.Sprintf("generation %d, heartbeat", generation), 0, 4, func(int16) kmsg.Request { return heartbeat("wrong", joined.MemberID, generation) })
+		c.callEachVersion(fmt.Sprintf("generation %d, sync", generation), 0, 5, func(int16) kmsg.Request { return syncGroup("wrong", joined.MemberID, generation) })
 	}
 	for _, names := range [][2]*string{{nil, nil}, {kmsg.StringPtr("connect"), kmsg.StringPtr("range")}, {kmsg.StringPtr("consumer"), kmsg.StringPtr("other")}, {nil, kmsg.StringPtr("range")}, {kmsg.StringPtr(""), kmsg.StringPtr("")}} {
 		req := syncGroup("wrong", joined.MemberID, joined.Generation)
@@ -340,18 +340,18 @@ func groupErrors(c *client) {
 		}
 		c.call(fmt.Sprintf("sync with protocol type %s and protocol %s", text(names[0]), text(names[1])), req)
 	}
-	c.each("leave of the member and others", 3, 5, func(v int16) kmsg.Request {
+	c.callEachVersion("leave of the member and others", 3, 5, func(v int16) kmsg.Request {
 		gone := leave("wrong", "m", "", "m")
 		gone.Members[1].InstanceID = kmsg.StringPtr("")
 		return gone
 	})
 	c.call("leave twice", leave("wrong", joined.MemberID, joined.MemberID))
-	again := c.joined("wrong", "range")
+	again := c.completeJoin("wrong", "range")
 	c.call("sync with assignments for an unknown member and twice for a member", syncGroup("wrong", again.MemberID, again.Generation, "unknown", "a", again.MemberID, "b", again.MemberID, "c"))
 	c.call("sync again", syncGroup("wrong", again.MemberID, again.Generation))
 	c.call("describe", describe("wrong"))
 	c.call("leave", leave("wrong", again.MemberID))
-	bare := c.joined("wrong", "range")
+	bare := c.completeJoin("wrong", "range")
 	c.call("sync without assignments", syncGroup("wrong", bare.MemberID, bare.Generation))
 	c.call("heartbeat after that", heartbeat("wrong", bare.MemberID, bare.Generation))
 	c.call("describe the members without assignments", describe("wrong"))
@@ -359,13 +359,13 @@ func groupErrors(c *client) {
 }
 
 func groupProtocols(c *client) {
-	c.coordinator("protocols")
-	member := c.joined("protocols", "range", "roundrobin")
-	c.quiet(syncGroup("protocols", member.MemberID, member.Generation, member.MemberID, "all"))
-	other := c.other("other")
+	c.awaitCoordinator("protocols")
+	member := c.completeJoin("protocols", "range", "roundrobin")
+	c.callUnrecorded(syncGroup("protocols", member.MemberID, member.Generation, member.MemberID, "all"))
+	other := c.newConnection("other")
 	defer other.close()
-	other.each("another protocol", 0, 9, func(int16) kmsg.Request { return join("protocols", "", "sticky") })
-	other.each("another protocol type", 0, 9, func(int16) kmsg.Request {
+	other.callEachVersion("another protocol", 0, 9, func(int16) kmsg.Request { return join("protocols", "", "sticky") })
+	other.callEachVersion("another protocol type", 0, 9, func(int16) kmsg.Request {
 		req := join("protocols", "", "range")
 		req.ProtocolType = "connect"
 		return req
@@ -410,23 +410,23 @@ func offsetFetch(group, topic string, id [16]byte, partitions ...int32) *kmsg.Of
 }
 
 func offsetsSimple(c *client) {
-	id := c.create("simple", 3)
-	c.coordinator("simple-group")
+	id := c.createTopic("simple", 3)
+	c.awaitCoordinator("simple-group")
 	for v := int16(1); v <= 11; v++ {
 		req := offsetCommit("simple-group", "simple", map[int32]int64{0: int64(v), 1: 0})
 		req.Topics[0].TopicID = id
 		req.Topics[0].Partitions[0].LeaderEpoch = int32(v)
 		req.SetVersion(v)
 		c.call(fmt.Sprintf("commit, v%d", v), req)
-		c.each(fmt.Sprintf("fetch after the commit in v%d", v), 1, 10, func(int16) kmsg.Request { return offsetFetch("simple-group", "simple", id, 0, 1, 2) })
+		c.callEachVersion(fmt.Sprintf("fetch after the commit in v%d", v), 1, 10, func(int16) kmsg.Request { return offsetFetch("simple-group", "simple", id, 0, 1, 2) })
 	}
-	c.each("fetch all", 2, 10, func(int16) kmsg.Request { return offsetFetch("simple-group", "", id) })
-	c.each("fetch nothing", 1, 10, func(int16) kmsg.Request {
+	c.callEachVersion("fetch all", 2, 10, func(int16) kmsg.Request { return offsetFetch("simple-group", "", id) })
+	c.callEachVersion("fetch nothing", 1, 10, func(int16) kmsg.Request {
 		req := offsetFetch("simple-group", "", id)
 		req.Topics, req.Groups[0].Topics = []kmsg.OffsetFetchRequestTopic{}, []kmsg.OffsetFetchRequestGroupTopic{}
 		return req
 	})
-	c.each("fetch stable", 7, 10, func(int16) kmsg.Request {
+	c.callEachVersion("fetch stable", 7, 10, func(int16) kmsg.Request {
 		req := offsetFetch("simple-group", "simple", id, 0)
 		req.RequireStable = true
 		return req
@@ -442,8 +442,8 @@ func offsetsSimple(c *client) {
 }
 
 func offsetCommitErrors(c *client) {
-	id := c.create("commit-errors", 1)
-	c.coordinator("commit-errors-group")
+	id := c.createTopic("commit-errors", 1)
+	c.awaitCoordinator("commit-errors-group")
 	for _, test := range []struct {
 		name   string
 		change func(*kmsg.OffsetCommitRequest)
@@ -479,14 +479,14 @@ func offsetCommitErrors(c *client) {
 			r.Topics[0].Topic, r.Topics[0].TopicID, r.Topics[0].Partitions = "commit-unknown", [16]byte{1}, nil
 		}},
 	} {
-		c.each(test.name, 2, 10, func(int16) kmsg.Request {
+		c.callEachVersion(test.name, 2, 10, func(int16) kmsg.Request {
 			req := offsetCommit("commit-errors-group", "commit-errors", map[int32]int64{0: 1})
 			req.Topics[0].TopicID = id
 			test.change(req)
 			return req
 		})
 	}
-	member := c.joined("commit-errors-group", "range")
+	member := c.completeJoin("commit-errors-group", "range")
 	c.call("without a member while there is one", offsetCommit("commit-errors-group", "commit-errors", map[int32]int64{0: 1}))
 	c.call("an unknown member", func() kmsg.Request {
 		req := offsetCommit("commit-errors-group", "commit-errors", map[int32]int64{0: 1})
@@ -497,31 +497,31 @@ func offsetCommitErrors(c *client) {
 }
 
 func offsetFetchErrors(c *client) {
-	id := c.create("offset-fetch", 2)
-	c.coordinator("offset-fetch-group")
-	c.each("an unknown group", 1, 10, func(int16) kmsg.Request { return offsetFetch("offset-fetch-none", "offset-fetch", id, 0) })
-	c.each("an unknown group, all", 2, 10, func(int16) kmsg.Request { return offsetFetch("offset-fetch-none", "", id) })
-	c.each("no group", 1, 10, func(int16) kmsg.Request { return offsetFetch("", "offset-fetch", id, 0) })
-	c.quiet(offsetCommit("offset-fetch-group", "offset-fetch", map[int32]int64{0: 1}))
-	c.each("an unknown topic", 1, 10, func(int16) kmsg.Request { return offsetFetch("offset-fetch-group", "offset-unknown", [16]byte{1}, 0) })
-	c.each("an unknown partition", 1, 10, func(int16) kmsg.Request { return offsetFetch("offset-fetch-group", "offset-fetch", id, 0, 9, -1) })
-	c.each("several groups", 8, 10, func(int16) kmsg.Request {
+	id := c.createTopic("offset-fetch", 2)
+	c.awaitCoordinator("offset-fetch-group")
+	c.callEachVersion("an unknown group", 1, 10, func(int16) kmsg.Request { return offsetFetch("offset-fetch-none", "offset-fetch", id, 0) })
+	c.callEachVersion("an unknown group, all", 2, 10, func(int16) kmsg.Request { return offsetFetch("offset-fetch-none", "", id) })
+	c.callEachVersion("no group", 1, 10, func(int16) kmsg.Request { return offsetFetch("", "offset-fetch", id, 0) })
+	c.callUnrecorded(offsetCommit("offset-fetch-group", "offset-fetch", map[int32]int64{0: 1}))
+	c.callEachVersion("an unknown topic", 1, 10, func(int16) kmsg.Request { return offsetFetch("offset-fetch-group", "offset-unknown", [16]byte{1}, 0) })
+	c.callEachVersion("an unknown partition", 1, 10, func(int16) kmsg.Request { return offsetFetch("offset-fetch-group", "offset-fetch", id, 0, 9, -1) })
+	c.callEachVersion("several groups", 8, 10, func(int16) kmsg.Request {
 		req := offsetFetch("offset-fetch-group", "offset-fetch", id, 0)
 		req.Groups = append(req.Groups, offsetFetch("offset-fetch-none", "offset-fetch", id, 0).Groups...)
 		req.Groups = append(req.Groups, offsetFetch("offset-fetch-group", "", id).Groups...)
 		return req
 	})
-	c.each("a partition twice", 1, 10, func(int16) kmsg.Request { return offsetFetch("offset-fetch-group", "offset-fetch", id, 0, 0) })
-	c.each("a topic twice", 1, 10, func(int16) kmsg.Request {
+	c.callEachVersion("a partition twice", 1, 10, func(int16) kmsg.Request { return offsetFetch("offset-fetch-group", "offset-fetch", id, 0, 0) })
+	c.callEachVersion("a topic twice", 1, 10, func(int16) kmsg.Request {
 		req := offsetFetch("offset-fetch-group", "offset-fetch", id, 0)
 		req.Topics = append(req.Topics, req.Topics[0])
 		req.Groups[0].Topics = append(req.Groups[0].Topics, req.Groups[0].Topics[0])
 		return req
 	})
-	c.each("a topic without partitions", 1, 10, func(int16) kmsg.Request { return offsetFetch("offset-fetch-group", "offset-fetch", id) })
-	c.each("no groups", 8, 10, func(int16) kmsg.Request { return &kmsg.OffsetFetchRequest{} })
+	c.callEachVersion("a topic without partitions", 1, 10, func(int16) kmsg.Request { return offsetFetch("offset-fetch-group", "offset-fetch", id) })
+	c.callEachVersion("no groups", 8, 10, func(int16) kmsg.Request { return &kmsg.OffsetFetchRequest{} })
 	for _, epoch := range []int32{-1, 0, 5} {
-		c.each(fmt.Sprintf("a member and epoch %d", epoch), 9, 10, func(int16) kmsg.Request {
+		c.callEachVersion(fmt.Sprintf("a member and epoch %d", epoch), 9, 10, func(int16) kmsg.Request {
 			req := offsetFetch("offset-fetch-group", "offset-fetch", id, 0)
 			req.Groups[0].MemberID, req.Groups[0].MemberEpoch = kmsg.StringPtr("m"), epoch
 			return req
@@ -530,8 +530,8 @@ func offsetFetchErrors(c *client) {
 }
 
 func offsetDelete(c *client) {
-	c.create("offset-delete", 3)
-	c.coordinator("offset-delete-group")
+	c.createTopic("offset-delete", 3)
+	c.awaitCoordinator("offset-delete-group")
 	request := func(group, topic string, partitions ...int32) *kmsg.OffsetDeleteRequest {
 		req := kmsg.NewPtrOffsetDeleteRequest()
 		req.Group = group
@@ -545,7 +545,7 @@ func offsetDelete(c *client) {
 	}
 	c.call("an unknown group", request("offset-delete-none", "offset-delete", 0))
 	c.call("no group", request("", "offset-delete", 0))
-	c.quiet(offsetCommit("offset-delete-group", "offset-delete", map[int32]int64{0: 1, 1: 2, 2: 3}))
+	c.callUnrecorded(offsetCommit("offset-delete-group", "offset-delete", map[int32]int64{0: 1, 1: 2, 2: 3}))
 	c.call("one", request("offset-delete-group", "offset-delete", 0))
 	c.call("the same partition again", request("offset-delete-group", "offset-delete", 0))
 	c.call("unknown partition", request("offset-delete-group", "offset-delete", 9))
@@ -557,19 +557,19 @@ func offsetDelete(c *client) {
 	mixed := request("offset-delete-group", "offset-delete", 0, 9, 1)
 	mixed.Topics = append(mixed.Topics, request("", "offset-delete-unknown", 0, 1).Topics[0])
 	c.call("known and unknown partitions", mixed)
-	c.quiet(offsetCommit("offset-delete-group", "offset-delete", map[int32]int64{2: 3}))
-	member := c.quiet(join("offset-delete-group", c.quiet(join("offset-delete-group", "", "range")).(*kmsg.JoinGroupResponse).MemberID, "range")).(*kmsg.JoinGroupResponse)
-	c.quiet(syncGroup("offset-delete-group", member.MemberID, member.Generation, member.MemberID, ""))
+	c.callUnrecorded(offsetCommit("offset-delete-group", "offset-delete", map[int32]int64{2: 3}))
+	member := c.callUnrecorded(join("offset-delete-group", c.callUnrecorded(join("offset-delete-group", "", "range")).(*kmsg.JoinGroupResponse).MemberID, "range")).(*kmsg.JoinGroupResponse)
+	c.callUnrecorded(syncGroup("offset-delete-group", member.MemberID, member.Generation, member.MemberID, ""))
 	c.call("of a stable group that does not subscribe", request("offset-delete-group", "offset-delete", 1))
 	c.call("fetch", offsetFetch("offset-delete-group", "", [16]byte{}))
-	c.quiet(offsetCommit("offset-delete-simple", "offset-delete", map[int32]int64{0: 1}))
+	c.callUnrecorded(offsetCommit("offset-delete-simple", "offset-delete", map[int32]int64{0: 1}))
 	c.call("the last offset", request("offset-delete-simple", "offset-delete", 0))
 	c.call("after deleting the last offset", describe("offset-delete-simple"))
 }
 
 func offsetDeleteSubscribed(c *client) {
-	c.create("delete-subscribed", 2)
-	c.create("delete-other", 2)
+	c.createTopic("delete-subscribed", 2)
+	c.createTopic("delete-other", 2)
 	call := func(name, group string, partitions ...int32) {
 		for _, topic := range []string{"delete-subscribed", "delete-other", "delete-unknown"} {
 			for _, p := range partitions {
@@ -583,18 +583,18 @@ func offsetDeleteSubscribed(c *client) {
 		}
 	}
 	commit := func(group string) {
-		c.quiet(offsetCommit(group, "delete-subscribed", map[int32]int64{0: 1, 1: 2}))
-		c.quiet(offsetCommit(group, "delete-other", map[int32]int64{0: 3, 1: 4}))
+		c.callUnrecorded(offsetCommit(group, "delete-subscribed", map[int32]int64{0: 1, 1: 2}))
+		c.callUnrecorded(offsetCommit(group, "delete-other", map[int32]int64{0: 3, 1: 4}))
 	}
 	// enter joins a group with the given protocol type and metadata.
 	enter := func(group, protocolType string, metadata []byte) *kmsg.JoinGroupResponse {
-		first := c.quiet(join(group, "", "range")).(*kmsg.JoinGroupResponse)
+		first := c.callUnrecorded(join(group, "", "range")).(*kmsg.JoinGroupResponse)
 		req := join(group, first.MemberID, "range", "sticky")
 		req.ProtocolType = protocolType
 		for i := range req.Protocols {
 			req.Protocols[i].Metadata = metadata
 		}
-		return c.quiet(req).(*kmsg.JoinGroupResponse)
+		return c.callUnrecorded(req).(*kmsg.JoinGroupResponse)
 	}
 	old := subscription("delete-subscribed")
 	old[1] = 0
@@ -614,56 +614,56 @@ func offsetDeleteSubscribed(c *client) {
 		{"another type", "connect", subscription("delete-subscribed")},
 	} {
 		group := "delete-" + strings.ReplaceAll(kind.name, " ", "-")
-		c.coordinator(group)
+		c.awaitCoordinator(group)
 		commit(group)
 		member := enter(group, kind.protocolType, kind.metadata)
 		c.call(kind.name+", a heartbeat", &kmsg.HeartbeatRequest{Version: 4, Group: group, MemberID: member.MemberID, Generation: member.Generation})
 		call(kind.name+", while it rebalances", group, 0)
 		sync := syncGroup(group, member.MemberID, member.Generation, member.MemberID, "")
 		sync.ProtocolType = kmsg.StringPtr(kind.protocolType)
-		c.quiet(sync)
+		c.callUnrecorded(sync)
 		call(kind.name+", stable", group, 0, 1, 9, -1)
 		c.call(kind.name+", remaining offsets", offsetFetch(group, "", [16]byte{}))
-		c.quiet(leave(group, member.MemberID))
+		c.callUnrecorded(leave(group, member.MemberID))
 		call(kind.name+", when the member has left", group, 0, 1, 9)
 		c.call(kind.name+", remaining offsets after the member has left", offsetFetch(group, "", [16]byte{}))
 	}
 }
 
 func describeGroups(c *client) {
-	c.coordinator("listed")
-	c.quiet(offsetCommit("listed-simple", "listed", map[int32]int64{0: 1}))
-	member := c.joined("listed", "range")
-	c.quiet(syncGroup("listed", member.MemberID, member.Generation, member.MemberID, "x"))
-	c.each("describe", 0, 6, func(int16) kmsg.Request { return describe("listed", "listed-simple", "listed-not", "") })
-	c.each("describe a group twice", 0, 6, func(int16) kmsg.Request { return describe("listed", "listed") })
-	c.each("describe with operations", 3, 6, func(int16) kmsg.Request {
+	c.awaitCoordinator("listed")
+	c.callUnrecorded(offsetCommit("listed-simple", "listed", map[int32]int64{0: 1}))
+	member := c.completeJoin("listed", "range")
+	c.callUnrecorded(syncGroup("listed", member.MemberID, member.Generation, member.MemberID, "x"))
+	c.callEachVersion("describe", 0, 6, func(int16) kmsg.Request { return describe("listed", "listed-simple", "listed-not", "") })
+	c.callEachVersion("describe a group twice", 0, 6, func(int16) kmsg.Request { return describe("listed", "listed") })
+	c.callEachVersion("describe with operations", 3, 6, func(int16) kmsg.Request {
 		req := describe("listed", "listed-not")
 		req.IncludeAuthorizedOperations = true
 		return req
 	})
-	c.each("describe nothing", 0, 6, func(int16) kmsg.Request { return describe() })
-	c.each("list", 0, 5, func(int16) kmsg.Request { return &kmsg.ListGroupsRequest{} })
+	c.callEachVersion("describe nothing", 0, 6, func(int16) kmsg.Request { return describe() })
+	c.callEachVersion("list", 0, 5, func(int16) kmsg.Request { return &kmsg.ListGroupsRequest{} })
 	for _, states := range [][]string{{"Stable"}, {"stable"}, {"Empty"}, {"Empty", "Stable"}, {"Nonsense"}, {""}} {
-		c.each(fmt.Sprintf("list %v", states), 4, 5, func(int16) kmsg.Request { return &kmsg.ListGroupsRequest{StatesFilter: states} })
+		c.callEachVersion(fmt.Sprintf("list %v", states), 4, 5, func(int16) kmsg.Request { return &kmsg.ListGroupsRequest{StatesFilter: states} })
 	}
 	for _, types := range [][]string{{"classic"}, {"Classic"}, {"consumer"}, {"share"}, {"nonsense"}, {"classic", "consumer"}} {
-		c.each(fmt.Sprintf("list types %v", types), 5, 5, func(int16) kmsg.Request { return &kmsg.ListGroupsRequest{TypesFilter: types} })
+		c.callEachVersion(fmt.Sprintf("list types %v", types), 5, 5, func(int16) kmsg.Request { return &kmsg.ListGroupsRequest{TypesFilter: types} })
 	}
 	c.call("leave", leave("listed", member.MemberID))
 }
 
 func deleteGroups(c *client) {
-	c.coordinator("deleted")
-	member := c.joined("deleted", "range")
+	c.awaitCoordinator("deleted")
+	member := c.completeJoin("deleted", "range")
 	request := func(groups ...string) *kmsg.DeleteGroupsRequest {
 		req := kmsg.NewPtrDeleteGroupsRequest()
 		req.Groups = groups
 		return req
 	}
-	c.each("a group with members", 0, 3, func(int16) kmsg.Request { return request("deleted") })
-	c.each("unknown groups", 0, 3, func(int16) kmsg.Request { return request("deleted-not", "") })
-	c.each("no groups", 0, 3, func(int16) kmsg.Request { return request() })
+	c.callEachVersion("a group with members", 0, 3, func(int16) kmsg.Request { return request("deleted") })
+	c.callEachVersion("unknown groups", 0, 3, func(int16) kmsg.Request { return request("deleted-not", "") })
+	c.callEachVersion("no groups", 0, 3, func(int16) kmsg.Request { return request() })
 	c.call("leave", leave("deleted", member.MemberID))
 	c.call("an empty group", request("deleted"))
 	c.call("once more", request("deleted"))

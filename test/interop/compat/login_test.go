@@ -41,7 +41,7 @@ func compareLogins(t *testing.T, install *apachekafka.Install) (results []result
 func loginScenarios() []scenario {
 	atBoth := func(run func(c, broker *client)) func(*client) {
 		return func(broker *client) {
-			for _, c := range []*client{broker.other("compat"), broker.atController()} {
+			for _, c := range []*client{broker.newConnection("compat"), broker.atController()} {
 				run(c, broker)
 				c.close()
 			}
@@ -116,7 +116,7 @@ func scramUsers(c, broker *client) {
 	all := &kmsg.DescribeUserSCRAMCredentialsRequest{}
 	alter := func(name string, left int, deletions []remove, upsertions ...set) {
 		c.call(name, &kmsg.AlterUserSCRAMCredentialsRequest{Deletions: deletions, Upsertions: upsertions})
-		broker.until("the users are known", all, func(r kmsg.Response) bool { return len(r.(*kmsg.DescribeUserSCRAMCredentialsResponse).Results) == left })
+		broker.retryUntil("the users are known", all, func(r kmsg.Response) bool { return len(r.(*kmsg.DescribeUserSCRAMCredentialsResponse).Results) == left })
 		broker.call("after "+name, all)
 	}
 	alter("one", 1, nil, user("a=,ü", 2, 5000))
@@ -141,7 +141,7 @@ func delegationTokens(c, broker *client) {
 		}
 		c.awaitLogin(asUser("alice"))
 		c.call(step("a renewer that is not a user principal"), &kmsg.CreateDelegationTokenRequest{Version: v, Renewers: []kmsg.CreateDelegationTokenRequestRenewer{{PrincipalType: "Group"}}})
-		created := c.quiet(create).(*kmsg.CreateDelegationTokenResponse)
+		created := c.callUnrecorded(create).(*kmsg.CreateDelegationTokenResponse)
 		token := *created
 		c.script.recordResponse(step("create"), c.node, create, created, nil)
 		c.script.note(step("the HMAC is derived from the token ID"), string(token.HMAC) == string(scram.TokenHMAC("key", token.TokenID)))
@@ -149,10 +149,10 @@ func delegationTokens(c, broker *client) {
 		expire := &kmsg.ExpireDelegationTokenRequest{Version: min(v, 2), HMAC: token.HMAC, ExpiryPeriodMillis: 30 * hourMs}
 		awaitKnown := func(known bool) { // Apache Kafka updates its token caches asynchronously from the metadata log.
 			c.awaitLogin(asUser("carol"))
-			c.until("the controller has applied the token change", renew, func(r kmsg.Response) bool {
+			c.retryUntil("the controller has applied the token change", renew, func(r kmsg.Response) bool {
 				return known != (r.(*kmsg.RenewDelegationTokenResponse).ErrorCode == protocol.Code(kerr.DelegationTokenNotFound))
 			})
-			broker.until("the broker has applied the token change", describe, func(r kmsg.Response) bool {
+			broker.retryUntil("the broker has applied the token change", describe, func(r kmsg.Response) bool {
 				return known == (len(r.(*kmsg.DescribeDelegationTokenResponse).TokenDetails) > 0)
 			})
 		}

@@ -33,8 +33,8 @@ func metadata(topics ...string) *kmsg.MetadataRequest {
 }
 
 func metadataByName(c *client) {
-	c.create("meta", 3)
-	c.create("meta-2", 1)
+	c.createTopic("meta", 3)
+	c.createTopic("meta-2", 1)
 	for _, topics := range [][]string{
 		{"meta"},
 		{"meta", "meta-2"},
@@ -51,18 +51,18 @@ func metadataByName(c *client) {
 		{"ä"},
 		{"a/b"},
 	} {
-		c.each(fmt.Sprintf("%.40q", topics), 0, 13, func(v int16) kmsg.Request {
+		c.callEachVersion(fmt.Sprintf("%.40q", topics), 0, 13, func(v int16) kmsg.Request {
 			if v < 4 && (topics[0] != "meta" || len(topics) > 1 && topics[1] == "meta-unknown") {
 				return metadata("meta-2") // Versions below 4 would auto-create the topic.
 			}
 			return metadata(topics...)
 		})
 	}
-	c.each("other versions", 14, 14, func(int16) kmsg.Request { return metadata("meta") })
+	c.callEachVersion("other versions", 14, 14, func(int16) kmsg.Request { return metadata("meta") })
 }
 
 func metadataByID(c *client) {
-	id := c.create("meta-id", 2)
+	id := c.createTopic("meta-id", 2)
 	name, other := "meta-id", "meta-other"
 	for _, test := range []struct {
 		name  string
@@ -75,17 +75,17 @@ func metadataByID(c *client) {
 		{"an id and another name", kmsg.MetadataRequestTopic{TopicID: id, Topic: &other}},
 		{"an unknown id and a name", kmsg.MetadataRequestTopic{TopicID: [16]byte{1}, Topic: &name}},
 	} {
-		c.each(test.name, 10, 13, func(int16) kmsg.Request {
+		c.callEachVersion(test.name, 10, 13, func(int16) kmsg.Request {
 			return &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{test.topic}}
 		})
 	}
-	c.each("an id and a name", 12, 13, func(int16) kmsg.Request {
+	c.callEachVersion("an id and a name", 12, 13, func(int16) kmsg.Request {
 		return &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{TopicID: id}, {Topic: &name}}}
 	})
 }
 
 func metadataNone(c *client) {
-	c.each("an empty list", 1, 13, func(int16) kmsg.Request { return metadata() })
+	c.callEachVersion("an empty list", 1, 13, func(int16) kmsg.Request { return metadata() })
 }
 
 func metadataAutoCreate(c *client) {
@@ -98,13 +98,13 @@ func metadataAutoCreate(c *client) {
 		c.awaitTopic(topic, 1)
 		c.call(fmt.Sprintf("a topic that has been created, v%d", v), req)
 	}
-	c.each("an invalid name", 4, 13, func(int16) kmsg.Request {
+	c.callEachVersion("an invalid name", 4, 13, func(int16) kmsg.Request {
 		req := metadata("in valid")
 		req.AllowAutoTopicCreation = true
 		return req
 	})
-	c.create("auto.1", 1)
-	c.each("a colliding name", 4, 13, func(int16) kmsg.Request {
+	c.createTopic("auto.1", 1)
+	c.callEachVersion("a colliding name", 4, 13, func(int16) kmsg.Request {
 		req := metadata("auto_1")
 		req.AllowAutoTopicCreation = true
 		return req
@@ -112,13 +112,13 @@ func metadataAutoCreate(c *client) {
 }
 
 func metadataOperations(c *client) {
-	c.create("meta-ops", 1)
-	c.each("of topics", 8, 13, func(int16) kmsg.Request {
+	c.createTopic("meta-ops", 1)
+	c.callEachVersion("of topics", 8, 13, func(int16) kmsg.Request {
 		req := metadata("meta-ops", "meta-unknown")
 		req.IncludeTopicAuthorizedOperations = true
 		return req
 	})
-	c.each("of the cluster", 8, 10, func(int16) kmsg.Request {
+	c.callEachVersion("of the cluster", 8, 10, func(int16) kmsg.Request {
 		req := metadata("meta-ops")
 		req.IncludeClusterAuthorizedOperations = true
 		return req
@@ -126,9 +126,9 @@ func metadataOperations(c *client) {
 }
 
 func describeTopicPartitions(c *client) {
-	c.create("dtp-a", 5)
-	c.create("dtp-b", 3)
-	c.create("dtp-c", 1)
+	c.createTopic("dtp-a", 5)
+	c.createTopic("dtp-b", 3)
+	c.createTopic("dtp-c", 1)
 	call := func(name string, limit int32, cursor *kmsg.DescribeTopicPartitionsRequestCursor, topics ...string) {
 		req := kmsg.NewPtrDescribeTopicPartitionsRequest()
 		req.ResponsePartitionLimit, req.Cursor = limit, cursor
@@ -164,24 +164,24 @@ func findCoordinator(c *client) {
 	first := kmsg.NewPtrFindCoordinatorRequest()
 	first.SetVersion(3)
 	first.CoordinatorKey = "g"
-	c.until("there is a coordinator", first, func(r kmsg.Response) bool { return r.(*kmsg.FindCoordinatorResponse).ErrorCode == 0 })
+	c.retryUntil("there is a coordinator", first, func(r kmsg.Response) bool { return r.(*kmsg.FindCoordinatorResponse).ErrorCode == 0 })
 	c.awaitTopic("__consumer_offsets", 4)
 	for _, key := range []string{"g", "", "another group"} {
-		c.each(fmt.Sprintf("group %q", key), 0, 6, func(int16) kmsg.Request {
+		c.callEachVersion(fmt.Sprintf("group %q", key), 0, 6, func(int16) kmsg.Request {
 			return &kmsg.FindCoordinatorRequest{CoordinatorKey: key, CoordinatorKeys: []string{key}}
 		})
 	}
-	c.each("several groups", 4, 6, func(int16) kmsg.Request {
+	c.callEachVersion("several groups", 4, 6, func(int16) kmsg.Request {
 		return &kmsg.FindCoordinatorRequest{CoordinatorKeys: []string{"a", "", "b", "a"}}
 	})
-	c.each("no keys", 4, 6, func(int16) kmsg.Request { return &kmsg.FindCoordinatorRequest{} })
+	c.callEachVersion("no keys", 4, 6, func(int16) kmsg.Request { return &kmsg.FindCoordinatorRequest{} })
 	for _, kind := range []int8{3, -1, 100} {
-		c.each(fmt.Sprintf("type %d", kind), 1, 6, func(int16) kmsg.Request {
+		c.callEachVersion(fmt.Sprintf("type %d", kind), 1, 6, func(int16) kmsg.Request {
 			return &kmsg.FindCoordinatorRequest{CoordinatorKey: "k", CoordinatorKeys: []string{"k"}, CoordinatorType: kind}
 		})
 	}
 	for _, key := range []string{"k", "g:AAAAAAAAAAAAAAAAAAAAAQ:0", ":AAAAAAAAAAAAAAAAAAAAAQ:0", "g::0", "g:AAAAAAAAAAAAAAAAAAAAAQ:x"} {
-		c.each(fmt.Sprintf("share key %q before it is known", key), 1, 5, func(int16) kmsg.Request {
+		c.callEachVersion(fmt.Sprintf("share key %q before it is known", key), 1, 5, func(int16) kmsg.Request {
 			return &kmsg.FindCoordinatorRequest{CoordinatorKey: key, CoordinatorKeys: []string{key}, CoordinatorType: 2}
 		})
 	}

@@ -31,28 +31,28 @@ func alterReplicaLogDirs(c *client) {
 		return kmsg.AlterReplicaLogDirsRequestDir{Dir: c.node.dir + suffix, Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: topic, Partitions: partitions}}}
 	}
 	alter := func(name string, dirs ...kmsg.AlterReplicaLogDirsRequestDir) {
-		c.each(name, 1, 2, func(int16) kmsg.Request { return &kmsg.AlterReplicaLogDirsRequest{Dirs: dirs} })
+		c.callEachVersion(name, 1, 2, func(int16) kmsg.Request { return &kmsg.AlterReplicaLogDirsRequest{Dirs: dirs} })
 	}
 	describe := func(partition int32) *kmsg.DescribeLogDirsRequest {
 		return &kmsg.DescribeLogDirsRequest{Version: 4, Topics: []kmsg.DescribeLogDirsRequestTopic{{Topic: "moved", Partitions: []int32{partition}}}}
 	}
 	await := func(what string, partition int32, suffix string, future bool) {
-		c.until(what, describe(partition), func(resp kmsg.Response) bool {
+		c.retryUntil(what, describe(partition), func(resp kmsg.Response) bool {
 			return slices.ContainsFunc(resp.(*kmsg.DescribeLogDirsResponse).Dirs, func(d kmsg.DescribeLogDirsResponseDir) bool {
 				return d.Dir == c.node.dir+suffix && len(d.Topics) > 0 && d.Topics[0].Partitions[0].IsFuture == future && d.Topics[0].Partitions[0].Size > 0
 			})
 		})
 	}
 	throttle := func(rate string) {
-		c.quiet(&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+		c.callUnrecorded(&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
 			ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: "1",
 			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "replica.alter.log.dirs.io.max.bytes.per.second", Value: &rate}},
 		}}})
 	}
 	throttle("1")
 	alter("a topic that does not exist yet", to("3", "moved", 0, 1))
-	id := c.create("moved", 2)
-	large := seal(newBatch(value(strings.Repeat("v", 700_000))))
+	id := c.createTopic("moved", 2)
+	large := encodeBatch(newBatch(value(strings.Repeat("v", 700_000))))
 	c.appendBatches("moved", id, 0, large, large, large)
 	c.call("the new topic is in the requested directory", describe(0))
 

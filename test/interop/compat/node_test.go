@@ -123,7 +123,7 @@ func startMoldau(ctx context.Context, t *testing.T, binary, properties string) (
 		t.Fatal(err)
 	}
 	var (
-		mu     sync.Mutex // Guards log.
+		mu     sync.Mutex // mu guards log.
 		log    strings.Builder
 		ready  = make(chan struct{})
 		exited = make(chan error, 1)

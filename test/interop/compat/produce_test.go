@@ -63,29 +63,29 @@ func produceScenarios() []scenario {
 	}
 }
 
-var plain = func() []byte { return seal(newBatch(value("a"), value("b"))) }
+var plain = func() []byte { return encodeBatch(newBatch(value("a"), value("b"))) }
 
 func produceDecompressed(c *client) {
-	id := c.create("decompressed", 1, "max.decompressed.message.bytes", "500")
+	id := c.createTopic("decompressed", 1, "max.decompressed.message.bytes", "500")
 	for attribute, codec := range []kgo.CompressionCodec{kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()} {
 		for _, size := range []int{400, 480, 490, 493, 494, 495, 496, 500, 600} {
 			b := newBatch(value("a"), value(strings.Repeat("b", size)))
 			if attribute > 0 {
-				b = compressed(b, codec, int16(attribute))
+				b = withCompression(b, codec, int16(attribute))
 			}
-			c.call(fmt.Sprintf("codec %d, %d bytes", attribute, size), produce("decompressed", id, -1, seal(b)))
+			c.call(fmt.Sprintf("codec %d, %d bytes", attribute, size), produce("decompressed", id, -1, encodeBatch(b)))
 		}
 	}
 }
 
 func produceAcks(c *client) {
-	id := c.create("acks", 1)
+	id := c.createTopic("acks", 1)
 	for _, acks := range []int16{1, -1, 2, -2, math.MaxInt16} {
 		c.call(fmt.Sprintf("acks=%d", acks), produce("acks", id, acks, plain()))
 	}
-	c.unacknowledged("acks=0", produce("acks", id, 0, plain()))
-	c.unacknowledged("acks=0 and an invalid batch", produce("acks", id, 0, []byte("none")))
-	c.unacknowledged("acks=0 and an unknown topic", produce("acks-unknown", id, 0, plain()))
+	c.sendWithoutAcks("acks=0", produce("acks", id, 0, plain()))
+	c.sendWithoutAcks("acks=0 and an invalid batch", produce("acks", id, 0, []byte("none")))
+	c.sendWithoutAcks("acks=0 and an unknown topic", produce("acks-unknown", id, 0, plain()))
 	c.call("no topics", &kmsg.ProduceRequest{Version: 9, Acks: 1, TimeoutMillis: 1000})
 	c.call("no partitions", &kmsg.ProduceRequest{Version: 9, Acks: 1, TimeoutMillis: 1000, Topics: []kmsg.ProduceRequestTopic{{Topic: "acks"}}})
 	c.call("a timeout of 0", func() *kmsg.ProduceRequest {
@@ -101,9 +101,9 @@ func produceAcks(c *client) {
 	c.call("the end offset", listOffsets("acks", map[int32]int64{0: -1}))
 }
 
-// unacknowledged sends an acks=0 request followed by an ApiVersions request. The recorded step shows whether the broker
+// sendWithoutAcks sends an acks=0 request followed by an ApiVersions request. The recorded step shows whether the broker
 // responded to the second request or closed the connection.
-func (c *client) unacknowledged(name string, req kmsg.Request) {
+func (c *client) sendWithoutAcks(name string, req kmsg.Request) {
 	formatter := kmsg.NewRequestFormatter(kmsg.FormatterClientID(c.clientID))
 	if err := c.write(formatter.AppendRequest(nil, req, c.last+1)); err != nil {
 		c.fail("%v", err)
@@ -112,20 +112,20 @@ func (c *client) unacknowledged(name string, req kmsg.Request) {
 }
 
 func produceVersions(c *client) {
-	id := c.create("versions", 1)
-	c.each("a batch", 0, 14, func(int16) kmsg.Request { return produce("versions", id, -1, plain()) })
-	c.each("an invalid batch", 3, 13, func(int16) kmsg.Request { return produce("versions", id, -1, plain()[:60]) })
-	c.each("an unknown topic", 3, 13, func(int16) kmsg.Request { return produce("versions-not", [16]byte{1}, -1, plain()) })
-	c.each("an invalid record", 3, 13, func(int16) kmsg.Request {
+	id := c.createTopic("versions", 1)
+	c.callEachVersion("a batch", 0, 14, func(int16) kmsg.Request { return produce("versions", id, -1, plain()) })
+	c.callEachVersion("an invalid batch", 3, 13, func(int16) kmsg.Request { return produce("versions", id, -1, plain()[:60]) })
+	c.callEachVersion("an unknown topic", 3, 13, func(int16) kmsg.Request { return produce("versions-not", [16]byte{1}, -1, plain()) })
+	c.callEachVersion("an invalid record", 3, 13, func(int16) kmsg.Request {
 		b := newBatch(value("a"), value("b"))
-		b.FirstTimestamp, b.MaxTimestamp = epoch+2*hour, epoch+2*hour
-		return produce("versions", id, -1, seal(b))
+		b.FirstTimestamp, b.MaxTimestamp = startMillis+2*hour, startMillis+2*hour
+		return produce("versions", id, -1, encodeBatch(b))
 	})
-	c.each("the end offset", 4, 4, func(int16) kmsg.Request { return listOffsets("versions", map[int32]int64{0: -1}) })
+	c.callEachVersion("the end offset", 4, 4, func(int16) kmsg.Request { return listOffsets("versions", map[int32]int64{0: -1}) })
 }
 
 func produceUnknown(c *client) {
-	id := c.create("known", 1)
+	id := c.createTopic("known", 1)
 	name := func(topic string) *kmsg.ProduceRequest { return produce(topic, id, -1, plain()) }
 	for _, topic := range []string{"unknown", "", ".", "..", "white space", strings.Repeat("x", 250), "__consumer_offsets", "__transaction_state", "__share_group_state", "__cluster_metadata"} {
 		c.call(fmt.Sprintf("topic %.20q", topic), name(topic))
@@ -144,7 +144,7 @@ func produceUnknown(c *client) {
 	c.call("an unknown id", byID)
 	byID.Topics[0].TopicID = [16]byte{}
 	c.call("the zero id", byID)
-	admin := c.other("__admin_client")
+	admin := c.newConnection("__admin_client")
 	defer admin.close()
 	admin.call("an internal topic that is not there, as the admin client", name("__transaction_state"))
 	transactional := name("known")
@@ -154,7 +154,7 @@ func produceUnknown(c *client) {
 }
 
 func produceTwice(c *client) {
-	id := c.create("twice", 1)
+	id := c.createTopic("twice", 1)
 	twice := produce("twice", id, -1, plain())
 	twice.Topics = append(twice.Topics, twice.Topics[0])
 	c.call("a topic twice", twice)
@@ -164,7 +164,7 @@ func produceTwice(c *client) {
 }
 
 func produceTrailingBytes(c *client) {
-	id := c.create("surplus", 1)
+	id := c.createTopic("surplus", 1)
 	good := plain()
 	c.call("surplus byte", produce("surplus", id, -1, append(slices.Clone(good), 0)))
 	c.call("surplus bytes", produce("surplus", id, -1, append(slices.Clone(good), make([]byte, 40)...)))
@@ -172,7 +172,7 @@ func produceTrailingBytes(c *client) {
 }
 
 func produceDeltas(c *client) {
-	id := c.create("deltas", 1)
+	id := c.createTopic("deltas", 1)
 	batches := map[string]func() *kmsg.RecordBatch{
 		"not in order": func() *kmsg.RecordBatch {
 			return newBatch(rec{value: []byte("a"), delta: 1}, rec{value: []byte("b"), delta: -1})
@@ -181,25 +181,25 @@ func produceDeltas(c *client) {
 		"left out": func() *kmsg.RecordBatch { return newBatch(value("a"), rec{value: []byte("b"), delta: 5}) },
 	}
 	for _, name := range slices.Sorted(maps.Keys(batches)) {
-		c.call(name, produce("deltas", id, -1, seal(batches[name]())))
+		c.call(name, produce("deltas", id, -1, encodeBatch(batches[name]())))
 		for _, codec := range codecs {
-			c.call(name+", "+codec.name, produce("deltas", id, -1, seal(compressed(batches[name](), codec.codec, codec.attribute))))
+			c.call(name+", "+codec.name, produce("deltas", id, -1, encodeBatch(withCompression(batches[name](), codec.codec, codec.attribute))))
 		}
 	}
 	c.call("log contents", fetch(id, "deltas", 0))
 }
 
 func produceClientLogAppendTime(c *client) {
-	id := c.create("marked", 1)
+	id := c.createTopic("marked", 1)
 	b := newBatch(value("a"), value("b"))
 	b.Attributes |= 8
 	b.MaxTimestamp -= 500
-	c.call("on a topic with CreateTime", produce("marked", id, -1, seal(b)))
+	c.call("on a topic with CreateTime", produce("marked", id, -1, encodeBatch(b)))
 	c.call("log contents", fetch(id, "marked", 0))
 }
 
 func produceMalformed(c *client) {
-	id := c.create("malformed", 1)
+	id := c.createTopic("malformed", 1)
 	good := plain()
 	magic := func(m byte) []byte {
 		b := slices.Clone(good)
@@ -238,18 +238,18 @@ func produceMalformed(c *client) {
 		{"magic 1", magic(1)},
 		{"magic 3", magic(3)},
 		{"magic -1", magic(255)},
-		{"message of magic 1", message(1)},
-		{"message of magic 0", message(0)},
+		{"message of magic 1", legacyMessage(1)},
+		{"message of magic 0", legacyMessage(0)},
 		{"CRC", flip(17)},
 		{"a bit of the records", flip(len(good) - 1)},
 		{"a bit of the header", flip(30)},
-		{"no records", seal(newBatch())},
-		{"no records, last offset delta 0", seal(empty)},
+		{"no records", encodeBatch(newBatch())},
+		{"no records, last offset delta 0", encodeBatch(empty)},
 		{"leader epoch", func() []byte { b := slices.Clone(good); b[15] = 9; return b }()},
 	} {
 		c.call(test.name, produce("malformed", id, -1, test.records))
 	}
-	shortTimeout := c.other("compat")
+	shortTimeout := c.newConnection("compat")
 	defer shortTimeout.close()
 	shortTimeout.timeout = time.Second
 	shortTimeout.call("null", produce("malformed", id, -1, nil))
@@ -263,18 +263,18 @@ func produceMalformed(c *client) {
 	c.call("the end offset", listOffsets("malformed", map[int32]int64{0: -1}))
 }
 
-// message returns a message in the legacy format v0 or v1.
-func message(magic int8) []byte {
+// legacyMessage returns a message in the legacy format v0 or v1.
+func legacyMessage(magic int8) []byte {
 	if magic == 0 {
 		m := kmsg.MessageV0{Offset: 0, MessageSize: 4 + 1 + 1 + 4 + 4 + 1, Magic: 0, Value: []byte("v")}
 		return m.AppendTo(nil)
 	}
-	m := kmsg.MessageV1{Offset: 0, MessageSize: 4 + 1 + 1 + 8 + 4 + 4 + 1, Magic: 1, Timestamp: epoch, Value: []byte("v")}
+	m := kmsg.MessageV1{Offset: 0, MessageSize: 4 + 1 + 1 + 8 + 4 + 4 + 1, Magic: 1, Timestamp: startMillis, Value: []byte("v")}
 	return m.AppendTo(nil)
 }
 
 func produceInvalidHeaders(c *client) {
-	id := c.create("headers", 1)
+	id := c.createTopic("headers", 1)
 	for _, test := range []struct {
 		name   string
 		change func(b *kmsg.RecordBatch)
@@ -313,13 +313,13 @@ func produceInvalidHeaders(c *client) {
 	} {
 		b := newBatch(value("a"), value("b"))
 		test.change(b)
-		c.call(test.name, produce("headers", id, -1, seal(b)))
+		c.call(test.name, produce("headers", id, -1, encodeBatch(b)))
 	}
 	c.call("log contents", fetch(id, "headers", 0))
 }
 
 func produceInvalidRecords(c *client) {
-	id := c.create("records", 1)
+	id := c.createTopic("records", 1)
 	for _, test := range []struct {
 		name  string
 		batch *kmsg.RecordBatch
@@ -327,27 +327,27 @@ func produceInvalidRecords(c *client) {
 		{"null value", newBatch(rec{key: []byte("k")})},
 		{"null key and value", newBatch(rec{})},
 		{"headers", newBatch(rec{value: []byte("a"), headers: []kmsg.Header{{Key: "h", Value: []byte("1")}, {Key: "", Value: nil}, {Key: "h", Value: []byte{}}}})},
-		{"a record longer than the batch", raw(newBatch(value("a")), 0x7e, 0, 0, 0, 1, 2, 'a', 0)},
-		{"a record of length 0", raw(newBatch(value("a")), 0)},
-		{"a record of length -1", raw(newBatch(value("a")), 1)},
-		{"a record with a surplus byte", raw(newBatch(value("a")), 16, 0, 0, 0, 1, 2, 'a', 0, 0)},
-		{"surplus bytes after the records", raw(newBatch(value("a")), 14, 0, 0, 0, 1, 2, 'a', 0, 9, 9, 9)},
-		{"a key longer than the record", raw(newBatch(value("a")), 14, 0, 0, 0, 100, 2, 'a', 0)},
-		{"a header count of -1", raw(newBatch(value("a")), 14, 0, 0, 0, 1, 2, 'a', 1)},
-		{"a header count that is too large", raw(newBatch(value("a")), 14, 0, 0, 0, 1, 2, 'a', 100)},
-		{"a header with a null key", raw(newBatch(value("a")), 18, 0, 0, 0, 1, 2, 'a', 2, 1, 1)},
-		{"no bytes of records", raw(newBatch(value("a")))},
-		{"a varint that does not end", raw(newBatch(value("a")), 0xff, 0xff, 0xff, 0xff, 0xff, 0xff)},
-		{"record attributes", raw(newBatch(value("a")), 14, 77, 0, 0, 1, 2, 'a', 0)},
+		{"a record longer than the batch", withRawRecords(newBatch(value("a")), 0x7e, 0, 0, 0, 1, 2, 'a', 0)},
+		{"a record of length 0", withRawRecords(newBatch(value("a")), 0)},
+		{"a record of length -1", withRawRecords(newBatch(value("a")), 1)},
+		{"a record with a surplus byte", withRawRecords(newBatch(value("a")), 16, 0, 0, 0, 1, 2, 'a', 0, 0)},
+		{"surplus bytes after the records", withRawRecords(newBatch(value("a")), 14, 0, 0, 0, 1, 2, 'a', 0, 9, 9, 9)},
+		{"a key longer than the record", withRawRecords(newBatch(value("a")), 14, 0, 0, 0, 100, 2, 'a', 0)},
+		{"a header count of -1", withRawRecords(newBatch(value("a")), 14, 0, 0, 0, 1, 2, 'a', 1)},
+		{"a header count that is too large", withRawRecords(newBatch(value("a")), 14, 0, 0, 0, 1, 2, 'a', 100)},
+		{"a header with a null key", withRawRecords(newBatch(value("a")), 18, 0, 0, 0, 1, 2, 'a', 2, 1, 1)},
+		{"no bytes of records", withRawRecords(newBatch(value("a")))},
+		{"a varint that does not end", withRawRecords(newBatch(value("a")), 0xff, 0xff, 0xff, 0xff, 0xff, 0xff)},
+		{"record attributes", withRawRecords(newBatch(value("a")), 14, 77, 0, 0, 1, 2, 'a', 0)},
 		{"a negative timestamp delta", newBatch(value("a"), rec{value: []byte("b"), ms: -500})},
 	} {
-		c.call(test.name, produce("records", id, -1, seal(test.batch)))
+		c.call(test.name, produce("records", id, -1, encodeBatch(test.batch)))
 	}
 	c.call("log contents", fetch(id, "records", 0))
 }
 
-// raw replaces the encoded records of a batch with the given bytes.
-func raw(b *kmsg.RecordBatch, records ...byte) *kmsg.RecordBatch {
+// withRawRecords replaces the encoded records of a batch with the given bytes.
+func withRawRecords(b *kmsg.RecordBatch, records ...byte) *kmsg.RecordBatch {
 	b.Records = records
 	return b
 }
@@ -355,13 +355,13 @@ func raw(b *kmsg.RecordBatch, records ...byte) *kmsg.RecordBatch {
 const hour = 60 * 60 * 1000
 
 func produceTimes(c *client) {
-	id := c.create("times", 1)
-	bounded := c.create("times-bounded", 1, "message.timestamp.before.max.ms", "1800000", "message.timestamp.after.max.ms", "1800000")
+	id := c.createTopic("times", 1)
+	bounded := c.createTopic("times-bounded", 1, "message.timestamp.before.max.ms", "1800000", "message.timestamp.after.max.ms", "1800000")
 	at := func(first int64, records ...rec) []byte {
 		b := newBatch(records...)
 		b.MaxTimestamp += first - b.FirstTimestamp
 		b.FirstTimestamp = first
-		return seal(b)
+		return encodeBatch(b)
 	}
 	for _, test := range []struct {
 		name    string
@@ -370,12 +370,12 @@ func produceTimes(c *client) {
 		{"-1", at(-1, value("a"))},
 		{"-2", at(-2, value("a"))},
 		{"0", at(0, value("a"))},
-		{"two hours ago", at(epoch-2*hour, value("a"))},
-		{"30 s ago", at(epoch-30_000, value("a"))},
-		{"in two hours", at(epoch+2*hour, value("a"))},
-		{"one of three in two hours", at(epoch-10, value("a"), rec{value: []byte("b"), ms: 2 * hour}, value("c"))},
-		{"two of three in two hours", at(epoch-10, value("a"), rec{value: []byte("b"), ms: 2 * hour}, rec{value: []byte("c"), ms: 2 * hour})},
-		{"one of two two hours ago", at(epoch-10, value("a"), rec{value: []byte("b"), ms: -2 * hour})},
+		{"two hours ago", at(startMillis-2*hour, value("a"))},
+		{"30 s ago", at(startMillis-30_000, value("a"))},
+		{"in two hours", at(startMillis+2*hour, value("a"))},
+		{"one of three in two hours", at(startMillis-10, value("a"), rec{value: []byte("b"), ms: 2 * hour}, value("c"))},
+		{"two of three in two hours", at(startMillis-10, value("a"), rec{value: []byte("b"), ms: 2 * hour}, rec{value: []byte("c"), ms: 2 * hour})},
+		{"one of two two hours ago", at(startMillis-10, value("a"), rec{value: []byte("b"), ms: -2 * hour})},
 		{"the largest time", at(math.MaxInt64, value("a"))},
 		{"the smallest time", at(math.MinInt64, value("a"))},
 	} {
@@ -387,48 +387,48 @@ func produceTimes(c *client) {
 }
 
 func produceLogAppendTime(c *client) {
-	id := c.create("append-time", 1, "message.timestamp.type", "LogAppendTime")
+	id := c.createTopic("append-time", 1, "message.timestamp.type", "LogAppendTime")
 	old := newBatch(value("a"), value("b"))
 	old.FirstTimestamp, old.MaxTimestamp = 1000, 1000
-	c.each("a batch", 3, 13, func(int16) kmsg.Request { return produce("append-time", id, -1, seal(old)) })
+	c.callEachVersion("a batch", 3, 13, func(int16) kmsg.Request { return produce("append-time", id, -1, encodeBatch(old)) })
 	c.call("a time of -1", produce("append-time", id, -1, func() []byte {
 		b := newBatch(value("a"))
 		b.FirstTimestamp, b.MaxTimestamp = -1, -1
-		return seal(b)
+		return encodeBatch(b)
 	}()))
 	marked := newBatch(value("a"))
 	marked.Attributes |= 8
-	c.call("the attribute is set", produce("append-time", id, -1, seal(marked)))
-	c.call("compressed", produce("append-time", id, -1, seal(compressed(newBatch(value("a"), value("b")), kgo.GzipCompression(), 1))))
+	c.call("the attribute is set", produce("append-time", id, -1, encodeBatch(marked)))
+	c.call("compressed", produce("append-time", id, -1, encodeBatch(withCompression(newBatch(value("a"), value("b")), kgo.GzipCompression(), 1))))
 	c.call("in two hours", produce("append-time", id, -1, func() []byte {
 		b := newBatch(value("a"))
-		b.FirstTimestamp, b.MaxTimestamp = epoch+2*hour, epoch+2*hour
-		return seal(b)
+		b.FirstTimestamp, b.MaxTimestamp = startMillis+2*hour, startMillis+2*hour
+		return encodeBatch(b)
 	}()))
 	producer := c.newProducerID()
-	c.call("an idempotent producer's", produce("append-time", id, -1, seal(idempotent(newBatch(value("a")), producer, 0, 0))))
-	c.call("the same again", produce("append-time", id, -1, seal(idempotent(newBatch(value("a")), producer, 0, 0))))
+	c.call("an idempotent producer's", produce("append-time", id, -1, encodeBatch(withProducer(newBatch(value("a")), producer, 0, 0))))
+	c.call("the same again", produce("append-time", id, -1, encodeBatch(withProducer(newBatch(value("a")), producer, 0, 0))))
 	c.call("log contents", fetch(id, "append-time", 0))
 }
 
 func produceSizes(c *client) {
-	id := c.create("sizes", 1, "max.message.bytes", "2000")
-	large := func(n int) []byte { return seal(newBatch(rec{value: make([]byte, n)})) }
+	id := c.createTopic("sizes", 1, "max.message.bytes", "2000")
+	large := func(n int) []byte { return encodeBatch(newBatch(rec{value: make([]byte, n)})) }
 	base := len(large(1000)) - 1000
 	for _, n := range []int{1999, 2000, 2001, 100_000} {
 		c.call(fmt.Sprintf("a batch of %d bytes", n), produce("sizes", id, -1, large(n-base)))
 	}
-	c.each("too large", 3, 13, func(int16) kmsg.Request { return produce("sizes", id, -1, large(3000)) })
-	c.call("too large, but not when compressed", produce("sizes", id, -1, seal(compressed(newBatch(rec{value: make([]byte, 3000)}), kgo.GzipCompression(), 1))))
-	segment := c.create("sizes-segment", 1, "segment.bytes", "1048576", "max.message.bytes", "3000000")
+	c.callEachVersion("too large", 3, 13, func(int16) kmsg.Request { return produce("sizes", id, -1, large(3000)) })
+	c.call("too large, but not when compressed", produce("sizes", id, -1, encodeBatch(withCompression(newBatch(rec{value: make([]byte, 3000)}), kgo.GzipCompression(), 1))))
+	segment := c.createTopic("sizes-segment", 1, "segment.bytes", "1048576", "max.message.bytes", "3000000")
 	c.call("larger than a segment", produce("sizes-segment", segment, -1, large(1_100_000)))
-	c.call("the default limit", produce("sizes-default", c.create("sizes-default", 1), -1, large(1_048_589)))
+	c.call("the default limit", produce("sizes-default", c.createTopic("sizes-default", 1), -1, large(1_048_589)))
 	c.call("log contents", fetch(id, "sizes", 0))
 }
 
 func produceCompacted(c *client) {
-	id := c.create("compacted", 1, "cleanup.policy", "compact")
-	both := c.create("compacted-deleted", 1, "cleanup.policy", "compact,delete")
+	id := c.createTopic("compacted", 1, "cleanup.policy", "compact")
+	both := c.createTopic("compacted-deleted", 1, "cleanup.policy", "compact,delete")
 	for _, v := range []int16{3, 7, 8, 13} {
 		for _, test := range []struct {
 			name  string
@@ -438,10 +438,10 @@ func produceCompacted(c *client) {
 			{"an empty key", newBatch(rec{key: []byte{}, value: []byte("v")})},
 			{"no key", newBatch(value("v"))},
 			{"two of three without key", newBatch(value("v"), keyed("k", "v"), value("v"))},
-			{"no key, compressed", compressed(newBatch(keyed("k", "v"), value("v")), kgo.Lz4Compression(), 3)},
+			{"no key, compressed", withCompression(newBatch(keyed("k", "v"), value("v")), kgo.Lz4Compression(), 3)},
 			{"a tombstone", newBatch(rec{key: []byte("k")})},
 		} {
-			req := produce("compacted", id, -1, seal(test.batch))
+			req := produce("compacted", id, -1, encodeBatch(test.batch))
 			req.SetVersion(v)
 			c.call(fmt.Sprintf("%s, v%d", test.name, v), req)
 		}
@@ -459,24 +459,24 @@ var codecs = []struct {
 }
 
 func produceCodecs(c *client) {
-	id := c.create("codecs", 1)
+	id := c.createTopic("codecs", 1)
 	for _, codec := range codecs {
 		batch := func(records ...rec) []byte {
-			return seal(compressed(newBatch(records...), codec.codec, codec.attribute))
+			return encodeBatch(withCompression(newBatch(records...), codec.codec, codec.attribute))
 		}
-		c.each(codec.name, 3, 13, func(int16) kmsg.Request { return produce("codecs", id, -1, batch(keyed("a", "b"), keyed("c", "d"))) })
+		c.callEachVersion(codec.name, 3, 13, func(int16) kmsg.Request { return produce("codecs", id, -1, batch(keyed("a", "b"), keyed("c", "d"))) })
 		c.call(codec.name+", one record", produce("codecs", id, -1, batch(value("a"))))
-		b := compressed(newBatch(value("a"), value("b")), codec.codec, codec.attribute)
+		b := withCompression(newBatch(value("a"), value("b")), codec.codec, codec.attribute)
 		b.NumRecords, b.LastOffsetDelta = 3, 2
-		c.call(codec.name+", a record missing", produce("codecs", id, -1, seal(b)))
-		b = compressed(newBatch(value("a"), value("b")), codec.codec, codec.attribute)
+		c.call(codec.name+", a record missing", produce("codecs", id, -1, encodeBatch(b)))
+		b = withCompression(newBatch(value("a"), value("b")), codec.codec, codec.attribute)
 		b.NumRecords, b.LastOffsetDelta = 1, 0
-		c.call(codec.name+", a record too many", produce("codecs", id, -1, seal(b)))
-		b = compressed(newBatch(value("a"), value(strings.Repeat("b", 300))), codec.codec, codec.attribute)
+		c.call(codec.name+", a record too many", produce("codecs", id, -1, encodeBatch(b)))
+		b = withCompression(newBatch(value("a"), value(strings.Repeat("b", 300))), codec.codec, codec.attribute)
 		b.Records = b.Records[:len(b.Records)-4]
-		c.call(codec.name+", cut", produce("codecs", id, -1, seal(b)))
-		b = compressed(newBatch(value("a"), rec{value: []byte("b"), ms: 2 * hour}), codec.codec, codec.attribute)
-		c.call(codec.name+", a future timestamp", produce("codecs", id, -1, seal(b)))
+		c.call(codec.name+", cut", produce("codecs", id, -1, encodeBatch(b)))
+		b = withCompression(newBatch(value("a"), rec{value: []byte("b"), ms: 2 * hour}), codec.codec, codec.attribute)
+		c.call(codec.name+", a future timestamp", produce("codecs", id, -1, encodeBatch(b)))
 	}
 	c.call("log contents", fetch(id, "codecs", 0))
 }
@@ -484,14 +484,14 @@ func produceCodecs(c *client) {
 func produceRecompressed(c *client) {
 	for _, to := range []string{"uncompressed", "gzip", "snappy", "lz4", "zstd"} {
 		topic := "codec-" + to
-		id := c.create(topic, 1, "compression.type", to)
+		id := c.createTopic(topic, 1, "compression.type", to)
 		c.call("plain to "+to, produce(topic, id, -1, plain()))
 		for _, codec := range codecs {
-			c.call(codec.name+" to "+to, produce(topic, id, -1, seal(compressed(newBatch(keyed("a", "b"), value("c")), codec.codec, codec.attribute))))
+			c.call(codec.name+" to "+to, produce(topic, id, -1, encodeBatch(withCompression(newBatch(keyed("a", "b"), value("c")), codec.codec, codec.attribute))))
 		}
 		b := newBatch(value("a"), value("b"))
 		b.MaxTimestamp += 77
-		c.call("an incorrect max timestamp to "+to, produce(topic, id, -1, seal(b)))
+		c.call("an incorrect max timestamp to "+to, produce(topic, id, -1, encodeBatch(b)))
 		c.call("log contents of "+to, fetch(id, topic, 0))
 	}
 }
@@ -501,7 +501,7 @@ func (c *client) newProducerID() int64 {
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.SetVersion(4)
 	var id int64
-	c.until("producer IDs are available", req, func(resp kmsg.Response) bool {
+	c.retryUntil("producer IDs are available", req, func(resp kmsg.Response) bool {
 		r := resp.(*kmsg.InitProducerIDResponse)
 		id = r.ProducerID
 		return r.ErrorCode == 0
@@ -510,13 +510,13 @@ func (c *client) newProducerID() int64 {
 }
 
 func produceIdempotent(c *client) {
-	id := c.create("idempotent", 2)
+	id := c.createTopic("idempotent", 2)
 	producer := c.newProducerID()
 	call := func(name string, epoch int16, sequence int32, records ...rec) {
 		if records == nil {
 			records = []rec{value("a"), value("b")}
 		}
-		c.call(name, produce("idempotent", id, -1, seal(idempotent(newBatch(records...), producer, epoch, sequence))))
+		c.call(name, produce("idempotent", id, -1, encodeBatch(withProducer(newBatch(records...), producer, epoch, sequence))))
 	}
 	call("first", 0, 0)
 	call("next", 0, 2)
@@ -545,27 +545,27 @@ func produceIdempotent(c *client) {
 	producer = math.MaxInt64
 	call("the largest id", math.MaxInt16, 0)
 	producer = c.newProducerID()
-	c.call("acks=1", produce("idempotent", id, 1, seal(idempotent(newBatch(value("a")), producer, 0, 0))))
-	c.call("acks=1, the same again", produce("idempotent", id, 1, seal(idempotent(newBatch(value("a")), producer, 0, 0))))
-	c.unacknowledged("acks=0, the same again", produce("idempotent", id, 0, seal(idempotent(newBatch(value("a")), producer, 0, 0))))
-	c.unacknowledged("acks=0, a gap", produce("idempotent", id, 0, seal(idempotent(newBatch(value("a")), producer, 0, 9))))
-	c.each("a duplicate", 3, 13, func(int16) kmsg.Request {
-		return produce("idempotent", id, -1, seal(idempotent(newBatch(value("a")), producer, 0, 0)))
+	c.call("acks=1", produce("idempotent", id, 1, encodeBatch(withProducer(newBatch(value("a")), producer, 0, 0))))
+	c.call("acks=1, the same again", produce("idempotent", id, 1, encodeBatch(withProducer(newBatch(value("a")), producer, 0, 0))))
+	c.sendWithoutAcks("acks=0, the same again", produce("idempotent", id, 0, encodeBatch(withProducer(newBatch(value("a")), producer, 0, 0))))
+	c.sendWithoutAcks("acks=0, a gap", produce("idempotent", id, 0, encodeBatch(withProducer(newBatch(value("a")), producer, 0, 9))))
+	c.callEachVersion("a duplicate", 3, 13, func(int16) kmsg.Request {
+		return produce("idempotent", id, -1, encodeBatch(withProducer(newBatch(value("a")), producer, 0, 0)))
 	})
-	c.each("a gap", 3, 13, func(int16) kmsg.Request {
-		return produce("idempotent", id, -1, seal(idempotent(newBatch(value("a")), producer, 0, 9)))
+	c.callEachVersion("a gap", 3, 13, func(int16) kmsg.Request {
+		return produce("idempotent", id, -1, encodeBatch(withProducer(newBatch(value("a")), producer, 0, 9)))
 	})
-	transactional := idempotent(newBatch(value("a")), producer, 0, 1)
+	transactional := withProducer(newBatch(value("a")), producer, 0, 1)
 	transactional.Attributes |= 0x10
-	c.call("transactional without a transactional id", produce("idempotent", id, -1, seal(transactional)))
+	c.call("transactional without a transactional id", produce("idempotent", id, -1, encodeBatch(transactional)))
 	c.call("log contents", fetch(id, "idempotent", 0))
 }
 
 func produceWrap(c *client) {
-	id := c.create("wrap", 1)
+	id := c.createTopic("wrap", 1)
 	producer := c.newProducerID()
 	call := func(name string, sequence int32, records ...rec) {
-		c.call(name, produce("wrap", id, -1, seal(idempotent(newBatch(records...), producer, 0, sequence))))
+		c.call(name, produce("wrap", id, -1, encodeBatch(withProducer(newBatch(records...), producer, 0, sequence))))
 	}
 	call("close to the maximum sequence", math.MaxInt32-3, value("a"), value("b"))
 	call("across the wraparound", math.MaxInt32-1, value("a"), value("b"), value("c"), value("d"))
@@ -595,17 +595,17 @@ func produceWrap(c *client) {
 }
 
 func produceSeveral(c *client) {
-	id := c.create("several", 3)
-	other := c.create("several-other", 2)
+	id := c.createTopic("several", 3)
+	other := c.createTopic("several-other", 2)
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks, req.TimeoutMillis = -1, 5000
 	bad := newBatch(value("a"))
 	bad.NumRecords = 2
 	req.Topics = []kmsg.ProduceRequestTopic{
 		produceTopic("several-other", other, map[int32][]byte{1: plain(), 0: plain()}),
-		produceTopic("several", id, map[int32][]byte{0: plain(), 1: seal(bad), 2: plain(), 7: plain()}),
+		produceTopic("several", id, map[int32][]byte{0: plain(), 1: encodeBatch(bad), 2: plain(), 7: plain()}),
 		produceTopic("several-unknown", [16]byte{1}, map[int32][]byte{0: plain()}),
 	}
-	c.each("some partitions are invalid", 3, 13, func(int16) kmsg.Request { return req })
+	c.callEachVersion("some partitions are invalid", 3, 13, func(int16) kmsg.Request { return req })
 	c.call("the end offsets", listOffsets("several", map[int32]int64{0: -1, 1: -1, 2: -1}))
 }

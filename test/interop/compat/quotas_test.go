@@ -63,8 +63,8 @@ func describeQuotas(filter string, strict bool) *kmsg.DescribeClientQuotasReques
 func (c *client) setQuota(entity, key string, value float64) (remove func()) {
 	req := alterQuota(entity, key, value)
 	alter := func(entries int) {
-		c.quiet(req)
-		c.until("the quota is known", describeQuotas(entity, true), func(r kmsg.Response) bool {
+		c.callUnrecorded(req)
+		c.retryUntil("the quota is known", describeQuotas(entity, true), func(r kmsg.Response) bool {
 			return len(r.(*kmsg.DescribeClientQuotasResponse).Entries) == entries
 		})
 	}
@@ -91,7 +91,7 @@ func alterClientQuotas(c *client) {
 	defer c.close()
 	validate := func(name string, req *kmsg.AlterClientQuotasRequest) {
 		req.ValidateOnly = true
-		c.each(name, 0, 1, func(int16) kmsg.Request { return req })
+		c.callEachVersion(name, 0, 1, func(int16) kmsg.Request { return req })
 	}
 	for _, entity := range []string{"user=a", "user client-id=b", "ip", "ip=::1", "ip=192.0.2.1 user=a", "host=a", "user=", "", "user=a user=b"} {
 		for _, key := range []string{"producer_byte_rate", "request_percentage", "controller_mutation_rate", "connection_creation_rate", "speed"} {
@@ -119,7 +119,7 @@ func describeClientQuotas(c *client) {
 	defer c.setQuota("ip=192.0.2.1", "connection_creation_rate", 5)()
 	for _, filter := range append(entities, "", "user=*", "user=* client-id=*", "user=z", "ip=*", "ip", "ip=* user=a", "user=a user=b", "host=a", "=a") {
 		for _, strict := range []bool{false, true} {
-			c.each(fmt.Sprintf("%q, strict %v", filter, strict), 0, 1, func(int16) kmsg.Request { return describeQuotas(filter, strict) })
+			c.callEachVersion(fmt.Sprintf("%q, strict %v", filter, strict), 0, 1, func(int16) kmsg.Request { return describeQuotas(filter, strict) })
 		}
 	}
 }
@@ -127,7 +127,7 @@ func describeClientQuotas(c *client) {
 // callAs is like call, but uses a new connection with the given client ID, because throttling mutes a connection for
 // hours.
 func (c *client) callAs(clientID, name string, req kmsg.Request) {
-	other := c.other(clientID)
+	other := c.newConnection(clientID)
 	defer other.close()
 	other.call(name, req)
 }
@@ -138,8 +138,8 @@ func throttledBytes(c *client) {
 	defer c.setQuota("user client-id=favoured", "producer_byte_rate", 2)()
 	defer c.setQuota("client-id=reader", "consumer_byte_rate", 1)()
 	defer c.setQuota("client-id=busy", "request_percentage", 1e-12)()
-	id := c.create("throttled", 1) // Once the broker has this topic, it has also applied the earlier quota changes.
-	write := produce("throttled", id, -1, seal(newBatch(value(strings.Repeat("x", 60_000)))))
+	id := c.createTopic("throttled", 1) // Once the broker has this topic, it has also applied the earlier quota changes.
+	write := produce("throttled", id, -1, encodeBatch(newBatch(value(strings.Repeat("x", 60_000)))))
 	read := fetch(id, "throttled", 0)
 	read.Topics[0].Partitions[0].PartitionMaxBytes = 1
 	for i := range 4 {
@@ -153,16 +153,16 @@ func throttledBytes(c *client) {
 	offsets.SetVersion(4)
 	c.callAs("busy", "request time", offsets)
 	c.callAs("busy", "request time of a produce", write)
-	muted := c.other("writer")
+	muted := c.newConnection("writer")
 	defer muted.close()
-	muted.quiet(write)
+	muted.callUnrecorded(write)
 	muted.timeout = 300 * time.Millisecond
 	muted.call("the connection is muted", offsets)
 }
 
 func throttledMutations(c *client) {
 	defer c.setQuota("client-id=maker", "controller_mutation_rate", 1e-5)() // This rate allows a burst of 1.1 partition mutations.
-	c.create("mutated", 1)
+	c.createTopic("mutated", 1)
 	create := createTopic("mutations", func(t *kmsg.CreateTopicsRequestTopic) { t.NumPartitions = 3 })
 	create.ValidateOnly = true
 	grow := &kmsg.CreatePartitionsRequest{Version: 3, TimeoutMillis: 10_000, ValidateOnly: true, Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "mutated", Count: 3}}}

@@ -33,20 +33,20 @@ type shareMember struct {
 	epoch         int32
 }
 
-// shareMember creates a topic with six batches of four records, waits for the share coordinator, and returns a member
+// newShareMember creates a topic with six batches of four records, waits for the share coordinator, and returns a member
 // of the topic's share group.
-func (c *client) shareMember(name string, version int16) *shareMember {
-	s := &shareMember{client: c, group: name, member: "a", topicID: c.create(name, 1), version: version}
+func (c *client) newShareMember(name string, version int16) *shareMember {
+	s := &shareMember{client: c, group: name, member: "a", topicID: c.createTopic(name, 1), version: version}
 	for range 6 {
-		req := produce(name, s.topicID, -1, seal(newBatch(value("a"), value("b"), value("c"), value("d"))))
+		req := produce(name, s.topicID, -1, encodeBatch(newBatch(value("a"), value("b"), value("c"), value("d"))))
 		req.Version = 12
-		c.quiet(req)
+		c.callUnrecorded(req)
 	}
 	find := &kmsg.FindCoordinatorRequest{Version: 6, CoordinatorType: 2, CoordinatorKeys: []string{fmt.Sprintf("%s:%v:0", name, s.topicID)}}
-	c.until("there is a share coordinator", find, func(resp kmsg.Response) bool {
+	c.retryUntil("there is a share coordinator", find, func(resp kmsg.Response) bool {
 		return resp.(*kmsg.FindCoordinatorResponse).Coordinators[0].ErrorCode == 0
 	})
-	c.until("the share coordinator has the topic's metadata", s.summary(0), func(resp kmsg.Response) bool {
+	c.retryUntil("the share coordinator has the topic's metadata", s.summary(0), func(resp kmsg.Response) bool {
 		return resp.(*kmsg.ReadShareGroupStateSummaryResponse).Topics[0].Partitions[0].ErrorCode == 0
 	})
 	return s
@@ -99,10 +99,10 @@ func (s *shareMember) summary(partition int32) kmsg.Request {
 func shareDelivery(c *client) {
 	const gap, accept, release, reject, renew = 0, 1, 2, 3, 4
 	for version := int16(1); version <= 2; version++ {
-		a := c.shareMember(fmt.Sprint("delivery", version), version)
+		a := c.newShareMember(fmt.Sprint("delivery", version), version)
 		a.do("initialize", a.initialize(2, 0))
 		b := *a
-		b.client, b.member = c.other("b"), "b"
+		b.client, b.member = c.newConnection("b"), "b"
 		defer b.close()
 		a.do("opened by ShareAcknowledge", a.acknowledge(acked(0, 0, accept)))
 		a.do("opened with acknowledgements", a.fetch(1, acked(0, 0, accept)))
@@ -153,7 +153,7 @@ func shareDelivery(c *client) {
 		a.epoch = -1
 		a.do("close", a.fetch(0, acked(5, 5, accept)))
 		a.epoch = 99
-		a.until("the session is gone", a.acknowledge(), func(resp kmsg.Response) bool {
+		a.retryUntil("the session is gone", a.acknowledge(), func(resp kmsg.Response) bool {
 			return resp.(*kmsg.ShareAcknowledgeResponse).ErrorCode == kerr.ShareSessionNotFound.Code
 		})
 	}
@@ -162,7 +162,7 @@ func shareDelivery(c *client) {
 func shareStates(c *client) {
 	type batch = kmsg.WriteShareGroupStateRequestTopicPartitionStateBatch
 	for version := int16(1); version <= 2; version++ {
-		s := c.shareMember(fmt.Sprint("states", version), version)
+		s := c.newShareMember(fmt.Sprint("states", version), version)
 		read := func(leaderEpoch int32) kmsg.Request {
 			return &kmsg.ReadShareGroupStateRequest{GroupID: s.group, Topics: []kmsg.ReadShareGroupStateRequestTopic{{
 				TopicID: s.topicID, Partitions: []kmsg.ReadShareGroupStateRequestTopicPartition{{LeaderEpoch: leaderEpoch}},
@@ -190,7 +190,7 @@ func shareStates(c *client) {
 			s.do(fmt.Sprint(i, " ", kmsg.NameForKey(req.Key())), req)
 		}
 		for _, partition := range []int32{-1, 7} {
-			c.until("the partition's share coordinator is loaded", s.summary(partition), func(resp kmsg.Response) bool {
+			c.retryUntil("the partition's share coordinator is loaded", s.summary(partition), func(resp kmsg.Response) bool {
 				code := resp.(*kmsg.ReadShareGroupStateSummaryResponse).Topics[0].Partitions[0].ErrorCode
 				return code != kerr.CoordinatorLoadInProgress.Code && code != kerr.NotCoordinator.Code
 			})

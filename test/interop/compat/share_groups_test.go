@@ -34,19 +34,19 @@ func immediateAssignmentSettings() map[string]string {
 
 // awaitMetadata waits until the broker has applied all earlier metadata changes, by creating a marker topic and waiting
 // for it.
-func (c *client) awaitMetadata(name string) { c.create("after-"+name, 1) }
+func (c *client) awaitMetadata(name string) { c.createTopic("after-"+name, 1) }
 
 // awaitGroups waits until the coordinator of a group serves read requests.
 func (c *client) awaitGroups(name string) {
-	c.coordinator(name)
-	c.until("the groups are loaded", describe(name), func(r kmsg.Response) bool {
+	c.awaitCoordinator(name)
+	c.retryUntil("the groups are loaded", describe(name), func(r kmsg.Response) bool {
 		return !kerr.IsRetriable(kerr.ErrorForCode(r.(*kmsg.DescribeGroupsResponse).Groups[0].ErrorCode))
 	})
 }
 
 func shareMembers(c *client) {
 	const name = "share-members"
-	c.create(name, 1)
+	c.createTopic(name, 1)
 	c.awaitMetadata(name)
 	c.awaitGroups(name)
 	beat := func(step, member string, epoch int32, topics ...string) {
@@ -61,13 +61,13 @@ func shareMembers(c *client) {
 	}
 	inspect := func(when string) {
 		c.call(when+": describe", &kmsg.ShareGroupDescribeRequest{Version: 1, GroupIDs: []string{name}, IncludeAuthorizedOperations: true})
-		c.each(when+": all offsets", 0, 1, func(v int16) kmsg.Request { return offsets(v) })
+		c.callEachVersion(when+": all offsets", 0, 1, func(v int16) kmsg.Request { return offsets(v) })
 	}
 	change := func(when, topic string, partition int32) {
 		c.call(when+": alter", &kmsg.AlterShareGroupOffsetsRequest{GroupID: name, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
 			{Topic: topic, Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{Partition: partition}}},
 		}})
-		c.each(when+": offsets", 0, 1, func(v int16) kmsg.Request { return offsets(v, name, "absent") })
+		c.callEachVersion(when+": offsets", 0, 1, func(v int16) kmsg.Request { return offsets(v, name, "absent") })
 		c.call(when+": delete offsets", &kmsg.DeleteShareGroupOffsetsRequest{GroupID: name, Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: topic}}})
 	}
 	inspect("no group")
@@ -76,11 +76,11 @@ func shareMembers(c *client) {
 	beat("no member id", "", 0, name)
 	beat("a long member id", strings.Repeat("a", 37), 0, name)
 	beat("epoch -2", "a", -2)
-	c.until("there is a share coordinator", &kmsg.FindCoordinatorRequest{Version: 6, CoordinatorType: 2, CoordinatorKeys: []string{"g:AAAAAAAAAAAAAAAAAAAAAQ:0"}}, func(r kmsg.Response) bool {
+	c.retryUntil("there is a share coordinator", &kmsg.FindCoordinatorRequest{Version: 6, CoordinatorType: 2, CoordinatorKeys: []string{"g:AAAAAAAAAAAAAAAAAAAAAQ:0"}}, func(r kmsg.Response) bool {
 		return r.(*kmsg.FindCoordinatorResponse).Coordinators[0].ErrorCode == 0
 	})
 	beat("the first joins", "a", 0, name)
-	c.until("the share partition is initialized", offsets(1), func(r kmsg.Response) bool {
+	c.retryUntil("the share partition is initialized", offsets(1), func(r kmsg.Response) bool {
 		return len(r.(*kmsg.DescribeShareGroupOffsetsResponse).Groups[0].Topics) > 0
 	})
 	beat("the first member receives the partition", "a", 2)

@@ -16,19 +16,20 @@ import (
 func (s *shareMember) newGroup(name string) *shareMember {
 	g := *s
 	g.group, g.epoch = name, 0
-	g.until("the group has state", g.initialize(2, 0), func(resp kmsg.Response) bool {
+	g.retryUntil("the group has state", g.initialize(2, 0), func(resp kmsg.Response) bool {
 		return resp.(*kmsg.InitializeShareGroupStateResponse).Topics[0].Partitions[0].ErrorCode == 0
 	})
 	g.do("the first batch", g.fetch(4))
 	return &g
 }
 
-// shareLimits sends each extreme value in a group of its own. The fetch that follows shows what has been acquired.
-// A request that must not wait has a MaxWaitMs above the harness's timeout, so that waiting is a difference.
+// shareLimits sends ShareFetch requests with extreme limits, each in a separate share group. A second fetch then shows
+// which records were acquired. A request that must not wait has a MaxWaitMs above the test's response timeout, so that
+// a broker that waits fails the comparison.
 func shareLimits(c *client) {
 	type request = kmsg.ShareFetchRequest
 	const briefly, forever = 200, math.MaxInt32 // These constants are values for MaxWaitMs.
-	topic := c.shareMember("limits", 2)
+	topic := c.newShareMember("limits", 2)
 	try := func(name string, change func(*request)) {
 		s := topic.newGroup(name)
 		req := s.fetch(10)
@@ -90,7 +91,7 @@ func shareLimits(c *client) {
 
 func shareRenewals(c *client) {
 	const accept, release, renew = 1, 2, 4
-	topic := c.shareMember("renewals", 2)
+	topic := c.newShareMember("renewals", 2)
 	s := topic.newGroup("renew")
 	renewal := func(acks ...shareAck) *kmsg.ShareFetchRequest {
 		req := s.fetch(0, acks...)

@@ -21,14 +21,14 @@ type application struct {
 	subtopologies func() []subtopology
 }
 
-func (c *client) application(name string, version int16) *application {
-	c.create(name, 2)
+func (c *client) newApplication(name string, version int16) *application {
+	c.createTopic(name, 2)
 	c.awaitMetadata(name)
 	c.awaitGroups(name)
 	return &application{c, name, version, func() []subtopology { return []subtopology{{SubtopologyID: "0", SourceTopics: []string{name}}} }}
 }
 
-func (a *application) beat(step, member string, epoch int32, changes ...func(*streamsHeartbeat)) *kmsg.StreamsGroupHeartbeatResponse {
+func (a *application) heartbeat(step, member string, epoch int32, changes ...func(*streamsHeartbeat)) *kmsg.StreamsGroupHeartbeatResponse {
 	req := &streamsHeartbeat{Version: a.version, Group: a.name, MemberID: member, MemberEpoch: epoch, RebalanceTimeoutMillis: -1, EndpointInformationEpoch: -1}
 	if epoch == 0 {
 		req.Topology, req.ProcessID, req.RebalanceTimeoutMillis = &kmsg.StreamsGroupHeartbeatRequestTopology{Epoch: 1, Subtopologies: a.subtopologies()}, &member, 1_700_000
@@ -53,7 +53,7 @@ func owningAssignedTasks(assigned *kmsg.StreamsGroupHeartbeatResponse) func(*str
 }
 
 func streamsErrors(c *client) {
-	a := c.application("streams-errors", 1)
+	a := c.newApplication("streams-errors", 1)
 	first := func(r *streamsHeartbeat) *subtopology { return &r.Topology.Subtopologies[0] }
 	for _, test := range []struct {
 		name   string
@@ -76,36 +76,36 @@ func streamsErrors(c *client) {
 		}},
 		{"a repartition topic without a writer", func(r *streamsHeartbeat) { first(r).RepartitionSourceTopics = []kmsg.TopicInfo{{Topic: "t"}} }},
 	} {
-		a.beat(test.name, "a", 0, test.change)
+		a.heartbeat(test.name, "a", 0, test.change)
 	}
 	for _, epoch := range []int32{-3, -2, -1, 1} {
-		a.beat(fmt.Sprint("no group, epoch ", epoch), "a", epoch)
+		a.heartbeat(fmt.Sprint("no group, epoch ", epoch), "a", epoch)
 	}
 	a.describe("no group")
-	assigned := a.beat("join", "a", 0)
-	a.beat("join again", "a", 0)
-	a.beat("an unknown member", "b", 2)
-	a.beat("a later epoch", "a", 3)
-	a.beat("an earlier epoch", "a", 1, owningAssignedTasks(assigned))
-	a.beat("no such task", "a", 2, owningAssignedTasks(assigned), func(r *streamsHeartbeat) {
+	assigned := a.heartbeat("join", "a", 0)
+	a.heartbeat("join again", "a", 0)
+	a.heartbeat("an unknown member", "b", 2)
+	a.heartbeat("a later epoch", "a", 3)
+	a.heartbeat("an earlier epoch", "a", 1, owningAssignedTasks(assigned))
+	a.heartbeat("no such task", "a", 2, owningAssignedTasks(assigned), func(r *streamsHeartbeat) {
 		r.StandbyTasks = []kmsg.TaskIDs{{SubtopologyID: "0", Partitions: []int32{2}}}
 	})
-	a.beat("the response was lost", "a", 2, owningAssignedTasks(assigned), func(r *streamsHeartbeat) { r.ActiveTasks = []kmsg.TaskIDs{} })
-	a.beat("another topology", "b", 0, func(r *streamsHeartbeat) { first(r).SubtopologyID = "1" })
-	a.beat("a newer topology", "b", 0, func(r *streamsHeartbeat) { r.Topology.Epoch++ })
+	a.heartbeat("the response was lost", "a", 2, owningAssignedTasks(assigned), func(r *streamsHeartbeat) { r.ActiveTasks = []kmsg.TaskIDs{} })
+	a.heartbeat("another topology", "b", 0, func(r *streamsHeartbeat) { first(r).SubtopologyID = "1" })
+	a.heartbeat("a newer topology", "b", 0, func(r *streamsHeartbeat) { r.Topology.Epoch++ })
 	c.call("a classic member", join(a.name, "", "range"))
-	a.beat("leave", "a", -1)
+	a.heartbeat("leave", "a", -1)
 	c.call("a classic member takes over", join(a.name, "", "range"))
-	c.until("the conversion to a classic group is committed", describe(a.name), func(r kmsg.Response) bool {
+	c.retryUntil("the conversion to a classic group is committed", describe(a.name), func(r kmsg.Response) bool {
 		return r.(*kmsg.DescribeGroupsResponse).Groups[0].State == "Empty"
 	})
 	a.describe("a classic group")
-	a.beat("a streams member takes over again", "a", 0)
-	a.beat("final leave", "a", -1)
+	a.heartbeat("a streams member takes over again", "a", 0)
+	a.heartbeat("final leave", "a", -1)
 }
 
 func streamsLifecycle(c *client, version int16) {
-	a := c.application(fmt.Sprint("streams-life-", version), version)
+	a := c.newApplication(fmt.Sprint("streams-life-", version), version)
 	repartition, changelog := a.name+"-repartition", a.name+"-changelog"
 	a.subtopologies = func() []subtopology {
 		return []subtopology{{SubtopologyID: "0", SourceTopics: []string{a.name}, RepartitionSinkTopics: []string{repartition}}, {
@@ -113,7 +113,7 @@ func streamsLifecycle(c *client, version int16) {
 			StateChangelogTopics: []kmsg.TopicInfo{{Topic: changelog, ReplicationFactor: -1, Configs: []kmsg.TopicInfoConfig{{Key: "cleanup.policy", Value: "compact"}}}},
 		}}
 	}
-	a.beat("the first joins", "a", 0, func(r *streamsHeartbeat) {
+	a.heartbeat("the first joins", "a", 0, func(r *streamsHeartbeat) {
 		r.UserEndpoint, r.RackID = &kmsg.StreamsGroupHeartbeatRequestUserEndpoint{Host: "a", Port: 1}, new("rack")
 		r.ClientTags = []kmsg.StreamsGroupHeartbeatRequestClientTag{{Key: "zone", Value: "east"}}
 	})
@@ -123,19 +123,19 @@ func streamsLifecycle(c *client, version int16) {
 	c.call(changelog, &kmsg.DescribeConfigsRequest{Version: 4, Resources: []kmsg.DescribeConfigsRequestResource{
 		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: changelog, ConfigNames: []string{"cleanup.policy"}},
 	}})
-	a.beat("the topics are there", "a", 2)
-	a.beat("the second joins", "b", 0)
-	assigned := a.beat("the first must revoke tasks", "a", 3)
+	a.heartbeat("the topics are there", "a", 2)
+	a.heartbeat("the second joins", "b", 0)
+	assigned := a.heartbeat("the first must revoke tasks", "a", 3)
 	a.describe("reconciling")
-	a.beat("the first has revoked them", "a", 3, owningAssignedTasks(assigned), func(r *streamsHeartbeat) {
+	a.heartbeat("the first has revoked them", "a", 3, owningAssignedTasks(assigned), func(r *streamsHeartbeat) {
 		r.TaskOffsets = []kmsg.TaskOffset{{SubtopologyID: "1", Partition: 1, Offset: 5}}
 	})
-	a.beat("the first repeats its heartbeat", "a", 3, owningAssignedTasks(assigned))
-	a.beat("the second receives the tasks", "b", 4)
+	a.heartbeat("the first repeats its heartbeat", "a", 3, owningAssignedTasks(assigned))
+	a.heartbeat("the second receives the tasks", "b", 4)
 	a.describe("stable")
 	for _, epoch := range []int32{-1, 2, 3, 4, 5} {
 		for partition := range int32(2) {
-			c.each(fmt.Sprintf("%s: commit of partition %d in epoch %d", a.name, partition, epoch), 8, 9, func(int16) kmsg.Request {
+			c.callEachVersion(fmt.Sprintf("%s: commit of partition %d in epoch %d", a.name, partition, epoch), 8, 9, func(int16) kmsg.Request {
 				return &kmsg.OffsetCommitRequest{Group: a.name, MemberID: "a", Generation: epoch, Topics: []kmsg.OffsetCommitRequestTopic{
 					{Topic: a.name, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: partition, Offset: int64(epoch)}}},
 				}}
@@ -146,7 +146,7 @@ func streamsLifecycle(c *client, version int16) {
 		}})
 	}
 	for _, member := range []string{"a", "b"} {
-		a.beat(member+" leaves", member, -1)
+		a.heartbeat(member+" leaves", member, -1)
 		a.describe("without " + member)
 		c.call(a.name+": delete offsets without "+member, &kmsg.OffsetDeleteRequest{Group: a.name, Topics: []kmsg.OffsetDeleteRequestTopic{
 			{Topic: a.name, Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}},
@@ -156,43 +156,43 @@ func streamsLifecycle(c *client, version int16) {
 }
 
 func streamsStatic(c *client) {
-	a := c.application("streams-static", 1)
+	a := c.newApplication("streams-static", 1)
 	static := func(r *streamsHeartbeat) { r.InstanceID, r.ProcessID = new("i"), new("p") }
-	a.beat("join", "a", 0, static)
-	a.beat("the instance id is in use", "b", 0, static)
-	a.beat("away", "a", -2, static)
+	a.heartbeat("join", "a", 0, static)
+	a.heartbeat("the instance id is in use", "b", 0, static)
+	a.heartbeat("away", "a", -2, static)
 	a.describe("away")
-	a.beat("back", "b", 0, static)
-	a.beat("the replaced member", "a", 2, static)
-	a.beat("an unknown instance", "b", 2, func(r *streamsHeartbeat) { r.InstanceID = new("j") })
-	a.beat("an older topology", "c", 0, func(r *streamsHeartbeat) { r.Topology.Epoch-- })
-	a.beat("a member leaves and requests an application shutdown", "c", -1, func(r *streamsHeartbeat) { r.ShutdownApplication = true })
-	a.beat("the other member receives the shutdown status", "b", 2, static)
-	a.beat("leave permanently", "b", -1, static)
+	a.heartbeat("back", "b", 0, static)
+	a.heartbeat("the replaced member", "a", 2, static)
+	a.heartbeat("an unknown instance", "b", 2, func(r *streamsHeartbeat) { r.InstanceID = new("j") })
+	a.heartbeat("an older topology", "c", 0, func(r *streamsHeartbeat) { r.Topology.Epoch-- })
+	a.heartbeat("a member leaves and requests an application shutdown", "c", -1, func(r *streamsHeartbeat) { r.ShutdownApplication = true })
+	a.heartbeat("the other member receives the shutdown status", "b", 2, static)
+	a.heartbeat("leave permanently", "b", -1, static)
 
-	a = c.application("streams-joined", 1)
+	a = c.newApplication("streams-joined", 1)
 	a.subtopologies = func() []subtopology {
 		return []subtopology{{
 			SubtopologyID: "0", SourceTopics: []string{a.name, "streams-late"},
 			CopartitionGroups: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopologyCopartitionGroup{{SourceTopics: []int16{0, 1}}},
 		}}
 	}
-	a.beat("a source is missing", "a", 0)
-	c.create("streams-late", 3)
+	a.heartbeat("a source is missing", "a", 0)
+	c.createTopic("streams-late", 3)
 	c.awaitMetadata("streams-late")
-	a.beat("the sources have different partition counts", "a", 2)
+	a.heartbeat("the sources have different partition counts", "a", 2)
 	a.describe("not ready")
-	a.beat("leave", "a", -1)
+	a.heartbeat("leave", "a", -1)
 }
 
 // streamsSizes compares the partition counts of four repartition topics: one with two writers, one with a fixed count,
 // one that is co-partitioned with a source topic, and one downstream of that. The subtopology IDs are chosen so that
 // the result depends on the iteration order of Kafka's hash map.
 func streamsSizes(c *client) {
-	a := c.application("streams-sizes", 1)
+	a := c.newApplication("streams-sizes", 1)
 	const narrow, wide, merged, fixed, joined, behind, changelog = "sizes-1", "sizes-3", "sizes-merged", "sizes-fixed", "sizes-joined", "sizes-behind", "sizes-changelog"
-	c.create(narrow, 1)
-	c.create(wide, 3)
+	c.createTopic(narrow, 1)
+	c.createTopic(wide, 3)
 	c.awaitMetadata(wide)
 	a.subtopologies = func() []subtopology {
 		return []subtopology{
@@ -208,10 +208,10 @@ func streamsSizes(c *client) {
 			},
 		}
 	}
-	a.beat("join", "a", 0)
+	a.heartbeat("join", "a", 0)
 	c.awaitTopic(changelog, 4)
 	c.awaitMetadata(changelog)
-	a.beat("the topics are there", "a", 2)
+	a.heartbeat("the topics are there", "a", 2)
 	a.describe("stable")
-	a.beat("leave", "a", -1)
+	a.heartbeat("leave", "a", -1)
 }

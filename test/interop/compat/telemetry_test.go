@@ -17,10 +17,10 @@ func clientTelemetry(c *client) {
 		for i := 0; i < len(configs); i += 2 {
 			r.Configs = append(r.Configs, kmsg.AlterConfigsRequestResourceConfig{Name: configs[i], Value: &configs[i+1]})
 		}
-		c.quiet(&kmsg.AlterConfigsRequest{Version: 2, Resources: []kmsg.AlterConfigsRequestResource{r}})
+		c.callUnrecorded(&kmsg.AlterConfigsRequest{Version: 2, Resources: []kmsg.AlterConfigsRequestResource{r}})
 	}
 	await := func(intervalMs int32) {
-		c.until("the subscription is known", new(kmsg.GetTelemetrySubscriptionsRequest), func(r kmsg.Response) bool {
+		c.retryUntil("the subscription is known", new(kmsg.GetTelemetrySubscriptionsRequest), func(r kmsg.Response) bool {
 			return r.(*kmsg.GetTelemetrySubscriptionsResponse).PushIntervalMillis == intervalMs
 		})
 	}

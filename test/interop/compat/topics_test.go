@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// create creates a topic, waits until its partitions have leaders, and returns its ID. Later steps record the ID as "id
+// createTopic creates a topic, waits until its partitions have leaders, and returns its ID. Later steps record the ID as "id
 // of <topic>".
-func (c *client) create(topic string, partitions int32, configs ...string) [16]byte {
+func (c *client) createTopic(topic string, partitions int32, configs ...string) [16]byte {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.SetVersion(7)
 	req.TimeoutMillis = 10_000
@@ -24,7 +24,7 @@ func (c *client) create(topic string, partitions int32, configs ...string) [16]b
 		t.Configs = append(t.Configs, config)
 	}
 	req.Topics = append(req.Topics, t)
-	created := c.quiet(req).(*kmsg.CreateTopicsResponse).Topics[0]
+	created := c.callUnrecorded(req).(*kmsg.CreateTopicsResponse).Topics[0]
 	if err := kerr.ErrorForCode(created.ErrorCode); err != nil {
 		c.fail("create %s: %v %s", topic, err, *created.ErrorMessage)
 	}
@@ -40,7 +40,7 @@ func (c *client) awaitTopic(topic string, partitions int32) {
 	for p := range partitions {
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, listOffsetsPartition(p, -1))
 	}
-	c.until("every partition of "+topic+" is available", req, func(resp kmsg.Response) bool {
+	c.retryUntil("every partition of "+topic+" is available", req, func(resp kmsg.Response) bool {
 		for _, p := range resp.(*kmsg.ListOffsetsResponse).Topics[0].Partitions {
 			if p.ErrorCode != 0 {
 				return false

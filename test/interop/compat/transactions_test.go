@@ -34,10 +34,10 @@ type transactor struct {
 	sequence [2]int32
 }
 
-func (c *client) transactor(name string) *transactor {
-	x := &transactor{client: c, name: name, topicID: c.create(name, 2), id: -1, epoch: -1}
-	c.coordinator(name)
-	c.until("there is a coordinator", &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: 1, CoordinatorKey: name}, func(resp kmsg.Response) bool {
+func (c *client) newTransactor(name string) *transactor {
+	x := &transactor{client: c, name: name, topicID: c.createTopic(name, 2), id: -1, epoch: -1}
+	c.awaitCoordinator(name)
+	c.retryUntil("there is a coordinator", &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorType: 1, CoordinatorKey: name}, func(resp kmsg.Response) bool {
 		return resp.(*kmsg.FindCoordinatorResponse).ErrorCode == 0
 	})
 	x.do("init", x.init(5))
@@ -48,9 +48,9 @@ func (c *client) transactor(name string) *transactor {
 // updates the producer's ID, epoch and sequence numbers from it.
 func (x *transactor) do(name string, req kmsg.Request) {
 	var resp kmsg.Response
-	x.until(name+" has a final response", req, func(r kmsg.Response) bool {
+	x.retryUntil(name+" has a final response", req, func(r kmsg.Response) bool {
 		resp = r
-		return !x.retriable(r)
+		return !x.isRetriable(r)
 	})
 	x.script.recordResponse(fmt.Sprintf("%s: %s, v%d", x.name, name, req.GetVersion()), x.node, req, resp, nil)
 	switch resp := resp.(type) {
@@ -70,7 +70,7 @@ func (x *transactor) do(name string, req kmsg.Request) {
 	}
 }
 
-func (x *transactor) retriable(resp kmsg.Response) bool {
+func (x *transactor) isRetriable(resp kmsg.Response) bool {
 	s := newScript()
 	s.record("", x.node, resp, nil)
 	for _, value := range s.steps[0].fields {
@@ -90,7 +90,7 @@ func (x *transactor) describe() *kmsg.DescribeTransactionsRequest {
 }
 
 func (x *transactor) awaitNot(state string) {
-	x.until("the state is not "+state, x.describe(), func(resp kmsg.Response) bool {
+	x.retryUntil("the state is not "+state, x.describe(), func(resp kmsg.Response) bool {
 		return !strings.HasPrefix(resp.(*kmsg.DescribeTransactionsResponse).TransactionStates[0].State, state)
 	})
 }
@@ -112,9 +112,9 @@ func (x *transactor) add(v int16, partitions ...int32) *kmsg.AddPartitionsToTxnR
 }
 
 func (x *transactor) write(v int16, partition int32, text string) *kmsg.ProduceRequest {
-	b := idempotent(newBatch(value(text)), x.id, x.epoch, x.sequence[partition])
+	b := withProducer(newBatch(value(text)), x.id, x.epoch, x.sequence[partition])
 	b.Attributes |= transactionalBit
-	req := produce(x.name, x.topicID, -1, seal(b))
+	req := produce(x.name, x.topicID, -1, encodeBatch(b))
 	req.Version, req.TransactionID, req.Topics[0].Partitions[0].Partition = v, &x.name, partition
 	return req
 }
@@ -175,7 +175,7 @@ func (x *transactor) tryAll(label string) {
 }
 
 func transactionVersions(c *client) {
-	x := c.transactor("versions")
+	x := c.newTransactor("versions")
 	for v := range int16(7) {
 		x.do("init", x.init(min(v, 5)))
 		for i, end := range []func(int16) *kmsg.EndTxnRequest{x.abort, x.commit} {
@@ -199,7 +199,7 @@ func transactionVersions(c *client) {
 }
 
 func transactionErrors(c *client) {
-	x := c.transactor("errors")
+	x := c.newTransactor("errors")
 	for _, timeout := range []int32{-1, 0, 900_001} {
 		req := x.init(5)
 		req.TransactionTimeoutMillis = timeout
@@ -235,7 +235,7 @@ func transactionErrors(c *client) {
 }
 
 func transactionFencing(c *client) {
-	old := c.transactor("fencing")
+	old := c.newTransactor("fencing")
 	old.do("write", old.write(13, 0, "a"))
 	old.do("offset", old.offset(6, 1))
 	x := *old
@@ -262,7 +262,7 @@ func transactionFencing(c *client) {
 }
 
 func transactionsBetweenBrokers(c *client) {
-	x, y := c.transactor("brokers"), c.transactor("brokers-too")
+	x, y := c.newTransactor("brokers"), c.newTransactor("brokers-too")
 	for v := int16(1); v <= 2; v++ {
 		x.do("add", x.add(3+v, 0))
 		both := x.add(3+v, 0, 1)
@@ -286,9 +286,9 @@ func transactionsBetweenBrokers(c *client) {
 }
 
 func listTransactions(c *client) {
-	x := c.transactor("listed")
+	x := c.newTransactor("listed")
 	x.do("add", x.add(3, 0))
-	c.transactor("listed-empty")
+	c.newTransactor("listed-empty")
 	for i, req := range []kmsg.ListTransactionsRequest{
 		{},
 		{StateFilters: []string{"Ongoing", "Empty"}},
@@ -303,7 +303,7 @@ func listTransactions(c *client) {
 		if req.DurationFilterMillis == 0 {
 			req.DurationFilterMillis = -1
 		}
-		c.each(fmt.Sprint("filter ", i), 0, 2, func(int16) kmsg.Request { return &req })
+		c.callEachVersion(fmt.Sprint("filter ", i), 0, 2, func(int16) kmsg.Request { return &req })
 	}
 }
 
@@ -315,12 +315,12 @@ func tornTransactions(c *client) {
 		old := *c
 		c.conn = nil
 		return func() {
-			old.quiet(req)
+			old.callUnrecorded(req)
 			old.close()
 			x.awaitNot("Prepare")
 		}
 	}
-	x := c.transactor("late-commit")
+	x := c.newTransactor("late-commit")
 	x.do("add", x.add(3, 0))
 	x.do("write", x.write(9, 0, "first"))
 	deliver := delay(x, x.commit(3))
@@ -333,7 +333,7 @@ func tornTransactions(c *client) {
 	x.do("abort", x.abort(3))
 	x.noteCommitted()
 
-	x = c.transactor("late-write")
+	x = c.newTransactor("late-write")
 	x.do("add", x.add(3, 0))
 	deliver = delay(x, x.write(9, 0, "aborted"))
 	x.do("abort", x.abort(3))
@@ -343,7 +343,7 @@ func tornTransactions(c *client) {
 	x.do("commit", x.commit(3))
 	x.noteCommitted()
 
-	x = c.transactor("late-offset")
+	x = c.newTransactor("late-offset")
 	x.do("add", x.addOffsets(3))
 	deliver = delay(x, x.offset(3, 1))
 	x.do("offset", x.offset(3, 1))
@@ -352,13 +352,13 @@ func tornTransactions(c *client) {
 	x.do("offset", x.offset(3, 2))
 	deliver()
 	x.do("commit", x.commit(3))
-	c.script.note(x.name, c.quiet(x.stableOffset()).(*kmsg.OffsetFetchResponse).Topics[0].Partitions[0].Offset)
+	c.script.note(x.name, c.callUnrecorded(x.stableOffset()).(*kmsg.OffsetFetchResponse).Topics[0].Partitions[0].Offset)
 }
 
-// noteCommitted adds a step with the values of all records that precede a commit marker.
+// noteCommitted records the values of all records that precede a commit marker, for comparison between the brokers.
 func (x *transactor) noteCommitted() {
 	var committed []string
-	resp := x.quiet(x.read()).(*kmsg.FetchResponse)
+	resp := x.callUnrecorded(x.read()).(*kmsg.FetchResponse)
 	x.script.normalizeFetch(resp)
 	for _, p := range resp.Topics[0].Partitions {
 		var open []string
@@ -383,7 +383,7 @@ func transactionUpgrade(c *client) {
 		c.call(fmt.Sprint("to level ", to), &kmsg.UpdateFeaturesRequest{Version: 2, TimeoutMillis: 60_000, FeatureUpdates: []kmsg.UpdateFeaturesRequestFeatureUpdate{
 			{Feature: "transaction.version", MaxVersionLevel: to, UpgradeType: upgradeType},
 		}})
-		c.until("the broker knows", &kmsg.ApiVersionsRequest{Version: 4, ClientSoftwareName: "a", ClientSoftwareVersion: "1"}, func(resp kmsg.Response) bool {
+		c.retryUntil("the broker knows", &kmsg.ApiVersionsRequest{Version: 4, ClientSoftwareName: "a", ClientSoftwareVersion: "1"}, func(resp kmsg.Response) bool {
 			for _, f := range resp.(*kmsg.ApiVersionsResponse).FinalizedFeatures {
 				if f.Name == "transaction.version" {
 					return f.MaxVersionLevel == to
@@ -394,7 +394,7 @@ func transactionUpgrade(c *client) {
 	}
 	const upgrade, downgrade = 1, 2
 	level(0, downgrade)
-	x := c.transactor("upgrade")
+	x := c.newTransactor("upgrade")
 	x.do("add", x.add(3, 0))
 	x.do("a successor", x.init(0))
 	x.do("add", x.add(3, 0))
@@ -413,24 +413,26 @@ func normalizeTransactions(resp kmsg.Response) {
 	switch r := resp.(type) {
 	case *kmsg.AddPartitionsToTxnResponse:
 		for _, t := range r.Topics {
-			sortBy(t.Partitions, func(p kmsg.AddPartitionsToTxnResponseTopicPartition) string { return number(p.Partition) })
+			sortBy(t.Partitions, func(p kmsg.AddPartitionsToTxnResponseTopicPartition) string { return sortableNumber(p.Partition) })
 		}
 		for _, x := range r.Transactions {
 			for _, t := range x.Topics {
-				sortBy(t.Partitions, func(p kmsg.AddPartitionsToTxnResponseTransactionTopicPartition) string { return number(p.Partition) })
+				sortBy(t.Partitions, func(p kmsg.AddPartitionsToTxnResponseTransactionTopicPartition) string {
+					return sortableNumber(p.Partition)
+				})
 			}
 		}
 		sortBy(r.Transactions, func(x kmsg.AddPartitionsToTxnResponseTransaction) string { return x.TransactionalID })
 	case *kmsg.WriteTxnMarkersResponse:
 		for _, m := range r.Markers {
 			for _, t := range m.Topics {
-				sortBy(t.Partitions, func(p kmsg.WriteTxnMarkersResponseMarkerTopicPartition) string { return number(p.Partition) })
+				sortBy(t.Partitions, func(p kmsg.WriteTxnMarkersResponseMarkerTopicPartition) string { return sortableNumber(p.Partition) })
 			}
 		}
 	case *kmsg.DescribeTransactionsResponse:
 		for _, x := range r.TransactionStates {
 			for _, t := range x.Topics {
-				sortBy(t.Partitions, number)
+				sortBy(t.Partitions, sortableNumber)
 			}
 			sortBy(x.Topics, func(t kmsg.DescribeTransactionsResponseTransactionStateTopic) string { return t.Topic })
 		}

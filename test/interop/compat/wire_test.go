@@ -39,14 +39,14 @@ type node struct {
 	atController *node
 }
 
-// client is a scenario's connection to one broker. It reconnects if the broker has closed the connection. The method
-// other creates additional connections.
+// client is a scenario's connection to one broker. It reconnects if the broker has closed the connection. Use
+// newConnection to open additional connections.
 type client struct {
 	ctx      context.Context
 	node     *node
 	clientID string
 	conn     net.Conn
-	last     int32 // The correlation ID of the last request.
+	last     int32 // last is the correlation ID of the last request.
 	// timeout overrides responseTimeout if it is not 0.
 	timeout time.Duration
 	script  *script
@@ -73,8 +73,8 @@ func (c *client) fail(format string, args ...any) {
 	panic(failure{fmt.Errorf(format, args...)})
 }
 
-// other returns a client with its own connection that records into the same script.
-func (c *client) other(clientID string) *client {
+// newConnection returns a client with its own connection. Its responses are recorded together with those of c.
+func (c *client) newConnection(clientID string) *client {
 	return &client{ctx: c.ctx, node: c.node, clientID: clientID, script: c.script}
 }
 
@@ -96,8 +96,8 @@ func (c *client) call(name string, req kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// each sends a request in every version from first to last and records the responses.
-func (c *client) each(name string, first, last int16, request func(version int16) kmsg.Request) {
+// callEachVersion sends a request in every version from first to last and records the responses.
+func (c *client) callEachVersion(name string, first, last int16, request func(version int16) kmsg.Request) {
 	for v := first; v <= last; v++ {
 		req := request(v)
 		req.SetVersion(v)
@@ -105,9 +105,9 @@ func (c *client) each(name string, first, last int16, request func(version int16
 	}
 }
 
-// quiet sends a setup request and returns the response without recording it. It aborts the scenario if there is no
+// callUnrecorded sends a setup request and returns the response without recording it. It aborts the scenario if there is no
 // response.
-func (c *client) quiet(req kmsg.Request) kmsg.Response {
+func (c *client) callUnrecorded(req kmsg.Request) kmsg.Response {
 	resp, err := c.send(req)
 	if err != nil {
 		c.fail("%s: %v", kmsg.NameForKey(req.Key()), err)
@@ -115,10 +115,10 @@ func (c *client) quiet(req kmsg.Request) kmsg.Response {
 	return resp
 }
 
-// until repeats a request, without recording it, until done accepts the response.
-func (c *client) until(what string, req kmsg.Request, done func(kmsg.Response) bool) {
+// retryUntil repeats a request until done returns true for the response. The responses are not recorded for comparison.
+func (c *client) retryUntil(what string, req kmsg.Request, done func(kmsg.Response) bool) {
 	for deadline := time.Now().Add(responseTimeout); ; time.Sleep(10 * time.Millisecond) {
-		if done(c.quiet(req)) {
+		if done(c.callUnrecorded(req)) {
 			return
 		}
 		if time.Now().After(deadline) {
@@ -227,7 +227,7 @@ func probe(ctx context.Context, name, addr string, controller bool, login sasl.C
 	versions := kmsg.NewPtrApiVersionsRequest()
 	versions.SetVersion(0)
 	n.versions = map[int16]kmsg.ApiVersionsResponseApiKey{}
-	for _, key := range c.quiet(versions).(*kmsg.ApiVersionsResponse).ApiKeys {
+	for _, key := range c.callUnrecorded(versions).(*kmsg.ApiVersionsResponse).ApiKeys {
 		if kmsg.RequestForKey(key.ApiKey) != nil { // Skip the APIs that only Moldau has, as documented in masks.
 			n.versions[key.ApiKey] = key
 		}
@@ -238,6 +238,6 @@ func probe(ctx context.Context, name, addr string, controller bool, login sasl.C
 	if controller {
 		cluster.EndpointType = endpointControllers
 	}
-	n.clusterID = c.quiet(cluster).(*kmsg.DescribeClusterResponse).ClusterID
+	n.clusterID = c.callUnrecorded(cluster).(*kmsg.DescribeClusterResponse).ClusterID
 	return n, nil
 }

@@ -37,24 +37,24 @@ var (
 // timeout limits every wait in these tests.
 const timeout = 5 * time.Minute
 
-func TestEcosystem(t *testing.T) {
+func TestStreamsConnectAndRegistrySurviveCrashes(t *testing.T) {
 	if *binary == "" {
 		t.Skip("this test needs Java and Maven: run make ecosystem")
 	}
 	for _, kind := range []string{"kafka", "moldau"} {
 		t.Run(kind, func(t *testing.T) {
 			b := newBroker(t, kind)
-			t.Run("streams in a classic group", func(t *testing.T) { streams(fixture{t, b}, "classic") })
-			t.Run("streams in a streams group", func(t *testing.T) { streams(fixture{t, b}, "streams") })
-			t.Run("streams task handover", func(t *testing.T) { handover(fixture{t, b}) })
-			t.Run("streams with joins", func(t *testing.T) { joins(fixture{t, b}) })
-			t.Run("connect", func(t *testing.T) { connect(fixture{t, b}) })
-			t.Run("registry", func(t *testing.T) { schemaRegistry(fixture{t, b}) })
+			t.Run("streams in a classic group", func(t *testing.T) { testStreamsWordCount(fixture{t, b}, "classic") })
+			t.Run("streams in a streams group", func(t *testing.T) { testStreamsWordCount(fixture{t, b}, "streams") })
+			t.Run("streams task handover", func(t *testing.T) { testStreamsFailover(fixture{t, b}) })
+			t.Run("streams with joins", func(t *testing.T) { testStreamsJoins(fixture{t, b}) })
+			t.Run("connect", func(t *testing.T) { testConnect(fixture{t, b}) })
+			t.Run("registry", func(t *testing.T) { testSchemaRegistry(fixture{t, b}) })
 		})
 	}
 	t.Run("three nodes", func(t *testing.T) {
 		cluster := moldautest.StartCluster(t, 3, moldautest.WithConfig("group.streams.heartbeat.interval.ms=1000", "group.streams.min.heartbeat.interval.ms=1000"))
-		handover(fixture{t, &broker{kind: "moldau", cluster: cluster}})
+		testStreamsFailover(fixture{t, &broker{kind: "moldau", cluster: cluster}})
 	})
 }
 
@@ -93,7 +93,7 @@ func newBroker(t *testing.T, kind string) *broker {
 	return s.broker
 }
 
-// fixture combines a test with the broker that it runs against.
+// fixture holds a test's state and the broker that the test runs against.
 type fixture struct {
 	*testing.T
 	*broker
@@ -192,8 +192,8 @@ func (s fixture) eventually(try func(context.Context) error) {
 	}
 }
 
-// cleaned returns nil if the first records of a topic have an offset gap, which shows that the topic was compacted.
-func (s fixture) cleaned(ctx context.Context, topic string) error {
+// checkCompacted returns nil if the first records of a topic have an offset gap, which shows that the topic was compacted.
+func (s fixture) checkCompacted(ctx context.Context, topic string) error {
 	cl := s.client(kgo.ConsumeTopics(topic), kgo.KeepControlRecords())
 	defer cl.Close()
 	next := map[int32]int64{}
@@ -236,7 +236,7 @@ type counter struct {
 	total int
 }
 
-func (s fixture) counter(topic string) *counter {
+func (s fixture) newCounter(topic string) *counter {
 	return &counter{fixture: s, topic: topic, last: map[string]int{}, cl: s.client(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))}
 }
 

@@ -15,17 +15,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// streams runs a Kafka Streams word count through a crash while input keeps arriving. Each instance starts without
+// testStreamsWordCount runs a Kafka Streams word count through a crash while input keeps arriving. Each instance starts without
 // local state.
-func streams(s fixture, protocol string) {
+func testStreamsWordCount(s fixture, protocol string) {
 	countWords(s, protocol, func(counts *counter) {
 		crashAndRecover(counts, protocol+"-store-changelog", func() func() { return s.java("Count", s.Addr(), s.TempDir(), protocol, protocol) })
 	})
 }
 
-// handover adds a second instance to a streams group with standby and warm-up replicas. It then kills the group
+// testStreamsFailover adds a second instance to a streams group with standby and warm-up replicas. It then kills the group
 // coordinator, and finally the first instance.
-func handover(s fixture) {
+func testStreamsFailover(s fixture) {
 	const name = "handover"
 	cl := s.client()
 	resp, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
@@ -77,8 +77,8 @@ func handover(s fixture) {
 	})
 }
 
-// joins runs a topology with every kind of internal topic and checks the partition counts that the broker computes.
-func joins(s fixture) {
+// testStreamsJoins runs a topology with every kind of internal topic and checks the partition counts that the broker computes.
+func testStreamsJoins(s fixture) {
 	s.createTopics("joins-left", "joins-global", "joins-out")
 	cl := s.client()
 	admin := kadm.NewClient(cl)
@@ -88,7 +88,7 @@ func joins(s fixture) {
 		s.must(cl.ProduceSync(s.Context(), &kgo.Record{Topic: topic, Key: []byte("k"), Value: []byte("k")}).FirstErr())
 	}
 	s.java("Joins", s.Addr(), s.TempDir())
-	s.counter("joins-out").await(4)
+	s.newCounter("joins-out").await(4)
 	topics, err := admin.ListTopics(s.Context())
 	s.must(err)
 	for name, want := range map[string]int{
@@ -101,11 +101,11 @@ func joins(s fixture) {
 	}
 }
 
-// countWords produces words for the named application while meanwhile runs, and then checks that each word was counted
-// exactly once.
+// countWords produces words for the named Kafka Streams application while the given callback runs, and then checks that
+// each word was counted exactly once.
 func countWords(s fixture, name string, meanwhile func(counts *counter)) {
 	s.createTopics(name+"-words", name+"-counts")
-	producer, counts := s.client(kgo.DefaultProduceTopic(name+"-words")), s.counter(name+"-counts")
+	producer, counts := s.client(kgo.DefaultProduceTopic(name+"-words")), s.newCounter(name+"-counts")
 	sending, stop := context.WithCancel(s.Context())
 	defer stop()
 	sent := make(chan int, 1)
@@ -133,7 +133,7 @@ func countWords(s fixture, name string, meanwhile func(counts *counter)) {
 func crashAndRecover(output *counter, state string, start func() (kill func())) {
 	kill := start()
 	output.await(200)
-	output.eventually(func(ctx context.Context) error { return output.cleaned(ctx, state) })
+	output.eventually(func(ctx context.Context) error { return output.checkCompacted(ctx, state) })
 	written := output.awaitOpen()
 	kill()
 	output.restartBroker()
@@ -141,11 +141,11 @@ func crashAndRecover(output *counter, state string, start func() (kill func())) 
 	output.await(written + 200)
 }
 
-// connect runs an exactly-once source connector on a distributed-mode Kafka Connect worker through a crash.
-func connect(s fixture) {
+// testConnect runs an exactly-once source connector on a distributed-mode Kafka Connect worker through a crash.
+func testConnect(s fixture) {
 	s.createTopics("numbers")
 	const converter = "org.apache.kafka.connect.storage.StringConverter"
-	address, numbers, created := s.freeAddress(), s.counter("numbers"), false
+	address, numbers, created := s.freeAddress(), s.newCounter("numbers"), false
 	properties := s.file("bootstrap.servers="+s.Addr(), "group.id=connect", "listeners=http://"+address, "exactly.once.source.support=enabled",
 		"key.converter="+converter, "value.converter="+converter, "scheduled.rebalance.max.delay.ms=0", "plugin.discovery=only_scan",
 		"config.storage.topic=connect-configs", "config.storage.replication.factor=1",
@@ -163,8 +163,8 @@ func connect(s fixture) {
 	s.Logf("%d numbers were delivered exactly once", numbers.total)
 }
 
-// schemaRegistry checks that a restarted registry restores the same state from its compacted topic.
-func schemaRegistry(s fixture) {
+// testSchemaRegistry checks that a restarted registry restores the same state from its compacted topic.
+func testSchemaRegistry(s fixture) {
 	if *registry == "" {
 		s.Skip("the -registry flag is not set")
 	}
@@ -182,7 +182,7 @@ func schemaRegistry(s fixture) {
 	}
 	s.eventually(func(ctx context.Context) error {
 		s.call("PUT", address+"/config/kept", `{"compatibility": "FULL"}`) // The repeated write also rolls the active segment, so that it can be compacted.
-		return s.cleaned(ctx, "_schemas")
+		return s.checkCompacted(ctx, "_schemas")
 	})
 	state := func() (all string) {
 		for _, path := range []string{"/subjects", "/subjects/kept/versions", "/subjects/kept/versions/latest", "/schemas/ids/5", "/config/kept"} {

@@ -21,7 +21,7 @@ import (
 
 // An Apache Kafka broker registers with a Moldau controller, replicates partitions to and from the Moldau broker, and
 // shuts down cleanly.
-func TestApacheKafkaBrokerUnderAMoldauController(t *testing.T) {
+func TestApacheKafkaBrokerJoinsMoldauController(t *testing.T) {
 	if kafkaError != nil {
 		t.Skip(kafkaError)
 	}

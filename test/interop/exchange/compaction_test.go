@@ -15,7 +15,7 @@ import (
 
 // Each broker starts with segments that the other broker has compacted and with an open transaction. It must let the
 // producer commit that transaction, compact the log again, and keep the latest committed value of each key.
-func TestCleanedSegmentsAndOpenTransactions(t *testing.T) {
+func TestCompactedLogAndOpenTransactionSurviveBrokerSwitch(t *testing.T) {
 	if kafkaError != nil {
 		t.Skip(kafkaError)
 	}
@@ -31,7 +31,7 @@ func TestCleanedSegmentsAndOpenTransactions(t *testing.T) {
 				captureOffsets(ctx, t, w.adm, &brokerState{}) // Fetching offsets creates __consumer_offsets.
 				a.cl = dial(t, ch.node.Addr(), kgo.TransactionalID("accounts"), kgo.TransactionTimeout(10*time.Minute), kgo.DefaultProduceTopic(compactedTopic))
 			} else {
-				a.check(w.partition(ctx, compactedTopic))
+				a.check(w.readPartition(ctx, compactedTopic))
 				a.end(ctx, kgo.TryCommit)
 			}
 			for n := range 9 {
@@ -39,8 +39,8 @@ func TestCleanedSegmentsAndOpenTransactions(t *testing.T) {
 				a.end(ctx, n%3 != 1)
 			}
 			a.begin(ctx)
-			w.poll(ctx, "compaction", func() bool { return isClean(w.partition(ctx, compactedTopic)) })
-			a.check(w.partition(ctx, compactedTopic))
+			w.poll(ctx, "compaction", func() bool { return isClean(w.readPartition(ctx, compactedTopic)) })
+			a.check(w.readPartition(ctx, compactedTopic))
 		})
 	}
 	ch.verify()
@@ -104,6 +104,6 @@ func isClean(p *partitionState) bool {
 }
 
 func withoutMarkers(records []recordState) []recordState {
-	const control = 2 // The index of the control bit in the binary string Attributes.
+	const control = 2 // control is the index of the control bit in the binary string Attributes.
 	return slices.DeleteFunc(slices.Clone(records), func(r recordState) bool { return r.Attributes[control] == '1' })
 }

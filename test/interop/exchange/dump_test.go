@@ -19,8 +19,8 @@ func dumpAll(ctx context.Context, t *testing.T, dir string) {
 	}
 }
 
-// count returns the number of files that match the glob pattern formed by joining the arguments.
-func count(t *testing.T, pattern ...string) int {
+// countFiles returns the number of files that match the glob pattern formed by joining the arguments.
+func countFiles(t *testing.T, pattern ...string) int {
 	t.Helper()
 	found, err := filepath.Glob(filepath.Join(pattern...))
 	check(t, err, "look for files")

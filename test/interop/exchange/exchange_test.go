@@ -28,7 +28,7 @@ type chain struct {
 	t *testing.T
 	scenario
 	root string
-	dirs []string // The log directories, all inside root.
+	dirs []string // dirs holds the log directories, which are all inside root.
 	node *apachekafka.Node
 
 	// last is the state that clients saw just before the previous broker stopped. It is nil before the first broker has
@@ -40,7 +40,7 @@ type chain struct {
 	round       int
 }
 
-func TestExchange(t *testing.T) {
+func TestDataDirectorySurvivesBrokerSwitch(t *testing.T) {
 	if kafkaError != nil {
 		t.Skip(kafkaError)
 	}
@@ -54,8 +54,8 @@ func TestExchange(t *testing.T) {
 			ch := newChain(t, c)
 			if c.byMoldau {
 				ch.runBroker("moldau", func(ctx context.Context, w *writer) {
-					ch.begin(ctx, w)
-					ch.onlyInMoldau(ctx, w)
+					ch.writeInitialData(ctx, w)
+					ch.recreateTopic(ctx, w)
 				})
 			} else {
 				ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
@@ -63,12 +63,12 @@ func TestExchange(t *testing.T) {
 				id := mkafka.NewUUID().String()
 				check(t, ch.node.Format(ctx, id, c.release), "format")
 				ch.runBroker("kafka", func(ctx context.Context, w *writer) {
-					ch.begin(ctx, w)
-					ch.onlyInKafka(ctx, w)
+					ch.writeInitialData(ctx, w)
+					ch.writeKafkaOnlyData(ctx, w)
 				})
 				ch.runBroker("moldau", func(ctx context.Context, w *writer) {
 					ch.writeMore(ctx, w)
-					ch.onlyInMoldau(ctx, w)
+					ch.recreateTopic(ctx, w)
 					if ch.kill { // Convert the group to the classic protocol. Apache Kafka converts it back in the next round.
 						w.consume(ctx, consumerGroup, "codec-zstd")
 					} else {
@@ -82,7 +82,7 @@ func TestExchange(t *testing.T) {
 			ch.dump()
 			ch.runBroker("kafka", func(ctx context.Context, w *writer) {
 				ch.writeMore(ctx, w)
-				ch.onlyInKafka(ctx, w)
+				ch.writeKafkaOnlyData(ctx, w)
 			})
 			ch.runBroker("moldau", ch.writeMore)
 			ch.dump()
@@ -157,7 +157,7 @@ func (ch *chain) runBroker(kind string, work func(ctx context.Context, w *writer
 	work(ctx, w)
 	ch.last = capture(ctx, ch.t, ch.node.Addr())
 	w.cl.Close()
-	ch.end(b)
+	ch.stopBroker(b)
 	ch.checkLog(kind, b.Output())
 	ch.t.Logf("round %s: %.1f s for startup and comparison, %.1f s in total", w.round, started.Seconds(), time.Since(began).Seconds())
 	if ch.t.Failed() {
@@ -180,7 +180,7 @@ func (ch *chain) start(kind string) broker {
 	return b
 }
 
-func (ch *chain) end(b broker) {
+func (ch *chain) stopBroker(b broker) {
 	ch.t.Helper()
 	if ch.kill {
 		check(ch.t, b.Kill(), "kill")
@@ -190,7 +190,7 @@ func (ch *chain) end(b broker) {
 	defer cancel()
 	check(ch.t, b.Stop(ctx), "stop")
 	for _, dir := range ch.dirs {
-		if count(ch.t, dir, ".kafka_cleanshutdown") == 0 {
+		if countFiles(ch.t, dir, ".kafka_cleanshutdown") == 0 {
 			ch.t.Errorf("%s has no clean-shutdown marker", dir)
 		}
 	}
@@ -212,17 +212,17 @@ func (ch *chain) compareWithLast(now *brokerState) {
 var logProblems = regexp.MustCompile(`(?m)^FATAL .*$|^(WARN|ERROR) \S+ (Log|UnifiedLog|LocalLog|ProducerStateManager|KafkaMetadataLog|KafkaRaft|Recording|Snapshot|` +
 	`Metadata|CoordinatorRuntime|GroupMetadata|OffsetMetadata|ShareCoordinatorShard|TransactionState|OffsetIndex|TimeIndex|BrokerMetadata|DynamicConfig|TopicConfig).*$|level=(WARN|ERROR).*$`)
 
-// harmless matches the expected warnings:
+// expectedWarnings matches the expected warnings:
 //   - Moldau writes no index files for small segments.
 //   - Some settings have no effect in Moldau.
 //   - After a kill, the high watermark checkpoint may be older than the log start offset checkpoint.
-var harmless = regexp.MustCompile(`Could not find offset index file corresponding to log file|` +
+var expectedWarnings = regexp.MustCompile(`Could not find offset index file corresponding to log file|` +
 	`(without|no) effect here|Non-monotonic update of high watermark`)
 
 func (ch *chain) checkLog(kind, output string) {
 	ch.t.Helper()
 	for _, line := range logProblems.FindAllString(output, -1) {
-		if !harmless.MatchString(line) {
+		if !expectedWarnings.MatchString(line) {
 			ch.t.Errorf("%s logged a problem: %s", kind, line)
 		}
 	}
@@ -235,10 +235,10 @@ func excerpt(log string) string {
 
 func (ch *chain) dump() {
 	ch.t.Helper()
-	if n := count(ch.t, ch.root, "data*", "codec-none-0", "*.log"); n < 3 {
+	if n := countFiles(ch.t, ch.root, "data*", "codec-none-0", "*.log"); n < 3 {
 		ch.t.Errorf("codec-none-0 has %d segments, want at least 3", n)
 	}
-	if n := count(ch.t, ch.root, "data*", "__cluster_metadata-0", "*.checkpoint"); ch.snapshots && n < 2 {
+	if n := countFiles(ch.t, ch.root, "data*", "__cluster_metadata-0", "*.checkpoint"); ch.snapshots && n < 2 {
 		ch.t.Errorf("got %d metadata snapshots, want at least 2", n)
 	}
 	ch.verify()
@@ -266,8 +266,8 @@ func (ch *chain) verify() {
 	}
 }
 
-// begin writes the initial data to an empty broker.
-func (ch *chain) begin(ctx context.Context, w *writer) {
+// writeInitialData writes the initial data to an empty broker.
+func (ch *chain) writeInitialData(ctx context.Context, w *writer) {
 	w.createTopics(ctx)
 	w.produceAll(ctx, multiSegmentBytes)
 	w.produce(ctx, trimmedTopic, 1, multiSegmentBytes)
@@ -281,7 +281,7 @@ func (ch *chain) begin(ctx context.Context, w *writer) {
 	w.alterBroker(ctx, "log.cleaner.threads", "2", apachekafka.NodeID)
 	w.consume(ctx, classicGroup, "codec-none")
 	w.commitSimple(ctx, 17)
-	ch.pinned.id = mkafka.ProducerID(w.producerID(ctx))
+	ch.pinned.id = mkafka.ProducerID(w.allocateProducerID(ctx))
 	ch.producerIDs[int64(ch.pinned.id)] = true
 	ch.pinned.lastOffset = -1
 	ch.pinned.send(ctx, ch.t, w)
@@ -289,7 +289,7 @@ func (ch *chain) begin(ctx context.Context, w *writer) {
 
 // writeMore adds to the data that earlier brokers have written.
 func (ch *chain) writeMore(ctx context.Context, w *writer) {
-	if id := w.producerID(ctx); ch.producerIDs[id] {
+	if id := w.allocateProducerID(ctx); ch.producerIDs[id] {
 		ch.t.Errorf("producer ID %d was allocated twice", id)
 	} else {
 		ch.producerIDs[id] = true
@@ -307,29 +307,29 @@ func (ch *chain) writeMore(ctx context.Context, w *writer) {
 	w.alterTopic(ctx, "codec-lz4", "retention.ms", fmt.Sprint(86400000+ch.round))
 	w.alterTopic(ctx, "codec-gzip", "max.message.bytes", "2000000")
 	w.alterBroker(ctx, "log.retention.bytes", fmt.Sprint(5000000000+ch.round))
-	at := w.committed(ctx, classicGroup, "codec-none")
+	at := w.committedOffset(ctx, classicGroup, "codec-none")
 	if first := w.consume(ctx, classicGroup, "codec-none"); first != at {
 		ch.t.Errorf("the group resumed at offset %d, want the committed offset %d", first, at)
 	}
 	w.commitSimple(ctx, 17+int64(ch.round))
 }
 
-// onlyInKafka writes the data that this test only writes on Apache Kafka: transactions, consumer protocol state and
-// compacted segments. Moldau must preserve it.
-func (ch *chain) onlyInKafka(ctx context.Context, w *writer) {
-	w.transactions(ctx)
+// writeKafkaOnlyData writes the data that this test only writes on Apache Kafka: transactions, consumer protocol state
+// and compacted segments. Moldau must preserve that data.
+func (ch *chain) writeKafkaOnlyData(ctx context.Context, w *writer) {
+	w.writeTransactions(ctx)
 	w.openTransaction(ctx)
 	w.consume(ctx, consumerGroup, "codec-zstd", kgo.ServerSideBalancer(), kgo.Balancers(kgo.RangeBalancer()))
 	w.awaitCompaction(ctx)
-	txns := w.partition(ctx, txnTopic)
+	txns := w.readPartition(ctx, txnTopic)
 	if len(txns.Committed) >= len(txns.Records) {
 		ch.t.Error("read_committed did not filter out the aborted records")
 	}
 }
 
-// onlyInMoldau re-creates a topic without its previous configuration. This runs only on Moldau, because Apache Kafka
+// recreateTopic re-creates a topic without its previous configuration. This runs only on Moldau, because Apache Kafka
 // applies the old configuration to the new topic after its next restart.
-func (ch *chain) onlyInMoldau(ctx context.Context, w *writer) {
+func (ch *chain) recreateTopic(ctx context.Context, w *writer) {
 	w.deleteTopic(ctx, recreatedTopic)
 	w.createTopic(ctx, recreatedTopic, 1, nil)
 	w.produce(ctx, recreatedTopic, 1, 10_000)

@@ -41,18 +41,18 @@ func TestGroupStateSurvivesBrokerSwitch(t *testing.T) {
 		ch.runBroker(kind, func(ctx context.Context, w *writer) {
 			if g.writer = w; i == 0 {
 				g.begin(ctx)
-			} else if diff := cmp.Diff(left, g.settle(ctx)); diff != "" {
+			} else if diff := cmp.Diff(left, g.awaitStable(ctx)); diff != "" {
 				t.Errorf("group state differs (-before the restart, +on %s):\n%s", kind, diff)
 			}
 			g.join(fmt.Sprint("member-", i))
-			left = g.settle(ctx)
-			g.work(ctx, int64(i))
+			left = g.awaitStable(ctx)
+			g.processShareRecords(ctx, int64(i))
 		})
 	}
 }
 
-// groups drives three groups named "consumer", "share" and "streams" after their types. All of them consume the topic
-// "jobs".
+// groups runs the members of a consumer group, a share group and a streams group, each named after its type. All three
+// groups consume the topic "jobs".
 type groups struct {
 	*writer
 	topicID [16]byte
@@ -122,9 +122,9 @@ func (g *groups) join(id string) {
 	})
 }
 
-// settle sends heartbeats that acknowledge each member's assignment until all groups are stable. It returns a
+// awaitStable sends heartbeats that acknowledge each member's assignment until all groups are stable. It returns a
 // description of the groups.
-func (g *groups) settle(ctx context.Context) (described string) {
+func (g *groups) awaitStable(ctx context.Context) (described string) {
 	g.poll(ctx, "stable groups", func() bool {
 		for _, m := range g.members {
 			g.sendHeartbeats(ctx, m)
@@ -137,7 +137,7 @@ func (g *groups) settle(ctx context.Context) (described string) {
 		var tree any
 		check(g.t, json.Unmarshal(text, &tree), "read the groups")
 		before := described
-		described = unordered(tree)
+		described = formatSorted(tree)
 		return described == before && strings.Count(described, "State Stable") == 3
 	})
 	return described
@@ -154,24 +154,24 @@ func (g *groups) sendHeartbeats(ctx context.Context, m *heartbeats) {
 	if m.streams.MemberEpoch, m.streams.Topology = streams.MemberEpoch, nil; streams.ActiveTasks != nil {
 		m.streams.ActiveTasks, m.streams.StandbyTasks = streams.ActiveTasks, streams.StandbyTasks
 	}
-	// Commit an offset, because Kafka only describes the partition counts of internal topics after a write that follows
-	// their computation.
+	// Commit an offset, because Kafka only describes the computed partition counts of internal topics after the group's
+	// next write.
 	send(ctx, g, &kmsg.OffsetCommitRequest{Group: "streams", MemberID: streams.MemberID, Generation: streams.MemberEpoch, Topics: []kmsg.OffsetCommitRequestTopic{
 		{Topic: "jobs", TopicID: g.topicID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}}},
 	}}, func(r *kmsg.OffsetCommitResponse) int16 { return r.Topics[0].Partitions[0].ErrorCode })
 }
 
-// unordered formats a JSON value with all lists sorted, because Kafka returns lists in hash map order.
-func unordered(tree any) string {
+// formatSorted formats a JSON value with all lists sorted, because Kafka returns lists in hash map order.
+func formatSorted(tree any) string {
 	var parts []string
 	switch tree := tree.(type) {
 	case []any:
 		for _, element := range tree {
-			parts = append(parts, unordered(element))
+			parts = append(parts, formatSorted(element))
 		}
 	case map[string]any:
 		for name, field := range tree {
-			parts = append(parts, name+" "+unordered(field))
+			parts = append(parts, name+" "+formatSorted(field))
 		}
 	default:
 		return fmt.Sprint(tree)
@@ -180,9 +180,9 @@ func unordered(tree any) string {
 	return "(" + strings.Join(parts, "\n") + ")"
 }
 
-// work produces two records, acquires all available records in the share group, and accepts all of them except offset
+// processShareRecords produces two records, acquires all available records in the share group, and accepts all of them except offset
 // 0, which it releases.
-func (g *groups) work(ctx context.Context, round int64) {
+func (g *groups) processShareRecords(ctx context.Context, round int64) {
 	const accept, release = 1, 2
 	check(g.t, g.cl.ProduceSync(ctx, &kgo.Record{Topic: "jobs"}, &kgo.Record{Topic: "jobs"}).FirstErr(), "produce")
 	deliveries, last := map[int64]int16{}, 2*round+1

@@ -19,21 +19,21 @@ import (
 
 // These are the topics that the tests use.
 const (
-	txnTopic       = "transactions"     // Contains committed and aborted transactions, and no open one.
-	openTxnTopic   = "open-transaction" // Contains a transaction that its producer never ends.
+	txnTopic       = "transactions"     // txnTopic contains committed and aborted transactions, and no open transaction.
+	openTxnTopic   = "open-transaction" // openTxnTopic contains a transaction that its producer never ends.
 	compactedTopic = "compacted"
 	deletedTopic   = "deleted"
-	recreatedTopic = "reborn"  // Created with custom configs, then deleted and re-created without them.
-	trimmedTopic   = "trimmed" // Truncated with DeleteRecords.
+	recreatedTopic = "reborn"  // recreatedTopic is created with custom configs, then deleted and re-created without them.
+	trimmedTopic   = "trimmed" // The oldest records of trimmedTopic are deleted with DeleteRecords.
 	appendTime     = "log-append-time"
-	pinnedTopic    = "idempotent" // Written by an idempotent producer that outlives the brokers.
+	pinnedTopic    = "idempotent" // pinnedTopic is written by one idempotent producer across all broker restarts.
 )
 
 // These are the groups that the tests use.
 const (
-	classicGroup  = "classic"    // Uses the classic protocol. Its members join and leave.
-	simpleGroup   = "memberless" // Only has offsets committed by an admin client. The name has a negative hash code, which tests the mapping to an offsets partition.
-	consumerGroup = "consumer"   // Uses the consumer protocol of KIP-848.
+	classicGroup  = "classic"    // classicGroup uses the classic group protocol. Its members join and leave.
+	simpleGroup   = "memberless" // simpleGroup only has offsets that an admin client committed. Its name has a negative hash code, which tests the mapping to a partition of __consumer_offsets.
+	consumerGroup = "consumer"   // consumerGroup uses the consumer group protocol of KIP-848.
 )
 
 var groupNames = []string{classicGroup, simpleGroup, consumerGroup}
@@ -139,8 +139,8 @@ func (w *writer) produceAll(ctx context.Context, bytes int) {
 	w.produce(ctx, compactedTopic, 1, bytes)
 }
 
-// transactions writes alternately committed and aborted transactions with one transactional ID.
-func (w *writer) transactions(ctx context.Context) {
+// writeTransactions writes alternately committed and aborted transactions with one transactional ID.
+func (w *writer) writeTransactions(ctx context.Context) {
 	w.t.Helper()
 	cl := dial(w.t, w.cl.OptValue(kgo.SeedBrokers).([]string)[0], kgo.TransactionalID("exchange"), kgo.DefaultProduceTopic(txnTopic))
 	defer cl.Close()
@@ -205,8 +205,8 @@ func (w *writer) consume(ctx context.Context, group, topic string, opts ...kgo.O
 	return first
 }
 
-// committed returns a group's committed offset for partition 0 of a topic.
-func (w *writer) committed(ctx context.Context, group, topic string) int64 {
+// committedOffset returns a group's committed offset for partition 0 of a topic.
+func (w *writer) committedOffset(ctx context.Context, group, topic string) int64 {
 	w.t.Helper()
 	offsets, err := w.adm.FetchOffsets(ctx, group)
 	check(w.t, err, "committed offsets")
@@ -256,8 +256,8 @@ func (w *writer) alterBroker(ctx context.Context, key, value string, brokers ...
 	}
 }
 
-// producerID allocates a new producer ID.
-func (w *writer) producerID(ctx context.Context) int64 {
+// allocateProducerID allocates a new producer ID.
+func (w *writer) allocateProducerID(ctx context.Context) int64 {
 	w.t.Helper()
 	var id int64
 	w.poll(ctx, "a producer id", func() bool {
@@ -279,13 +279,13 @@ func (w *writer) producerID(ctx context.Context) int64 {
 func (w *writer) awaitCompaction(ctx context.Context) {
 	w.t.Helper()
 	w.poll(ctx, "compaction", func() bool {
-		s := w.partition(ctx, compactedTopic)
+		s := w.readPartition(ctx, compactedTopic)
 		return int64(len(s.Records)) < s.End*3/4
 	})
 }
 
-// partition reads partition 0 of a topic.
-func (w *writer) partition(ctx context.Context, topic string) *partitionState {
+// readPartition reads partition 0 of a topic.
+func (w *writer) readPartition(ctx context.Context, topic string) *partitionState {
 	w.t.Helper()
 	meta, err := w.adm.Metadata(ctx, topic)
 	check(w.t, err, "metadata")

@@ -44,7 +44,7 @@ type moldau struct {
 	exited chan struct{}
 	err    error
 
-	mu  sync.Mutex // Guards log.
+	mu  sync.Mutex // mu guards log.
 	log strings.Builder
 }
 

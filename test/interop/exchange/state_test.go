@@ -26,14 +26,14 @@ import (
 type brokerState struct {
 	ClusterID     string
 	Topics        map[string]*topicState
-	Offsets       map[string]string // Maps "group topic-partition" to the committed offset, leader epoch and metadata.
-	BrokerConfigs map[string]string // Maps "broker key" to the value of a dynamic broker config.
-	Features      map[string]int16  // Maps feature names to finalized levels.
+	Offsets       map[string]string // Offsets maps "group topic-partition" to the committed offset, leader epoch and metadata.
+	BrokerConfigs map[string]string // BrokerConfigs maps "broker key" to the value of a dynamic broker config.
+	Features      map[string]int16  // Features maps feature names to finalized levels.
 }
 
 type topicState struct {
 	ID         string
-	Configs    map[string]string // Only the configs that are set on the topic itself.
+	Configs    map[string]string // Configs holds only the configs that are set on the topic itself.
 	Partitions map[int32]*partitionState
 }
 
@@ -248,7 +248,7 @@ func compare(t *testing.T, before, after *brokerState, grows func(topic string) 
 			continue
 		}
 		if grows(name) {
-			a = cutTo(b, a)
+			a = withoutLaterRecords(b, a)
 		}
 		compareTopic(t, name, b, a)
 	}
@@ -293,8 +293,8 @@ func compareCompacted(t *testing.T, before, after *brokerState) {
 	}
 }
 
-// reapplyDeletion removes the records from after that DeleteRecords had deleted before a kill. They can reappear
-// because both brokers only checkpoint the log start offset once a minute.
+// reapplyDeletion removes from the later state the records that DeleteRecords had deleted before a kill. Such records
+// can reappear, because both brokers only checkpoint the log start offset once a minute.
 func reapplyDeletion(before, after *brokerState) {
 	b, a := before.Topics[trimmedTopic].Partitions[0], after.Topics[trimmedTopic].Partitions[0]
 	if a.Start < b.Start {
@@ -339,8 +339,8 @@ func compareRecords(t *testing.T, where string, before, after []recordState) {
 	}
 }
 
-// cutTo returns a copy of the later state a without the records that were appended after the earlier state b.
-func cutTo(b, a *topicState) *topicState {
+// withoutLaterRecords returns a copy of the later state a without the records that were appended after the earlier state b.
+func withoutLaterRecords(b, a *topicState) *topicState {
 	cut := &topicState{ID: a.ID, Configs: a.Configs, Partitions: map[int32]*partitionState{}}
 	for id, ap := range a.Partitions {
 		bp := b.Partitions[id]
@@ -350,13 +350,13 @@ func cutTo(b, a *topicState) *topicState {
 		}
 		cut.Partitions[id] = &partitionState{
 			Start: ap.Start, Stable: bp.Stable, End: bp.End, EpochEnds: bp.EpochEnds,
-			Records: before(ap.Records, bp.End), Committed: before(ap.Committed, bp.Stable),
+			Records: recordsBefore(ap.Records, bp.End), Committed: recordsBefore(ap.Committed, bp.Stable),
 		}
 	}
 	return cut
 }
 
-func before(records []recordState, end int64) []recordState {
+func recordsBefore(records []recordState, end int64) []recordState {
 	return slices.DeleteFunc(slices.Clone(records), func(r recordState) bool { return r.Offset >= end })
 }
 

@@ -38,12 +38,13 @@ type cluster struct {
 type node struct {
 	id               int
 	roles, dir       string
-	addr, controller string // The addresses of the broker and controller listeners.
+	addr, controller string // addr and controller are the addresses of the broker listener and the controller listener.
 	settings         *apachekafka.Node
 	running          *process // The process is nil while the node is stopped.
 }
 
-// process is a starting or running node. The function fields are valid once started is closed and err is nil.
+// process is a starting or running node. Its function fields are valid after the channel started is closed, if err is
+// nil.
 type process struct {
 	started chan struct{}
 	err     error
@@ -226,8 +227,8 @@ func (c *cluster) eventually(try func() error) {
 	}
 }
 
-// batches returns the complete batches in a node's partition directory, keyed by base offset.
-func (c *cluster) batches(n *node, dir string) map[int64]record.Batch {
+// readBatches returns the complete batches in a node's partition directory, keyed by base offset.
+func (c *cluster) readBatches(n *node, dir string) map[int64]record.Batch {
 	files, err := filepath.Glob(filepath.Join(n.dir, dir, "*.log"))
 	check(c.t, err, "list "+dir)
 	found := map[int64]record.Batch{}

@@ -27,7 +27,7 @@ import (
 
 // This test follows the procedure in docs/ops/migrate.md. Apache Kafka and Moldau brokers keep serving while the
 // controllers migrate in both directions and while metadata.version changes.
-func TestMigrationOfADynamicQuorum(t *testing.T) {
+func TestDynamicQuorumMigratesToMoldauAndBack(t *testing.T) {
 	properties := maps.Clone(replicated)
 	properties["broker.session.timeout.ms"] = "60000" // Use a long session, because a slow JVM that gets fenced cannot be unfenced while no controller is active.
 	c := newCluster(t, dynamic, properties, "controller", "controller", "controller", "broker", "broker", "broker", "broker")
@@ -42,17 +42,17 @@ func TestMigrationOfADynamicQuorum(t *testing.T) {
 	m.setMetadataVersion(moldauBrokers[0], 30, moldau.SafeDowngrade)
 	m.setMetadataVersion(kafkaBrokers[1], 33, moldau.Upgrade)
 	m.drain(moldauBrokers)
-	m.retire(kafkaBrokers)
+	m.decommission(kafkaBrokers)
 
 	c.start(byKafka, kafkaBrokers...)
 	m.drain(kafkaBrokers)
 	m.moveControllers(byKafka, controllers)
-	m.retire(moldauBrokers)
+	m.decommission(moldauBrokers)
 	m.end()
 }
 
 // This test migrates combined broker and controller nodes in a static quorum to Moldau and back.
-func TestMigrationOfCombinedNodes(t *testing.T) {
+func TestCombinedNodesMigrateToMoldauAndBack(t *testing.T) {
 	const both = "broker,controller"
 	c := newCluster(t, static, replicated, both, both, both, "broker", "broker")
 	combined, spare := c.nodes[:3], c.nodes[3:]
@@ -64,7 +64,7 @@ func TestMigrationOfCombinedNodes(t *testing.T) {
 		m.moveControllers(to, combined)
 		m.drain(combined)
 	}
-	m.retire(spare)
+	m.decommission(spare)
 	m.end()
 }
 
@@ -79,13 +79,13 @@ const (
 // commits offsets.
 type migration struct {
 	*cluster
-	serving  []*node // The brokers that currently host the partitions.
+	serving  []*node // serving holds the brokers that currently host the partitions.
 	admin    *kadm.Client
 	ledger   *history.Ledger
 	commits  *history.Commits
 	stopLoad func()
-	// marks lists the topics whose creation was acknowledged. They are used to detect lost metadata changes.
-	marks []string
+	// markerTopics lists the topics whose creation was acknowledged. They are used to detect lost metadata changes.
+	markerTopics []string
 	// stored holds each acknowledged batch as it was first read from any replica's log.
 	stored map[history.Partition]map[int64]record.Batch
 }
@@ -165,7 +165,7 @@ func (m *migration) create(topic string, partitions int32) {
 		}
 		return nil
 	})
-	m.marks = append(m.marks, topic)
+	m.markerTopics = append(m.markerTopics, topic)
 }
 
 func (m *migration) setMetadataVersion(at *node, level int16, upgradeType int8) {
@@ -181,7 +181,7 @@ func (m *migration) drain(to []*node) {
 	m.logf("the partitions are on nodes %s", ids(to))
 }
 
-func (m *migration) retire(brokers []*node) {
+func (m *migration) decommission(brokers []*node) {
 	m.run("partitions", "move", "--from", ids(brokers), "--yes") // Move the partitions of topics that were created since the brokers were drained.
 	m.stop(brokers...)
 	for _, n := range brokers {
@@ -199,14 +199,14 @@ func (m *migration) moveControllers(to program, nodes []*node) {
 		m.checkWithKafkaTools(nodes[0])
 	}
 	m.launch(to, nodes[0])
-	m.create(fmt.Sprint("missed-", len(m.marks)), 1)
+	m.create(fmt.Sprint("missed-", len(m.markerTopics)), 1)
 	m.kill(nodes[1])
 	m.awaitProgress() // The load must continue while neither implementation has a majority of the voters.
 	m.start(to, nodes[1])
 	m.awaitReady(nodes[0])
 	m.kill(nodes[2])
 	m.start(to, nodes[2])
-	m.create(fmt.Sprint("after-", len(m.marks)), 1)
+	m.create(fmt.Sprint("after-", len(m.markerTopics)), 1)
 	m.verify()
 	m.logf("the controllers run %s", to)
 }
@@ -221,7 +221,7 @@ func (m *migration) checkWithKafkaTools(n *node) {
 	snapshots, err := filepath.Glob(filepath.Join(dir, "*.checkpoint"))
 	check(m.t, err, "list the snapshots")
 	topics, _, err := m.kafka.Tool(m.ctx, apachekafka.MetadataShell, "--snapshot", slices.Max(snapshots), "ls", "/image/topics/byName")
-	if newest := m.marks[len(m.marks)-1]; err != nil || !strings.Contains(topics, newest) {
+	if newest := m.markerTopics[len(m.markerTopics)-1]; err != nil || !strings.Contains(topics, newest) {
 		m.t.Errorf("the metadata shell does not find %s: %v\n%s", newest, err, topics)
 	}
 }
@@ -246,7 +246,7 @@ func (m *migration) verify() {
 	m.awaitProgress()
 	m.run("cluster", "health", "--wait", "1m")
 	m.eventually(func() error {
-		topics, err := m.admin.ListTopics(m.ctx, m.marks...)
+		topics, err := m.admin.ListTopics(m.ctx, m.markerTopics...)
 		return errors.Join(err, topics.Error())
 	})
 	m.eventually(m.compareCommits)
@@ -283,7 +283,7 @@ func (m *migration) compareFiles(p history.Partition, end int64) error {
 	}
 	complete := 0
 	for _, n := range m.serving {
-		batches, at := m.batches(n, p.String()), int64(0)
+		batches, at := m.readBatches(n, p.String()), int64(0)
 		for ; at < end && batches[at] != nil; at = int64(batches[at].NextOffset()) {
 			if was, ok := m.stored[p][at]; ok && !bytes.Equal(was, batches[at]) {
 				m.t.Fatalf("%v: node %d has batch %v, want %v", p, n.id, batches[at], was)
@@ -307,9 +307,9 @@ func (m *migration) end() {
 		m.eventually(func() error { return m.compareFiles(p, end) })
 	}
 	m.eventually(func() error { // The metadata logs of all controllers must be identical where they overlap.
-		first := m.batches(m.nodes[0], "__cluster_metadata-0")
+		first := m.readBatches(m.nodes[0], "__cluster_metadata-0")
 		for _, n := range m.nodes[1:3] {
-			other := m.batches(n, "__cluster_metadata-0")
+			other := m.readBatches(n, "__cluster_metadata-0")
 			maps.DeleteFunc(other, func(at int64, _ record.Batch) bool { return first[at] == nil })
 			for at, b := range other {
 				if !bytes.Equal(b, first[at]) {

@@ -111,10 +111,10 @@ func testRestartsAndOutage(ctx context.Context, t *testing.T, c controller) {
 	f.startBroker()
 	t.Cleanup(func() { f.broker.Kill() })
 
-	f.topic("events")
+	f.createTopic("events")
 	f.produce("events", 0, 100)
 	f.consume("events", 100)
-	f.topic("limited")
+	f.createTopic("limited")
 	f.reconfigure("limited")
 
 	check(t, f.broker.Stop(ctx), "stop the broker")
@@ -126,7 +126,7 @@ func testRestartsAndOutage(ctx context.Context, t *testing.T, c controller) {
 	}
 	f.produce("events", 100, 200)
 	f.consume("events", 200)
-	f.topic("placed") // The controller must assign replicas to the restarted broker again.
+	f.createTopic("placed") // The controller must assign replicas to the restarted broker again.
 
 	f.broker.Kill()
 	if took := f.startBroker(); took > 15*time.Second {
@@ -141,7 +141,7 @@ func testRestartsAndOutage(ctx context.Context, t *testing.T, c controller) {
 	f.consume("events", 400)
 	f.stopController, err = c.start(ctx)
 	check(t, err, "start the controller again")
-	f.topic("late")
+	f.createTopic("late")
 	f.produce("late", 0, 10)
 	f.consume("late", 10)
 	if n := strings.Count(f.broker.Output(), `msg="Registered broker"`); n != 1 {
@@ -170,7 +170,7 @@ func (f *fixture) client(opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-func (f *fixture) topic(name string) {
+func (f *fixture) createTopic(name string) {
 	f.t.Helper()
 	cl := f.client()
 	defer cl.Close()

@@ -43,7 +43,7 @@ func TestKafkaAndMoldauReplicateOverTLSAndSASL(t *testing.T) {
 		_, err = c.command(n, "produce", "events", "-p", fmt.Sprint(partition), strings.Repeat("x", 100_000))
 		check(t, err, "produce")
 		for _, replica := range c.nodes {
-			if got := len(c.batches(replica, fmt.Sprint("events-", partition))); got != 1 {
+			if got := len(c.readBatches(replica, fmt.Sprint("events-", partition))); got != 1 {
 				t.Errorf("node %d has %d batches of partition %d", replica.id, got, partition)
 			}
 		}

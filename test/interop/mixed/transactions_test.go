@@ -43,7 +43,7 @@ func TestTransactionsSpanKafkaAndMoldauBrokers(t *testing.T) {
 		}
 		if round == 2 {
 			for _, dir := range []string{"t-0", "t-1", kafka.TransactionStateTopic + "-0", kafka.TransactionStateTopic + "-1"} {
-				if len(c.batches(c.nodes[1], dir)) == 0 {
+				if len(c.readBatches(c.nodes[1], dir)) == 0 {
 					t.Errorf("Moldau has no batches in %s", dir)
 				}
 			}

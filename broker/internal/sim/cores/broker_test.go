@@ -78,7 +78,7 @@ func (b *broker) heartbeat() {
 	callController(b.simulation.quorum, b.process, (*controller.Core).BrokerHeartbeat, req, func(resp *kmsg.BrokerHeartbeatResponse) {
 		b.after(700*time.Millisecond, b.heartbeat)
 		// A delayed registration from the broker's previous incarnation can replace the current registration. The
-		// broker then exits.
+		// broker exits if that happens.
 		known := b.image.Broker(b.id)
 		if resp != nil && resp.ShouldShutdown || known != nil && known.Epoch > b.epoch {
 			b.cleanEpoch = b.epoch
@@ -162,11 +162,11 @@ func (b *broker) apply() {
 		leader, p := kafka.NoNode, b.image.Partition(tp)
 		switch {
 		case p == nil || !p.HasReplica(b.id):
-			b.drop(i)
+			b.dropReplica(i)
 		case b.logs[i] == nil && b.isMisplaced(p) && (p.Leader == kafka.NoNode || p.Leader == b.id):
-			// A lost log is re-created only when there is a leader to copy it from.
+			// A replica that has lost its log re-creates it only when the partition has a leader to replicate from.
 		default:
-			b.host(i).update(p)
+			b.ensureReplica(i).update(p)
 			leader = p.Leader
 		}
 		for _, other := range b.simulation.brokers {
@@ -182,7 +182,7 @@ func (b *broker) apply() {
 func (b *broker) tick() {
 	for i, r := range b.replicas {
 		if r != nil && r.core.IsLeader() {
-			r.lead()
+			r.leaderTick()
 		}
 		if r != nil && b.isMisplaced(b.image.Partition(partitions[i])) {
 			b.assignDirectory(partitions[i])
@@ -193,7 +193,7 @@ func (b *broker) tick() {
 	}
 }
 
-func (b *broker) eligible(id kafka.NodeID, epoch kafka.BrokerEpoch) bool {
+func (b *broker) isEligible(id kafka.NodeID, epoch kafka.BrokerEpoch) bool {
 	other := b.image.Broker(id)
 	return other != nil && other.IsActive() && (epoch < 0 || other.Epoch == epoch)
 }

@@ -10,8 +10,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// replay applies records to base and returns the new image. It checks that other nodes reached the same image at that
-// offset, however they batched the records.
+// replay applies metadata records to the image base and returns the new image. It checks that other nodes reached the
+// same image at that offset, even if they applied the records in different batches.
 func (sm *simulation) replay(node kafka.NodeID, base *metadata.Image, records []metadata.Record, last kafka.Offset) *metadata.Image {
 	delta := metadata.NewDelta(base)
 	for _, r := range records {
@@ -22,7 +22,7 @@ func (sm *simulation) replay(node kafka.NodeID, base *metadata.Image, records []
 	return image
 }
 
-func (sm *simulation) metadataCommitted(before *metadata.Image) {
+func (sm *simulation) onMetadataCommitted(before *metadata.Image) {
 	for b := range sm.quorum.image.Brokers() {
 		if b != before.Broker(b.ID) {
 			sm.tracef("broker %d: epoch %d, fenced %t, shutting down %t", b.ID, b.Epoch, b.Fenced, b.InControlledShutdown)
@@ -41,8 +41,8 @@ func (sm *simulation) metadataCommitted(before *metadata.Image) {
 	}
 }
 
-// recordsCommitted treats all records below a leader's high watermark as acknowledged, and checks the invariants.
-func (sm *simulation) recordsCommitted(r *replica) {
+// onRecordsCommitted treats all records below a leader's high watermark as acknowledged, and checks the invariants.
+func (sm *simulation) onRecordsCommitted(r *replica) {
 	tp, known := partitions[r.index], sm.committed[r.index]
 	sm.tracef("%d commits %v up to %d", r.broker.id, tp, r.highWatermark)
 	sm.lastCommit[r.index] = sm.elapsed
@@ -102,8 +102,8 @@ func (sm *simulation) forgetDestroyed(i int) {
 // follower that is joining the ISR, and is shorter than replica.lag.time.max.ms.
 const commitBound = 1500 * time.Millisecond
 
-// commitsPromptly checks that a leader with a healthy ISR does not wait for a replica outside the ISR.
-func (r *replica) commitsPromptly() error {
+// checkCommitLatency checks that a leader with a healthy ISR does not wait for a replica outside the ISR.
+func (r *replica) checkCommitLatency() error {
 	registration, now := r.core.Registration(), r.broker.now()
 	healthy := r.core.IsLeader() && r.core.Pending() == nil &&
 		r.core.CheckEnoughReplicas(r.limits.MinInSyncReplicas) == nil
@@ -159,7 +159,7 @@ func (l *log) checkEpochs() error {
 	return nil
 }
 
-func (sm *simulation) inSync() error {
+func (sm *simulation) checkInSync() error {
 	image := sm.quorum.image
 	for _, b := range sm.brokers {
 		if known := image.Broker(b.id); b.dead || b.shuttingDown || known == nil || known.Epoch != b.epoch || !known.IsActive() {
@@ -176,8 +176,8 @@ func (sm *simulation) inSync() error {
 	return nil
 }
 
-func (sm *simulation) replicasEqual() error {
-	if err := sm.inSync(); err != nil {
+func (sm *simulation) checkReplicasEqual() error {
+	if err := sm.checkInSync(); err != nil {
 		return err
 	}
 	for i, tp := range partitions {

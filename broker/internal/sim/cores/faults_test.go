@@ -10,7 +10,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// fault is a failure injected into a running broker, the controller or the network. It ends without further action.
+// fault is a failure injected into a running broker, the controller or the network. Every fault is temporary and needs
+// no repair.
 type fault struct {
 	name string
 	do   func(*simulation, *broker)
@@ -27,11 +28,11 @@ var faults = []fault{
 	{"clock jump", func(sm *simulation, b *broker) {
 		sm.brokerOrController(b).clockError += sm.randomDuration() * sim.Pick[time.Duration](sm.RNG, -1, 1, 1000)
 	}},
-	{"partition", func(sm *simulation, b *broker) { sm.cut(b, 1) }},
-	{"partial partition", func(sm *simulation, b *broker) { sm.cut(b, 3) }},
+	{"partition", func(sm *simulation, b *broker) { sm.cutLinks(b, 1) }},
+	{"partial partition", func(sm *simulation, b *broker) { sm.cutLinks(b, 3) }},
 	{"reassignment", (*simulation).reassign},
 	{"election", (*simulation).elect},
-	{"full outage", (*simulation).outage},
+	{"full outage", (*simulation).crashAll},
 	{"disk replacement", (*simulation).replaceDisk},
 	{"min.insync.replicas", (*simulation).changeMinISR},
 }
@@ -44,8 +45,8 @@ func (sm *simulation) brokerOrController(b *broker) *process {
 	return sim.Pick(sm.RNG, b.process, b.process, sm.quorum.process)
 }
 
-// outage crashes all brokers and sometimes the controller. The brokers restart in random order.
-func (sm *simulation) outage(victim *broker) {
+// crashAll crashes all brokers and sometimes the controller. The brokers restart in random order.
+func (sm *simulation) crashAll(victim *broker) {
 	if sm.OneIn(3) {
 		sm.replaceDisk(victim)
 	}
@@ -62,7 +63,7 @@ func (sm *simulation) outage(victim *broker) {
 // replaceDisk restarts a broker with an empty disk. It does nothing unless all replicas are in sync. Otherwise the
 // broker might have the only complete log, and only an operator could elect a new leader.
 func (sm *simulation) replaceDisk(b *broker) {
-	if !sm.replacesDisks || sm.inSync() != nil {
+	if !sm.replacesDisks || sm.checkInSync() != nil {
 		return
 	}
 	sm.tracef("%d gets a new disk", b.id)
@@ -110,12 +111,12 @@ func (sm *simulation) crash(b *broker) {
 func (sm *simulation) endSession(b *broker) {
 	q := sm.quorum
 	sm.operator.send(q.process, func() {
-		q.decide(func(time.Time) controller.Result { return q.core.EndSession(b.id, b.epoch) }, nil)
+		q.execute(func(time.Time) controller.Result { return q.core.EndSession(b.id, b.epoch) }, nil)
 	})
 }
 
-// cut cuts each network link to and from a broker with probability 1/oneIn.
-func (sm *simulation) cut(b *broker, oneIn int) {
+// cutLinks disconnects each network link to and from a broker with probability 1/oneIn.
+func (sm *simulation) cutLinks(b *broker, oneIn int) {
 	until := sm.elapsed + sm.randomDuration()
 	for other := range sm.cutUntil {
 		if sm.OneIn(oneIn) {

@@ -26,10 +26,10 @@ type session struct {
 type fetchResponse struct {
 	// sessionID is fetchsession.NoSession if the leader does not know the requested session.
 	sessionID  int32
-	partitions []fetched
+	partitions []fetchedPartition
 }
 
-type fetched struct {
+type fetchedPartition struct {
 	key            fetcher.Key
 	err            error
 	entries        []entry
@@ -63,7 +63,7 @@ func (b *broker) fetch(leader *broker) {
 	})
 }
 
-func (b *broker) handleFetched(f *fetcher.Fetcher, got *fetched) {
+func (b *broker) handleFetched(f *fetcher.Fetcher, got *fetchedPartition) {
 	l := b.logs[got.key.Partition]
 	step, requested := f.HandlePartition(got.key, got.err, got.diverging, b.now())
 	switch step {
@@ -110,16 +110,16 @@ func (b *broker) serve(follower *broker, req fetcher.Request) *fetchResponse {
 	return respond
 }
 
-func (b *broker) read(follower *broker, sm *fetcher.Partition) fetched {
+func (b *broker) read(follower *broker, sm *fetcher.Partition) fetchedPartition {
 	r, known := b.replicas[sm.Partition], b.image.Broker(follower.id)
 	if r == nil || known != nil && known.Epoch > follower.epoch {
-		return fetched{key: sm.Key, err: kerr.NotLeaderForPartition}
+		return fetchedPartition{key: sm.Key, err: kerr.NotLeaderForPartition}
 	}
 	if err := cmp.Or(r.core.CheckEpoch(sm.LeaderEpoch), r.core.CheckLeader(), r.core.CheckFollower(follower.id, sm.LeaderEpoch)); err != nil {
-		return fetched{key: sm.Key, err: err}
+		return fetchedPartition{key: sm.Key, err: err}
 	}
 	if epoch, end := r.epochs.EndOffsetFor(sm.LastFetchedEpoch, r.end()); sm.LogEndOffset > 0 && (epoch < sm.LastFetchedEpoch || end < sm.LogEndOffset) {
-		return fetched{key: sm.Key, diverging: true, divergingEpoch: epoch, divergingEnd: end}
+		return fetchedPartition{key: sm.Key, diverging: true, divergingEpoch: epoch, divergingEnd: end}
 	}
 	r.fetched[follower.id] = sm.LogEndOffset
 	r.core.RecordFollowerFetch(partition.Fetch{
@@ -127,10 +127,10 @@ func (b *broker) read(follower *broker, sm *fetcher.Partition) fetched {
 		Idle: sm.LogEndOffset == r.end(),
 	}, r.end(), b.now())
 	if r.core.ProposeExpand(follower.id, r.highWatermark, r.limits) != nil {
-		r.alter()
+		r.alterPartition()
 	}
 	r.core.BeginJoin(follower.id, r.limits, b.now())
-	r.advance()
+	r.advanceHighWatermark()
 	end := min(r.end(), sm.LogEndOffset+1+kafka.Offset(b.simulation.IntN(30)))
-	return fetched{key: sm.Key, entries: r.entries[sm.LogEndOffset:end], highWatermark: r.highWatermark}
+	return fetchedPartition{key: sm.Key, entries: r.entries[sm.LogEndOffset:end], highWatermark: r.highWatermark}
 }

@@ -19,11 +19,11 @@ type quorum struct {
 	log        []metadata.Record
 	// image is the committed metadata.
 	image   *metadata.Image
-	pending []decision
+	pending []pendingResponse
 }
 
-// decision is a controller response that is held back until the log is committed up to the offset end.
-type decision struct {
+// pendingResponse is a controller response that is held back until the log is committed up to the offset end.
+type pendingResponse struct {
 	end  int
 	then func()
 }
@@ -40,11 +40,11 @@ func (q *quorum) failOver() {
 	q.log, q.pending = q.log[:q.image.Offset()+1], nil
 	q.core = controller.New(controller.Options{ClusterID: clusterID, Config: sm.config, NewUUID: sm.newUUID, Rand: sm.Rand})
 	q.core.Load(q.snapshot())
-	q.decide(func(now time.Time) controller.Result {
+	q.execute(func(now time.Time) controller.Result {
 		return q.core.Activate(now, metadata.BootstrapRecords(metadata.NewestMetadataVersion))
 	}, nil)
 	q.every(500*time.Millisecond, func() {
-		q.decide(func(now time.Time) controller.Result {
+		q.execute(func(now time.Time) controller.Result {
 			result, _ := q.core.Tick(now)
 			return result
 		}, nil)
@@ -68,7 +68,7 @@ func (q *quorum) roundTrip(records []metadata.Record) (read []metadata.Record) {
 	return read
 }
 
-func (q *quorum) decide(operation func(now time.Time) controller.Result, respond func(response any)) {
+func (q *quorum) execute(operation func(now time.Time) controller.Result, respond func(response any)) {
 	sm := q.simulation
 	q.core.SetNextOffset(kafka.Offset(len(q.log)))
 	result := operation(q.now())
@@ -76,7 +76,7 @@ func (q *quorum) decide(operation func(now time.Time) controller.Result, respond
 		sm.check(q.core.Replay(result.Records...))
 		q.log = append(q.log, q.roundTrip(result.Records)...)
 	}
-	q.pending = append(q.pending, decision{len(q.log), func() {
+	q.pending = append(q.pending, pendingResponse{len(q.log), func() {
 		if respond != nil {
 			respond(result.Response)
 		}
@@ -84,13 +84,13 @@ func (q *quorum) decide(operation func(now time.Time) controller.Result, respond
 	q.after(sm.UpTo(50*time.Millisecond), func() { q.commit().then() })
 }
 
-func (q *quorum) commit() decision {
+func (q *quorum) commit() pendingResponse {
 	sm, d := q.simulation, q.pending[0]
 	q.pending = q.pending[1:]
 	if records := q.log[q.image.Offset()+1 : d.end]; len(records) > 0 {
 		before := q.image
 		q.image = sm.replay(q.id, before, records, kafka.Offset(d.end-1))
-		sm.metadataCommitted(before)
+		sm.onMetadataCommitted(before)
 		for _, b := range sm.brokers {
 			q.publish(b)
 		}
@@ -112,7 +112,7 @@ func callController[Request kmsg.Request, Response any](
 ) {
 	req.SetVersion(req.MaxVersion())
 	call(from, q.process, func(respond func(*Response)) {
-		q.decide(func(now time.Time) controller.Result { return operation(q.core, now, req) }, func(response any) {
+		q.execute(func(now time.Time) controller.Result { return operation(q.core, now, req) }, func(response any) {
 			typed, _ := response.(*Response)
 			respond(typed)
 		})

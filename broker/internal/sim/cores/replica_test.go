@@ -25,27 +25,27 @@ type replica struct {
 	limits partition.Limits
 	// altering indicates that an AlterPartition request is in flight.
 	altering bool
-	// fetched holds each follower's fetch offset in the current leader epoch. The whole ISR has had the records up to
-	// the offset replicated since the time replicatedAt.
+	// fetched holds each follower's fetch offset in the current leader epoch. replicated is the offset that all ISR
+	// members have reached, and replicatedAt is the time at which they reached it.
 	fetched      [maxBrokers + 1]kafka.Offset
 	replicated   kafka.Offset
 	replicatedAt time.Time
 }
 
-func (b *broker) host(i int) *replica {
+func (b *broker) ensureReplica(i int) *replica {
 	if b.logs[i] == nil {
 		b.logs[i] = &log{epochs: leaderepoch.New(nil, "")}
 	}
 	if b.replicas[i] == nil {
 		b.replicas[i] = &replica{
 			log: b.logs[i], broker: b, index: i, core: partition.New(b.id),
-			limits: partition.Limits{ReplicaLagTimeMax: 2 * time.Second, Eligible: b.eligible},
+			limits: partition.Limits{ReplicaLagTimeMax: 2 * time.Second, Eligible: b.isEligible},
 		}
 	}
 	return b.replicas[i]
 }
 
-func (b *broker) drop(i int) {
+func (b *broker) dropReplica(i int) {
 	if r := b.replicas[i]; r != nil {
 		r.core.Retire()
 	}
@@ -67,30 +67,30 @@ func (r *replica) update(p *metadata.Partition) {
 	r.limits.MinInSyncReplicas, _ = strconv.Atoi(configs[minInSyncReplicas])
 	r.lossless = r.lossless || r.broker.simulation.durable && slices.Contains(p.ISR, r.broker.id)
 	r.core.Update(registration, r.end(), r.broker.now())
-	r.advance()
+	r.advanceHighWatermark()
 }
 
-// lead performs a leader's periodic work. Producers write to every replica that considers itself the leader.
-func (r *replica) lead() {
+// leaderTick performs a leader's periodic work. Producers write to every replica that considers itself the leader.
+func (r *replica) leaderTick() {
 	if sm := r.broker.simulation; sm.producing && sm.OneIn(2) {
 		r.append(entry{r.core.LeaderEpoch(), sm.Uint32()})
 	}
 	r.core.ProposeShrink(r.end(), r.limits, r.broker.now())
 	r.core.ProposeRecovered()
-	r.alter()
-	r.advance()
+	r.alterPartition()
+	r.advanceHighWatermark()
 }
 
-func (r *replica) advance() {
+func (r *replica) advanceHighWatermark() {
 	if next, ok := r.core.HighWatermark(r.end(), r.limits, r.broker.now()); ok && next > r.highWatermark {
 		r.highWatermark = next
-		r.broker.simulation.recordsCommitted(r)
+		r.broker.simulation.onRecordsCommitted(r)
 	}
-	r.broker.simulation.check(r.commitsPromptly())
+	r.broker.simulation.check(r.checkCommitLatency())
 }
 
-// alter sends or retries the AlterPartition request for the pending ISR change.
-func (r *replica) alter() {
+// alterPartition sends or retries the AlterPartition request for the pending ISR change.
+func (r *replica) alterPartition() {
 	b, change, tp := r.broker, r.core.Pending(), partitions[r.index]
 	if change == nil || r.altering {
 		return
@@ -120,7 +120,7 @@ func (r *replica) alter() {
 		case kerr.IneligibleReplica.Code:
 			r.core.CompleteISRChange(change, nil, nil)
 		}
-		r.advance()
+		r.advanceHighWatermark()
 	})
 }
 

@@ -29,8 +29,8 @@ const (
 	minInSyncReplicas = "min.insync.replicas"
 	// uncleanTopic is the only topic that is allowed to lose records.
 	uncleanTopic = "unclean"
-	// recoveryBound is how long the cluster may take to recover. It allows for the last faults to end and for clocks
-	// that were set back.
+	// recoveryBound is how long the cluster may take to recover. It includes time for the last faults to end and for
+	// clocks that were set back to catch up.
 	recoveryBound = time.Minute
 )
 
@@ -60,8 +60,8 @@ func TestSeeds(t *testing.T) {
 	fmt.Printf("cores: %d seeds passed: %d steps\n", passed, steps)
 }
 
-// TestRegressions runs the seeds that have found bugs in the past.
-func TestRegressions(t *testing.T) {
+// TestRegressionSeeds runs the seeds that have found bugs in the past.
+func TestRegressionSeeds(t *testing.T) {
 	for name, seed := range map[string]uint64{
 		"a leader epoch that resumes after an empty epoch keeps its start offset": 811,
 		"a rejected ISR change is not accepted later":                             10703,
@@ -134,10 +134,10 @@ func runSeed(t *testing.T, static *config.Static, seed uint64, trace io.Writer) 
 	sm.unreliable = false
 	sm.tracef("no more faults")
 
-	sm.await(sm.inSync)
+	sm.await(sm.checkInSync)
 	sm.awaitCommits()
 	sm.producing = false
-	sm.await(sm.replicasEqual)
+	sm.await(sm.checkReplicasEqual)
 	return sm.steps
 }
 
@@ -149,7 +149,7 @@ func (sm *simulation) build() {
 	for i := range sm.brokers {
 		sm.start(kafka.NodeID(i+1), &disk{directoryID: sm.newUUID(), cleanEpoch: -1, lostEpoch: -1})
 	}
-	sm.await(sm.inSync)
+	sm.await(sm.checkInSync)
 	topic := func(name string, partitions int32, unclean bool) kmsg.CreateTopicsRequestTopic {
 		return kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: partitions, ReplicationFactor: 3, Configs: []kmsg.CreateTopicsRequestTopicConfig{
 			{Name: "min.insync.replicas", Value: new(strconv.Itoa(sm.minISR(name)))}, {Name: "unclean.leader.election.enable", Value: new(strconv.FormatBool(unclean))},

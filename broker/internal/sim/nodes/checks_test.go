@@ -36,11 +36,11 @@ var (
 )
 
 // await waits until all conditions hold at the same time.
-func (c *cluster) await(conditions ...condition) { c.within(recoveryBound, conditions...) }
+func (c *cluster) await(conditions ...condition) { c.awaitWithin(recoveryBound, conditions...) }
 
-// within waits at most bound until all conditions hold. On timeout, it reports the failing condition that is furthest
-// down the list, because the earlier conditions can fail briefly at any time.
-func (c *cluster) within(bound time.Duration, conditions ...condition) {
+// awaitWithin waits until all conditions hold, for at most the duration bound. On timeout, it reports the last failing
+// condition in the list, because the earlier conditions can fail briefly at any time.
+func (c *cluster) awaitWithin(bound time.Duration, conditions ...condition) {
 	furthest, cause := 0, errors.New("the conditions held only after the deadline")
 	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
 		var err error
@@ -72,17 +72,17 @@ func (c *cluster) awaitRecovery() {
 	c.logEvent("recovered after %v", time.Since(faultsEnded))
 }
 
-// succeeded records that a client has completed an operation. From then on, awaitRecovery expects that client to make
+// recordSuccess records that a client has completed an operation. From then on, awaitRecovery expects that client to make
 // progress.
-func (c *cluster) succeeded(client string) { c.successes.Store(client, time.Now()) }
+func (c *cluster) recordSuccess(client string) { c.successes.Store(client, time.Now()) }
 
-// watch periodically passes the state of all nodes to a sim.Checker, at moments when all goroutines are blocked.
-func (c *cluster) watch() {
+// watchInvariants periodically passes the state of all nodes to a sim.Checker, at moments when all goroutines are blocked.
+func (c *cluster) watchInvariants() {
 	checker, checked := sim.NewChecker(), map[*machine]*metadata.Image{}
 	for pause(c.ctx, 47*time.Millisecond) {
 		synctest.Wait()
 		for _, m := range c.machines {
-			parts, serves := m.parts()
+			parts, serves := m.components()
 			if !serves {
 				continue
 			}
@@ -122,7 +122,7 @@ func (m *machine) leaderStates(parts *metrics.Sources) (all []sim.Leader) {
 func (c *cluster) allServing() error {
 	image := c.image()
 	for _, m := range c.machines {
-		switch parts, serves := m.parts(); {
+		switch parts, serves := m.components(); {
 		case !serves:
 			return fmt.Errorf("%v is not serving", m)
 		case parts.Metadata.PublishedOffset() < image.Offset():
@@ -155,7 +155,7 @@ func (c *cluster) allInSync() error {
 func (c *cluster) replicasEqual() error {
 	return c.eachPartition(func(tp kafka.TopicPartition, p *metadata.Partition) error {
 		for _, id := range p.Replicas {
-			if err := compare(tp, c.machines[p.Leader-1], c.machines[id-1]); err != nil {
+			if err := compareReplicas(tp, c.machines[p.Leader-1], c.machines[id-1]); err != nil {
 				return fmt.Errorf("replicas differ: leader %d and follower %d: %w", p.Leader, id, err)
 			}
 		}
@@ -163,7 +163,7 @@ func (c *cluster) replicasEqual() error {
 	})
 }
 
-func compare(tp kafka.TopicPartition, leader, follower *machine) error {
+func compareReplicas(tp kafka.TopicPartition, leader, follower *machine) error {
 	original, err := leader.log(tp)
 	if err != nil {
 		return err
@@ -176,11 +176,11 @@ func compare(tp kafka.TopicPartition, leader, follower *machine) error {
 	if start < original.LogStartOffset() || replica.HighWatermark() != original.LogEndOffset() {
 		return fmt.Errorf("the leader has [%d, %d), but the follower has committed [%d, %d)", original.LogStartOffset(), original.LogEndOffset(), start, replica.HighWatermark())
 	}
-	want, err := leader.batches(original, start)
+	want, err := leader.readBatches(original, start)
 	if err != nil {
 		return err
 	}
-	got, err := follower.batches(replica, start)
+	got, err := follower.readBatches(replica, start)
 	if err == nil && original.Config().Cleanup.Compact {
 		return history.SameCompacted(want, got)
 	}
@@ -191,7 +191,7 @@ func compare(tp kafka.TopicPartition, leader, follower *machine) error {
 }
 
 func (m *machine) log(tp kafka.TopicPartition) (*storage.Log, error) {
-	parts, serves := m.parts()
+	parts, serves := m.components()
 	if !serves {
 		return nil, fmt.Errorf("%v is not serving", m)
 	}
@@ -202,9 +202,9 @@ func (m *machine) log(tp kafka.TopicPartition) (*storage.Log, error) {
 	return r.Log(), nil
 }
 
-// batches reads a log directly from the disk, bypassing the node. Offsets must be contiguous unless the log is
+// readBatches reads a log directly from the disk, bypassing the node. Offsets must be contiguous unless the log is
 // compacted.
-func (m *machine) batches(log *storage.Log, next kafka.Offset) (all []byte, err error) {
+func (m *machine) readBatches(log *storage.Log, next kafka.Offset) (all []byte, err error) {
 	_, disk := m.current()
 	files, err := disk.ReadDir(log.Dir())
 	if err != nil {

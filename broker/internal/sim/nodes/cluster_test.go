@@ -77,11 +77,11 @@ func newCluster(t *testing.T, l layout) *cluster {
 		m.insertDisk(format)
 	}
 	c.clientHosts = []*simnet.Host{c.network.add("client1"), c.network.add("client2")}
-	out, _ := c.network.border(c.clientHosts...)
+	out, _ := c.network.boundaryLinks(c.clientHosts...)
 	c.network.delay(10*time.Millisecond, out...) // Without latency, a client that retries in a tight loop would keep virtual time from advancing.
 	c.operator = c.client(0)
 	c.admin = kadm.NewClient(c.operator)
-	c.running.Go(c.watch)
+	c.running.Go(c.watchInvariants)
 	return c
 }
 
@@ -151,7 +151,7 @@ func (c *cluster) must(err error) {
 func (c *cluster) image() *metadata.Image {
 	newest := metadata.EmptyImage()
 	for _, m := range c.machines {
-		if parts, serves := m.parts(); serves && parts.Metadata.Image().Offset() > newest.Offset() {
+		if parts, serves := m.components(); serves && parts.Metadata.Image().Offset() > newest.Offset() {
 			newest = parts.Metadata.Image()
 		}
 	}
@@ -165,7 +165,7 @@ func (c *cluster) leader(topic string, partition int32) *machine {
 		return c.machines[p.Leader-1]
 	}
 	for _, m := range c.controllers {
-		if parts, serves := m.parts(); serves && topic == kafka.ClusterMetadataTopic && parts.Quorum.IsActive() {
+		if parts, serves := m.components(); serves && topic == kafka.ClusterMetadataTopic && parts.Quorum.IsActive() {
 			return m
 		}
 	}

@@ -24,7 +24,7 @@ func compactedRecords(l *load) func() error {
 	table := history.NewTable(compactedTopic, time.Second)
 	l.createTopic(compactedTopic, 3, table.Configs())
 	cl := l.client(0, kgo.ProducerBatchCompression(sim.Pick(l.RNG, kgo.NoCompression(), kgo.SnappyCompression())))
-	_, _, err := cl.ProducerID(l.ctx) // The client holds a mutex while it requests a producer ID, so do this before any fault.
+	_, _, err := cl.ProducerID(l.ctx) // franz-go holds a mutex while it requests a producer ID, which would stop virtual time during a fault. Request the ID before any fault begins.
 	l.must(err)
 	l.repeat(producer, 500*time.Millisecond, func(_ context.Context, rng sim.RNG) {
 		records := make([]*kgo.Record, 1+rng.IntN(8))
@@ -35,18 +35,18 @@ func compactedRecords(l *load) func() error {
 			l.check(sent.Err)
 			l.check(table.Acked(sent.Record))
 		}
-		l.succeeded(producer)
+		l.recordSuccess(producer)
 	})
 	l.consume(consumer, l.client(1, kgo.ConsumeTopics(compactedTopic)), func(r *kgo.Record) error {
 		table.Read(r)
 		return nil
-	}, func(context.Context) { l.succeeded(consumer) })
+	}, func(context.Context) { l.recordSuccess(consumer) })
 	return func() error {
 		// After an error, the log cleaner skips the log for a minute.
-		l.within(time.Minute+recoveryBound, func(c *cluster) error {
+		l.awaitWithin(time.Minute+recoveryBound, func(c *cluster) error {
 			return c.eachPartition(func(tp kafka.TopicPartition, p *metadata.Partition) (err error) {
 				for i := 0; tp.Topic == compactedTopic && i < len(p.Replicas) && err == nil; i++ {
-					err = c.machines[p.Replicas[i]-1].hasCompacted(tp, table)
+					err = c.machines[p.Replicas[i]-1].checkCompacted(tp, table)
 				}
 				return err
 			})
@@ -55,9 +55,9 @@ func compactedRecords(l *load) func() error {
 	}
 }
 
-// hasCompacted checks that a replica is compacted up to its end, as max.compaction.lag.ms requires, and that its
-// content matches the model.
-func (m *machine) hasCompacted(tp kafka.TopicPartition, table *history.Table) error {
+// checkCompacted checks that a replica is compacted up to its log end offset, as max.compaction.lag.ms requires, and
+// that its records match the expected state in table.
+func (m *machine) checkCompacted(tp kafka.TopicPartition, table *history.Table) error {
 	log, err := m.log(tp)
 	if err != nil {
 		return err
@@ -65,7 +65,7 @@ func (m *machine) hasCompacted(tp kafka.TopicPartition, table *history.Table) er
 	if log.FirstDirtyOffset() < log.LogEndOffset() {
 		return fmt.Errorf("%v has compacted up to offset %d of %d", m, log.FirstDirtyOffset(), log.LogEndOffset())
 	}
-	batches, err := m.batches(log, 0)
+	batches, err := m.readBatches(log, 0)
 	if err == nil {
 		_, err = table.CheckReplica(tp.Partition, batches)
 	}

@@ -44,7 +44,7 @@ func (o *ownership) failOver(then condition) {
 	o.await(then)
 }
 
-func (o *ownership) member(name string, opts ...kgo.Opt) *kgo.Client {
+func (o *ownership) newMember(name string, opts ...kgo.Opt) *kgo.Client {
 	each := func(f func(partition int32)) func(context.Context, *kgo.Client, map[string][]int32) {
 		return func(_ context.Context, _ *kgo.Client, topics map[string][]int32) {
 			o.mu.Lock()
@@ -96,12 +96,12 @@ func (o *ownership) balanced(groupType string, members int) condition {
 func TestGroupProtocolMigrationDuringCoordinatorFailover(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		o := newOwnership(t, 12)
-		o.member("classic 1")
-		o.member("classic 2")
+		o.newMember("classic 1")
+		o.newMember("classic 2")
 		o.await(o.balanced("classic", 2))
-		named := o.member("by name", kgo.ServerSideBalancer())
+		named := o.newMember("by name", kgo.ServerSideBalancer())
 		o.failOver(o.balanced("consumer", 3))
-		matched := o.member("by pattern", kgo.ServerSideBalancer(), kgo.ConsumeTopics("wi.e"), kgo.ConsumeRegex())
+		matched := o.newMember("by pattern", kgo.ServerSideBalancer(), kgo.ConsumeTopics("wi.e"), kgo.ConsumeRegex())
 		o.failOver(o.balanced("consumer", 4))
 		named.LeaveGroup()
 		o.failOver(o.balanced("consumer", 3))
@@ -116,10 +116,10 @@ func TestMassJoinAndLeaveDuringCoordinatorFailover(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := *stormMembers
 		o := newOwnership(t, n)
-		members := []*kgo.Client{o.member("first", kgo.ServerSideBalancer())}
+		members := []*kgo.Client{o.newMember("first", kgo.ServerSideBalancer())}
 		o.await(o.balanced("consumer", 1))
 		for i := 1; i < n; i++ {
-			members = append(members, o.member(fmt.Sprint(i), kgo.ServerSideBalancer()))
+			members = append(members, o.newMember(fmt.Sprint(i), kgo.ServerSideBalancer()))
 		}
 		o.failOver(o.balanced("consumer", n))
 		for _, m := range members[:n/2] {

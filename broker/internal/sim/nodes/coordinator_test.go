@@ -79,8 +79,8 @@ func (g *stableGroup) servedWithout(old *machine) condition {
 	}
 }
 
-// redirected checks that all brokers direct clients to the group's current coordinator.
-func (g *stableGroup) redirected(*cluster) error {
+// checkRedirects checks that all brokers direct clients to the group's current coordinator.
+func (g *stableGroup) checkRedirects(*cluster) error {
 	leader := g.coordinator()
 	for _, m := range g.brokers {
 		to := g.operator.Broker(int(m.id))
@@ -99,7 +99,7 @@ func TestCoordinatorMovesWithLeadership(t *testing.T) {
 		do    func(*injection)
 		bound time.Duration
 	}{
-		"kill":          {func(s *injection) { s.victim.kill(); s.until(s.victim.release) }, time.Second},
+		"kill":          {func(s *injection) { s.victim.kill(); s.undoAtEnd(s.victim.release) }, time.Second},
 		"restart":       {(*injection).restart, time.Second},
 		"reassignment":  {(*injection).drainCoordinator, 2 * time.Second},
 		"power failure": {(*injection).powerFailure, sessionTimeout + 2*time.Second},
@@ -113,10 +113,10 @@ func TestCoordinatorMovesWithLeadership(t *testing.T) {
 				for range 2 {
 					old := g.coordinator()
 					c.running.Go(func() { c.inject(sim.NewRNG(0), fault{name: name, do: test.do}, old, test.bound) })
-					c.within(test.bound, g.servedWithout(old))
+					c.awaitWithin(test.bound, g.servedWithout(old))
 					time.Sleep(test.bound + time.Second)
 					c.await(recovered...)
-					c.await(g.redirected)
+					c.await(g.checkRedirects)
 				}
 			})
 		})
@@ -155,8 +155,8 @@ func TestGroupSurvivesLossOfTheOriginalSingleBroker(t *testing.T) {
 			}
 			return nil
 		}))
-		c.await(g.redirected)
+		c.await(g.checkRedirects)
 		first.kill()
-		c.within(time.Second, g.servedWithout(first))
+		c.awaitWithin(time.Second, g.servedWithout(first))
 	})
 }

@@ -49,7 +49,7 @@ func faults(l layout) []fault {
 		{"restart storm", weakens, (*injection).restartStorm},
 		{"disk error", weakens, (*injection).diskError},
 		{"full disk", weakens, (*injection).fullDisk},
-		{"new disk", losesData, (*injection).newDisk},
+		{"new disk", losesData, (*injection).replaceDisk},
 		{"full outage", losesData, (*injection).fullOutage},
 		{"min.insync.replicas", harmless, (*injection).changeMinISR},
 		{"pause", harmless, (*injection).freeze},
@@ -57,7 +57,7 @@ func faults(l layout) []fault {
 		{"one-way partition", harmless, (*injection).oneWayPartition},
 		{"broken link", harmless, (*injection).brokenLink},
 		{"delay and reorder", harmless, (*injection).delay},
-		{"resets", harmless, (*injection).resets},
+		{"resets", harmless, (*injection).resetConnections},
 		{"firewall", harmless, (*injection).firewall},
 		{"clock jump", harmless, (*injection).clockJump},
 		{"reassignment", harmless, (*injection).reassignment},
@@ -75,8 +75,8 @@ func faults(l layout) []fault {
 	return append(all, fault{"power failure", losesData, (*injection).powerFailure})
 }
 
-// round injects up to four overlapping faults. The next round may begin before the cluster has recovered.
-func (c *cluster) round(rng sim.RNG, choices []fault) {
+// injectRound injects up to four overlapping faults. It may return before the cluster has recovered from them.
+func (c *cluster) injectRound(rng sim.RNG, choices []fault) {
 	var chosen []fault
 	var total severity
 	for range 1 + rng.IntN(4) {
@@ -124,16 +124,16 @@ func (c *cluster) inject(rng sim.RNG, f fault, victim *machine, duration time.Du
 	totals.faults.Add(1)
 }
 
-// until waits for the end of the fault and then calls undo.
-func (s *injection) until(undo func()) {
+// undoAtEnd waits for the end of the fault and then calls undo.
+func (s *injection) undoAtEnd(undo func()) {
 	<-s.active.Done()
 	undo()
 }
 
-// midway calls crash just before one of the next changes to the machines' disks, or within a second if there is no such
-// change. From that change on, syncs block, and all other work proceeds as far as it can without virtual time
-// advancing. This exposes code that does not wait for a sync.
-func (s *injection) midway(crash func(), machines ...*machine) {
+// crashDuringDiskIO calls crash just before one of the next write operations on the machines' disks, or within a second
+// if no disk is written. From that operation on, syncs block, and all other work proceeds as far as it can without
+// virtual time advancing. This exposes code that does not wait for a sync.
+func (s *injection) crashDuringDiskIO(crash func(), machines ...*machine) {
 	var left atomic.Int32
 	left.Store(1 + s.Int32N(30))
 	reached, crashed := make(chan faultfs.Op, 1), make(chan struct{})
@@ -165,20 +165,20 @@ func (s *injection) midway(crash func(), machines ...*machine) {
 }
 
 func (s *injection) kill() {
-	s.midway(s.victim.kill, s.victim)
-	s.until(s.victim.release)
+	s.crashDuringDiskIO(s.victim.kill, s.victim)
+	s.undoAtEnd(s.victim.release)
 }
 
 func (s *injection) restart() {
 	s.victim.hold()
 	p, _ := s.victim.current()
 	p.terminate()
-	s.until(s.victim.release)
+	s.undoAtEnd(s.victim.release)
 }
 
 func (s *injection) restartStorm() {
 	for pause(s.active, s.UpTo(2*time.Second)) {
-		s.midway(s.victim.kill, s.victim)
+		s.crashDuringDiskIO(s.victim.kill, s.victim)
 		s.victim.release()
 		s.victim = s.randomVictim(s.RNG)
 	}
@@ -192,9 +192,9 @@ func (s *injection) blackout() { s.cutPower(s.machines...) }
 // arrive. The machines restart one at a time.
 func (s *injection) cutPower(machines ...*machine) {
 	undo, arrives := map[*machine]func(){}, sim.Pick(s.RNG, nil, s.clientHosts)
-	s.midway(func() {
+	s.crashDuringDiskIO(func() {
 		for _, m := range machines {
-			out, in := s.network.border(m.host)
+			out, in := s.network.boundaryLinks(m.host)
 			undo[m] = s.network.cut(slices.DeleteFunc(append(out, in...), func(w link) bool { return slices.Contains(arrives, w.to) })...)
 		}
 		for _, m := range machines {
@@ -213,7 +213,7 @@ func (s *injection) cutPower(machines ...*machine) {
 // fullOutage kills every node. The victim also loses its unsynced data or its whole disk. The nodes restart in random
 // order, some of them only after their sessions have expired.
 func (s *injection) fullOutage() {
-	s.midway(func() {
+	s.crashDuringDiskIO(func() {
 		for _, m := range s.machines {
 			m.kill()
 		}
@@ -249,44 +249,44 @@ func (s *injection) diskError() {
 		Path:  sim.Pick(s.RNG, "", s.dirs()[s.logDirs-1]+"/*/*"), Skip: s.IntN(20), Times: s.IntN(2), Torn: s.OneIn(2), Err: syscall.EIO,
 	}
 	s.logEvent("%v has the disk fault %+v", s.victim, f)
-	s.until(p.files.Inject(f).Remove)
+	s.undoAtEnd(p.files.Inject(f).Remove)
 	p.terminate()
 }
 
-func (s *injection) fullDisk() { s.until(s.victim.fill()) }
+func (s *injection) fullDisk() { s.undoAtEnd(s.victim.fillDisk()) }
 
-// newDisk restarts a node with an empty disk. A voter's disk is replaced only if the quorum is dynamic and has other
+// replaceDisk restarts a node with an empty disk. A voter's disk is replaced only if the quorum is dynamic and has other
 // voters.
-func (s *injection) newDisk() {
+func (s *injection) replaceDisk() {
 	s.victim.kill()
 	if !s.victim.isController || s.dynamicQuorum && len(s.controllers) > 1 {
 		s.victim.insertDisk(broker.FormatOptions{NoInitialControllers: true})
 	}
-	s.until(s.victim.release)
+	s.undoAtEnd(s.victim.release)
 }
 
 // freeze simulates how a paused process appears to its peers. Its connections stay open, and it handles all messages
 // late. Its own timers keep running, unlike in package cores.
-func (s *injection) freeze() { s.until(s.network.isolate(s.victim.host)) }
+func (s *injection) freeze() { s.undoAtEnd(s.network.isolate(s.victim.host)) }
 
 func (s *injection) partition() {
-	s.until(s.network.isolate(s.victim.host, sim.Pick(s.RNG, s.network.hosts...), sim.Pick(s.RNG, s.clientHosts...)))
+	s.undoAtEnd(s.network.isolate(s.victim.host, sim.Pick(s.RNG, s.network.hosts...), sim.Pick(s.RNG, s.clientHosts...)))
 }
 
 func (s *injection) oneWayPartition() {
-	out, in := s.network.border(s.victim.host, sim.Pick(s.RNG, s.clientHosts...))
-	s.until(s.network.cut(sim.Pick(s.RNG, out, in)...))
+	out, in := s.network.boundaryLinks(s.victim.host, sim.Pick(s.RNG, s.clientHosts...))
+	s.undoAtEnd(s.network.cut(sim.Pick(s.RNG, out, in)...))
 }
 
 func (s *injection) brokenLink() {
-	out, in := s.network.border(s.victim.host)
-	s.until(s.network.cut(sim.Sample(s.RNG, 2, append(out, in...))...))
+	out, in := s.network.boundaryLinks(s.victim.host)
+	s.undoAtEnd(s.network.cut(sim.Sample(s.RNG, 2, append(out, in...))...))
 }
 
 // delay keeps changing which links are slow, so that messages on other links or on newer connections overtake the
 // delayed messages.
 func (s *injection) delay() {
-	out, in := s.network.border(s.victim.host)
+	out, in := s.network.boundaryLinks(s.victim.host)
 	for s.active.Err() == nil {
 		undo := s.network.delay(s.UpTo(sim.Pick(s.RNG, 100*time.Millisecond, sessionTimeout)), sim.Sample(s.RNG, len(out), slices.Concat(out, in))...)
 		pause(s.active, s.UpTo(time.Second))
@@ -295,7 +295,7 @@ func (s *injection) delay() {
 	pause(s.ctx, sessionTimeout) // Wait until the last delayed message has arrived.
 }
 
-func (s *injection) resets() {
+func (s *injection) resetConnections() {
 	for pause(s.active, s.UpTo(500*time.Millisecond)) {
 		for _, conn := range s.victim.host.Conns() {
 			if s.OneIn(2) {
@@ -309,14 +309,14 @@ func (s *injection) resets() {
 func (s *injection) firewall() {
 	s.victim.rejecting.Add(1)
 	defer s.victim.rejecting.Add(-1)
-	s.resets()
+	s.resetConnections()
 }
 
 // clockJump shifts the producers' clock, whose timestamps determine when segments roll. All nodes share the clock of
 // the synctest bubble, so jumps of node clocks are tested in package cores.
 func (s *injection) clockJump() {
 	s.clockError.Store(int64(s.UpTo(time.Hour) - 30*time.Minute))
-	s.until(func() { s.clockError.Store(0) })
+	s.undoAtEnd(func() { s.clockError.Store(0) })
 }
 
 // reassignment repeatedly starts, replaces and cancels partition reassignments.
@@ -365,7 +365,8 @@ func (s *injection) preferredElection() {
 	}
 }
 
-// uncleanElection lets a leader commit records alone and then forces its follower to take over.
+// uncleanElection lets a leader commit records as the only ISR member, and then forces the election of its out-of-sync
+// follower.
 func (s *injection) uncleanElection() {
 	p := s.image().Partition(kafka.TopicPartition{Topic: uncleanTopic})
 	if p == nil {
@@ -384,7 +385,7 @@ func (s *injection) uncleanElection() {
 
 // removeVoter removes a controller from the quorum. The controller rejoins automatically.
 func (s *injection) removeVoter() {
-	parts, serves := s.victim.parts()
+	parts, serves := s.victim.components()
 	if !serves {
 		return
 	}

@@ -19,12 +19,12 @@ import (
 	"moldau.dev/moldau/internal/base/bubble"
 )
 
-var fullFor = flag.Duration("full-for", 90*time.Second, "virtual duration of TestAllDisksAreFull, at most 10m")
+var fullFor = flag.Duration("full-for", 90*time.Second, "virtual duration of TestClusterStaysUsableWhenAllDisksAreFull, at most 10m")
 
-// TestAllDisksAreFull fills the disks of all brokers while clients keep retrying. The metadata log must stop growing
+// TestClusterStaysUsableWhenAllDisksAreFull fills the disks of all brokers while clients keep retrying. The metadata log must stop growing
 // completely, so that the duration of the outage does not matter. The cluster must still serve reads, restart, and
 // delete a topic.
-func TestAllDisksAreFull(t *testing.T) {
+func TestClusterStaysUsableWhenAllDisksAreFull(t *testing.T) {
 	for _, roles := range []string{"xxx", "cccbbb"} {
 		t.Run(roles, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
@@ -54,7 +54,7 @@ func TestAllDisksAreFull(t *testing.T) {
 				if roles == "xxx" { // Dedicated controllers still have disk space and would accept new topics.
 					clients.Go(func() {
 						for pause(retrying, 5*time.Second) {
-							_, _ = c.admin.CreateTopic(retrying, 1, 1, padding(), "refused")
+							_, _ = c.admin.CreateTopic(retrying, 1, 1, paddingConfig(), "refused")
 						}
 					})
 				}
@@ -81,18 +81,19 @@ func TestAllDisksAreFull(t *testing.T) {
 	}
 }
 
-// fillExactly leaves no free block on the disk. Unlike after fill, a block released by a file can be reused, as on a
-// disk that the node itself has filled. The metadata log needs such blocks after it has truncated an uncommitted tail.
+// fillExactly leaves no free block on the disk. Unlike fillDisk, it allows blocks that a file releases to be reused, as on
+// a disk that the node itself has filled. The metadata log needs such blocks after it has truncated an uncommitted
+// tail.
 func (m *machine) fillExactly() {
 	_, disk := m.current()
 	total, usable, err := disk.DiskUsage("/")
 	m.cluster.must(err)
-	m.fill()
+	m.fillDisk()
 	disk.SetCapacity(total - usable)
 }
 
-// padding returns a topic configuration of 16 KB.
-func padding() map[string]*string {
+// paddingConfig returns a topic configuration of 16 KB, which is used to grow the metadata log.
+func paddingConfig() map[string]*string {
 	return map[string]*string{"leader.replication.throttled.replicas": new(strings.Repeat("9:9,", 4000) + "9:9")}
 }
 
@@ -100,7 +101,7 @@ func padding() map[string]*string {
 // have disk space, and otherwise as much as they accept.
 func (c *cluster) consumeMetadataHeadroom() {
 	for i := 0; i < 40 || c.brokers[0].isController; i++ {
-		value := *padding()["leader.replication.throttled.replicas"] + fmt.Sprintf(",9:%d", 10+i)
+		value := *paddingConfig()["leader.replication.throttled.replicas"] + fmt.Sprintf(",9:%d", 10+i)
 		change := []kadm.AlterConfig{{Name: "leader.replication.throttled.replicas", Value: &value}}
 		resp, err := c.admin.AlterTopicConfigs(c.ctx, change, keptTopic)
 		c.must(err)

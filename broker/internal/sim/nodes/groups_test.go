@@ -41,7 +41,7 @@ func committedOffsets(l *load) func() error {
 			}
 			commits.Acked(g, offset)
 			if l.checkOffsets(ctx, coordinator, commits, group) == nil {
-				l.succeeded(name)
+				l.recordSuccess(name)
 			}
 		})
 	}
@@ -54,14 +54,14 @@ func committedOffsets(l *load) func() error {
 }
 
 // groupMembers checks that the members of a classic group together consume every record of a topic.
-func groupMembers(l *load) func() error { return l.members("members") }
+func groupMembers(l *load) func() error { return l.runMembers("members") }
 
 // consumerGroupMembers is like groupMembers, but uses the consumer group protocol of KIP-848.
 func consumerGroupMembers(l *load) func() error {
-	return l.members("consumers", kgo.ServerSideBalancer())
+	return l.runMembers("consumers", kgo.ServerSideBalancer())
 }
 
-func (l *load) members(group string, protocol ...kgo.Opt) func() error {
+func (l *load) runMembers(group string, protocol ...kgo.Opt) func() error {
 	deliveries := history.NewDeliveries()
 	for host := range l.clientHosts {
 		name := fmt.Sprint(group, host)
@@ -74,7 +74,7 @@ func (l *load) members(group string, protocol ...kgo.Opt) func() error {
 		}, func(ctx context.Context) { // Send the commit directly, because franz-go's own commits wait for a mutex while the client joins the group.
 			member, generation := cl.GroupMetadata()
 			if l.commit(ctx, cl, groupPartition(group, last.Partition), last.Offset+1, member, generation) == nil {
-				l.succeeded(name)
+				l.recordSuccess(name)
 			}
 		})
 	}

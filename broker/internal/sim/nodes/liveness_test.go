@@ -107,7 +107,7 @@ func (c *livenessTest) otherBroker() *machine {
 func (c *livenessTest) forbidFencing(except ...*machine) {
 	var reported atomic.Bool
 	for _, observer := range c.brokers {
-		parts, _ := observer.parts()
+		parts, _ := observer.components()
 		parts.Metadata.Subscribe(func(_ *metadata.Delta, image *metadata.Image) {
 			for _, m := range c.brokers {
 				if image.Broker(m.id).Fenced && !slices.Contains(except, m) && !reported.Swap(true) {
@@ -202,8 +202,8 @@ func TestProxyRestartKeepsTheActiveController(t *testing.T) {
 	})
 }
 
-// The test also kills the only controller, so that the dead broker is never fenced.
-func TestDeadBrokerDelaysOnlyMetadataOfItsTopics(t *testing.T) {
+// This test also kills the only controller, so that the dead broker is never fenced.
+func TestDeadBrokerDelaysMetadataRequestsOnlyForItsTopics(t *testing.T) {
 	runLiveness(t, "metadata", "cbbb", true, func(t *testing.T, c *livenessTest) {
 		_, err := c.admin.CreateTopic(c.ctx, 1, 1, nil, "unrelated")
 		c.must(err)

@@ -47,7 +47,7 @@ type machine struct {
 type process struct {
 	files *faultfs.FS
 	probe atomic.Pointer[nodehooks.Probe] // probe is set from the time the node is ready until it begins to shut down.
-	// terminate simulates SIGTERM. abandon makes the process exit without waiting for anything.
+	// terminate simulates SIGTERM. abandon makes the process exit immediately, without a graceful shutdown.
 	terminate, abandon context.CancelFunc
 	// mayExit indicates that the process was killed or had a disk fault, so that an exit with an error is not a
 	// violation.
@@ -117,7 +117,7 @@ func (m *machine) runProcess(ctx context.Context) {
 	}
 }
 
-// admit makes p the machine's process and returns true, unless a fault is keeping the node down.
+// admit makes p the machine's current process and reports whether it did. It fails while a fault keeps the node down.
 func (m *machine) admit(p *process) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -161,8 +161,8 @@ func (m *machine) current() (*process, *memfs.FS) {
 	return m.process, m.disk
 }
 
-// parts returns the node's internal components and reports whether the node is serving.
-func (m *machine) parts() (_ metrics.Sources, serves bool) {
+// components returns the node's internal components and reports whether the node is serving.
+func (m *machine) components() (_ metrics.Sources, serves bool) {
 	if p, _ := m.current(); p != nil {
 		if probe := p.probe.Load(); probe != nil {
 			return probe.Components().(metrics.Sources), true
@@ -213,8 +213,8 @@ func (m *machine) losePageCache(o memfs.CrashOptions) {
 	m.disk = m.disk.CrashClone(o)
 }
 
-// fill leaves no free block on the disk until free is called.
-func (m *machine) fill() (free func()) {
+// fillDisk leaves no free block on the disk until free is called.
+func (m *machine) fillDisk() (free func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.filled++

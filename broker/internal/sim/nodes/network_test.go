@@ -34,8 +34,8 @@ func (n *network) add(name string) *simnet.Host {
 	return n.Host(name)
 }
 
-// border returns the links from the given hosts to all other hosts, and the links in the opposite direction.
-func (n *network) border(inside ...*simnet.Host) (out, in []link) {
+// boundaryLinks returns the links from the given hosts to all other hosts, and the links in the opposite direction.
+func (n *network) boundaryLinks(inside ...*simnet.Host) (out, in []link) {
 	for _, a := range inside {
 		for _, b := range n.hosts {
 			if !slices.Contains(inside, b) {
@@ -47,7 +47,7 @@ func (n *network) border(inside ...*simnet.Host) (out, in []link) {
 }
 
 func (n *network) isolate(inside ...*simnet.Host) (undo func()) {
-	out, in := n.border(inside...)
+	out, in := n.boundaryLinks(inside...)
 	return n.cut(append(out, in...)...)
 }
 

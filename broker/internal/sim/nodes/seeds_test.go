@@ -38,9 +38,9 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
-// TestRegressions runs the seeds that have found bugs in the past. Each case names its faults, so that adding new kinds
+// TestRegressionSeeds runs the seeds that have found bugs in the past. Each case names its faults, so that adding new kinds
 // of faults does not change the case.
-func TestRegressions(t *testing.T) {
+func TestRegressionSeeds(t *testing.T) {
 	for name, found := range map[string]struct {
 		seed   uint64
 		faults string
@@ -61,7 +61,7 @@ func runSeed(t *testing.T, seed uint64, only string) {
 		rng, began := sim.NewRNG(seed), time.Now()
 		l := randomLayout(rng)
 		choices := faults(l)
-		if only == "" { // With only a few kinds of faults per run, each combination of them overlaps much more often.
+		if only == "" { // Each run uses only a few kinds of faults, so that each combination of those kinds overlaps much more often.
 			choices = sim.Sample(rng, 3+rng.IntN(10), choices)
 		} else {
 			choices = slices.DeleteFunc(choices, func(f fault) bool { return !slices.Contains(strings.Split(only, ","), f.name) })
@@ -72,7 +72,7 @@ func runSeed(t *testing.T, seed uint64, only string) {
 		c := startCluster(t, l)
 		c.runUnderLoad(rng, workloads, func() {
 			for range rounds {
-				c.round(rng, choices)
+				c.injectRound(rng, choices)
 			}
 		})
 		totals.seeds.Add(1)
@@ -80,10 +80,10 @@ func runSeed(t *testing.T, seed uint64, only string) {
 	})
 }
 
-// TestEachFault injects each fault into the active controller, which is also a broker. The fault lasts longer than the
-// broker session, the metadata log retention and the records of trimmedTopic. Unlike a seed, this test does not change
-// when faults or workloads are added.
-func TestEachFault(t *testing.T) {
+// TestClusterRecoversFromEachFault injects each fault into the active controller, which is also a broker. The fault
+// lasts longer than the broker session timeout and than the retention of both the metadata log and trimmedTopic. Unlike
+// a seeded run, this test does not change when faults or workloads are added.
+func TestClusterRecoversFromEachFault(t *testing.T) {
 	l := layout{roles: "xxx", dynamicQuorum: true, durable: true, logDirs: 2, latency: time.Millisecond}
 	for _, f := range faults(l) {
 		t.Run(f.name, func(t *testing.T) {

@@ -26,7 +26,7 @@ const (
 	deadLetterTopic = "dlq.workers"
 )
 
-// jobs tracks what the members of shareGroup have done with the records of keptTopic.
+// jobs tracks how the members of the share group have acknowledged the records of keptTopic. Each record is one job.
 type jobs struct {
 	*load
 	topicID kafka.UUID
@@ -62,7 +62,7 @@ func sharedRecords(l *load) func() error {
 		r.Ack(kgo.AckAccept)
 		return nil
 	}
-	l.consume("share consumer", member, accept, func(context.Context) { l.succeeded("share consumer") })
+	l.consume("share consumer", member, accept, func(context.Context) { l.recordSuccess("share consumer") })
 	var workers []*worker
 	for p := range int32(partitions) {
 		w, name := &worker{jobs: j, cl: l.client(int(p) % 2), partition: p}, fmt.Sprint("worker", p)
@@ -72,14 +72,14 @@ func sharedRecords(l *load) func() error {
 				w.epoch = 0 // Simulate a crash of the worker while it holds acquired records.
 			}
 			if w.step(ctx, rng) {
-				l.succeeded(name)
+				l.recordSuccess(name)
 			}
 		})
 	}
 	return func() error {
 		member.Close()
 		deadLetters := l.client(0, kgo.ConsumeTopics(deadLetterTopic))
-		l.within(2*recoveryBound, func(*cluster) (err error) {
+		l.awaitWithin(2*recoveryBound, func(*cluster) (err error) {
 			ctx, cancel := context.WithTimeout(l.ctx, 2*sessionTimeout)
 			defer cancel()
 			deadLetters.PollFetches(nil).EachRecord(j.recordDeadLetter) //nolint:staticcheck // A nil context makes PollFetches non-blocking.

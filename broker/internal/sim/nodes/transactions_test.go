@@ -36,7 +36,7 @@ func transactions(l *load) func() error {
 		l.repeat(a.Name, 500*time.Millisecond, func(ctx context.Context, _ sim.RNG) {
 			committed, err := a.Step(ctx)
 			if l.check(err); committed {
-				l.succeeded(a.Name)
+				l.recordSuccess(a.Name)
 			}
 		})
 	}
@@ -48,12 +48,12 @@ func transactions(l *load) func() error {
 		defer cancel()
 		for r := range reader.PollFetches(ctx).RecordsAll() {
 			l.check(h.Read(r))
-			l.succeeded("read_committed")
+			l.recordSuccess("read_committed")
 		}
 	})
 	return func() error {
 		var outcome history.Outcome
-		l.within(timeout+2*sessionTimeout, func(*cluster) (err error) {
+		l.awaitWithin(timeout+2*sessionTimeout, func(*cluster) (err error) {
 			ctx, cancel := context.WithTimeout(l.ctx, sessionTimeout)
 			defer cancel()
 			outcome, err = h.ReadOutcome(ctx, from(0))

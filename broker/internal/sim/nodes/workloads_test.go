@@ -66,11 +66,11 @@ func (c *cluster) runUnderLoad(rng sim.RNG, workloads []workload, injectFaults f
 	totals.records.Add(c.ledger.AckedRecords())
 }
 
-// repeat calls step in a background loop, at random intervals of up to maxInterval. step must call succeeded after each
-// successful operation.
+// repeat calls step in a background loop, at random intervals of up to maxInterval. step must call recordSuccess after
+// each successful operation.
 func (l *load) repeat(client string, maxInterval time.Duration, step func(ctx context.Context, rng sim.RNG)) {
 	rng := l.Fork()
-	l.succeeded(client)
+	l.recordSuccess(client)
 	l.clients.Go(func() {
 		for pause(l.working, rng.UpTo(maxInterval)) {
 			ctx, cancel := context.WithTimeout(l.ctx, 2*sessionTimeout)
@@ -90,7 +90,7 @@ func (c *cluster) createTopic(topic string, replicas int16, configs map[string]*
 func (l *load) produce(host int, topic string) {
 	name := fmt.Sprint("producer-", topic, host)
 	cl := l.client(host, kgo.ProducerBatchCompression(sim.Pick(l.RNG, kgo.NoCompression(), kgo.SnappyCompression())))
-	_, _, err := cl.ProducerID(l.ctx) // The client holds a mutex while it requests a producer ID, so do this before any fault.
+	_, _, err := cl.ProducerID(l.ctx) // franz-go holds a mutex while it requests a producer ID, which would stop virtual time during a fault. Request the ID before any fault begins.
 	l.must(err)
 	l.repeat(name, 400*time.Millisecond, func(_ context.Context, rng sim.RNG) {
 		for range 1 + rng.IntN(4) {
@@ -102,7 +102,7 @@ func (l *load) produce(host int, topic string) {
 					return
 				}
 				l.check(l.ledger.Acked(a, r.Offset))
-				l.succeeded(name)
+				l.recordSuccess(name)
 			})
 		}
 	})
@@ -144,7 +144,7 @@ func (c *cluster) readBack(p history.Partition, deletable int64) (records []*kgo
 	defer cancel()
 	cl := c.client(0, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{p.Topic: {p.Partition: kgo.NewOffset().AtStart()}}))
 	var starts, ends kadm.ListedOffsets
-	c.await(func(*cluster) error { // Retry, because preferred leader elections also happen in a quiescent cluster.
+	c.await(func(*cluster) error { // Retry the read, because preferred leader elections also happen in an idle cluster.
 		var startErr, endErr error
 		starts, startErr = kadm.NewClient(cl).ListStartOffsets(ctx, p.Topic)
 		ends, endErr = kadm.NewClient(cl).ListEndOffsets(ctx, p.Topic)
@@ -180,7 +180,7 @@ func keptRecords(l *load) func() error {
 	l.consume("consumer", l.client(1, kgo.ConsumeTopics(keptTopic), kgo.Rack(rack)), func(r *kgo.Record) error {
 		seen[r.Partition] = append(seen[r.Partition], r)
 		return reader.Read(r)
-	}, func(context.Context) { l.succeeded("consumer") })
+	}, func(context.Context) { l.recordSuccess("consumer") })
 	return func() error {
 		for p := range int32(partitions) {
 			records, err := l.readBack(history.Partition{Topic: keptTopic, Partition: p}, 0)
@@ -210,7 +210,7 @@ func trimmedRecords(l *load) func() error {
 		var below kadm.Offsets
 		below.AddOffset(trimmedTopic, p, deleteBefore[p], -1)
 		if resp, err := admin.DeleteRecords(ctx, below); err == nil && resp.Error() == nil {
-			l.succeeded("DeleteRecords")
+			l.recordSuccess("DeleteRecords")
 		}
 	})
 	return func() (err error) {
@@ -229,7 +229,7 @@ func uncleanRecords(l *load) func() error {
 	l.repeat("acks=1", 600*time.Millisecond, func(_ context.Context, rng sim.RNG) {
 		cl.Produce(l.working, &kgo.Record{Topic: uncleanTopic, Value: fmt.Append(nil, rng.Uint64())}, func(_ *kgo.Record, err error) {
 			if err == nil {
-				l.succeeded("acks=1")
+				l.recordSuccess("acks=1")
 			}
 		})
 	})
@@ -247,7 +247,7 @@ func transientTopics(l *load) func() error {
 		existing = append(existing, topic)
 		if created, err := admin.CreateTopic(ctx, 1, 3, nil, topic); err == nil {
 			topics.Created(topic, created.ID)
-			l.succeeded("CreateTopics")
+			l.recordSuccess("CreateTopics")
 		}
 		for ; len(existing) > 2 && ctx.Err() == nil; existing = existing[1:] {
 			topics.Deleting(existing[0])
@@ -264,7 +264,7 @@ func transientTopics(l *load) func() error {
 		if _, err := admin.CreateTopic(ctx, 1, 3, nil, recreatedTopic); err == nil || errors.Is(err, kerr.TopicAlreadyExists) {
 			cl.PurgeTopicsFromProducing(recreatedTopic)
 			if cl.ProduceSync(ctx, &kgo.Record{Topic: recreatedTopic, Value: fmt.Append(nil, rng.Uint64())}).FirstErr() == nil {
-				l.succeeded(recreatedTopic)
+				l.recordSuccess(recreatedTopic)
 			}
 		}
 	})
