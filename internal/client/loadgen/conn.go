@@ -58,6 +58,7 @@ func dial(ctx context.Context, d dialer, addr string, buffer int) (*Conn, error)
 		return nil, fmt.Errorf("request the API versions of %s: %w", addr, err)
 	}
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
+		_ = socket.Close()
 		return nil, fmt.Errorf("request the API versions of %s: %w", addr, err)
 	}
 	for _, k := range resp.ApiKeys {
