@@ -38,8 +38,8 @@ func (c isrChanges) add(r *Replica, change *partition.ISRChange) {
 	}
 }
 
-// runISR sends ISR changes to the controller and periodically checks for lagging followers, until ctx is done.
-func (m *Manager) runISR(ctx context.Context) error {
+// runISRUpdates sends ISR changes to the controller and periodically checks for lagging followers, until ctx is done.
+func (m *Manager) runISRUpdates(ctx context.Context) error {
 	// Detecting the lag of an idle follower can take one extra check (see partition.ProposeShrink). Checking twice as
 	// often as Kafka ensures that no follower stays in the ISR longer than it would in Kafka.
 	shrink := time.NewTicker(max(m.options.ReplicaLagTimeMax/4, time.Second))
@@ -83,7 +83,7 @@ func (m *Manager) shrinkISRs() {
 		}
 		if !sole {
 			// A joining follower that has missed its deadline no longer holds back the high watermark.
-			r.advance()
+			r.advanceHighWatermark()
 		}
 	}
 }
@@ -93,13 +93,13 @@ func (m *Manager) shrinkISRs() {
 func (m *Manager) sendAlterPartition(ctx context.Context, changes map[*Replica]*partition.ISRChange) (ok bool) {
 	for r, change := range changes {
 		if !r.isPending(change) {
-			delete(changes, r) // Newer metadata has superseded the change.
+			delete(changes, r) // Newer metadata has superseded this ISR change.
 		}
 	}
 	if len(changes) == 0 {
 		return true
 	}
-	resp, err := m.options.Controller.AlterPartition(ctx, m.alterRequest(changes))
+	resp, err := m.options.Controller.AlterPartition(ctx, m.newAlterPartitionRequest(changes))
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
@@ -120,7 +120,7 @@ func (r *Replica) isPending(change *partition.ISRChange) bool {
 	return r.core.Pending() == change
 }
 
-func (m *Manager) alterRequest(changes map[*Replica]*partition.ISRChange) *kmsg.AlterPartitionRequest {
+func (m *Manager) newAlterPartitionRequest(changes map[*Replica]*partition.ISRChange) *kmsg.AlterPartitionRequest {
 	req := kmsg.NewPtrAlterPartitionRequest()
 	req.Version = req.MaxVersion()
 	req.BrokerID, req.BrokerEpoch = int32(m.options.NodeID), int64(m.options.BrokerEpoch())
@@ -186,5 +186,5 @@ func (r *Replica) completeISRChange(change *partition.ISRChange, result *kmsg.Al
 		// its stale epoch. Keep the change pending until new metadata arrives. Until then, shrinkISRs resends it.
 	}
 	r.mu.Unlock()
-	r.advance()
+	r.advanceHighWatermark()
 }

@@ -31,7 +31,7 @@ type Appended struct {
 	acks Acks
 	// epoch is the leader epoch of the records.
 	epoch kafka.LeaderEpoch
-	// replica is nil when there is nothing to wait for.
+	// replica is the replica whose acknowledgement is awaited, or nil if the append needs no waiting.
 	replica *Replica
 }
 
@@ -78,15 +78,15 @@ func (r *Replica) append(
 	if err != nil {
 		return Appended{}, err
 	}
-	r.writing.RLock()
+	r.writeMu.RLock()
 	info, err := r.Log().AppendAsLeader(batch, epoch, as)
-	r.writing.RUnlock()
+	r.writeMu.RUnlock()
 	if err != nil {
 		r.onAppendError()
 		return Appended{AppendInfo: info}, err
 	}
 	if !info.Duplicate {
-		r.stats.appended(size, info.FirstOffset, info.LastOffset)
+		r.stats.recordAppend(size, info.FirstOffset, info.LastOffset)
 	} else if written, ok := r.Log().EpochForOffset(info.LastOffset); ok {
 		epoch = written
 	}
@@ -136,27 +136,27 @@ func (a *Appended) Acknowledged() (bool, error) {
 	switch {
 	case err != nil && !r.core.IsOnlyReplica():
 		return true, err
-	case a.epoch != r.core.LeaderEpoch() && !a.stillInLog():
+	case a.epoch != r.core.LeaderEpoch() && !a.isStillInLog():
 		return true, kerr.NotLeaderForPartition
 	case err != nil || a.acks != AcksAll:
-		return r.reached(r.Log().DurableEnd(), a.LastOffset)
+		return r.hasReached(r.Log().DurableEnd(), a.LastOffset)
 	}
-	if ok, err := r.reached(r.Log().HighWatermark(), a.LastOffset); !ok || err != nil {
+	if ok, err := r.hasReached(r.Log().HighWatermark(), a.LastOffset); !ok || err != nil {
 		return ok, err
 	}
 	return true, r.core.CheckEnoughReplicasAfterAppend(r.Log().Config().MinInSyncReplicas)
 }
 
-// stillInLog reports whether the log still contains the batch. If this node was a follower in the meantime, the offsets
+// isStillInLog reports whether the log still contains the batch. If this node was a follower in the meantime, the offsets
 // may now hold other records.
-func (a *Appended) stillInLog() bool {
+func (a *Appended) isStillInLog() bool {
 	epoch, ok := a.replica.Log().EpochForOffset(a.LastOffset)
 	return ok && epoch == a.epoch
 }
 
-// reached reports whether end has passed the offset. If the log is offline, so that this will never happen, it returns
-// true and the error.
-func (r *Replica) reached(end, offset kafka.Offset) (bool, error) {
+// hasReached reports whether the end offset has passed the given offset. If the log is offline and can never reach the
+// offset, hasReached returns true and the log's error.
+func (r *Replica) hasReached(end, offset kafka.Offset) (bool, error) {
 	if end > offset {
 		return true, nil
 	}
@@ -204,8 +204,8 @@ func allFinal(batches []Appended) bool {
 // IsStorageError reports whether err means that the log directory cannot be written.
 func IsStorageError(err error) bool { return errors.Is(err, kerr.KafkaStorageError) }
 
-// unknownPartition returns the UNKNOWN_TOPIC_OR_PARTITION error for a partition.
-func unknownPartition(tp kafka.TopicPartition) error {
+// unknownPartitionError returns the UNKNOWN_TOPIC_OR_PARTITION error for a partition.
+func unknownPartitionError(tp kafka.TopicPartition) error {
 	return kafka.Errorf(kerr.UnknownTopicOrPartition, "this broker does not host %v", tp)
 }
 

@@ -248,7 +248,7 @@ func TestFailedSyncIsNeverAcknowledged(t *testing.T) {
 		if _, err := produce(r, batch(1), AcksAll); !errors.Is(err, kerr.KafkaStorageError) {
 			t.Fatal(err)
 		}
-		if r.advance(); r.Log().HighWatermark() != 0 {
+		if r.advanceHighWatermark(); r.Log().HighWatermark() != 0 {
 			t.Fatalf("high watermark %d passed records that were never synced", r.Log().HighWatermark())
 		}
 	})

@@ -70,16 +70,16 @@ func (a *dirAssignments) restoreLost() (remaining bool) {
 	return remaining
 }
 
-// announce reports the destination directory of a move to the controller.
-func (a *dirAssignments) announce(mv move) {
+// announceMove reports the destination directory of a move to the controller.
+func (a *dirAssignments) announceMove(mv move) {
 	a.mu.Lock()
 	a.futures[mv.replica] = mv.future
 	a.mu.Unlock()
 	a.add(mv.replica)
 }
 
-// withdraw undoes announce and reports the replica's actual directory, whether or not the move succeeded.
-func (a *dirAssignments) withdraw(mv move) {
+// withdrawMove undoes announceMove and reports the replica's actual directory, whether or not the move succeeded.
+func (a *dirAssignments) withdrawMove(mv move) {
 	a.mu.Lock()
 	if a.futures[mv.replica] == mv.future {
 		delete(a.futures, mv.replica)
@@ -126,7 +126,7 @@ func (m *Manager) runAssignments(ctx context.Context) error {
 	for {
 		var recheck <-chan time.Time
 		if m.assignments.restoreLost() {
-			recheck = time.After(offlineRetry)
+			recheck = time.After(offlineRetryInterval)
 		}
 		select {
 		case <-ctx.Done():
@@ -136,7 +136,7 @@ func (m *Manager) runAssignments(ctx context.Context) error {
 		case <-m.assignments.queue.wake:
 		}
 		replicas := m.assignments.take()
-		if len(replicas) == 0 || m.assign(ctx, replicas) {
+		if len(replicas) == 0 || m.sendAssignments(ctx, replicas) {
 			retries.Reset()
 			continue
 		}
@@ -147,10 +147,10 @@ func (m *Manager) runAssignments(ctx context.Context) error {
 	}
 }
 
-// assign sends one request and reports whether the controller accepted it. It ignores errors for individual partitions,
-// which have been deleted or reassigned in the meantime.
-func (m *Manager) assign(ctx context.Context, replicas []*Replica) (ok bool) {
-	resp, err := m.options.Controller.AssignReplicasToDirs(ctx, m.assignRequest(replicas))
+// sendAssignments sends one AssignReplicasToDirs request and reports whether the controller accepted it. It ignores
+// errors for individual partitions, which have been deleted or reassigned in the meantime.
+func (m *Manager) sendAssignments(ctx context.Context, replicas []*Replica) (ok bool) {
+	resp, err := m.options.Controller.AssignReplicasToDirs(ctx, m.newAssignRequest(replicas))
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
@@ -160,7 +160,7 @@ func (m *Manager) assign(ctx context.Context, replicas []*Replica) (ok bool) {
 	return err == nil
 }
 
-func (m *Manager) assignRequest(replicas []*Replica) *kmsg.AssignReplicasToDirsRequest {
+func (m *Manager) newAssignRequest(replicas []*Replica) *kmsg.AssignReplicasToDirsRequest {
 	type location struct{ dir, topic kafka.UUID }
 	partitions := map[location][]kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{}
 	for _, r := range replicas {

@@ -153,7 +153,7 @@ func (s *clusterSim) produceTo(b *broker, m *replica.Manager, batch record.Batch
 		return true
 	}
 	if ok, err := batches[0].Acknowledged(); ok && err == nil && !b.isDead() {
-		s.acknowledged(position{r.TopicID(), a.FirstOffset}, crc)
+		s.recordAck(position{r.TopicID(), a.FirstOffset}, crc)
 	}
 	return true
 }
@@ -173,7 +173,7 @@ func (s *clusterSim) hasAcknowledged() bool {
 	return false
 }
 
-func (s *clusterSim) acknowledged(at position, crc uint32) {
+func (s *clusterSim) recordAck(at position, crc uint32) {
 	s.ackedMu.Lock()
 	defer s.ackedMu.Unlock()
 	if _, twice := s.batches[at]; twice {
@@ -192,7 +192,7 @@ func (s *clusterSim) step() {
 		{3, "crash", func() bool { return len(live) > 0 && s.crashOne(live[s.rng.IntN(len(live))]) }},
 		{1, "power failure", s.powerFailure},
 		{5, "restart", s.restart},
-		{3, "cut", func() bool { return s.cutTwo(live) }},
+		{3, "cut", func() bool { return s.disconnectTwo(live) }},
 		{2, "isolate", func() bool {
 			if len(live) < 3 {
 				return false
@@ -204,7 +204,7 @@ func (s *clusterSim) step() {
 			return true
 		}},
 		{3, "reconnect", func() bool { s.reconnectAll(); return true }},
-		{5, "reassignment", func() bool { s.reassign(s.someBrokers()); return true }},
+		{5, "reassignment", func() bool { s.reassign(s.randomAssignment()); return true }},
 		{1, "cancelled reassignment", func() bool { s.reassign(nil); return true }},
 		{1, "deletion", func() bool {
 			if s.controller.partition() == nil {
@@ -235,9 +235,9 @@ func (s *clusterSim) step() {
 	}
 }
 
-// someBrokers returns a random target for a reassignment. It returns a single broker only in durable mode, because a
+// randomAssignment returns a random target for a reassignment. It returns a single broker only in durable mode, because a
 // single replica could otherwise lose unsynced records.
-func (s *clusterSim) someBrokers() []int32 {
+func (s *clusterSim) randomAssignment() []int32 {
 	brokers := []int32{1, 2, 3, 4}
 	s.rng.Shuffle(4, func(i, j int) { brokers[i], brokers[j] = brokers[j], brokers[i] })
 	fewest := 2
@@ -308,7 +308,7 @@ func (s *clusterSim) restart() bool {
 	return false
 }
 
-func (s *clusterSim) cutTwo(live []*broker) bool {
+func (s *clusterSim) disconnectTwo(live []*broker) bool {
 	if len(live) < 2 {
 		return false
 	}

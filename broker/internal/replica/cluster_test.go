@@ -45,7 +45,8 @@ const clusterID = "a-cluster"
 
 var events = kafka.TopicPartition{Topic: "events", Partition: 0}
 
-// metadataLog is a controller whose records are committed immediately. Each broker applies them at its own pace.
+// metadataLog is a test controller whose metadata records are committed immediately. Each broker applies the records at
+// its own pace.
 type metadataLog struct {
 	mu      sync.Mutex
 	core    *controller.Core

@@ -131,7 +131,7 @@ func (c CoordinatorLog) MaxBatchSize(tp kafka.TopicPartition) int {
 	return min(topic.MaxMessageBytes, topic.SegmentBytes)
 }
 
-// listener is one registration of OnHighWatermark.
+// listener is a callback that was registered with OnHighWatermark.
 type listener struct{ fn func(kafka.Offset) }
 
 // OnHighWatermark calls fn with each new high watermark until cancel is called. fn must not block. It is called without

@@ -43,7 +43,7 @@
 //
 // # Locking
 //
-// Manager.mu or Replica.writing is acquired before Replica.mu. replicaFetcher.mu is held only for in-memory work, and
+// Manager.mu or Replica.writeMu is acquired before Replica.mu. replicaFetcher.mu is held only for in-memory work, and
 // none of the other locks is acquired under it. No lock is held while a purgatory or a listener is called.
 //
 // The corresponding classes in Apache Kafka are kafka.server.ReplicaManager, the I/O half of kafka.cluster.Partition,

@@ -40,7 +40,7 @@ type FetchParams struct {
 	// (KIP-392).
 	Rack string
 	// RespondOnOffsetChange ends the wait as soon as a partition's high watermark or log start offset differs from
-	// Wanted.LastSent.
+	// FetchPartition.LastSent.
 	RespondOnOffsetChange bool
 	MaxWait               time.Duration
 	MinBytes              int
@@ -76,7 +76,7 @@ type FetchResult struct {
 	// EndsEarly is set when more records are readable than one read can return, whatever its size limit. This
 	// happens at the end of a segment. A fetch does not wait for MinBytes then, because Records would not grow.
 	EndsEarly bool
-	// Aborted lists aborted transactions among the records for ReadCommitted; nil otherwise.
+	// Aborted lists the aborted transactions among the records. It is nil unless the isolation level is ReadCommitted.
 	Aborted []producerstate.AbortedTxn
 	// Diverging is set if the follower's log has diverged from this log. Records is then empty.
 	Diverging      bool
@@ -91,8 +91,8 @@ type FetchResult struct {
 	// accepted.
 	leaderEnd   kafka.Offset
 	leaderEpoch kafka.LeaderEpoch
-	// mayIdle is false for a follower outside the ISR, because each of its fetches may let it join. idle is true if the
-	// session skips the partition until it changes.
+	// mayIdle is false for a follower outside the ISR, because each of its fetches may let it join the ISR. idle is
+	// true if the fetch session skips the partition until it changes.
 	mayIdle, idle bool
 	// stats holds the topic's counters. It is nil after an error.
 	stats *TopicStats
@@ -127,7 +127,7 @@ func errorResult(err error) FetchResult {
 // # Sessions
 //
 // A fetch without a session watches each of its replicas in the purgatory. A fetch with a session watches only the
-// session, and Wanted holds only the session's active partitions. markIdlePartitions removes a partition from that list
+// session, and Partitions holds only the session's active partitions. markIdlePartitions removes a partition from that list
 // if the client already has its current state. The next change of the replica reactivates the partition and wakes the
 // session (Replica.wakeFetches), and the fetch then calls RefreshPartitions to get the new list.
 //
@@ -147,14 +147,14 @@ type Fetch struct {
 	// Consumer identifies the client. It is not used if a follower fetches.
 	Consumer   fetchstats.Fetcher
 	Partitions []FetchPartition
-	// Results is parallel to Wanted. The caller must free the records with Release.
+	// Results holds one result for each element of Partitions. The caller must free the records with Release.
 	Results []FetchResult
 	// Done is called once when AwaitFetch has filled in Results. Freed is called once afterwards, when the Fetch may be
 	// reused. Neither function may block.
 	Done, Freed func()
-	// Session is the client's incremental fetch session, or nil. If it is set, RefreshPartitions is called while the fetch
-	// waits, and must update Wanted to the session's active partitions. RefreshPartitions returns false if a later request
-	// of the session has superseded this request.
+	// Session is the client's incremental fetch session, or nil. If it is set, RefreshPartitions is called while the
+	// fetch waits, and must update Partitions to the session's active partitions. RefreshPartitions returns false if a
+	// later request of the session has superseded this request.
 	Session           *fetchsession.Fetch
 	RefreshPartitions func() bool
 
@@ -273,7 +273,7 @@ func (f *Fetch) complete() {
 	f.Done()
 }
 
-// syncWithSession updates Wanted and the replicas to the session's active partitions. It returns false if a later
+// syncWithSession updates Partitions and the replicas to the session's active partitions. It returns false if a later
 // request has superseded the fetch. Without a session, it does nothing and returns true.
 func (f *Fetch) syncWithSession() bool {
 	if f.Session == nil {
@@ -293,8 +293,8 @@ func (f *Fetch) Release() {
 	}
 }
 
-// lookupReplicas sets f.replicas to the replicas of Wanted. An entry is nil if this node does not host the partition or
-// Wanted.Err is set.
+// lookupReplicas sets f.replicas to the replicas of f.Partitions. An entry is nil if this node does not host the
+// partition or FetchPartition.Err is set.
 func (f *Fetch) lookupReplicas() {
 	f.replicas = slices.Grow(f.replicas[:0], len(f.Partitions))[:len(f.Partitions)]
 	f.manager.mu.RLock()
@@ -384,13 +384,14 @@ func (r *Replica) readRecords(params FetchParams, w *FetchPartition, left int, m
 	if params.Isolation == ReadCommitted && slice.Size > 0 {
 		if f.Aborted, err = r.Log().AbortedIn(&slice, w.Offset); err != nil {
 			f.Records.Release()
-			return FetchResult{}, err // Without the list, the consumer would see aborted records.
+			return FetchResult{}, err // Without the list of aborted transactions, the consumer would see aborted records.
 		}
 	}
 	return f, nil
 }
 
-// endsEarly reports whether a read up to the offset end cannot reach it; see Fetched.EndsEarly.
+// endsEarly reports whether the records stop before the offset end regardless of the size limit, as they do at the end
+// of a segment. See FetchResult.EndsEarly.
 func endsEarly(records *storage.Slice, end kafka.Offset) bool {
 	return records.Size > 0 && records.UpperBound < end
 }
@@ -445,7 +446,7 @@ func (r *Replica) checkFetch(params FetchParams, w *FetchPartition) error {
 	if !params.fromFollower() {
 		return nil
 	}
-	if r.manager.superseded(params.Replica, params.ReplicaEpoch) {
+	if r.manager.isEpochSuperseded(params.Replica, params.ReplicaEpoch) {
 		return kerr.NotLeaderForPartition // The follower has restarted since it sent this fetch (KIP-903).
 	}
 	return r.core.CheckFollower(params.Replica, w.CurrentLeaderEpoch)
@@ -510,12 +511,12 @@ func (f *Fetch) recordFollowerFetch() {
 	now := f.manager.now()
 	for i, r := range f.replicas {
 		if r != nil && f.Results[i].Err == nil && !f.Results[i].Diverging {
-			r.followerFetched(f.FetchParams, &f.Partitions[i], &f.Results[i], now)
+			r.onFollowerFetch(f.FetchParams, &f.Partitions[i], &f.Results[i], now)
 		}
 	}
 }
 
-func (r *Replica) followerFetched(params FetchParams, w *FetchPartition, got *FetchResult, now time.Time) {
+func (r *Replica) onFollowerFetch(params FetchParams, w *FetchPartition, got *FetchResult, now time.Time) {
 	r.mu.Lock()
 	r.core.RecordFollowerFetch(partition.Fetch{
 		Replica: params.Replica, BrokerEpoch: params.ReplicaEpoch, LeaderEpoch: got.leaderEpoch,
@@ -525,9 +526,9 @@ func (r *Replica) followerFetched(params FetchParams, w *FetchPartition, got *Fe
 	wait := r.core.BeginJoin(params.Replica, r.limits(), now)
 	r.mu.Unlock()
 	if wait > 0 {
-		time.AfterFunc(wait, r.advance) // Advance the high watermark even if the follower never fetches again.
+		time.AfterFunc(wait, r.advanceHighWatermark) // Advance the high watermark even if the follower never fetches again.
 	}
-	r.advance()
+	r.advanceHighWatermark()
 	r.manager.deletes.Check(r)
 }
 

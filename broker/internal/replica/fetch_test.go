@@ -272,7 +272,7 @@ func TestFollowerStaysInISRUnderContinuousAppends(t *testing.T) {
 		busy := false
 		fx.fs.SetHook(func(op faultfs.Op) {
 			if busy && op.Kind == faultfs.Read {
-				busy = false // Append only once per fetch.
+				busy = false // Append only once per follower fetch.
 				if _, err := r.Log().AppendAsLeader(batch(1), 5, producerstate.Append{}); err != nil {
 					t.Error(err)
 				}
@@ -302,7 +302,7 @@ func TestFollowerPositionIsRecordedOnlyOnArrival(t *testing.T) {
 		params.MaxWait, params.MinBytes = time.Hour, 1000
 		waiting := fx.poll(t.Context(), params, FetchPartition{TopicPartition: events, CurrentLeaderEpoch: 5, LastFetchedEpoch: -1})
 		fx.append(r, 1, AcksLeader)
-		fx.follow(2, 1) // This fetch stands for a second connection.
+		fx.follow(2, 1) // This fetch simulates a second connection of the same follower.
 		if r.Log().HighWatermark() != 1 || !waiting.waiting() {
 			t.Fatalf("high watermark %d", r.Log().HighWatermark())
 		}

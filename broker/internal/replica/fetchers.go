@@ -32,8 +32,8 @@ type FetchOptions struct {
 type fetchers struct {
 	manager *Manager
 
-	mu     sync.Mutex // mu guards the fields below. It is acquired before replicaFetcher.mu.
-	number int        // number is num.replica.fetchers.
+	mu        sync.Mutex // mu guards the fields below. It is acquired before replicaFetcher.mu.
+	perLeader int        // perLeader is the number of fetchers per leader (num.replica.fetchers).
 	// clients holds one client per fetcher number. Fetchers cannot share a connection, because a connection carries one
 	// request at a time and a fetch may wait for a long time.
 	clients []*peer.Client
@@ -47,7 +47,7 @@ type fetcherID struct {
 }
 
 func newFetchers(m *Manager) *fetchers {
-	return &fetchers{manager: m, number: max(m.options.Fetch.Fetchers, 1), all: map[fetcherID]*replicaFetcher{}}
+	return &fetchers{manager: m, perLeader: max(m.options.Fetch.Fetchers, 1), all: map[fetcherID]*replicaFetcher{}}
 }
 
 // fetcherFor returns the fetcher for a partition and creates it if necessary. It returns nil if fetching is disabled or
@@ -59,7 +59,7 @@ func (f *fetchers) fetcherFor(leader kafka.NodeID, tp kafka.TopicPartition) *rep
 	if options.Address == nil || f.closed {
 		return nil
 	}
-	id := fetcherID{leader: leader, number: int(uint32(31*kafka.HashCode(tp.Topic)+tp.Partition) % uint32(f.number))}
+	id := fetcherID{leader: leader, number: int(uint32(31*kafka.HashCode(tp.Topic)+tp.Partition) % uint32(f.perLeader))}
 	if f.all[id] == nil {
 		for len(f.clients) <= id.number {
 			options.ClientID = fmt.Sprintf("broker-%d-fetcher-%d", f.manager.options.NodeID, len(f.clients))
@@ -71,9 +71,9 @@ func (f *fetchers) fetcherFor(leader kafka.NodeID, tp kafka.TopicPartition) *rep
 	return f.all[id]
 }
 
-// fetch makes every fetcher without a request in flight send one. It is called only after a whole metadata change has
+// startFetches makes every fetcher without a request in flight send one. It is called only after a whole metadata change has
 // been applied, because an early long poll for one partition would delay the other partitions.
-func (f *fetchers) fetch(image *metadata.Image) {
+func (f *fetchers) startFetches(image *metadata.Image) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range f.clients {
@@ -103,11 +103,11 @@ func (f *fetchers) close() {
 
 // SetFetchers applies a change of num.replica.fetchers. The number must be at least 1.
 func (m *Manager) SetFetchers(number int) {
-	m.applying.Lock()
-	defer m.applying.Unlock()
+	m.applyMu.Lock()
+	defer m.applyMu.Unlock()
 	m.fetchers.mu.Lock()
-	same := m.fetchers.number == number
-	m.fetchers.number = number
+	same := m.fetchers.perLeader == number
+	m.fetchers.perLeader = number
 	m.fetchers.mu.Unlock()
 	if same {
 		return
@@ -120,5 +120,5 @@ func (m *Manager) SetFetchers(number int) {
 			r.follow(registration)
 		}
 	}
-	m.fetchers.fetch(m.image.Load())
+	m.fetchers.startFetches(m.image.Load())
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // follow assigns the replica to the fetcher for its leader, or stops fetching if no other node is the leader. The
-// caller must hold Manager.applying.
+// caller must hold Manager.applyMu.
 func (r *Replica) follow(registration partition.Registration) {
 	fetchers := r.manager.fetchers
 	var next *replicaFetcher
@@ -61,9 +61,9 @@ func (r *Replica) appendFetched(requested fetcher.Partition, p *kmsg.FetchRespon
 		if err := r.alignEmptyLog(p.RecordBatches, requested.LeaderEpoch); err != nil {
 			return err
 		}
-		r.writing.RLock()
+		r.writeMu.RLock()
 		_, err := r.Log().AppendAsFollower(p.RecordBatches, requested.LeaderEpoch)
-		r.writing.RUnlock()
+		r.writeMu.RUnlock()
 		if err != nil {
 			return err
 		}
@@ -75,7 +75,7 @@ func (r *Replica) appendFetched(requested fetcher.Partition, p *kmsg.FetchRespon
 	r.lag.Store(max(p.HighWatermark-int64(r.Log().LogEndOffset()), 0))
 	r.followHighWatermark(requested.LeaderEpoch, kafka.Offset(p.HighWatermark))
 	// Deleted records are always committed, but the local high watermark may not have reached them yet.
-	return r.write(func(l *storage.Log) error {
+	return r.writeLog(func(l *storage.Log) error {
 		return l.IncrementLogStartOffset(min(kafka.Offset(p.LogStartOffset), l.HighWatermark()))
 	})
 }
@@ -88,7 +88,7 @@ func (r *Replica) alignEmptyLog(records []byte, epoch kafka.LeaderEpoch) error {
 	if err != nil || start < end || b.BaseOffset() >= end || b.NextOffset() <= end {
 		return nil //nolint:nilerr // AppendAsFollower reports a corrupt batch.
 	}
-	return r.write(func(l *storage.Log) error { return l.RestartAsFollower(b.BaseOffset(), epoch) })
+	return r.writeLog(func(l *storage.Log) error { return l.RestartAsFollower(b.BaseOffset(), epoch) })
 }
 
 // followHighWatermark adopts the leader's high watermark, unless the leader epoch has changed.
@@ -113,7 +113,7 @@ func (r *Replica) truncateDiverging(requested fetcher.Partition, diverging *kmsg
 	if _, ownEnd := r.Log().EndOffsetForEpoch(kafka.LeaderEpoch(diverging.Epoch)); ownEnd != kafka.UnknownOffset {
 		offset = min(offset, ownEnd)
 	}
-	if end := r.Log().LogEndOffset(); offset < 0 || offset >= end { // Truncating nothing would repeat the same request in a tight loop.
+	if end := r.Log().LogEndOffset(); offset < 0 || offset >= end { // Reject a divergence that removes no records, because the same fetch would otherwise repeat in a tight loop.
 		return kafka.Errorf(kerr.InvalidRequest, "the leader of %v reports divergence at offset %d, but the local log ends at %d", r.TopicPartition(), offset, end)
 	}
 	log := r.manager.options.Logger
@@ -124,7 +124,7 @@ func (r *Replica) truncateDiverging(requested fetcher.Partition, diverging *kmsg
 		log.Info("Truncating records that were never committed", "partition", r.TopicPartition().String(),
 			"offset", int64(offset), "logEndOffset", int64(r.Log().LogEndOffset()), "leader.epoch", int32(requested.LeaderEpoch))
 	}
-	return r.write(func(l *storage.Log) error { return l.TruncateAsFollower(offset, requested.LeaderEpoch) })
+	return r.writeLog(func(l *storage.Log) error { return l.TruncateAsFollower(offset, requested.LeaderEpoch) })
 }
 
 // restartAtLeaderStart empties the log and restarts it at the leader's log start offset. This is necessary if the
@@ -137,5 +137,5 @@ func (r *Replica) restartAtLeaderStart(requested fetcher.Partition, leaderStart 
 	}
 	r.manager.options.Logger.Info("Restarting the log at the leader's log start offset", "partition", r.TopicPartition().String(),
 		"offset", int64(leaderStart), "logEndOffset", int64(end))
-	return r.write(func(l *storage.Log) error { return l.RestartAsFollower(leaderStart, requested.LeaderEpoch) })
+	return r.writeLog(func(l *storage.Log) error { return l.RestartAsFollower(leaderStart, requested.LeaderEpoch) })
 }

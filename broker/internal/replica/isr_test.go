@@ -129,7 +129,7 @@ func TestSupersededISRChangeIsDropped(t *testing.T) {
 	})
 }
 
-func TestUncleanLeaderRetriesEndOfRecovery(t *testing.T) {
+func TestUncleanLeaderRetriesReportingRecoveredState(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		fx.controller.partitionErr = kerr.InvalidRequest.Code
 		p := fx.partitionRecord(events, 1, 2)

@@ -21,7 +21,7 @@ type logReport struct {
 	ready bool
 }
 
-// put stores the report and reports whether it is new.
+// put stores a log report and reports whether it is new.
 func (l *logReports) put(report *logReport) (isNew bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -42,8 +42,9 @@ func (l *logReports) remove(key logreport.Key) {
 	delete(l.reports, key)
 }
 
-// LogReports returns the reports to include in the next heartbeat. There is one for each replicated partition without a
-// leader, and one for each partition with a former ISR that this node leads and has synced. See also reportOffline.
+// LogReports returns the reports about local logs that the next heartbeat sends to the controller. There is a report
+// for each replicated partition without a leader, and for each partition with a former ISR that this node leads and has
+// synced. See also reportOffline.
 func (m *Manager) LogReports() []logreport.Report {
 	m.reports.mu.Lock()
 	defer m.reports.mu.Unlock()
@@ -56,8 +57,8 @@ func (m *Manager) LogReports() []logreport.Report {
 	return ready
 }
 
-// publish adds a stored report to LogReports.
-func (m *Manager) publish(report *logReport) {
+// publishLogReport adds a stored report to LogReports.
+func (m *Manager) publishLogReport(report *logReport) {
 	m.reports.mu.Lock()
 	report.ready = true
 	m.reports.mu.Unlock()
@@ -85,7 +86,7 @@ func (m *Manager) reportLog(r *Replica, p *metadata.Partition) {
 		if report.State = logreport.Synced; m.reports.put(report) {
 			log.OnFlushed(func(err error) {
 				if err == nil { // After a failed sync, this node is about to lose the leadership.
-					m.publish(report)
+					m.publishLogReport(report)
 				}
 			})
 		}
@@ -108,7 +109,7 @@ func (m *Manager) reportLog(r *Replica, p *metadata.Partition) {
 	}
 	report.Epochs = slices.Clone(report.Epochs[max(len(report.Epochs)-logreport.MaxEpochs, 0):])
 	if m.reports.put(report) {
-		m.publish(report)
+		m.publishLogReport(report)
 	}
 }
 
@@ -126,6 +127,6 @@ func (m *Manager) reportOffline(tp kafka.TopicPartition, topicID kafka.UUID, p *
 		report.State = logreport.Lost
 	}
 	if m.reports.put(report) {
-		m.publish(report)
+		m.publishLogReport(report)
 	}
 }

@@ -13,17 +13,17 @@ type losslessMarks struct {
 	*workQueue[struct{}]
 }
 
-// check queues the replica if its log's lossless mark must change.
-func (l losslessMarks) check(r *Replica) {
-	if r.wantsLosslessMark() != r.Log().IsLossless() {
+// enqueueIfStale queues the replica if its log's lossless mark must change.
+func (l losslessMarks) enqueueIfStale(r *Replica) {
+	if r.needsLosslessMark() != r.Log().IsLossless() {
 		l.put(struct{}{}, r)
 	}
 }
 
-// wantsLosslessMark reports whether the log should have the lossless mark. A log gets the mark only while the replica
+// needsLosslessMark reports whether the log should have the lossless mark. A log gets the mark only while the replica
 // is in the ISR, because only then is it known to have recovered any records lost in an earlier crash. A partition
 // without a leader is not written, so its log keeps the mark for the next election even if flush.messages has changed.
-func (r *Replica) wantsLosslessMark() bool {
+func (r *Replica) needsLosslessMark() bool {
 	r.mu.RLock()
 	registration := r.core.Registration()
 	r.mu.RUnlock()
@@ -45,7 +45,7 @@ func (m *Manager) runLosslessMarks(ctx context.Context) error {
 		}
 		for r := range m.lossless.take() {
 			var err error
-			switch log, wanted := r.Log(), r.wantsLosslessMark(); {
+			switch log, wanted := r.Log(), r.needsLosslessMark(); {
 			case wanted == log.IsLossless():
 			case wanted:
 				err = log.MarkLossless(ctx)
@@ -55,7 +55,7 @@ func (m *Manager) runLosslessMarks(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return nil
 			} else if err == nil {
-				m.lossless.check(r) // The configuration may have changed again.
+				m.lossless.enqueueIfStale(r) // The topic configuration may have changed again while the mark was being written.
 			} else if !r.isRetired() {
 				m.options.Logger.Warn("Updating the lossless mark of a log failed",
 					"partition", r.TopicPartition().String(), "error", err)

@@ -27,7 +27,7 @@ func (m *Manager) openLog(tp kafka.TopicPartition, topicID kafka.UUID, p *metada
 	})
 	switch {
 	case isNew:
-		return logs.Create(tp, topicID, m.dirOfNew(tp, dir))
+		return logs.Create(tp, topicID, m.dirForNewReplica(tp, dir))
 	case !hasOtherCopy || !logs.IsLost(tp, topicID, dir):
 		return logs.Resume(tp, topicID, dir)
 	case p.Leader == self || p.Leader == kafka.NoNode || slices.Contains(p.ELR, self):
@@ -44,7 +44,7 @@ func (m *Manager) reportOfflineAsLost(ctx context.Context) {
 	lost := kmsg.AssignReplicasToDirsRequestDirectory{ID: kafka.LostDirectory}
 	for tp := range m.offline.all() {
 		p := image.Partition(tp)
-		if p == nil || len(p.Replicas) == 1 || !isCountedOn(p, self) || len(lost.Topics) == maxAssignments {
+		if p == nil || len(p.Replicas) == 1 || !isRequiredOrElectable(p, self) || len(lost.Topics) == maxAssignments {
 			continue
 		}
 		lost.Topics = append(lost.Topics, kmsg.AssignReplicasToDirsRequestDirectoryTopic{
@@ -52,15 +52,15 @@ func (m *Manager) reportOfflineAsLost(ctx context.Context) {
 		})
 	}
 	if len(lost.Topics) > 0 {
-		req := m.assignRequest(nil)
+		req := m.newAssignRequest(nil)
 		req.Directories = append(req.Directories, lost)
 		_, _ = m.options.Controller.AssignReplicasToDirs(ctx, req) // After a failure, the next call sends the request again.
 	}
 }
 
-// isCountedOn reports whether a partition needs the node's replica to commit records, or may elect it later. In the
+// isRequiredOrElectable reports whether a partition needs the node's replica to commit records, or may elect it later. In the
 // second case, the loss of the log must be stored in the metadata, because the node forgets the loss when it restarts.
-func isCountedOn(p *metadata.Partition, id kafka.NodeID) bool {
+func isRequiredOrElectable(p *metadata.Partition, id kafka.NodeID) bool {
 	if p.Leader != kafka.NoNode {
 		return slices.Contains(p.ISR, id)
 	}

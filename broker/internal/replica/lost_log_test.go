@@ -19,8 +19,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// afterEachLoss runs a test once for each way in which a stopped broker can lose a log.
-func afterEachLoss(t *testing.T, test func(tc *testCluster, lose func(*broker) *memfs.FS)) {
+// forEachLogLoss runs a test once for each way in which a stopped broker can lose a log.
+func forEachLogLoss(t *testing.T, test func(tc *testCluster, lose func(*broker) *memfs.FS)) {
 	t.Helper()
 	for name, lose := range map[string]func(*broker) *memfs.FS{
 		"disk replaced": func(b *broker) *memfs.FS { return nthDisk(b.cluster.t, b.id, 2) },
@@ -61,17 +61,17 @@ func (b *broker) stopAndExpire() {
 }
 
 func TestLostLogIsCopiedFromTheLeader(t *testing.T) {
-	afterEachLoss(t, func(tc *testCluster, lose func(*broker) *memfs.FS) {
+	forEachLogLoss(t, func(tc *testCluster, lose func(*broker) *memfs.FS) {
 		b := tc.leader()
 		b.stopAndExpire()
 		tc.start(b.id, lose(b))
 	})
 }
 
-// The controller would prefer the last known leader, and the other replicas would then truncate their logs to match its
-// empty log.
-func TestLastLeaderDoesNotLeadWithoutItsLog(t *testing.T) {
-	afterEachLoss(t, func(tc *testCluster, lose func(*broker) *memfs.FS) {
+// The controller would normally elect the last known leader. If that broker has lost its log, the other replicas would
+// truncate their logs to match its empty log.
+func TestLastKnownLeaderIsNotElectedWithoutItsLog(t *testing.T) {
+	forEachLogLoss(t, func(tc *testCluster, lose func(*broker) *memfs.FS) {
 		previous := tc.live()
 		for _, b := range previous {
 			b.stopAndExpire()
@@ -87,7 +87,7 @@ func TestLastLeaderDoesNotLeadWithoutItsLog(t *testing.T) {
 // The broker rewrites the checkpoints that prove the loss while it waits for another replica. The loss must still be
 // detected after a restart.
 func TestLogLossIsRememberedAcrossRestart(t *testing.T) {
-	afterEachLoss(t, func(tc *testCluster, lose func(*broker) *memfs.FS) {
+	forEachLogLoss(t, func(tc *testCluster, lose func(*broker) *memfs.FS) {
 		previous := tc.live()
 		for _, b := range previous {
 			b.stopAndExpire()

@@ -48,9 +48,9 @@ type Options struct {
 type Manager struct {
 	options Options
 
-	// applying is held while metadata is applied or offline partitions are retried. It is acquired before any other
+	// applyMu is held while metadata is applied or offline partitions are retried. It is acquired before any other
 	// lock.
-	applying sync.Mutex
+	applyMu sync.Mutex
 
 	mu       sync.RWMutex // mu guards replicas and topics.
 	replicas map[kafka.TopicPartition]*Replica
@@ -59,7 +59,7 @@ type Manager struct {
 	image atomic.Pointer[metadata.Image]
 
 	produces *purgatory.Purgatory[*Replica]
-	fetches  *purgatory.Purgatory[any] // The keys are of type *Replica or *fetchsession.Session.
+	fetches  *purgatory.Purgatory[any] // The purgatory's keys are of type *Replica or *fetchsession.Session.
 	deletes  *purgatory.Purgatory[*Replica]
 	isr      isrChanges
 
@@ -103,9 +103,9 @@ func (m *Manager) Run(ctx context.Context) error {
 	for _, run := range []func(context.Context) error{m.produces.Run, m.fetches.Run, m.deletes.Run} {
 		group.Go(func() error { return run(ctx) })
 	}
-	group.Go(func() error { return m.runISR(ctx) })
+	group.Go(func() error { return m.runISRUpdates(ctx) })
 	group.Go(func() error { return m.runAssignments(ctx) })
-	group.Go(func() error { return m.runOffline(ctx) })
+	group.Go(func() error { return m.runOfflineRetries(ctx) })
 	group.Go(func() error { return m.runMoves(ctx) })
 	group.Go(func() error { return m.runLosslessMarks(ctx) })
 	err := group.Wait()
@@ -132,7 +132,7 @@ func (m *Manager) Replica(tp kafka.TopicPartition) (*Replica, error) {
 		}
 		return r, nil
 	case m.image.Load().Partition(tp) == nil:
-		return nil, unknownPartition(tp)
+		return nil, unknownPartitionError(tp)
 	case m.offline.has(tp):
 		return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v is offline", tp)
 	default:
@@ -169,13 +169,13 @@ func (r *Replica) isEligible(id kafka.NodeID, epoch kafka.BrokerEpoch) bool {
 	return ok && b.HasOnlineDirectory(dir)
 }
 
-// superseded reports whether the node has registered again with a broker epoch newer than the given one.
-func (m *Manager) superseded(id kafka.NodeID, epoch kafka.BrokerEpoch) bool {
+// isEpochSuperseded reports whether the node has registered again with a broker epoch newer than the given one.
+func (m *Manager) isEpochSuperseded(id kafka.NodeID, epoch kafka.BrokerEpoch) bool {
 	b := m.image.Load().Broker(id)
 	return epoch >= 0 && b != nil && b.Epoch > epoch
 }
 
-func (m *Manager) alive(id kafka.NodeID) bool {
+func (m *Manager) isAlive(id kafka.NodeID) bool {
 	b := m.image.Load().Broker(id)
 	return b != nil && !b.Fenced
 }
@@ -183,8 +183,8 @@ func (m *Manager) alive(id kafka.NodeID) bool {
 // Apply applies a metadata change. It opens and creates logs, makes replicas leaders or followers, and deletes the logs
 // of removed replicas. One goroutine must call it for each change, in order.
 func (m *Manager) Apply(delta *metadata.Delta, image *metadata.Image) {
-	m.applying.Lock()
-	defer m.applying.Unlock()
+	m.applyMu.Lock()
+	defer m.applyMu.Unlock()
 	// Partitions in the first image may already have logs from before this start.
 	started := m.image.Swap(image).Offset() >= 0
 	var changed errgroup.Group
@@ -192,7 +192,7 @@ func (m *Manager) Apply(delta *metadata.Delta, image *metadata.Image) {
 	for _, change := range delta.Topics() {
 		if change.New == nil {
 			for _, p := range change.Partitions {
-				m.remove(kafka.TopicPartition{Topic: change.Old.Name, Partition: p}, change.Old.ID)
+				m.removeReplica(kafka.TopicPartition{Topic: change.Old.Name, Partition: p}, change.Old.ID)
 			}
 			continue
 		}
@@ -204,7 +204,7 @@ func (m *Manager) Apply(delta *metadata.Delta, image *metadata.Image) {
 		}
 	}
 	_ = changed.Wait() // Each partition reports its own failure.
-	m.fetchers.fetch(image)
+	m.fetchers.startFetches(image)
 }
 
 // applyParallel limits how many logs are created concurrently. File systems create directories faster with some
@@ -225,23 +225,23 @@ func (m *Manager) applyPartition(topic *metadata.Topic, id int32, isNew bool) {
 	tp := kafka.TopicPartition{Topic: topic.Name, Partition: id}
 	p := topic.Partition(id)
 	if !p.HasReplica(m.options.NodeID) {
-		m.remove(tp, topic.ID)
+		m.removeReplica(tp, topic.ID)
 		return
 	}
-	r, err := m.host(tp, topic.ID, p, isNew)
+	r, err := m.getOrCreateReplica(tp, topic.ID, p, isNew)
 	if err == nil {
 		err = r.update(registrationOf(p), m.now())
 	}
 	if dir, _ := p.Directory(m.options.NodeID); err == nil && dir == kafka.LostDirectory {
 		m.assignments.add(r) // The replica may have been reported as lost just before its log could be opened.
 	}
-	m.noteOffline(tp, isNew, err)
+	m.updateOfflineState(tp, isNew, err)
 	if err != nil {
 		m.reportOffline(tp, topic.ID, p)
 		return
 	}
 	m.reportLog(r, p)
-	m.lossless.check(r)
+	m.lossless.enqueueIfStale(r)
 }
 
 func registrationOf(p *metadata.Partition) partition.Registration {
@@ -251,8 +251,8 @@ func registrationOf(p *metadata.Partition) partition.Registration {
 	}
 }
 
-// host returns the replica, and creates the replica and its log if necessary.
-func (m *Manager) host(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition, isNew bool) (*Replica, error) {
+// getOrCreateReplica returns the replica, and creates the replica and its log if necessary.
+func (m *Manager) getOrCreateReplica(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition, isNew bool) (*Replica, error) {
 	m.mu.RLock()
 	r, ok := m.replicas[tp]
 	m.mu.RUnlock()
@@ -266,9 +266,9 @@ func (m *Manager) host(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.
 	r = &Replica{manager: m, topicID: topicID, core: partition.New(m.options.NodeID)}
 	r.log.Store(log)
 	r.eligible = r.isEligible
-	log.OnDurableEnd(r.recheck)
+	log.OnDurableEnd(r.recheckWaiters)
 	m.mu.Lock()
-	r.stats = m.topics.hold(tp.Topic)
+	r.stats = m.topics.acquire(tp.Topic)
 	m.replicas[tp] = r
 	m.mu.Unlock()
 	if dir, _ := p.Directory(m.options.NodeID); dir != log.DirectoryID() {
@@ -280,15 +280,15 @@ func (m *Manager) host(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.
 	return r, nil
 }
 
-// remove stops hosting a partition and deletes its log.
-func (m *Manager) remove(tp kafka.TopicPartition, topicID kafka.UUID) {
+// removeReplica stops hosting a partition and deletes its log.
+func (m *Manager) removeReplica(tp kafka.TopicPartition, topicID kafka.UUID) {
 	m.offline.set(tp, false, false)
 	m.reports.remove(logreport.Key{TopicID: topicID, Partition: tp.Partition})
 	m.mu.Lock()
 	r, ok := m.replicas[tp]
 	if ok && r.topicID == topicID {
 		delete(m.replicas, tp)
-		m.topics.drop(tp.Topic, r.stats)
+		m.topics.release(tp.Topic, r.stats)
 	}
 	m.mu.Unlock()
 	switch log, onDisk := m.options.Logs.Log(tp); {
@@ -303,10 +303,11 @@ func (m *Manager) remove(tp kafka.TopicPartition, topicID kafka.UUID) {
 }
 
 // RemoveStrays takes out of service the logs on disk that the metadata does not assign to this node. It deletes the
-// logs in left, whose topic was deleted or whose partition was reassigned while the node was down. The other logs are
-// of unknown origin and may be the only copies in a cluster that has lost its metadata, so their directories are
-// renamed with the suffix "-stray". A log that cannot be renamed stays in place, and is never used for another topic.
-func (m *Manager) RemoveStrays(image *metadata.Image, left map[metadata.Replica]struct{}) {
+// logs of the replicas in the set removed, whose topic was deleted or whose partition was reassigned while the node was
+// down. The other logs are of unknown origin and may be the only copies in a cluster that has lost its metadata, so
+// their directories are renamed with the suffix "-stray". A log that cannot be renamed stays in place, and is never
+// used for another topic.
+func (m *Manager) RemoveStrays(image *metadata.Image, removed map[metadata.Replica]struct{}) {
 	for _, log := range append(m.options.Logs.Logs(), m.options.Logs.AbandonedFutures()...) {
 		tp := log.TopicPartition()
 		topic := image.Topic(tp.Topic)
@@ -314,7 +315,7 @@ func (m *Manager) RemoveStrays(image *metadata.Image, left map[metadata.Replica]
 			continue
 		}
 		remove := m.options.Logs.MarkStray
-		if _, ok := left[metadata.Replica{TopicID: log.TopicID(), Partition: tp.Partition}]; ok {
+		if _, ok := removed[metadata.Replica{TopicID: log.TopicID(), Partition: tp.Partition}]; ok {
 			remove = m.options.Logs.Delete
 		}
 		if err := remove(tp); err != nil {
@@ -351,9 +352,9 @@ func (m *Manager) RaiseMinISR(configFor func(topic string) *config.Topic) {
 }
 
 func (r *Replica) updateConfig(c *config.Topic) {
-	r.writing.RLock()
+	r.writeMu.RLock()
 	r.Log().UpdateConfig(c)
-	r.writing.RUnlock()
-	r.recheck()
-	r.manager.lossless.check(r)
+	r.writeMu.RUnlock()
+	r.recheckWaiters()
+	r.manager.lossless.enqueueIfStale(r)
 }

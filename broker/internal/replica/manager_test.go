@@ -18,7 +18,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-func TestTopicDeletedAndCreatedInOneChange(t *testing.T) {
+func TestTopicIsRecreatedWithinOneMetadataDelta(t *testing.T) {
 	withFixture(t, func(t *testing.T, fx *fixture) {
 		old := fx.create(1)
 		fx.append(old, 3, AcksAll)

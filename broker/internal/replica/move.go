@@ -59,7 +59,7 @@ func (ms *moves) take() []move {
 // entry is dropped. The client can repeat its request once the replica exists.
 const maxPreferred = 100_000
 
-func (ms *moves) prefer(tp kafka.TopicPartition, dir string) {
+func (ms *moves) setPreferredDir(tp kafka.TopicPartition, dir string) {
 	ms.mu.Lock()
 	defer ms.mu.Unlock()
 	for other := range ms.preferred {
@@ -71,9 +71,9 @@ func (ms *moves) prefer(tp kafka.TopicPartition, dir string) {
 	ms.preferred[tp] = dir
 }
 
-// dirOfNew returns the log directory for a new replica. A directory requested with AlterLogDir takes precedence over
+// dirForNewReplica returns the log directory for a new replica. A directory requested with AlterLogDir takes precedence over
 // the directory assigned in the metadata.
-func (m *Manager) dirOfNew(tp kafka.TopicPartition, assigned kafka.UUID) kafka.UUID {
+func (m *Manager) dirForNewReplica(tp kafka.TopicPartition, assigned kafka.UUID) kafka.UUID {
 	m.moves.mu.Lock()
 	dir, ok := m.moves.preferred[tp]
 	delete(m.moves.preferred, tp)
@@ -94,20 +94,20 @@ func (m *Manager) AlterLogDir(tp kafka.TopicPartition, dir string) error {
 	if _, err := m.options.Logs.Destination(tp, dir); err != nil {
 		return err
 	}
-	m.applying.Lock()
-	defer m.applying.Unlock()
+	m.applyMu.Lock()
+	defer m.applyMu.Unlock()
 	r, err := m.Replica(tp)
 	switch {
 	case IsStorageError(err):
 		return err
 	case err != nil:
-		m.moves.prefer(tp, dir)
+		m.moves.setPreferredDir(tp, dir)
 		if errors.Is(err, kerr.NotLeaderForPartition) {
 			return kerr.ReplicaNotAvailable
 		}
 		return err
 	}
-	return r.write(func(*storage.Log) error { // The lock keeps an earlier move from swapping the logs concurrently.
+	return r.writeLog(func(*storage.Log) error { // The lock keeps an earlier move from swapping the logs concurrently.
 		future, err := m.options.Logs.Move(tp, dir)
 		if future != nil {
 			m.moves.add(move{r, future})
@@ -140,29 +140,29 @@ func (m *Manager) runMoves(ctx context.Context) error {
 func (mv move) run(ctx context.Context) {
 	for {
 		err := mv.try(ctx)
-		if err == nil || ctx.Err() != nil || !mv.future.HandleError(err) || pause.For(ctx, offlineRetry) != nil {
+		if err == nil || ctx.Err() != nil || !mv.future.HandleError(err) || pause.For(ctx, offlineRetryInterval) != nil {
 			return
 		}
 	}
 }
 
-// assignmentPoll is how often a move checks whether the metadata contains its new directory.
-const assignmentPoll = 20 * time.Millisecond
+// assignmentPollInterval is how often a move checks whether the metadata contains its new directory.
+const assignmentPollInterval = 20 * time.Millisecond
 
 func (mv move) try(ctx context.Context) error {
 	if err := mv.catchUp(ctx); err != nil {
 		return err
 	}
-	if err := mv.future.Sync(ctx); err != nil { // This sync covers the whole log and may take long.
+	if err := mv.future.Sync(ctx); err != nil { // The first sync covers the whole future log and may take a long time.
 		return err
 	}
 	m := mv.replica.manager
 	if m.Image().MetadataVersion().DirectoriesSupported() {
-		m.assignments.announce(mv)
-		defer m.assignments.withdraw(mv)
+		m.assignments.announceMove(mv)
+		defer m.assignments.withdrawMove(mv)
 	}
 	for known := false; !known; known = mv.isAssigned() {
-		_ = pause.For(ctx, assignmentPoll)
+		_ = pause.For(ctx, assignmentPollInterval)
 		if err := mv.catchUp(ctx); err != nil {
 			return err
 		}
@@ -173,7 +173,7 @@ func (mv move) try(ctx context.Context) error {
 	if err := mv.replaceLog(ctx); err != nil {
 		return err
 	}
-	mv.replica.recheck()
+	mv.replica.recheckWaiters()
 	return nil
 }
 
@@ -185,7 +185,7 @@ func (mv move) catchUp(ctx context.Context) error {
 		if err := mv.future.Err(); err != nil {
 			return err
 		}
-		if wait := throttle.wait(); wait > 0 && mv.future.Lag() > 0 {
+		if wait := throttle.delay(); wait > 0 && mv.future.Lag() > 0 {
 			_ = pause.For(ctx, wait)
 			continue
 		}
@@ -215,14 +215,14 @@ func (mv move) isAssigned() bool {
 // finish on the old log.
 func (mv move) replaceLog(ctx context.Context) error {
 	r, next := mv.replica, mv.future.Log()
-	r.writing.Lock()
-	defer r.writing.Unlock()
+	r.writeMu.Lock()
+	defer r.writeMu.Unlock()
 	if err := mv.future.Promote(ctx); err != nil {
 		return err
 	}
-	next.OnDurableEnd(r.recheck)
-	defer r.manager.lossless.check(r) // The new log has no lossless mark yet.
-	r.mu.Lock()                       // The lock keeps the high watermark from changing during the swap.
+	next.OnDurableEnd(r.recheckWaiters)
+	defer r.manager.lossless.enqueueIfStale(r) // The new log has no lossless mark yet.
+	r.mu.Lock()                                // The lock keeps the high watermark from changing during the swap.
 	defer r.mu.Unlock()
 	next.SetHighWatermark(r.Log().HighWatermark())
 	r.log.Store(next)

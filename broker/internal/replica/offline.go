@@ -10,8 +10,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// offlineRetry is the interval between attempts to open the logs of offline partitions.
-const offlineRetry = time.Second
+// offlineRetryInterval is the interval between attempts to open the logs of offline partitions.
+const offlineRetryInterval = time.Second
 
 // offlinePartitions holds the partitions of this node whose log could not be opened or created, because it is damaged
 // or the disk is full. Requests for them fail with KAFKA_STORAGE_ERROR until a retry succeeds.
@@ -64,9 +64,9 @@ func (o *offlinePartitions) all() map[kafka.TopicPartition]bool {
 	return maps.Clone(o.partitions)
 }
 
-// noteOffline marks a partition as offline if err is not nil, and as online otherwise. It logs only changes of that
+// updateOfflineState marks a partition as offline if err is not nil, and as online otherwise. It logs only changes of that
 // state.
-func (m *Manager) noteOffline(tp kafka.TopicPartition, isNew bool, err error) {
+func (m *Manager) updateOfflineState(tp kafka.TopicPartition, isNew bool, err error) {
 	switch changed := m.offline.set(tp, isNew, err != nil); {
 	case !changed:
 	case err != nil:
@@ -76,15 +76,15 @@ func (m *Manager) noteOffline(tp kafka.TopicPartition, isNew bool, err error) {
 	}
 }
 
-// runOffline periodically retries the offline partitions until ctx is done.
-func (m *Manager) runOffline(ctx context.Context) error {
+// runOfflineRetries periodically retries the offline partitions until ctx is done.
+func (m *Manager) runOfflineRetries(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-m.offline.wake:
 		}
-		if pause.For(ctx, offlineRetry) != nil {
+		if pause.For(ctx, offlineRetryInterval) != nil {
 			return nil
 		}
 		m.retryOffline()
@@ -93,13 +93,13 @@ func (m *Manager) runOffline(ctx context.Context) error {
 }
 
 func (m *Manager) retryOffline() {
-	m.applying.Lock()
-	defer m.applying.Unlock()
+	m.applyMu.Lock()
+	defer m.applyMu.Unlock()
 	image := m.image.Load()
 	for tp, isNew := range m.offline.all() {
 		if topic := image.Topic(tp.Topic); topic != nil && topic.Partition(tp.Partition) != nil {
 			m.applyPartition(topic, tp.Partition, isNew)
 		}
 	}
-	m.fetchers.fetch(image)
+	m.fetchers.startFetches(image)
 }

@@ -49,7 +49,7 @@ func (m *Manager) ListOffset(tp kafka.TopicPartition, q OffsetQuery) (OffsetResu
 	if err != nil {
 		return noOffset, err
 	}
-	latest, unavailable, err := r.latest(q)
+	latest, unavailable, err := r.latestOffset(q)
 	if err != nil {
 		return noOffset, err
 	}
@@ -60,11 +60,11 @@ func (m *Manager) ListOffset(tp kafka.TopicPartition, q OffsetQuery) (OffsetResu
 		}
 		return latest, nil
 	case EarliestTimestamp, EarliestLocalTimestamp:
-		return r.earliest(), nil
+		return r.earliestOffset(), nil
 	case LatestTieredTimestamp, EarliestPendingUpload:
 		return noOffset, nil // Tiered storage is not supported.
 	}
-	result, err := r.search(q.Timestamp)
+	result, err := r.offsetForTimestamp(q.Timestamp)
 	if err != nil {
 		return noOffset, err
 	}
@@ -85,9 +85,9 @@ func (m *Manager) AwaitHighWatermark(ctx context.Context, tp kafka.TopicPartitio
 	}, r)
 }
 
-// latest returns the end offset that is visible to the requesting client. unavailable is the error to return if the
+// latestOffset returns the end offset that is visible to the requesting client. unavailable is the error to return if the
 // result depends on a high watermark that this leader has not established yet.
-func (r *Replica) latest(q OffsetQuery) (latest OffsetResult, unavailable, err error) {
+func (r *Replica) latestOffset(q OffsetQuery) (latest OffsetResult, unavailable, err error) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	if err := r.checkReadable(q.CurrentLeaderEpoch, q.Replica != debuggingReplica); err != nil {
@@ -100,9 +100,9 @@ func (r *Replica) latest(q OffsetQuery) (latest OffsetResult, unavailable, err e
 	return OffsetResult{Offset: end, Timestamp: noTimestamp, LeaderEpoch: r.core.LeaderEpoch()}, unavailable, nil
 }
 
-// earliest returns the log start offset. The result has a leader epoch only if the epoch history reaches back to that
+// earliestOffset returns the log start offset. The result has a leader epoch only if the epoch history reaches back to that
 // offset.
-func (r *Replica) earliest() OffsetResult {
+func (r *Replica) earliestOffset() OffsetResult {
 	start := r.Log().LogStartOffset()
 	result := OffsetResult{Offset: start, Timestamp: noTimestamp, LeaderEpoch: kafka.NoLeaderEpoch}
 	if epoch, ok := r.Log().EpochForOffset(start); ok {
@@ -111,7 +111,7 @@ func (r *Replica) earliest() OffsetResult {
 	return result
 }
 
-func (r *Replica) search(timestamp int64) (OffsetResult, error) {
+func (r *Replica) offsetForTimestamp(timestamp int64) (OffsetResult, error) {
 	if timestamp == MaxTimestamp {
 		found, err := r.Log().MaxTimestampOffset()
 		return OffsetResult{Offset: found.Offset, Timestamp: found.Timestamp, LeaderEpoch: found.LeaderEpoch}, err
@@ -183,14 +183,14 @@ func (m *Manager) DeleteRecords(ctx context.Context, timeout time.Duration, dele
 	}
 	m.deletes.Wait(ctx, m.now().Add(timeout), func() bool {
 		for i := range deletions {
-			if deletions[i].pending() {
+			if deletions[i].isPending() {
 				return false
 			}
 		}
 		return true
 	}, replicas...)
 	for i := range deletions {
-		if d := &deletions[i]; d.pending() {
+		if d := &deletions[i]; d.isPending() {
 			d.Err = kerr.RequestTimedOut
 		}
 	}
@@ -214,16 +214,16 @@ func (m *Manager) deleteRecords(d *Deletion) error {
 		return kafka.Errorf(kerr.OffsetOutOfRange, "cannot delete the records of %v below %d: the high watermark is %d",
 			d.TopicPartition, d.Offset, r.Log().HighWatermark())
 	}
-	if err := r.write(func(l *storage.Log) error { return l.IncrementLogStartOffset(d.Offset) }); err != nil {
+	if err := r.writeLog(func(l *storage.Log) error { return l.IncrementLogStartOffset(d.Offset) }); err != nil {
 		return err
 	}
 	d.replica, d.LowWatermark = r, kafka.UnknownOffset
 	return nil
 }
 
-// pending updates LowWatermark and reports whether a live replica has not deleted the records yet. It sets Err if this
+// isPending updates LowWatermark and reports whether a live replica has not deleted the records yet. It sets Err if this
 // node has lost the leadership.
-func (d *Deletion) pending() bool {
+func (d *Deletion) isPending() bool {
 	if d.Err != nil || d.replica == nil || d.LowWatermark >= d.Offset {
 		return false
 	}
@@ -234,6 +234,6 @@ func (d *Deletion) pending() bool {
 		d.LowWatermark = kafka.UnknownOffset
 		return false
 	}
-	d.LowWatermark = r.core.LowWatermark(r.Log().LogStartOffset(), r.manager.alive)
+	d.LowWatermark = r.core.LowWatermark(r.Log().LogStartOffset(), r.manager.isAlive)
 	return d.LowWatermark < d.Offset
 }

@@ -66,7 +66,7 @@ func TestElectionDoesNotWaitForReplicaThatLeftBeforeOutage(t *testing.T) {
 	})
 }
 
-func TestElectionTrustsFlushMessagesOnlyIfSetBeforeOutage(t *testing.T) {
+func TestElectionReliesOnFlushMessagesOnlyIfSetBeforeOutage(t *testing.T) {
 	for _, enabled := range []bool{true, false} {
 		topic := topicConfig()
 		if enabled {

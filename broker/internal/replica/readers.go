@@ -47,7 +47,7 @@ func (r *Replica) Observe(from kafka.Offset) observed.Partition {
 		}
 		return max(0, now.Sub(time.UnixMilli(ms)))
 	}
-	unread := firstVisible(log, min(max(from, start), end), stable)
+	unread := firstVisibleOffset(log, min(max(from, start), end), stable)
 	p := observed.Partition{
 		LogStartOffset: int64(start), LastStableOffset: int64(stable), HighWatermark: int64(end),
 		Unread: int64(unread), UnreadAge: age(unread), UnstableAge: age(stable),
@@ -60,14 +60,14 @@ func (r *Replica) Observe(from kafka.Offset) observed.Partition {
 	return p
 }
 
-// maxInvisible limits the number of batches that firstVisible skips.
-const maxInvisible = 32
+// maxSkippedBatches limits the number of marker and aborted batches that firstVisibleOffset skips.
+const maxSkippedBatches = 32
 
-// firstVisible skips transaction markers and aborted batches from offset up to end, and returns the offset reached.
+// firstVisibleOffset skips transaction markers and aborted batches from offset up to end, and returns the offset reached.
 // Many consumers never commit past such batches, which must not count as lag.
-func firstVisible(log *storage.Log, offset, end kafka.Offset) kafka.Offset {
+func firstVisibleOffset(log *storage.Log, offset, end kafka.Offset) kafka.Offset {
 	b := make(record.Batch, record.HeaderSize)
-	for n := 0; n < maxInvisible && offset < end; n++ {
+	for n := 0; n < maxSkippedBatches && offset < end; n++ {
 		slice, err := log.Read(offset, len(b), end, true)
 		if err != nil || slice.Size < len(b) {
 			slice.Release()

@@ -19,12 +19,12 @@ import (
 type Replica struct {
 	manager *Manager
 	topicID kafka.UUID
-	// log is replaced when the replica moves to another log directory, with both writing and mu held.
+	// log is replaced when the replica moves to another log directory, with both writeMu and mu held.
 	log   atomic.Pointer[storage.Log]
 	stats *TopicStats
 	// eligible is the method value isEligible, stored to avoid allocations.
 	eligible func(kafka.NodeID, kafka.BrokerEpoch) bool
-	// fetcher replicates the partition from its leader, or is nil. It is guarded by Manager.applying.
+	// fetcher replicates the partition from its leader, or is nil. It is guarded by Manager.applyMu.
 	fetcher *replicaFetcher
 	// lag is the number of offsets by which the log is behind the leader's high watermark.
 	lag atomic.Int64
@@ -32,8 +32,8 @@ type Replica struct {
 	sessions fetchsession.Watchers
 	readers  fetchstats.Table
 
-	// writing is held in shared mode to modify the log, and in exclusive mode to replace it. It is acquired before mu.
-	writing sync.RWMutex
+	// writeMu is held in shared mode to modify the log, and in exclusive mode to replace it. It is acquired before mu.
+	writeMu sync.RWMutex
 
 	// mu guards the fields below. It is held only for in-memory work. Its holder must not do file I/O or acquire the
 	// log's lock, which may be held during a write.
@@ -57,18 +57,18 @@ func (r *Replica) Stats() *TopicStats { return r.stats }
 // Log returns the replica's log, for reading its offsets and sizes.
 func (r *Replica) Log() *storage.Log { return r.log.Load() }
 
-// write calls change with the current log and prevents the log from being replaced during the call. Only updates of the
+// writeLog calls change with the current log and prevents the log from being replaced during the call. Only updates of the
 // high watermark may modify the log without this protection.
-func (r *Replica) write(change func(*storage.Log) error) error {
-	r.writing.RLock()
-	defer r.writing.RUnlock()
+func (r *Replica) writeLog(change func(*storage.Log) error) error {
+	r.writeMu.RLock()
+	defer r.writeMu.RUnlock()
 	return change(r.Log())
 }
 
 // fence makes the log reject writes from leader epochs older than the given epoch.
 func (r *Replica) fence(epoch kafka.LeaderEpoch) {
-	r.writing.RLock()
-	defer r.writing.RUnlock()
+	r.writeMu.RLock()
+	defer r.writeMu.RUnlock()
 	r.Log().Follow(epoch)
 }
 
@@ -92,15 +92,15 @@ func (r *Replica) isRetired() bool {
 	return r.core.IsRetired()
 }
 
-// advance advances the high watermark as far as possible and wakes the operations that wait for it.
-func (r *Replica) advance() {
+// advanceHighWatermark advances the high watermark as far as possible and wakes the operations that wait for it.
+func (r *Replica) advanceHighWatermark() {
 	if moved, _ := r.moveHighWatermark(); moved {
 		r.wakeFetches()
 	}
 }
 
-// moveHighWatermark is like advance, but leaves waking the fetches to the caller. sole is true if there are no
-// followers, which are the only clients that wait for records above the high watermark.
+// moveHighWatermark is like advanceHighWatermark, but leaves waking the fetches to the caller. sole is true if there
+// are no followers, which are the only clients that wait for records above the high watermark.
 func (r *Replica) moveHighWatermark() (moved, sole bool) {
 	now := r.manager.now()
 	// Hold the lock until the high watermark is set. Otherwise a leader that has become a follower and truncated its
@@ -116,7 +116,8 @@ func (r *Replica) moveHighWatermark() (moved, sole bool) {
 	if highWatermark == before {
 		return false, sole
 	}
-	// If several goroutines race here, each one that sees a change notifies the listeners.
+	// If several goroutines advance the high watermark concurrently, each goroutine that sees a change notifies the
+	// listeners.
 	for _, l := range listeners {
 		l.fn(highWatermark)
 	}
@@ -124,10 +125,10 @@ func (r *Replica) moveHighWatermark() (moved, sole bool) {
 	return true, sole
 }
 
-// recheck recomputes the high watermark and checks the waiting requests after a sync, a disk failure or a configuration
+// recheckWaiters recomputes the high watermark and checks the waiting requests after a sync, a disk failure or a configuration
 // change.
-func (r *Replica) recheck() {
-	r.advance()
+func (r *Replica) recheckWaiters() {
+	r.advanceHighWatermark()
 	r.manager.produces.Check(r) // Some produces wait only for a sync, or no longer need to wait.
 	if r.Log().Offline() != nil {
 		r.wakeFetches()
@@ -166,8 +167,8 @@ func (r *Replica) beginEpoch(registration partition.Registration) (end kafka.Off
 	r.mu.RUnlock()
 	switch {
 	case begins && registration.Leader == r.manager.options.NodeID:
-		r.writing.RLock()
-		defer r.writing.RUnlock()
+		r.writeMu.RLock()
+		defer r.writeMu.RUnlock()
 		return r.Log().Lead(registration.LeaderEpoch)
 	case begins:
 		r.fence(registration.LeaderEpoch)

@@ -121,7 +121,7 @@ func (f *replicaFetcher) fetch() {
 		if pausing {
 			maxWait = min(maxWait, max(resumes.Sub(now), time.Millisecond))
 		}
-		f.inFlight = f.client.Send(f.leader, f.request(&next, maxWait), f.onResponse) == nil // Send fails only if the client is closed.
+		f.inFlight = f.client.Send(f.leader, f.newFetchRequest(&next, maxWait), f.onResponse) == nil // Send fails only if the client is closed.
 		return
 	}
 	if pausing {
@@ -132,11 +132,11 @@ func (f *replicaFetcher) fetch() {
 	}
 }
 
-func (f *replicaFetcher) request(next *fetcher.Request, maxWait time.Duration) *kmsg.FetchRequest {
+func (f *replicaFetcher) newFetchRequest(next *fetcher.Request, maxWait time.Duration) *kmsg.FetchRequest {
 	m := f.manager
 	req := kmsg.NewPtrFetchRequest()
 	req.Version = req.MaxVersion()
-	req.ReplicaID = int32(m.options.NodeID) // Versions before 15 use this field.
+	req.ReplicaID = int32(m.options.NodeID) // Fetch versions before 15 carry the replica ID in this top-level field.
 	req.ReplicaState.ID, req.ReplicaState.Epoch = int32(m.options.NodeID), int64(m.options.BrokerEpoch())
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(maxWait.Milliseconds()), int32(m.options.Fetch.MinBytes), int32(m.options.Fetch.MaxBytes)
 	req.SessionID, req.SessionEpoch = next.SessionID, next.SessionEpoch
@@ -187,7 +187,7 @@ func (f *replicaFetcher) onResponse(resp kmsg.Response, err error) {
 	f.core.RequestSucceeded(fetchResp.SessionID)
 	f.mu.Unlock()
 	if outOfRange := f.processResponse(fetchResp); len(outOfRange) > 0 {
-		f.locate(outOfRange)
+		f.handleOutOfRange(outOfRange)
 		return
 	}
 	f.fetchNext()
@@ -253,7 +253,7 @@ func (f *replicaFetcher) processResponse(fetchResp *kmsg.FetchResponse) (outOfRa
 			done = append(done, o)
 		}
 	}
-	f.report(done)
+	f.reportOutcomes(done)
 	return outOfRange
 }
 
@@ -268,9 +268,9 @@ func (f *replicaFetcher) logPartitionError(r *Replica, respErr error) {
 		"partition", r.TopicPartition().String(), "leader", int32(f.leader), "error", respErr)
 }
 
-// report passes the new log states to the core, which uses them for the next request.
-func (f *replicaFetcher) report(done []outcome) {
-	f.awaitDisk(done)
+// reportOutcomes passes the new log states to the fetcher.Fetcher state machine, which uses them for the next request.
+func (f *replicaFetcher) reportOutcomes(done []outcome) {
+	f.awaitSyncs(done)
 	now := f.manager.now()
 	for _, o := range done {
 		state := o.replica.fetchState()
@@ -301,10 +301,10 @@ func (f *replicaFetcher) report(done []outcome) {
 	}
 }
 
-// awaitDisk waits for the syncs that flush.messages requires, so that the next request can report the new offsets. It
+// awaitSyncs waits for the syncs that flush.messages requires, so that the next request can report the new offsets. It
 // waits for at most replica.fetch.wait.max.ms, so a slow disk delays only its own partitions, which are not fetched
 // until their sync has finished.
-func (f *replicaFetcher) awaitDisk(done []outcome) {
+func (f *replicaFetcher) awaitSyncs(done []outcome) {
 	var ctx context.Context
 	for _, o := range done {
 		log := o.replica.Log()
@@ -314,15 +314,15 @@ func (f *replicaFetcher) awaitDisk(done []outcome) {
 		if ctx == nil {
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeout(context.Background(), f.manager.options.Fetch.MaxWait)
-			defer cancel() // The context is created at most once.
+			defer cancel() // This defer runs at most once in the loop, because the context is created only once.
 		}
 		_ = log.Flush(ctx, log.LogEndOffset()) // The caller checks the result with isDurable.
 	}
 }
 
-// locate handles partitions whose fetch offset is out of range. It requests the leader's log start offsets and restarts
+// handleOutOfRange handles partitions whose fetch offset is out of range. It requests the leader's log start offsets and restarts
 // the local logs there.
-func (f *replicaFetcher) locate(outOfRange []outcome) {
+func (f *replicaFetcher) handleOutOfRange(outOfRange []outcome) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Version = req.MaxVersion()
 	req.ReplicaID = int32(f.manager.options.NodeID)
@@ -363,10 +363,10 @@ func (f *replicaFetcher) locate(outOfRange []outcome) {
 				o.err = o.replica.restartAtLeaderStart(o.requested, kafka.Offset(start.Offset))
 			}
 		}
-		f.report(outOfRange)
+		f.reportOutcomes(outOfRange)
 		f.fetchNext()
 	})
-	if err != nil { // The client is closed.
+	if err != nil { // Sending fails only if the peer client is closed.
 		f.fetchNext()
 	}
 }

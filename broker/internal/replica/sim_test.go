@@ -82,7 +82,7 @@ func TestPartitionMatchesModelUnderRandomEvents(t *testing.T) {
 					s.check()
 				}
 				s.checkPowerFailure()
-				s.settle()
+				s.finishAndCheck()
 			})
 		})
 	}
@@ -178,7 +178,7 @@ func (s *sim) step() {
 		name   string
 		do     func()
 	}{
-		{6, "append", func() { s.appended(s.fixture.append(s.r, s.records(), s.acks())) }},
+		{6, "append", func() { s.trackAppend(s.fixture.append(s.r, s.records(), s.acks())) }},
 		{4, "begin", s.beginAppend},
 		{6, "finish", s.finishAppend},
 		{6, "sync", s.releaseSync},
@@ -188,7 +188,7 @@ func (s *sim) step() {
 		{2, "flush.messages", s.configureFlush},
 		{2, "time", s.passTime},
 		{1, "new leader", s.changeLeader},
-		{1, "settle", s.settle},
+		{1, "settle", s.finishAndCheck},
 	}
 	total := 0
 	for _, step := range steps {
@@ -214,11 +214,11 @@ func (s *sim) records() int { return 1 + s.rng.IntN(3) }
 
 func (s *sim) acks() Acks { return []Acks{AcksAll, AcksLeader}[s.rng.IntN(2)] }
 
-// appended records a batch that the leader has appended, and tracks it until it is acknowledged.
-func (s *sim) appended(a Appended) {
+// trackAppend records a batch that the leader has appended, and tracks it until it is acknowledged.
+func (s *sim) trackAppend(a Appended) {
 	s.ends = append(s.ends, a.LastOffset+1)
 	if a.replica == nil {
-		s.acknowledged(a.LastOffset + 1)
+		s.recordAck(a.LastOffset + 1)
 		return
 	}
 	s.later = append(s.later, &simProduce{appended: a, last: a.LastOffset, acks: a.acks})
@@ -237,9 +237,9 @@ func (s *sim) awaitLater() {
 	}
 }
 
-// acknowledged records that all offsets below end are acknowledged, and checks that fewer than flush.messages of them
+// recordAck records that all offsets below end are acknowledged, and checks that fewer than flush.messages of them
 // are unsynced.
-func (s *sim) acknowledged(end kafka.Offset) {
+func (s *sim) recordAck(end kafka.Offset) {
 	if end <= s.committed {
 		return
 	}
@@ -263,7 +263,7 @@ func (s *sim) finishAppend() {
 	a, err := b.finish()
 	switch _, epoch, _ := s.r.Leadership(); {
 	case err == nil && b.epoch == epoch:
-		s.appended(a)
+		s.trackAppend(a)
 	case !errors.Is(err, kerr.NotLeaderForPartition) || b.epoch == epoch:
 		s.fatalf("a batch of leader epoch %d in epoch %d: %v", b.epoch, epoch, err)
 	}
@@ -280,8 +280,8 @@ func (s *sim) releaseSync() {
 	synctest.Wait()
 }
 
-// hold blocks all future syncs if hold is true, and otherwise releases all blocked syncs.
-func (s *sim) hold(hold bool) {
+// blockSyncs blocks all future syncs if its argument is true, and otherwise releases all blocked syncs.
+func (s *sim) blockSyncs(hold bool) {
 	s.syncing.Lock()
 	s.holding = hold
 	if !hold {
@@ -345,7 +345,7 @@ func (s *sim) configureFlush() {
 // changeLeader re-elects this node. Sometimes another node leads first and replaces some uncommitted records.
 func (s *sim) changeLeader() {
 	if s.rng.IntN(2) == 0 {
-		s.hold(false) // A truncation waits for pending syncs.
+		s.blockSyncs(false) // A truncation waits for pending syncs.
 		s.check()
 		s.leads = false
 		if len(s.followers) == 0 {
@@ -356,7 +356,7 @@ func (s *sim) changeLeader() {
 			s.check()
 			s.replicate()
 		}
-		s.hold(true)
+		s.blockSyncs(true)
 		s.leads = true
 	}
 	for _, f := range s.followers {
@@ -388,15 +388,15 @@ func (s *sim) replicate() {
 	s.ends = append(s.ends, b.NextOffset())
 }
 
-// settle finishes all pending appends, syncs and fetches, and checks that all records are committed and acknowledged.
-func (s *sim) settle() {
+// finishAndCheck finishes all pending appends, syncs and fetches, and checks that all records are committed and acknowledged.
+func (s *sim) finishAndCheck() {
 	for len(s.paused) > 0 {
 		s.finishAppend()
 	}
 	for len(s.later) > 0 {
 		s.awaitLater()
 	}
-	s.hold(false)
+	s.blockSyncs(false)
 	for id := range s.followers {
 		s.followFrom(id, s.r.Log().LogEndOffset())
 	}
@@ -407,13 +407,13 @@ func (s *sim) settle() {
 	if s.r.Log().IsLossless() && s.flushMessages != 1 {
 		s.fatalf("the log is still marked as lossless")
 	}
-	s.hold(true)
+	s.blockSyncs(true)
 }
 
-// durable returns the offset up to which flush.messages allows acknowledgements.
-func (s *sim) durable() kafka.Offset {
+// durableEnd returns the offset up to which flush.messages allows acknowledgements.
+func (s *sim) durableEnd() kafka.Offset {
 	flushMessages := s.flushMessages
-	if s.r.Log().IsLossless() { // A higher flush.messages applies once the removal of the mark is on disk.
+	if s.r.Log().IsLossless() { // A higher flush.messages applies only after the removal of the lossless mark is on disk.
 		flushMessages = 1
 	}
 	if end := s.r.Log().LogEndOffset(); int64(end-s.r.Log().RecoveryPoint()) < flushMessages {
@@ -431,7 +431,7 @@ func (s *sim) bounds() (lowest, highest kafka.Offset) {
 	s.r.mu.RLock()
 	isr := s.r.core.Registration().ISR
 	s.r.mu.RUnlock()
-	lowest, highest = s.durable(), s.durable()
+	lowest, highest = s.durableEnd(), s.durableEnd()
 	for id, f := range s.followers {
 		end := f.offset
 		if !f.known {
@@ -452,7 +452,7 @@ func (s *sim) check() {
 		s.fatalf("high watermark %d, not within %d and %d", got, lowest, highest)
 	}
 	s.highWatermark = got
-	s.acknowledged(s.highWatermark)
+	s.recordAck(s.highWatermark)
 	s.checkProduces()
 	s.checkFetcher("consumer", &s.consumer, s.highWatermark)
 	for id, f := range s.followers {
@@ -466,7 +466,7 @@ func (s *sim) checkProduces() {
 	for _, p := range s.produces {
 		end := s.highWatermark
 		if p.acks == AcksLeader || !s.leads {
-			end = s.durable()
+			end = s.durableEnd()
 		}
 		switch result := p.poll(); {
 		case !s.leads && len(s.followers) > 0, p.lost:
@@ -476,7 +476,7 @@ func (s *sim) checkProduces() {
 		case result.err != nil || result.completed != (p.last < end):
 			s.fatalf("produce of offset %d with acks %d got %+v", p.last, p.acks, result)
 		case result.completed:
-			s.acknowledged(p.last + 1)
+			s.recordAck(p.last + 1)
 		default:
 			waiting = append(waiting, p)
 		}
@@ -516,7 +516,7 @@ func (s *sim) checkPowerFailure() {
 
 // cleanup releases the blocked syncs and appends.
 func (s *sim) cleanup() {
-	s.hold(false)
+	s.blockSyncs(false)
 	s.fs.SetHook(nil)
 	for _, b := range s.paused {
 		_, _ = b.finish()

@@ -18,7 +18,7 @@ import (
 type throttle struct {
 	mu    sync.Mutex // mu guards the fields below. It is a leaf lock.
 	rate  *rate.Rate
-	bound int64 // bound is in bytes per second.
+	limit int64 // limit is the quota in bytes per second.
 }
 
 // throttles holds the quotas for the data that this node sends as a leader, fetches as a follower, and copies between
@@ -26,13 +26,13 @@ type throttle struct {
 type throttles struct{ leader, follower, alterLogDirs *throttle }
 
 func newThrottle(w rate.Windows) *throttle {
-	return &throttle{rate: rate.NewRate(w), bound: math.MaxInt64}
+	return &throttle{rate: rate.NewRate(w), limit: math.MaxInt64}
 }
 
 func (t *throttle) set(bound int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.bound = bound
+	t.limit = bound
 }
 
 func (t *throttle) record(size int) {
@@ -44,11 +44,11 @@ func (t *throttle) record(size int) {
 // throttleRecheck is the longest wait before a throttle is checked again, so that a changed quota takes effect quickly.
 const throttleRecheck = 250 * time.Millisecond
 
-// wait returns how long to wait before checking the quota again, or 0 if the quota is not exceeded.
-func (t *throttle) wait() time.Duration {
+// delay returns how long to wait before checking the quota again, or 0 if the quota is not exceeded.
+func (t *throttle) delay() time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return min(t.rate.ThrottleTime(time.Now(), float64(t.bound)), throttleRecheck)
+	return min(t.rate.ThrottleTime(time.Now(), float64(t.limit)), throttleRecheck)
 }
 
 func (t *throttle) byteRate() float64 {
@@ -84,7 +84,7 @@ func (r *Replica) leaderThrottle(params FetchParams) *throttle {
 // already waits for it.
 func (r *Replica) fetchEndLocked(params FetchParams, w *FetchPartition) kafka.Offset {
 	end := r.ReadEnd(params.Isolation)
-	if t := r.leaderThrottle(params); t != nil && !r.core.WaitsFor(params.Replica, r.manager.now()) && t.wait() > 0 {
+	if t := r.leaderThrottle(params); t != nil && !r.core.WaitsFor(params.Replica, r.manager.now()) && t.delay() > 0 {
 		return min(end, w.Offset)
 	}
 	return end
@@ -110,7 +110,7 @@ func (f *replicaFetcher) throttleLocked(now time.Time) {
 	if len(f.throttled) == 0 {
 		return
 	}
-	wait := f.manager.throttles.follower.wait()
+	wait := f.manager.throttles.follower.delay()
 	for key := range f.throttled {
 		switch r := f.replicas[key]; {
 		case r == nil || !r.pausesForQuota():

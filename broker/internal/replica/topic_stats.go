@@ -46,8 +46,8 @@ type topicStats struct {
 	others TopicStats
 }
 
-// hold returns the counters of a topic and adds a reference for a new replica.
-func (t *topicStats) hold(topic string) *TopicStats {
+// acquire returns the counters of a topic and adds a reference for a new replica.
+func (t *topicStats) acquire(topic string) *TopicStats {
 	s := t.byName[topic]
 	if s == nil {
 		s = new(TopicStats)
@@ -57,9 +57,9 @@ func (t *topicStats) hold(topic string) *TopicStats {
 	return s
 }
 
-// drop removes a replica's reference. After the last reference, the topic's counters are merged into others, so they
+// release removes a replica's reference. After the last reference, the topic's counters are merged into others, so they
 // remain in the total.
-func (t *topicStats) drop(topic string, s *TopicStats) {
+func (t *topicStats) release(topic string, s *TopicStats) {
 	if s.replicas--; s.replicas > 0 {
 		return
 	}
@@ -91,9 +91,9 @@ func (m *Manager) StatsFor(topic string) *TopicStats {
 	return &m.topics.others
 }
 
-// appended counts an appended batch. It derives the message count from the offset range, because a client's batch has
+// recordAppend counts an appended batch. It derives the message count from the offset range, because a client's batch has
 // one offset per record.
-func (s *TopicStats) appended(size int, first, last kafka.Offset) {
+func (s *TopicStats) recordAppend(size int, first, last kafka.Offset) {
 	s.BytesIn.Add(int64(size))
 	s.MessagesIn.Add(int64(last - first + 1))
 }

@@ -16,8 +16,8 @@ func (m *Manager) StartVerification(tp kafka.TopicPartition, v producerstate.Ver
 	if err != nil {
 		return producerstate.NoGuard, err
 	}
-	r.writing.RLock() // The lock ensures that a future log that replaces this log inherits the guard.
-	defer r.writing.RUnlock()
+	r.writeMu.RLock() // The lock ensures that a future log that replaces this log inherits the guard.
+	defer r.writeMu.RUnlock()
 	return r.Log().StartVerification(v)
 }
 

@@ -209,7 +209,7 @@ func (l *Log) appendLocked(batches []byte, nowMs int64) error {
 			base = first.BaseOffset()
 		}
 		// If there is no space for a new segment, try to append to the current segment.
-		if err := l.rollLocked(base, nowMs); err != nil && (!l.dir.noteTransient(err) || !l.active().Fits(last)) {
+		if err := l.rollLocked(base, nowMs); err != nil && (!l.dir.recordIfTransient(err) || !l.active().Fits(last)) {
 			return err
 		}
 	}

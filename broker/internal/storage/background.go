@@ -40,7 +40,7 @@ func (m *Manager) Run(ctx context.Context) error {
 				{every: m.opts.HighWatermarkInterval, do: d.checkpointHighWatermarks},
 				{every: idleCheckInterval, do: d.reclaimSpace, runOnWake: true},
 				{every: idleCheckInterval, do: d.checkpointCleaned, runOnWake: true},
-				{every: flushCheckInterval, do: d.flushTimed, idle: func() bool { return m.env.timedFlushes.Load() == 0 }},
+				{every: flushCheckInterval, do: d.flushDueLogs, idle: func() bool { return m.env.timedFlushes.Load() == 0 }},
 				{every: probeInterval, do: d.probe, idle: func() bool { return d.exhaustion.Load() == nil }},
 			}, d.wake)
 		})
@@ -105,8 +105,8 @@ func (d *logDir) deleteOldSegments(logs []*Log) {
 		}
 		return !d.checkRetentionError(l, err)
 	})
-	if d.disk.ShouldSyncAll(rolled) { // Otherwise each log syncs the directory entry of its own new segment.
-		_ = d.disk.Sync() // The Disk keeps the error and reports it on later syncs.
+	if d.disk.ShouldSyncAll(rolled) { // Sync the whole disk once if many logs have rolled. Otherwise each log syncs the directory entry of its own new segment.
+		_ = d.disk.Sync() // The error can be ignored here, because vfs.Disk stores it and returns it from later syncs.
 	}
 	old := make(map[*Log]expired)
 	for _, l := range logs {
@@ -132,15 +132,15 @@ func (l *Log) requestRetention() {
 // reclaimSpace applies retention to the logs that requested it and performs the pending deletions that are due. On a
 // full disk it does so for all logs and all pending deletions.
 func (d *logDir) reclaimSpace() {
-	if requested := d.retentionRequested.Swap(false); requested || d.full() {
-		d.deleteOldSegments(slices.DeleteFunc(d.logs(), func(l *Log) bool { return !l.retentionRequested.Swap(false) && !d.full() }))
+	if requested := d.retentionRequested.Swap(false); requested || d.isFull() {
+		d.deleteOldSegments(slices.DeleteFunc(d.logs(), func(l *Log) bool { return !l.retentionRequested.Swap(false) && !d.isFull() }))
 	}
 	d.runPendingDeletions()
 }
 
 // checkRetentionError logs an unexpected retention error and reports whether err is nil.
 func (d *logDir) checkRetentionError(l *Log, err error) bool {
-	if err != nil && l.usable() == nil && d.exhaustion.Load() == nil {
+	if err != nil && l.checkUsable() == nil && d.exhaustion.Load() == nil {
 		d.env.logger.Warn("Could not delete old segments", "partition", l.name, "error", err)
 	}
 	return err == nil
@@ -197,7 +197,7 @@ func (d *logDir) checkpointHighWatermarks() {
 
 func (d *logDir) checkpointCleaned() {
 	if d.cleanedChanged.Load() {
-		d.checkpoint(d.writeCleaned)
+		d.checkpoint(d.writeCleanerOffsets)
 	}
 }
 
@@ -219,15 +219,15 @@ func (m *Manager) expireProducers() {
 	}
 }
 
-// flushTimed requests a sync for each log whose flush.ms interval has elapsed.
-func (d *logDir) flushTimed() {
+// flushDueLogs requests a sync for each log whose flush.ms interval has elapsed.
+func (d *logDir) flushDueLogs() {
 	if d.env.timedFlushes.Load() == 0 {
 		return
 	}
 	nowMs := d.env.nowMs()
 	for _, l := range d.logs() {
 		c := l.Config()
-		if end := l.LogEndOffset(); end > l.RecoveryPoint() && nowMs-l.lastFlush.Load() >= c.FlushMs && l.usable() == nil {
+		if end := l.LogEndOffset(); end > l.RecoveryPoint() && nowMs-l.lastFlush.Load() >= c.FlushMs && l.checkUsable() == nil {
 			l.requestBackgroundSync(end)
 		}
 	}

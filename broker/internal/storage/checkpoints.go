@@ -143,7 +143,7 @@ func (d *logDir) lowerRecoveryPoint(l *Log) error {
 		return nil
 	}
 	err := d.writeRecoveryPointsLocked()
-	if !d.noteTransient(err) {
+	if !d.recordIfTransient(err) {
 		return err
 	}
 	logs := d.logs()
@@ -166,11 +166,11 @@ func (d *logDir) lowerLogStart(l *Log) error {
 	d.checkpointing.Lock()
 	defer d.checkpointing.Unlock()
 	start := l.LogStartOffset()
-	if start >= l.checkpointedStart && !d.startsUnsure {
+	if start >= l.checkpointedStart && !d.logStartsUncertain {
 		return nil
 	}
 	err := d.writeLogStartsLocked(l)
-	if !d.noteTransient(err) || d.manager == nil {
+	if !d.recordIfTransient(err) || d.manager == nil {
 		return err
 	}
 	err = checkpoint.LowerOffsets(d.disk, filepath.Join(d.path, checkpoint.LogStartOffsetFile), map[kafka.TopicPartition]kafka.Offset{l.tp: start})
@@ -180,35 +180,35 @@ func (d *logDir) lowerLogStart(l *Log) error {
 	return err
 }
 
-// forgetDeleted rewrites the checkpoints if they still have an entry for a partition whose log was deleted, so that a
+// removeStaleCheckpointEntry rewrites the checkpoints if they still have an entry for a partition whose log was deleted, so that a
 // new log of that partition does not inherit the old offsets.
-func (d *logDir) forgetDeleted(tp kafka.TopicPartition) error {
-	if !d.outdated[tp] {
+func (d *logDir) removeStaleCheckpointEntry(tp kafka.TopicPartition) error {
+	if !d.staleEntries[tp] {
 		return nil
 	}
-	for _, write := range []func() error{d.writeRecoveryPoints, d.writeLogStarts, d.writeHighWatermarks, d.writeCleaned} {
+	for _, write := range []func() error{d.writeRecoveryPoints, d.writeLogStarts, d.writeHighWatermarks, d.writeCleanerOffsets} {
 		if err := write(); err != nil {
 			return err
 		}
 	}
-	clear(d.outdated)
+	clear(d.staleEntries)
 	return nil
 }
 
-// noteOutdated records the partitions that appear in the checkpoints but have no log in the directory. entries is the
+// recordStaleCheckpointEntries records the partitions that appear in the checkpoints but have no log in the directory. entries is the
 // directory listing.
-func (m *Manager) noteOutdated(d *logDir, c checkpoints, entries []fs.DirEntry) {
+func (m *Manager) recordStaleCheckpointEntries(d *logDir, c checkpoints, entries []fs.DirEntry) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	for tp := range c.cleaned {
 		if l := m.logs[tp]; l == nil || l.dir != d {
-			d.outdated[tp] = true
+			d.staleEntries[tp] = true
 		}
 	}
 	for _, offsets := range []map[kafka.TopicPartition]kafka.Offset{c.recoveryPoint, c.logStart, c.highWatermark} {
 		for tp := range offsets {
 			if l := m.logs[tp]; l == nil || l.dir != d {
-				d.outdated[tp], d.gone[tp] = true, max(c.recoveryPoint[tp], c.highWatermark[tp])
+				d.staleEntries[tp], d.missingLogs[tp] = true, max(c.recoveryPoint[tp], c.highWatermark[tp])
 			}
 		}
 	}
@@ -218,7 +218,7 @@ func (m *Manager) noteOutdated(d *logDir, c checkpoints, entries []fs.DirEntry) 
 	// After a crash, the checkpoints may still list a partition whose directory was renamed for a deletion or a move.
 	for _, entry := range entries {
 		if tp, state, ok := ParseDirName(entry.Name()); ok && (state == DirDeleted || state == DirFuture) {
-			delete(d.gone, tp)
+			delete(d.missingLogs, tp)
 		}
 	}
 }
@@ -232,15 +232,15 @@ func (d *logDir) writeLogStarts() error {
 	return d.writeLogStartsLocked(nil)
 }
 
-// writeLogStartsLocked implements writeLogStarts. For a log that is being truncated it keeps the previous offset,
-// except for the log cut, whose files have already been truncated.
-func (d *logDir) writeLogStartsLocked(cut *Log) error {
+// writeLogStartsLocked implements writeLogStarts. For a log that is being truncated, it keeps the previous offset. The
+// exception is the log that is passed as the argument, whose files have already been truncated.
+func (d *logDir) writeLogStartsLocked(truncated *Log) error {
 	d.startOffsetsChanged.Store(false)
 	logs := d.logs()
 	offsets := make(map[kafka.TopicPartition]kafka.Offset)
 	for _, l := range logs {
 		start := l.LogStartOffset()
-		if l.truncating() && l != cut {
+		if l.truncating() && l != truncated {
 			start = l.checkpointedStart
 		}
 		if start > 0 {
@@ -248,7 +248,7 @@ func (d *logDir) writeLogStartsLocked(cut *Log) error {
 		}
 	}
 	err := d.write(checkpoint.LogStartOffsetFile, offsets)
-	d.startsUnsure = err != nil
+	d.logStartsUncertain = err != nil
 	if err != nil {
 		d.startOffsetsChanged.Store(true)
 		return err
@@ -269,7 +269,7 @@ func (l *Log) SyncLogStart() error {
 	d := l.dir
 	d.checkpointing.Lock()
 	defer d.checkpointing.Unlock()
-	if err := l.usable(); err != nil {
+	if err := l.checkUsable(); err != nil {
 		return err
 	}
 	if l.checkpointedStart >= l.LogStartOffset() {
@@ -298,15 +298,15 @@ func (d *logDir) writeHighWatermarks() error {
 	return err
 }
 
-// writeCleaned checkpoints the offset up to which each log is compacted. An offset that is too low only costs time. An
+// writeCleanerOffsets checkpoints the offset up to which each log is compacted. An offset that is too low only costs time. An
 // offset that is too high would let the cleaner remove tombstones before the values that they delete.
-func (d *logDir) writeCleaned() error {
+func (d *logDir) writeCleanerOffsets() error {
 	d.checkpointing.Lock()
 	defer d.checkpointing.Unlock()
-	return d.writeCleanedLocked()
+	return d.writeCleanerOffsetsLocked()
 }
 
-func (d *logDir) writeCleanedLocked() error {
+func (d *logDir) writeCleanerOffsetsLocked() error {
 	d.cleanedChanged.Store(false)
 	logs := d.logs()
 	offsets := make(map[kafka.TopicPartition]kafka.Offset)
@@ -329,16 +329,16 @@ func (d *logDir) writeCleanedLocked() error {
 	return nil
 }
 
-// lowerCleaned is like lowerRecoveryPoint, but for the cleaner offset checkpoint.
-func (d *logDir) lowerCleaned(l *Log) error {
+// lowerCleanerOffset is like lowerRecoveryPoint, but for the cleaner offset checkpoint.
+func (d *logDir) lowerCleanerOffset(l *Log) error {
 	d.checkpointing.Lock()
 	defer d.checkpointing.Unlock()
 	cleaned := kafka.Offset(l.cleaned.Load())
 	if cleaned >= l.checkpointedCleaned {
 		return nil
 	}
-	err := d.writeCleanedLocked()
-	if !d.noteTransient(err) {
+	err := d.writeCleanerOffsetsLocked()
+	if !d.recordIfTransient(err) {
 		return err
 	}
 	err = checkpoint.LowerOffsets(d.disk, filepath.Join(d.path, checkpoint.CleanerOffsetFile), map[kafka.TopicPartition]kafka.Offset{l.tp: cleaned})

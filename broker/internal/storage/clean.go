@@ -95,9 +95,10 @@ type cleaning struct {
 	ctx     context.Context
 	options CleanOptions
 	pass    *compaction.Pass
-	// began and minLagMs are the values of Log.truncations and min.compaction.lag.ms at the start of the cleaning.
-	began    uint32
-	minLagMs int64
+	// startTruncations and minLagMs are the values of Log.truncations and min.compaction.lag.ms at the start of the
+	// cleaning.
+	startTruncations uint32
+	minLagMs         int64
 	// sources holds the segments that remain to be cleaned.
 	sources     []*segment.Segment
 	buffer      []byte
@@ -119,7 +120,7 @@ func (l *Log) Clean(ctx context.Context, o CleanOptions) (CleanStats, error) {
 	}
 	err := c.run()
 	corrupt := (*segment.CorruptError)(nil)
-	switch ended := c.check(c.sources...); {
+	switch ended := c.checkAborted(c.sources...); {
 	case err == nil:
 	case ended != nil: // The change that aborted the cleaning may also have removed files and so caused err.
 		err = ended
@@ -136,8 +137,8 @@ func (l *Log) Clean(ctx context.Context, o CleanOptions) (CleanStats, error) {
 func (c *cleaning) beginPass() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.began, c.minLagMs = c.truncations.Load()&^1, c.Config().MinCompactionLagMs
-	if err := c.check(); err != nil {
+	c.startTruncations, c.minLagMs = c.truncations.Load()&^1, c.Config().MinCompactionLagMs
+	if err := c.checkAborted(); err != nil {
 		return err
 	}
 	backlog, err := c.backlogLocked()
@@ -163,13 +164,13 @@ func (c *cleaning) beginPass() error {
 	return nil
 }
 
-// check returns an error if the cleaning must stop, or if the first of the given segments is no longer part of the log.
-func (c *cleaning) check(segments ...*segment.Segment) error {
+// checkAborted returns an error if the cleaning must stop, or if the first of the given segments is no longer part of the log.
+func (c *cleaning) checkAborted(segments ...*segment.Segment) error {
 	if err := c.Offline(); err != nil {
 		return err
 	}
 	config, list := c.Config(), c.list()
-	if c.closed.Load() || c.deleted.Load() || c.truncations.Load() != c.began || !config.Cleanup.Compact || config.MinCompactionLagMs > c.minLagMs ||
+	if c.closed.Load() || c.deleted.Load() || c.truncations.Load() != c.startTruncations || !config.Cleanup.Compact || config.MinCompactionLagMs > c.minLagMs ||
 		len(segments) > 0 && list[floor(list, segments[0].BaseOffset())] != segments[0] {
 		return ErrCleaningAborted
 	}
@@ -181,7 +182,7 @@ func (c *cleaning) run() error {
 		if s.BaseOffset() >= c.pass.End() {
 			break
 		}
-		err := c.walk(s, c.stats.From, func(b record.Batch) (bool, error) {
+		err := c.forEachBatch(s, c.stats.From, func(b record.Batch) (bool, error) {
 			more, err := c.pass.Index(b)
 			return more, corruptBatch(s, b, err)
 		})
@@ -204,7 +205,7 @@ func (c *cleaning) run() error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.check(); err != nil {
+	if err := c.checkAborted(); err != nil {
 		return err
 	}
 	c.stats.End, c.stats.Keyless, c.stats.BufferUsed = c.pass.End(), c.pass.Keyless(), c.pass.BufferUsed()
@@ -227,15 +228,15 @@ func (c *cleaning) prepareRecovery() error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.check(); err != nil {
+	if err := c.checkAborted(); err != nil {
 		return err
 	}
 	return c.producers.DeleteSnapshotsBefore(unsynced{c.dir.disk}, c.Dir(), end) // The segment swap syncs the directory first, so no sync is needed here.
 }
 
-// walk is like Segment.Batches, but throttled. It verifies each batch, so that corrupt data is never rewritten with a
+// forEachBatch is like Segment.Batches, but throttled. It verifies each batch, so that corrupt data is never rewritten with a
 // valid checksum.
-func (c *cleaning) walk(s *segment.Segment, from kafka.Offset, each func(record.Batch) (bool, error)) error {
+func (c *cleaning) forEachBatch(s *segment.Segment, from kafka.Offset, each func(record.Batch) (bool, error)) error {
 	next := s.BaseOffset()
 	return s.Batches(max(from, next), func(b record.Batch) (bool, error) {
 		err := b.Check()
@@ -251,7 +252,7 @@ func (c *cleaning) walk(s *segment.Segment, from kafka.Offset, each func(record.
 				c.options.Throttle(c.unthrottled)
 			}
 			c.unthrottled = 0
-			if err := c.check(); err != nil {
+			if err := c.checkAborted(); err != nil {
 				return false, err
 			}
 		}
@@ -301,7 +302,7 @@ func (c *cleaning) cleanGroup(old []*segment.Segment) error {
 func (m *merge) replace() error {
 	for _, s := range m.old {
 		after := m.unread - s.Size()
-		if err := m.walk(s, 0, func(b record.Batch) (bool, error) { return true, m.filterBatch(s, b) }); err != nil {
+		if err := m.forEachBatch(s, 0, func(b record.Batch) (bool, error) { return true, m.filterBatch(s, b) }); err != nil {
 			return err
 		}
 		if m.unread != after {
@@ -356,7 +357,7 @@ func (m *merge) filterBatch(s *segment.Segment, b record.Batch) error {
 // beginOutput creates the cleaned segment and copies the unchanged batches below end into it.
 func (m *merge) beginOutput(end kafka.Offset) error {
 	m.finishing.Lock()
-	err := cmp.Or(m.finishSwapLocked(), m.check())
+	err := cmp.Or(m.finishSwapLocked(), m.checkAborted())
 	if err == nil {
 		m.out = segment.NewCleaned(m.path, m.old[0].BaseOffset(), m.dir.env.nowMs())
 		err = m.out.Create()
@@ -365,7 +366,7 @@ func (m *merge) beginOutput(end kafka.Offset) error {
 	if err != nil || len(m.old) > 1 {
 		return err
 	}
-	return m.walk(m.old[0], 0, func(b record.Batch) (bool, error) {
+	return m.forEachBatch(m.old[0], 0, func(b record.Batch) (bool, error) {
 		if b.BaseOffset() >= end {
 			return false, nil
 		}

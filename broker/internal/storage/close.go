@@ -54,7 +54,7 @@ func (m *Manager) closeDir(ctx context.Context, d *logDir, epoch kafka.BrokerEpo
 	err := m.closeLogs(ctx, d)
 	d.flusher.wait()
 	if err == nil || vfs.IsTransient(err) {
-		err = errors.Join(err, d.writeRecoveryPoints(), d.writeLogStarts(), d.writeHighWatermarks(), d.writeCleaned(), d.err())
+		err = errors.Join(err, d.writeRecoveryPoints(), d.writeLogStarts(), d.writeHighWatermarks(), d.writeCleanerOffsets(), d.err())
 	}
 	if slices.ContainsFunc(m.logsIn(d), func(l *Log) bool { return l.damage != nil }) {
 		return err // Write no clean-shutdown marker, because it would also declare the damaged log intact.

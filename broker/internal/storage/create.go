@@ -49,8 +49,8 @@ func (m *Manager) Resume(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*L
 		return l, err
 	}
 	for _, d := range m.dirs {
-		if end := d.gone[tp]; end > 0 {
-			delete(d.gone, tp)
+		if end := d.missingLogs[tp]; end > 0 {
+			delete(d.missingLogs, tp)
 			m.env.logger.Error("The directory of a partition that had records is missing. The partition starts with an empty log.",
 				"partition", tp.String(), "dir", d.path, "offset", int64(end))
 		}
@@ -69,7 +69,7 @@ func (m *Manager) IsLost(tp kafka.TopicPartition, topicID, dirID kafka.UUID) boo
 	}
 	known := isReserved(dirID) && dirID != kafka.LostDirectory
 	for _, d := range m.dirs {
-		if d.gone[tp] > 0 {
+		if d.missingLogs[tp] > 0 {
 			return true
 		}
 		known = known || d.id == dirID
@@ -89,9 +89,9 @@ func (m *Manager) offlineCandidate(dirID kafka.UUID) (offline *logDir) {
 	return offline
 }
 
-// adopt returns l if it can serve as the log of the given topic ID. If the log's own topic ID is unknown, adopt stores
+// adoptTopicID returns l if it can serve as the log of the given topic ID. If the log's own topic ID is unknown, adopt stores
 // the given one.
-func (l *Log) adopt(topicID kafka.UUID) (*Log, error) {
+func (l *Log) adoptTopicID(topicID kafka.UUID) (*Log, error) {
 	have := l.TopicID()
 	switch {
 	case l.damage != nil:
@@ -129,7 +129,7 @@ func (m *Manager) create(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*L
 		return nil, err
 	}
 	for _, other := range m.dirs { // Sync deletions in the other log directories, so that a power failure cannot restore a second copy of the partition.
-		if other != d && other.outdated[tp] && other.err() == nil {
+		if other != d && other.staleEntries[tp] && other.err() == nil {
 			if err := other.dirEntries.Sync(other.disk, func() error { return other.disk.SyncDir(other.path) }); err != nil {
 				return nil, other.handleError(fmt.Errorf("delete %v: %w", tp, err))
 			}
@@ -200,7 +200,7 @@ func (m *Manager) noDirError(id kafka.UUID) error {
 // createIn creates the partition directory with partition.metadata and an empty first segment. They are not synced
 // until the log's first sync, because an empty log can be created again from the metadata log.
 func (m *Manager) createIn(d *logDir, dirName string, tp kafka.TopicPartition, topicID kafka.UUID) (*Log, error) {
-	if err := d.forgetDeleted(tp); err != nil {
+	if err := d.removeStaleCheckpointEntry(tp); err != nil {
 		return nil, err
 	}
 	if err := m.renameDeferredStray(d, tp); err != nil {
@@ -248,7 +248,7 @@ func (m *Manager) Delete(tp kafka.TopicPartition) error {
 
 // delete deletes a log that is already unregistered. It does nothing if l is nil. The caller must hold m.creating.
 func (m *Manager) delete(l *Log) error {
-	l, path, err := m.retire(l, deleteSuffix)
+	l, path, err := m.closeAndRename(l, deleteSuffix)
 	if err != nil || l == nil {
 		return err
 	}
@@ -287,7 +287,7 @@ func (m *Manager) MarkStray(tp kafka.TopicPartition) error {
 // markStray is like MarkStray for a log that is already unregistered. It does nothing if l is nil. The caller must hold
 // m.creating.
 func (m *Manager) markStray(l *Log) error {
-	l, path, err := m.retire(l, straySuffix)
+	l, path, err := m.closeAndRename(l, straySuffix)
 	if err != nil || l == nil {
 		return err
 	}
@@ -307,27 +307,27 @@ func (m *Manager) unregister(tp kafka.TopicPartition) *Log {
 	return l
 }
 
-// leaveDir marks an unregistered log as deleted and schedules its removal from the checkpoints. The caller must hold
+// markDeleted marks an unregistered log as deleted and schedules its removal from the checkpoints. The caller must hold
 // Manager.creating.
-func (l *Log) leaveDir() {
+func (l *Log) markDeleted() {
 	d := l.dir
-	d.outdated[l.tp] = true
+	d.staleEntries[l.tp] = true
 	l.deleted.Store(true)
 	d.recoveryPointsChanged.Store(true)
 	d.startOffsetsChanged.Store(true)
 	d.highWatermarksChanged.Store(true)
 }
 
-// retire closes a log and renames its directory with the given suffix. It returns a nil log if no files remain for the
+// closeAndRename closes a log and renames its directory with the given suffix. It returns a nil log if no files remain for the
 // caller to handle.
-func (m *Manager) retire(l *Log, suffix string) (_ *Log, path string, err error) {
+func (m *Manager) closeAndRename(l *Log, suffix string) (_ *Log, path string, err error) {
 	if l == nil {
 		return nil, "", nil
 	}
 	d, tp := l.dir, l.tp
-	l.leaveDir()
+	l.markDeleted()
 	l.close()
-	if err := d.offline(); err != nil {
+	if err := d.checkOnline(); err != nil {
 		return nil, "", nil // The files of an offline directory are inaccessible, so there is nothing to do.
 	}
 	path = filepath.Join(d.path, suffixedDirName(tp, suffix))
@@ -337,17 +337,17 @@ func (m *Manager) retire(l *Log, suffix string) (_ *Log, path string, err error)
 	}
 	err = l.rename(path)
 	d.dirEntries.Changed(d.disk)
-	if suffix == deleteSuffix && d.noteTransient(err) {
+	if suffix == deleteSuffix && d.recordIfTransient(err) {
 		if err = l.removeInPlace(); err == nil {
 			return nil, "", nil
 		}
 	}
-	if suffix == straySuffix && d.noteTransient(err) {
+	if suffix == straySuffix && d.recordIfTransient(err) {
 		return l, l.Dir(), nil // renameDeferredStray renames the directory later, when a new log needs the name.
 	}
 	if err != nil && !notExist(err) {
 		d.fail(fmt.Errorf("delete %v: %w", tp, err))
-		return nil, "", d.offline()
+		return nil, "", d.checkOnline()
 	}
 	return l, path, nil
 }

@@ -55,8 +55,8 @@ func (k *knownState) requiredEnd() kafka.Offset {
 	return k.recoveryPoint
 }
 
-// classifyTail classifies a segment whose valid records stop at offset end and are followed by the bytes described by
-// trailing. The records were expected to reach offset due.
+// classifyTail decides whether the end of a segment is intact, torn or damaged. end is the offset at which the valid
+// records stop, due is the offset that they should reach, and trailing describes the bytes after them.
 func (k *knownState) classifyTail(end, due kafka.Offset, trailing segment.TrailingBytes) tailState {
 	switch {
 	case end == due && trailing.Bytes == 0:
@@ -97,9 +97,9 @@ func (l *loader) checkSegmentEnd(i int, trailing segment.TrailingBytes) (found t
 	return tailDamaged, &segment.CorruptError{File: s.Path(), Position: s.Size(), Err: fmt.Errorf("the record at offset %d is missing: %w", end, reason)}
 }
 
-// findMissing returns an error if a .log file is missing or empty although its indexes show that it held records that
+// checkMissingSegments returns an error if a .log file is missing or empty although its indexes show that it held records that
 // the log must still have.
-func (l *loader) findMissing() error {
+func (l *loader) checkMissingSegments() error {
 	for _, base := range l.listing.missing {
 		end := l.known.recoveryPoint // Records are required up to this offset.
 		if l.known.cleanShutdown {

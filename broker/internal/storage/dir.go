@@ -61,7 +61,7 @@ type logDir struct {
 	id         kafka.UUID
 	lock       io.Closer
 	count      int // count is the number of logs, which is used to place new logs. It is guarded by Manager.mu.
-	// clean indicates that the directory was shut down cleanly, by the broker with brokerEpoch.
+	// clean indicates that the directory was shut down cleanly. brokerEpoch is the broker's epoch at that shutdown.
 	clean bool
 	// recovered indicates that the directory held logs and was not shut down cleanly.
 	recovered   bool
@@ -77,17 +77,17 @@ type logDir struct {
 	cleanedChanged        atomic.Bool
 	// renaming is read-locked by syncs, which access files by path, and write-locked while the directory of an open log
 	// is renamed. It is acquired before Log.finishing and checkpointing.
-	renaming       sync.RWMutex
-	checkpointing  sync.Mutex // checkpointing serializes checkpoint writes.
-	startsUnsure   bool       // startsUnsure indicates that the log start offset checkpoint may be newer than Log.checkpointedStart. It is guarded by checkpointing.
-	anyCleaned     bool       // anyCleaned indicates that the cleaner offset checkpoint may have entries. It is guarded by checkpointing.
-	flushingEpochs sync.Mutex // flushingEpochs serializes calls of flushEpochs. It is acquired after checkpointing.
+	renaming           sync.RWMutex
+	checkpointing      sync.Mutex // checkpointing serializes checkpoint writes.
+	logStartsUncertain bool       // logStartsUncertain indicates that the log start offset checkpoint may be newer than Log.checkpointedStart. It is guarded by checkpointing.
+	anyCleaned         bool       // anyCleaned indicates that the cleaner offset checkpoint may have entries. It is guarded by checkpointing.
+	flushingEpochs     sync.Mutex // flushingEpochs serializes calls of flushEpochs. It is acquired after checkpointing.
 
-	// outdated holds the partitions that have no log in this directory but may still appear in its checkpoint files.
-	// gone holds the highest checkpointed offset of each partition whose log was missing at startup. Both are guarded
-	// by Manager.creating.
-	outdated map[kafka.TopicPartition]bool
-	gone     map[kafka.TopicPartition]kafka.Offset
+	// staleEntries holds the partitions that have no log in this directory but may still appear in its checkpoint
+	// files. missingLogs holds the highest checkpointed offset of each partition whose log was missing at startup. Both
+	// are guarded by Manager.creating.
+	staleEntries map[kafka.TopicPartition]bool
+	missingLogs  map[kafka.TopicPartition]kafka.Offset
 	// exhaustion is non-nil while the disk is full or too many files are open. rejected indicates that an operation has
 	// failed for that reason since the last probe.
 	exhaustion atomic.Pointer[Exhaustion]
@@ -108,7 +108,7 @@ type logDir struct {
 func newLogDir(e *env, path string) *logDir {
 	d := &logDir{
 		env: e, path: path, brokerEpoch: checkpoint.NoBrokerEpoch,
-		outdated: make(map[kafka.TopicPartition]bool), gone: make(map[kafka.TopicPartition]kafka.Offset), wake: make(chan struct{}, 1),
+		staleEntries: make(map[kafka.TopicPartition]bool), missingLogs: make(map[kafka.TopicPartition]kafka.Offset), wake: make(chan struct{}, 1),
 	}
 	d.flusher.dir = d
 	return d
@@ -150,8 +150,8 @@ var errTruncated = kafka.Errorf(kerr.NotLeaderForPartition, "the records were tr
 // errClosed is returned by operations on a log that was closed or deleted.
 var errClosed = kafka.Errorf(kerr.KafkaStorageError, "the log is closed")
 
-// usable returns an error if the log is offline or closed.
-func (l *Log) usable() error {
+// checkUsable returns an error if the log is offline or closed.
+func (l *Log) checkUsable() error {
 	if err := l.Offline(); err != nil {
 		return err
 	}
@@ -161,8 +161,8 @@ func (l *Log) usable() error {
 	return nil
 }
 
-// offline returns KAFKA_STORAGE_ERROR if the directory has failed.
-func (d *logDir) offline() error {
+// checkOnline returns KAFKA_STORAGE_ERROR if the directory has failed.
+func (d *logDir) checkOnline() error {
 	if err := d.err(); err != nil {
 		return kafka.Errorf(kerr.KafkaStorageError, "the log directory %s is offline", d.path)
 	}

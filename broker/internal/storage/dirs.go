@@ -39,7 +39,7 @@ func (m *Manager) Dirs() []DirInfo {
 		if total, usable, err := m.env.fs.DiskUsage(d.path); err == nil {
 			infos[i].TotalBytes, infos[i].UsableBytes = total, usable
 		}
-		if d.full() {
+		if d.isFull() {
 			infos[i].UsableBytes = 0
 		}
 	}

@@ -37,17 +37,17 @@ func (m *Manager) Exhaustions() []Exhaustion {
 }
 
 // IsDiskFull reports whether the disk of the log's directory is full.
-func (l *Log) IsDiskFull() bool { return l.dir.full() }
+func (l *Log) IsDiskFull() bool { return l.dir.isFull() }
 
-// full reports whether the directory's disk is full.
-func (d *logDir) full() bool {
+// isFull reports whether the directory's disk is full.
+func (d *logDir) isFull() bool {
 	s := d.exhaustion.Load()
 	return s != nil && vfs.Classify(s.Err) == vfs.Full
 }
 
-// noteTransient reports whether err is transient. If so, it records the resource exhaustion and logs it, unless an
+// recordIfTransient reports whether err is transient. If so, it records the resource exhaustion and logs it, unless an
 // equally or more severe one is already recorded.
-func (d *logDir) noteTransient(err error) bool {
+func (d *logDir) recordIfTransient(err error) bool {
 	if !vfs.IsTransient(err) {
 		return false
 	}
@@ -79,7 +79,7 @@ func (d *logDir) noteTransient(err error) bool {
 // ignoreTransient returns nil if err is transient, and err otherwise. It is for data that is written again later or
 // rebuilt at the next startup.
 func (d *logDir) ignoreTransient(err error) error {
-	if d.noteTransient(err) {
+	if d.recordIfTransient(err) {
 		return nil
 	}
 	return err
@@ -88,9 +88,9 @@ func (d *logDir) ignoreTransient(err error) error {
 // handleError handles an I/O error of the directory and returns the KAFKA_STORAGE_ERROR for the client. A permanent
 // error takes the directory offline.
 func (d *logDir) handleError(err error) error {
-	if !d.noteTransient(err) {
+	if !d.recordIfTransient(err) {
 		d.fail(err)
-		return d.offline()
+		return d.checkOnline()
 	}
 	if vfs.Classify(err) == vfs.Full {
 		return kafka.Errorf(kerr.KafkaStorageError, "the disk of log directory %s is full", d.path)

@@ -119,7 +119,7 @@ func (l *Log) onSynced(offset kafka.Offset, done func(error)) {
 		done(nil)
 		return
 	}
-	if err := l.usable(); err != nil {
+	if err := l.checkUsable(); err != nil {
 		done(err)
 		return
 	}
@@ -241,8 +241,8 @@ type flusher struct {
 	scheduler flushScheduler[*Log]
 }
 
-// enqueue queues a log and starts a worker if the scheduler requires one. The caller must have been told to queue the
-// log by its commitState.
+// enqueue queues a log and starts a worker if the scheduler requires one. Call it only after the log's commitState has
+// returned true for enqueue or requeue.
 func (f *flusher) enqueue(l *Log, priority syncPriority) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -254,9 +254,9 @@ func (f *flusher) enqueue(l *Log, priority syncPriority) {
 // work is the main loop of a worker. It returns when the scheduler has no more logs for it.
 func (f *flusher) work() {
 	for {
-		if logs := f.beginWholeDisk(); logs != nil {
+		if logs := f.beginDiskSync(); logs != nil {
 			syncWholeDisk(logs)
-			f.endWholeDisk()
+			f.endDiskSync()
 		}
 		l := f.next()
 		if l == nil {
@@ -271,13 +271,13 @@ func (f *flusher) work() {
 	}
 }
 
-func (f *flusher) beginWholeDisk() []*Log {
+func (f *flusher) beginDiskSync() []*Log {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.scheduler.beginWholeDisk(f.dir.disk.ShouldSyncAll)
 }
 
-func (f *flusher) endWholeDisk() {
+func (f *flusher) endDiskSync() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.scheduler.endWholeDisk()

@@ -60,7 +60,7 @@ func (f *Future) Err() error {
 	if f.log.IsDiskFull() {
 		return kafka.Errorf(kerr.KafkaStorageError, "the disk of log directory %s is full", f.log.dir.path)
 	}
-	return cmp.Or(f.current.usable(), f.log.usable())
+	return cmp.Or(f.current.checkUsable(), f.log.checkUsable())
 }
 
 // copyBytes is the number of bytes that one call of Copy reads.
@@ -96,7 +96,7 @@ func (f *Future) copyLocked() (size int, caughtUp bool, err error) {
 	case err != nil:
 		return 0, false, f.current.readError(err)
 	}
-	if err := f.prepare(start, from, &slice); err != nil {
+	if err := f.prepareAppend(start, from, &slice); err != nil {
 		return 0, false, err
 	}
 	if _, err := f.log.AppendAsFollower(f.buffer, kafka.NoLeaderEpoch); err != nil {
@@ -131,8 +131,8 @@ func (f *Future) commonPrefixEnd(start, end kafka.Offset) kafka.Offset {
 	return start
 }
 
-// prepare truncates or rolls the future log so that the batches read at offset from can be appended to it.
-func (f *Future) prepare(start, from kafka.Offset, read *Slice) error {
+// prepareAppend truncates or rolls the future log so that the batches read at offset from can be appended to it.
+func (f *Future) prepareAppend(start, from kafka.Offset, read *Slice) error {
 	if from == start {
 		if read.Size > 0 {
 			start = min(start, read.BaseOffset) // The log start offset may be in the middle of a batch.
@@ -186,7 +186,7 @@ func (f *Future) Promote(ctx context.Context) error {
 		return old.ioError("move", err)
 	}
 	if d.retryOrFail(d.syncDirEntries); d.err() != nil {
-		return d.offline() // It is unknown whether the rename is durable. The next startup resolves this.
+		return d.checkOnline() // It is unknown whether the rename is durable. The next startup resolves this.
 	}
 	f.replaceCurrent()
 	closeOld := sync.OnceFunc(old.close)
@@ -206,7 +206,7 @@ func (f *Future) catchUpLocked(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := f.log.inherit(f.current); err != nil {
+	if err := f.log.copyStateFrom(f.current); err != nil {
 		return f.log.ioError("move", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, promoteTimeout)
@@ -217,8 +217,8 @@ func (f *Future) catchUpLocked(ctx context.Context) error {
 	return cmp.Or(f.log.ioError("move", f.log.syncDirEntries()), f.Err())
 }
 
-// inherit copies the leader epoch and the producer state from a log that has the same records.
-func (l *Log) inherit(from *Log) error {
+// copyStateFrom copies the leader epoch and the producer state from a log that has the same records.
+func (l *Log) copyStateFrom(from *Log) error {
 	from.mu.Lock()
 	defer from.mu.Unlock()
 	l.mu.Lock()
@@ -247,7 +247,7 @@ func (f *Future) replaceCurrent() {
 		if led, ok := old.epochs.LatestEntry(); ok {
 			l.epochs.Assign(led.Epoch, led.StartOffset) // Copy the latest epoch explicitly, because it may have no records yet.
 		}
-		old.leaveDir()
+		old.markDeleted()
 		old.dir.count--
 	}
 	f.endLocked()
@@ -274,7 +274,7 @@ func (l *Log) renameInUse(path string) error {
 // operation still fails, the directory goes offline.
 func (d *logDir) retryOrFail(do func() error) {
 	err := do()
-	for waited := time.Duration(0); d.noteTransient(err) && waited < time.Second; waited += transientRetryInterval {
+	for waited := time.Duration(0); d.recordIfTransient(err) && waited < time.Second; waited += transientRetryInterval {
 		d.env.handles.CloseHalf()
 		time.Sleep(transientRetryInterval)
 		err = do()
@@ -294,7 +294,7 @@ func (f *Future) HandleError(err error) bool {
 	logger := f.manager.env.logger.With("partition", f.log.name, "from", f.current.dir.path, "to", f.log.dir.path, "error", err)
 	switch {
 	case f.ended.Load():
-	case f.current.usable() != nil:
+	case f.current.checkUsable() != nil:
 		logger.Error("Stopped moving a partition because its log is offline", "hint", "repair the disk and restart the broker to resume the move")
 	case f.Err() != nil, errors.Is(err, kerr.CorruptMessage), errors.Is(err, kerr.OffsetOutOfRange):
 		logger.Error("Canceled the move of a partition. It stays in its current log directory.", "hint", "fix the reported error or choose another log directory, then start the move again")

@@ -57,7 +57,7 @@ type Content struct {
 	// LeaderEpoch is the latest leader epoch found in the directory, or kafka.NoLeaderEpoch if there is none.
 	LeaderEpoch kafka.LeaderEpoch
 	Bytes       int64 // Bytes is the total size of the .log files.
-	// Written is the latest modification time of a .log file, or zero if there is none.
+	// Written is the latest modification time of the directory's .log files, or zero if there is no such file.
 	Written time.Time
 }
 

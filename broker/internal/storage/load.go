@@ -96,7 +96,7 @@ func (l *loader) load() error {
 	if err := l.loadEpochs(); err != nil {
 		return err
 	}
-	if err := l.findMissing(); err != nil {
+	if err := l.checkMissingSegments(); err != nil {
 		return err
 	}
 	if err := l.removeOrphans(); err != nil {
@@ -272,7 +272,7 @@ func (l *loader) openSegments() error {
 	}
 	if len(list) == 0 {
 		s, err := segment.Create(l.path, l.known.logStart, l.limits, nowMs)
-		if l.dir.noteTransient(err) {
+		if l.dir.recordIfTransient(err) {
 			s, err = segment.New(l.path, l.known.logStart, nowMs), nil
 		}
 		if err != nil {
@@ -400,7 +400,7 @@ func (l *loader) recover(first int, from kafka.Offset) (kafka.Offset, error) {
 		s := list[i]
 		if i > first {
 			from = s.BaseOffset()
-			if _, err := l.producers.TakeSnapshot(l.env.fs, l.Dir(), from); err != nil && !l.dir.noteTransient(err) {
+			if _, err := l.producers.TakeSnapshot(l.env.fs, l.Dir(), from); err != nil && !l.dir.recordIfTransient(err) {
 				return 0, err
 			}
 		}

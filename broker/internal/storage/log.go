@@ -119,7 +119,7 @@ func (l *Log) Offline() error {
 	if l.damage != nil {
 		return kafka.Errorf(kerr.KafkaStorageError, "the log of %v is damaged: %v", l.tp, l.damage)
 	}
-	return l.dir.offline()
+	return l.dir.checkOnline()
 }
 
 // Config returns the topic configuration.

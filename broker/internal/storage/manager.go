@@ -308,7 +308,7 @@ func (m *Manager) loadPartitionDirs(ctx context.Context, d *logDir) error {
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	m.noteOutdated(d, known, entries)
+	m.recordStaleCheckpointEntries(d, known, entries)
 	d.checkpointCleaned()
 	return nil
 }
@@ -365,7 +365,7 @@ func (m *Manager) add(l *Log) (stale *Log, err error) {
 			return l, nil
 		}
 		other.dir.count--
-		other.dir.outdated[l.tp] = true
+		other.dir.staleEntries[l.tp] = true
 	}
 	m.logs[l.tp] = l
 	l.dir.count++
@@ -413,7 +413,7 @@ func (m *Manager) discardStale(l *Log) {
 	d := l.dir
 	err := l.rename(filepath.Join(d.path, suffixedDirName(l.tp, straySuffix)))
 	d.dirEntries.Changed(d.disk)
-	if err != nil && !d.noteTransient(err) {
+	if err != nil && !d.recordIfTransient(err) {
 		d.fail(fmt.Errorf("rename the stale directory of %v to -stray: %w", l.tp, err))
 		return
 	}

@@ -52,7 +52,7 @@ func TestSyncCountDoesNotGrowWithPartitionCount(t *testing.T) {
 				}
 			})
 			clock.t = clock.t.Add(2 * time.Second)
-			syncs("flush.ms", m.dirs[0].flushTimed)
+			syncs("flush.ms", m.dirs[0].flushDueLogs)
 			syncs("checkpoints", m.checkpointRecoveryPoints)
 			for _, l := range logs {
 				if l.RecoveryPoint() != l.LogEndOffset() {

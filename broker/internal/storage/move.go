@@ -32,7 +32,7 @@ func (m *Manager) destination(tp kafka.TopicPartition, path string) (*logDir, er
 	}
 	for _, d := range m.dirs {
 		if absolute, err := filepath.Abs(d.path); err == nil && absolute == path {
-			return d, d.offline()
+			return d, d.checkOnline()
 		}
 	}
 	return nil, kafka.Errorf(kerr.LogDirNotFound, "%s is not listed in log.dirs: specify the absolute path of a configured log directory", path)
@@ -80,7 +80,7 @@ func (m *Manager) Move(tp kafka.TopicPartition, path string) (*Future, error) {
 func (m *Manager) createFuture(d *logDir, current *Log) (*Future, error) {
 	m.creating.Lock()
 	defer m.creating.Unlock()
-	if err := current.usable(); err != nil {
+	if err := current.checkUsable(); err != nil {
 		return nil, err
 	}
 	l, err := m.createIn(d, suffixedDirName(current.tp, futureSuffix), current.tp, current.TopicID())

@@ -113,14 +113,14 @@ func (l *Log) restoreUnstableLocked() error {
 func (l *Log) IncrementLogStartOffset(offset kafka.Offset) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.usable(); err != nil {
+	if err := l.checkUsable(); err != nil {
 		return err
 	}
 	before := l.LogStartOffset()
 	if err := l.incrementLogStartLocked(offset); err != nil || l.LogStartOffset() == before {
 		return err
 	}
-	if list := l.list(); len(list) > 1 && list[1].BaseOffset() <= offset || l.dir.full() {
+	if list := l.list(); len(list) > 1 && list[1].BaseOffset() <= offset || l.dir.isFull() {
 		l.requestRetention()
 	}
 	return nil

@@ -26,7 +26,7 @@ var notFound = Found{Offset: kafka.UnknownOffset, Timestamp: record.NoTimestamp,
 // the first batch is larger than maxBytes, Read returns it in full if minOne is set, and returns an empty slice
 // otherwise. It returns OFFSET_OUT_OF_RANGE if from is below the log start offset or above the log end offset.
 func (l *Log) Read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bool) (Slice, error) {
-	if err := l.usable(); err != nil {
+	if err := l.checkUsable(); err != nil {
 		return Slice{}, err
 	}
 	slice, err := l.read(from, maxBytes, upTo, minOne)

@@ -83,7 +83,7 @@ func (l *Log) rollExpired(now time.Time) (rolled bool, err error) {
 		return false, l.readError(err)
 	}
 	err = l.rollLocked(l.LogEndOffset(), now.UnixMilli())
-	if l.dir.noteTransient(err) {
+	if l.dir.recordIfTransient(err) {
 		// Skip sealing the expired segment, because that needs disk space.
 		err = l.addSegmentLocked(l.LogEndOffset(), now.UnixMilli())
 	}
@@ -147,7 +147,7 @@ func (l *Log) expiredLocked(nowMs int64) (expired, error) {
 		switch {
 		// Differs from Kafka: on a full disk the active segment is also deleted if all its records are below the log
 		// start offset, because the user deleted them to free space.
-		case end <= start && (!last || c.Cleanup.Delete && l.dir.full()):
+		case end <= start && (!last || c.Cleanup.Delete && l.dir.isFull()):
 			old.belowStart++
 		case excess >= 0:
 			old.bySize++
@@ -203,14 +203,14 @@ func (l *Log) deleteExpired(old expired) error {
 				l.dir.scheduleDeletion(l.Config().FileDeleteDelayMs, s.Remove)
 				continue
 			}
-			if !l.dir.noteTransient(err) {
+			if !l.dir.recordIfTransient(err) {
 				return l.readError(err)
 			}
 		}
 		l.pendingRemoval = append(l.pendingRemoval, s)
 	}
 	err = l.removePending()
-	if l.dir.noteTransient(err) {
+	if l.dir.recordIfTransient(err) {
 		l.dir.scheduleDeletion(0, func() error {
 			l.finishing.Lock()
 			defer l.finishing.Unlock()
@@ -309,14 +309,14 @@ func (d *deletionQueue) due(nowMs int64) []pendingDeletion {
 // keeps the data of open files until their readers close them.
 func (d *logDir) scheduleDeletion(delayMs int64, remove func() error) {
 	d.pendingDeletions.add(pendingDeletion{atMs: d.env.nowMs() + delayMs, remove: remove})
-	if d.full() {
+	if d.isFull() {
 		d.wakeUp()
 	}
 }
 
 // runPendingDeletions performs the deletions that are due, or all pending deletions if the disk is full.
 func (d *logDir) runPendingDeletions() {
-	if d.full() {
+	if d.isFull() {
 		d.removeDue(math.MaxInt64)
 	} else {
 		d.removeDue(d.env.nowMs())
@@ -330,7 +330,7 @@ func (d *logDir) removeDue(nowMs int64) {
 			return
 		}
 		err := item.remove()
-		if d.noteTransient(err) {
+		if d.recordIfTransient(err) {
 			again = append(again, item)
 		} else if err != nil && !notExist(err) {
 			d.fail(err)

@@ -32,12 +32,12 @@ func (m *Manager) addStray(d *logDir, path string) {
 func (m *Manager) existing(tp kafka.TopicPartition, topicID kafka.UUID) (*Log, error) {
 	l, ok := m.Log(tp)
 	if ok && !l.neverUsed() {
-		return l.adopt(topicID)
+		return l.adoptTopicID(topicID)
 	}
 	s, found := m.strayOf(tp, topicID)
 	switch {
 	case !found && ok:
-		return l.adopt(topicID)
+		return l.adoptTopicID(topicID)
 	case !found:
 		return nil, nil
 	case ok:
@@ -50,7 +50,7 @@ func (m *Manager) existing(tp kafka.TopicPartition, topicID kafka.UUID) (*Log, e
 	if err != nil {
 		return nil, err
 	}
-	return restored.adopt(topicID)
+	return restored.adoptTopicID(topicID)
 }
 
 // strayOf returns the non-empty stray directory for the given partition and topic ID. If there are several, it returns
@@ -72,7 +72,7 @@ func (m *Manager) strayOf(tp kafka.TopicPartition, topicID kafka.UUID) (best str
 func (m *Manager) restoreStray(s stray, tp kafka.TopicPartition) (*Log, error) {
 	l, err := m.load(s.dir, tp, s.Path, knownState{logStart: kafka.UnknownOffset, cleaned: math.MaxInt64})
 	if err == nil {
-		if err = s.dir.forgetDeleted(tp); err == nil {
+		if err = s.dir.removeStaleCheckpointEntry(tp); err == nil {
 			err = l.rename(filepath.Join(s.dir.path, tp.String()))
 		}
 		if err != nil {

@@ -26,7 +26,7 @@ import (
 func (c *cleaning) swap(cleaned *segment.Cleaned, aborted []segment.AbortedTxn, old []*segment.Segment) error {
 	c.finishing.Lock()
 	defer c.finishing.Unlock()
-	if err := c.check(old[0]); err != nil {
+	if err := c.checkAborted(old[0]); err != nil {
 		return err
 	}
 	if err := cleaned.Prepare(aborted); err != nil {
@@ -47,7 +47,7 @@ func (c *cleaning) swap(cleaned *segment.Cleaned, aborted []segment.AbortedTxn, 
 func (c *cleaning) commitSwap(cleaned *segment.Cleaned, old []*segment.Segment) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.check(old[0]); err != nil {
+	if err := c.checkAborted(old[0]); err != nil {
 		return err
 	}
 	if err := cleaned.Commit(); err != nil {
@@ -82,7 +82,7 @@ func (l *Log) finishSwapLocked() error {
 	if l.pendingSwap == nil {
 		return nil
 	}
-	if l.usable() != nil {
+	if l.checkUsable() != nil {
 		l.pendingSwap.Retire() // The swap is finished when the log is next opened.
 	} else if err := finishSwaps(l.dir, l.Dir()); err != nil {
 		return err

@@ -69,7 +69,7 @@ func (l *Log) truncate(epoch kafka.LeaderEpoch, beginLocked func() error) error 
 // syncs.
 func (l *Log) ready() error {
 	if !l.truncating() {
-		return l.usable()
+		return l.checkUsable()
 	}
 	return l.ioError("truncate", l.finishTruncation())
 }
@@ -80,7 +80,7 @@ func (l *Log) readyLocked() error {
 	if l.truncating() {
 		return errTruncating
 	}
-	return l.usable()
+	return l.checkUsable()
 }
 
 // truncating reports whether a truncation is unfinished.
@@ -143,7 +143,7 @@ func (l *Log) forgetProducersLocked() {
 // finishTruncation performs the remaining on-disk steps of a truncation, if one is unfinished. It also returns an error
 // if the log is offline or closed.
 func (l *Log) finishTruncation() error {
-	if err := l.usable(); err != nil || !l.truncating() {
+	if err := l.checkUsable(); err != nil || !l.truncating() {
 		return err
 	}
 	l.finishing.Lock()
@@ -152,16 +152,16 @@ func (l *Log) finishTruncation() error {
 	begun := l.truncating()
 	l.mu.Unlock()
 	if !begun {
-		return l.usable()
+		return l.checkUsable()
 	}
 	// Lower the checkpoints first. Otherwise recovery would report the truncated records as missing.
 	if err := l.dir.lowerRecoveryPoint(l); err != nil {
 		return err
 	}
-	if err := l.dir.lowerCleaned(l); err != nil {
+	if err := l.dir.lowerCleanerOffset(l); err != nil {
 		return err
 	}
-	if err := cmp.Or(l.finishSwapLocked(), l.usable()); err != nil {
+	if err := cmp.Or(l.finishSwapLocked(), l.checkUsable()); err != nil {
 		return err
 	}
 	if err := l.removePending(); err != nil { // The log may later create segments with the same file names.
@@ -197,7 +197,7 @@ func (l *Log) finishTruncation() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.endTruncationLocked()
-	return l.usable()
+	return l.checkUsable()
 }
 
 // removeTruncated removes the files of the truncated segments, newest first.
@@ -215,7 +215,7 @@ func (l *Log) removeTruncated() error {
 // truncateFilesLocked truncates the active segment's files to the log end offset and reloads the producer state up to
 // that offset.
 func (l *Log) truncateFilesLocked() error {
-	if err := l.usable(); err != nil {
+	if err := l.checkUsable(); err != nil {
 		return err
 	}
 	if err := l.active().TruncateFiles(l.limitsLocked()); err != nil {

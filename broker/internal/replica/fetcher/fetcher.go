@@ -55,11 +55,11 @@ type Fetcher struct {
 	// changed holds the partitions whose state may differ from the leader's session.
 	changed []*partition
 	// paused holds the pauses, sorted by end time. An entry is stale if its time no longer equals the partition's
-	// resumes field.
+	// resumeAt field.
 	paused []pause
 
 	sessionID, sessionEpoch int32
-	members                 int // members is the number of partitions in the leader's session.
+	sessionSize             int // members is the number of partitions in the leader's session.
 	rejections              int
 	retryAt                 time.Time
 }
@@ -67,13 +67,13 @@ type Fetcher struct {
 type partition struct {
 	index    int // index is the position in Fetcher.order.
 	followed bool
-	wanted   Partition
+	desired  Partition
 	// sent is the partition's state in the leader's session. It is valid only if inSession is true.
 	sent      Partition
 	inSession bool
 	changed   bool
 	failures  int
-	resumes   time.Time // resumes is the end of the pause, or zero if the partition is not paused.
+	resumeAt  time.Time // resumes is the end of the pause, or zero if the partition is not paused.
 }
 
 type pause struct {
@@ -95,45 +95,45 @@ func (f *Fetcher) Follow(key Key, epoch kafka.LeaderEpoch, state State) {
 		f.partitions[key] = p
 		f.order = append(f.order, p)
 	}
-	if p.followed && p.wanted.LeaderEpoch >= epoch {
+	if p.followed && p.desired.LeaderEpoch >= epoch {
 		return
 	}
-	p.followed, p.wanted = true, Partition{Key: key, LeaderEpoch: epoch, State: state}
-	p.failures, p.resumes = 0, time.Time{}
-	f.change(p)
+	p.followed, p.desired = true, Partition{Key: key, LeaderEpoch: epoch, State: state}
+	p.failures, p.resumeAt = 0, time.Time{}
+	f.markChanged(p)
 }
 
 // Unfollow stops fetching a partition.
 func (f *Fetcher) Unfollow(key Key) {
 	if p := f.partitions[key]; p != nil && p.followed {
 		p.followed = false
-		f.change(p)
+		f.markChanged(p)
 	}
 }
 
 // Suspend is like Unfollow, but does nothing if the partition's leader epoch has changed since it was requested.
 func (f *Fetcher) Suspend(requested Partition) {
-	if p := f.partitions[requested.Key]; p != nil && p.wanted.LeaderEpoch == requested.LeaderEpoch {
+	if p := f.partitions[requested.Key]; p != nil && p.desired.LeaderEpoch == requested.LeaderEpoch {
 		f.Unfollow(requested.Key)
 	}
 }
 
 // Throttle omits a partition from requests for the given duration, unless it is already paused.
 func (f *Fetcher) Throttle(key Key, now time.Time, wait time.Duration) {
-	if p := f.partitions[key]; p != nil && p.followed && !p.resumes.After(now) {
+	if p := f.partitions[key]; p != nil && p.followed && !p.resumeAt.After(now) {
 		f.pauseUntil(p, now.Add(wait))
 	}
 }
 
-func (f *Fetcher) change(p *partition) {
+func (f *Fetcher) markChanged(p *partition) {
 	if !p.changed {
 		p.changed = true
 		f.changed = append(f.changed, p)
 	}
 }
 
-// Next returns the next request to send. ok is false if there is nothing to fetch until the time that Resumes returns,
-// or until the next call of Follow.
+// Next returns the next request to send. ok is false if there is nothing to fetch until NextResumeTime, or until the
+// next call of Follow.
 func (f *Fetcher) Next(now time.Time) (r Request, ok bool) {
 	if now.Before(f.retryAt) {
 		return Request{}, false
@@ -155,7 +155,7 @@ func (f *Fetcher) Next(now time.Time) (r Request, ok bool) {
 	if f.sessionEpoch == fetchsession.InitialEpoch {
 		f.addAllToRequest(&r)
 	}
-	if f.members == 0 {
+	if f.sessionSize == 0 {
 		f.forgetSession()
 		return Request{}, false
 	}
@@ -166,9 +166,9 @@ func (f *Fetcher) Next(now time.Time) (r Request, ok bool) {
 func (f *Fetcher) resume(now time.Time) {
 	expired := 0
 	for expired < len(f.paused) && !now.Before(f.paused[expired].until) {
-		if p := f.paused[expired].partition; p.resumes.Equal(f.paused[expired].until) {
-			p.resumes = time.Time{}
-			f.change(p)
+		if p := f.paused[expired].partition; p.resumeAt.Equal(f.paused[expired].until) {
+			p.resumeAt = time.Time{}
+			f.markChanged(p)
 		}
 		expired++
 	}
@@ -177,40 +177,40 @@ func (f *Fetcher) resume(now time.Time) {
 
 // addToRequest adds the partition to the request if its state differs from the leader's session.
 func (f *Fetcher) addToRequest(r *Request, p *partition) {
-	switch fetched := p.fetched(); {
+	switch fetched := p.isActive(); {
 	case fetched && !p.inSession:
-		f.members++
+		f.sessionSize++
 		fallthrough
-	case fetched && p.sent != p.wanted:
-		p.sent, p.inSession = p.wanted, true
-		r.Partitions = append(r.Partitions, p.wanted)
+	case fetched && p.sent != p.desired:
+		p.sent, p.inSession = p.desired, true
+		r.Partitions = append(r.Partitions, p.desired)
 	case !fetched && p.inSession:
-		f.members--
+		f.sessionSize--
 		p.inSession = false
-		r.Forgotten = append(r.Forgotten, p.wanted.Key)
+		r.Forgotten = append(r.Forgotten, p.desired.Key)
 	}
 }
 
 // addAllToRequest adds all active partitions to the request, to create a new session.
 func (f *Fetcher) addAllToRequest(r *Request) {
-	f.members = 0
+	f.sessionSize = 0
 	for i := range f.order {
 		p := f.order[(f.first+i)%len(f.order)]
-		if p.inSession = false; p.fetched() {
+		if p.inSession = false; p.isActive() {
 			f.addToRequest(r, p)
 		}
 	}
 }
 
-// fetched reports whether the partition is followed and not paused.
-func (p *partition) fetched() bool { return p.followed && p.resumes.IsZero() }
+// isActive reports whether the partition is followed and not paused.
+func (p *partition) isActive() bool { return p.followed && p.resumeAt.IsZero() }
 
 func (f *Fetcher) drop(p *partition) {
 	last := f.order[len(f.order)-1]
 	last.index, f.order[p.index] = p.index, last
 	f.order = slices.Delete(f.order, len(f.order)-1, len(f.order))
-	delete(f.partitions, p.wanted.Key)
-	p.resumes = time.Time{}
+	delete(f.partitions, p.desired.Key)
+	p.resumeAt = time.Time{}
 }
 
 // NextResumeTime returns the time at which the next pause ends. ok is false if nothing is paused.
@@ -243,7 +243,7 @@ func (f *Fetcher) RequestLost() { f.forgetSession() }
 func (f *Fetcher) RequestRejected(now time.Time) {
 	f.forgetSession()
 	if f.rejections > 0 {
-		f.retryAt = now.Add(f.pauseAfter(f.rejections))
+		f.retryAt = now.Add(f.backoffFor(f.rejections))
 	}
 	f.rejections++
 }
@@ -251,9 +251,9 @@ func (f *Fetcher) RequestRejected(now time.Time) {
 // forgetSession makes the next request a full request, which closes the old session.
 func (f *Fetcher) forgetSession() { f.sessionEpoch = fetchsession.InitialEpoch }
 
-// pauseAfter returns the back-off after the given number of consecutive failures, which is at least 1. The first delay
+// backoffFor returns the back-off after the given number of consecutive failures, which is at least 1. The first delay
 // is short, because a follower often learns of a new leader just before that leader does.
-func (f *Fetcher) pauseAfter(failures int) time.Duration {
+func (f *Fetcher) backoffFor(failures int) time.Duration {
 	return backoff.Policy{Min: f.maxBackoff / 32, Max: f.maxBackoff}.Delay(failures - 1)
 }
 
@@ -275,10 +275,10 @@ const (
 )
 
 // HandlePartition returns the step to take for one partition of a response, and the request entry to which the response
-// belongs. Unless the step is Ignore or Pause, the caller must then call Advanced or Failed.
+// belongs. Unless the step is Ignore or Pause, the caller must then call StepSucceeded or StepFailed.
 func (f *Fetcher) HandlePartition(key Key, partitionErr error, diverging bool, now time.Time) (step Step, requested Partition) {
 	p := f.partitions[key]
-	if p == nil || !p.fetched() || !p.inSession || p.sent.LeaderEpoch != p.wanted.LeaderEpoch {
+	if p == nil || !p.isActive() || !p.inSession || p.sent.LeaderEpoch != p.desired.LeaderEpoch {
 		return Ignore, Partition{}
 	}
 	switch {
@@ -296,38 +296,38 @@ func (f *Fetcher) HandlePartition(key Key, partitionErr error, diverging bool, n
 // StepSucceeded records the state of the log after a successful step.
 func (f *Fetcher) StepSucceeded(requested Partition, state State) {
 	p := f.partitions[requested.Key]
-	if p == nil || !p.followed || p.wanted.LeaderEpoch != requested.LeaderEpoch {
+	if p == nil || !p.followed || p.desired.LeaderEpoch != requested.LeaderEpoch {
 		return
 	}
 	p.failures = 0
-	f.move(p, state)
+	f.updateState(p, state)
 }
 
 // StepFailed records the state of the log after a failed step, and pauses the partition.
 func (f *Fetcher) StepFailed(requested Partition, state State, now time.Time) {
 	p := f.partitions[requested.Key]
-	if p == nil || !p.followed || p.wanted.LeaderEpoch != requested.LeaderEpoch {
+	if p == nil || !p.followed || p.desired.LeaderEpoch != requested.LeaderEpoch {
 		return
 	}
-	f.move(p, state)
+	f.updateState(p, state)
 	f.pause(p, now)
 }
 
-func (f *Fetcher) move(p *partition, state State) {
-	if state != p.wanted.State {
-		p.wanted.State = state
+func (f *Fetcher) updateState(p *partition, state State) {
+	if state != p.desired.State {
+		p.desired.State = state
 		f.first = (p.index + 1) % len(f.order) // Let the other partitions go first in the next full request.
-		f.change(p)
+		f.markChanged(p)
 	}
 }
 
 func (f *Fetcher) pause(p *partition, now time.Time) {
 	p.failures++
-	f.pauseUntil(p, now.Add(f.pauseAfter(p.failures)))
+	f.pauseUntil(p, now.Add(f.backoffFor(p.failures)))
 }
 
 func (f *Fetcher) pauseUntil(p *partition, until time.Time) {
-	p.resumes = until
+	p.resumeAt = until
 	i, _ := slices.BinarySearchFunc(f.paused, until, func(q pause, until time.Time) int {
 		if q.until.After(until) {
 			return 1
@@ -335,5 +335,5 @@ func (f *Fetcher) pauseUntil(p *partition, until time.Time) {
 		return -1
 	})
 	f.paused = slices.Insert(f.paused, i, pause{until: until, partition: p})
-	f.change(p)
+	f.markChanged(p)
 }

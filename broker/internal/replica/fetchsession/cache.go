@@ -104,7 +104,7 @@ func (c *Cache) Begin(f *Fetch, r Request, now time.Time) error {
 		c.close(s.id)
 		return nil
 	}
-	if f.size > maxPartitions || r.hasLongName() || !c.use(s, f.size, now) {
+	if f.size > maxPartitions || r.hasLongName() || !c.touch(s, f.size, now) {
 		c.close(s.id)
 		return kerr.FetchSessionIDNotFound
 	}
@@ -130,8 +130,8 @@ func (c *Cache) find(r *Request) *Session {
 	return nil
 }
 
-// use updates the session's size and last-use time. It returns false if the cache has no space for the new size.
-func (c *Cache) use(s *Session, size int, now time.Time) bool {
+// touch updates the session's size and last-use time. It returns false if the cache has no space for the new size.
+func (c *Cache) touch(s *Session, size int, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.hasRoomLocked(s.privileged, size-s.cachedSize) {

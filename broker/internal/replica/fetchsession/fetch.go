@@ -27,15 +27,15 @@ type Fetch struct {
 	seen map[Key]int
 }
 
-// keepSeen is the maximum size of a seen map that is reused. Clearing a map takes time proportional to its largest
+// maxReusedSeenSize is the maximum size of a seen map that is reused. Clearing a map takes time proportional to its largest
 // size, which would slow down all later requests.
-const keepSeen = 100
+const maxReusedSeenSize = 100
 
 // Reset prepares f for another Cache.Begin and keeps its buffers. It invalidates the slices that Partitions and Finish
 // have returned.
 func (f *Fetch) Reset() {
 	clear(f.all)
-	if len(f.seen) > keepSeen {
+	if len(f.seen) > maxReusedSeenSize {
 		f.seen = nil
 	}
 	clear(f.seen)
@@ -112,8 +112,8 @@ func (f *Fetch) Finish(results []Result, now time.Time) (sessionID int32, includ
 	return f.session.id, include, nil
 }
 
-// FinishEmpty is called instead of Finish if the response will contain no partitions. The session's next fetch checks the
-// partitions again. Withhold never creates a session.
+// FinishEmpty is called instead of Finish if the response will contain no partitions. The session's next fetch checks
+// the partitions again. FinishEmpty never creates a session.
 func (f *Fetch) FinishEmpty() (sessionID int32) {
 	if f.session == nil {
 		return NoSession
@@ -138,7 +138,7 @@ func (f *Fetch) recordResult(i int, r *Result) bool {
 	sent := SentState{HighWatermark: r.HighWatermark, LogStartOffset: r.LogStartOffset}
 	changed := r.Failed || r.HasRecords || r.Redirected || e.LastSent != sent
 	if e.LastSent = sent; r.Failed || r.Redirected {
-		e.LastSent = nothingSent // Clients ignore the offsets in such a response.
+		e.LastSent = nothingSent // Clients ignore the offsets in an error or redirect response, so they must be sent again later.
 	}
 	e.LastSent.Failed = r.Failed
 	if r.HasRecords {

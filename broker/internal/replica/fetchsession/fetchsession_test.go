@@ -14,7 +14,7 @@ import (
 
 var now = time.Unix(1_700_000_000, 0)
 
-func wants(names ...string) (all []Partition) {
+func partitionsNamed(names ...string) (all []Partition) {
 	for _, n := range names {
 		all = append(all, Partition{Key: Key{Topic: n}, MaxBytes: 1000, LogStartOffset: -1})
 	}
@@ -38,7 +38,7 @@ func begin(c *Cache, r Request, now time.Time) (*Fetch, error) {
 // start opens a session for the given topics. Its first response reports high watermark 5 and no records for each.
 func start(t *testing.T, c *Cache, topics ...string) int32 {
 	t.Helper()
-	f, err := begin(c, Request{Partitions: wants(topics...)}, now)
+	f, err := begin(c, Request{Partitions: partitionsNamed(topics...)}, now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -118,7 +118,7 @@ func TestFetchCanBeReusedAfterReset(t *testing.T) {
 		t.Fatalf("got %v allocations, want 0", n)
 	}
 	f.Reset()
-	if err := c.Begin(f, Request{Partitions: wants("e")}, now); err != nil || names(f.Partitions()) != "e" {
+	if err := c.Begin(f, Request{Partitions: partitionsNamed("e")}, now); err != nil || names(f.Partitions()) != "e" {
 		t.Fatalf("a full fetch after it: %q, %v", names(f.Partitions()), err)
 	}
 	if _, include, err := f.Finish(unchangedResults(1), now); err != nil || !include[0] {
@@ -129,7 +129,7 @@ func TestFetchCanBeReusedAfterReset(t *testing.T) {
 // As in a session, the last entry of a duplicated partition wins and keeps the position of the first entry.
 func TestDuplicatePartitionsAreFetchedOnce(t *testing.T) {
 	for name, epoch := range map[string]int32{"new session": InitialEpoch, "without session": FinalEpoch} {
-		wanted := wants("a", "b", "a", "c", "a")
+		wanted := partitionsNamed("a", "b", "a", "c", "a")
 		wanted[4].FetchOffset = 7
 		f, err := begin(NewCache(1), Request{Epoch: epoch, Partitions: wanted}, now)
 		if err != nil {
@@ -176,16 +176,16 @@ func TestSessionSizeIsBounded(t *testing.T) {
 func TestSessionMayBeginEmpty(t *testing.T) {
 	c := NewCache(10)
 	id := start(t, c)
-	f, err := begin(c, Request{SessionID: id, Epoch: 1, Partitions: wants("a")}, now)
+	f, err := begin(c, Request{SessionID: id, Epoch: 1, Partitions: partitionsNamed("a")}, now)
 	if err != nil || names(f.Partitions()) != "a" {
 		t.Fatalf("%v, %v", f, err)
 	}
 }
 
-func TestSessionAddsUpdatesAndForgets(t *testing.T) {
+func TestSessionAddsUpdatesAndRemovesPartitions(t *testing.T) {
 	c := NewCache(10)
 	id := start(t, c, "a", "b")
-	changed := wants("b", "c")
+	changed := partitionsNamed("b", "c")
 	changed[0].FetchOffset = 77
 	f, err := begin(c, Request{SessionID: id, Epoch: 1, Partitions: changed, Forgotten: []Key{{Topic: "a"}}}, now)
 	if err != nil || names(f.Partitions()) != "bc" || f.Partitions()[0].FetchOffset != 77 {
@@ -200,7 +200,7 @@ func TestSessionAddsUpdatesAndForgets(t *testing.T) {
 	}
 }
 
-func TestWrongEpochsAndIDsAreRejected(t *testing.T) {
+func TestWrongSessionEpochsAndIDsAreRejected(t *testing.T) {
 	c := NewCache(10)
 	id := start(t, c, "a")
 	if _, err := begin(c, Request{SessionID: id, Epoch: 2}, now); !errors.Is(err, kerr.InvalidFetchSessionEpoch) {
@@ -232,12 +232,12 @@ func TestFinishRejectsSupersededRequest(t *testing.T) {
 	}
 }
 
-func TestFullCacheEvictsIdleThenSmaller(t *testing.T) {
+func TestFullCacheEvictsIdleSessionsBeforeSmallerOnes(t *testing.T) {
 	c := NewCache(2)
 	start(t, c, "a", "b", "c")
 	start(t, c, "d")
 	begin := func(at time.Time, replica bool, topics ...string) int32 {
-		f, err := begin(c, Request{FromReplica: replica, Partitions: wants(topics...)}, at)
+		f, err := begin(c, Request{FromReplica: replica, Partitions: partitionsNamed(topics...)}, at)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -258,8 +258,8 @@ func TestFullCacheEvictsIdleThenSmaller(t *testing.T) {
 	}
 }
 
-// TestConcurrentClients runs more concurrent clients than the cache has slots.
-func TestConcurrentClients(t *testing.T) {
+// TestCacheServesMoreConcurrentClientsThanSlots runs more concurrent clients than the cache has slots.
+func TestCacheServesMoreConcurrentClientsThanSlots(t *testing.T) {
 	c := NewCache(4)
 	var clients sync.WaitGroup
 	for client := range 8 {
@@ -268,7 +268,7 @@ func TestConcurrentClients(t *testing.T) {
 			id, epoch := NoSession, InitialEpoch
 			for range 300 {
 				at = at.Add(time.Minute)
-				f, err := begin(c, Request{SessionID: id, Epoch: epoch, FromReplica: client == 0, Partitions: wants("a", "b")}, at)
+				f, err := begin(c, Request{SessionID: id, Epoch: epoch, FromReplica: client == 0, Partitions: partitionsNamed("a", "b")}, at)
 				if err != nil {
 					id, epoch = NoSession, InitialEpoch
 					continue
@@ -291,7 +291,7 @@ func TestConcurrentClients(t *testing.T) {
 	clients.Wait()
 }
 
-func TestEpochWrapsToOne(t *testing.T) {
+func TestSessionEpochWrapsToOne(t *testing.T) {
 	if NextEpoch(math.MaxInt32) != 1 || NextEpoch(1) != 2 {
 		t.Fatal("NextEpoch does not wrap from MaxInt32 to 1")
 	}
@@ -302,7 +302,7 @@ func TestEpochWrapsToOne(t *testing.T) {
 func TestOffsetsAreResentAfterLeaderEpochChange(t *testing.T) {
 	c := NewCache(10)
 	id := start(t, c, "a", "b")
-	named := wants("a", "b")
+	named := partitionsNamed("a", "b")
 	named[0].CurrentLeaderEpoch = 7
 	f, err := begin(c, Request{SessionID: id, Epoch: 1, Partitions: named}, now)
 	if err != nil {
@@ -337,7 +337,7 @@ func TestConsumerSessionMemoryIsBounded(t *testing.T) {
 		return id
 	}
 	start(t, c, "a")
-	for what, more := range map[string][]Partition{"many partitions": wants("x", "y", "z"), "a long name": wants(long)} {
+	for what, more := range map[string][]Partition{"many partitions": partitionsNamed("x", "y", "z"), "a long name": partitionsNamed(long)} {
 		if open(Request{Partitions: more}, now) != NoSession {
 			t.Errorf("a session was created with %s", what)
 		}
@@ -346,7 +346,7 @@ func TestConsumerSessionMemoryIsBounded(t *testing.T) {
 		}
 	}
 	for _, follower := range []bool{false, true} { // The consumer's session evicts the unused session.
-		if open(Request{FromReplica: follower, Partitions: wants("x", "y", "z")}, now.Add(time.Hour)) == NoSession {
+		if open(Request{FromReplica: follower, Partitions: partitionsNamed("x", "y", "z")}, now.Add(time.Hour)) == NoSession {
 			t.Errorf("follower %v: no session", follower)
 		}
 	}

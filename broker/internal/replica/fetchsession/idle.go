@@ -11,15 +11,15 @@ import (
 // Watchers lets sessions skip idle partitions, so that a fetch in a session with ten thousand unchanged partitions
 // costs almost nothing.
 type Watchers struct {
-	number atomic.Int64 // number is the list length. Changed reads it without holding mu.
-	mu     sync.Mutex   // mu guards the list that starts at first. It is acquired after Session.mu.
-	first  *entry
+	count atomic.Int64 // number is the list length. Changed reads it without holding mu.
+	mu    sync.Mutex   // mu guards the list that starts at first. It is acquired after Session.mu.
+	first *entry
 }
 
 // Changed reactivates the partition in all watching sessions and removes them from the set. It calls wake for each
 // session, without holding a lock.
 func (w *Watchers) Changed(wake func(*Session)) {
-	if w.number.Load() == 0 {
+	if w.count.Load() == 0 {
 		return
 	}
 	var few [16]*entry
@@ -30,13 +30,13 @@ func (w *Watchers) Changed(wake func(*Session)) {
 	}
 	w.mu.Unlock()
 	for _, e := range all {
-		if e.session.changed(e, w) {
+		if e.session.onPartitionChange(e, w) {
 			wake(e.session)
 		}
 	}
 }
 
-func (s *Session) changed(e *entry, in *Watchers) bool {
+func (s *Session) onPartitionChange(e *entry, in *Watchers) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e.watches != in {
@@ -58,7 +58,7 @@ func (e *entry) watch(w *Watchers) {
 		w.first.prevWatcher = e
 	}
 	e.watches, w.first = w, e
-	w.number.Add(1)
+	w.count.Add(1)
 }
 
 func (e *entry) unwatch() {
@@ -77,7 +77,7 @@ func (e *entry) unwatch() {
 		e.nextWatcher.prevWatcher = e.prevWatcher
 	}
 	e.watches, e.prevWatcher, e.nextWatcher = nil, nil, nil
-	w.number.Add(-1)
+	w.count.Add(-1)
 }
 
 // Session returns the session of the fetch, or nil if it has none yet.
@@ -126,7 +126,7 @@ func (f *Fetch) Refresh() bool {
 	if f.session.epoch != f.epoch {
 		return false
 	}
-	f.session.list(f)
+	f.session.listActive(f)
 	return true
 }
 

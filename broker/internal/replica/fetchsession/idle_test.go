@@ -42,7 +42,7 @@ func TestIdlePartitionsAreSkippedUntilTheyChange(t *testing.T) {
 		t.Fatalf("%q after the change", names(f.Partitions()))
 	}
 	markIdle(f, 2, &b)
-	if f = next(Request{Partitions: wants("b")}); names(f.Partitions()) != "acb" {
+	if f = next(Request{Partitions: partitionsNamed("b")}); names(f.Partitions()) != "acb" {
 		t.Fatalf("got partitions %q after the client listed b, want acb", names(f.Partitions()))
 	}
 	markIdle(f, 2, &b)

@@ -136,12 +136,12 @@ func (s *Session) begin(f *Fetch) error {
 	}
 	s.epoch = NextEpoch(s.epoch)
 	f.session, f.epoch, f.size = s, s.epoch, len(s.byKey)
-	s.list(f)
+	s.listActive(f)
 	return nil
 }
 
-// list sets the partitions of f to the session's active partitions.
-func (s *Session) list(f *Fetch) {
+// listActive sets the partitions of f to the session's active partitions.
+func (s *Session) listActive(f *Fetch) {
 	clear(f.all)
 	f.all = f.all[:0]
 	for e := s.root.next; e != &s.root; e = e.next {

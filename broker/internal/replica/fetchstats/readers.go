@@ -23,9 +23,9 @@ const (
 	// reader that has not fetched for evictAfter.
 	forgetAfter = time.Hour
 	evictAfter  = time.Minute
-	// The high watermark is sampled at most once per markEvery, and the last maxMarks samples are kept.
-	markEvery = 15 * time.Second
-	maxMarks  = 8
+	// The high watermark is sampled at most once per sampleInterval, and the last maxSamples samples are kept.
+	sampleInterval = 15 * time.Second
+	maxSamples     = 8
 )
 
 // Fetcher describes the parts of a consumer's fetch request that are the same for all its partitions.
@@ -40,13 +40,13 @@ type Fetcher struct {
 
 // Table holds the readers of one partition. The zero value is empty; it is safe for concurrent use.
 type Table struct {
-	mu        sync.Mutex // mu guards all fields. It is a leaf lock.
-	readers   []reader
-	growth    []mark
-	crowdedMs int64 // crowdedMs is the last time at which a new reader found the table full.
+	mu         sync.Mutex // mu guards all fields. It is a leaf lock.
+	readers    []reader
+	growth     []sample
+	lastFullMs int64 // lastFullMs is the last time at which a new reader found the table full.
 }
 
-type mark struct {
+type sample struct {
 	atMs   int64
 	offset kafka.Offset
 }
@@ -54,7 +54,7 @@ type mark struct {
 type reader struct {
 	connection    string
 	client        observed.Client
-	last, start   mark
+	last, start   sample
 	throttledMs   int64
 	throttle      time.Duration
 	starts        int32
@@ -65,8 +65,8 @@ type reader struct {
 func (t *Table) RecordFetch(f *Fetcher, offset, highWatermark kafka.Offset) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if n := len(t.growth); n == 0 || f.AtMs-t.growth[n-1].atMs >= markEvery.Milliseconds() {
-		t.growth = append(slices.Delete(t.growth, 0, n/maxMarks), mark{f.AtMs, highWatermark})
+	if n := len(t.growth); n == 0 || f.AtMs-t.growth[n-1].atMs >= sampleInterval.Milliseconds() {
+		t.growth = append(slices.Delete(t.growth, 0, n/maxSamples), sample{f.AtMs, highWatermark})
 	}
 	r := t.findLocked(f)
 	begins := r == nil || offset < r.last.offset
@@ -76,7 +76,7 @@ func (t *Table) RecordFetch(f *Fetcher, offset, highWatermark kafka.Offset) {
 		}
 		*r = reader{connection: f.Connection, client: observed.NewClient(f.ClientID, f.Host)}
 	}
-	r.last, r.readCommitted = mark{f.AtMs, offset}, f.ReadCommitted
+	r.last, r.readCommitted = sample{f.AtMs, offset}, f.ReadCommitted
 	if !begins {
 		return
 	}
@@ -97,13 +97,13 @@ func (t *Table) RecordThrottle(f *Fetcher, delay time.Duration) {
 	}
 }
 
-// Describe sets the Growth, Readers and Crowded fields of p.
+// Describe copies the high watermark samples and the known consumers into the Growth, Readers and Crowded fields of p.
 func (t *Table) Describe(now time.Time, p *observed.Partition) {
 	ago := func(ms int64) time.Duration { return max(0, now.Sub(time.UnixMilli(ms))) }
-	convert := func(m mark) observed.Mark { return observed.Mark{Ago: ago(m.atMs), Offset: int64(m.offset)} }
+	convert := func(m sample) observed.Mark { return observed.Mark{Ago: ago(m.atMs), Offset: int64(m.offset)} }
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	p.Crowded = ago(t.crowdedMs) < forgetAfter
+	p.Crowded = ago(t.lastFullMs) < forgetAfter
 	for _, m := range t.growth {
 		p.Growth = append(p.Growth, convert(m))
 	}
@@ -141,7 +141,7 @@ func (t *Table) slotLocked(nowMs int64) *reader {
 		t.readers = append(t.readers, reader{})
 		return &t.readers[len(t.readers)-1]
 	}
-	if t.crowdedMs = nowMs; silentMs < evictAfter.Milliseconds() {
+	if t.lastFullMs = nowMs; silentMs < evictAfter.Milliseconds() {
 		return nil
 	}
 	return oldest

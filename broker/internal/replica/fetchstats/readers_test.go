@@ -17,7 +17,7 @@ func describe(t *Table) (p observed.Partition) {
 	return p
 }
 
-func TestRestartsFromSameOffsetAreCounted(t *testing.T) {
+func TestConsumerRestartsFromSameOffsetAreCounted(t *testing.T) {
 	for name, c := range map[string]struct {
 		offsets       []kafka.Offset
 		start, starts int
@@ -46,7 +46,7 @@ func TestTableIsBoundedAndKeepsActiveReaders(t *testing.T) {
 		table.RecordFetch(&Fetcher{Connection: strconv.Itoa(i), ClientID: strings.Repeat("x", 30_000), AtMs: at}, 0, 1000)
 	}
 	p := describe(&table)
-	if len(p.Readers) != maxReaders || len(p.Growth) != maxMarks || !p.Crowded || len(p.Readers[1].Client.ID) > 200 {
+	if len(p.Readers) != maxReaders || len(p.Growth) != maxSamples || !p.Crowded || len(p.Readers[1].Client.ID) > 200 {
 		t.Errorf("%d readers, %d marks, crowded %v, a name of %d bytes", len(p.Readers), len(p.Growth), p.Crowded, len(p.Readers[1].Client.ID))
 	}
 	if r := p.Readers[0]; r.Client.ID != "steady" || r.Start.Offset != 0 {

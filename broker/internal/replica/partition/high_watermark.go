@@ -28,7 +28,7 @@ func (p *Partition) HighWatermark(logEndOffset kafka.Offset, limits Limits, now 
 	offset = logEndOffset
 	for i := range p.followers {
 		f := &p.followers[i]
-		if !p.holdsBack(f, now) {
+		if !p.blocksHighWatermark(f, now) {
 			continue
 		}
 		if f.logEndOffset == kafka.UnknownOffset {
@@ -42,13 +42,13 @@ func (p *Partition) HighWatermark(logEndOffset kafka.Offset, limits Limits, now 
 // WaitsFor reports whether the high watermark waits for the given follower.
 func (p *Partition) WaitsFor(id kafka.NodeID, now time.Time) bool {
 	f := p.follower(id)
-	return f != nil && p.holdsBack(f, now)
+	return f != nil && p.blocksHighWatermark(f, now)
 }
 
-// holdsBack reports whether the high watermark waits for the follower. It waits for the maximal ISR, and for one
+// blocksHighWatermark reports whether the high watermark waits for the follower. It waits for the maximal ISR, and for one
 // fetch of a follower that is joining (see BeginJoin).
-func (p *Partition) holdsBack(f *follower, now time.Time) bool {
-	return p.inMaximalISR(f.id) || now.Before(f.joinBy)
+func (p *Partition) blocksHighWatermark(f *follower, now time.Time) bool {
+	return p.inMaximalISR(f.id) || now.Before(f.joinDeadline)
 }
 
 // maximalISR returns the committed ISR plus the replicas that the pending change adds.

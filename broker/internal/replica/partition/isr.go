@@ -26,9 +26,9 @@ type follower struct {
 	// idle is true if the follower had all records and its fetch session skips the partition until more arrive.
 	// lastCaughtUp is not updated in the meantime.
 	idle bool
-	// joinBy is the time until which the high watermark waits for a follower that is about to join the ISR. See
+	// joinDeadline is the time until which the high watermark waits for a follower that is about to join the ISR. See
 	// BeginJoin.
-	joinBy time.Time
+	joinDeadline time.Time
 	// roundTrips are the intervals between the last three fetches. An interval is negative if its fetch offset was
 	// below the leader's log end offset at the previous fetch, which means that the follower is more than one fetch
 	// behind.
@@ -44,8 +44,8 @@ func newFollower(id kafka.NodeID, inISR bool, now time.Time) follower {
 	return f
 }
 
-// caughtUp reports whether the follower is at the leader's log end offset, or was caught up within the last lagMax.
-func (f *follower) caughtUp(leaderEnd kafka.Offset, lagMax time.Duration, now time.Time) bool {
+// isCaughtUp reports whether the follower is at the leader's log end offset, or was caught up within the last lagMax.
+func (f *follower) isCaughtUp(leaderEnd kafka.Offset, lagMax time.Duration, now time.Time) bool {
 	return f.logEndOffset == leaderEnd || now.Sub(f.lastCaughtUp) <= lagMax
 }
 
@@ -94,7 +94,7 @@ func (p *Partition) RecordFollowerFetch(f Fetch, leaderEnd kafka.Offset, now tim
 		return
 	}
 	if p.inMaximalISR(f.Replica) {
-		state.endIdle(now) // Only ISR members get this credit, because other followers may have been absent for any length of time.
+		state.endIdle(now) // Only an ISR member counts as caught up while it was idle. Other followers may have been absent for any length of time.
 	}
 	state.roundTrips = [2]time.Duration{-1, state.roundTrips[0]}
 	if f.Offset >= state.leaderEndAtLastFetch && !state.lastFetch.IsZero() {
@@ -142,7 +142,7 @@ func (p *Partition) ProposeExpand(id kafka.NodeID, highWatermark kafka.Offset, l
 	if !limits.Eligible(id, f.brokerEpoch) || f.logEndOffset < highWatermark || f.logEndOffset < p.epochStart {
 		return nil
 	}
-	f.joinBy = time.Time{}
+	f.joinDeadline = time.Time{}
 	return p.propose(append(slices.Clone(p.registration.ISR), id))
 }
 
@@ -162,13 +162,13 @@ func (p *Partition) BeginJoin(id kafka.NodeID, limits Limits, now time.Time) tim
 	if f == nil || p.inMaximalISR(id) {
 		return 0
 	}
-	f.joinBy = time.Time{}
+	f.joinDeadline = time.Time{}
 	roundTrip := min(f.roundTrips[0], f.roundTrips[1])
 	if p.pending != nil || roundTrip < 0 || !limits.Eligible(id, f.brokerEpoch) {
 		return 0
 	}
 	wait := min(2*roundTrip+joinSlack, limits.ReplicaLagTimeMax/2)
-	f.joinBy = now.Add(wait)
+	f.joinDeadline = now.Add(wait)
 	return wait
 }
 
@@ -184,7 +184,7 @@ func (p *Partition) ProposeShrink(leaderEnd kafka.Offset, limits Limits, now tim
 		if f != nil && f.logEndOffset != leaderEnd {
 			f.endIdle(now)
 		}
-		return f != nil && !f.caughtUp(leaderEnd, limits.ReplicaLagTimeMax, now)
+		return f != nil && !f.isCaughtUp(leaderEnd, limits.ReplicaLagTimeMax, now)
 	})
 	if len(isr) == len(p.registration.ISR) {
 		return nil
@@ -226,7 +226,8 @@ func (p *Partition) brokerEpoch(id kafka.NodeID) kafka.BrokerEpoch {
 func (p *Partition) InISR(id kafka.NodeID) bool { return slices.Contains(p.registration.ISR, id) }
 
 // ReadReplica returns the preferred read replica for a consumer at the given offset. The candidates are the in-sync
-// followers that near accepts and whose log covers the offset. The candidate with the highest log end offset wins.
+// followers for which the function near returns true and whose log covers the offset. The candidate with the highest
+// log end offset wins.
 func (p *Partition) ReadReplica(offset kafka.Offset, near func(kafka.NodeID) bool) (id kafka.NodeID, ok bool) {
 	best := offset - 1
 	for i := range p.followers {

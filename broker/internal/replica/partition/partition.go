@@ -102,7 +102,7 @@ func (p *Partition) refreshFollowers(reset bool, now time.Time) {
 // IsLeader reports whether this node leads the partition.
 func (p *Partition) IsLeader() bool { return p.role == leader }
 
-// Follows reports whether this node follows the leader of that epoch.
+// Follows reports whether this node is a follower in the given leader epoch.
 func (p *Partition) Follows(epoch kafka.LeaderEpoch) bool {
 	return p.role == followerOf && p.registration.LeaderEpoch == epoch
 }
