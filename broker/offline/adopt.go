@@ -36,9 +36,9 @@ type Adoption struct {
 	ClusterID string
 	// Address is the host:port of the node's first advertised listener. It is empty if the node has no broker role.
 	Address string
-	// Topics are sorted by name.
+	// Topics lists the topics to adopt, sorted by name.
 	Topics []*AdoptedTopic
-	// LeftOut are the paths of the stray partition directories that are not adopted.
+	// LeftOut lists the paths of the stray partition directories that are not adopted.
 	LeftOut []string
 
 	fs     vfs.FS
@@ -140,7 +140,7 @@ func (a *Adoption) collectTopics(ctx context.Context, found *logdirs.Contents) e
 	slices.SortFunc(strays, func(x, y storage.Content) int { return cmp.Compare(y.LogEndOffset, x.LogEndOffset) })
 	for _, c := range strays {
 		other := byName[c.Partition.Topic]
-		if c.TopicID.IsZero() || c.LogEndOffset == 0 || c.NameIsTruncated() || other != nil && (other.TopicID != c.TopicID || other.has(c.Partition.Partition)) {
+		if c.TopicID.IsZero() || c.LogEndOffset == 0 || c.NameIsTruncated() || other != nil && (other.TopicID != c.TopicID || other.hasPartition(c.Partition.Partition)) {
 			a.LeftOut = append(a.LeftOut, c.Path)
 		} else if err := a.topicFor(byName, c).add(c); err != nil {
 			return err
@@ -174,7 +174,7 @@ func (a *Adoption) topicFor(byName map[string]*AdoptedTopic, c storage.Content) 
 	return t
 }
 
-func (t *AdoptedTopic) has(partition int32) bool {
+func (t *AdoptedTopic) hasPartition(partition int32) bool {
 	_, ok := t.partitionDirs[partition]
 	return ok
 }
@@ -233,7 +233,7 @@ func (t *AdoptedTopic) summarize() error {
 	}
 	t.Partitions = max(t.Partitions, highest+1)
 	for p := range t.Partitions {
-		if !t.has(p) {
+		if !t.hasPartition(p) {
 			t.Missing = append(t.Missing, p)
 		}
 	}

@@ -85,7 +85,7 @@ var errShort = errors.New("the data ends in the middle of a field")
 // decode decodes an encoded message of the given version into a JSON object.
 func (m *message) decode(version int16, b []byte) (json.RawMessage, error) {
 	d := schemaDecoder{Reader: kbin.Reader{Src: b}, version: version, flexible: m.flexible.has(version)}
-	d.object(m.fields)
+	d.decodeObject(m.fields)
 	switch {
 	case !d.Ok():
 		return nil, errShort
@@ -103,7 +103,7 @@ type schemaDecoder struct {
 	out      bytes.Buffer
 }
 
-func (d *schemaDecoder) object(fields []*schemaField) {
+func (d *schemaDecoder) decodeObject(fields []*schemaField) {
 	d.out.WriteByte('{')
 	first := true
 	name := func(f *schemaField) {
@@ -111,22 +111,22 @@ func (d *schemaDecoder) object(fields []*schemaField) {
 			d.out.WriteByte(',')
 		}
 		first = false
-		d.quote(f.name)
+		d.writeString(f.name)
 		d.out.WriteByte(':')
 	}
 	for _, f := range fields {
 		if d.Ok() && f.tag < 0 && f.versions.has(d.version) {
 			name(f)
-			d.field(f)
+			d.decodeField(f)
 		}
 	}
 	if d.flexible {
-		d.tags(fields, name)
+		d.decodeTags(fields, name)
 	}
 	d.out.WriteByte('}')
 }
 
-func (d *schemaDecoder) tags(fields []*schemaField, name func(*schemaField)) {
+func (d *schemaDecoder) decodeTags(fields []*schemaField, name func(*schemaField)) {
 	for n := d.Uvarint(); n > 0 && d.Ok(); n-- {
 		tag := d.Uvarint()
 		body := d.Span(int(d.Uvarint()))
@@ -140,7 +140,7 @@ func (d *schemaDecoder) tags(fields []*schemaField, name func(*schemaField)) {
 			rest := d.Src
 			d.Src = body
 			name(f)
-			d.field(f)
+			d.decodeField(f)
 			if d.Ok() {
 				d.Src = rest
 			}
@@ -148,28 +148,28 @@ func (d *schemaDecoder) tags(fields []*schemaField, name func(*schemaField)) {
 	}
 }
 
-func (d *schemaDecoder) field(f *schemaField) {
+func (d *schemaDecoder) decodeField(f *schemaField) {
 	switch {
 	case f.array:
-		d.array(f)
+		d.decodeArray(f)
 	case f.kind != "":
-		d.primitive(f.kind)
-	case f.null.has(d.version) && !d.present(f):
+		d.decodePrimitive(f.kind)
+	case f.null.has(d.version) && !d.readPresence(f):
 		d.out.WriteString("null")
 	default:
-		d.object(f.fields)
+		d.decodeObject(f.fields)
 	}
 }
 
-// present reads the presence marker of a nullable struct and reports whether the struct is non-null.
-func (d *schemaDecoder) present(f *schemaField) bool {
+// readPresence reads the presence marker of a nullable struct and reports whether the struct is non-null.
+func (d *schemaDecoder) readPresence(f *schemaField) bool {
 	if f.tag >= 0 {
 		return d.Uvarint() > 0
 	}
 	return d.Int8() >= 0
 }
 
-func (d *schemaDecoder) array(f *schemaField) {
+func (d *schemaDecoder) decodeArray(f *schemaField) {
 	n := int32(0)
 	if d.flexible {
 		n = d.CompactArrayLen()
@@ -189,28 +189,28 @@ func (d *schemaDecoder) array(f *schemaField) {
 			d.out.WriteByte(',')
 		}
 		if f.kind != "" {
-			d.primitive(f.kind)
+			d.decodePrimitive(f.kind)
 		} else {
-			d.object(f.fields)
+			d.decodeObject(f.fields)
 		}
 	}
 	d.out.WriteByte(']')
 }
 
-func (d *schemaDecoder) primitive(kind string) {
+func (d *schemaDecoder) decodePrimitive(kind string) {
 	switch kind {
 	case "int8":
-		d.number(int64(d.Int8()))
+		d.writeNumber(int64(d.Int8()))
 	case "int16":
-		d.number(int64(d.Int16()))
+		d.writeNumber(int64(d.Int16()))
 	case "uint16":
-		d.number(int64(d.Uint16()))
+		d.writeNumber(int64(d.Uint16()))
 	case "int32":
-		d.number(int64(d.Int32()))
+		d.writeNumber(int64(d.Int32()))
 	case "int64":
-		d.number(d.Int64())
+		d.writeNumber(d.Int64())
 	case "uuid":
-		d.quote(kafka.UUID(d.Uuid()).String())
+		d.writeString(kafka.UUID(d.Uuid()).String())
 	case "string":
 		s := (*string)(nil)
 		if d.flexible {
@@ -221,7 +221,7 @@ func (d *schemaDecoder) primitive(kind string) {
 		if s == nil {
 			d.out.WriteString("null")
 		} else {
-			d.quote(*s)
+			d.writeString(*s)
 		}
 	case "bytes":
 		b := []byte(nil)
@@ -233,7 +233,7 @@ func (d *schemaDecoder) primitive(kind string) {
 		if b == nil {
 			d.out.WriteString("null")
 		} else {
-			d.quote(base64.StdEncoding.EncodeToString(b))
+			d.writeString(base64.StdEncoding.EncodeToString(b))
 		}
 	default:
 		d.Src = nil
@@ -241,14 +241,14 @@ func (d *schemaDecoder) primitive(kind string) {
 	}
 }
 
-func (d *schemaDecoder) number(n int64) {
+func (d *schemaDecoder) writeNumber(n int64) {
 	d.out.Write(strconv.AppendInt(d.out.AvailableBuffer(), n, 10))
 }
 
-func (d *schemaDecoder) quote(s string) { d.out.Write(quoted(s)) }
+func (d *schemaDecoder) writeString(s string) { d.out.Write(quoteJSON(s)) }
 
-// quoted returns s as a JSON string, without HTML escaping.
-func quoted(s string) []byte {
+// quoteJSON returns s as a JSON string, without HTML escaping.
+func quoteJSON(s string) []byte {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)

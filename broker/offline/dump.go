@@ -29,8 +29,8 @@ type DumpOptions struct {
 	Secrets bool
 }
 
-// maxSmallFile is the size limit in bytes for files that are read into memory at once.
-const maxSmallFile = 256 << 20
+// maxSmallFileSize is the size limit in bytes for files that are read into memory at once.
+const maxSmallFileSize = 256 << 20
 
 // Dump reads one file and calls emit for each entry, starting with a *File. Malformed data is emitted as a *Finding,
 // and the dump continues after it if possible. Dump returns an error if emit fails, the context is canceled, or the
@@ -73,27 +73,27 @@ func dump(ctx context.Context, fsys vfs.FS, path string, o DumpOptions, emit fun
 		}
 	}
 	d := &dumper{DumpOptions: o, fs: fsys, path: path, emit: emit}
-	d.put(&File{Type: "file", Path: path, Kind: o.Kind, Size: info.Size()})
+	d.emitEntry(&File{Type: "file", Path: path, Kind: o.Kind, Size: info.Size()})
 	if d.err != nil {
 		return d.err
 	}
-	if err := d.content(ctx); err != nil {
+	if err := d.dumpContent(ctx); err != nil {
 		return err
 	}
 	return d.err
 }
 
-// put emits an entry unless an earlier call to emit has failed.
-func (d *dumper) put(e Entry) {
+// emitEntry emits an entry unless an earlier call to emit has failed.
+func (d *dumper) emitEntry(e Entry) {
 	if d.err == nil {
 		d.err = d.emit(e)
 	}
 }
 
-func (d *dumper) report(f *Finding) { d.put(f) }
+func (d *dumper) report(f *Finding) { d.emitEntry(f) }
 
-// malformed emits a finding for a file that cannot be parsed.
-func (d *dumper) malformed(err error) {
+// reportMalformed emits a finding for a file that cannot be parsed.
+func (d *dumper) reportMalformed(err error) {
 	if corrupt := (*checkpoint.CorruptError)(nil); errors.As(err, &corrupt) {
 		d.report(newFinding(codeFormat, d.path, "%s", corrupt.Reason))
 		return
@@ -101,44 +101,44 @@ func (d *dumper) malformed(err error) {
 	d.report(newFinding(codeFormat, d.path, "%v", err))
 }
 
-func (d *dumper) content(ctx context.Context) error {
+func (d *dumper) dumpContent(ctx context.Context) error {
 	switch d.Kind {
 	case KindLog:
-		return d.batches(ctx)
+		return d.dumpBatches(ctx)
 	case KindMetadataSnapshot:
 		d.Topic = kafka.ClusterMetadataTopic
-		return d.batches(ctx)
+		return d.dumpBatches(ctx)
 	case KindIndex:
-		return d.fixedWidthEntries(ctx, segment.OffsetIndexEntrySize, d.offsetIndex())
+		return d.forEachIndexEntry(ctx, segment.OffsetIndexEntrySize, d.offsetIndexVisitor())
 	case KindTimeIndex:
-		return d.fixedWidthEntries(ctx, segment.TimeIndexEntrySize, d.timeIndex())
+		return d.forEachIndexEntry(ctx, segment.TimeIndexEntrySize, d.timeIndexVisitor())
 	case KindTxnIndex:
-		return d.fixedWidthEntries(ctx, producerstate.AbortedTxnSize, d.txnIndex)
+		return d.forEachIndexEntry(ctx, producerstate.AbortedTxnSize, d.dumpTxnIndexEntry)
 	default:
-		data, err := readSmall(d.fs, d.path)
+		data, err := readSmallFile(d.fs, d.path)
 		if err != nil {
 			return err
 		}
-		d.smallFile(data)
+		d.dumpSmallFile(data)
 		return nil
 	}
 }
 
-// readSmall reads an entire file. It fails if the file is larger than maxSmallFile.
-func readSmall(fsys vfs.FS, path string) ([]byte, error) {
+// readSmallFile reads an entire file. It fails if the file is larger than maxSmallFileSize.
+func readSmallFile(fsys vfs.FS, path string) ([]byte, error) {
 	info, err := fsys.Stat(path)
 	if err != nil {
 		return nil, err
 	}
-	if info.Size() > maxSmallFile {
-		return nil, fmt.Errorf("%s has %d bytes, but the limit for this file type is %d", path, info.Size(), maxSmallFile)
+	if info.Size() > maxSmallFileSize {
+		return nil, fmt.Errorf("%s has %d bytes, but the limit for this file type is %d", path, info.Size(), maxSmallFileSize)
 	}
 	return vfs.ReadFile(fsys, path)
 }
 
-// fixedWidthEntries calls each for every entry of an index file whose entries are width bytes long. It does not treat
-// the trailing zeros of a preallocated file as entries.
-func (d *dumper) fixedWidthEntries(ctx context.Context, width int, each func(position int64, b []byte)) error {
+// forEachIndexEntry calls a function for every entry of an index file whose entries are width bytes long. It does not
+// treat the trailing zeros of a preallocated file as entries.
+func (d *dumper) forEachIndexEntry(ctx context.Context, width int, each func(position int64, b []byte)) error {
 	w, err := openWindow(d.fs, d.path)
 	if err != nil {
 		return err
@@ -159,7 +159,7 @@ func (d *dumper) fixedWidthEntries(ctx context.Context, width int, each func(pos
 			}
 			// Only the first entry of an index can validly consist of zeros.
 			if zeros && (position > 0 || w.size > int64(width)) {
-				d.report(newFinding(codeZeros, d.path, "the last %d bytes are zero", w.size-position).at(position))
+				d.report(newFinding(codeZeros, d.path, "the last %d bytes are zero", w.size-position).withPosition(position))
 				return nil
 			}
 			if b, err = w.at(position, width); err != nil {
@@ -167,7 +167,7 @@ func (d *dumper) fixedWidthEntries(ctx context.Context, width int, each func(pos
 			}
 		}
 		if len(b) < width {
-			d.report(newFinding(codeIndexSize, d.path, "the last %d bytes are an incomplete entry", len(b)).at(position))
+			d.report(newFinding(codeIndexSize, d.path, "the last %d bytes are an incomplete entry", len(b)).withPosition(position))
 			return nil
 		}
 		each(position, b)
@@ -184,19 +184,19 @@ func allZero(b []byte) bool {
 	return true
 }
 
-func (d *dumper) base() kafka.Offset {
+func (d *dumper) baseOffset() kafka.Offset {
 	base, _, _ := segment.ParseFileName(filepath.Base(d.path))
 	return base
 }
 
-func (d *dumper) offsetIndex() func(int64, []byte) {
-	base := d.base()
+func (d *dumper) offsetIndexVisitor() func(int64, []byte) {
+	base := d.baseOffset()
 	var last *segment.OffsetIndexEntry
 	return func(position int64, b []byte) {
 		e := segment.ParseOffsetIndexEntry(base, b)
-		d.put(&IndexEntry{Type: "offsetIndex", Offset: int64(e.Offset), Position: e.Position})
+		d.emitEntry(&IndexEntry{Type: "offsetIndex", Offset: int64(e.Offset), Position: e.Position})
 		if p := offsetOrderProblem(last, e, base); p != "" {
-			d.report(newFinding(codeIndexOrder, d.path, "%s", p).at(position))
+			d.report(newFinding(codeIndexOrder, d.path, "%s", p).withPosition(position))
 		}
 		last = &e
 	}
@@ -217,14 +217,14 @@ func offsetOrderProblem(last *segment.OffsetIndexEntry, e segment.OffsetIndexEnt
 	}
 }
 
-func (d *dumper) timeIndex() func(int64, []byte) {
-	base := d.base()
+func (d *dumper) timeIndexVisitor() func(int64, []byte) {
+	base := d.baseOffset()
 	var last *segment.TimestampOffset
 	return func(position int64, b []byte) {
 		e := segment.ParseTimeIndexEntry(base, b)
-		d.put(&TimeIndexEntry{Type: "timeIndex", Timestamp: e.Timestamp, Offset: int64(e.Offset)})
+		d.emitEntry(&TimeIndexEntry{Type: "timeIndex", Timestamp: e.Timestamp, Offset: int64(e.Offset)})
 		if p := timeOrderProblem(last, e, base); p != "" {
-			d.report(newFinding(codeIndexOrder, d.path, "%s", p).at(position))
+			d.report(newFinding(codeIndexOrder, d.path, "%s", p).withPosition(position))
 		}
 		last = &e
 	}
@@ -243,85 +243,85 @@ func timeOrderProblem(last *segment.TimestampOffset, e segment.TimestampOffset, 
 	}
 }
 
-func (d *dumper) txnIndex(position int64, b []byte) {
+func (d *dumper) dumpTxnIndexEntry(position int64, b []byte) {
 	t, err := producerstate.ParseAbortedTxn(b)
 	if err != nil {
-		d.report(newFinding(codeTxnFormat, d.path, "%v", err).at(position))
+		d.report(newFinding(codeTxnFormat, d.path, "%v", err).withPosition(position))
 		return
 	}
-	d.put(&AbortedTxn{
+	d.emitEntry(&AbortedTxn{
 		Type: "abortedTxn", ProducerID: int64(t.ProducerID), FirstOffset: int64(t.FirstOffset),
 		LastOffset: int64(t.LastOffset), LastStableOffset: int64(t.LastStableOffset),
 	})
 }
 
-// smallFile decodes and emits the content of a file that was read into memory.
-func (d *dumper) smallFile(data []byte) {
+// dumpSmallFile decodes and emits the content of a file that was read into memory.
+func (d *dumper) dumpSmallFile(data []byte) {
 	switch d.Kind {
 	case KindProducerSnapshot:
-		d.producers(data)
+		d.dumpProducers(data)
 	case KindLeaderEpochs:
 		entries, err := parseEpochs(d.path, data)
 		if err != nil {
-			d.malformed(err)
+			d.reportMalformed(err)
 		}
 		for _, e := range entries {
-			d.put(e)
+			d.emitEntry(e)
 		}
 	case KindOffsets:
 		entries, err := checkpoint.ParseOffsets(d.path, data)
 		if err != nil {
-			d.malformed(err)
+			d.reportMalformed(err)
 		}
 		for _, e := range entries {
-			d.put(&PartitionOffset{Type: "partitionOffset", Topic: e.Partition.Topic, Partition: e.Partition.Partition, Offset: int64(e.Offset)})
+			d.emitEntry(&PartitionOffset{Type: "partitionOffset", Topic: e.Partition.Topic, Partition: e.Partition.Partition, Offset: int64(e.Offset)})
 		}
 	case KindPartitionMetadata:
 		m, err := checkpoint.ParsePartitionMetadata(d.path, data)
 		if err != nil {
-			d.malformed(err)
+			d.reportMalformed(err)
 			return
 		}
 		e := &PartitionMetadata{Type: "partitionMetadata", Version: m.Version}
 		if !m.TopicID.IsZero() {
 			e.TopicID = m.TopicID.String()
 		}
-		d.put(e)
+		d.emitEntry(e)
 	case KindMetaProperties:
 		m, err := checkpoint.ParseMetaProperties(d.path, data)
 		if err != nil {
-			d.malformed(err)
+			d.reportMalformed(err)
 			return
 		}
 		e := &MetaProperties{Type: "metaProperties", Version: m.Version, ClusterID: m.ClusterID, NodeID: int32(m.NodeID)}
 		if !m.DirectoryID.IsZero() {
 			e.DirectoryID = m.DirectoryID.String()
 		}
-		d.put(e)
+		d.emitEntry(e)
 	case KindQuorumState:
 		s, err := quorum.ParseState(data)
 		if err != nil {
-			d.malformed(err)
+			d.reportMalformed(err)
 			return
 		}
 		e := &QuorumState{Type: "quorumState", LeaderID: int32(s.Leader), LeaderEpoch: int32(s.Epoch), VotedID: int32(s.Voted)}
 		if !s.VotedDirectory.IsZero() {
 			e.VotedDirectoryID = s.VotedDirectory.String()
 		}
-		d.put(e)
+		d.emitEntry(e)
 	case KindCleanShutdown:
-		d.put(&CleanShutdown{Type: "cleanShutdown", BrokerEpoch: int64(checkpoint.ParseCleanShutdown(data))})
+		d.emitEntry(&CleanShutdown{Type: "cleanShutdown", BrokerEpoch: int64(checkpoint.ParseCleanShutdown(data))})
 	}
 }
 
-func (d *dumper) producers(data []byte) {
+func (d *dumper) dumpProducers(data []byte) {
 	entries, err := producerstate.ParseSnapshot(data)
 	if err != nil {
 		d.report(newFinding(codeSnapshot, d.path, "%v", err))
 		return
 	}
 	for _, e := range entries {
-		d.put(producerOf(e))
+		d.emitEntry(producerOf(e))
 	}
 }
 

@@ -86,7 +86,7 @@ type Decoded struct {
 
 // IndexEntry is an entry of an .index file. The batch whose last offset is Offset starts at Position.
 type IndexEntry struct {
-	Type     string `json:"type"` // Type is always "offsetIndex".
+	Type     string `json:"type"` // Type is always "offsetIndexVisitor".
 	Offset   int64  `json:"offset"`
 	Position int64  `json:"position"` // Position is a byte position in the .log file.
 }

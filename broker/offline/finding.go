@@ -53,14 +53,14 @@ func (f *Finding) String() string {
 
 func (f *Finding) entry() {}
 
-// at sets the finding's byte position and returns the finding.
-func (f *Finding) at(position int64) *Finding {
+// withPosition sets the finding's byte position and returns the finding.
+func (f *Finding) withPosition(position int64) *Finding {
 	f.Position = &position
 	return f
 }
 
-// offset sets the offset of the affected record or batch and returns the finding.
-func (f *Finding) offset(offset int64) *Finding {
+// withOffset sets the offset of the affected record or batch and returns the finding.
+func (f *Finding) withOffset(offset int64) *Finding {
 	f.Offset = &offset
 	return f
 }
@@ -85,9 +85,9 @@ func (f *Finding) withTailSeverity(truncatedAtStartup bool) *Finding {
 	}
 }
 
-// badChecksum returns the finding for a batch whose checksum does not match.
-func badChecksum(file string, b *batch) *Finding {
-	return newFinding(codeBatchCRC, file, "the stored checksum is %d, but the computed checksum is %d", b.stored, b.computed).at(b.position).offset(int64(b.Offset))
+// newChecksumFinding returns the finding for a batch whose checksum does not match.
+func newChecksumFinding(file string, b *batch) *Finding {
+	return newFinding(codeBatchCRC, file, "the stored checksum is %d, but the computed checksum is %d", b.stored, b.computed).withPosition(b.position).withOffset(int64(b.Offset))
 }
 
 // newFinding returns a finding with the given code and a formatted problem description.

@@ -28,13 +28,13 @@ func recordName(r metadata.Record) string {
 // metadataJSON returns a metadata record as JSON with Kafka's field names.
 func metadataJSON(r metadata.Record, secrets bool) json.RawMessage {
 	if !secrets {
-		r = redacted(r)
+		r = redact(r)
 	}
 	return toJSON(r)
 }
 
-// redacted returns a copy of a record without its credentials.
-func redacted(r metadata.Record) metadata.Record {
+// redact returns a copy of a record without its credentials.
+func redact(r metadata.Record) metadata.Record {
 	hidden := Redacted
 	switch r := r.(type) {
 	case *metadata.UserScramCredentialRecord:
@@ -84,10 +84,10 @@ func writeJSON(b *bytes.Buffer, v reflect.Value) {
 	if v.IsValid() && v.CanInterface() {
 		switch x := v.Interface().(type) {
 		case kafka.UUID:
-			b.Write(quoted(x.String()))
+			b.Write(quoteJSON(x.String()))
 			return
 		case []byte:
-			b.Write(quoted(base64.StdEncoding.EncodeToString(x)))
+			b.Write(quoteJSON(base64.StdEncoding.EncodeToString(x)))
 			return
 		}
 	}
@@ -111,7 +111,7 @@ func writeJSON(b *bytes.Buffer, v reflect.Value) {
 				b.WriteByte(',')
 			}
 			first = false
-			b.Write(quoted(fieldName(v.Type().Name(), f.Name)))
+			b.Write(quoteJSON(fieldName(v.Type().Name(), f.Name)))
 			b.WriteByte(':')
 			writeJSON(b, v.Field(i))
 		}
@@ -130,12 +130,12 @@ func writeJSON(b *bytes.Buffer, v reflect.Value) {
 		}
 		b.WriteByte(']')
 	case reflect.String:
-		b.Write(quoted(v.String()))
+		b.Write(quoteJSON(v.String()))
 	default:
 		// Marshaling a number or boolean fails only for values such as infinity.
 		data, err := json.Marshal(v.Interface())
 		if err != nil {
-			data = quoted(err.Error())
+			data = quoteJSON(err.Error())
 		}
 		b.Write(data)
 	}

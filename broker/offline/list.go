@@ -126,24 +126,24 @@ func (v *verifier) describe(f *partitionDir, report func(*Finding)) (Partition, 
 
 // logEnd returns the offset after the last batch of the last segment, or noOffset if the segment is corrupt.
 func (v *verifier) logEnd(f *partitionDir, s *segmentFiles, report func(*Finding)) (kafka.Offset, error) {
-	path := f.file(s.base, segment.LogSuffix)
+	path := f.filePath(s.base, segment.LogSuffix)
 	win, err := openWindow(v.fs, path)
 	if err != nil {
 		return noOffset, err
 	}
 	defer win.close()
 	damaged := false
-	w := walker{window: win, next: s.base, position: v.lastIndexed(f, s, win), report: func(finding *Finding) {
+	w := walker{window: win, next: s.base, position: v.lastIndexedPosition(f, s, win), report: func(finding *Finding) {
 		finding.Partition = f.tp.String()
 		damaged = damaged || finding.Code != codeZeros.Name && finding.Code != codeBatchTorn.Name
 		report(finding.withTailSeverity(!f.dir.clean))
 	}}
 	err = w.walk(context.Background(), func(b *batch) error {
 		if !b.valid() {
-			w.report(badChecksum(path, b))
+			w.report(newChecksumFinding(path, b))
 		}
 		if damaged {
-			return errBroken
+			return errUnreadableMetadata
 		}
 		return nil
 	})
@@ -156,14 +156,14 @@ func (v *verifier) logEnd(f *partitionDir, s *segmentFiles, report func(*Finding
 	return w.next, nil
 }
 
-// lastIndexed returns the position of the last complete batch in the offset index, or 0 if the index has no valid
+// lastIndexedPosition returns the position of the last complete batch in the offset index, or 0 if the index has no valid
 // entry. It skips an indexed batch that is torn, because that batch does not show where the previous one ends.
-func (v *verifier) lastIndexed(f *partitionDir, s *segmentFiles, log *window) int64 {
+func (v *verifier) lastIndexedPosition(f *partitionDir, s *segmentFiles, log *window) int64 {
 	const width = segment.OffsetIndexEntrySize
 	if s.index < width {
 		return 0
 	}
-	win, err := openWindow(v.fs, f.file(s.base, segment.IndexSuffix))
+	win, err := openWindow(v.fs, f.filePath(s.base, segment.IndexSuffix))
 	if err != nil {
 		return 0
 	}

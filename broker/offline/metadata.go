@@ -19,7 +19,7 @@ type metadataReader struct {
 	fs           vfs.FS
 	partitionDir *partitionDir
 	report       func(*Finding)
-	read         func(int64) // read, if not nil, is called with the number of bytes read.
+	onRead       func(int64) // read, if not nil, is called with the number of bytes read.
 }
 
 // loadedMetadata is the cluster metadata as of the end of the log.
@@ -29,8 +29,8 @@ type loadedMetadata struct {
 	snapshot string
 }
 
-// errBroken stops a walk after a finding that makes the rest of the file unusable.
-var errBroken = errors.New("the rest of the metadata cannot be read")
+// errUnreadableMetadata stops a walk after a finding that makes the rest of the file unusable.
+var errUnreadableMetadata = errors.New("the rest of the metadata cannot be read")
 
 // load builds the metadata image from the newest intact snapshot and the log after it. If the metadata is damaged, load
 // reports a finding and returns nil.
@@ -43,8 +43,8 @@ func (m *metadataReader) load(ctx context.Context) (*loadedMetadata, error) {
 			continue // Skip the bootstrap snapshot, because its records are also in the log.
 		}
 		path := filepath.Join(m.partitionDir.path, s.name)
-		image, err := m.snapshot(ctx, path, s)
-		if err != nil && !errors.Is(err, errBroken) {
+		image, err := m.loadSnapshot(ctx, path, s)
+		if err != nil && !errors.Is(err, errUnreadableMetadata) {
 			return nil, err
 		}
 		if err == nil {
@@ -52,8 +52,8 @@ func (m *metadataReader) load(ctx context.Context) (*loadedMetadata, error) {
 			break
 		}
 	}
-	if err := m.log(ctx, l); err != nil {
-		if errors.Is(err, errBroken) {
+	if err := m.replayLog(ctx, l); err != nil {
+		if errors.Is(err, errUnreadableMetadata) {
 			return nil, nil
 		}
 		return nil, err
@@ -61,15 +61,15 @@ func (m *metadataReader) load(ctx context.Context) (*loadedMetadata, error) {
 	return l, nil
 }
 
-// snapshot builds an image from a snapshot file, and checks that the file has a header and a footer.
-func (m *metadataReader) snapshot(ctx context.Context, path string, s metadataSnapshot) (*metadata.Image, error) {
+// loadSnapshot builds an image from a snapshot file, and checks that the file has a header and a footer.
+func (m *metadataReader) loadSnapshot(ctx context.Context, path string, s metadataSnapshot) (*metadata.Image, error) {
 	bad := func(b *batch, format string, args ...any) error {
 		f := newFinding(codeMetaSnapshot, path, format, args...)
 		if b != nil {
-			f.at(b.position)
+			f.withPosition(b.position)
 		}
 		m.report(f)
-		return errBroken
+		return errUnreadableMetadata
 	}
 	delta := metadata.NewDelta(metadata.EmptyImage())
 	header, footer := false, false
@@ -106,15 +106,15 @@ func (m *metadataReader) snapshot(ctx context.Context, path string, s metadataSn
 }
 
 // walk calls visit for each valid batch in a file. If it encounters a corrupt batch, it reports a finding and returns
-// errBroken. A torn batch at the end of the file is reported and ends the walk without an error.
+// errUnreadableMetadata. A torn batch at the end of the file is reported and ends the walk without an error.
 func (m *metadataReader) walk(ctx context.Context, path string, from kafka.Offset, visit func(*batch, record.Batch) error) error {
 	win, err := openWindow(m.fs, path)
 	if err != nil {
 		m.report(newFinding(codeUnreadable, path, "%v", err))
-		return errBroken
+		return errUnreadableMetadata
 	}
 	defer win.close()
-	win.read = m.read
+	win.read = m.onRead
 	broken := false
 	w := walker{window: win, next: from, report: func(f *Finding) {
 		broken = broken || f.Code != codeZeros.Name && f.Code != codeBatchTorn.Name
@@ -122,16 +122,16 @@ func (m *metadataReader) walk(ctx context.Context, path string, from kafka.Offse
 	}}
 	return w.walk(ctx, func(b *batch) error {
 		if broken {
-			return errBroken
+			return errUnreadableMetadata
 		}
 		if b.data == nil || b.Magic != record.Magic {
-			m.report(newFinding(codeBatchHeader, path, "unsupported batch with magic %d and %d bytes", b.Magic, b.Size).at(b.position))
-			return errBroken
+			m.report(newFinding(codeBatchHeader, path, "unsupported batch with magic %d and %d bytes", b.Magic, b.Size).withPosition(b.position))
+			return errUnreadableMetadata
 		}
 		v2 := record.Batch(b.data)
 		if err := v2.Check(); err != nil {
-			m.report(newFinding(codeBatchCRC, path, "%s", reason(err)).at(b.position).offset(int64(b.Offset)))
-			return errBroken
+			m.report(newFinding(codeBatchCRC, path, "%s", reason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
+			return errUnreadableMetadata
 		}
 		return visit(b, v2)
 	})
@@ -141,47 +141,47 @@ func (m *metadataReader) walk(ctx context.Context, path string, from kafka.Offse
 func (m *metadataReader) replay(delta *metadata.Delta, path string, b *batch, v2 record.Batch) error {
 	for r, err := range v2.Records(maxBatchBytes) {
 		if err != nil {
-			m.report(newFinding(codeRecord, path, "%s", reason(err)).at(b.position).offset(int64(b.Offset)))
-			return errBroken
+			m.report(newFinding(codeRecord, path, "%s", reason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
+			return errUnreadableMetadata
 		}
 		offset := int64(v2.Offset(&r))
 		decoded, err := metadata.Decode(r.Value)
 		if err != nil {
-			m.report(newFinding(codeMetaRecord, path, "%v", err).at(b.position).offset(offset))
-			return errBroken
+			m.report(newFinding(codeMetaRecord, path, "%v", err).withPosition(b.position).withOffset(offset))
+			return errUnreadableMetadata
 		}
 		if err := delta.Replay(decoded); err != nil {
-			m.report(newFinding(codeMetaReplay, path, "%s: %v", recordName(decoded), err).at(b.position).offset(offset))
-			return errBroken
+			m.report(newFinding(codeMetaReplay, path, "%s: %v", recordName(decoded), err).withPosition(b.position).withOffset(offset))
+			return errUnreadableMetadata
 		}
 	}
 	return nil
 }
 
-// log replays the batches that follow the loaded image, and replaces the image with the result.
-func (m *metadataReader) log(ctx context.Context, l *loadedMetadata) error {
+// replayLog replays the batches that follow the loaded image, and replaces the image with the result.
+func (m *metadataReader) replayLog(ctx context.Context, l *loadedMetadata) error {
 	start := l.image.Offset() + 1
 	next, epoch := start, l.image.Epoch()
 	delta := metadata.NewDelta(l.image)
 	if n := len(m.partitionDir.segments); n > 0 && m.partitionDir.segments[0].base > start {
 		m.report(newFinding(codeMetaGap, m.partitionDir.path, "the log begins at offset %d, but the newest intact snapshot ends at %d", m.partitionDir.segments[0].base, start))
-		return errBroken
+		return errUnreadableMetadata
 	}
 	for i, s := range m.partitionDir.segments {
 		if i+1 < len(m.partitionDir.segments) && m.partitionDir.segments[i+1].base <= start {
 			continue
 		}
-		path := m.partitionDir.file(s.base, segment.LogSuffix)
+		path := m.partitionDir.filePath(s.base, segment.LogSuffix)
 		err := m.walk(ctx, path, s.base, func(b *batch, v2 record.Batch) error {
 			switch {
 			case v2.NextOffset() <= start:
 				return nil
 			case v2.BaseOffset() != next && v2.BaseOffset() >= start:
-				m.report(newFinding(codeMetaGap, path, "offset %d follows %d", v2.BaseOffset(), next-1).at(b.position).offset(int64(next)))
-				return errBroken
+				m.report(newFinding(codeMetaGap, path, "offset %d follows %d", v2.BaseOffset(), next-1).withPosition(b.position).withOffset(int64(next)))
+				return errUnreadableMetadata
 			case v2.BaseOffset() < start:
-				m.report(newFinding(codeMetaGap, path, "the snapshot at offset %d ends within a batch", start).at(b.position).offset(int64(start)))
-				return errBroken
+				m.report(newFinding(codeMetaGap, path, "the snapshot at offset %d ends within a batch", start).withPosition(b.position).withOffset(int64(start)))
+				return errUnreadableMetadata
 			}
 			next, epoch = v2.NextOffset(), v2.LeaderEpoch()
 			if v2.IsControl() {

@@ -11,8 +11,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// batches dumps a .log file or a metadata snapshot.
-func (d *dumper) batches(ctx context.Context) error {
+// dumpBatches dumps a .log file or a metadata snapshot.
+func (d *dumper) dumpBatches(ctx context.Context) error {
 	win, err := openWindow(d.fs, d.path)
 	if err != nil {
 		return err
@@ -20,7 +20,7 @@ func (d *dumper) batches(ctx context.Context) error {
 	defer win.close()
 	w := walker{window: win, report: d.report}
 	return w.walk(ctx, func(b *batch) error {
-		d.put(headerOf(b))
+		d.emitEntry(headerOf(b))
 		if d.err != nil {
 			return d.err
 		}
@@ -33,20 +33,20 @@ func (d *dumper) batches(ctx context.Context) error {
 func (d *dumper) checkAndEmitRecords(b *batch) {
 	switch {
 	case !b.valid():
-		d.report(badChecksum(d.path, b))
+		d.report(newChecksumFinding(d.path, b))
 		return
 	case b.Magic != record.Magic:
 		if d.Records {
-			d.report(newFinding(codeOldMagic, d.path, "magic %d", b.Magic).at(b.position).offset(int64(b.Offset)))
+			d.report(newFinding(codeOldMagic, d.path, "magic %d", b.Magic).withPosition(b.position).withOffset(int64(b.Offset)))
 		}
 		return
 	case b.data == nil:
-		d.report(newFinding(codeLargeBatch, d.path, "%d bytes", b.Size).at(b.position).offset(int64(b.Offset)))
+		d.report(newFinding(codeLargeBatch, d.path, "%d bytes", b.Size).withPosition(b.position).withOffset(int64(b.Offset)))
 		return
 	}
 	v2 := record.Batch(b.data)
 	if err := v2.Check(); err != nil {
-		d.report(newFinding(codeBatchHeader, d.path, "%s", reason(err)).at(b.position).offset(int64(b.Offset)))
+		d.report(newFinding(codeBatchHeader, d.path, "%s", reason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
 		return
 	}
 	if !d.Records {
@@ -54,10 +54,10 @@ func (d *dumper) checkAndEmitRecords(b *batch) {
 	}
 	for r, err := range v2.Records(record.DefaultMaxDecompressed) {
 		if err != nil {
-			d.report(newFinding(codeRecord, d.path, "%s", reason(err)).at(b.position).offset(int64(b.Offset)))
+			d.report(newFinding(codeRecord, d.path, "%s", reason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
 			return
 		}
-		d.put(d.record(b, v2, &r))
+		d.emitEntry(d.newRecordEntry(b, v2, &r))
 		if d.err != nil {
 			return
 		}
@@ -95,13 +95,13 @@ func headerOf(b *batch) *Batch {
 	return e
 }
 
-func (d *dumper) record(b *batch, v2 record.Batch, r *record.Record) *Record {
+func (d *dumper) newRecordEntry(b *batch, v2 record.Batch, r *record.Record) *Record {
 	e := &Record{Type: "record", Offset: int64(v2.Offset(r)), Timestamp: v2.Timestamp(r), Sequence: kafka.NoSequence, KeySize: sizeOf(r.Key), ValueSize: sizeOf(r.Value)}
 	if v2.BaseSequence() != kafka.NoSequence && r.OffsetDelta >= 0 {
 		e.Sequence = record.AddSequence(v2.BaseSequence(), r.OffsetDelta)
 	}
 	for _, h := range r.Headers {
-		value, encoding := text(h.Value)
+		value, encoding := encodeText(h.Value)
 		e.Headers = append(e.Headers, Header{Key: h.Key, Value: value, ValueEncoding: encoding})
 	}
 	var err error
@@ -119,11 +119,11 @@ func (d *dumper) record(b *batch, v2 record.Batch, r *record.Record) *Record {
 		case d.Topic == kafka.ClusterMetadataTopic:
 			code = codeMetaRecord
 		}
-		d.report(newFinding(code, d.path, "%v", err).withSeverity(Warning).at(b.position).offset(e.Offset))
+		d.report(newFinding(code, d.path, "%v", err).withSeverity(Warning).withPosition(b.position).withOffset(e.Offset))
 	}
 	if e.Decoded == nil {
-		e.Key, e.KeyEncoding = text(r.Key)
-		e.Value, e.ValueEncoding = text(r.Value)
+		e.Key, e.KeyEncoding = encodeText(r.Key)
+		e.Value, e.ValueEncoding = encodeText(r.Value)
 	}
 	return e
 }
@@ -135,8 +135,8 @@ func sizeOf(b []byte) int {
 	return len(b)
 }
 
-// text returns b as a string, base64-encoded if it is not valid UTF-8. It returns nil if b is nil.
-func text(b []byte) (s *string, encoding string) {
+// encodeText returns b as a string, base64-encoded if it is not valid UTF-8. It returns nil if b is nil.
+func encodeText(b []byte) (s *string, encoding string) {
 	if b == nil {
 		return nil, ""
 	}

@@ -109,7 +109,7 @@ func (s *SegmentRepair) markLost(first, end kafka.Offset) {
 	s.Lost = append(s.Lost, OffsetRange{int64(first), int64(end - 1)})
 }
 
-func (s *SegmentRepair) changes() bool { return s.Corrected > 0 || len(s.Lost) > 0 || s.Cut > 0 }
+func (s *SegmentRepair) hasChanges() bool { return s.Corrected > 0 || len(s.Lost) > 0 || s.Cut > 0 }
 
 // FindRepairs reads the log directories or individual partition directories of a stopped node, and returns a repair
 // plan for each damaged log. It changes nothing. It ignores damage that the node truncates or rebuilds at startup.
@@ -194,7 +194,7 @@ func (f *partitionDir) findRepair(ctx context.Context, fsys vfs.FS) (*Repair, er
 	}
 	recoveryPoint, _ := f.dir.offset(checkpoint.RecoveryPointFile, f.tp)
 	if len(f.segments) == 0 && recoveryPoint > 0 {
-		r.Segments = append(r.Segments, &SegmentRepair{File: f.file(recoveryPoint, segment.LogSuffix), Lost: []OffsetRange{{0, int64(recoveryPoint - 1)}}})
+		r.Segments = append(r.Segments, &SegmentRepair{File: f.filePath(recoveryPoint, segment.LogSuffix), Lost: []OffsetRange{{0, int64(recoveryPoint - 1)}}})
 	}
 	epoch := kafka.NoLeaderEpoch
 	for i, files := range f.segments {
@@ -203,7 +203,7 @@ func (f *partitionDir) findRepair(ctx context.Context, fsys vfs.FS) (*Repair, er
 			expectedOffset = f.segments[i+1].base
 		}
 		s := &segmentRepairer{
-			SegmentRepair: &SegmentRepair{File: f.file(files.base, segment.LogSuffix), Lost: []OffsetRange{}, epoch: epoch},
+			SegmentRepair: &SegmentRepair{File: f.filePath(files.base, segment.LogSuffix), Lost: []OffsetRange{}, epoch: epoch},
 			next:          files.base, torn: last && !f.dir.clean,
 		}
 		if err := s.read(ctx, fsys); err != nil {
@@ -222,7 +222,7 @@ func (f *partitionDir) findRepair(ctx context.Context, fsys vfs.FS) (*Repair, er
 		if lost && s.next < expectedOffset {
 			s.markLost(s.next, expectedOffset)
 		}
-		if epoch = s.epoch; s.changes() {
+		if epoch = s.epoch; s.hasChanges() {
 			r.Segments = append(r.Segments, s.SegmentRepair)
 		}
 	}
@@ -232,7 +232,7 @@ func (f *partitionDir) findRepair(ctx context.Context, fsys vfs.FS) (*Repair, er
 // lastTimeIndexOffset returns the last offset in a segment's time index, or noOffset if the index is empty or
 // unreadable.
 func (f *partitionDir) lastTimeIndexOffset(fsys vfs.FS, base kafka.Offset) kafka.Offset {
-	data, err := vfs.ReadFile(fsys, f.file(base, segment.TimeIndexSuffix))
+	data, err := vfs.ReadFile(fsys, f.filePath(base, segment.TimeIndexSuffix))
 	n := len(data) / segment.TimeIndexEntrySize
 	if err != nil || n == 0 {
 		return noOffset
@@ -267,7 +267,7 @@ func (s *segmentRepairer) read(ctx context.Context, fsys vfs.FS) error {
 		if err != nil {
 			return err
 		}
-		if problem == nil && s.batch(b) {
+		if problem == nil && s.addBatch(b) {
 			continue
 		}
 		position, found, err := w.search(ctx)
@@ -320,9 +320,9 @@ func (s *segmentRepairer) repairUnframed(w *window, position int64) error {
 	return nil
 }
 
-// batch adds a correctly framed batch to the repaired file. It reports whether the batch is valid or could be
+// addBatch adds a correctly framed batch to the repaired file. It reports whether the batch is valid or could be
 // corrected.
-func (s *segmentRepairer) batch(b *batch) bool {
+func (s *segmentRepairer) addBatch(b *batch) bool {
 	if b.Magic != record.Magic || b.data == nil {
 		if !b.valid() {
 			return false
@@ -408,7 +408,7 @@ func (r *Repair) Apply() (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	if err := storage.RemoveLosslessFile(r.fs, r.Dir); err != nil { // A repair may drop records.
+	if err := storage.RemoveLosslessFile(r.fs, r.Dir); err != nil { // Remove the lossless mark, because a repair may drop acknowledged records.
 		return err
 	}
 	for _, s := range r.Segments {

@@ -87,7 +87,7 @@ type metadataSnapshot struct {
 
 func (f *partitionDir) isMetadata() bool { return f.tp.Topic == kafka.ClusterMetadataTopic }
 
-func (f *partitionDir) file(base kafka.Offset, suffix string) string {
+func (f *partitionDir) filePath(base kafka.Offset, suffix string) string {
 	return filepath.Join(f.path, segment.FileName(base, suffix))
 }
 
@@ -106,7 +106,7 @@ func scanDir(fsys vfs.FS, path string, report func(*Finding)) (*logDir, error) {
 		name := entry.Name()
 		switch {
 		case !vfs.IsDir(fsys, path, entry):
-			d.noteFile(fsys, name, report)
+			d.parseFile(fsys, name, report)
 		case storage.IsSystemDir(name):
 		default:
 			tp, state, ok := storage.ParseDirName(name)
@@ -128,14 +128,14 @@ func scanDir(fsys vfs.FS, path string, report func(*Finding)) (*logDir, error) {
 	return d, nil
 }
 
-// noteFile parses the named file if it is one of the log directory's metadata or checkpoint files.
-func (d *logDir) noteFile(fsys vfs.FS, name string, report func(*Finding)) {
+// parseFile parses the named file if it is one of the log directory's metadata or checkpoint files.
+func (d *logDir) parseFile(fsys vfs.FS, name string, report func(*Finding)) {
 	path := filepath.Join(d.path, name)
 	switch {
 	case name == checkpoint.CleanShutdownFile:
 		d.clean = true
 	case name == checkpoint.MetaPropertiesFile:
-		data, err := readSmall(fsys, path)
+		data, err := readSmallFile(fsys, path)
 		if err == nil {
 			d.meta, err = checkpoint.ParseMetaProperties(path, data)
 		}
@@ -146,7 +146,7 @@ func (d *logDir) noteFile(fsys vfs.FS, name string, report func(*Finding)) {
 		}
 		d.formatted = true
 	case slices.Contains(checkpointFiles, name):
-		data, err := readSmall(fsys, path)
+		data, err := readSmallFile(fsys, path)
 		if err == nil {
 			d.offsets[name], err = checkpoint.ParseOffsets(path, data)
 		}
@@ -173,7 +173,7 @@ func scanPartitionDir(fsys vfs.FS, path string) (*partitionDir, error) {
 			return nil, err
 		}
 		f.size += info.Size()
-		f.noteFile(entry.Name(), info.Size(), segments)
+		f.addFile(entry.Name(), info.Size(), segments)
 	}
 	for base, s := range segments {
 		if s.log {
@@ -182,7 +182,7 @@ func scanPartitionDir(fsys vfs.FS, path string) (*partitionDir, error) {
 		}
 		for suffix, size := range map[string]int64{segment.IndexSuffix: s.index, segment.TimeIndexSuffix: s.timeIndex, segment.TxnIndexSuffix: s.txnIndex} {
 			if size >= 0 {
-				f.orphans = append(f.orphans, f.file(base, suffix))
+				f.orphans = append(f.orphans, f.filePath(base, suffix))
 			}
 		}
 	}
@@ -195,7 +195,7 @@ func scanPartitionDir(fsys vfs.FS, path string) (*partitionDir, error) {
 	return f, nil
 }
 
-func (f *partitionDir) noteFile(name string, size int64, segments map[kafka.Offset]*segmentFiles) {
+func (f *partitionDir) addFile(name string, size int64, segments map[kafka.Offset]*segmentFiles) {
 	switch name {
 	case leaderepoch.File:
 		f.epochs = true
@@ -248,7 +248,7 @@ func (f *partitionDir) readTopicID(fsys vfs.FS, report func(*Finding)) {
 		return
 	}
 	path := filepath.Join(f.path, checkpoint.PartitionMetadataFile)
-	data, err := readSmall(fsys, path)
+	data, err := readSmallFile(fsys, path)
 	var m checkpoint.PartitionMetadata
 	if err == nil {
 		m, err = checkpoint.ParsePartitionMetadata(path, data)

@@ -33,7 +33,8 @@ type Node struct {
 	Name string
 	// Value is the JSON value of a leaf. It is nil for a directory.
 	Value json.RawMessage
-	// Children are sorted numerically if their names are numbers, and alphabetically otherwise.
+	// Children holds the child nodes of a directory. They are sorted numerically if their names are numbers, and
+	// alphabetically otherwise.
 	Children []*Node
 }
 
@@ -47,7 +48,7 @@ func (n *Node) MarshalJSON() ([]byte, error) {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		b = append(b, quoted(c.Name)...)
+		b = append(b, quoteJSON(c.Name)...)
 		b = append(b, ':')
 		value, err := c.MarshalJSON()
 		if err != nil {
@@ -197,7 +198,7 @@ func scramNode(im *metadata.Image, o MetadataOptions) *Node {
 	for s := range im.ScramCredentials() {
 		mechanism := map[int8]string{1: "SCRAM-SHA-256", 2: "SCRAM-SHA-512"}[s.Mechanism]
 		if !o.Secrets {
-			s, _ = redacted(s).(*metadata.UserScramCredentialRecord)
+			s, _ = redact(s).(*metadata.UserScramCredentialRecord)
 		}
 		n.add(fieldsNode(mechanism+":"+s.Name, s))
 	}

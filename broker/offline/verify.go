@@ -89,7 +89,7 @@ func (v *verifier) verify(ctx context.Context, dirs []string) (*Summary, error) 
 		return nil, err
 	}
 	v.checkPartitionDirs()
-	err := v.partitions(ctx)
+	err := v.verifyPartitions(ctx)
 	v.summary.Segments, v.summary.Batches = v.segments.Load(), v.batches.Load()
 	v.summary.Records, v.summary.Bytes = v.records.Load(), v.bytes.Load()
 	return &v.summary, errors.Join(err, v.err)
@@ -116,7 +116,7 @@ func (v *verifier) reportAll(findings []*Finding) {
 	}
 }
 
-func (v *verifier) failed() error {
+func (v *verifier) emitError() error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.err
@@ -217,8 +217,8 @@ func (v *verifier) loadMetadata(ctx context.Context) error {
 	return nil
 }
 
-// partitions verifies all partitions, up to maxVerifiers at a time.
-func (v *verifier) partitions(ctx context.Context) error {
+// verifyPartitions verifies all partitions, up to maxVerifiers at a time.
+func (v *verifier) verifyPartitions(ctx context.Context) error {
 	var all []*partitionDir
 	for _, d := range v.dirs {
 		for _, f := range d.partitionDirs {
@@ -239,8 +239,8 @@ func (v *verifier) partitions(ctx context.Context) error {
 		go func() {
 			var err error
 			for f := range jobs {
-				if err == nil && ctx.Err() == nil && v.failed() == nil {
-					err = v.partition(ctx, f)
+				if err == nil && ctx.Err() == nil && v.emitError() == nil {
+					err = v.verifyPartition(ctx, f)
 				}
 			}
 			errs <- err
@@ -257,7 +257,7 @@ func (v *verifier) partitions(ctx context.Context) error {
 	return errors.Join(err, ctx.Err())
 }
 
-func (v *verifier) partition(ctx context.Context, f *partitionDir) error {
+func (v *verifier) verifyPartition(ctx context.Context, f *partitionDir) error {
 	var findings []*Finding
 	r := newReporter(f.tp.String(), func(f *Finding) error {
 		findings = append(findings, f)
@@ -266,13 +266,13 @@ func (v *verifier) partition(ctx context.Context, f *partitionDir) error {
 	c := newPartitionCheck(v, f, r.report)
 	err := c.run(ctx)
 	v.done.Add(1)
-	v.advance(0)
+	v.addProgress(0)
 	v.reportAll(findings)
 	return err
 }
 
-// advance adds n to the number of bytes read and reports the progress.
-func (v *verifier) advance(n int64) {
+// addProgress adds n to the number of bytes read and reports the progress.
+func (v *verifier) addProgress(n int64) {
 	bytes := v.bytes.Add(n)
 	if v.progress != nil {
 		p := v.total

@@ -24,7 +24,7 @@ func (v *verifier) checkPartitionDirs() {
 			}
 			inDir[f.tp] = true
 			if other := seen[f.tp]; other != nil {
-				v.reportOf(f, newFinding(codeDuplicate, f.path, "the partition is also in %s", other.path))
+				v.reportForPartition(f, newFinding(codeDuplicate, f.path, "the partition is also in %s", other.path))
 			}
 			seen[f.tp] = f
 		}
@@ -39,7 +39,7 @@ func (v *verifier) checkPartitionDirs() {
 	v.checkMissing(seen)
 }
 
-func (v *verifier) reportOf(f *partitionDir, finding *Finding) {
+func (v *verifier) reportForPartition(f *partitionDir, finding *Finding) {
 	finding.Partition = f.tp.String()
 	v.report(finding)
 }
@@ -48,26 +48,26 @@ func (v *verifier) reportOf(f *partitionDir, finding *Finding) {
 func (v *verifier) checkPartitionDir(f *partitionDir) {
 	switch {
 	case f.state == storage.DirStray:
-		v.reportOf(f, newFinding(codeStray, f.path, "the directory was renamed to -stray and holds %d bytes", f.size))
+		v.reportForPartition(f, newFinding(codeStray, f.path, "the directory was renamed to -stray and holds %d bytes", f.size))
 		return
 	case f.state != storage.DirOK || f.isMetadata() || v.image == nil:
 		return
 	}
 	topic := v.image.Topic(f.tp.Topic)
 	if topic == nil {
-		v.reportOf(f, newFinding(codeStray, f.path, "the cluster has no topic %s", f.tp.Topic))
+		v.reportForPartition(f, newFinding(codeStray, f.path, "the cluster has no topic %s", f.tp.Topic))
 		return
 	}
 	p := topic.Partition(f.tp.Partition)
 	switch {
 	case !f.topicID.IsZero() && topic.ID != f.topicID:
-		v.reportOf(f, newFinding(codeTopicID, f.path, "the directory has topic ID %v, but topic %s has ID %v in the cluster metadata", f.topicID, topic.Name, topic.ID))
+		v.reportForPartition(f, newFinding(codeTopicID, f.path, "the directory has topic ID %v, but topic %s has ID %v in the cluster metadata", f.topicID, topic.Name, topic.ID))
 	case p == nil:
-		v.reportOf(f, newFinding(codeStray, f.path, "topic %s has %d partitions", topic.Name, topic.NumPartitions()))
+		v.reportForPartition(f, newFinding(codeStray, f.path, "topic %s has %d partitions", topic.Name, topic.NumPartitions()))
 	case v.node != kafka.NoNode && !p.HasReplica(v.node):
-		v.reportOf(f, newFinding(codeStray, f.path, "node %d is not among the partition's replicas %v", v.node, p.Replicas))
+		v.reportForPartition(f, newFinding(codeStray, f.path, "node %d is not among the partition's replicas %v", v.node, p.Replicas))
 	case f.topicID.IsZero() && !f.dir.single:
-		v.reportOf(f, newFinding(codeTopicIDFile, filepath.Join(f.path, checkpoint.PartitionMetadataFile), "the topic ID is missing"))
+		v.reportForPartition(f, newFinding(codeTopicIDFile, filepath.Join(f.path, checkpoint.PartitionMetadataFile), "the topic ID is missing"))
 	}
 }
 
@@ -97,7 +97,7 @@ func (v *verifier) checkMissing(seen map[kafka.TopicPartition]*partitionDir) {
 				finding.Partition = tp.String()
 				v.report(finding)
 			case f.dir != d:
-				v.reportOf(f, newFinding(codeMissing, f.path, "the cluster metadata assigns the partition to %s", d.path).withSeverity(Warning))
+				v.reportForPartition(f, newFinding(codeMissing, f.path, "the cluster metadata assigns the partition to %s", d.path).withSeverity(Warning))
 			}
 		}
 	}
@@ -108,15 +108,15 @@ func (v *verifier) checkQuorumState(f *partitionDir) {
 	path := filepath.Join(f.path, quorum.StateFile)
 	if !f.quorumState {
 		if len(f.segments) > 0 {
-			v.reportOf(f, newFinding(codeQuorumState, path, "the file is missing").withSeverity(Warning))
+			v.reportForPartition(f, newFinding(codeQuorumState, path, "the file is missing").withSeverity(Warning))
 		}
 		return
 	}
-	data, err := readSmall(v.fs, path)
+	data, err := readSmallFile(v.fs, path)
 	if err == nil {
 		_, err = quorum.ParseState(data)
 	}
 	if err != nil {
-		v.reportOf(f, newFinding(codeQuorumState, path, "%v", err))
+		v.reportForPartition(f, newFinding(codeQuorumState, path, "%v", err))
 	}
 }

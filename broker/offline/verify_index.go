@@ -30,7 +30,7 @@ func (s *segmentCheck) openIndexes() {
 }
 
 func (s *segmentCheck) openIndex(suffix string, width int, size int64) indexCursor {
-	x := indexCursor{path: s.partitionCheck.partitionDir.file(s.base, suffix), width: width, broken: true}
+	x := indexCursor{path: s.partitionCheck.partitionDir.filePath(s.base, suffix), width: width, broken: true}
 	if size < 0 {
 		if s.size > minIndexedSize && !s.needsRecovery {
 			s.report(newFinding(codeIndexMissing, x.path, "the file is missing"))
@@ -44,7 +44,7 @@ func (s *segmentCheck) openIndex(suffix string, width int, size int64) indexCurs
 	}
 	x.window, x.broken = win, false
 	if rest := win.size % int64(width); rest != 0 {
-		s.report(newFinding(codeIndexSize, x.path, "the size of %d bytes is not a multiple of the entry size %d", win.size, width).at(win.size - rest))
+		s.report(newFinding(codeIndexSize, x.path, "the size of %d bytes is not a multiple of the entry size %d", win.size, width).withPosition(win.size - rest))
 	}
 	return x
 }
@@ -75,7 +75,7 @@ func (x *indexCursor) peek(s *segmentCheck) ([]byte, bool) {
 		return nil, x.fail(s, newFinding(codeUnreadable, x.path, "%v", err))
 	}
 	if zeros && (x.at > 0 || x.window.size > int64(x.width)) {
-		f := newFinding(codeZeros, x.path, "the last %d bytes are zero", x.window.size-x.at).at(x.at)
+		f := newFinding(codeZeros, x.path, "the last %d bytes are zero", x.window.size-x.at).withPosition(x.at)
 		// Apache Kafka does not trim the indexes of the metadata log at shutdown, so zeros are normal there.
 		if x.broken = true; !s.needsRecovery && !s.isMetadata() {
 			s.report(f)
@@ -113,7 +113,7 @@ func (x *indexCursor) offsetEntry(s *segmentCheck) (segment.OffsetIndexEntry, bo
 	}
 	e := segment.ParseOffsetIndexEntry(s.base, b)
 	if p := offsetOrderProblem(x.lastOffset, e, s.base); p != "" {
-		return e, x.fail(s, newFinding(codeIndexOrder, x.path, "%s", p).at(x.at))
+		return e, x.fail(s, newFinding(codeIndexOrder, x.path, "%s", p).withPosition(x.at))
 	}
 	return e, true
 }
@@ -125,7 +125,7 @@ func (x *indexCursor) timeEntry(s *segmentCheck) (segment.TimestampOffset, bool)
 	}
 	e := segment.ParseTimeIndexEntry(s.base, b)
 	if p := timeOrderProblem(x.lastTime, e, s.base); p != "" {
-		return e, x.fail(s, newFinding(codeIndexOrder, x.path, "%s", p).at(x.at))
+		return e, x.fail(s, newFinding(codeIndexOrder, x.path, "%s", p).withPosition(x.at))
 	}
 	return e, true
 }
@@ -139,10 +139,10 @@ func (x *indexCursor) checkUpToPosition(s *segmentCheck, b *batch) {
 		}
 		switch {
 		case e.Position < b.position && e.Position < s.lostFrom:
-			s.reportIndex(newFinding(codeIndexPosition, x.path, "the entry points to byte %d, which is not the start of a batch", e.Position).at(x.at).offset(int64(e.Offset)))
+			s.reportIndex(newFinding(codeIndexPosition, x.path, "the entry points to byte %d, which is not the start of a batch", e.Position).withPosition(x.at).withOffset(int64(e.Offset)))
 		case e.Position == b.position && b.Magic == record.Magic && b.valid() && b.v2().LastOffset() != e.Offset:
 			f := newFinding(codeIndexOffset, x.path, "the entry has offset %d, but the batch at byte %d has offsets %d to %d",
-				e.Offset, e.Position, b.v2().BaseOffset(), b.v2().LastOffset()).at(x.at).offset(int64(e.Offset))
+				e.Offset, e.Position, b.v2().BaseOffset(), b.v2().LastOffset()).withPosition(x.at).withOffset(int64(e.Offset))
 			if e.Offset >= b.v2().BaseOffset() {
 				f.withSeverity(Warning) // An offset inside the batch is only a warning, because lookups still find the batch.
 			}
@@ -181,7 +181,7 @@ func (x *indexCursor) checkTime(s *segmentCheck, e segment.TimestampOffset, v2 r
 		f = newFinding(codeTimeIndex, x.path, "the entry has timestamp %d, but the batch at offset %d has timestamp %d", e.Timestamp, e.Offset, v2.MaxTimestamp())
 	}
 	if f != nil {
-		s.reportIndex(f.at(x.at).offset(int64(e.Offset)))
+		s.reportIndex(f.withPosition(x.at).withOffset(int64(e.Offset)))
 	}
 }
 
@@ -195,20 +195,20 @@ func (x *indexCursor) finish(s *segmentCheck, end int64) {
 		switch {
 		case !ok || e.Position >= s.lostFrom:
 		case e.Position < end:
-			s.reportIndex(newFinding(codeIndexPosition, x.path, "the entry points to byte %d, which is not the start of a batch", e.Position).at(x.at).offset(int64(e.Offset)))
+			s.reportIndex(newFinding(codeIndexPosition, x.path, "the entry points to byte %d, which is not the start of a batch", e.Position).withPosition(x.at).withOffset(int64(e.Offset)))
 		default:
-			s.reportIndex(newFinding(codeIndexPosition, x.path, "the entry points to byte %d, but the records end at byte %d", e.Position, end).at(x.at).offset(int64(e.Offset)))
+			s.reportIndex(newFinding(codeIndexPosition, x.path, "the entry points to byte %d, but the records end at byte %d", e.Position, end).withPosition(x.at).withOffset(int64(e.Offset)))
 		}
 		return
 	}
 	if e, ok := x.timeEntry(s); ok && s.lostFrom > end {
-		s.reportIndex(newFinding(codeTimeIndex, x.path, "the entry has offset %d, but the segment ends at offset %d", e.Offset, s.next-1).at(x.at).offset(int64(e.Offset)))
+		s.reportIndex(newFinding(codeTimeIndex, x.path, "the entry has offset %d, but the segment ends at offset %d", e.Offset, s.next-1).withPosition(x.at).withOffset(int64(e.Offset)))
 	}
 }
 
 // checkTxnIndex compares the .txnindex file with the abort markers in the segment.
 func (s *segmentCheck) checkTxnIndex() {
-	path := s.partitionCheck.partitionDir.file(s.base, segment.TxnIndexSuffix)
+	path := s.partitionCheck.partitionDir.filePath(s.base, segment.TxnIndexSuffix)
 	entries, ok := s.readTxnIndex(path)
 	if !ok || s.lost {
 		return
@@ -223,7 +223,7 @@ func (s *segmentCheck) checkTxnIndex() {
 		got, ok := inFile[want.LastOffset]
 		if !ok || got.ProducerID != want.ProducerID || got.FirstOffset > want.FirstOffset {
 			s.reportIndex(newFinding(codeTxnMissing, path, "the index has no entry for the transaction of producer %d that began at offset %d and was aborted at offset %d", want.ProducerID, want.FirstOffset, want.LastOffset).
-				offset(want.LastOffset))
+				withOffset(want.LastOffset))
 		}
 	}
 	for i, e := range entries {
@@ -233,7 +233,7 @@ func (s *segmentCheck) checkTxnIndex() {
 		// The replay cannot see a transaction that began before the first record or that compaction removed.
 		if !expected[e.LastOffset] && kafka.Offset(e.FirstOffset) >= s.first && s.retention != retentionCompact && !s.gaps {
 			s.reportIndex(newFinding(codeTxnExtra, path, "no transaction of producer %d was aborted at offset %d", e.ProducerID, e.LastOffset).
-				at(int64(i) * txnEntrySize).offset(e.LastOffset))
+				withPosition(int64(i) * txnEntrySize).withOffset(e.LastOffset))
 		}
 	}
 }

@@ -116,7 +116,7 @@ func (c *partitionCheck) readEpochs() {
 		return
 	}
 	path := filepath.Join(c.path, leaderepoch.File)
-	data, err := readSmall(c.v.fs, path)
+	data, err := readSmallFile(c.v.fs, path)
 	if err == nil {
 		c.epochs, err = parseEpochs(path, data)
 	}
@@ -138,7 +138,7 @@ func (c *partitionCheck) readEpochs() {
 // segment checks the i-th segment and its indexes.
 func (c *partitionCheck) segment(ctx context.Context, i int) error {
 	s := c.segments[i]
-	path := c.file(s.base, segment.LogSuffix)
+	path := c.filePath(s.base, segment.LogSuffix)
 	win, err := openWindow(c.v.fs, path)
 	if err != nil {
 		c.report(newFinding(codeUnreadable, path, "%v", err))
@@ -146,7 +146,7 @@ func (c *partitionCheck) segment(ctx context.Context, i int) error {
 		return nil
 	}
 	defer win.close()
-	win.read = c.v.advance
+	win.read = c.v.addProgress
 	c.v.segments.Add(1)
 	if c.next != noOffset {
 		c.checkContiguous(path, 0, s.base)
@@ -167,7 +167,7 @@ func (c *partitionCheck) segment(ctx context.Context, i int) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		c.report(newFinding(codeUnreadable, path, "%v", err).at(w.position))
+		c.report(newFinding(codeUnreadable, path, "%v", err).withPosition(w.position))
 		sc.markUnreadable(w.position)
 	}
 	sc.finish(w.position)
@@ -178,14 +178,14 @@ func (c *partitionCheck) segment(ctx context.Context, i int) error {
 func (c *partitionCheck) checkContiguous(path string, position int64, base kafka.Offset) {
 	switch {
 	case base < c.next:
-		c.report(newFinding(codeOverlap, path, "offset %d follows offset %d", base, c.next-1).at(position).offset(int64(base)))
+		c.report(newFinding(codeOverlap, path, "offset %d follows offset %d", base, c.next-1).withPosition(position).withOffset(int64(base)))
 		c.lost = true
 	case base > c.next:
 		c.gaps = true
 		if c.retention == retentionCompact || c.lost {
 			return
 		}
-		f := newFinding(codeGap, path, "offsets %d to %d are missing", c.next, base-1).at(position).offset(int64(c.next))
+		f := newFinding(codeGap, path, "offsets %d to %d are missing", c.next, base-1).withPosition(position).withOffset(int64(c.next))
 		if c.retention == retentionUnknown {
 			f.withSeverity(Warning)
 		}
@@ -201,7 +201,7 @@ func (c *partitionCheck) checkEpoch(path string, b *batch, v2 record.Batch, need
 		return
 	}
 	if epoch < c.lastEpoch {
-		c.report(newFinding(codeEpochOrder, path, "leader epoch %d follows %d", epoch, c.lastEpoch).at(b.position).offset(int64(b.Offset)))
+		c.report(newFinding(codeEpochOrder, path, "leader epoch %d follows %d", epoch, c.lastEpoch).withPosition(b.position).withOffset(int64(b.Offset)))
 		return
 	}
 	if epoch == c.lastEpoch || v2.BaseOffset() < c.logStart {
@@ -230,7 +230,7 @@ func (c *partitionCheck) checkEpoch(path string, b *batch, v2 record.Batch, need
 	if needsRecovery {
 		f.withSeverity(Warning).Hint = hintStart
 	}
-	c.report(f.offset(int64(v2.BaseOffset())))
+	c.report(f.withOffset(int64(v2.BaseOffset())))
 }
 
 // checkEnd compares the log end offset with the checkpoints.
@@ -263,7 +263,7 @@ func (f *partitionDir) checkCheckpoints(end kafka.Offset, report func(*Finding))
 		{checkpoint.HighWatermarkFile, codeHighWatermark}, {checkpoint.RecoveryPointFile, codeRecoveryPoint}, {checkpoint.LogStartOffsetFile, codeLogStart},
 	} {
 		if offset, ok := f.dir.offset(c.file, f.tp); ok && offset > end {
-			report(newFinding(c.code, filepath.Join(f.dir.path, c.file), "the checkpoint has offset %d, but the log ends at %d", offset, end).offset(int64(offset)))
+			report(newFinding(c.code, filepath.Join(f.dir.path, c.file), "the checkpoint has offset %d, but the log ends at %d", offset, end).withOffset(int64(offset)))
 		}
 	}
 }
@@ -314,13 +314,13 @@ func (s *segmentCheck) batch(b *batch) {
 	s.offsets.checkUpToPosition(s, b)
 	s.lostFrom = math.MaxInt64
 	if !b.valid() {
-		s.report(badChecksum(s.file, b))
+		s.report(newChecksumFinding(s.file, b))
 		s.lost, s.damaged = true, true
 		return
 	}
 	if b.Magic != record.Magic {
 		if !s.oldFormat {
-			s.report(newFinding(codeOldMagic, s.file, "magic %d", b.Magic).at(b.position).offset(int64(b.Offset)))
+			s.report(newFinding(codeOldMagic, s.file, "magic %d", b.Magic).withPosition(b.position).withOffset(int64(b.Offset)))
 		}
 		s.oldFormat, s.damaged = true, true
 		s.next = b.Offset + 1
@@ -330,20 +330,20 @@ func (s *segmentCheck) batch(b *batch) {
 	if b.data != nil {
 		v2 = record.Batch(b.data)
 		if err := v2.Check(); err != nil {
-			s.report(newFinding(codeBatchHeader, s.file, "%s", reason(err)).at(b.position).offset(int64(b.Offset)))
+			s.report(newFinding(codeBatchHeader, s.file, "%s", reason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
 			s.lost, s.damaged = true, true
 			return
 		}
 	}
 	s.checkContiguous(s.file, b.position, v2.BaseOffset())
 	if v2.LastOffset()-s.base > math.MaxInt32 {
-		s.report(newFinding(codeOverlap, s.file, "offset %d is too far from the segment's base offset", v2.LastOffset()).at(b.position).offset(int64(b.Offset)))
+		s.report(newFinding(codeOverlap, s.file, "offset %d is too far from the segment's base offset", v2.LastOffset()).withPosition(b.position).withOffset(int64(b.Offset)))
 	}
 	s.checkEpoch(s.file, b, v2, s.needsRecovery)
 	s.producers.compareUpTo(v2.BaseOffset())
 	s.next = v2.NextOffset()
 	if b.data == nil {
-		s.report(newFinding(codeLargeBatch, s.file, "%d bytes", b.Size).at(b.position).offset(int64(b.Offset)))
+		s.report(newFinding(codeLargeBatch, s.file, "%d bytes", b.Size).withPosition(b.position).withOffset(int64(b.Offset)))
 		s.lost = s.lost || v2.IsControl()
 	} else {
 		s.records(b, v2)
@@ -356,7 +356,7 @@ func (s *segmentCheck) batch(b *batch) {
 // records checks the records of a batch.
 func (s *segmentCheck) records(b *batch, v2 record.Batch) {
 	at := func(f *Finding, r *record.Record) *Finding {
-		return f.at(b.position).offset(int64(v2.Offset(r)))
+		return f.withPosition(b.position).withOffset(int64(v2.Offset(r)))
 	}
 	last, largest, count := int32(-1), record.NoTimestamp, int64(0)
 	dense := s.retention != retentionCompact
@@ -366,7 +366,7 @@ func (s *segmentCheck) records(b *batch, v2 record.Batch) {
 			s.report(at(newFinding(codeLargeBatch, s.file, "the records decompress to more than %d bytes", record.DefaultMaxDecompressed), &r))
 			return
 		case err != nil:
-			s.report(newFinding(codeRecord, s.file, "%s", reason(err)).at(b.position).offset(int64(b.Offset)))
+			s.report(newFinding(codeRecord, s.file, "%s", reason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
 			return
 		case r.OffsetDelta <= last || r.OffsetDelta > v2.LastOffsetDelta():
 			s.report(at(newFinding(codeRecordOffset, s.file, "offset %d in a batch of offsets %d to %d, after offset %d",
@@ -383,10 +383,10 @@ func (s *segmentCheck) records(b *batch, v2 record.Batch) {
 	s.v.records.Add(count)
 	if dense && s.retention == retentionDelete && last != v2.LastOffsetDelta() {
 		s.report(newFinding(codeRecordOffset, s.file, "the batch ends at offset %d, but its last record has offset %d", v2.LastOffset(), v2.BaseOffset()+kafka.Offset(last)).
-			at(b.position).offset(int64(b.Offset)).withSeverity(Warning))
+			withPosition(b.position).withOffset(int64(b.Offset)).withSeverity(Warning))
 	}
 	if count > 0 && largest != v2.MaxTimestamp() && (largest > v2.MaxTimestamp() || dense) {
-		s.report(newFinding(codeTimestamp, s.file, "the batch header has maximum timestamp %d, but the records have %d", v2.MaxTimestamp(), largest).at(b.position).offset(int64(b.Offset)))
+		s.report(newFinding(codeTimestamp, s.file, "the batch header has maximum timestamp %d, but the records have %d", v2.MaxTimestamp(), largest).withPosition(b.position).withOffset(int64(b.Offset)))
 	}
 }
 
@@ -395,11 +395,11 @@ func (s *segmentCheck) decode(b *batch, v2 record.Batch, r *record.Record) {
 	switch {
 	case v2.IsControl():
 		if _, _, err := decodeControl(r.Key, r.Value); err != nil {
-			s.report(newFinding(codeControl, s.file, "%s", reason(err)).at(b.position).offset(int64(v2.Offset(r))))
+			s.report(newFinding(codeControl, s.file, "%s", reason(err)).withPosition(b.position).withOffset(int64(v2.Offset(r))))
 		}
 	case !s.isMetadata(): // Metadata records were already decoded when the metadata was loaded.
 		if _, err := decodeRecord(s.tp.Topic, r.Key, r.Value, false); err != nil {
-			s.report(newFinding(codeRecord, s.file, "%v", err).at(b.position).offset(int64(v2.Offset(r))).withSeverity(Warning))
+			s.report(newFinding(codeRecord, s.file, "%v", err).withPosition(b.position).withOffset(int64(v2.Offset(r))).withSeverity(Warning))
 		}
 	}
 }

@@ -37,7 +37,7 @@ func (p *producerCheck) finish() {
 	p.compareUpTo(max(p.c.next, 0))
 	for _, offset := range p.snapshots {
 		if !p.c.lost {
-			p.c.report(newFinding(codeSnapshotLate, p.path(offset), "the log ends at %d", p.c.next).offset(int64(offset)))
+			p.c.report(newFinding(codeSnapshotLate, p.path(offset), "the log ends at %d", p.c.next).withOffset(int64(offset)))
 		}
 	}
 }
@@ -64,7 +64,7 @@ func (p *producerCheck) replay(s *segmentCheck, v2 record.Batch) {
 // compare compares the snapshot at offset with the producer state replayed up to that offset.
 func (p *producerCheck) compare(offset kafka.Offset) {
 	path := p.path(offset)
-	data, err := readSmall(p.c.v.fs, path)
+	data, err := readSmallFile(p.c.v.fs, path)
 	if err != nil {
 		p.c.report(newFinding(codeUnreadable, path, "%v", err))
 		return
@@ -126,7 +126,7 @@ func (p *producerCheck) difference(offset kafka.Offset, e, r producerstate.Snaps
 // readTxnIndex reads all entries of a .txnindex file, and returns false if the file is unreadable or malformed. A
 // missing file is valid, because a segment without aborted transactions has none.
 func (s *segmentCheck) readTxnIndex(path string) ([]AbortedTxn, bool) {
-	data, err := readSmall(s.v.fs, path)
+	data, err := readSmallFile(s.v.fs, path)
 	if isNotExist(err) {
 		return nil, true
 	}
@@ -147,7 +147,7 @@ func (s *segmentCheck) readTxnIndex(path string) ([]AbortedTxn, bool) {
 			problem = fmt.Sprintf("offset %d follows offset %d", t.LastOffset, entries[len(entries)-1].LastOffset)
 		}
 		if problem != "" {
-			s.reportIndex(newFinding(codeTxnFormat, path, "%s", problem).at(int64(position)))
+			s.reportIndex(newFinding(codeTxnFormat, path, "%s", problem).withPosition(int64(position)))
 			return nil, false
 		}
 		entries = append(entries, AbortedTxn{

@@ -159,12 +159,12 @@ func (w *walker) read() (*batch, *Finding, error) {
 	p, err := record.Peek(head)
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):
-		return nil, newFinding(codeBatchTorn, name, "the last %d bytes are an incomplete batch header", w.size-w.position).at(w.position), nil
+		return nil, newFinding(codeBatchTorn, name, "the last %d bytes are an incomplete batch header", w.size-w.position).withPosition(w.position), nil
 	case err != nil:
-		return nil, newFinding(codeBatchFraming, name, "no batch begins here: %s", reason(err)).at(w.position), nil
+		return nil, newFinding(codeBatchFraming, name, "no batch begins here: %s", reason(err)).withPosition(w.position), nil
 	case int64(p.Size) > w.size-w.position:
 		return nil, newFinding(codeBatchTorn, name, "a batch of %d bytes is truncated after %d bytes", p.Size, w.size-w.position).
-			at(w.position).offset(int64(p.Offset)), nil
+			withPosition(w.position).withOffset(int64(p.Offset)), nil
 	}
 	b := &batch{Peeked: p, position: w.position, header: append([]byte(nil), head[:min(len(head), p.Size)]...)}
 	return b, nil, w.checksum(b)
@@ -218,7 +218,7 @@ func (w *walker) resume(ctx context.Context, problem *Finding) (done bool, err e
 		return true, err
 	}
 	if zeros {
-		w.report(newFinding(codeZeros, w.file.Name(), "the last %d bytes are zero", w.size-w.position).at(w.position))
+		w.report(newFinding(codeZeros, w.file.Name(), "the last %d bytes are zero", w.size-w.position).withPosition(w.position))
 		return true, nil
 	}
 	w.report(problem)
@@ -231,7 +231,7 @@ func (w *walker) resume(ctx context.Context, problem *Finding) (done bool, err e
 		return true, err
 	}
 	w.report(newFinding(codeLost, w.file.Name(), "%d bytes are unreadable; the next batch is at byte %d and begins with offset %d",
-		position-w.position, position, record.Batch(head).BaseOffset()).at(w.position).offset(int64(w.next)))
+		position-w.position, position, record.Batch(head).BaseOffset()).withPosition(w.position).withOffset(int64(w.next)))
 	w.position = position
 	return false, nil
 }

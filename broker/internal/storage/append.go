@@ -47,7 +47,7 @@ var validations = sync.Pool{New: func() any { return new(record.Validation) }}
 // and may be appended in any order. The caller must submit the batches of one producer sequentially, or the sequence
 // check may reject them.
 func (l *Log) AppendAsLeader(b record.Batch, epoch kafka.LeaderEpoch, a producerstate.Append) (AppendInfo, error) {
-	if err := l.ready(); err != nil {
+	if err := l.ensureWritable(); err != nil {
 		return emptyAppendInfo(), err
 	}
 	nowMs := l.dir.env.nowMs()
@@ -85,7 +85,7 @@ func (l *Log) validate(b record.Batch, origin record.Origin, nowMs int64) (recor
 // leader epoch and the producer's sequence number, and assigning the offsets and the append time.
 func (l *Log) appendValidLocked(b record.Batch, epoch kafka.LeaderEpoch, a producerstate.Append, nowMs int64) (AppendInfo, error) {
 	info := emptyAppendInfo()
-	if err := l.writableLocked(epoch); err != nil {
+	if err := l.checkWritableLocked(epoch); err != nil {
 		return info, err
 	}
 	base := l.LogEndOffset()
@@ -125,7 +125,7 @@ func (l *Log) appendValidLocked(b record.Batch, epoch kafka.LeaderEpoch, a produ
 // and NOT_LEADER_OR_FOLLOWER if the log has seen a newer leader epoch. Nothing is appended in these cases.
 func (l *Log) AppendAsFollower(batches []byte, currentLeaderEpoch kafka.LeaderEpoch) (AppendInfo, error) {
 	info := emptyAppendInfo()
-	if err := l.ready(); err != nil {
+	if err := l.ensureWritable(); err != nil {
 		return info, err
 	}
 	batches, err := l.checkFetched(batches, currentLeaderEpoch)
@@ -134,7 +134,7 @@ func (l *Log) AppendAsFollower(batches []byte, currentLeaderEpoch kafka.LeaderEp
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.writableLocked(currentLeaderEpoch); err != nil {
+	if err := l.checkWritableLocked(currentLeaderEpoch); err != nil {
 		return info, err
 	}
 	first := record.Batch(batches).BaseOffset()
@@ -197,7 +197,7 @@ func (l *Log) appendLocked(batches []byte, nowMs int64) error {
 		last, maxTimestamp = record.Batch(rest).LastOffset(), max(maxTimestamp, record.Batch(rest).MaxTimestamp())
 	}
 	limits := l.limitsLocked()
-	roll, err := l.active().ShouldRoll(len(batches), last, maxTimestamp, nowMs, limits)
+	roll, err := l.activeSegment().ShouldRoll(len(batches), last, maxTimestamp, nowMs, limits)
 	if err != nil {
 		return err
 	}
@@ -209,11 +209,11 @@ func (l *Log) appendLocked(batches []byte, nowMs int64) error {
 			base = first.BaseOffset()
 		}
 		// If there is no space for a new segment, try to append to the current segment.
-		if err := l.rollLocked(base, nowMs); err != nil && (!l.dir.recordIfTransient(err) || !l.active().Fits(last)) {
+		if err := l.rollLocked(base, nowMs); err != nil && (!l.dir.recordIfTransient(err) || !l.activeSegment().Fits(last)) {
 			return err
 		}
 	}
-	active := l.active()
+	active := l.activeSegment()
 	if err := active.Append(batches, limits); err != nil {
 		return err
 	}

@@ -101,7 +101,7 @@ func TestAppendsForStaleLeaderEpochAreRejected(t *testing.T) {
 	}
 	appendFor := func(epoch kafka.LeaderEpoch, want error) {
 		t.Helper()
-		if _, err := l.AppendAsLeader(newBatch(1, 10, 1), epoch, client); !errors.Is(err, want) {
+		if _, err := l.AppendAsLeader(newBatch(1, 10, 1), epoch, clientAppend); !errors.Is(err, want) {
 			t.Errorf("append as leader of epoch %d: %v", epoch, err)
 		}
 		b := newBatch(1, 10, 1)

@@ -108,9 +108,9 @@ func (d *logDir) deleteOldSegments(logs []*Log) {
 	if d.disk.ShouldSyncAll(rolled) { // Sync the whole disk once if many logs have rolled. Otherwise each log syncs the directory entry of its own new segment.
 		_ = d.disk.Sync() // The error can be ignored here, because vfs.Disk stores it and returns it from later syncs.
 	}
-	old := make(map[*Log]expired)
+	old := make(map[*Log]expiredSegments)
 	for _, l := range logs {
-		if found, err := l.expire(now); d.checkRetentionError(l, err) && found.segments > 0 {
+		if found, err := l.advanceStartForRetention(now); d.checkRetentionError(l, err) && found.segments > 0 {
 			old[l] = found
 		}
 	}

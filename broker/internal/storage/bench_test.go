@@ -23,7 +23,7 @@ func BenchmarkAppend(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				batch.SetBaseOffset(0)
-				info, err := l.AppendAsLeader(batch, 1, client)
+				info, err := l.AppendAsLeader(batch, 1, clientAppend)
 				if err != nil {
 					b.Fatal(err)
 				}

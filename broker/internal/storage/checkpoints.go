@@ -103,13 +103,13 @@ func (d *logDir) syncDerivedStateLocked(logs []*Log) error {
 		}
 	}
 	if d.disk.ShouldSyncAll(len(behind)) {
-		if err := d.flushEpochs(behind); !notExist(err) {
+		if err := d.flushEpochs(behind); !isNotExist(err) {
 			return err
 		}
 		// One of the logs was deleted concurrently, so write the epochs log by log.
 	}
 	for _, l := range incomplete {
-		if err := l.epochs.FlushUpTo(behind[l.epochs]); err != nil && (!notExist(err) || !l.deleted.Load()) {
+		if err := l.epochs.FlushUpTo(behind[l.epochs]); err != nil && (!isNotExist(err) || !l.deleted.Load()) {
 			return err
 		}
 	}
@@ -240,7 +240,7 @@ func (d *logDir) writeLogStartsLocked(truncated *Log) error {
 	offsets := make(map[kafka.TopicPartition]kafka.Offset)
 	for _, l := range logs {
 		start := l.LogStartOffset()
-		if l.truncating() && l != truncated {
+		if l.isTruncating() && l != truncated {
 			start = l.checkpointedStart
 		}
 		if start > 0 {

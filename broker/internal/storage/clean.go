@@ -35,15 +35,15 @@ func (l *Log) Backlog() (compaction.Backlog, error) {
 }
 
 func (l *Log) backlogLocked() (compaction.Backlog, error) {
-	err := l.readyLocked()
-	list, c, firstDirty := l.list(), l.Config(), l.FirstDirtyOffset()
+	err := l.checkReadyLocked()
+	list, c, firstDirty := l.segmentList(), l.Config(), l.FirstDirtyOffset()
 	segments := describeSegments(list)
-	for i := floor(list, firstDirty); i < len(list); i++ {
+	for i := floorSegmentIndex(list, firstDirty); i < len(list); i++ {
 		if err == nil && c.MaxCompactionLagMs < math.MaxInt64 {
 			segments[i].FirstTimestampMs, err = list[i].FirstTimestamp()
 		}
 		if err == nil && c.MinCompactionLagMs > 0 && i+1 < len(list) {
-			segments[i].LargestTimestampMs, err = newestOf(list[i])
+			segments[i].LargestTimestampMs, err = retentionTimestamp(list[i])
 		}
 	}
 	if err != nil {
@@ -124,7 +124,7 @@ func (l *Log) Clean(ctx context.Context, o CleanOptions) (CleanStats, error) {
 	case err == nil:
 	case ended != nil: // The change that aborted the cleaning may also have removed files and so caused err.
 		err = ended
-	case errors.Is(err, ErrCleaningAborted), errors.As(err, &corrupt), notExist(err):
+	case errors.Is(err, ErrCleaningAborted), errors.As(err, &corrupt), isNotExist(err):
 	case vfs.IsTransient(err): // Do not report the disk as full, because the space used for the cleaning has been released.
 	default:
 		err = l.ioError("clean", err)
@@ -152,15 +152,15 @@ func (c *cleaning) beginPass() error {
 		KeepsDeletes: c.options.KeepDeletes, Memory: c.options.Memory, LoadFactor: c.options.LoadFactor,
 	}
 	_, _ = rand.Read(o.Secret[:]) // crypto/rand.Read never fails.
-	list := c.list()
-	list = list[floor(list, c.LogStartOffset()):]
+	list := c.segmentList()
+	list = list[floorSegmentIndex(list, c.LogStartOffset()):]
 	for _, s := range list {
 		if o.Aborted, _, err = s.Aborted(o.Aborted, 0, math.MaxInt64); err != nil {
 			return c.readError(err)
 		}
 	}
-	c.swaps.Store(true)
-	c.sources, c.pass = list[:floor(list, o.FirstUncleanableOffset)], compaction.NewPass(o)
+	c.cleaningStarted.Store(true)
+	c.sources, c.pass = list[:floorSegmentIndex(list, o.FirstUncleanableOffset)], compaction.NewPass(o)
 	return nil
 }
 
@@ -169,16 +169,16 @@ func (c *cleaning) checkAborted(segments ...*segment.Segment) error {
 	if err := c.Offline(); err != nil {
 		return err
 	}
-	config, list := c.Config(), c.list()
+	config, list := c.Config(), c.segmentList()
 	if c.closed.Load() || c.deleted.Load() || c.truncations.Load() != c.startTruncations || !config.Cleanup.Compact || config.MinCompactionLagMs > c.minLagMs ||
-		len(segments) > 0 && list[floor(list, segments[0].BaseOffset())] != segments[0] {
+		len(segments) > 0 && list[floorSegmentIndex(list, segments[0].BaseOffset())] != segments[0] {
 		return ErrCleaningAborted
 	}
 	return c.ctx.Err()
 }
 
 func (c *cleaning) run() error {
-	for _, s := range c.sources[floor(c.sources, c.stats.From):] {
+	for _, s := range c.sources[floorSegmentIndex(c.sources, c.stats.From):] {
 		if s.BaseOffset() >= c.pass.End() {
 			break
 		}
@@ -190,7 +190,7 @@ func (c *cleaning) run() error {
 			return err
 		}
 	}
-	c.sources = c.sources[:floor(c.sources, c.pass.End()-1)+1]
+	c.sources = c.sources[:floorSegmentIndex(c.sources, c.pass.End()-1)+1]
 	if err := c.prepareRecovery(); err != nil {
 		return err
 	}
@@ -231,7 +231,7 @@ func (c *cleaning) prepareRecovery() error {
 	if err := c.checkAborted(); err != nil {
 		return err
 	}
-	return c.producers.DeleteSnapshotsBefore(unsynced{c.dir.disk}, c.Dir(), end) // The segment swap syncs the directory first, so no sync is needed here.
+	return c.producers.DeleteSnapshotsBefore(noDirSyncFS{c.dir.disk}, c.Dir(), end) // The segment swap syncs the directory first, so no sync is needed here.
 }
 
 // forEachBatch is like Segment.Batches, but throttled. It verifies each batch, so that corrupt data is never rewritten with a
@@ -290,7 +290,7 @@ func (c *cleaning) cleanGroup(old []*segment.Segment) error {
 	if err == nil {
 		c.sources = c.sources[len(old):]
 	} else if m.out != nil {
-		c.abandon(m.out)
+		c.discardCleaned(m.out)
 	}
 	if unfinished := c.finishSwap(); unfinished != nil {
 		c.dir.scheduleDeletion(0, c.finishSwap)
@@ -356,13 +356,13 @@ func (m *merge) filterBatch(s *segment.Segment, b record.Batch) error {
 
 // beginOutput creates the cleaned segment and copies the unchanged batches below end into it.
 func (m *merge) beginOutput(end kafka.Offset) error {
-	m.finishing.Lock()
+	m.fileOpsMu.Lock()
 	err := cmp.Or(m.finishSwapLocked(), m.checkAborted())
 	if err == nil {
 		m.out = segment.NewCleaned(m.path, m.old[0].BaseOffset(), m.dir.env.nowMs())
 		err = m.out.Create()
 	}
-	m.finishing.Unlock()
+	m.fileOpsMu.Unlock()
 	if err != nil || len(m.old) > 1 {
 		return err
 	}

@@ -98,7 +98,7 @@ func (fx *compactionFixture) put(id kafka.ProducerID, keys string) {
 	fx.append(b.Build())
 }
 
-func (fx *compactionFixture) end(id kafka.ProducerID, commit bool) {
+func (fx *compactionFixture) endTxn(id kafka.ProducerID, commit bool) {
 	fx.append(record.NewEndTxnBatch(record.EndTxnMarker{Commit: commit}, fx.m.env.nowMs(), id, 0))
 }
 
@@ -116,23 +116,23 @@ func (fx *compactionFixture) roll() {
 }
 
 func (fx *compactionFixture) clean(memory int, meanwhile func(int)) error {
-	fx.cleanable = max(fx.cleanable, min(fx.l.LastStableOffset(), fx.l.active().BaseOffset()))
+	fx.cleanable = max(fx.cleanable, min(fx.l.LastStableOffset(), fx.l.activeSegment().BaseOffset()))
 	_, err := fx.l.Clean(context.Background(), CleanOptions{Memory: make([]byte, memory), LoadFactor: 0.9, BufferSize: 150, Throttle: meanwhile})
 	return err
 }
 
-// dirty fills the log with two groups of segments that have transactions across segment boundaries and expired
+// fillWithDirtyData fills the log with two groups of segments that have transactions across segment boundaries and expired
 // tombstones.
-func (fx *compactionFixture) dirty() *compactionFixture {
+func (fx *compactionFixture) fillWithDirtyData() *compactionFixture {
 	for round := range 3 {
 		fx.put(0, "abcd"[round:])
 		fx.put(2, "ax")
 		fx.roll()
 		fx.put(3, "by")
 		fx.put(1, "Cz")
-		fx.end(2, false)
+		fx.endTxn(2, false)
 		fx.roll()
-		fx.end(3, true)
+		fx.endTxn(3, true)
 		fx.epoch++
 		if commitAll(fx.l); round == 0 {
 			fx.must(fx.clean(1000, nil))
@@ -204,7 +204,7 @@ func (fx *compactionFixture) check() {
 		fx.t.Fatalf("values, open transactions, sequences and leader epochs are\n%s, want\n%s", got, want)
 	}
 	var index []segment.AbortedTxn
-	for _, s := range fx.l.list() {
+	for _, s := range fx.l.segmentList() {
 		var err error
 		index, _, err = s.Aborted(index, 0, math.MaxInt64)
 		fx.must(err)
@@ -235,8 +235,8 @@ func (fx *compactionFixture) check() {
 	}
 }
 
-// checkTidy checks that no .cleaned or .swap file is left, closes the Manager, and checks that no file is left open.
-func (fx *compactionFixture) checkTidy() {
+// checkNoLeftovers checks that no .cleaned or .swap file is left, closes the Manager, and checks that no file is left open.
+func (fx *compactionFixture) checkNoLeftovers() {
 	fx.t.Helper()
 	if _, unfinished, err := listPartitionDir(fx.m.env, fx.l.Dir()); unfinished || err != nil {
 		fx.t.Fatalf("temporary compaction files are left (error %v)", err)
@@ -264,8 +264,8 @@ func TestCleaningMatchesModel(t *testing.T) {
 				}
 			},
 			"end": func(t *rapid.T) {
-				fx.end(2, rapid.Bool().Draw(t, "commit"))
-				fx.end(3, rapid.Bool().Draw(t, "commit"))
+				fx.endTxn(2, rapid.Bool().Draw(t, "commit"))
+				fx.endTxn(3, rapid.Bool().Draw(t, "commit"))
 			},
 			"roll": func(*rapid.T) { fx.roll() },
 			"clean": func(t *rapid.T) {
@@ -294,8 +294,8 @@ func TestCleaningMatchesModel(t *testing.T) {
 	})
 }
 
-// crashes runs do and returns the disk states that a power failure before each write operation could leave.
-func crashes(mem *memfs.FS, fs *faultfs.FS, keep []int, do func()) (left []*memfs.FS) {
+// collectCrashStates runs do and returns the disk states that a power failure before each write operation could leave.
+func collectCrashStates(mem *memfs.FS, fs *faultfs.FS, keep []int, do func()) (left []*memfs.FS) {
 	var mu sync.Mutex
 	fs.SetHook(func(op faultfs.Op) {
 		mu.Lock()
@@ -310,30 +310,30 @@ func crashes(mem *memfs.FS, fs *faultfs.FS, keep []int, do func()) (left []*memf
 }
 
 func TestCleaningAndItsRecoverySurvivePowerFailure(t *testing.T) {
-	fx := newCompactionFixture(t).dirty()
+	fx := newCompactionFixture(t).fillWithDirtyData()
 	before, tried := fx.l.Size(), 0
-	for _, first := range crashes(fx.mem, fx.fs, []int{50, 100}, func() { fx.must(fx.clean(1000, nil)) }) {
+	for _, first := range collectCrashStates(fx.mem, fx.fs, []int{50, 100}, func() { fx.must(fx.clean(1000, nil)) }) {
 		fs := faultfs.New(first)
-		for _, second := range crashes(first, fs, []int{60}, func() { fx.must(finishSwaps(&logDir{disk: vfs.NewDisk(fs)}, fx.l.Dir())) }) {
+		for _, second := range collectCrashStates(first, fs, []int{60}, func() { fx.must(finishSwaps(&logDir{disk: vfs.NewDisk(fs)}, fx.l.Dir())) }) {
 			if tried++; tried%faultStride(7) != 0 {
 				continue
 			}
 			after := fx.startOn(second)
 			after.check()
-			after.checkTidy()
+			after.checkNoLeftovers()
 		}
 	}
 	if fx.check(); fx.l.Size() >= before || tried < 500 {
 		t.Errorf("got %d of %d bytes after cleaning and %d simulated crashes, want a smaller log and at least 500 crashes", fx.l.Size(), before, tried)
 	}
 	t.Log(tried, "crashes")
-	fx.checkTidy()
+	fx.checkNoLeftovers()
 }
 
 func TestCleaningSurvivesAnyIOError(t *testing.T) {
 	for _, cause := range []error{syscall.ENOSPC, syscall.EMFILE, syscall.EIO} {
 		for n, hit := 0, true; hit; n += faultStride(7) {
-			fx := newCompactionFixture(t).dirty()
+			fx := newCompactionFixture(t).fillWithDirtyData()
 			fault := faultfs.Fault{Skip: n, Err: cause, Times: 1}
 			if vfs.IsTransient(cause) {
 				fault.Kinds, fault.Times = failingKinds(cause), 0
@@ -344,7 +344,7 @@ func TestCleaningSurvivesAnyIOError(t *testing.T) {
 			injected.Remove()
 			crashed := fx.startOn(fx.mem.CrashClone(memfs.CrashOptions{Seed: uint64(n), KeepPercent: 70}))
 			crashed.check()
-			crashed.checkTidy()
+			crashed.checkNoLeftovers()
 			if !vfs.IsTransient(cause) {
 				fx.m.Close(t.Context(), 1)
 				continue
@@ -355,19 +355,19 @@ func TestCleaningSurvivesAnyIOError(t *testing.T) {
 			fx.check()
 			fx.must(fx.clean(1000, nil))
 			fx.check()
-			fx.checkTidy()
+			fx.checkNoLeftovers()
 		}
 	}
 }
 
-// Each conflicting operation is run at every point at which the cleaner holds no lock.
+// The test runs each operation that conflicts with a cleaning at every point at which the cleaner holds no lock.
 func TestConcurrentLogChangeAbortsCleaning(t *testing.T) {
 	for name, conflict := range map[string]func(*compactionFixture){
 		"truncation":      func(fx *compactionFixture) { fx.must(fx.l.TruncateTo(4)) },
 		"full truncation": func(fx *compactionFixture) { fx.must(fx.l.TruncateFullyAndStartAt(0)); fx.put(0, "n") },
 		"policy":          func(fx *compactionFixture) { changeConfig(fx.l, func(c *config.Topic) { c.Cleanup.Compact = false }) },
 		"retention": func(fx *compactionFixture) {
-			fx.must(fx.l.IncrementLogStartOffset(fx.l.active().BaseOffset()))
+			fx.must(fx.l.IncrementLogStartOffset(fx.l.activeSegment().BaseOffset()))
 			_, err := fx.l.DeleteOldSegments(time.Now())
 			fx.must(err)
 		},
@@ -385,7 +385,7 @@ func TestConcurrentLogChangeAbortsCleaning(t *testing.T) {
 		},
 	} {
 		for n := 1; ; n += faultStride(3) {
-			fx, steps := newCompactionFixture(t).dirty(), 0
+			fx, steps := newCompactionFixture(t).fillWithDirtyData(), 0
 			var want []record.Batch
 			err := fx.clean(1000, func(int) {
 				if steps++; steps == n {
@@ -393,7 +393,7 @@ func TestConcurrentLogChangeAbortsCleaning(t *testing.T) {
 					want = fx.read()
 				}
 			})
-			if fx.checkTidy(); steps < n {
+			if fx.checkNoLeftovers(); steps < n {
 				break
 			}
 			fx = fx.startOn(fx.mem)
@@ -406,7 +406,7 @@ func TestConcurrentLogChangeAbortsCleaning(t *testing.T) {
 }
 
 func TestReadsContinueDuringSegmentSwap(t *testing.T) {
-	fx := newCompactionFixture(t).dirty()
+	fx := newCompactionFixture(t).fillWithDirtyData()
 	held, err := fx.l.Read(0, 1<<20, fx.l.LogEndOffset(), true)
 	fx.must(err)
 	before, _ := held.ReadAll(nil)
@@ -433,16 +433,16 @@ func TestReadsContinueDuringSegmentSwap(t *testing.T) {
 	}
 	held.Release()
 	fx.check()
-	fx.checkTidy()
+	fx.checkNoLeftovers()
 }
 
 // After a truncation or deletion, the cleaner checkpoint must not mark new records at the same offsets as cleaned.
 func TestTruncationAndDeletionLowerCleanerCheckpoint(t *testing.T) {
 	for offset := kafka.Offset(-1); offset < 25; offset++ {
-		fx := newCompactionFixture(t).dirty()
+		fx := newCompactionFixture(t).fillWithDirtyData()
 		fx.must(fx.clean(1000, nil))
 		fx.close()
-		if fx = fx.startOn(fx.mem); fx.l.FirstDirtyOffset() != fx.l.active().BaseOffset() {
+		if fx = fx.startOn(fx.mem); fx.l.FirstDirtyOffset() != fx.l.activeSegment().BaseOffset() {
 			t.Fatalf("the first dirty offset is %d after a restart", fx.l.FirstDirtyOffset())
 		}
 		if offset < 0 {
@@ -479,7 +479,7 @@ func TestUnreplicatedAbortMarkerKeepsTransactionUnstable(t *testing.T) {
 			fx.put(2, "a")
 			fx.roll()
 			commitAll(fx.l)
-			fx.end(2, false)
+			fx.endTxn(2, false)
 			fx.roll()
 			fx.put(0, "b")
 			mustSync(t, fx.l)
@@ -490,20 +490,20 @@ func TestUnreplicatedAbortMarkerKeepsTransactionUnstable(t *testing.T) {
 			fx.must(fx.clean(1000, nil))
 			fx.must(fx.l.TruncateTo(2))
 			fx.truncateModel()
-			fx.end(2, true)
+			fx.endTxn(2, true)
 			if commitAll(fx.l); fx.l.LastStableOffset() != 3 {
 				t.Errorf("the last stable offset is %d after the commit, want 3", fx.l.LastStableOffset())
 			}
 			fx.check()
-			fx.checkTidy()
+			fx.checkNoLeftovers()
 		})
 	}
 }
 
 func TestCleaningLeavesCorruptSegmentUnchanged(t *testing.T) {
-	for _, position := range []int{7, 16, 70} { // The positions are in the base offset, the magic byte and a record.
-		fx := newCompactionFixture(t).dirty()
-		path := fx.l.list()[0].Path()
+	for _, position := range []int{7, 16, 70} { // These byte positions corrupt the base offset, the magic byte and a record.
+		fx := newCompactionFixture(t).fillWithDirtyData()
+		path := fx.l.segmentList()[0].Path()
 		data, _ := vfs.ReadFile(fx.mem, path)
 		data[position] ^= 3
 		fx.must(vfs.WriteFile(fx.mem, path, data))
@@ -512,7 +512,7 @@ func TestCleaningLeavesCorruptSegmentUnchanged(t *testing.T) {
 		if _, corrupt := errors.AsType[*segment.CorruptError](err); !corrupt || !bytes.Equal(after, data) {
 			t.Errorf("byte %d corrupted: got %v, want a CorruptError and an unchanged file", position, err)
 		}
-		fx.checkTidy()
+		fx.checkNoLeftovers()
 	}
 }
 
@@ -525,13 +525,13 @@ func TestCleaningRewritesOnlyChangedSegments(t *testing.T) {
 		fx.roll()
 	}
 	commitAll(fx.l)
-	before := fx.l.list()
+	before := fx.l.segmentList()
 	fx.must(fx.clean(1000, nil))
-	if after := fx.l.list(); after[0] != before[0] || after[1] == before[1] {
+	if after := fx.l.segmentList(); after[0] != before[0] || after[1] == before[1] {
 		t.Error("want only the second segment to be rewritten")
 	}
 	fx.check()
-	fx.checkTidy()
+	fx.checkNoLeftovers()
 }
 
 // Apache Kafka's cleaner leaves an empty file for a segment in which no record is retained.
@@ -550,7 +550,7 @@ func TestEmptyFirstSegmentPreservesLogStartOffset(t *testing.T) {
 	if fx.must(fx.clean(1000, nil)); fx.l.LogStartOffset() != 0 || fx.l.NumSegments() != 2 {
 		t.Errorf("got %v with %d segments, want start offset 0 and 2 segments", fx.l, fx.l.NumSegments())
 	}
-	fx.checkTidy()
+	fx.checkNoLeftovers()
 }
 
 func TestReadForConsumerSkipsPlaceholderBatches(t *testing.T) {
@@ -578,7 +578,7 @@ func TestReadForConsumerSkipsPlaceholderBatches(t *testing.T) {
 				t.Errorf("below %d a consumer gets the batches %v, want %v", end, got, want)
 			}
 		}
-		fx.checkTidy()
+		fx.checkNoLeftovers()
 		fx = fx.startOn(fx.mem)
 	}
 	fx.close()

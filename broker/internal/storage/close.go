@@ -157,7 +157,7 @@ func (l *Log) seal() (dirty bool, err error) {
 	if err != nil {
 		return true, err
 	}
-	changed, err := l.active().SealTail(l.limitsLocked())
+	changed, err := l.activeSegment().SealTail(l.limitsLocked())
 	if taken || changed {
 		l.dirEntries.Changed(l.dir.disk)
 	}
@@ -181,7 +181,7 @@ func (l *Log) syncSealed() error {
 func (l *Log) snapshotIdle(offset kafka.Offset) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.readyLocked(); err != nil || l.LogEndOffset() != offset {
+	if err := l.checkReadyLocked(); err != nil || l.LogEndOffset() != offset {
 		return err
 	}
 	fsys := l.dir.env.fs
@@ -191,7 +191,7 @@ func (l *Log) snapshotIdle(offset kafka.Offset) error {
 	}
 	l.dirEntries.Changed(l.dir.disk)
 	l.idleSnapshot = offset
-	for _, s := range l.list() {
+	for _, s := range l.segmentList() {
 		if before == s.BaseOffset() {
 			return nil // Keep the previous snapshot, because it is also the snapshot of a segment roll.
 		}
@@ -199,7 +199,7 @@ func (l *Log) snapshotIdle(offset kafka.Offset) error {
 	if before == kafka.UnknownOffset {
 		return nil
 	}
-	return l.producers.RemoveSnapshot(unsynced{fsys}, l.Dir(), before)
+	return l.producers.RemoveSnapshot(noDirSyncFS{fsys}, l.Dir(), before)
 }
 
 // snapshotThresholdBytes is the log size above which writing a producer snapshot at shutdown is cheaper than reading

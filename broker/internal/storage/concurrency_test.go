@@ -48,7 +48,7 @@ func TestConcurrentAppendsReadsAndGroupCommit(t *testing.T) {
 	for range writers {
 		wg.Go(func() {
 			for range each {
-				info, err := l.AppendAsLeader(newBatch(1, 500, 1000), 1, client)
+				info, err := l.AppendAsLeader(newBatch(1, 500, 1000), 1, clientAppend)
 				if err != nil {
 					t.Error(err)
 					return
@@ -127,7 +127,7 @@ func TestDeletedLogLetsReadersFinish(t *testing.T) {
 		t.Fatalf("read of a deleted log: %v", err)
 	}
 	s.Release()
-	if _, err := l.AppendAsLeader(newBatch(1, 1, 1), 1, client); !errors.Is(err, kerr.KafkaStorageError) {
+	if _, err := l.AppendAsLeader(newBatch(1, 1, 1), 1, clientAppend); !errors.Is(err, kerr.KafkaStorageError) {
 		t.Fatalf("append to a deleted log: %v", err)
 	}
 	entries, err := fs.ReadDir("/data")
@@ -145,7 +145,7 @@ func TestDeletedLogLetsReadersFinish(t *testing.T) {
 	}
 }
 
-func TestRetention(t *testing.T) {
+func TestRetentionDeletesOldSegments(t *testing.T) {
 	day := 24 * time.Hour.Milliseconds()
 	for name, tc := range map[string]struct {
 		change func(*config.Topic)
@@ -266,7 +266,7 @@ func TestAppendDoesNotAllocate(t *testing.T) {
 	b := newBatch(10, 1000, 1000)
 	n := testing.AllocsPerRun(500, func() {
 		b.SetBaseOffset(0)
-		info, err := l.AppendAsLeader(b, 1, client)
+		info, err := l.AppendAsLeader(b, 1, clientAppend)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -504,7 +504,7 @@ func TestWholeDiskSyncAndCheckpointDoNotDeadlock(t *testing.T) {
 
 // Deleting a log renames its directory while the checkpoint writes a file in it. This must not take the log directory
 // offline.
-func TestDeletionDuringACheckpointOfRecoveryPoints(t *testing.T) {
+func TestDeletionDuringCheckpointKeepsDirectoryOnline(t *testing.T) {
 	for _, partitions := range []int32{1, 100} {
 		fs := faultfs.New(memfs.New())
 		m := mustOpen(t, testOptions(fs, topicConfig(1<<20), "/data"))
@@ -538,7 +538,7 @@ func TestDeletionDuringACheckpointOfRecoveryPoints(t *testing.T) {
 }
 
 // Deleting a partition at any step of a truncation must not take the log directory offline.
-func TestDeletionDuringATruncation(t *testing.T) {
+func TestDeletionDuringTruncationKeepsDirectoryOnline(t *testing.T) {
 	for n := 0; ; n++ {
 		fs := faultfs.New(memfs.New())
 		m := mustOpen(t, testOptions(fs, topicConfig(1<<20), "/data"))
@@ -594,7 +594,7 @@ func TestFlushOfTruncatedRecordsFails(t *testing.T) {
 }
 
 // Deleting a topic while its log is being synced must not take the log directory offline.
-func TestDeletionDuringASync(t *testing.T) {
+func TestDeletionDuringSyncKeepsDirectoryOnline(t *testing.T) {
 	fs := faultfs.New(memfs.New())
 	o := testOptions(fs, topicConfig(1<<20), "/data")
 	m := mustOpen(t, o)

@@ -37,7 +37,7 @@ func workload(m *Manager, acked func(end kafka.Offset)) error {
 	synced := kafka.Offset(0)
 	appendSome := func(n int) error {
 		for range n {
-			info, err := l.AppendAsLeader(newBatch(2, 50, 1000), 1, client)
+			info, err := l.AppendAsLeader(newBatch(2, 50, 1000), 1, clientAppend)
 			if err != nil {
 				return err
 			}
@@ -90,7 +90,7 @@ func deleteAnother(m *Manager) error {
 	l, err := m.Create(other, kafka.UUID{2}, kafka.UUID{})
 	for range 8 {
 		if err == nil {
-			_, err = l.AppendAsLeader(newBatch(2, 50, 1000), 1, client)
+			_, err = l.AppendAsLeader(newBatch(2, 50, 1000), 1, clientAppend)
 		}
 	}
 	if err == nil {
@@ -151,7 +151,7 @@ func verify(fs *memfs.FS, acked kafka.Offset) error {
 			from, b = batch.NextOffset(), rest
 		}
 	}
-	info, err := l.AppendAsLeader(newBatch(1, 10, 1000), 2, client)
+	info, err := l.AppendAsLeader(newBatch(1, 10, 1000), 2, clientAppend)
 	if err != nil {
 		return err
 	}
@@ -273,7 +273,7 @@ func TestFailedSyncTakesItsDirectoryOfflineOnly(t *testing.T) {
 		t.Fatalf("failed sync: %v", err)
 	}
 	fs.Clear()
-	if _, err := first.AppendAsLeader(newBatch(1, 10, 1), 1, client); !errors.Is(err, kerr.KafkaStorageError) {
+	if _, err := first.AppendAsLeader(newBatch(1, 10, 1), 1, clientAppend); !errors.Is(err, kerr.KafkaStorageError) {
 		t.Fatalf("append to an offline directory: %v", err)
 	}
 	info = mustAppend(t, second, newBatch(1, 10, 1))

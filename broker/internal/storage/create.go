@@ -26,7 +26,7 @@ const dirPerm fs.FileMode = 0o755
 func (m *Manager) Create(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*Log, error) {
 	m.creating.Lock()
 	defer m.creating.Unlock()
-	if l, err := m.existing(tp, topicID); l != nil || err != nil {
+	if l, err := m.findOrRestoreLog(tp, topicID); l != nil || err != nil {
 		return l, err
 	}
 	return m.create(tp, topicID, dirID)
@@ -45,7 +45,7 @@ func (m *Manager) Resume(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*L
 			return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v may be in log directory %s, which is offline", tp, d.path)
 		}
 	}
-	if l, err := m.existing(tp, topicID); l != nil || err != nil {
+	if l, err := m.findOrRestoreLog(tp, topicID); l != nil || err != nil {
 		return l, err
 	}
 	for _, d := range m.dirs {
@@ -64,7 +64,7 @@ func (m *Manager) IsLost(tp kafka.TopicPartition, topicID, dirID kafka.UUID) boo
 	m.creating.Lock()
 	defer m.creating.Unlock()
 	_, here := m.Log(tp)
-	if _, isStray := m.strayOf(tp, topicID); here || isStray || m.offlineCandidate(dirID) != nil {
+	if _, isStray := m.findStray(tp, topicID); here || isStray || m.offlineCandidate(dirID) != nil {
 		return false
 	}
 	known := isReserved(dirID) && dirID != kafka.LostDirectory
@@ -222,7 +222,7 @@ func (m *Manager) createIn(d *logDir, dirName string, tp kafka.TopicPartition, t
 		d.removeIncomplete(path)
 		return nil, err
 	}
-	l.begin(first, topicID)
+	l.initSegments(first, topicID)
 	return l, nil
 }
 
@@ -331,9 +331,9 @@ func (m *Manager) closeAndRename(l *Log, suffix string) (_ *Log, path string, er
 		return nil, "", nil // The files of an offline directory are inaccessible, so there is nothing to do.
 	}
 	path = filepath.Join(d.path, suffixedDirName(tp, suffix))
-	if l.swaps.Load() { // A segment swap in progress accesses its files by path, so wait for it.
-		l.finishing.Lock()
-		defer l.finishing.Unlock()
+	if l.cleaningStarted.Load() { // A segment swap in progress accesses its files by path, so wait for it.
+		l.fileOpsMu.Lock()
+		defer l.fileOpsMu.Unlock()
 	}
 	err = l.rename(path)
 	d.dirEntries.Changed(d.disk)
@@ -345,7 +345,7 @@ func (m *Manager) closeAndRename(l *Log, suffix string) (_ *Log, path string, er
 	if suffix == straySuffix && d.recordIfTransient(err) {
 		return l, l.Dir(), nil // renameDeferredStray renames the directory later, when a new log needs the name.
 	}
-	if err != nil && !notExist(err) {
+	if err != nil && !isNotExist(err) {
 		d.fail(fmt.Errorf("delete %v: %w", tp, err))
 		return nil, "", d.checkOnline()
 	}
@@ -396,7 +396,7 @@ func (l *Log) close() {
 	l.mu.Lock()
 	l.closed.Store(true)
 	l.mu.Unlock()
-	if l.settings.Load().timedFlush() {
+	if l.settings.Load().hasFlushInterval() {
 		l.dir.env.timedFlushes.Add(-1)
 	}
 	l.failWaitersOnClose()
@@ -404,7 +404,7 @@ func (l *Log) close() {
 
 // discardFiles closes the files of a deleted log. A file that is in use is closed when it is released.
 func (l *Log) discardFiles() {
-	for _, s := range l.list() {
+	for _, s := range l.segmentList() {
 		s.Discard()
 	}
 }

@@ -71,7 +71,7 @@ func (k *knownState) classifyTail(end, due kafka.Offset, trailing segment.Traili
 // checkSegmentEnd classifies the end of segment i. Its records must reach the base offset of the next segment or, for
 // the last segment, the recovery point. The error is non-nil only for tailDamaged.
 func (l *loader) checkSegmentEnd(i int, trailing segment.TrailingBytes) (found tailState, damage error) {
-	list := l.list()
+	list := l.segmentList()
 	s := list[i]
 	end := s.NextOffset()
 	due := max(end, l.known.requiredEnd())

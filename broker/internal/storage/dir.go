@@ -76,7 +76,7 @@ type logDir struct {
 	recoveryPointsChanged atomic.Bool
 	cleanedChanged        atomic.Bool
 	// renaming is read-locked by syncs, which access files by path, and write-locked while the directory of an open log
-	// is renamed. It is acquired before Log.finishing and checkpointing.
+	// is renamed. It is acquired before Log.fileOpsMu and checkpointing.
 	renaming           sync.RWMutex
 	checkpointing      sync.Mutex // checkpointing serializes checkpoint writes.
 	logStartsUncertain bool       // logStartsUncertain indicates that the log start offset checkpoint may be newer than Log.checkpointedStart. It is guarded by checkpointing.
@@ -175,7 +175,7 @@ func (l *Log) ioError(operation string, err error) error {
 	if err == nil || isProtocolError(err) {
 		return err
 	}
-	if notExist(err) && l.deleted.Load() {
+	if isNotExist(err) && l.deleted.Load() {
 		return errClosed // The deletion has renamed the partition directory.
 	}
 	return l.dir.handleError(fmt.Errorf("%s %v: %w", operation, l.tp, err))

@@ -87,7 +87,7 @@ func (l *Log) AbortedIn(slice *Slice, from kafka.Offset) ([]AbortedTxn, error) {
 		return nil, l.readError(err)
 	}
 	all, err := l.CollectAborted(from, end)
-	if err == nil && slice.SegmentBase < l.list()[0].BaseOffset() {
+	if err == nil && slice.SegmentBase < l.segmentList()[0].BaseOffset() {
 		return nil, kafka.Errorf(kerr.OffsetOutOfRange, "offset %d of %v has just been deleted", from, l.tp)
 	}
 	return all, err
@@ -109,8 +109,8 @@ func (l *Log) CollectAborted(from, upTo kafka.Offset) ([]AbortedTxn, error) {
 
 func (l *Log) abortedTxns(from, upTo kafka.Offset) ([]AbortedTxn, error) {
 	var all []AbortedTxn
-	list := l.list()
-	for _, s := range list[floor(list, from):] {
+	list := l.segmentList()
+	for _, s := range list[floorSegmentIndex(list, from):] {
 		found, done, err := s.Aborted(all, from, upTo)
 		if all = found; err != nil || done {
 			return all, err

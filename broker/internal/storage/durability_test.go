@@ -70,7 +70,7 @@ type durabilityCase struct {
 	check func(t *testing.T, l *Log) bool
 }
 
-func spans(start, end kafka.Offset) func(*testing.T, *Log) bool {
+func hasOffsetRange(start, end kafka.Offset) func(*testing.T, *Log) bool {
 	return func(_ *testing.T, l *Log) bool { return l.LogStartOffset() == start && l.LogEndOffset() == end }
 }
 
@@ -84,8 +84,8 @@ func hasOneAborted(t *testing.T, l *Log) bool {
 	return err == nil && len(all) == 1
 }
 
-// filled creates the log of the test partition with the given number of synced and committed records.
-func filled(t *testing.T, m *Manager, records int) *Log {
+// createFilledLog creates the log of the test partition with the given number of synced and committed records.
+func createFilledLog(t *testing.T, m *Manager, records int) *Log {
 	t.Helper()
 	l := mustCreate(t, m, testPartition)
 	for range records {
@@ -107,7 +107,7 @@ var durabilityCases = map[string]durabilityCase{
 	"flushed records of a log created after a whole-disk sync": {
 		do: func(t *testing.T, m *Manager, _ *faultfs.FS) {
 			must(t, m.dirs[0].disk.Sync())
-			filled(t, m, 3)
+			createFilledLog(t, m, 3)
 		},
 		check: func(_ *testing.T, l *Log) bool { return l.LogEndOffset() == 3 && !l.TopicID().IsZero() },
 	},
@@ -119,47 +119,47 @@ var durabilityCases = map[string]durabilityCase{
 			mustAppend(t, l, newBatch(1, 10, 1))
 			commitAll(l)
 			for range 3 {
-				m.checkpointRecoveryPoints() // The second round takes a producer snapshot of the idle log.
+				m.checkpointRecoveryPoints() // The second checkpoint takes a producer snapshot of the idle log.
 			}
 		},
 		check: hasOneAborted,
 	},
 	"offsets after retention deleted all records": {
 		do: func(t *testing.T, m *Manager, _ *faultfs.FS) {
-			l := filled(t, m, 5)
+			l := createFilledLog(t, m, 5)
 			m.checkpointRecoveryPoints()
 			changeConfig(l, func(c *config.Topic) { c.RetentionBytes = 0 })
 			if n, err := l.DeleteOldSegments(m.env.now()); n != 1 || err != nil {
 				t.Fatal(n, err)
 			}
 		},
-		check: spans(5, 5),
+		check: hasOffsetRange(5, 5),
 	},
 	"log start offset after its segments were deleted": {
 		segmentBytes: 150,
 		do: func(t *testing.T, m *Manager, _ *faultfs.FS) {
-			l := filled(t, m, 6)
+			l := createFilledLog(t, m, 6)
 			must(t, l.IncrementLogStartOffset(l.Segments()[2].BaseOffset))
 			m.checkpointLogStarts()
 			if n, err := l.DeleteOldSegments(m.env.now()); n != 2 || err != nil {
 				t.Fatal(n, err)
 			}
-			l.dir.startOffsetsChanged.Store(true) // Any other log in the directory could set this flag.
+			l.dir.startOffsetsChanged.Store(true) // Mark the log start offset checkpoint as out of date, as any other log in the directory could.
 			m.checkpointLogStarts()
 		},
-		check: spans(2, 6),
+		check: hasOffsetRange(2, 6),
 	},
 	"log start offset after SyncLogStart": {
 		do: func(t *testing.T, m *Manager, _ *faultfs.FS) {
-			l := filled(t, m, 6)
+			l := createFilledLog(t, m, 6)
 			must(t, l.IncrementLogStartOffset(4))
 			must(t, l.SyncLogStart())
 		},
-		check: spans(4, 6),
+		check: hasOffsetRange(4, 6),
 	},
 	"log start offset raised while the disk was full": {
 		do: func(t *testing.T, m *Manager, fs *faultfs.FS) {
-			l := filled(t, m, 6)
+			l := createFilledLog(t, m, 6)
 			must(t, l.IncrementLogStartOffset(4))
 			fault := fs.Inject(faultfs.Fault{Path: "*log-start-offset-checkpoint*", Kinds: []faultfs.Kind{faultfs.Create, faultfs.Write}, Err: errNoSpace})
 			must(t, l.SyncLogStart())
@@ -169,44 +169,44 @@ var durabilityCases = map[string]durabilityCase{
 			fs.Clear()
 			m.checkpointLogStarts()
 		},
-		check: spans(4, 6),
+		check: hasOffsetRange(4, 6),
 	},
 	"full truncation to below the log start offset": {
 		do: func(t *testing.T, m *Manager, _ *faultfs.FS) {
-			l := filled(t, m, 10)
+			l := createFilledLog(t, m, 10)
 			must(t, l.IncrementLogStartOffset(8))
 			m.checkpointLogStarts()
 			must(t, l.TruncateFullyAndStartAt(2))
 			mustAppend(t, l, newBatch(3, 10, 1))
 			mustSync(t, l)
 		},
-		check: spans(2, 5),
+		check: hasOffsetRange(2, 5),
 	},
 	// A checkpoint file may be on disk even though the last step of its write failed.
 	"a truncation after a failed checkpoint of the recovery point": {
 		do: func(t *testing.T, m *Manager, fs *faultfs.FS) {
-			l := filled(t, m, 8)
+			l := createFilledLog(t, m, 8)
 			fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.SyncDir}, Path: "/data", Err: syscall.EMFILE, Times: 1})
 			m.dirs[0].checkpoint(m.dirs[0].writeRecoveryPoints)
 			must(t, l.TruncateTo(4))
 		},
-		check: spans(0, 4),
+		check: hasOffsetRange(0, 4),
 	},
 	"a truncation after a failed checkpoint of the log start offset": {
 		do: func(t *testing.T, m *Manager, fs *faultfs.FS) {
-			l := filled(t, m, 8)
+			l := createFilledLog(t, m, 8)
 			must(t, l.IncrementLogStartOffset(6))
 			fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.SyncDir}, Path: "/data", Err: syscall.EMFILE, Times: 1})
 			m.checkpointLogStarts()
 			must(t, l.TruncateFullyAndStartAt(2))
 		},
-		check: spans(2, 2),
+		check: hasOffsetRange(2, 2),
 	},
 	"removal of the leader epochs of truncated records": {
 		do: func(t *testing.T, m *Manager, _ *faultfs.FS) {
 			l := mustCreate(t, m, testPartition)
 			appendWith := func(epoch kafka.LeaderEpoch) {
-				_, err := l.AppendAsLeader(newBatch(1, 10, 1), epoch, client)
+				_, err := l.AppendAsLeader(newBatch(1, 10, 1), epoch, clientAppend)
 				must(t, err)
 			}
 			appendWith(3)
@@ -214,7 +214,7 @@ var durabilityCases = map[string]durabilityCase{
 			mustSync(t, l)
 			m.checkpointRecoveryPoints() // The checkpoint also writes the leader epochs.
 			must(t, l.TruncateTo(1))
-			appendWith(3) // A follower does this if the new leader has more records of epoch 3.
+			appendWith(3) // A follower appends such records if the new leader has more records of epoch 3.
 		},
 		check: func(_ *testing.T, l *Log) bool {
 			epoch, _ := l.epochs.Latest()

@@ -61,7 +61,7 @@ func (r *runningManager) fill(t *testing.T) {
 func (r *runningManager) appendUntilRejected(t *testing.T, l *Log) {
 	t.Helper()
 	for range 100 {
-		if _, err := l.AppendAsLeader(newBatch(1, 1000, time.Now().UnixMilli()), 1, client); err != nil {
+		if _, err := l.AppendAsLeader(newBatch(1, 1000, time.Now().UnixMilli()), 1, clientAppend); err != nil {
 			if !errors.Is(err, kerr.KafkaStorageError) {
 				t.Fatal(err)
 			}

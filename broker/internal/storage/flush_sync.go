@@ -27,7 +27,7 @@ type syncPoint struct {
 // covers all records appended so far. Otherwise it covers only the sealed segments.
 func (l *Log) syncPoint(target kafka.Offset) syncPoint {
 	p := syncPoint{truncations: l.truncations.Load(), end: l.LogEndOffset()}
-	if active := l.active().BaseOffset(); target <= active {
+	if active := l.activeSegment().BaseOffset(); target <= active {
 		p.end = min(p.end, active)
 	}
 	return p
@@ -39,7 +39,7 @@ func (l *Log) syncPoint(target kafka.Offset) syncPoint {
 func (l *Log) advanceRecoveryPoint(p syncPoint) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.truncations.Load() == p.truncations && !l.truncating() && p.end > l.RecoveryPoint() {
+	if l.truncations.Load() == p.truncations && !l.isTruncating() && p.end > l.RecoveryPoint() {
 		l.recovery.Store(int64(p.end))
 		l.dir.recoveryPointsChanged.Store(true)
 	}
@@ -114,9 +114,9 @@ func (l *Log) syncFiles(from, end kafka.Offset) error {
 	if _, err := l.writeAborted(from); l.dir.ignoreTransient(err) != nil {
 		return err
 	}
-	list := l.list()
+	list := l.segmentList()
 	// Include a segment that ends at from, because it may have been sealed since the last sync.
-	for i := floor(list, from-1); i < len(list) && list[i].BaseOffset() < end; i++ {
+	for i := floorSegmentIndex(list, from-1); i < len(list) && list[i].BaseOffset() < end; i++ {
 		err := list[i].Sync()
 		if err == nil && (i+1 < len(list) || l.closed.Load()) {
 			err = list[i].SyncIndexes()
@@ -138,8 +138,8 @@ func (l *Log) syncFiles(from, end kafka.Offset) error {
 // writeAborted writes the transaction index entries that a transient error has left unwritten, in the segments from
 // offset from on. It reports whether there were any.
 func (l *Log) writeAborted(from kafka.Offset) (wrote bool, err error) {
-	list := l.list()
-	for _, s := range list[floor(list, from):] {
+	list := l.segmentList()
+	for _, s := range list[floorSegmentIndex(list, from):] {
 		some, err := s.WriteAborted()
 		if some {
 			wrote = true
@@ -155,7 +155,7 @@ func (l *Log) writeAborted(from kafka.Offset) (wrote bool, err error) {
 // ignoreDeleted returns err unless the log was deleted or the segment was removed by retention, compaction or a
 // truncation. The records of such a segment no longer need to be durable.
 func (l *Log) ignoreDeleted(s *segment.Segment, err error) error {
-	if l.deleted.Load() || !slices.Contains(l.list(), s) {
+	if l.deleted.Load() || !slices.Contains(l.segmentList(), s) {
 		return nil
 	}
 	return err

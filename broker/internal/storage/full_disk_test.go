@@ -17,9 +17,9 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// powerFailures runs do and returns the disk states that a power failure before each write operation could leave. The
+// collectPowerFailureStates runs do and returns the disk states that a power failure before each write operation could leave. The
 // returned disks have unlimited capacity.
-func powerFailures(mem *memfs.FS, fs *faultfs.FS, do func()) (left []*memfs.FS) {
+func collectPowerFailureStates(mem *memfs.FS, fs *faultfs.FS, do func()) (left []*memfs.FS) {
 	fs.SetHook(func(op faultfs.Op) {
 		for range testtier.Pick(1, 10) {
 			if op.Kind.Changes() {
@@ -36,7 +36,7 @@ func powerFailures(mem *memfs.FS, fs *faultfs.FS, do func()) (left []*memfs.FS) 
 
 // A truncation needs no free space. After a power failure the log ends between its new and its old end offset. The
 // recovery points of other logs must survive, because recovery needs them to distinguish damage from lost writes.
-func TestTruncationOnAFullDisk(t *testing.T) {
+func TestTruncationSucceedsOnFullDisk(t *testing.T) {
 	t.Parallel()
 	for name, truncate := range map[string]func(*Log) error{
 		"partial":    func(l *Log) error { return l.TruncateTo(4) },
@@ -61,7 +61,7 @@ func TestTruncationOnAFullDisk(t *testing.T) {
 		m.checkpointLogStarts()
 		mem.SetCapacity(0)
 		l, _ := m.Log(testPartition)
-		left := powerFailures(mem, fs, func() {
+		left := collectPowerFailureStates(mem, fs, func() {
 			if err := truncate(l); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
@@ -89,7 +89,7 @@ func TestTruncationOnAFullDisk(t *testing.T) {
 
 // Retention frees space on a full disk even if the log start offset checkpoint cannot be written and files cannot be
 // renamed. A power failure during this must not leave a log that is reported as damaged.
-func TestRetentionOnAFullDisk(t *testing.T) {
+func TestRetentionFreesSpaceOnFullDisk(t *testing.T) {
 	t.Parallel()
 	for _, rejected := range []faultfs.Kind{faultfs.Lock, faultfs.Rename} { // Retention never locks a file, so faultfs.Lock stands for no fault.
 		for _, full := range []bool{false, true} { // If full is set, the disk stays full after the first segment is removed.
@@ -114,7 +114,7 @@ func TestRetentionOnAFullDisk(t *testing.T) {
 			}
 			fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{rejected}, Path: "/data/orders-3/*", Err: errNoSpace})
 			changeConfig(l, func(c *config.Topic) { c.RetentionBytes = 0 })
-			left := powerFailures(mem, fs, m.dirs[0].reclaimSpace)
+			left := collectPowerFailureStates(mem, fs, m.dirs[0].reclaimSpace)
 			if n := len(logFiles(t, mem, l.Dir())); n != 1 {
 				t.Errorf("%s: %d .log files are left", name, n)
 			}
@@ -183,7 +183,7 @@ func TestTornAppendIsNotPartOfASealedSegment(t *testing.T) {
 	mustAppend(t, l, newBatch(1, 10, 1))
 	fs.Inject(faultfs.Fault{Path: "*.log", Kinds: []faultfs.Kind{faultfs.Write}, Times: 1, Err: errNoSpace, Torn: true})
 	fs.Inject(faultfs.Fault{Path: "*.log", Kinds: []faultfs.Kind{faultfs.Truncate}, Times: 1, Err: errNoSpace})
-	if _, err := l.AppendAsLeader(newBatch(1, 1000, 1), 1, client); !errors.Is(err, kerr.KafkaStorageError) {
+	if _, err := l.AppendAsLeader(newBatch(1, 1000, 1), 1, clientAppend); !errors.Is(err, kerr.KafkaStorageError) {
 		t.Fatal(err)
 	}
 	if err := l.Roll(); err != nil {
@@ -247,9 +247,9 @@ func TestFullDiskRejectsAppendsUntilSpaceIsFreed(t *testing.T) {
 	full := func(l *Log) {
 		t.Helper()
 		for range 6 { // Some batches may still fit into the last allocated block.
-			_, _ = l.AppendAsLeader(newBatch(1, 2000, 1), 1, client)
+			_, _ = l.AppendAsLeader(newBatch(1, 2000, 1), 1, clientAppend)
 		}
-		_, err := l.AppendAsLeader(newBatch(1, 2000, 1), 1, client)
+		_, err := l.AppendAsLeader(newBatch(1, 2000, 1), 1, clientAppend)
 		if !errors.Is(err, kerr.KafkaStorageError) {
 			t.Fatalf("append to a full disk: %v", err)
 		}
@@ -282,7 +282,7 @@ func TestFailedCreateLeavesNoDirectory(t *testing.T) {
 	if _, err := m.Create(testPartition, kafka.NewUUID(), kafka.UnassignedDirectory); !errors.Is(err, kerr.KafkaStorageError) {
 		t.Fatalf("a new log on a full disk: %v", err)
 	}
-	if _, err := mem.Stat("/data/" + testPartition.String()); !notExist(err) {
+	if _, err := mem.Stat("/data/" + testPartition.String()); !isNotExist(err) {
 		t.Errorf("the partition directory was not removed: %v", err)
 	}
 	mustClose(t, m)

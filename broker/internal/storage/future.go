@@ -75,7 +75,7 @@ func (f *Future) Copy() (size int, caughtUp bool, err error) {
 }
 
 func (f *Future) copyLocked() (size int, caughtUp bool, err error) {
-	if err := cmp.Or(f.Err(), f.current.ready()); err != nil {
+	if err := cmp.Or(f.Err(), f.current.ensureWritable()); err != nil {
 		return 0, false, err
 	}
 	if c := f.current.Config(); c != f.log.Config() {
@@ -262,8 +262,8 @@ func (f *Future) replaceCurrent() {
 func (l *Log) renameInUse(path string) error {
 	l.dir.renaming.Lock()
 	defer l.dir.renaming.Unlock()
-	l.finishing.Lock()
-	defer l.finishing.Unlock()
+	l.fileOpsMu.Lock()
+	defer l.fileOpsMu.Unlock()
 	l.dir.checkpointing.Lock()
 	defer l.dir.checkpointing.Unlock()
 	defer l.dir.dirEntries.Changed(l.dir.disk)

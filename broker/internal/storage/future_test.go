@@ -92,7 +92,7 @@ func TestFutureLogMatchesSourceAfterRandomOperations(t *testing.T) {
 				case f == nil || n < 1:
 					mustMove(t, m, []string{"/a", "/b", "/c"}[rng.IntN(3)])
 				case n < 55:
-					_, err := l.AppendAsLeader(newBatch(1+rng.IntN(3), 50, i), epoch, client)
+					_, err := l.AppendAsLeader(newBatch(1+rng.IntN(3), 50, i), epoch, clientAppend)
 					must(t, err)
 				case n < 75:
 					_, _, err := f.Copy()
@@ -136,7 +136,7 @@ func moveWorkload(m *Manager, acked *atomic.Int64) error {
 	appendSome := func() error {
 		l, _ := m.Log(testPartition)
 		for range 3 {
-			if _, err := l.AppendAsLeader(newBatch(2, 50, 1000), 1, client); err != nil {
+			if _, err := l.AppendAsLeader(newBatch(2, 50, 1000), 1, clientAppend); err != nil {
 				return err
 			}
 		}
@@ -255,7 +255,7 @@ func TestMovePreservesLeaderEpochAndProducerState(t *testing.T) {
 	_, err := l.Lead(5)
 	must(t, errors.Join(err, l.IncrementLogStartOffset(1)))
 	l = promote(t, mustMove(t, m, "/b"))
-	if _, err := l.AppendAsLeader(newBatch(1, 10, 1), 4, client); !errors.Is(err, kerr.NotLeaderForPartition) {
+	if _, err := l.AppendAsLeader(newBatch(1, 10, 1), 4, clientAppend); !errors.Is(err, kerr.NotLeaderForPartition) {
 		t.Errorf("an append for an old leader epoch: %v", err)
 	}
 	if epoch, end := l.EndOffsetForEpoch(5); epoch != 5 || end != 2 {

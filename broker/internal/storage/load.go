@@ -42,7 +42,7 @@ func loadLog(d *logDir, tp kafka.TopicPartition, path string, c *config.Topic, k
 		d.cleanedChanged.Store(true) // The cleaner checkpoint is beyond the log end offset, so it is stale.
 	}
 	l.markDirChanged()
-	l.checkLocked()
+	l.assertInvariantsLocked()
 	return l, nil
 }
 
@@ -66,11 +66,11 @@ func (l *Log) markDirChanged() {
 	l.partitionDir.Changed(l.dir.disk)
 }
 
-// slowLoad is the duration above which opening a log is logged as slow.
-const slowLoad = time.Second
+// slowLoadThreshold is the duration above which opening a log is logged as slow.
+const slowLoadThreshold = time.Second
 
-// begin initializes a new log with its first segment.
-func (l *Log) begin(first *segment.Segment, topicID kafka.UUID) {
+// initSegments initializes a new log with its first segment.
+func (l *Log) initSegments(first *segment.Segment, topicID kafka.UUID) {
 	first.NoTxnIndex()
 	l.markDirChanged()
 	l.epochs = leaderepoch.New(l.dir.disk, filepath.Join(l.Dir(), leaderepoch.File))
@@ -112,7 +112,7 @@ func (l *loader) load() error {
 	}
 	if end < l.known.logStart && l.known.cleanShutdown {
 		l.logger.Warn("Ignoring the log start offset checkpoint because it is beyond the end of a cleanly closed log", "logEndOffset", int64(end), "logStartOffset", int64(l.known.logStart))
-		l.known.logStart = l.startOfEpochs()
+		l.known.logStart = l.firstEpochStart()
 	}
 	if end < l.known.logStart {
 		l.logger.Warn("The log lost writes that were already deleted. It restarts empty at its log start offset.",
@@ -125,10 +125,10 @@ func (l *loader) load() error {
 	l.setOffsets(end)
 	l.epochs.TruncateFromEnd(end)
 	l.epochs.TruncateFromStart(l.LogStartOffset())
-	if err := errors.Join(l.checkEpochs(), l.restoreUnstableLocked(), l.active().CloseFiles()); err != nil {
+	if err := errors.Join(l.checkEpochs(), l.restoreUnstableLocked(), l.activeSegment().CloseFiles()); err != nil {
 		return err
 	}
-	if took := time.Since(started); took > slowLoad {
+	if took := time.Since(started); took > slowLoadThreshold {
 		l.logger.Info("Opening the log was slow", "logEndOffset", int64(end), "took", took)
 	}
 	return nil
@@ -168,14 +168,14 @@ func (l *loader) loadEpochs() error {
 	}
 	l.epochs = epochs
 	if l.known.logStart == kafka.UnknownOffset {
-		l.known.logStart = l.startOfEpochs()
+		l.known.logStart = l.firstEpochStart()
 	}
 	return nil
 }
 
-// startOfEpochs returns the start offset of the first leader epoch entry, which was the log start offset when the epoch
+// firstEpochStart returns the start offset of the first leader epoch entry, which was the log start offset when the epoch
 // checkpoint was last written.
-func (l *loader) startOfEpochs() kafka.Offset {
+func (l *loader) firstEpochStart() kafka.Offset {
 	if entries := l.epochs.Entries(); len(entries) > 0 {
 		return entries[0].StartOffset
 	}
@@ -212,8 +212,8 @@ func (l *loader) checkEpochs() error {
 // epochMatches reports whether the leader epoch cache agrees with the batch that contains offset.
 func (l *loader) epochMatches(offset kafka.Offset) (matches bool, err error) {
 	matches = true
-	list := l.list()
-	err = list[floor(list, offset)].Batches(offset, func(b record.Batch) (bool, error) {
+	list := l.segmentList()
+	err = list[floorSegmentIndex(list, offset)].Batches(offset, func(b record.Batch) (bool, error) {
 		epoch, ok := l.epochs.EpochForOffset(max(b.BaseOffset(), l.LogStartOffset()))
 		matches = b.LeaderEpoch() < 0 || ok && epoch == b.LeaderEpoch()
 		return false, nil
@@ -223,7 +223,7 @@ func (l *loader) epochMatches(offset kafka.Offset) (matches bool, err error) {
 
 func (l *loader) replayEpochs() error {
 	l.epochs.Clear()
-	for _, s := range l.list() {
+	for _, s := range l.segmentList() {
 		err := s.Batches(s.BaseOffset(), func(b record.Batch) (bool, error) {
 			l.recordEpoch(b)
 			return true, nil
@@ -289,13 +289,13 @@ func (l *loader) openSegments() error {
 // rebuildSealedIndexes rebuilds the missing index files of sealed segments. It skips the segments that crash recovery
 // reads anyway.
 func (l *loader) rebuildSealedIndexes() error {
-	list := l.list()
+	list := l.segmentList()
 	end := len(list) - 1
 	if !l.known.cleanShutdown {
 		end = l.firstToRecover()
 	}
 	for i, f := range l.listing.segments[:end] {
-		if !f.missingIndexes(l.limits) {
+		if !f.isMissingIndexes(l.limits) {
 			continue
 		}
 		l.logger.Warn("Rebuilding a missing index file", "segment", list[i].Path())
@@ -318,16 +318,16 @@ func (l *loader) rebuildSealedIndexes() error {
 // findEnd prepares the last segment for appends and returns the log end offset. After an unclean shutdown it recovers
 // the records above the recovery point.
 func (l *loader) findEnd() (kafka.Offset, error) {
-	active := l.active()
-	last := len(l.list()) - 1
+	active := l.activeSegment()
+	last := len(l.segmentList()) - 1
 	if !l.known.cleanShutdown {
 		end, err := l.recover(l.firstToRecover(), l.known.recoveryPoint)
 		if err == nil {
-			err = l.active().TrimIndexes()
+			err = l.activeSegment().TrimIndexes()
 		}
 		return end, err
 	}
-	consistent := !l.listing.segments[last].missingIndexes(l.limits)
+	consistent := !l.listing.segments[last].isMissingIndexes(l.limits)
 	var err error
 	if consistent {
 		consistent, err = active.LoadTail(l.limits)
@@ -353,13 +353,13 @@ func (l *loader) findEnd() (kafka.Offset, error) {
 // the recovery point, because it may have been sealed after the last sync and its indexes may not be on disk. Segments
 // below the log start offset are skipped because some may already be deleted.
 func (l *loader) firstToRecover() int {
-	return floor(l.list(), max(l.known.recoveryPoint-1, l.known.logStart))
+	return floorSegmentIndex(l.segmentList(), max(l.known.recoveryPoint-1, l.known.logStart))
 }
 
 // loadProducers loads the producer state of a cleanly closed log from its snapshot. If there is no snapshot, the log
 // has no producers.
 func (l *loader) loadProducers(end kafka.Offset) error {
-	start := max(l.known.logStart, l.list()[0].BaseOffset())
+	start := max(l.known.logStart, l.segmentList()[0].BaseOffset())
 	if len(l.listing.snapshots) == 0 || end < start {
 		l.producers.SetMapEndOffset(end)
 		return nil
@@ -375,7 +375,7 @@ func (l *loader) loadProducers(end kafka.Offset) error {
 // first torn write. It also rebuilds the producer state, the leader epochs and the aborted transactions. It returns the
 // log end offset.
 func (l *loader) recover(first int, from kafka.Offset) (kafka.Offset, error) {
-	list := l.list()
+	list := l.segmentList()
 	base := list[first].BaseOffset()
 	start := max(l.known.logStart, list[0].BaseOffset())
 	from = max(from, base)
@@ -416,20 +416,20 @@ func (l *loader) recover(first int, from kafka.Offset) (kafka.Offset, error) {
 			return 0, err
 		}
 		if i+1 == len(list) || found == tailTorn {
-			return l.endAt(i, trailing)
+			return l.truncateAfterSegment(i, trailing)
 		}
 		s.SetNextOffset(list[i+1].BaseOffset())
 		if err := errors.Join(l.dir.ignoreTransient(s.Seal()), s.CloseFiles()); err != nil {
 			return 0, err
 		}
 	}
-	return l.active().NextOffset(), nil
+	return l.activeSegment().NextOffset(), nil
 }
 
 // removeFailedRolls removes the empty segments that failed rolls have left within the offset range of segment i, and
 // returns the remaining segments. Such files do not indicate lost writes.
 func (l *loader) removeFailedRolls(i int) ([]*segment.Segment, error) {
-	list := l.list()
+	list := l.segmentList()
 	for i+1 < len(list) && list[i+1].Size() == 0 && list[i+1].BaseOffset() < list[i].NextOffset() {
 		if err := list[i+1].Remove(); err != nil {
 			return nil, err
@@ -466,10 +466,10 @@ func (l *loader) recoverSegment(s *segment.Segment, from kafka.Offset) (segment.
 	})
 }
 
-// endAt makes segment i the last segment. It truncates the segment's trailing bytes and removes all later segments,
+// truncateAfterSegment makes segment i the last segment. It truncates the segment's trailing bytes and removes all later segments,
 // because they follow lost records.
-func (l *loader) endAt(i int, trailing segment.TrailingBytes) (kafka.Offset, error) {
-	list := l.list()
+func (l *loader) truncateAfterSegment(i int, trailing segment.TrailingBytes) (kafka.Offset, error) {
+	list := l.segmentList()
 	if trailing.Bytes > 0 {
 		l.logger.Warn("Truncating the log because writes above the recovery point were lost",
 			"segment", list[i].Path(), "position", list[i].Size(), "bytes", trailing.Bytes, "reason", trailing.Err)
@@ -498,7 +498,7 @@ func (l *loader) endAt(i int, trailing segment.TrailingBytes) (kafka.Offset, err
 
 // setOffsets sets the log start offset, log end offset, high watermark and recovery point of a loaded log.
 func (l *loader) setOffsets(end kafka.Offset) {
-	start := max(l.known.logStart, l.list()[0].BaseOffset())
+	start := max(l.known.logStart, l.segmentList()[0].BaseOffset())
 	l.logStart.Store(int64(start))
 	l.logEnd.Store(int64(end))
 	l.highWatermark.Store(int64(min(max(l.known.highWatermark, start), end)))
@@ -506,5 +506,5 @@ func (l *loader) setOffsets(end kafka.Offset) {
 	l.recovery.Store(int64(min(l.known.recoveryPoint, end)))
 }
 
-// notExist reports whether err indicates that a file does not exist.
-func notExist(err error) bool { return errors.Is(err, fs.ErrNotExist) }
+// isNotExist reports whether err indicates that a file does not exist.
+func isNotExist(err error) bool { return errors.Is(err, fs.ErrNotExist) }

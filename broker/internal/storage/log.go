@@ -46,26 +46,27 @@ type Log struct {
 	// truncations is incremented at the start and at the end of each truncation. It is odd while a truncation is
 	// unfinished, which includes a truncation that failed.
 	truncations atomic.Uint32
-	// finishing serializes the operations that remove or rename the log's files: finishing a truncation, deleting
+	// fileOpsMu serializes the operations that remove or rename the log's files: finishing a truncation, deleting
 	// segments, creating or swapping in a cleaned segment, and renaming the partition directory. It is acquired before
 	// mu.
-	finishing sync.Mutex
+	fileOpsMu sync.Mutex
 	// truncated holds the segments that a truncation has removed from the list but whose files still exist. It is
-	// guarded by finishing while truncations is odd, and by mu otherwise.
+	// guarded by fileOpsMu while truncations is odd, and by mu otherwise.
 	truncated []*segment.Segment
 	// pendingRemoval holds the segments that retention has removed from the list but that could not be renamed to
-	// .deleted because the disk is full. It is guarded by finishing.
+	// .deleted because the disk is full. It is guarded by fileOpsMu.
 	pendingRemoval []*segment.Segment
-	// swaps indicates that a cleaning has started since the log was opened. It is set while mu is held.
-	swaps atomic.Bool
-	// pendingSwap is a cleaned segment whose files finishSwap has yet to rename or remove. It is guarded by finishing.
+	// cleaningStarted indicates that a cleaning has started since the log was opened. It is set while mu is held.
+	cleaningStarted atomic.Bool
+	// pendingSwap is a cleaned segment whose files finishSwap has yet to rename or remove. It is guarded by fileOpsMu.
 	pendingSwap *segment.Cleaned
 	// closed is set when the log is closed or deleted. deleted is set only when it is deleted.
 	closed, deleted atomic.Bool
 	// future indicates that the log belongs to a Future. Its log start offset then follows that of the source log
 	// instead of retention.
 	future atomic.Bool
-	// lossless is set while the directory may hold LosslessFile. See Log.IsLossless.
+	// lossless is set while the partition directory may contain LosslessFile, which marks the log as having all
+	// acknowledged records. See Log.IsLossless.
 	lossless atomic.Bool
 
 	mu        sync.Mutex // mu guards the fields below and serializes changes to the log. It is acquired after Manager.mu.
@@ -130,9 +131,9 @@ func (l *Log) Config() *config.Topic { return l.settings.Load().config }
 func (l *Log) UpdateConfig(c *config.Topic) {
 	s := l.dir.env.settingsFor(c)
 	old := l.settings.Swap(s)
-	if old == nil || old.timedFlush() != s.timedFlush() {
+	if old == nil || old.hasFlushInterval() != s.hasFlushInterval() {
 		switch {
-		case s.timedFlush():
+		case s.hasFlushInterval():
 			l.dir.env.timedFlushes.Add(1)
 		case old != nil:
 			l.dir.env.timedFlushes.Add(-1)
@@ -159,19 +160,19 @@ func (l *Log) limitsLocked() segment.Limits {
 	return limits
 }
 
-// list returns the log's segments. The caller must not modify the slice.
-func (l *Log) list() []*segment.Segment { return *l.segments.Load() }
+// segmentList returns the log's segments. The caller must not modify the slice.
+func (l *Log) segmentList() []*segment.Segment { return *l.segments.Load() }
 
-// active returns the active segment, which receives the appends.
-func (l *Log) active() *segment.Segment {
-	list := l.list()
+// activeSegment returns the active segment, which receives the appends.
+func (l *Log) activeSegment() *segment.Segment {
+	list := l.segmentList()
 	return list[len(list)-1]
 }
 
 // Size returns the total size of the segments in bytes, excluding indexes.
 func (l *Log) Size() int64 {
 	var n int64
-	for _, s := range l.list() {
+	for _, s := range l.segmentList() {
 		n += s.Size()
 	}
 	return n
@@ -187,7 +188,7 @@ type SegmentInfo struct {
 
 // Segments describes the log's segments in offset order.
 func (l *Log) Segments() []SegmentInfo {
-	list := l.list()
+	list := l.segmentList()
 	infos := make([]SegmentInfo, len(list))
 	for i, s := range list {
 		infos[i] = SegmentInfo{BaseOffset: s.BaseOffset(), NextOffset: s.NextOffset(), Size: s.Size(), Path: s.Path()}
@@ -199,8 +200,8 @@ func (l *Log) String() string {
 	return fmt.Sprintf("Log(%s, start=%d, high watermark=%d, end=%d)", l.Dir(), l.LogStartOffset(), l.HighWatermark(), l.LogEndOffset())
 }
 
-// checkLocked asserts the invariants of the log's offsets. It is called at the end of each change.
-func (l *Log) checkLocked() {
+// assertInvariantsLocked asserts the invariants of the log's offsets. It is called at the end of each change.
+func (l *Log) assertInvariantsLocked() {
 	start, high, end := l.LogStartOffset(), l.HighWatermark(), l.LogEndOffset()
 	invariant.Assert(start <= high && high <= end, "%v: log start offset %d <= high watermark %d <= log end offset %d", l.tp, start, high, end)
 	invariant.Assert(l.RecoveryPoint() <= end, "%v: recovery point %d <= log end offset %d", l.tp, l.RecoveryPoint(), end)

@@ -17,8 +17,8 @@ const LosslessFile = "moldau.lossless"
 // after the crash, and the directory may have been lost and created again.
 func (l *Log) IsLossless() bool { return l.lossless.Load() }
 
-// MarkLossless syncs the log and sets the mark. The caller must know that the log has lost no acknowledged record so
-// far. It returns the errors of Flush. It must not run at the same time as UnmarkLossless.
+// MarkLossless syncs the log and marks it as lossless (see IsLossless). The caller must know that the log has lost no
+// acknowledged record so far. It returns the errors of Flush. It must not run at the same time as UnmarkLossless.
 func (l *Log) MarkLossless(ctx context.Context) error {
 	l.lossless.Store(true) // Set the flag first, so that no unsynced record is acknowledged between the sync and the creation of the file.
 	if err := l.Flush(ctx, l.LogEndOffset()); err != nil {
@@ -31,7 +31,7 @@ func (l *Log) MarkLossless(ctx context.Context) error {
 	return l.ioError("mark as lossless", vfs.WriteFileAtomic(l.dir.disk, filepath.Join(l.Dir(), LosslessFile), nil))
 }
 
-// UnmarkLossless removes the mark durably. From then on flush.messages alone decides when the log is synced.
+// UnmarkLossless durably removes the lossless mark. From then on, flush.messages alone decides when the log is synced.
 func (l *Log) UnmarkLossless() error {
 	l.dir.renaming.RLock()
 	err := RemoveLosslessFile(l.dir.disk, l.Dir())
@@ -44,7 +44,7 @@ func (l *Log) UnmarkLossless() error {
 	return nil
 }
 
-// RemoveLosslessFile durably removes the mark from a partition's directory, if it has one.
+// RemoveLosslessFile durably removes LosslessFile from a partition directory, if the file exists.
 func RemoveLosslessFile(fsys vfs.FS, dir string) error {
 	if err := vfs.RemoveIfExists(fsys, filepath.Join(dir, LosslessFile)); err != nil {
 		return err

@@ -135,7 +135,7 @@ func Open(ctx context.Context, opts Options) (*Manager, error) {
 	}
 	for _, path := range opts.Dirs {
 		d := newLogDir(m.env, path)
-		d.manager, d.onFail = m, m.dirFailed
+		d.manager, d.onFail = m, m.onDirFailure
 		m.dirs = append(m.dirs, d)
 	}
 	if err := m.lockDirs(); err != nil {
@@ -211,8 +211,8 @@ func (m *Manager) unlock() error {
 	return all
 }
 
-// dirFailed is called once for each directory that goes offline.
-func (m *Manager) dirFailed(d *logDir, err error) {
+// onDirFailure is called once for each directory that goes offline.
+func (m *Manager) onDirFailure(d *logDir, err error) {
 	m.env.logger.Error("Log directory failed and is now offline. The other directories stay in service. Replace the disk and restart the broker.", "dir", d.path, "error", err)
 	if m.opts.OnDirFailure != nil {
 		m.opts.OnDirFailure(d.path, d.id, err)
@@ -256,7 +256,7 @@ func (e *duplicateError) Error() string {
 func (m *Manager) loadPartitionDirs(ctx context.Context, d *logDir) error {
 	if meta, err := checkpoint.ReadMetaProperties(m.env.fs, d.path); err == nil {
 		d.id = meta.DirectoryID
-	} else if !notExist(err) {
+	} else if !isNotExist(err) {
 		return err
 	}
 	var err error
@@ -277,7 +277,7 @@ func (m *Manager) loadPartitionDirs(ctx context.Context, d *logDir) error {
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(m.opts.RecoveryThreads)
-	d.recovered = m.opts.Loading.begin(entries) > 0 && !d.clean
+	d.recovered = m.opts.Loading.addFound(entries) > 0 && !d.clean
 	for _, entry := range entries {
 		if ctx.Err() != nil || !vfs.IsDir(m.env.fs, d.path, entry) {
 			continue
@@ -286,7 +286,7 @@ func (m *Manager) loadPartitionDirs(ctx context.Context, d *logDir) error {
 			g.Go(func() error { return m.loadFuture(d, tp, filepath.Join(d.path, entry.Name()), known.forPartition(tp)) })
 			continue
 		}
-		tp, ok := m.classify(d, entry.Name())
+		tp, ok := m.classifySubdir(d, entry.Name())
 		if !ok {
 			continue
 		}
@@ -297,7 +297,7 @@ func (m *Manager) loadPartitionDirs(ctx context.Context, d *logDir) error {
 			if err != nil {
 				return err
 			}
-			stale, err := m.add(l)
+			stale, err := m.addLoadedLog(l)
 			if stale != nil {
 				m.discardStale(stale)
 			}
@@ -328,9 +328,9 @@ func (m *Manager) load(d *logDir, tp kafka.TopicPartition, path string, k knownS
 	return l, nil
 }
 
-// classify reports whether a subdirectory holds a log that should be opened. It also schedules the removal of -delete
+// classifySubdir reports whether a subdirectory holds a log that should be opened. It also schedules the removal of -delete
 // directories and registers -stray directories.
-func (m *Manager) classify(d *logDir, name string) (kafka.TopicPartition, bool) {
+func (m *Manager) classifySubdir(d *logDir, name string) (kafka.TopicPartition, bool) {
 	path := filepath.Join(d.path, name)
 	if IsSystemDir(name) {
 		return kafka.TopicPartition{}, false
@@ -352,13 +352,13 @@ func (m *Manager) classify(d *logDir, name string) (kafka.TopicPartition, bool) 
 	return tp, tp.Topic != kafka.ClusterMetadataTopic
 }
 
-// add registers a loaded log. If the partition already has a log, add keeps the current one of the two and returns the
-// stale one.
-func (m *Manager) add(l *Log) (stale *Log, err error) {
+// addLoadedLog registers a loaded log. If the partition already has a log, addLoadedLog keeps the current log and
+// returns the stale log.
+func (m *Manager) addLoadedLog(l *Log) (stale *Log, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if other, ok := m.logs[l.tp]; ok {
-		switch stale = m.staleOf(l, other); stale {
+		switch stale = m.pickStale(l, other); stale {
 		case nil:
 			return nil, &duplicateError{l.tp, other.dir.path, l.dir.path}
 		case l:
@@ -372,16 +372,16 @@ func (m *Manager) add(l *Log) (stale *Log, err error) {
 	return stale, nil
 }
 
-// staleOf returns the stale one of two logs of the same partition, or nil if it cannot be determined. A log that never
+// pickStale returns the stale one of two logs of the same partition, or nil if it cannot be determined. A log that never
 // held a record is left over from a failed creation. Otherwise one log was deleted while its directory was offline or
 // just before a power failure, and the partition was later created in another directory.
 //
 // Differs from Kafka: Kafka fails to start if a partition has two directories, regardless of the metadata.
-func (m *Manager) staleOf(a, b *Log) *Log {
+func (m *Manager) pickStale(a, b *Log) *Log {
 	switch {
-	case a.neverUsed():
+	case a.isUnused():
 		return a
-	case b.neverUsed():
+	case b.isUnused():
 		return b
 	case m.opts.Assigned == nil:
 		return nil
@@ -404,7 +404,7 @@ func (m *Manager) staleOf(a, b *Log) *Log {
 // discardStale disposes of the stale one of a partition's two logs. It removes a log that never held records, and
 // renames any other log to -stray.
 func (m *Manager) discardStale(l *Log) {
-	if l.neverUsed() {
+	if l.isUnused() {
 		m.removeUnused(l)
 		return
 	}
@@ -420,7 +420,7 @@ func (m *Manager) discardStale(l *Log) {
 	m.addStray(d, l.Dir())
 }
 
-func (l *Log) neverUsed() bool {
+func (l *Log) isUnused() bool {
 	return l.damage == nil && l.LogStartOffset() == 0 && l.LogEndOffset() == 0
 }
 

@@ -45,7 +45,7 @@ func TestSyncCountDoesNotGrowWithPartitionCount(t *testing.T) {
 					if _, err := l.Lead(epoch); err != nil {
 						t.Fatal(err)
 					}
-					if _, err := l.AppendAsLeader(newBatch(1, 10, clock.t.UnixMilli()), epoch, client); err != nil {
+					if _, err := l.AppendAsLeader(newBatch(1, 10, clock.t.UnixMilli()), epoch, clientAppend); err != nil {
 						t.Fatal(err)
 					}
 					commitAll(l)
@@ -66,7 +66,7 @@ func TestSyncCountDoesNotGrowWithPartitionCount(t *testing.T) {
 			if l.LogStartOffset() != 2 {
 				t.Fatalf("retention left %v", l)
 			}
-			if _, err := l.AppendAsLeader(newBatch(1, 10, clock.t.UnixMilli()), 2, client); err != nil {
+			if _, err := l.AppendAsLeader(newBatch(1, 10, clock.t.UnixMilli()), 2, clientAppend); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -28,7 +28,7 @@ type logModel struct {
 	log    *Log
 
 	batches   []record.Batch // batches holds the expected batches, including known ones below the log start offset.
-	undone    []record.Batch // undone holds the batches from before an unfinished truncation.
+	undone    []record.Batch // undone holds the batches that the log had before an unfinished truncation began.
 	start     kafka.Offset
 	flushed   kafka.Offset // All records below flushed must survive a power failure.
 	epoch     kafka.LeaderEpoch
@@ -105,7 +105,7 @@ func (lm *logModel) appendAsLeader(t *rapid.T) {
 	var info AppendInfo
 	err := lm.retry(t, func() (err error) {
 		b.SetBaseOffset(0)
-		info, err = lm.log.AppendAsLeader(b, lm.epoch, client)
+		info, err = lm.log.AppendAsLeader(b, lm.epoch, clientAppend)
 		return err
 	})
 	if err != nil || info.Duplicate {
@@ -160,7 +160,7 @@ func (lm *logModel) sendAgain(t *rapid.T) {
 		var info AppendInfo
 		err := lm.retry(t, func() (err error) {
 			again.SetBaseOffset(0)
-			info, err = lm.log.AppendAsLeader(again, lm.epoch, client)
+			info, err = lm.log.AppendAsLeader(again, lm.epoch, clientAppend)
 			return err
 		})
 		if err != nil || !info.Duplicate || info.FirstOffset != b.BaseOffset() {
@@ -279,7 +279,7 @@ func (lm *logModel) restart(t *rapid.T) {
 func (lm *logModel) crash(t *rapid.T, o memfs.CrashOptions) {
 	lm.m.dirs[0].flusher.wait()
 	undone := lm.undone
-	if !lm.log.truncating() {
+	if !lm.log.isTruncating() {
 		undone = nil
 	}
 	lm.fs = lm.fs.CrashClone(o)

@@ -64,21 +64,21 @@ func (l *Log) SetHighWatermark(offset kafka.Offset) kafka.Offset {
 			return kafka.Offset(old)
 		}
 		if truncations&1 != 0 {
-			return l.setHighWatermarkLocking(offset)
+			return l.setHighWatermarkSlow(offset)
 		}
 		if !l.highWatermark.CompareAndSwap(old, target) {
 			continue
 		}
 		l.dir.highWatermarksChanged.Store(true)
 		if l.truncations.Load() != truncations {
-			return l.setHighWatermarkLocking(offset)
+			return l.setHighWatermarkSlow(offset)
 		}
 		return kafka.Offset(target)
 	}
 }
 
-// setHighWatermarkLocking is the slow path of SetHighWatermark, used when a truncation runs concurrently.
-func (l *Log) setHighWatermarkLocking(offset kafka.Offset) kafka.Offset {
+// setHighWatermarkSlow is the slow path of SetHighWatermark, used when a truncation runs concurrently.
+func (l *Log) setHighWatermarkSlow(offset kafka.Offset) kafka.Offset {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	end := l.logEnd.Load()
@@ -120,7 +120,7 @@ func (l *Log) IncrementLogStartOffset(offset kafka.Offset) error {
 	if err := l.incrementLogStartLocked(offset); err != nil || l.LogStartOffset() == before {
 		return err
 	}
-	if list := l.list(); len(list) > 1 && list[1].BaseOffset() <= offset || l.dir.isFull() {
+	if list := l.segmentList(); len(list) > 1 && list[1].BaseOffset() <= offset || l.dir.isFull() {
 		l.requestRetention()
 	}
 	return nil
@@ -136,8 +136,8 @@ func (l *Log) incrementLogStartLocked(offset kafka.Offset) error {
 	l.logStart.Store(int64(offset))
 	l.epochs.TruncateFromStart(offset)
 	l.dir.startOffsetsChanged.Store(true)
-	l.dir.recoveryPointsChanged.Store(true) // That checkpoint also writes the leader epochs, which are the fallback for the log start offset.
-	l.checkLocked()
+	l.dir.recoveryPointsChanged.Store(true) // The recovery point checkpoint also writes the leader epochs, which are the fallback for the log start offset.
+	l.assertInvariantsLocked()
 	return nil
 }
 
@@ -156,12 +156,12 @@ func (l *Log) EpochForOffset(offset kafka.Offset) (kafka.LeaderEpoch, bool) {
 // older epochs are rejected. The epoch checkpoint is written by the next sync, because an epoch without records does
 // not need to be durable.
 func (l *Log) Lead(epoch kafka.LeaderEpoch) (start kafka.Offset, err error) {
-	if err := l.ready(); err != nil {
+	if err := l.ensureWritable(); err != nil {
 		return kafka.UnknownOffset, err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.writableLocked(epoch); err != nil {
+	if err := l.checkWritableLocked(epoch); err != nil {
 		return kafka.UnknownOffset, err
 	}
 	l.leaderEpoch = epoch
@@ -190,11 +190,11 @@ func (l *Log) LastEpoch() kafka.LeaderEpoch {
 	return epoch
 }
 
-// writableLocked returns an error if the log cannot be written to on behalf of the leader of the given epoch.
+// checkWritableLocked returns an error if the log cannot be written to on behalf of the leader of the given epoch.
 // kafka.NoLeaderEpoch skips the epoch check.
-func (l *Log) writableLocked(epoch kafka.LeaderEpoch) error {
+func (l *Log) checkWritableLocked(epoch kafka.LeaderEpoch) error {
 	if epoch != kafka.NoLeaderEpoch && epoch < l.leaderEpoch {
 		return kafka.Errorf(kerr.NotLeaderForPartition, "leader epoch %d of %v is stale: the current epoch is %d", epoch, l.tp, l.leaderEpoch)
 	}
-	return l.readyLocked()
+	return l.checkReadyLocked()
 }

@@ -61,8 +61,8 @@ type segmentFiles struct {
 	index, timeIndex, txnIndex bool
 }
 
-// missingIndexes reports whether an index file is missing although the segment is large enough to need one.
-func (f *segmentFiles) missingIndexes(limits segment.Limits) bool {
+// isMissingIndexes reports whether an index file is missing although the segment is large enough to need one.
+func (f *segmentFiles) isMissingIndexes(limits segment.Limits) bool {
 	return (!f.index || !f.timeIndex) && f.size > int64(limits.IndexInterval)
 }
 
@@ -176,7 +176,7 @@ func listPartitionDir(e *env, path string) (f dirListing, unfinished bool, err e
 // removeOrphans completes the deletions that a shutdown or crash interrupted.
 func (l *loader) removeOrphans() error {
 	for _, name := range l.listing.orphans {
-		if err := l.env.fs.Remove(l.path.Join(name)); err != nil && !notExist(err) {
+		if err := l.env.fs.Remove(l.path.Join(name)); err != nil && !isNotExist(err) {
 			return err
 		}
 	}

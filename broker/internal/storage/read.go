@@ -62,7 +62,7 @@ func (l *Log) ReadForConsumer(from kafka.Offset, maxBytes int, upTo kafka.Offset
 // retryUnderLock repeats a failed read while holding the log's lock, because a concurrent truncation or deletion may
 // have removed the file during the first attempt.
 func (l *Log) retryUnderLock(read func() error) error {
-	if err := l.ready(); err != nil {
+	if err := l.ensureWritable(); err != nil {
 		return err
 	}
 	l.mu.Lock()
@@ -94,8 +94,8 @@ func (l *Log) read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bo
 	} else if from >= upTo || from == end {
 		return Slice{}, nil
 	}
-	list := l.list()
-	for i := floor(list, from); i < len(list) && list[i].BaseOffset() < upTo; i++ {
+	list := l.segmentList()
+	for i := floorSegmentIndex(list, from); i < len(list) && list[i].BaseOffset() < upTo; i++ {
 		slice, found, err := list[i].Read(from, maxBytes, upTo, minOne)
 		if err != nil || found {
 			return slice, err
@@ -104,8 +104,8 @@ func (l *Log) read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOne bo
 	return Slice{}, nil
 }
 
-// floor returns the index of the last segment whose base offset is at most offset, or 0 if there is none.
-func floor(list []*segment.Segment, offset kafka.Offset) int {
+// floorSegmentIndex returns the index of the last segment whose base offset is at most offset, or 0 if there is none.
+func floorSegmentIndex(list []*segment.Segment, offset kafka.Offset) int {
 	n := len(list)
 	if n == 0 || list[n-1].BaseOffset() <= offset {
 		return max(n-1, 0) // Most reads are from the active segment.
@@ -116,17 +116,17 @@ func floor(list []*segment.Segment, offset kafka.Offset) int {
 // OffsetForTimestamp returns the first record whose timestamp is at least timestamp, in Unix milliseconds. The record
 // may be above the high watermark.
 func (l *Log) OffsetForTimestamp(timestamp int64) (Found, error) {
-	return l.lookUp(func() (Found, error) { return l.findTimestamp(timestamp) })
+	return l.findWithRetry(func() (Found, error) { return l.findTimestamp(timestamp) })
 }
 
 // MaxTimestampOffset returns the first record that has the largest timestamp of
 // the log.
-func (l *Log) MaxTimestampOffset() (Found, error) { return l.lookUp(l.findLargest) }
+func (l *Log) MaxTimestampOffset() (Found, error) { return l.findWithRetry(l.findLargest) }
 
-// lookUp calls find without the lock, and repeats the call under the lock if it failed or if the log was truncated
+// findWithRetry calls find without the lock, and repeats the call under the lock if it failed or if the log was truncated
 // concurrently.
-func (l *Log) lookUp(find func() (Found, error)) (found Found, err error) {
-	if err := l.ready(); err != nil {
+func (l *Log) findWithRetry(find func() (Found, error)) (found Found, err error) {
+	if err := l.ensureWritable(); err != nil {
 		return notFound, err
 	}
 	before := l.truncations.Load()
@@ -142,8 +142,8 @@ func (l *Log) lookUp(find func() (Found, error)) (found Found, err error) {
 
 func (l *Log) findTimestamp(timestamp int64) (Found, error) {
 	start := l.LogStartOffset()
-	list := l.list()
-	for _, s := range list[floor(list, start):] {
+	list := l.segmentList()
+	for _, s := range list[floorSegmentIndex(list, start):] {
 		found, ok, err := s.FindTimestamp(timestamp, max(start, s.BaseOffset()))
 		if err != nil {
 			return notFound, err
@@ -157,7 +157,7 @@ func (l *Log) findTimestamp(timestamp int64) (Found, error) {
 
 func (l *Log) findLargest() (Found, error) {
 	best := notFound
-	for _, s := range slices.Backward(l.list()) { // The last segment usually has the largest timestamp, so no other segment's records are read.
+	for _, s := range slices.Backward(l.segmentList()) { // The last segment usually has the largest timestamp, so no other segment's records are read.
 		largest, err := s.LargestTimestamp()
 		if err != nil {
 			return notFound, err

@@ -30,7 +30,7 @@ func (l *Log) DeleteOldSegments(now time.Time) (int, error) {
 	if _, err := l.rollExpired(now); err != nil {
 		return 0, err
 	}
-	old, err := l.expire(now)
+	old, err := l.advanceStartForRetention(now)
 	if err == nil && old.segments > 0 {
 		err = l.SyncLogStart()
 	}
@@ -40,8 +40,8 @@ func (l *Log) DeleteOldSegments(now time.Time) (int, error) {
 	return old.segments, l.deleteExpired(old)
 }
 
-// expired describes the leading segments of a log that retention may delete, and the reasons.
-type expired struct {
+// expiredSegments describes the leading segments of a log that retention may delete, and the reasons.
+type expiredSegments struct {
 	segments int
 	bytes    int64
 	// start is the log start offset after the deletion.
@@ -54,7 +54,7 @@ type expired struct {
 }
 
 // reason formats the reasons for the deletion for a log message.
-func (e *expired) reason(l *Log) string {
+func (e *expiredSegments) reason(l *Log) string {
 	var all []string
 	add := func(segments int, format string, args ...any) {
 		if segments > 0 {
@@ -70,16 +70,16 @@ func (e *expired) reason(l *Log) string {
 
 // rollExpired rolls a new segment if all segments have expired, and reports whether it did.
 func (l *Log) rollExpired(now time.Time) (rolled bool, err error) {
-	if err := l.ready(); err != nil {
+	if err := l.ensureWritable(); err != nil {
 		return false, err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.readyLocked(); err != nil {
+	if err := l.checkReadyLocked(); err != nil {
 		return false, err
 	}
 	old, err := l.expiredLocked(now.UnixMilli())
-	if err != nil || old.segments < len(l.list()) {
+	if err != nil || old.segments < len(l.segmentList()) {
 		return false, l.readError(err)
 	}
 	err = l.rollLocked(l.LogEndOffset(), now.UnixMilli())
@@ -90,50 +90,50 @@ func (l *Log) rollExpired(now time.Time) (rolled bool, err error) {
 	return err == nil, l.readError(err)
 }
 
-// expire raises the log start offset as far as retention allows. The segments that it returns may be deleted once the
+// advanceStartForRetention raises the log start offset as far as retention allows. The segments that it returns may be deleted once the
 // new offset is on disk.
-func (l *Log) expire(now time.Time) (expired, error) {
+func (l *Log) advanceStartForRetention(now time.Time) (expiredSegments, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.readyLocked(); err != nil {
-		return expired{}, err
+	if err := l.checkReadyLocked(); err != nil {
+		return expiredSegments{}, err
 	}
 	old, err := l.expiredLocked(now.UnixMilli())
-	if err == nil && old.segments == len(l.list())-1 && l.active().Size() == 0 {
+	if err == nil && old.segments == len(l.segmentList())-1 && l.activeSegment().Size() == 0 {
 		// Only the file name of the empty active segment will record the next offset, so that name must be durable.
 		l.mu.Unlock()
-		l.finishing.Lock()
+		l.fileOpsMu.Lock()
 		err = l.syncDirEntries()
-		l.finishing.Unlock()
+		l.fileOpsMu.Unlock()
 		l.mu.Lock()
 		if err == nil {
-			err = l.readyLocked()
+			err = l.checkReadyLocked()
 		}
 		if err == nil { // The log may have been truncated while the lock was released.
 			old, err = l.expiredLocked(now.UnixMilli())
 		}
 	}
-	if err == nil && old.segments == len(l.list()) {
-		old = expired{} // The active segment has received records since rollExpired. Retry at the next retention check.
+	if err == nil && old.segments == len(l.segmentList()) {
+		old = expiredSegments{} // The active segment has received records since rollExpired. Retry at the next retention check.
 	}
 	if err == nil && old.segments > 0 {
 		err = l.incrementLogStartLocked(old.start)
 	}
 	if err != nil {
-		return expired{}, l.readError(err)
+		return expiredSegments{}, l.readError(err)
 	}
 	return old, nil
 }
 
 // expiredLocked returns the leading segments that retention may delete.
-func (l *Log) expiredLocked(nowMs int64) (expired, error) {
-	list, c := l.list(), l.settings.Load().config
+func (l *Log) expiredLocked(nowMs int64) (expiredSegments, error) {
+	list, c := l.segmentList(), l.settings.Load().config
 	start, high := l.LogStartOffset(), l.HighWatermark()
 	excess, deletes := int64(-1), c.Cleanup.Delete && !l.future.Load()
 	if deletes && c.RetentionBytes >= 0 {
 		excess = l.Size() - c.RetentionBytes
 	}
-	old := expired{excess: excess}
+	old := expiredSegments{excess: excess}
 	for i, s := range list {
 		end := l.LogEndOffset()
 		if i+1 < len(list) {
@@ -152,7 +152,7 @@ func (l *Log) expiredLocked(nowMs int64) (expired, error) {
 		case excess >= 0:
 			old.bySize++
 		case deletes && c.RetentionMs >= 0:
-			newest, err := newestOf(s)
+			newest, err := retentionTimestamp(s)
 			if err != nil || newest >= nowMs-c.RetentionMs {
 				return old, err
 			}
@@ -168,9 +168,9 @@ func (l *Log) expiredLocked(nowMs int64) (expired, error) {
 	return old, nil
 }
 
-// newestOf returns the largest timestamp in a segment, in Unix milliseconds. If the records have no timestamps or are
+// retentionTimestamp returns the largest timestamp in a segment, in Unix milliseconds. If the records have no timestamps or are
 // corrupt, it returns the file's modification time.
-func newestOf(s *segment.Segment) (int64, error) {
+func retentionTimestamp(s *segment.Segment) (int64, error) {
 	largest, err := s.LargestTimestamp()
 	if corrupt := (*segment.CorruptError)(nil); errors.As(err, &corrupt) {
 		largest, err = segment.TimestampOffset{Timestamp: record.NoTimestamp}, nil
@@ -182,14 +182,14 @@ func newestOf(s *segment.Segment) (int64, error) {
 	return modified.UnixMilli(), err
 }
 
-// deleteExpired removes the segments that expire returned from the log. Their files get the suffix .deleted and are
-// removed after file.delete.delay.ms.
-func (l *Log) deleteExpired(old expired) error {
+// deleteExpired removes the expired segments from the log. Their files get the suffix .deleted and are removed after
+// file.delete.delay.ms.
+func (l *Log) deleteExpired(old expiredSegments) error {
 	if old.segments == 0 {
 		return nil
 	}
-	l.finishing.Lock() // A concurrent truncation could create files with the same names.
-	defer l.finishing.Unlock()
+	l.fileOpsMu.Lock() // A concurrent truncation could create files with the same names.
+	defer l.fileOpsMu.Unlock()
 	if err := l.finishSwapLocked(); err != nil {
 		return l.readError(err)
 	}
@@ -198,7 +198,7 @@ func (l *Log) deleteExpired(old expired) error {
 		return err
 	}
 	for _, s := range gone {
-		if l.startIsOnDisk(old.start) {
+		if l.isLogStartCheckpointed(old.start) {
 			if err = s.MarkDeleted(); err == nil {
 				l.dir.scheduleDeletion(l.Config().FileDeleteDelayMs, s.Remove)
 				continue
@@ -212,8 +212,8 @@ func (l *Log) deleteExpired(old expired) error {
 	err = l.removePending()
 	if l.dir.recordIfTransient(err) {
 		l.dir.scheduleDeletion(0, func() error {
-			l.finishing.Lock()
-			defer l.finishing.Unlock()
+			l.fileOpsMu.Lock()
+			defer l.fileOpsMu.Unlock()
 			return l.removePending()
 		})
 		return nil
@@ -222,13 +222,13 @@ func (l *Log) deleteExpired(old expired) error {
 }
 
 // detachExpired removes the expired segments from the segment list and returns them.
-func (l *Log) detachExpired(old expired) ([]*segment.Segment, error) {
+func (l *Log) detachExpired(old expiredSegments) ([]*segment.Segment, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.readyLocked(); err != nil {
+	if err := l.checkReadyLocked(); err != nil {
 		return nil, err
 	}
-	list, n := l.list(), 0
+	list, n := l.segmentList(), 0
 	for start := min(old.start, l.LogStartOffset()); n+1 < len(list) && list[n+1].BaseOffset() <= start; {
 		n++
 	}
@@ -244,7 +244,7 @@ func (l *Log) detachExpired(old expired) ([]*segment.Segment, error) {
 		"logStartOffset", int64(old.start), "reason", old.reason(l))
 	// Keep the producer snapshot of the first retained segment, because replay starts there. The removal of older
 	// snapshots needs no sync. If a power failure restores one, it is below the log start offset and is ignored.
-	return gone, l.readError(l.dir.ignoreTransient(l.producers.DeleteSnapshotsBefore(unsynced{l.dir.disk}, l.Dir(), kept[0].BaseOffset())))
+	return gone, l.readError(l.dir.ignoreTransient(l.producers.DeleteSnapshotsBefore(noDirSyncFS{l.dir.disk}, l.Dir(), kept[0].BaseOffset())))
 }
 
 // removePending removes the files of segments that could not be marked as deleted on a full disk, because the log start
@@ -254,9 +254,9 @@ func (l *Log) detachExpired(old expired) ([]*segment.Segment, error) {
 func (l *Log) removePending() error {
 	for len(l.pendingRemoval) > 0 {
 		s := l.pendingRemoval[0]
-		_ = l.SyncLogStart() // startIsOnDisk below checks the result.
+		_ = l.SyncLogStart() // The error is ignored because the checkpointed log start offset is checked below.
 		remove := s.RemoveInOrder
-		if l.startIsOnDisk(s.NextOffset()) {
+		if l.isLogStartCheckpointed(s.NextOffset()) {
 			remove = s.Remove
 		}
 		if err := remove(); err != nil {
@@ -267,8 +267,8 @@ func (l *Log) removePending() error {
 	return nil
 }
 
-// startIsOnDisk reports whether the checkpointed log start offset is at least offset.
-func (l *Log) startIsOnDisk(offset kafka.Offset) bool {
+// isLogStartCheckpointed reports whether the checkpointed log start offset is at least offset.
+func (l *Log) isLogStartCheckpointed(offset kafka.Offset) bool {
 	l.dir.checkpointing.Lock()
 	defer l.dir.checkpointing.Unlock()
 	return offset <= l.checkpointedStart
@@ -291,8 +291,8 @@ func (d *deletionQueue) add(items ...pendingDeletion) {
 	d.items = append(d.items, items...)
 }
 
-// due removes and returns the deletions that are due at nowMs.
-func (d *deletionQueue) due(nowMs int64) []pendingDeletion {
+// takeDue removes and returns the deletions that are due at nowMs.
+func (d *deletionQueue) takeDue(nowMs int64) []pendingDeletion {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var due []pendingDeletion
@@ -325,14 +325,14 @@ func (d *logDir) runPendingDeletions() {
 
 func (d *logDir) removeDue(nowMs int64) {
 	var again []pendingDeletion
-	for _, item := range d.pendingDeletions.due(nowMs) {
+	for _, item := range d.pendingDeletions.takeDue(nowMs) {
 		if d.err() != nil {
 			return
 		}
 		err := item.remove()
 		if d.recordIfTransient(err) {
 			again = append(again, item)
-		} else if err != nil && !notExist(err) {
+		} else if err != nil && !isNotExist(err) {
 			d.fail(err)
 		}
 	}

@@ -10,12 +10,12 @@ import (
 
 // Roll starts a new segment at the log end offset, unless the active segment is empty.
 func (l *Log) Roll() error {
-	if err := l.ready(); err != nil {
+	if err := l.ensureWritable(); err != nil {
 		return err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.readyLocked(); err != nil {
+	if err := l.checkReadyLocked(); err != nil {
 		return err
 	}
 	return l.ioError("roll", l.rollLocked(l.LogEndOffset(), l.dir.env.nowMs()))
@@ -24,14 +24,14 @@ func (l *Log) Roll() error {
 // postponesRollLocked reports whether size bytes that end at offset last should be appended to the active segment
 // although a roll is due. See StandaloneOptions.MayRoll.
 func (l *Log) postponesRollLocked(size int, last kafka.Offset) bool {
-	mayRoll, active := l.dir.env.mayRoll, l.active()
+	mayRoll, active := l.dir.env.mayRoll, l.activeSegment()
 	return mayRoll != nil && active.Fits(last) && active.Size()+int64(size) <= math.MaxInt32 && !mayRoll()
 }
 
 // rollLocked seals the active segment and adds a new segment with the given base offset, which may be above the log end
 // offset on a follower. The sealed segment is synced in the background.
 func (l *Log) rollLocked(base kafka.Offset, nowMs int64) error {
-	list := l.list()
+	list := l.segmentList()
 	active := list[len(list)-1]
 	if active.Size() == 0 && active.BaseOffset() == base {
 		return nil
@@ -63,7 +63,7 @@ func (l *Log) addSegmentLocked(base kafka.Offset, nowMs int64) error {
 		return err
 	}
 	l.dirEntries.Changed(l.dir.disk)
-	grown := append(slices.Clip(l.list()), next)
+	grown := append(slices.Clip(l.segmentList()), next)
 	l.segments.Store(&grown)
 	l.requestBackgroundSync(l.LogEndOffset())
 	return nil
@@ -72,7 +72,7 @@ func (l *Log) addSegmentLocked(base kafka.Offset, nowMs int64) error {
 // replaceEmptyLocked replaces an empty active segment with one at another base offset. The new file is created by the
 // first append.
 func (l *Log) replaceEmptyLocked(base kafka.Offset, nowMs int64) error {
-	list := l.list()
+	list := l.segmentList()
 	last := len(list) - 1
 	if err := list[last].Remove(); err != nil {
 		return err

@@ -62,5 +62,5 @@ func (s *settings) setCodec() {
 	}
 }
 
-// timedFlush reports whether flush.ms is set.
-func (s *settings) timedFlush() bool { return s.config.FlushMs < math.MaxInt64 }
+// hasFlushInterval reports whether flush.ms is set.
+func (s *settings) hasFlushInterval() bool { return s.config.FlushMs < math.MaxInt64 }

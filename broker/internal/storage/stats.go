@@ -20,8 +20,8 @@ func (l *LoadProgress) Logs() (opened, found int) {
 	return int(l.opened.Load()), int(l.found.Load())
 }
 
-// begin counts the logs among the entries of a log directory, adds them to the total and returns the count.
-func (l *LoadProgress) begin(entries []fs.DirEntry) (logs int) {
+// addFound counts the logs among the entries of a log directory, adds them to the total and returns the count.
+func (l *LoadProgress) addFound(entries []fs.DirEntry) (logs int) {
 	for _, e := range entries {
 		if tp, ok := parsePartitionDir(e.Name()); ok && tp.Topic != kafka.ClusterMetadataTopic && !IsSystemDir(e.Name()) {
 			logs++
@@ -35,7 +35,7 @@ func (l *LoadProgress) begin(entries []fs.DirEntry) (logs int) {
 func (m *Manager) FlushTimes() histogram.Snapshot { return m.env.flushes.Snapshot() }
 
 // NumSegments returns the number of segments.
-func (l *Log) NumSegments() int { return len(l.list()) }
+func (l *Log) NumSegments() int { return len(l.segmentList()) }
 
 // NumProducers returns the number of producers in the log's producer state.
 func (l *Log) NumProducers() int {

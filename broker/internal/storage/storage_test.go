@@ -31,8 +31,8 @@ func topicConfig(segmentBytes int) *config.Topic {
 	}
 }
 
-// client holds the append options for a batch from an ordinary producer.
-var client = producerstate.Append{Origin: record.Client}
+// clientAppend holds the append options for a batch from an ordinary producer.
+var clientAppend = producerstate.Append{Origin: record.Client}
 
 var testPartition = kafka.TopicPartition{Topic: "orders", Partition: 3}
 
@@ -84,7 +84,7 @@ func newBatch(n, size int, timestampMs int64) record.Batch {
 
 func mustAppend(t testing.TB, l *Log, b record.Batch) AppendInfo {
 	t.Helper()
-	info, err := l.AppendAsLeader(b, 1, client)
+	info, err := l.AppendAsLeader(b, 1, clientAppend)
 	if err != nil {
 		t.Fatal(err)
 	}

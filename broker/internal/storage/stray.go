@@ -27,14 +27,14 @@ func (m *Manager) addStray(d *logDir, path string) {
 	m.strays = append(m.strays, stray{d, c})
 }
 
-// existing returns the partition's current log, or restores and returns a matching stray log. It returns nil if there
+// findOrRestoreLog returns the partition's current log, or restores and returns a matching stray log. It returns nil if there
 // is neither. A stray log with records replaces a current log that never held any. The caller must hold m.creating.
-func (m *Manager) existing(tp kafka.TopicPartition, topicID kafka.UUID) (*Log, error) {
+func (m *Manager) findOrRestoreLog(tp kafka.TopicPartition, topicID kafka.UUID) (*Log, error) {
 	l, ok := m.Log(tp)
-	if ok && !l.neverUsed() {
+	if ok && !l.isUnused() {
 		return l.adoptTopicID(topicID)
 	}
-	s, found := m.strayOf(tp, topicID)
+	s, found := m.findStray(tp, topicID)
 	switch {
 	case !found && ok:
 		return l.adoptTopicID(topicID)
@@ -53,9 +53,9 @@ func (m *Manager) existing(tp kafka.TopicPartition, topicID kafka.UUID) (*Log, e
 	return restored.adoptTopicID(topicID)
 }
 
-// strayOf returns the non-empty stray directory for the given partition and topic ID. If there are several, it returns
+// findStray returns the non-empty stray directory for the given partition and topic ID. If there are several, it returns
 // the one with the highest log end offset.
-func (m *Manager) strayOf(tp kafka.TopicPartition, topicID kafka.UUID) (best stray, found bool) {
+func (m *Manager) findStray(tp kafka.TopicPartition, topicID kafka.UUID) (best stray, found bool) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	for _, s := range m.strays {

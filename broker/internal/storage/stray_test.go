@@ -179,7 +179,7 @@ func TestStrayLogRestoreIsIdempotent(t *testing.T) {
 
 // Logs are marked as stray during startup, which must succeed on a full disk. The directory is renamed later, when a
 // new topic with the same name needs it.
-func TestMarkStrayOnFullDisk(t *testing.T) {
+func TestMarkStraySucceedsOnFullDisk(t *testing.T) {
 	t.Parallel()
 	for _, cause := range []error{syscall.ENOSPC, syscall.EMFILE} {
 		mem := memfs.New()
@@ -211,7 +211,7 @@ func TestMarkStrayOnFullDisk(t *testing.T) {
 	}
 }
 
-func TestIsSystemDir(t *testing.T) {
+func TestIsSystemDirRecognizesPlatformDirectories(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string]bool{
 		"lost+found": true, ".snapshot": true, ".Trash": true, ".Trash-1000": true, "..data": true, "..2026_12_17_20_57_40.123": true,

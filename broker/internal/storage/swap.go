@@ -24,8 +24,8 @@ import (
 
 // swap replaces old segments with a completed cleaned segment. If it fails, the log is unchanged.
 func (c *cleaning) swap(cleaned *segment.Cleaned, aborted []segment.AbortedTxn, old []*segment.Segment) error {
-	c.finishing.Lock()
-	defer c.finishing.Unlock()
+	c.fileOpsMu.Lock()
+	defer c.fileOpsMu.Unlock()
 	if err := c.checkAborted(old[0]); err != nil {
 		return err
 	}
@@ -53,26 +53,26 @@ func (c *cleaning) commitSwap(cleaned *segment.Cleaned, old []*segment.Segment) 
 	if err := cleaned.Commit(); err != nil {
 		return err
 	}
-	list := c.list()
+	list := c.segmentList()
 	first := slices.Index(list, old[0])
 	c.segments.Store(new(slices.Replace(slices.Clone(list), first, first+len(old), cleaned.Segment)))
 	return nil
 }
 
-// abandon discards a cleaned segment that will not be swapped in. finishSwap removes its files.
-func (l *Log) abandon(cleaned *segment.Cleaned) {
+// discardCleaned discards a cleaned segment that will not be swapped in. finishSwap removes its files.
+func (l *Log) discardCleaned(cleaned *segment.Cleaned) {
 	cleaned.Retire()
 	cleaned.Release()
-	l.finishing.Lock()
-	defer l.finishing.Unlock()
+	l.fileOpsMu.Lock()
+	defer l.fileOpsMu.Unlock()
 	l.pendingSwap = cleaned
 }
 
 // finishSwap renames the files of a swapped-in segment to their final names, or removes the files of an abandoned one.
 // After a transient error the log can still be read and appended to.
 func (l *Log) finishSwap() error {
-	l.finishing.Lock()
-	defer l.finishing.Unlock()
+	l.fileOpsMu.Lock()
+	defer l.fileOpsMu.Unlock()
 	return l.finishSwapLocked()
 }
 
@@ -118,7 +118,7 @@ func finishSwaps(d *logDir, path string) error {
 			return err
 		}
 		for _, name := range step.names {
-			if err := step.do(filepath.Join(path, name)); err != nil && !notExist(err) {
+			if err := step.do(filepath.Join(path, name)); err != nil && !isNotExist(err) {
 				return err
 			}
 		}

@@ -15,9 +15,9 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// TestFileOperationOrder compares the order of writes, syncs, renames and removals with a golden file. Change that file
+// TestFileOperationOrderMatchesGoldenFile compares the order of writes, syncs, renames and removals with a golden file. Change that file
 // only if you understand why the new order is still crash-safe.
-func TestFileOperationOrder(t *testing.T) {
+func TestFileOperationOrderMatchesGoldenFile(t *testing.T) {
 	datadriven.RunTest(t, "testdata/trace", newTracer(t).run)
 }
 

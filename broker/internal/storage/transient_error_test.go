@@ -29,17 +29,17 @@ type history struct {
 	synced kafka.Offset
 }
 
-// allowed describes the valid log contents after a power failure. The log must be a contiguous range of one of the
+// validContents describes the valid log contents after a power failure. The log must be a contiguous range of one of the
 // histories and must reach the synced offset.
-type allowed struct {
+type validContents struct {
 	histories [][]record.Batch
 	synced    kafka.Offset
 }
 
-// during calls crash and returns the log contents that are valid afterwards, allowing for concurrent changes to the
+// validContentsDuring calls crash and returns the log contents that are valid afterwards, allowing for concurrent changes to the
 // history.
-func (h *history) during(crash func()) allowed {
-	var a allowed
+func (h *history) validContentsDuring(crash func()) validContents {
+	var a validContents
 	look := func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
@@ -53,18 +53,18 @@ func (h *history) during(crash func()) allowed {
 	return a
 }
 
-func (a *allowed) check(l *Log, got []record.Batch) error {
+func (a *validContents) check(l *Log, got []record.Batch) error {
 	if l.LogEndOffset() < a.synced {
 		return fmt.Errorf("got %v, want an end offset of at least %d", l, a.synced)
 	}
-	if !slices.ContainsFunc(a.histories, func(h []record.Batch) bool { return matches(h, got) }) {
+	if !slices.ContainsFunc(a.histories, func(h []record.Batch) bool { return isContiguousRange(h, got) }) {
 		return fmt.Errorf("%v has batches %v, want a contiguous range of one of %v", l, got, a.histories)
 	}
 	return nil
 }
 
-// matches reports whether got is a contiguous range of history.
-func matches(history, got []record.Batch) bool {
+// isContiguousRange reports whether got is a contiguous range of history.
+func isContiguousRange(history, got []record.Batch) bool {
 	if len(got) == 0 {
 		return true
 	}
@@ -232,7 +232,7 @@ func runWithTransientFault(t *testing.T, n, times int, cause error) bool {
 	type crash struct {
 		at   faultfs.Op
 		fs   *memfs.FS
-		want allowed
+		want validContents
 	}
 	var mu sync.Mutex
 	var crashes []crash
@@ -244,7 +244,7 @@ func runWithTransientFault(t *testing.T, n, times int, cause error) bool {
 		defer mu.Unlock()
 		if len(crashes) < 12 { // Simulate crashes only shortly after the fault. Later crashes behave as they do without it.
 			c := crash{at: op}
-			c.want = p.h.during(func() {
+			c.want = p.h.validContentsDuring(func() {
 				c.fs = mem.CrashClone(memfs.CrashOptions{Seed: uint64(n*100 + len(crashes)), KeepPercent: 50, TearPercent: 20})
 			})
 			crashes = append(crashes, c)
@@ -263,20 +263,20 @@ func runWithTransientFault(t *testing.T, n, times int, cause error) bool {
 	}
 	l.dir.flusher.wait()
 	last := crash{}
-	last.want = p.h.during(func() { last.fs = mem.CrashClone(memfs.CrashOptions{}) })
+	last.want = p.h.validContentsDuring(func() { last.fs = mem.CrashClone(memfs.CrashOptions{}) })
 	crashes = append(crashes, last)
 	if err := m.Close(context.Background(), checkpoint.NoBrokerEpoch); err != nil {
 		t.Errorf("operation %d: close: %v", n, err)
 	}
 	for _, c := range crashes {
-		if err := survives(t, c.fs, c.want); err != nil {
+		if err := checkRecovered(t, c.fs, c.want); err != nil {
 			t.Errorf("operation %d failed, then a power failure before %v: %v", n, c.at, err)
 		}
 	}
 	return injected.Hits() == times
 }
 
-func survives(t *testing.T, fs *memfs.FS, want allowed) error {
+func checkRecovered(t *testing.T, fs *memfs.FS, want validContents) error {
 	m, err := Open(context.Background(), testOptions(fs, manualRollConfig(), "/data"))
 	if err != nil {
 		return err
@@ -291,7 +291,7 @@ func survives(t *testing.T, fs *memfs.FS, want allowed) error {
 	if err := want.check(l, readAll(t, l, l.LogStartOffset())); err != nil {
 		return err
 	}
-	if _, err := l.AppendAsLeader(newBatch(1, 10, 1), 9, client); err != nil {
+	if _, err := l.AppendAsLeader(newBatch(1, 10, 1), 9, clientAppend); err != nil {
 		return err
 	}
 	return l.Flush(context.Background(), l.LogEndOffset())

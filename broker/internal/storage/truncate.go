@@ -50,11 +50,11 @@ func (l *Log) RestartAsFollower(offset kafka.Offset, currentLeaderEpoch kafka.Le
 }
 
 func (l *Log) truncate(epoch kafka.LeaderEpoch, beginLocked func() error) error {
-	if err := l.ready(); err != nil {
+	if err := l.ensureWritable(); err != nil {
 		return err
 	}
 	l.mu.Lock()
-	err := l.writableLocked(epoch)
+	err := l.checkWritableLocked(epoch)
 	if err == nil {
 		err = beginLocked()
 	}
@@ -62,39 +62,39 @@ func (l *Log) truncate(epoch kafka.LeaderEpoch, beginLocked func() error) error 
 	if err != nil {
 		return l.ioError("truncate", err)
 	}
-	return l.ready()
+	return l.ensureWritable()
 }
 
-// ready returns an error if the log cannot be written to. It first finishes any interrupted truncation, which blocks on
+// ensureWritable returns an error if the log cannot be written to. It first finishes any interrupted truncation, which blocks on
 // syncs.
-func (l *Log) ready() error {
-	if !l.truncating() {
+func (l *Log) ensureWritable() error {
+	if !l.isTruncating() {
 		return l.checkUsable()
 	}
 	return l.ioError("truncate", l.finishTruncation())
 }
 
-// readyLocked is like ready, but does not finish a truncation. The caller must hold l.mu and should have called ready
-// before locking.
-func (l *Log) readyLocked() error {
-	if l.truncating() {
+// checkReadyLocked is like ensureWritable, but does not finish a truncation. The caller must hold l.mu and should have
+// called ensureWritable before locking.
+func (l *Log) checkReadyLocked() error {
+	if l.isTruncating() {
 		return errTruncating
 	}
 	return l.checkUsable()
 }
 
-// truncating reports whether a truncation is unfinished.
-func (l *Log) truncating() bool { return l.truncations.Load()&1 != 0 }
+// isTruncating reports whether a truncation is unfinished.
+func (l *Log) isTruncating() bool { return l.truncations.Load()&1 != 0 }
 
 func (l *Log) beginTruncationLocked(offset kafka.Offset) error {
-	list := l.list()
+	list := l.segmentList()
 	if offset >= l.LogEndOffset() {
 		return nil
 	}
 	if offset <= list[0].BaseOffset() || offset < l.LogStartOffset() {
 		return l.beginFullTruncationLocked(offset)
 	}
-	keep := floor(list, offset) + 1
+	keep := floorSegmentIndex(list, offset) + 1
 	end, err := list[keep-1].Truncate(offset)
 	if err != nil {
 		return err
@@ -108,9 +108,9 @@ func (l *Log) beginTruncationLocked(offset kafka.Offset) error {
 	l.truncated = list[keep:]
 	l.segments.Store(new(slices.Clone(list[:keep])))
 	l.epochs.TruncateFromEnd(end)
-	l.forgetProducersLocked()
+	l.invalidateProducersLocked()
 	l.failTruncatedWaiters(end)
-	l.checkLocked()
+	l.assertInvariantsLocked()
 	return nil
 }
 
@@ -118,7 +118,7 @@ func (l *Log) beginFullTruncationLocked(offset kafka.Offset) error {
 	next := segment.New(l.path, offset, l.dir.env.nowMs())
 	next.NoTxnIndex()
 	l.truncations.Add(1)
-	l.truncated = l.list()
+	l.truncated = l.segmentList()
 	l.segments.Store(&[]*segment.Segment{next})
 	l.recovery.Store(0) // Any of the old records may be missing after a crash.
 	l.cleaned.Store(0)
@@ -127,14 +127,14 @@ func (l *Log) beginFullTruncationLocked(offset kafka.Offset) error {
 	l.logEnd.Store(int64(offset))
 	l.unstable.Store(nil)
 	l.epochs.Clear()
-	l.forgetProducersLocked()
+	l.invalidateProducersLocked()
 	l.failTruncatedWaiters(offset)
 	return nil
 }
 
-// forgetProducersLocked marks the producer state as stale after a truncation, so that it is reloaded. An empty state
+// invalidateProducersLocked marks the producer state as stale after a truncation, so that it is reloaded. An empty state
 // remains valid.
-func (l *Log) forgetProducersLocked() {
+func (l *Log) invalidateProducersLocked() {
 	if !l.producers.IsEmpty() {
 		l.producers.SetMapEndOffset(kafka.UnknownOffset)
 	}
@@ -143,13 +143,13 @@ func (l *Log) forgetProducersLocked() {
 // finishTruncation performs the remaining on-disk steps of a truncation, if one is unfinished. It also returns an error
 // if the log is offline or closed.
 func (l *Log) finishTruncation() error {
-	if err := l.checkUsable(); err != nil || !l.truncating() {
+	if err := l.checkUsable(); err != nil || !l.isTruncating() {
 		return err
 	}
-	l.finishing.Lock()
-	defer l.finishing.Unlock()
+	l.fileOpsMu.Lock()
+	defer l.fileOpsMu.Unlock()
 	l.mu.Lock() // Wait for a concurrent caller to complete the in-memory phase of the truncation.
-	begun := l.truncating()
+	begun := l.isTruncating()
 	l.mu.Unlock()
 	if !begun {
 		return l.checkUsable()
@@ -181,10 +181,10 @@ func (l *Log) finishTruncation() error {
 		return err
 	}
 	// Sync the truncation, so that a crash cannot restore records that overlap new ones.
-	if err := l.active().Sync(); err != nil {
+	if err := l.activeSegment().Sync(); err != nil {
 		return err
 	}
-	if err := l.active().SyncIndexes(); err != nil {
+	if err := l.activeSegment().SyncIndexes(); err != nil {
 		return err
 	}
 	if err := l.syncDirEntries(); err != nil {
@@ -218,11 +218,11 @@ func (l *Log) truncateFilesLocked() error {
 	if err := l.checkUsable(); err != nil {
 		return err
 	}
-	if err := l.active().TruncateFiles(l.limitsLocked()); err != nil {
+	if err := l.activeSegment().TruncateFiles(l.limitsLocked()); err != nil {
 		return err
 	}
 	end := l.LogEndOffset()
-	from, err := l.producers.Load(unsynced{l.dir.disk}, l.Dir(), l.LogStartOffset(), end, l.dir.env.nowMs())
+	from, err := l.producers.Load(noDirSyncFS{l.dir.disk}, l.Dir(), l.LogStartOffset(), end, l.dir.env.nowMs())
 	if err != nil {
 		return err
 	}
@@ -242,7 +242,7 @@ func (l *Log) endTruncationLocked() {
 	l.dir.highWatermarksChanged.Store(true)
 	l.dir.startOffsetsChanged.Store(true)
 	l.dir.recoveryPointsChanged.Store(true)
-	l.checkLocked()
+	l.assertInvariantsLocked()
 }
 
 // restartLocked empties a log that is being opened, so that it starts and ends at offset.
@@ -262,8 +262,8 @@ func (l *Log) restartLocked(offset kafka.Offset) error {
 
 // replayProducers applies the batches in the offset range [from, end) to the producer state.
 func (l *Log) replayProducers(from, end kafka.Offset) error {
-	list := l.list()
-	for _, s := range list[floor(list, from):] {
+	list := l.segmentList()
+	for _, s := range list[floorSegmentIndex(list, from):] {
 		if s.BaseOffset() >= end {
 			break
 		}
@@ -286,9 +286,9 @@ func (l *Log) replayProducers(from, end kafka.Offset) error {
 	return nil
 }
 
-// unsynced wraps a file system and skips directory syncs. It is used when the caller syncs the directory later or needs
+// noDirSyncFS wraps a file system and skips directory syncs. It is used when the caller syncs the directory later or needs
 // no sync.
-type unsynced struct{ vfs.FS }
+type noDirSyncFS struct{ vfs.FS }
 
-// SyncDir does nothing.
-func (unsynced) SyncDir(string) error { return nil }
+// SyncDir skips the directory sync and returns nil.
+func (noDirSyncFS) SyncDir(string) error { return nil }

@@ -28,7 +28,7 @@ func TestFinishTruncationDoesNotRaceWithItsStart(t *testing.T) {
 	})
 	for epoch := range kafka.LeaderEpoch(300) {
 		for range 2 {
-			_, err := l.AppendAsLeader(newBatch(1, 50, 1000), epoch, client)
+			_, err := l.AppendAsLeader(newBatch(1, 50, 1000), epoch, clientAppend)
 			must(t, err)
 			must(t, l.Roll())
 		}

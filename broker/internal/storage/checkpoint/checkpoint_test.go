@@ -39,8 +39,8 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// put returns a file system with one file in its root.
-func put(t testing.TB, name string, data []byte) *memfs.FS {
+// fsWithFile returns a file system with one file in its root.
+func fsWithFile(t testing.TB, name string, data []byte) *memfs.FS {
 	t.Helper()
 	fsys := memfs.New()
 	must(t, vfs.WriteFile(fsys, "/"+name, data))
@@ -70,7 +70,7 @@ func TestOffsetCheckpointMatchesApacheKafka(t *testing.T) {
 	if got := encodeOffsets(want); "0\n3\n"+strings.TrimPrefix(string(data), head)+sum != string(got) {
 		t.Errorf("wrote %q, Apache Kafka %q", got, data)
 	}
-	got, err := ReadOffsets(put(t, "f", data), "/f")
+	got, err := ReadOffsets(fsWithFile(t, "f", data), "/f")
 	must(t, err)
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
@@ -80,7 +80,7 @@ func TestOffsetCheckpointMatchesApacheKafka(t *testing.T) {
 	}
 }
 
-func TestReadOffsets(t *testing.T) {
+func TestReadOffsetsParsesOrRejectsCheckpoints(t *testing.T) {
 	tp := kafka.TopicPartition{Topic: "t", Partition: 1}
 	for name, test := range map[string]struct {
 		text    string
@@ -109,7 +109,7 @@ func TestReadOffsets(t *testing.T) {
 		"zeros":                        {text: "\x00\x00\x00", corrupt: "malformed version"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := ReadOffsets(put(t, "f", []byte(test.text)), "/f")
+			got, err := ReadOffsets(fsWithFile(t, "f", []byte(test.text)), "/f")
 			if test.corrupt != "" {
 				wantCorrupt(t, err, test.corrupt)
 				return
@@ -125,7 +125,7 @@ func TestReadOffsets(t *testing.T) {
 	}
 }
 
-func TestOffsetsRoundTrip(t *testing.T) {
+func TestOffsetCheckpointRoundTrip(t *testing.T) {
 	proptest.Check(t, func(t *rapid.T) {
 		want := rapid.MapOf(rapid.Custom(func(t *rapid.T) kafka.TopicPartition {
 			return kafka.TopicPartition{
@@ -146,7 +146,7 @@ func TestOffsetsRoundTrip(t *testing.T) {
 
 // LowerOffsets works on a full disk, and the file is readable after a power failure at any step. Unaffected offsets are
 // unchanged, and no offset is higher than before.
-func TestLowerOffsets(t *testing.T) {
+func TestLowerOffsetsIsCrashSafeOnFullDisk(t *testing.T) {
 	const path = "/" + RecoveryPointFile
 	before := map[kafka.TopicPartition]kafka.Offset{}
 	for i := range int32(200) { // Make the file longer than one sector, so that a crash can tear it.
@@ -192,7 +192,7 @@ func TestMetaPropertiesMatchApacheKafka(t *testing.T) {
 	if got := m.encode(now); string(got) != string(data) {
 		t.Errorf("wrote %q, Apache Kafka %q", got, data)
 	}
-	got, err := ReadMetaProperties(put(t, MetaPropertiesFile, data), "/")
+	got, err := ReadMetaProperties(fsWithFile(t, MetaPropertiesFile, data), "/")
 	must(t, err)
 	if got != m {
 		t.Errorf("read %+v", got)
@@ -215,7 +215,7 @@ func TestMetaPropertiesEscapingMatchesJava(t *testing.T) {
 	}
 }
 
-func TestReadMetaProperties(t *testing.T) {
+func TestReadMetaPropertiesParsesOrRejectsFiles(t *testing.T) {
 	const id = "xtzWWN4bTjitpL3kfd9s5g"
 	for name, test := range map[string]struct {
 		text, corrupt string
@@ -236,7 +236,7 @@ func TestReadMetaProperties(t *testing.T) {
 		"bad unicode escape":                 {text: "version=\\u12\n", corrupt: "corrupt file"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := ReadMetaProperties(put(t, MetaPropertiesFile, []byte(test.text)), "/")
+			got, err := ReadMetaProperties(fsWithFile(t, MetaPropertiesFile, []byte(test.text)), "/")
 			if test.corrupt != "" {
 				wantCorrupt(t, err, test.corrupt)
 				return
@@ -259,7 +259,7 @@ func TestReadMetaProperties(t *testing.T) {
 	}
 }
 
-func TestCleanShutdown(t *testing.T) {
+func TestCleanShutdownMarkerRoundTrip(t *testing.T) {
 	fsys := memfs.New()
 	check := func(wantEpoch kafka.BrokerEpoch, wantClean bool) {
 		t.Helper()
@@ -311,7 +311,7 @@ func TestPartitionMetadataMatchesApacheKafka(t *testing.T) {
 	}
 }
 
-func TestReadPartitionMetadata(t *testing.T) {
+func TestReadPartitionMetadataParsesOrRejectsFiles(t *testing.T) {
 	whole := string(PartitionMetadata{TopicID: topicID}.encode())
 	unknown := []string{"", strings.Repeat("\x00", len(whole)), whole[:30] + "\x00\x00"}
 	for n := range len(whole) {
@@ -396,7 +396,7 @@ var writers = map[string]struct {
 	},
 }
 
-func TestWritesAreAtomicAndDurable(t *testing.T) {
+func TestCheckpointWritesAreAtomicAndDurable(t *testing.T) {
 	for name, w := range writers {
 		t.Run(name, func(t *testing.T) {
 			mem := memfs.New()
@@ -417,7 +417,7 @@ func TestWritesAreAtomicAndDurable(t *testing.T) {
 	}
 }
 
-func TestWritesReportEveryError(t *testing.T) {
+func TestCheckpointWritesReturnEveryIOError(t *testing.T) {
 	boom := errors.New("boom")
 	for name, w := range writers {
 		t.Run(name, func(t *testing.T) {
@@ -441,7 +441,7 @@ func TestWritesReportEveryError(t *testing.T) {
 	}
 }
 
-func TestReadsReportErrors(t *testing.T) {
+func TestCheckpointReadsReturnIOErrors(t *testing.T) {
 	boom := errors.New("boom")
 	for name, w := range writers {
 		t.Run(name, func(t *testing.T) {
@@ -505,7 +505,7 @@ func FuzzReadCleanShutdown(f *testing.F) {
 	f.Add([]byte(`{"version":0,"brokerEpoch":42}`))
 	f.Add([]byte(`{"brokerEpoch":1e3}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if _, clean, err := ReadCleanShutdown(put(t, CleanShutdownFile, data), "/"); !clean || err != nil {
+		if _, clean, err := ReadCleanShutdown(fsWithFile(t, CleanShutdownFile, data), "/"); !clean || err != nil {
 			t.Fatalf("clean %t, %v", clean, err)
 		}
 	})

@@ -53,7 +53,7 @@ func ParseEntries[E any](name string, data []byte, parse func(fields []string) (
 	version, err := strconv.ParseInt(lines[0], 10, 32)
 	switch {
 	case err != nil:
-		return nil, corruptf(name, "malformed version %q", clip(lines[0]))
+		return nil, corruptf(name, "malformed version %q", abbreviate(lines[0]))
 	case version != entriesVersion:
 		return nil, corruptf(name, "unrecognised version %d, expected %d", version, entriesVersion)
 	case len(lines) == 1:
@@ -61,7 +61,7 @@ func ParseEntries[E any](name string, data []byte, parse func(fields []string) (
 	}
 	count, err := strconv.ParseInt(lines[1], 10, 32)
 	if err != nil || count < 0 {
-		return nil, corruptf(name, "malformed number of entries %q", clip(lines[1]))
+		return nil, corruptf(name, "malformed number of entries %q", abbreviate(lines[1]))
 	}
 	lines = lines[2:]
 	if int64(len(lines)) != count {
@@ -71,7 +71,7 @@ func ParseEntries[E any](name string, data []byte, parse func(fields []string) (
 	for _, line := range lines {
 		entry, ok := parse(splitFields(line))
 		if !ok {
-			return nil, corruptf(name, "malformed line %q", clip(line))
+			return nil, corruptf(name, "malformed line %q", abbreviate(line))
 		}
 		entries = append(entries, entry)
 	}
@@ -112,8 +112,8 @@ func splitFields(line string) []string {
 
 func isSpace(r rune) bool { return r == ' ' || r >= '\t' && r <= '\r' }
 
-// clip shortens s for use in an error message.
-func clip(s string) string {
+// abbreviate shortens s for use in an error message.
+func abbreviate(s string) string {
 	const limit = 120
 	if len(s) > limit {
 		return s[:limit] + "..."

@@ -33,11 +33,11 @@ const (
 
 // MetaProperties identifies a log directory and the cluster and node that it belongs to.
 type MetaProperties struct {
-	// Version is 0 or 1.
+	// Version is the format version of meta.properties, which is 0 or 1.
 	Version int
-	// ClusterID is an arbitrary string, usually a UUID. It may be empty only in version 0.
+	// ClusterID is an arbitrary string, usually a UUID. It may be empty only in format version 0.
 	ClusterID string
-	// NodeID may be kafka.NoNode only in version 0.
+	// NodeID is the ID of the node that owns the directory. It may be kafka.NoNode only in format version 0.
 	NodeID kafka.NodeID
 	// DirectoryID is zero in a directory that was formatted before KIP-858.
 	DirectoryID kafka.UUID
@@ -126,7 +126,7 @@ func parseMetaProperties(name string, data []byte) (MetaProperties, error) {
 	if text, ok := props[key]; ok {
 		id, err := strconv.ParseInt(text, 10, 32)
 		if err != nil {
-			return MetaProperties{}, corruptf(name, "unable to read %s as a base-10 number: %q", key, clip(text))
+			return MetaProperties{}, corruptf(name, "unable to read %s as a base-10 number: %q", key, abbreviate(text))
 		}
 		m.NodeID = kafka.NodeID(id)
 	} else if m.Version > 0 {
@@ -150,7 +150,7 @@ func metaPropertiesVersion(name string, props map[string]string) (int, error) {
 	}
 	version, err := strconv.ParseInt(strings.TrimSpace(text), 10, 32)
 	if err != nil {
-		return 0, corruptf(name, "invalid version %q", clip(text))
+		return 0, corruptf(name, "invalid version %q", abbreviate(text))
 	}
 	if version != 0 && version != MetaPropertiesVersion {
 		return 0, corruptf(name, "unknown version %d", version)

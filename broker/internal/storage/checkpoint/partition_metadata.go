@@ -63,23 +63,23 @@ func parsePartitionMetadata(name string, data []byte) (PartitionMetadata, error)
 	}
 	lines := textLines(data)
 	if len(lines) < 2 {
-		return PartitionMetadata{}, corruptf(name, "malformed line %q", clip(lines[0]))
+		return PartitionMetadata{}, corruptf(name, "malformed line %q", abbreviate(lines[0]))
 	}
 	version, ok := fieldValue(lines[0])
 	n, err := strconv.ParseInt(version, 10, 32)
 	if !ok || err != nil {
-		return PartitionMetadata{}, corruptf(name, "malformed line %q", clip(lines[0]))
+		return PartitionMetadata{}, corruptf(name, "malformed line %q", abbreviate(lines[0]))
 	}
 	if n < 0 {
 		return PartitionMetadata{}, corruptf(name, "unrecognised version %d", n)
 	}
 	text, ok := fieldValue(lines[1])
 	if !ok {
-		return PartitionMetadata{}, corruptf(name, "malformed line %q", clip(lines[1]))
+		return PartitionMetadata{}, corruptf(name, "malformed line %q", abbreviate(lines[1]))
 	}
 	id, err := kafka.ParseUUID(text)
 	if err != nil {
-		return PartitionMetadata{}, corruptf(name, "malformed line %q", clip(lines[1]))
+		return PartitionMetadata{}, corruptf(name, "malformed line %q", abbreviate(lines[1]))
 	}
 	if id.IsZero() {
 		return PartitionMetadata{}, corruptf(name, "invalid topic id %v", id)

@@ -34,20 +34,20 @@ type Options struct {
 
 // Cleaner compacts the logs of a node. It is safe for concurrent use.
 type Cleaner struct {
-	o        Options
+	options  Options
 	throttle throttle
 	// wake signals Run that a cleaning has finished or that the settings have changed.
 	wake chan struct{}
-	// rolled holds the time at which the Cleaner last rolled each log. Only Run accesses it.
-	rolled map[*storage.Log]time.Time
+	// lastRolled holds the time at which the Cleaner last rolled each log. Only Run accesses it.
+	lastRolled map[*storage.Log]time.Time
 
 	mu          sync.Mutex // mu guards the fields below. It is a leaf lock.
 	cleaning    map[kafka.TopicPartition]bool
 	uncleanable map[*storage.Log]failure
-	// lagged holds the time at which a replica of each log was last seen out of sync. Entries expire after
+	// lastOutOfSync holds the time at which a replica of each log was last seen out of sync. Entries expire after
 	// writeBackTime.
-	lagged map[*storage.Log]time.Time
-	stats  Stats
+	lastOutOfSync map[*storage.Log]time.Time
+	stats         Stats
 }
 
 // failure records why a log could not be cleaned and when the next attempt is due.
@@ -72,8 +72,8 @@ const minBackoff = 10 * time.Millisecond
 // New returns a Cleaner. It does no work until Run is called.
 func New(o Options) *Cleaner {
 	return &Cleaner{
-		o: o, throttle: newThrottle(), wake: make(chan struct{}, 1), rolled: map[*storage.Log]time.Time{}, stats: Stats{LastRun: time.Now()},
-		cleaning: map[kafka.TopicPartition]bool{}, uncleanable: map[*storage.Log]failure{}, lagged: map[*storage.Log]time.Time{},
+		options: o, throttle: newThrottle(), wake: make(chan struct{}, 1), lastRolled: map[*storage.Log]time.Time{}, stats: Stats{LastRun: time.Now()},
+		cleaning: map[kafka.TopicPartition]bool{}, uncleanable: map[*storage.Log]failure{}, lastOutOfSync: map[*storage.Log]time.Time{},
 	}
 }
 
@@ -108,14 +108,14 @@ func (c *Cleaner) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 		case <-c.wake:
-		case <-time.After(max(c.o.Config().LogCleanerBackoff, minBackoff)):
+		case <-time.After(max(c.options.Config().LogCleanerBackoff, minBackoff)):
 		}
 	}
 	return nil
 }
 
 func (c *Cleaner) threads() int {
-	if settings := c.o.Config(); settings.LogCleanerEnable {
+	if settings := c.options.Config(); settings.LogCleanerEnable {
 		return settings.LogCleanerThreads
 	}
 	return 0
@@ -140,7 +140,7 @@ type candidate struct {
 func (c *Cleaner) scan() (due []candidate) {
 	found := ScanStats{}
 	compacted := map[*storage.Log]bool{}
-	for _, l := range c.o.Logs.Logs() {
+	for _, l := range c.options.Logs.Logs() {
 		if !l.Config().Cleanup.Compact {
 			continue
 		}
@@ -161,7 +161,7 @@ func (c *Cleaner) scan() (due []candidate) {
 			due = append(due, candidate{l, backlog})
 		}
 	}
-	maps.DeleteFunc(c.rolled, func(l *storage.Log, _ time.Time) bool { return !compacted[l] })
+	maps.DeleteFunc(c.lastRolled, func(l *storage.Log, _ time.Time) bool { return !compacted[l] })
 	slices.SortFunc(due, func(a, b candidate) int {
 		return cmp.Or(cmp.Compare(b.DelayMs, a.DelayMs), cmp.Compare(b.DirtyRatio(), a.DirtyRatio()), a.log.TopicPartition().Compare(b.log.TopicPartition()))
 	})
@@ -169,7 +169,7 @@ func (c *Cleaner) scan() (due []candidate) {
 	defer c.mu.Unlock()
 	c.stats.ScanStats, c.stats.LastRun = found, time.Now()
 	maps.DeleteFunc(c.uncleanable, func(l *storage.Log, _ failure) bool { return !compacted[l] })
-	maps.DeleteFunc(c.lagged, func(_ *storage.Log, at time.Time) bool { return time.Since(at) >= writeBackTime })
+	maps.DeleteFunc(c.lastOutOfSync, func(_ *storage.Log, at time.Time) bool { return time.Since(at) >= writeBackTime })
 	return due
 }
 
@@ -177,10 +177,10 @@ func (c *Cleaner) scan() (due []candidate) {
 // which is enough to meet that limit. Otherwise records that arrive with old timestamps, from a mirror or a leader,
 // would keep the cleaner permanently busy.
 func (c *Cleaner) roll(l *storage.Log) bool {
-	if time.Since(c.rolled[l]).Milliseconds() < l.Config().MaxCompactionLagMs || l.Roll() != nil {
+	if time.Since(c.lastRolled[l]).Milliseconds() < l.Config().MaxCompactionLagMs || l.Roll() != nil {
 		return false
 	}
-	c.rolled[l] = time.Now()
+	c.lastRolled[l] = time.Now()
 	return true
 }
 
@@ -190,18 +190,18 @@ const writeBackTime = time.Minute
 // checkInSync reports whether no call within the last writeBackTime has seen a replica out of sync. The delay is needed
 // because a replica that has just caught up could lose the retained tombstones in a power failure.
 func (c *Cleaner) checkInSync(l *storage.Log) bool {
-	inSync := c.o.InSync(l.TopicPartition())
+	inSync := c.options.InSync(l.TopicPartition())
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !inSync {
-		c.lagged[l] = time.Now()
+		c.lastOutOfSync[l] = time.Now()
 	}
-	return time.Since(c.lagged[l]) >= writeBackTime
+	return time.Since(c.lastOutOfSync[l]) >= writeBackTime
 }
 
 // canStart reports whether a cleaning of the log may start now.
 func (c *Cleaner) canStart(l *storage.Log) bool {
-	if c.o.Logs.IsMoving(l.TopicPartition()) {
+	if c.options.Logs.IsMoving(l.TopicPartition()) {
 		return false
 	}
 	c.mu.Lock()
@@ -211,9 +211,9 @@ func (c *Cleaner) canStart(l *storage.Log) bool {
 
 // clean performs one compaction pass over a log, if the log still needs it.
 func (c *Cleaner) clean(ctx context.Context, l *storage.Log) error {
-	tp, settings, threads := l.TopicPartition(), c.o.Config(), max(c.threads(), 1)
+	tp, settings, threads := l.TopicPartition(), c.options.Config(), max(c.threads(), 1)
 	backlog, err := l.Backlog()
-	if err != nil || !backlog.Due || c.o.Logs.IsMoving(tp) {
+	if err != nil || !backlog.Due || c.options.Logs.IsMoving(tp) {
 		return storage.ErrCleaningAborted
 	}
 	share, loadFactor := settings.LogCleanerDedupeBufferSize/int64(threads), settings.LogCleanerIOBufferLoadFactor
@@ -222,9 +222,9 @@ func (c *Cleaner) clean(ctx context.Context, l *storage.Log) error {
 		return fmt.Errorf("allocate the offset map (log.cleaner.dedupe.buffer.size): %w", err)
 	}
 	defer free()
-	logger, began, inSync := c.o.Logger.With("partition", tp.String()), time.Now(), c.checkInSync(l)
+	logger, began, inSync := c.options.Logger.With("partition", tp.String()), time.Now(), c.checkInSync(l)
 	logger.Debug("Beginning cleaning of log", "dirtyBytes", backlog.DirtyBytes, "cleanBytes", backlog.CleanBytes)
-	rate := func() float64 { return c.o.Config().LogCleanerIOMaxBytesPerSecond }
+	rate := func() float64 { return c.options.Config().LogCleanerIOMaxBytesPerSecond }
 	done, err := l.Clean(ctx, storage.CleanOptions{
 		Memory: memory, LoadFactor: loadFactor, BufferSize: settings.LogCleanerIOBufferSize / threads / 2, KeepDeletes: !inSync,
 		Throttle: func(size int) { c.throttle.wait(ctx, size, rate) },
@@ -252,14 +252,14 @@ func (c *Cleaner) finish(ctx context.Context, done candidate, err error) {
 	switch {
 	case err == nil, ctx.Err() != nil, done.log.Offline() != nil:
 	case errors.Is(err, storage.ErrCleaningAborted):
-		c.o.Logger.Info("The cleaning of a partition was aborted", "partition", tp.String(), "reason", err)
-	case vfs.IsTransient(err), len(c.o.Logs.Exhaustions()) > 0:
+		c.options.Logger.Info("The cleaning of a partition was aborted", "partition", tp.String(), "reason", err)
+	case vfs.IsTransient(err), len(c.options.Logs.Exhaustions()) > 0:
 		backoff = transientBackoff
-		c.o.Logger.Warn("Marking a partition as uncleanable for a minute", "partition", tp.String(), "error", err,
+		c.options.Logger.Warn("Marking a partition as uncleanable for a minute", "partition", tp.String(), "error", err,
 			"hint", "compaction needs free space for one segment (segment.bytes), and six open files")
 	default:
 		backoff = damageBackoff
-		c.o.Logger.Error("Marking a partition as uncleanable. It keeps growing until the error is fixed.", "partition", tp.String(), "error", err,
+		c.options.Logger.Error("Marking a partition as uncleanable. It keeps growing until the error is fixed.", "partition", tp.String(), "error", err,
 			"hint", "run moldau log verify to find the damage, then move the replica to another broker and back, or stop the node and run moldau log repair")
 	}
 	c.mu.Lock()

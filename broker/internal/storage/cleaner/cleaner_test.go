@@ -79,10 +79,10 @@ func (n *node) set(change func(*config.CleanerSettings)) {
 // write appends two records with the given value for each of the given number of keys.
 func (n *node) write(partition int32, keys int, value []byte) *storage.Log {
 	tp := kafka.TopicPartition{Topic: "table", Partition: partition}
-	l, ok := n.o.Logs.Log(tp)
+	l, ok := n.options.Logs.Log(tp)
 	var err error
 	if !ok {
-		l, err = n.o.Logs.Create(tp, kafka.NewUUID(), kafka.UUID{})
+		l, err = n.options.Logs.Create(tp, kafka.NewUUID(), kafka.UUID{})
 		n.must(err)
 	}
 	b := record.NewBuilder(record.NewOptions(0))

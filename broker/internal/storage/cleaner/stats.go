@@ -57,7 +57,7 @@ func (c *Cleaner) Status(l *storage.Log) (cleanertag.Status, bool) {
 	backlog, err := l.Backlog()
 	s := cleanertag.Status{
 		FirstDirtyOffset: int64(backlog.FirstDirtyOffset), CleanBytes: backlog.CleanBytes, DirtyBytes: backlog.DirtyBytes,
-		WaitingBytes: max(l.Size()-backlog.CleanBytes-backlog.DirtyBytes, 0), KeepsDeletes: !c.o.InSync(tp),
+		WaitingBytes: max(l.Size()-backlog.CleanBytes-backlog.DirtyBytes, 0), KeepsDeletes: !c.options.InSync(tp),
 	}
 	c.mu.Lock()
 	cleaning, failed := c.cleaning[tp], c.uncleanable[l].err
@@ -69,7 +69,7 @@ func (c *Cleaner) Status(l *storage.Log) (cleanertag.Status, bool) {
 		s.State, s.Reason = "uncleanable", failed.Error()
 	case c.threads() == 0:
 		s.State, s.Reason = "paused", "log.cleaner.enable is false, or log.cleaner.threads is 0"
-	case c.o.Logs.IsMoving(tp):
+	case c.options.Logs.IsMoving(tp):
 		s.State, s.Reason = "paused", "the replica is being moved to another log directory"
 	case backlog.Due:
 		s.State = "due"

@@ -48,7 +48,8 @@ const (
 	TooYoung      Obstacle = "min.compaction.lag.ms"
 )
 
-// Assess returns the backlog of a log with these segments, the last of which is the active one.
+// ComputeBacklog returns the pending compaction work of a log with the given segments, the last of which is the active
+// segment.
 func Assess(segments []Segment, firstDirtyOffset, lastStableOffset kafka.Offset, c *config.Topic, nowMs int64) Backlog {
 	delayMs := func(s Segment) int64 {
 		if s.Size == 0 || s.FirstTimestampMs < 0 {

@@ -33,9 +33,9 @@ import (
 //	clean [now=ms] [end=offset] [keys=N] [keep-deletes] [lost-index]
 //	    Runs a Pass with delete.retention.ms=100.
 //	assess dirty=offset stable=offset [now=ms] [ratio=percent] [min-lag=ms] [max-lag=ms]
-//	    Calls Assess. Each input line is a segment: base, end, size, first and largest timestamp.
+//	    Calls ComputeBacklog. Each input line is a segment: base, end, size, first and largest timestamp.
 //	group bytes=N
-//	    Calls Group for the segments in the input.
+//	    Calls GroupSize for the segments in the input.
 type trace struct {
 	batches    []record.Batch
 	end, dirty kafka.Offset

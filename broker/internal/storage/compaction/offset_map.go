@@ -39,8 +39,8 @@ type offsetMap struct {
 type entry struct {
 	high uint64
 	low  uint32
-	// place is the offset relative to base, plus 1.
-	place uint32
+	// offsetPlusOne is the record's offset relative to the map's base offset, plus 1.
+	offsetPlusOne uint32
 }
 
 const (
@@ -54,12 +54,12 @@ const (
 
 // MemoryFor returns the number of bytes, up to limit, that a Pass over the given number of dirty offsets can use.
 func MemoryFor(offsets, limit int64, loadFactor float64) int {
-	ample := float64(offsets+2) * entrySize * 1.5 / boundLoad(loadFactor)
+	ample := float64(offsets+2) * entrySize * 1.5 / clampLoadFactor(loadFactor)
 	return int(max(min(ample, float64(limit), math.MaxInt32), MinMemory))
 }
 
-// boundLoad clamps log.cleaner.io.buffer.load.factor to a safe range. A search in a full table would never end.
-func boundLoad(factor float64) float64 {
+// clampLoadFactor clamps log.cleaner.io.buffer.load.factor to a safe range. A search in a full table would never end.
+func clampLoadFactor(factor float64) float64 {
 	if factor > 0.01 {
 		return min(factor, 0.95)
 	}
@@ -72,7 +72,7 @@ func newOffsetMap(base kafka.Offset, memory []byte, loadFactor float64, secret [
 	slots := (len(memory) - len(memory)/replacedShare) / entrySize
 	return &offsetMap{
 		base: base, table: memory[:slots*entrySize], replaced: memory[slots*entrySize:], cipher: block,
-		limit: max(int(float64(slots)*boundLoad(loadFactor)), 1), pending: make([]entry, 0, maxPending),
+		limit: max(int(float64(slots)*clampLoadFactor(loadFactor)), 1), pending: make([]entry, 0, maxPending),
 	}
 }
 
@@ -85,7 +85,7 @@ func (m *offsetMap) put(key []byte, offset kafka.Offset) bool {
 		return false
 	}
 	e := m.digest(key)
-	e.place = uint32(offset-m.base) + 1
+	e.offsetPlusOne = uint32(offset-m.base) + 1
 	m.pending = append(m.pending, e)
 	return true
 }
@@ -93,7 +93,7 @@ func (m *offsetMap) put(key []byte, offset kafka.Offset) bool {
 // insertPending inserts the pending entries into the table.
 func (m *offsetMap) insertPending() {
 	for _, e := range m.pending {
-		m.touched |= m.table[m.home(e)]
+		m.touched |= m.table[m.homeSlot(e)]
 	}
 	for _, e := range m.pending {
 		m.insert(e)
@@ -102,17 +102,17 @@ func (m *offsetMap) insertPending() {
 }
 
 func (m *offsetMap) insert(e entry) {
-	for position := m.home(e); ; {
+	for position := m.homeSlot(e); ; {
 		var old entry
 		position, old = m.seek(position, e)
 		binary.LittleEndian.PutUint64(m.table[position:], e.high)
-		binary.LittleEndian.PutUint64(m.table[position+8:], uint64(e.low)|uint64(e.place)<<32)
+		binary.LittleEndian.PutUint64(m.table[position+8:], uint64(e.low)|uint64(e.offsetPlusOne)<<32)
 		switch {
-		case old.place == 0:
+		case old.offsetPlusOne == 0:
 			m.n++
 			return
 		case old.high == e.high && old.low == e.low:
-			if index := old.place - 1; int(index/8) < len(m.replaced) {
+			if index := old.offsetPlusOne - 1; int(index/8) < len(m.replaced) {
 				m.replaced[index/8] |= 1 << (index % 8)
 			}
 			return
@@ -128,11 +128,11 @@ func (m *offsetMap) isReplaced(key []byte, offset kafka.Offset) bool {
 		return m.replaced[index/8]&(1<<(index%8)) != 0
 	}
 	e := m.digest(key)
-	_, found := m.seek(m.home(e), e)
-	return found.place != 0 && found.high == e.high && found.low == e.low && offset < m.base+kafka.Offset(found.place-1)
+	_, found := m.seek(m.homeSlot(e), e)
+	return found.offsetPlusOne != 0 && found.high == e.high && found.low == e.low && offset < m.base+kafka.Offset(found.offsetPlusOne-1)
 }
 
-func (m *offsetMap) home(e entry) int {
+func (m *offsetMap) homeSlot(e entry) int {
 	slot, _ := bits.Mul64(bits.RotateLeft64(e.high, 32), uint64(len(m.table)/entrySize))
 	return int(slot) * entrySize
 }

@@ -165,7 +165,7 @@ func (p *Pass) Filter(b record.Batch) (kept record.Batch, err error) {
 func (p *Pass) Placeholder(b record.Batch) record.Batch {
 	o := record.NewOptions(b.BaseOffset())
 	o.LeaderEpoch, o.TimestampType = b.LeaderEpoch(), b.TimestampType()
-	return p.empty(b, o)
+	return p.emptyBatch(b, o)
 }
 
 func (p *Pass) filterMarker(b record.Batch) (record.Batch, error) {
@@ -174,7 +174,7 @@ func (p *Pass) filterMarker(b record.Batch) (record.Batch, error) {
 		return b, err
 	}
 	producer, active := p.o.Producers[b.ProducerID()]
-	_, hasHorizon := p.horizon(b)
+	_, hasHorizon := p.deleteHorizon(b)
 	switch {
 	case found && p.kept[b.ProducerID()]:
 		delete(p.kept, b.ProducerID())
@@ -196,7 +196,7 @@ func (p *Pass) filterData(b record.Batch) (kept record.Batch, err error) {
 		}
 	}
 	if producer, active := p.o.Producers[b.ProducerID()]; kept == nil && active && producer.LastDataOffset == b.LastOffset() {
-		kept = p.empty(b, optionsOf(b))
+		kept = p.emptyBatch(b, optionsOf(b))
 	}
 	if kept != nil && b.IsTransactional() {
 		p.kept[b.ProducerID()] = true
@@ -222,7 +222,7 @@ func (p *Pass) filterRecords(b record.Batch) (record.Batch, error) {
 	keyless := p.keyless
 	kept, err := p.rewrite(b, optionsOf(b), retain)
 	// The delete horizon applies to the whole batch, so set it only when all its tombstones have been indexed.
-	if _, hasHorizon := p.horizon(b); err != nil || !hasTombstone || hasHorizon || b.NextOffset() > p.end {
+	if _, hasHorizon := p.deleteHorizon(b); err != nil || !hasTombstone || hasHorizon || b.NextOffset() > p.end {
 		return kept, err
 	}
 	p.keyless = keyless
@@ -256,7 +256,7 @@ func (p *Pass) rewrite(b record.Batch, o record.Options, retain func(offset kafk
 	return p.builder.Build(), nil
 }
 
-func (p *Pass) empty(b record.Batch, o record.Options) record.Batch {
+func (p *Pass) emptyBatch(b record.Batch, o record.Options) record.Batch {
 	o.HasDeleteHorizon = false
 	p.builder.Reset(o)
 	p.builder.SetLastOffset(b.LastOffset())
@@ -264,16 +264,16 @@ func (p *Pass) empty(b record.Batch, o record.Options) record.Batch {
 	return p.builder.Build()
 }
 
-// horizon returns the delete horizon of a batch. It ignores the horizon of a dirty batch, which the leader or a client
+// deleteHorizon returns the delete horizon of a batch. It ignores the horizon of a dirty batch, which the leader or a client
 // has set, because the deleted values have remained readable on this replica until now.
-func (p *Pass) horizon(b record.Batch) (horizonMs int64, ok bool) {
+func (p *Pass) deleteHorizon(b record.Batch) (horizonMs int64, ok bool) {
 	horizonMs, ok = b.DeleteHorizon()
 	return horizonMs, ok && b.NextOffset() <= p.o.FirstDirtyOffset
 }
 
 // isExpired reports whether the tombstones or the transaction marker in a batch may be removed.
 func (p *Pass) isExpired(b record.Batch) bool {
-	horizonMs, ok := p.horizon(b)
+	horizonMs, ok := p.deleteHorizon(b)
 	return ok && horizonMs <= p.o.NowMs && !p.o.KeepsDeletes
 }
 

@@ -19,8 +19,8 @@ const File = "leader-epoch-checkpoint"
 // UndefinedOffset is the offset that is returned for an unknown epoch.
 const UndefinedOffset kafka.Offset = -1
 
-// clean is the value of Cache.dirtyFrom when the file is up to date.
-const clean kafka.Offset = math.MaxInt64
+// notDirty is the value of Cache.dirtyFrom when the file is up to date.
+const notDirty kafka.Offset = math.MaxInt64
 
 // Entry is a leader epoch and its start offset.
 type Entry struct {
@@ -48,7 +48,7 @@ type Cache struct {
 
 // New returns an empty Cache for a new partition. It does not access the disk. Flush writes the file at path.
 func New(fsys vfs.FS, path string) *Cache {
-	return &Cache{fsys: fsys, path: path, dirtyFrom: clean}
+	return &Cache{fsys: fsys, path: path, dirtyFrom: notDirty}
 }
 
 // Open reads the checkpoint at path. A missing or empty file yields an empty Cache, and a malformed file yields a
@@ -67,7 +67,7 @@ func Open(fsys vfs.FS, path string) (*Cache, error) {
 		c.assign(entry)
 	}
 	c.entries = slices.Clip(c.entries)
-	c.dirtyFrom = clean
+	c.dirtyFrom = notDirty
 	return c, nil
 }
 
@@ -168,15 +168,15 @@ func (c *Cache) EndOffsetFor(requested kafka.LeaderEpoch, logEndOffset kafka.Off
 func (c *Cache) EpochForOffset(offset kafka.Offset) (kafka.LeaderEpoch, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	n := c.startingBy(offset)
+	n := c.countStartingAtOrBefore(offset)
 	if n == 0 {
 		return kafka.NoLeaderEpoch, false
 	}
 	return c.entries[n-1].Epoch, true
 }
 
-// startingBy counts the entries that start at or before offset.
-func (c *Cache) startingBy(offset kafka.Offset) int {
+// countStartingAtOrBefore counts the entries that start at or before offset.
+func (c *Cache) countStartingAtOrBefore(offset kafka.Offset) int {
 	n, _ := slices.BinarySearchFunc(c.entries, offset, func(e Entry, offset kafka.Offset) int {
 		if e.StartOffset <= offset {
 			return -1
@@ -194,7 +194,7 @@ func (c *Cache) TruncateFromEnd(endOffset kafka.Offset) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	n := c.startingBy(endOffset - 1)
+	n := c.countStartingAtOrBefore(endOffset - 1)
 	if n == len(c.entries) {
 		return
 	}
@@ -207,7 +207,7 @@ func (c *Cache) TruncateFromEnd(endOffset kafka.Offset) {
 func (c *Cache) TruncateFromStart(startOffset kafka.Offset) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	n := c.startingBy(startOffset)
+	n := c.countStartingAtOrBefore(startOffset)
 	if n == 0 || n == 1 && c.entries[0].StartOffset == startOffset {
 		return
 	}
@@ -234,7 +234,7 @@ func (c *Cache) SetPath(path string) {
 }
 
 // Flush makes the history durable. It does nothing if the file is up to date.
-func (c *Cache) Flush() error { return c.FlushUpTo(clean) }
+func (c *Cache) Flush() error { return c.FlushUpTo(notDirty) }
 
 // FlushUpTo makes the history durable for the records below logEndOffset. It writes nothing if only later offsets have
 // changed, because the truncation after Open removes an epoch without records anyway. As a result, idle partitions that
@@ -287,16 +287,16 @@ type flush struct {
 func (c *Cache) NeedsFlush(logEndOffset kafka.Offset) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.dirtyFrom < logEndOffset && c.dirtyFrom != clean
+	return c.dirtyFrom < logEndOffset && c.dirtyFrom != notDirty
 }
 
 func (c *Cache) beginFlush(logEndOffset kafka.Offset) flush {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f := flush{cache: c, dirtyFrom: c.dirtyFrom, path: c.path}
-	if c.dirtyFrom < logEndOffset && c.dirtyFrom != clean {
+	if c.dirtyFrom < logEndOffset && c.dirtyFrom != notDirty {
 		f.data = encode(c.entries)
-		c.dirtyFrom = clean
+		c.dirtyFrom = notDirty
 	}
 	return f
 }

@@ -61,7 +61,7 @@ func TestCheckpointFileMatchesApacheKafka(t *testing.T) {
 	wantEntries(t, read, [2]int64{0, 0}, [2]int64{3, 100}, [2]int64{4, 9000000000})
 }
 
-func TestOpen(t *testing.T) {
+func TestOpenParsesOrRejectsEpochCheckpoint(t *testing.T) {
 	for name, test := range map[string]struct {
 		text    string
 		want    [][2]int64
@@ -102,7 +102,7 @@ func TestResumedEpochKeepsItsStartOffset(t *testing.T) {
 	wantEntries(t, c, [2]int64{0, 0}, [2]int64{1, 5})
 }
 
-func TestAssign(t *testing.T) {
+func TestAssignAddsEpochAndRemovesConflictingEntries(t *testing.T) {
 	c := cacheOf()
 	for _, step := range []struct {
 		epoch, start int64
@@ -128,7 +128,7 @@ func TestAssign(t *testing.T) {
 	}
 }
 
-func TestEndOffsetFor(t *testing.T) {
+func TestEndOffsetForResolvesKnownAndUnknownEpochs(t *testing.T) {
 	c := cacheOf([2]int64{2, 5}, [2]int64{4, 20}, [2]int64{7, 30})
 	for _, test := range []struct{ requested, epoch, offset int64 }{
 		{-1, -1, -1},
@@ -150,7 +150,7 @@ func TestEndOffsetFor(t *testing.T) {
 	}
 }
 
-func TestEpochForOffset(t *testing.T) {
+func TestEpochForOffsetFindsCoveringEpoch(t *testing.T) {
 	c := cacheOf([2]int64{2, 5}, [2]int64{4, 20})
 	for offset, want := range map[kafka.Offset]kafka.LeaderEpoch{0: -1, 4: -1, 5: 2, 19: 2, 20: 4, 1000: 4} {
 		if got, ok := c.EpochForOffset(offset); got != want || ok != (want >= 0) {
@@ -159,7 +159,7 @@ func TestEpochForOffset(t *testing.T) {
 	}
 }
 
-func TestLatest(t *testing.T) {
+func TestLatestReturnsHighestEpoch(t *testing.T) {
 	if epoch, ok := cacheOf().Latest(); ok || epoch != kafka.NoLeaderEpoch {
 		t.Errorf("empty: %d, %t", epoch, ok)
 	}
@@ -168,7 +168,7 @@ func TestLatest(t *testing.T) {
 	}
 }
 
-func TestTruncate(t *testing.T) {
+func TestTruncationRemovesEpochsOutsideOffsetRange(t *testing.T) {
 	all := [][2]int64{{2, 5}, {4, 20}, {7, 30}}
 	for _, test := range []struct {
 		end  int64
@@ -284,7 +284,7 @@ func TestFailedFlushCanBeRetried(t *testing.T) {
 // package: the cache is flushed before the recovery point advances, and after a crash it is truncated and the batches
 // above the recovery point are replayed. The recovered cache must equal the original, except for epochs without
 // records.
-func TestCrashNeverLosesHistory(t *testing.T) {
+func TestCrashNeverLosesLeaderEpochHistory(t *testing.T) {
 	proptest.Check(t, func(t *rapid.T) {
 		fsys := memfs.New()
 		c := New(fsys, "/"+File)

@@ -16,8 +16,8 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// write describes a data batch. By default it is a non-transactional batch with one record.
-type write struct {
+// dataSpec describes a data batch. By default it is a non-transactional batch with one record.
+type dataSpec struct {
 	id            kafka.ProducerID
 	epoch         kafka.ProducerEpoch
 	sequence      int32
@@ -27,7 +27,7 @@ type write struct {
 	transactional bool
 }
 
-func (w write) batch() record.Batch {
+func (w dataSpec) batch() record.Batch {
 	o := record.NewOptions(w.offset)
 	o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional = w.id, w.epoch, w.sequence, w.transactional
 	b := record.NewBuilder(o)
@@ -37,8 +37,8 @@ func (w write) batch() record.Batch {
 	return b.Build()
 }
 
-// end describes a transaction marker.
-type end struct {
+// markerSpec describes a transaction marker.
+type markerSpec struct {
 	id          kafka.ProducerID
 	epoch       kafka.ProducerEpoch
 	offset      kafka.Offset
@@ -47,7 +47,7 @@ type end struct {
 	coordinator int32
 }
 
-func (e end) batch() record.Batch {
+func (e markerSpec) batch() record.Batch {
 	m := record.EndTxnMarker{Commit: e.commit, CoordinatorEpoch: e.coordinator}
 	b := record.NewEndTxnBatch(m, e.timestamp, e.id, e.epoch)
 	b.SetBaseOffset(e.offset)

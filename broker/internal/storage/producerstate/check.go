@@ -60,7 +60,7 @@ func (m *Manager) CheckAppend(b record.Batch, a Append) (duplicate *BatchMeta, e
 	}
 	p := m.producers[b.ProducerID()]
 	if p != nil && a.Origin == record.Client {
-		if d := p.duplicate(b.ProducerEpoch(), b.BaseSequence(), b.LastSequence()); d != nil {
+		if d := p.findDuplicate(b.ProducerEpoch(), b.BaseSequence(), b.LastSequence()); d != nil {
 			return d, nil
 		}
 	}

@@ -28,35 +28,35 @@ func managerWith(batches ...record.Batch) *Manager {
 	return m
 }
 
-func TestCheckSequences(t *testing.T) {
-	first := write{id: 1, sequence: 0, count: 3}.batch()
+func TestCheckValidatesSequenceNumbers(t *testing.T) {
+	first := dataSpec{id: 1, sequence: 0, count: 3}.batch()
 	for name, test := range map[string]struct {
 		before  []record.Batch
-		batch   write
+		batch   dataSpec
 		origin  record.Origin
 		code    *kerr.Error
 		message string
 	}{
-		"no state, any sequence":                   {batch: write{id: 1, sequence: 77}},
-		"in order":                                 {before: []record.Batch{first}, batch: write{id: 1, sequence: 3, offset: 3}},
-		"a gap":                                    {before: []record.Batch{first}, batch: write{id: 1, sequence: 4, offset: 3}, code: kerr.OutOfOrderSequenceNumber, message: "Out of order sequence number for producer 1 at offset 3 in partition t-0: 4 (incoming seq. number), 2 (current end sequence number)"},
-		"an overlap is not a duplicate":            {before: []record.Batch{first}, batch: write{id: 1, sequence: 1, count: 2, offset: 3}, code: kerr.OutOfOrderSequenceNumber},
-		"wrap-around":                              {before: []record.Batch{write{id: 1, sequence: math.MaxInt32}.batch()}, batch: write{id: 1, sequence: 0, offset: 1}},
-		"wrap-around within a batch":               {before: []record.Batch{write{id: 1, sequence: math.MaxInt32 - 1, count: 4}.batch()}, batch: write{id: 1, sequence: 2, offset: 4}},
-		"new epoch begins at 0":                    {before: []record.Batch{first}, batch: write{id: 1, epoch: 1, sequence: 0, offset: 3}},
-		"new epoch must not continue the sequence": {before: []record.Batch{first}, batch: write{id: 1, epoch: 1, sequence: 3, offset: 3}, code: kerr.OutOfOrderSequenceNumber, message: "Invalid sequence number for new epoch of producer 1 at offset 3 in partition t-0: 1 (request epoch), 3 (seq. number), 0 (current producer epoch)"},
-		"old epoch":                                {before: []record.Batch{write{id: 1, epoch: 5}.batch()}, batch: write{id: 1, epoch: 4, sequence: 1, offset: 1}, code: kerr.InvalidProducerEpoch, message: "Epoch of producer 1 at offset 1 in t-0 is 4, which is smaller than the last seen epoch 5"},
-		"after a marker, begins at 0":              {before: []record.Batch{end{id: 1, epoch: 2}.batch()}, batch: write{id: 1, epoch: 2, sequence: 0, offset: 1}},
-		"after a marker, a gap":                    {before: []record.Batch{end{id: 1, epoch: 2}.batch()}, batch: write{id: 1, epoch: 2, sequence: 1, offset: 1}, code: kerr.OutOfOrderSequenceNumber},
-		"a coordinator write has no sequence":      {before: []record.Batch{first}, batch: write{id: 1, sequence: -1, offset: 3}, origin: record.Coordinator},
-		"a follower accepts a gap":                 {before: []record.Batch{first}, batch: write{id: 1, sequence: 9, offset: 3}, origin: record.Replication},
-		"a follower accepts old epochs":            {before: []record.Batch{write{id: 1, epoch: 5}.batch()}, batch: write{id: 1, epoch: 4, offset: 1}, origin: record.Replication},
-		"other producers do not matter":            {before: []record.Batch{first}, batch: write{id: 2, sequence: 9, offset: 3}},
+		"no state, any sequence":                   {batch: dataSpec{id: 1, sequence: 77}},
+		"in order":                                 {before: []record.Batch{first}, batch: dataSpec{id: 1, sequence: 3, offset: 3}},
+		"a gap":                                    {before: []record.Batch{first}, batch: dataSpec{id: 1, sequence: 4, offset: 3}, code: kerr.OutOfOrderSequenceNumber, message: "Out of order sequence number for producer 1 at offset 3 in partition t-0: 4 (incoming seq. number), 2 (current end sequence number)"},
+		"an overlap is not a duplicate":            {before: []record.Batch{first}, batch: dataSpec{id: 1, sequence: 1, count: 2, offset: 3}, code: kerr.OutOfOrderSequenceNumber},
+		"wrap-around":                              {before: []record.Batch{dataSpec{id: 1, sequence: math.MaxInt32}.batch()}, batch: dataSpec{id: 1, sequence: 0, offset: 1}},
+		"wrap-around within a batch":               {before: []record.Batch{dataSpec{id: 1, sequence: math.MaxInt32 - 1, count: 4}.batch()}, batch: dataSpec{id: 1, sequence: 2, offset: 4}},
+		"new epoch begins at 0":                    {before: []record.Batch{first}, batch: dataSpec{id: 1, epoch: 1, sequence: 0, offset: 3}},
+		"new epoch must not continue the sequence": {before: []record.Batch{first}, batch: dataSpec{id: 1, epoch: 1, sequence: 3, offset: 3}, code: kerr.OutOfOrderSequenceNumber, message: "Invalid sequence number for new epoch of producer 1 at offset 3 in partition t-0: 1 (request epoch), 3 (seq. number), 0 (current producer epoch)"},
+		"old epoch":                                {before: []record.Batch{dataSpec{id: 1, epoch: 5}.batch()}, batch: dataSpec{id: 1, epoch: 4, sequence: 1, offset: 1}, code: kerr.InvalidProducerEpoch, message: "Epoch of producer 1 at offset 1 in t-0 is 4, which is smaller than the last seen epoch 5"},
+		"after a marker, begins at 0":              {before: []record.Batch{markerSpec{id: 1, epoch: 2}.batch()}, batch: dataSpec{id: 1, epoch: 2, sequence: 0, offset: 1}},
+		"after a marker, a gap":                    {before: []record.Batch{markerSpec{id: 1, epoch: 2}.batch()}, batch: dataSpec{id: 1, epoch: 2, sequence: 1, offset: 1}, code: kerr.OutOfOrderSequenceNumber},
+		"a coordinator write has no sequence":      {before: []record.Batch{first}, batch: dataSpec{id: 1, sequence: -1, offset: 3}, origin: record.Coordinator},
+		"a follower accepts a gap":                 {before: []record.Batch{first}, batch: dataSpec{id: 1, sequence: 9, offset: 3}, origin: record.Replication},
+		"a follower accepts old epochs":            {before: []record.Batch{dataSpec{id: 1, epoch: 5}.batch()}, batch: dataSpec{id: 1, epoch: 4, offset: 1}, origin: record.Replication},
+		"other producers do not matter":            {before: []record.Batch{first}, batch: dataSpec{id: 2, sequence: 9, offset: 3}},
 		"plain write in a transaction": {
-			before: []record.Batch{write{id: 1, transactional: true}.batch()}, batch: write{id: 1, sequence: 1, offset: 1},
+			before: []record.Batch{dataSpec{id: 1, transactional: true}.batch()}, batch: dataSpec{id: 1, sequence: 1, offset: 1},
 			code: kerr.InvalidTxnState, message: "Expected transactional write from producer 1",
 		},
-		"no producer id": {before: []record.Batch{first}, batch: write{id: kafka.NoProducerID, epoch: kafka.NoProducerEpoch, sequence: kafka.NoSequence, offset: 3}},
+		"no producer id": {before: []record.Batch{first}, batch: dataSpec{id: kafka.NoProducerID, epoch: kafka.NoProducerEpoch, sequence: kafka.NoSequence, offset: 3}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := managerWith(test.before...)
@@ -75,9 +75,9 @@ func TestCheckSequences(t *testing.T) {
 
 func TestLastFiveBatchesAreDetectedAsDuplicates(t *testing.T) {
 	m := New(partition, nil)
-	var writes []write
+	var writes []dataSpec
 	for i := range int32(8) {
-		w := write{id: 1, sequence: 2 * i, count: 2, offset: kafka.Offset(10 + 2*i), timestamp: int64(100 + i)}
+		w := dataSpec{id: 1, sequence: 2 * i, count: 2, offset: kafka.Offset(10 + 2*i), timestamp: int64(100 + i)}
 		m.Update(w.batch())
 		writes = append(writes, w)
 	}
@@ -85,7 +85,7 @@ func TestLastFiveBatchesAreDetectedAsDuplicates(t *testing.T) {
 		again := w
 		again.offset = 1000
 		duplicate, err := m.Check(again.batch(), record.Client)
-		if i < len(writes)-window {
+		if i < len(writes)-maxRecentBatches {
 			wantCode(t, err, kerr.OutOfOrderSequenceNumber, "")
 			continue
 		}
@@ -98,13 +98,13 @@ func TestLastFiveBatchesAreDetectedAsDuplicates(t *testing.T) {
 		t.Errorf("duplicate %+v, %v for a coordinator", d, err)
 	}
 	// A new producer epoch discards the batches of the old epoch.
-	m.Update(write{id: 1, epoch: 1, offset: 50}.batch())
+	m.Update(dataSpec{id: 1, epoch: 1, offset: 50}.batch())
 	_, err := m.Check(writes[7].batch(), record.Client)
 	wantCode(t, err, kerr.InvalidProducerEpoch, "")
 }
 
 func TestDuplicateIsDetectedAcrossSequenceWraparound(t *testing.T) {
-	w := write{id: 1, sequence: math.MaxInt32 - 1, count: 4}
+	w := dataSpec{id: 1, sequence: math.MaxInt32 - 1, count: 4}
 	m := managerWith(w.batch())
 	d, err := m.Check(w.batch(), record.Client)
 	must(t, err)
@@ -113,26 +113,26 @@ func TestDuplicateIsDetectedAcrossSequenceWraparound(t *testing.T) {
 	}
 }
 
-func TestCheckMarkers(t *testing.T) {
-	open := write{id: 1, epoch: 3, transactional: true}.batch()
-	ended := end{id: 1, epoch: 4, offset: 1, coordinator: 7}.batch()
+func TestCheckValidatesTransactionMarkers(t *testing.T) {
+	open := dataSpec{id: 1, epoch: 3, transactional: true}.batch()
+	ended := markerSpec{id: 1, epoch: 4, offset: 1, coordinator: 7}.batch()
 	for name, test := range map[string]struct {
 		before  []record.Batch
-		marker  end
+		marker  markerSpec
 		version int16
 		origin  record.Origin
 		code    *kerr.Error
 		message string
 	}{
-		"same epoch":                    {before: []record.Batch{open}, marker: end{id: 1, epoch: 3}},
-		"same epoch, version 2":         {before: []record.Batch{open}, marker: end{id: 1, epoch: 3}, version: 2, code: kerr.InvalidProducerEpoch, message: "which is <= the last seen epoch 3 (TV2)"},
-		"next epoch, version 2":         {before: []record.Batch{open}, marker: end{id: 1, epoch: 4}, version: 2},
-		"old epoch":                     {before: []record.Batch{open}, marker: end{id: 1, epoch: 2}, code: kerr.InvalidProducerEpoch, message: "Epoch of producer 1 is 2, which is smaller than the last seen epoch 3"},
-		"sent again, version 2":         {before: []record.Batch{open, ended}, marker: end{id: 1, epoch: 4, coordinator: 7}, version: 2},
-		"old coordinator":               {before: []record.Batch{open, ended}, marker: end{id: 1, epoch: 4, coordinator: 6}, code: kerr.TransactionCoordinatorFenced, message: "6 (zombie), 7 (current)"},
-		"old coordinator on a follower": {before: []record.Batch{open, ended}, marker: end{id: 1, epoch: 4, coordinator: 6}, origin: record.Replication},
-		"largest epoch, version 2":      {before: []record.Batch{write{id: 1, epoch: math.MaxInt16, transactional: true}.batch()}, marker: end{id: 1, epoch: math.MaxInt16}, version: 2},
-		"no state":                      {marker: end{id: 1, epoch: 0}, version: 2},
+		"same epoch":                    {before: []record.Batch{open}, marker: markerSpec{id: 1, epoch: 3}},
+		"same epoch, version 2":         {before: []record.Batch{open}, marker: markerSpec{id: 1, epoch: 3}, version: 2, code: kerr.InvalidProducerEpoch, message: "which is <= the last seen epoch 3 (TV2)"},
+		"next epoch, version 2":         {before: []record.Batch{open}, marker: markerSpec{id: 1, epoch: 4}, version: 2},
+		"old epoch":                     {before: []record.Batch{open}, marker: markerSpec{id: 1, epoch: 2}, code: kerr.InvalidProducerEpoch, message: "Epoch of producer 1 is 2, which is smaller than the last seen epoch 3"},
+		"sent again, version 2":         {before: []record.Batch{open, ended}, marker: markerSpec{id: 1, epoch: 4, coordinator: 7}, version: 2},
+		"old coordinator":               {before: []record.Batch{open, ended}, marker: markerSpec{id: 1, epoch: 4, coordinator: 6}, code: kerr.TransactionCoordinatorFenced, message: "6 (zombie), 7 (current)"},
+		"old coordinator on a follower": {before: []record.Batch{open, ended}, marker: markerSpec{id: 1, epoch: 4, coordinator: 6}, origin: record.Replication},
+		"largest epoch, version 2":      {before: []record.Batch{dataSpec{id: 1, epoch: math.MaxInt16, transactional: true}.batch()}, marker: markerSpec{id: 1, epoch: math.MaxInt16}, version: 2},
+		"no state":                      {marker: markerSpec{id: 1, epoch: 0}, version: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			origin := test.origin
@@ -188,11 +188,11 @@ func TestTransactionalAppendRequiresValidGuard(t *testing.T) {
 		must(t, err)
 		return g
 	}
-	check := func(m *Manager, w write, g Guard) error {
+	check := func(m *Manager, w dataSpec, g Guard) error {
 		_, err := m.CheckAppend(w.batch(), Append{Origin: record.Client, Guard: g})
 		return err
 	}
-	w := write{id: 1, transactional: true}
+	w := dataSpec{id: 1, transactional: true}
 
 	m := New(partition, config)
 	wantCode(t, check(m, w, NoGuard), kerr.InvalidTxnState, "Record was not part of an ongoing transaction")
@@ -207,23 +207,23 @@ func TestTransactionalAppendRequiresValidGuard(t *testing.T) {
 	if g := start(m, 0, 1, false); g != NoGuard {
 		t.Errorf("guard %d for an open transaction", g)
 	}
-	must(t, check(m, write{id: 1, sequence: 1, offset: 1, transactional: true}, NoGuard))
+	must(t, check(m, dataSpec{id: 1, sequence: 1, offset: 1, transactional: true}, NoGuard))
 	// A transaction marker invalidates the guard that opened the transaction.
-	m.Update(end{id: 1, offset: 1, commit: true}.batch())
-	wantCode(t, check(m, write{id: 1, sequence: 1, offset: 2, transactional: true}, g), kerr.InvalidTxnState, "")
+	m.Update(markerSpec{id: 1, offset: 1, commit: true}.batch())
+	wantCode(t, check(m, dataSpec{id: 1, sequence: 1, offset: 2, transactional: true}, g), kerr.InvalidTxnState, "")
 	// A transaction marker also invalidates an unused guard.
 	g = start(m, 0, 1, false)
-	m.Update(end{id: 1, offset: 2, commit: true}.batch())
-	wantCode(t, check(m, write{id: 1, sequence: 1, offset: 3, transactional: true}, g), kerr.InvalidTxnState, "")
+	m.Update(markerSpec{id: 1, offset: 2, commit: true}.batch())
+	wantCode(t, check(m, dataSpec{id: 1, sequence: 1, offset: 3, transactional: true}, g), kerr.InvalidTxnState, "")
 	// In transaction version 2, a guard for the next epoch survives the marker that begins that epoch.
 	g = start(m, 1, 0, true)
-	m.Update(end{id: 1, epoch: 1, offset: 3, commit: true}.batch())
-	must(t, check(m, write{id: 1, epoch: 1, offset: 4, transactional: true}, g))
+	m.Update(markerSpec{id: 1, epoch: 1, offset: 3, commit: true}.batch())
+	must(t, check(m, dataSpec{id: 1, epoch: 1, offset: 4, transactional: true}, g))
 	// Writes outside of transactions are not verified.
-	must(t, check(m, write{id: 9, offset: 4}, NoGuard))
+	must(t, check(m, dataSpec{id: 9, offset: 4}, NoGuard))
 	_, err := m.StartVerification(Verification{ProducerID: 1, ProducerEpoch: 0})
 	wantCode(t, err, kerr.InvalidProducerEpoch, "Epoch of producer 1 is 0, which is smaller than the last seen epoch 1")
-	wantCode(t, check(m, write{id: 1, offset: 4, transactional: true}, g), kerr.InvalidProducerEpoch, "")
+	wantCode(t, check(m, dataSpec{id: 1, offset: 4, transactional: true}, g), kerr.InvalidProducerEpoch, "")
 }
 
 func TestVerificationPreservesBatchOrder(t *testing.T) {
@@ -236,23 +236,23 @@ func TestVerificationPreservesBatchOrder(t *testing.T) {
 		must(t, err)
 	}
 	g := m.verifications[1].guard
-	_, err := m.CheckAppend(write{id: 1, sequence: 1, transactional: true}.batch(), Append{Guard: g})
+	_, err := m.CheckAppend(dataSpec{id: 1, sequence: 1, transactional: true}.batch(), Append{Guard: g})
 	wantCode(t, err, kerr.OutOfOrderSequenceNumber, "1 (incoming seq. number), 0 (earliest seen sequence)")
-	_, err = m.CheckAppend(write{id: 1, sequence: 0, transactional: true}.batch(), Append{Guard: g})
+	_, err = m.CheckAppend(dataSpec{id: 1, sequence: 0, transactional: true}.batch(), Append{Guard: g})
 	must(t, err)
 
 	// In transaction version 2, the first sequence number of an unknown producer must be 0 (KAFKA-18202).
 	m = New(partition, config)
 	g, err = m.StartVerification(Verification{ProducerID: 1, BaseSequence: 5, SupportsEpochBump: true})
 	must(t, err)
-	_, err = m.CheckAppend(write{id: 1, sequence: 5, transactional: true}.batch(), Append{Guard: g})
+	_, err = m.CheckAppend(dataSpec{id: 1, sequence: 5, transactional: true}.batch(), Append{Guard: g})
 	wantCode(t, err, kerr.OutOfOrderSequenceNumber, "Expected sequence 0 for transactions v2 idempotent producer with no existing state.")
 }
 
 func TestAppendByKnownProducerDoesNotAllocate(t *testing.T) {
-	m := managerWith(write{id: 1, transactional: true}.batch())
-	b := write{id: 1, sequence: 1, offset: 1, transactional: true}.batch()
-	plain := write{id: kafka.NoProducerID, offset: 1}.batch()
+	m := managerWith(dataSpec{id: 1, transactional: true}.batch())
+	b := dataSpec{id: 1, sequence: 1, offset: 1, transactional: true}.batch()
+	plain := dataSpec{id: kafka.NoProducerID, offset: 1}.batch()
 	sequence, origin := int32(1), record.Client
 	got := testing.AllocsPerRun(100, func() {
 		if d, err := m.Check(b, origin); d == nil && err != nil {

@@ -54,7 +54,7 @@ type Manager struct {
 	snapshots []kafka.Offset
 	// mapEnd is the offset below which all records are reflected in the state.
 	mapEnd kafka.Offset
-	// snapEnd is the mapEnd of the newest snapshot.
+	// snapEnd is the offset of the newest snapshot.
 	snapEnd kafka.Offset
 }
 
@@ -114,8 +114,8 @@ func (m *Manager) Replay(b record.Batch) (*CompletedTxn, error) {
 	return completed, nil
 }
 
-// producer returns the state of a producer, and creates it if necessary.
-func (m *Manager) producer(id kafka.ProducerID) *producer {
+// getOrCreateProducer returns the state of a producer, and creates it if necessary.
+func (m *Manager) getOrCreateProducer(id kafka.ProducerID) *producer {
 	p := m.producers[id]
 	if p == nil {
 		p = newProducer()
@@ -128,7 +128,7 @@ func (m *Manager) producer(id kafka.ProducerID) *producer {
 }
 
 func (m *Manager) addBatch(b record.Batch) {
-	p := m.producer(b.ProducerID())
+	p := m.getOrCreateProducer(b.ProducerID())
 	p.addBatch(b.ProducerEpoch(), BatchMeta{
 		LastSequence: b.LastSequence(),
 		OffsetDelta:  b.LastOffsetDelta(),
@@ -145,14 +145,14 @@ func (m *Manager) addBatch(b record.Batch) {
 // endTxn applies a transaction marker and returns the completed transaction. If the producer has no open transaction in
 // this partition, it only updates the epochs and returns nil.
 func (m *Manager) endTxn(b record.Batch, mk marker) *CompletedTxn {
-	p := m.producer(b.ProducerID())
+	p := m.getOrCreateProducer(b.ProducerID())
 	firstOffset := p.txnFirstOffset
 	p.setEpoch(b.ProducerEpoch())
 	p.coordinatorEpoch = mk.CoordinatorEpoch
 	p.lastTimestamp = mk.timestamp
 	p.txnFirstOffset = kafka.UnknownOffset
 	if !mk.Commit {
-		m.distrust(b)
+		m.resetSender(b)
 	}
 	if firstOffset == kafka.UnknownOffset {
 		return nil
@@ -234,7 +234,7 @@ func (m *Manager) OnLogStartOffsetIncremented(logStartOffset kafka.Offset) {
 func (m *Manager) RemoveExpired(nowMs int64) {
 	expirationMs := m.config.expirationMs()
 	maps.DeleteFunc(m.producers, func(_ kafka.ProducerID, p *producer) bool {
-		return p.expired(nowMs, expirationMs)
+		return p.isExpired(nowMs, expirationMs)
 	})
 	maps.DeleteFunc(m.senders, func(id kafka.ProducerID, _ *epochSender) bool { return m.producers[id] == nil })
 	if len(m.producers) == 0 {
@@ -248,7 +248,7 @@ func (m *Manager) RemoveExpired(nowMs int64) {
 	}
 }
 
-func (p *producer) expired(nowMs, expirationMs int64) bool {
+func (p *producer) isExpired(nowMs, expirationMs int64) bool {
 	return !p.inTxn() && nowMs-p.lastTimestamp >= expirationMs
 }
 

@@ -8,14 +8,14 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-func TestFirstUnstableOffset(t *testing.T) {
+func TestFirstUnstableOffsetFollowsOldestUnstableTransaction(t *testing.T) {
 	m := New(partition, nil)
 	wantUnstable(t, m, -1)
-	m.Update(write{id: 1, offset: 10, transactional: true}.batch())
-	m.Update(write{id: 2, offset: 11, transactional: true}.batch())
+	m.Update(dataSpec{id: 1, offset: 10, transactional: true}.batch())
+	m.Update(dataSpec{id: 2, offset: 11, transactional: true}.batch())
 	wantUnstable(t, m, 10)
 
-	completed := m.Update(end{id: 1, offset: 12}.batch())
+	completed := m.Update(markerSpec{id: 1, offset: 12}.batch())
 	if completed == nil || *completed != (CompletedTxn{ProducerID: 1, FirstOffset: 10, LastOffset: 12, LastStableOffset: 11, Aborted: true}) {
 		t.Errorf("completed %+v", completed)
 	}
@@ -28,7 +28,7 @@ func TestFirstUnstableOffset(t *testing.T) {
 	m.OnHighWatermark(13)
 	wantUnstable(t, m, 11)
 
-	completed = m.Update(end{id: 2, offset: 13, commit: true}.batch())
+	completed = m.Update(markerSpec{id: 2, offset: 13, commit: true}.batch())
 	if completed == nil || completed.Aborted || completed.LastStableOffset != 14 {
 		t.Errorf("completed %+v", completed)
 	}
@@ -37,7 +37,7 @@ func TestFirstUnstableOffset(t *testing.T) {
 	}
 	m.OnHighWatermark(14)
 	wantUnstable(t, m, -1)
-	if completed := m.Update(end{id: 2, offset: 14, commit: true}.batch()); completed != nil {
+	if completed := m.Update(markerSpec{id: 2, offset: 14, commit: true}.batch()); completed != nil {
 		t.Errorf("a marker without transaction completed %+v", completed)
 	}
 	if m.MapEndOffset() != 15 {
@@ -47,7 +47,7 @@ func TestFirstUnstableOffset(t *testing.T) {
 
 func TestEmptyControlBatchIsSkipped(t *testing.T) {
 	// Compaction may remove a transaction marker but keep the header of its batch.
-	m := managerWith(write{id: 1, transactional: true}.batch())
+	m := managerWith(dataSpec{id: 1, transactional: true}.batch())
 	o := record.NewOptions(1)
 	o.ProducerID, o.ProducerEpoch, o.Control, o.Transactional = 1, 0, true, true
 	b := record.NewBuilder(o)
@@ -66,9 +66,9 @@ func TestEmptyControlBatchIsSkipped(t *testing.T) {
 func TestIdleProducersExpire(t *testing.T) {
 	config := new(Config)
 	m := New(partition, config)
-	m.Update(write{id: 1, timestamp: 1000}.batch())
-	m.Update(write{id: 2, offset: 1, timestamp: 1000, transactional: true}.batch())
-	m.Update(write{id: 3, offset: 2, timestamp: 1001}.batch())
+	m.Update(dataSpec{id: 1, timestamp: 1000}.batch())
+	m.Update(dataSpec{id: 2, offset: 1, timestamp: 1000, transactional: true}.batch())
+	m.Update(dataSpec{id: 3, offset: 2, timestamp: 1001}.batch())
 	_, err := m.StartVerification(Verification{ProducerID: 4, NowMs: 1000})
 	must(t, err)
 	day := (24 * time.Hour).Milliseconds()
@@ -81,17 +81,17 @@ func TestIdleProducersExpire(t *testing.T) {
 		t.Errorf("producers %+v, verifications %v", m.Active(), m.verifications)
 	}
 	config.ExpirationMs.Store(10)
-	m.Update(end{id: 2, offset: 3, timestamp: 2000}.batch())
+	m.Update(markerSpec{id: 2, offset: 3, timestamp: 2000}.batch())
 	m.RemoveExpired(2010)
 	if m.producers != nil {
 		t.Errorf("producers %+v", m.Active())
 	}
 }
 
-func TestActiveListsProducersByID(t *testing.T) {
+func TestActiveProducersAreSortedByID(t *testing.T) {
 	m := managerWith(
-		write{id: 7, epoch: 2, sequence: 5, count: 2, timestamp: 9, transactional: true}.batch(),
-		end{id: 3, epoch: 1, offset: 2, timestamp: 10, coordinator: 4}.batch(),
+		dataSpec{id: 7, epoch: 2, sequence: 5, count: 2, timestamp: 9, transactional: true}.batch(),
+		markerSpec{id: 3, epoch: 1, offset: 2, timestamp: 10, coordinator: 4}.batch(),
 	)
 	want := []Entry{
 		{ProducerID: 3, ProducerEpoch: 1, LastSequence: kafka.NoSequence, LastTimestamp: 10, CoordinatorEpoch: 4, CurrentTxnFirstOffset: kafka.UnknownOffset},

@@ -117,7 +117,7 @@ func TestProducerStateMatchesModel(t *testing.T) {
 		}
 		t.Repeat(map[string]func(*rapid.T){
 			"write": func(t *rapid.T) {
-				w := write{offset: m.end(), timestamp: int64(m.end())}
+				w := dataSpec{offset: m.end(), timestamp: int64(m.end())}
 				w.id = kafka.ProducerID(rapid.IntRange(0, 2).Draw(t, "id"))
 				w.count = rapid.IntRange(1, 3).Draw(t, "count")
 				w.transactional = rapid.Bool().Draw(t, "transactional")
@@ -155,7 +155,7 @@ func TestProducerStateMatchesModel(t *testing.T) {
 			},
 			"marker": func(t *rapid.T) {
 				producers, _ := m.producers()
-				e := end{id: kafka.ProducerID(rapid.IntRange(0, 2).Draw(t, "id")), offset: m.end(), timestamp: int64(m.end())}
+				e := markerSpec{id: kafka.ProducerID(rapid.IntRange(0, 2).Draw(t, "id")), offset: m.end(), timestamp: int64(m.end())}
 				if p := producers[e.id]; p != nil {
 					e.epoch = p.entry.ProducerEpoch + kafka.ProducerEpoch(rapid.IntRange(0, 1).Draw(t, "bump"))
 				}

@@ -7,9 +7,9 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// window is the number of recent batches per producer that are kept to detect duplicates. An idempotent producer has at
+// maxRecentBatches is the number of recent batches per producer that are kept to detect duplicates. An idempotent producer has at
 // most this many requests in flight.
-const window = 5
+const maxRecentBatches = 5
 
 // noCoordinatorEpoch is a producer's coordinator epoch before its first transaction marker.
 const noCoordinatorEpoch int32 = -1
@@ -44,7 +44,7 @@ type producer struct {
 	lastTimestamp int64
 	// txnFirstOffset is the first offset of the open transaction, or kafka.UnknownOffset if there is none.
 	txnFirstOffset kafka.Offset
-	batches        [window]BatchMeta
+	batches        [maxRecentBatches]BatchMeta
 }
 
 func newProducer() *producer {
@@ -67,7 +67,7 @@ func (p *producer) last() *BatchMeta {
 }
 
 // batch returns the recent batch with index i, where 0 is the oldest.
-func (p *producer) batch(i int) *BatchMeta { return &p.batches[(int(p.first)+i)%window] }
+func (p *producer) batch(i int) *BatchMeta { return &p.batches[(int(p.first)+i)%maxRecentBatches] }
 
 func (p *producer) lastSequence() int32 {
 	if last := p.last(); last != nil {
@@ -76,8 +76,8 @@ func (p *producer) lastSequence() int32 {
 	return kafka.NoSequence
 }
 
-// duplicate returns the recent batch with the given epoch and sequence range, or nil.
-func (p *producer) duplicate(epoch kafka.ProducerEpoch, first, last int32) *BatchMeta {
+// findDuplicate returns the recent batch with the given epoch and sequence range, or nil.
+func (p *producer) findDuplicate(epoch kafka.ProducerEpoch, first, last int32) *BatchMeta {
 	if epoch != p.epoch {
 		return nil
 	}
@@ -100,11 +100,11 @@ func (p *producer) setEpoch(epoch kafka.ProducerEpoch) {
 
 func (p *producer) addBatch(epoch kafka.ProducerEpoch, m BatchMeta) {
 	p.setEpoch(epoch)
-	if p.n == window {
-		p.first = (p.first + 1) % window
+	if p.n == maxRecentBatches {
+		p.first = (p.first + 1) % maxRecentBatches
 		p.n--
 	}
-	p.batches[(p.first+p.n)%window] = m
+	p.batches[(p.first+p.n)%maxRecentBatches] = m
 	p.n++
 	p.lastTimestamp = m.Timestamp
 }

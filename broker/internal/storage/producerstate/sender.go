@@ -85,7 +85,7 @@ func (m *Manager) Admit(b record.Batch, a Append, nowMs int64) error {
 	case a.Origin == record.Coordinator:
 		// Sequence numbers expose delayed batches of a committed transaction, but offset commits have none, so their
 		// connection is always tracked.
-		m.distrust(b).Trust(a.Connection)
+		m.resetSender(b).Trust(a.Connection)
 	}
 	return nil
 }
@@ -96,8 +96,8 @@ func (m *Manager) awaitsRetry(b record.Batch, c Connection) bool {
 	return s != nil && s.epoch == b.ProducerEpoch() && slices.Contains(s.rejected, c.Number)
 }
 
-// distrust resets the Sender of the batch's producer, so that no connection is trusted.
-func (m *Manager) distrust(b record.Batch) *epochSender {
+// resetSender resets the Sender of the batch's producer, so that no connection is trusted.
+func (m *Manager) resetSender(b record.Batch) *epochSender {
 	if m.senders == nil {
 		m.senders = make(map[kafka.ProducerID]*epochSender)
 	}

@@ -16,23 +16,23 @@ func TestPossiblyDelayedBatchIsAdmittedOnRetry(t *testing.T) {
 	m := New(partition, nil)
 	try := func(name string, origin record.Origin, epoch kafka.ProducerEpoch, c Connection, want error) {
 		t.Helper()
-		if err := m.Admit(write{id: 1, epoch: epoch, transactional: true}.batch(), Append{Origin: origin, Connection: c}, nowMs); !errors.Is(err, want) {
+		if err := m.Admit(dataSpec{id: 1, epoch: epoch, transactional: true}.batch(), Append{Origin: origin, Connection: c}, nowMs); !errors.Is(err, want) {
 			t.Errorf("%s: %v, want %v", name, err, want)
 		}
 	}
 	try("the first batch", record.Client, 0, a, nil)
-	m.Update(end{id: 1, commit: true}.batch())
+	m.Update(markerSpec{id: 1, commit: true}.batch())
 	try("after a commit, which sequence numbers protect", record.Client, 0, b, nil)
-	m.Update(end{id: 1, offset: 1}.batch())
+	m.Update(markerSpec{id: 1, offset: 1}.batch())
 	try("after an abort", record.Client, 0, a, ErrMayBeLate)
-	behind := write{id: 1, sequence: 1, transactional: true}.batch()
+	behind := dataSpec{id: 1, sequence: 1, transactional: true}.batch()
 	if _, err := m.CheckAppend(behind, Append{Origin: record.Client, Connection: a}); !errors.Is(err, ErrMayBeLate) {
 		t.Errorf("got %v for the batch in flight behind a rejected one, want ErrMayBeLate", err)
 	}
 	try("on another connection", record.Client, 0, b, ErrMayBeLate)
 	try("again", record.Client, 0, b, nil)
 	try("the next batch on the abandoned connection", record.Client, 0, a, ErrMayBeLate)
-	m.Update(end{id: 1, offset: 2}.batch())
+	m.Update(markerSpec{id: 1, offset: 2}.batch())
 	try("on a connection that was rejected before another abort", record.Client, 0, a, ErrMayBeLate)
 	try("from a client that reconnects after each error", record.Client, 0, fresh, nil)
 	try("with transaction version 2", record.Client, 0, Connection{}, nil)
@@ -46,11 +46,11 @@ func TestPossiblyDelayedBatchIsAdmittedOnRetry(t *testing.T) {
 
 func TestConditionalMarkerIsRejectedAfterProducerStateChanges(t *testing.T) {
 	m := New(partition, nil)
-	m.Update(write{id: 1, transactional: true}.batch())
-	marker, seen := end{id: 1, epoch: 1, offset: 2}.batch(), Append{Origin: record.Coordinator, IfUnchanged: &m.OpenTransactions()[0]}
+	m.Update(dataSpec{id: 1, transactional: true}.batch())
+	marker, seen := markerSpec{id: 1, epoch: 1, offset: 2}.batch(), Append{Origin: record.Coordinator, IfUnchanged: &m.OpenTransactions()[0]}
 	_, err := m.CheckAppend(marker, seen)
 	must(t, err)
-	m.Update(write{id: 1, sequence: 1, offset: 1, transactional: true}.batch())
+	m.Update(dataSpec{id: 1, sequence: 1, offset: 1, transactional: true}.batch())
 	if _, err := m.CheckAppend(marker, seen); !errors.Is(err, kerr.InvalidTxnState) {
 		t.Errorf("after another batch: %v", err)
 	}
@@ -58,12 +58,12 @@ func TestConditionalMarkerIsRejectedAfterProducerStateChanges(t *testing.T) {
 
 func TestDelayedBatchDoesNotBlockNextTransaction(t *testing.T) {
 	m := New(partition, nil)
-	m.Update(write{id: 1, transactional: true}.batch())
-	m.Update(end{id: 1, offset: 1, commit: true}.batch())
+	m.Update(dataSpec{id: 1, transactional: true}.batch())
+	m.Update(markerSpec{id: 1, offset: 1, commit: true}.batch())
 	for _, sequence := range []int32{0, 1} { // Sequence number 0 is a delayed retry from the completed transaction.
 		_, err := m.StartVerification(Verification{ProducerID: 1, BaseSequence: sequence})
 		must(t, err)
 	}
-	_, err := m.Check(write{id: 1, sequence: 1, offset: 2, transactional: true}.batch(), record.Client)
+	_, err := m.Check(dataSpec{id: 1, sequence: 1, offset: 2, transactional: true}.batch(), record.Client)
 	must(t, err)
 }

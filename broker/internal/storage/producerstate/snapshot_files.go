@@ -37,7 +37,7 @@ func ParseSnapshotFileName(name string) (kafka.Offset, bool) {
 //
 // Load returns MapEndOffset. The caller must replay the batches from there to logEndOffset and then call
 // SetMapEndOffset(logEndOffset). Transactions that completed before the snapshot are no longer tracked as unreplicated
-// (see NoteUnreplicated).
+// (see TrackUnreplicated).
 func (m *Manager) Load(fsys vfs.FS, dir string, logStartOffset, logEndOffset kafka.Offset, nowMs int64) (kafka.Offset, error) {
 	if err := m.listSnapshots(fsys, dir); err != nil {
 		return m.mapEnd, err
@@ -49,7 +49,7 @@ func (m *Manager) Load(fsys vfs.FS, dir string, logStartOffset, logEndOffset kaf
 func (m *Manager) LoadListed(fsys vfs.FS, dir string, snapshots []kafka.Offset, logStartOffset, logEndOffset kafka.Offset, nowMs int64) (kafka.Offset, error) {
 	m.snapshots = m.snapshots[:0]
 	for _, offset := range snapshots {
-		m.noteSnapshot(offset)
+		m.recordSnapshot(offset)
 	}
 	return m.loadListed(fsys, dir, logStartOffset, logEndOffset, nowMs)
 }
@@ -100,10 +100,10 @@ func (m *Manager) restore(entries []snapshotEntry, nowMs int64) {
 	expirationMs := m.config.expirationMs()
 	for i := range entries {
 		e := &entries[i]
-		if e.state.expired(nowMs, expirationMs) {
+		if e.state.isExpired(nowMs, expirationMs) {
 			continue
 		}
-		*m.producer(e.id) = e.state
+		*m.getOrCreateProducer(e.id) = e.state
 		if e.state.inTxn() {
 			m.ongoing.put(txn{producerID: e.id, firstOffset: e.state.txnFirstOffset, lastOffset: kafka.UnknownOffset})
 			m.unstable = nil
@@ -122,11 +122,11 @@ func (m *Manager) TakeSnapshot(fsys vfs.FS, dir string, offset kafka.Offset) (bo
 		return false, err
 	}
 	m.snapEnd = offset
-	m.noteSnapshot(offset)
+	m.recordSnapshot(offset)
 	return true, nil
 }
 
-func (m *Manager) noteSnapshot(offset kafka.Offset) {
+func (m *Manager) recordSnapshot(offset kafka.Offset) {
 	if i, found := slices.BinarySearch(m.snapshots, offset); !found {
 		m.snapshots = slices.Insert(m.snapshots, i, offset)
 	}
@@ -159,7 +159,7 @@ func (m *Manager) listSnapshots(fsys vfs.FS, dir string) error {
 	m.snapshots = m.snapshots[:0]
 	for _, file := range files {
 		if offset, ok := ParseSnapshotFileName(file.Name()); ok && !file.IsDir() {
-			m.noteSnapshot(offset)
+			m.recordSnapshot(offset)
 		}
 	}
 	return nil

@@ -27,11 +27,11 @@ func golden(t testing.TB, name string) []byte {
 
 func TestSnapshotMatchesApacheKafka(t *testing.T) {
 	m := managerWith(
-		write{id: 1, count: 5, offset: 10, timestamp: 1700000000000}.batch(),
-		write{id: 1, sequence: 5, count: 5, offset: 15, timestamp: 1700000000005}.batch(),
-		end{id: 2, epoch: 7, coordinator: 3}.batch(),
-		write{id: 2, epoch: 7, sequence: -1, count: 3, offset: 20, timestamp: 1700000000100, transactional: true}.batch(),
-		end{id: 3, epoch: 9, coordinator: 12, timestamp: 1700000000200, offset: 23}.batch(),
+		dataSpec{id: 1, count: 5, offset: 10, timestamp: 1700000000000}.batch(),
+		dataSpec{id: 1, sequence: 5, count: 5, offset: 15, timestamp: 1700000000005}.batch(),
+		markerSpec{id: 2, epoch: 7, coordinator: 3}.batch(),
+		dataSpec{id: 2, epoch: 7, sequence: -1, count: 3, offset: 20, timestamp: 1700000000100, transactional: true}.batch(),
+		markerSpec{id: 3, epoch: 9, coordinator: 12, timestamp: 1700000000200, offset: 23}.batch(),
 	)
 	m.producers[2].last().LastSequence = 1 // Match the golden file, which has a sequence number that no client would send.
 	data := golden(t, "00000000000000000024.snapshot")
@@ -76,7 +76,7 @@ func TestSnapshotRemembersEveryBatchInFlight(t *testing.T) {
 	m := New(partition, nil)
 	var batches []record.Batch
 	for i := range 8 {
-		b := write{id: 1, sequence: int32(2 * i), count: 2, offset: kafka.Offset(10 * i), timestamp: int64(i)}.batch()
+		b := dataSpec{id: 1, sequence: int32(2 * i), count: 2, offset: kafka.Offset(10 * i), timestamp: int64(i)}.batch()
 		batches = append(batches, b)
 		m.Update(b)
 	}
@@ -91,10 +91,10 @@ func TestSnapshotRemembersEveryBatchInFlight(t *testing.T) {
 	if !reflect.DeepEqual(loaded.Active(), m.Active()) {
 		t.Errorf("producers %+v, want %+v", loaded.Active(), m.Active())
 	}
-	for i, b := range batches[len(batches)-window:] {
+	for i, b := range batches[len(batches)-maxRecentBatches:] {
 		d, err := loaded.Check(b, record.Client)
 		if err != nil || d == nil || d.LastOffset != b.LastOffset() || d.Timestamp != b.MaxTimestamp() {
-			t.Errorf("batch %d of the last %d, sent again: %+v, %v", i, window, d, err)
+			t.Errorf("batch %d of the last %d, sent again: %+v, %v", i, maxRecentBatches, d, err)
 		}
 	}
 	if d, err := loaded.Check(batches[0], record.Client); d != nil || err == nil {
@@ -145,7 +145,7 @@ func TestDecodeSnapshotRejectsCorruption(t *testing.T) {
 	}
 }
 
-func TestSnapshotFileNames(t *testing.T) {
+func TestSnapshotFileNamesAreFormattedAndParsed(t *testing.T) {
 	if got := SnapshotFileName(42); got != "00000000000000000042.snapshot" {
 		t.Error(got)
 	}
@@ -167,8 +167,8 @@ func offsetsIn(t *testing.T, fsys vfs.FS) []kafka.Offset {
 	return m.snapshots
 }
 
-// chain appends 35 single-record batches of one producer and takes snapshots at offsets 10, 20 and 30.
-func chain(t *testing.T, fsys vfs.FS) (*Manager, []record.Batch) {
+// managerWithSnapshots appends 35 single-record batches of one producer and takes snapshots at offsets 10, 20 and 30.
+func managerWithSnapshots(t *testing.T, fsys vfs.FS) (*Manager, []record.Batch) {
 	t.Helper()
 	m := New(partition, nil)
 	var log []record.Batch
@@ -180,7 +180,7 @@ func chain(t *testing.T, fsys vfs.FS) (*Manager, []record.Batch) {
 				t.Fatalf("no snapshot at %d", o)
 			}
 		}
-		b := write{id: 1, sequence: o, offset: kafka.Offset(o), timestamp: int64(o)}.batch()
+		b := dataSpec{id: 1, sequence: o, offset: kafka.Offset(o), timestamp: int64(o)}.batch()
 		log = append(log, b)
 		m.Update(b)
 	}
@@ -189,7 +189,7 @@ func chain(t *testing.T, fsys vfs.FS) (*Manager, []record.Batch) {
 
 func TestTakeSnapshotSkipsExistingOffset(t *testing.T) {
 	fsys := memfs.New()
-	m, _ := chain(t, fsys)
+	m, _ := managerWithSnapshots(t, fsys)
 	for offset, want := range map[kafka.Offset]bool{30: false} {
 		if got, err := m.TakeSnapshot(fsys, "/", offset); got != want || err != nil {
 			t.Errorf("snapshot at %d: %t, %v", offset, got, err)
@@ -222,7 +222,7 @@ func TestLoadUsesNewestValidSnapshot(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			fsys := memfs.New()
-			_, log := chain(t, fsys)
+			_, log := managerWithSnapshots(t, fsys)
 			if name == "all are gone" {
 				must(t, fsys.Remove("/"+SnapshotFileName(20)))
 				must(t, fsys.Remove("/"+SnapshotFileName(30)))
@@ -258,13 +258,13 @@ func both(a, b func(*memfs.FS) error) func(*memfs.FS) error {
 	return func(fsys *memfs.FS) error { return errors.Join(a(fsys), b(fsys)) }
 }
 
-func TestLoadAfterTruncation(t *testing.T) {
+func TestLoadRestoresProducerStateAfterTruncation(t *testing.T) {
 	fsys := memfs.New()
-	m, _ := chain(t, fsys)
-	if from, err := m.Load(fsys, "/", 0, 35, 100); from != 35 || err != nil || m.producers[1].n != window {
+	m, _ := managerWithSnapshots(t, fsys)
+	if from, err := m.Load(fsys, "/", 0, 35, 100); from != 35 || err != nil || m.producers[1].n != maxRecentBatches {
 		t.Errorf("nothing truncated: replay from %d, %v", from, err)
 	}
-	if from, err := m.Load(fsys, "/", 0, 25, 100); from != 20 || err != nil || m.producers[1].n != window {
+	if from, err := m.Load(fsys, "/", 0, 25, 100); from != 20 || err != nil || m.producers[1].n != maxRecentBatches {
 		t.Errorf("truncated to 25: replay from %d, %v", from, err)
 	}
 	// A state without producers needs no replay after a truncation.
@@ -280,9 +280,9 @@ func TestLoadForgetsExpiredProducers(t *testing.T) {
 	config := new(Config)
 	config.ExpirationMs.Store(50)
 	m := New(partition, config)
-	m.Update(write{id: 1, timestamp: 100}.batch())
-	m.Update(write{id: 2, offset: 1, timestamp: 100, transactional: true}.batch())
-	m.Update(write{id: 3, offset: 2, timestamp: 101}.batch())
+	m.Update(dataSpec{id: 1, timestamp: 100}.batch())
+	m.Update(dataSpec{id: 2, offset: 1, timestamp: 100, transactional: true}.batch())
+	m.Update(dataSpec{id: 3, offset: 2, timestamp: 101}.batch())
 	_, err := m.TakeSnapshot(fsys, "/", 3)
 	must(t, err)
 	m = New(partition, config)
@@ -293,11 +293,11 @@ func TestLoadForgetsExpiredProducers(t *testing.T) {
 	}
 }
 
-func TestOnLogStartOffsetIncremented(t *testing.T) {
+func TestProducerStateFollowsLogStartOffset(t *testing.T) {
 	fsys := memfs.New()
-	m, _ := chain(t, fsys)
-	m.Update(write{id: 2, offset: 35, transactional: true}.batch())
-	m.Update(end{id: 2, offset: 36}.batch())
+	m, _ := managerWithSnapshots(t, fsys)
+	m.Update(dataSpec{id: 2, offset: 35, transactional: true}.batch())
+	m.Update(markerSpec{id: 2, offset: 36}.batch())
 	m.OnLogStartOffsetIncremented(40)
 	wantUnstable(t, m, -1)
 	if m.MapEndOffset() != 40 || m.Len() != 2 {
@@ -305,7 +305,7 @@ func TestOnLogStartOffsetIncremented(t *testing.T) {
 	}
 }
 
-func TestRemoveSnapshots(t *testing.T) {
+func TestSelectedSnapshotsAreRemoved(t *testing.T) {
 	for name, test := range map[string]struct {
 		remove func(m *Manager, fsys vfs.FS) error
 		left   []kafka.Offset
@@ -316,7 +316,7 @@ func TestRemoveSnapshots(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			fsys := memfs.New()
-			m, _ := chain(t, fsys)
+			m, _ := managerWithSnapshots(t, fsys)
 			for _, o := range []kafka.Offset{10, 20, 30} {
 				must(t, vfs.SyncFile(fsys, "/"+SnapshotFileName(o)))
 			}
@@ -336,11 +336,11 @@ func TestRemoveSnapshots(t *testing.T) {
 
 // The test simulates a power failure after writing unsynced snapshots. Loading and replaying must restore the same
 // state, whichever snapshots survive.
-func TestLoadAfterCrash(t *testing.T) {
+func TestLoadRestoresProducerStateAfterCrash(t *testing.T) {
 	froms := map[kafka.Offset]int{}
 	for seed := range uint64(300) {
 		mem := memfs.New()
-		live, log := chain(t, mem)
+		live, log := managerWithSnapshots(t, mem)
 		fsys := mem.CrashClone(memfs.CrashOptions{Seed: seed, KeepPercent: 60, TearPercent: 30})
 		m := New(partition, nil)
 		from, err := m.Load(fsys, "/", 0, 35, 100)
@@ -364,7 +364,7 @@ func TestLoadAfterCrash(t *testing.T) {
 func TestSnapshotOperationsReturnIOErrors(t *testing.T) {
 	boom := errors.New("boom")
 	steps := func(fsys vfs.FS) error {
-		m := managerWith(write{id: 1, count: 10}.batch())
+		m := managerWith(dataSpec{id: 1, count: 10}.batch())
 		_, err := m.TakeSnapshot(fsys, "/", 10)
 		if err == nil {
 			m = New(partition, nil)
@@ -414,9 +414,9 @@ func FuzzDecodeSnapshot(f *testing.F) {
 		m.restore(entries, 0)
 		m.RemoveExpired(0)
 		for _, e := range m.Active() {
-			_, _ = m.Check(write{id: e.ProducerID, epoch: e.ProducerEpoch}.batch(), record.Client)
-			m.Update(write{id: e.ProducerID, epoch: e.ProducerEpoch, transactional: true}.batch())
-			m.Update(end{id: e.ProducerID, epoch: e.ProducerEpoch, offset: 1}.batch())
+			_, _ = m.Check(dataSpec{id: e.ProducerID, epoch: e.ProducerEpoch}.batch(), record.Client)
+			m.Update(dataSpec{id: e.ProducerID, epoch: e.ProducerEpoch, transactional: true}.batch())
+			m.Update(markerSpec{id: e.ProducerID, epoch: e.ProducerEpoch, offset: 1}.batch())
 		}
 		if _, err := decodeSnapshot(encodeSnapshot(m.producers)); err != nil {
 			t.Fatal(err)

@@ -49,13 +49,13 @@ func (r *replayer) step(line string) string {
 	fields := strings.Fields(line)
 	switch fields[0] {
 	case "data":
-		w := write{offset: r.end, timestamp: r.timestamp}
+		w := dataSpec{offset: r.end, timestamp: r.timestamp}
 		var origin string
 		_, err := fmt.Sscan(strings.Join(fields[1:], " "), &w.id, &w.epoch, &w.sequence, &w.count, &w.transactional, &origin)
 		must(r.t, err)
 		return r.append(w.batch(), Append{Origin: origins[origin]})
 	case "marker":
-		e := end{offset: r.end, timestamp: r.timestamp}
+		e := markerSpec{offset: r.end, timestamp: r.timestamp}
 		var kind, origin string
 		var a Append
 		_, err := fmt.Sscan(strings.Join(fields[1:], " "), &e.id, &e.epoch, &kind, &e.coordinator, &a.TransactionVersion, &origin)

@@ -40,7 +40,7 @@ type Verification struct {
 func (m *Manager) StartVerification(v Verification) (Guard, error) {
 	p := m.producers[v.ProducerID]
 	if p != nil && v.ProducerEpoch < p.epoch {
-		return NoGuard, m.staleEpoch(v.ProducerID, v.ProducerEpoch, p.epoch)
+		return NoGuard, m.staleEpochError(v.ProducerID, v.ProducerEpoch, p.epoch)
 	}
 	if m.HasOngoingTransaction(v.ProducerID, v.ProducerEpoch) {
 		return NoGuard, nil
@@ -85,7 +85,7 @@ func (m *Manager) checkVerified(b record.Batch, p *producer, guard Guard) error 
 		return nil
 	}
 	if p != nil && b.ProducerEpoch() < p.epoch {
-		return m.staleEpoch(b.ProducerID(), b.ProducerEpoch(), p.epoch)
+		return m.staleEpochError(b.ProducerID(), b.ProducerEpoch(), p.epoch)
 	}
 	if !m.config.VerifyTransactions.Load() || b.IsControl() {
 		return nil
@@ -107,7 +107,7 @@ func (m *Manager) clearVerification(b record.Batch) {
 	delete(m.verifications, b.ProducerID())
 }
 
-func (m *Manager) staleEpoch(id kafka.ProducerID, epoch, current kafka.ProducerEpoch) error {
+func (m *Manager) staleEpochError(id kafka.ProducerID, epoch, current kafka.ProducerEpoch) error {
 	return kafka.Errorf(kerr.InvalidProducerEpoch,
 		"Epoch of producer %d is %d, which is smaller than the last seen epoch %d", id, epoch, current)
 }

@@ -10,8 +10,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Batches calls each for every batch from the one that contains offset from to the end of the segment, until each
-// returns false. It skips batches older than magic 2. A batch is valid only during the call.
+// ForEachBatch calls a function for every batch from the batch that contains offset from to the end of the segment,
+// until the function returns false. It skips batches older than magic 2. A batch is valid only during the call.
 func (s *Segment) Batches(from kafka.Offset, each func(record.Batch) (more bool, err error)) error {
 	size, next := s.tail.load()
 	if from >= next || size == 0 {
@@ -65,7 +65,7 @@ func (r *batchReader) next() (header, []byte, error) {
 	if r.position == r.limit {
 		return header{}, nil, io.EOF
 	}
-	b, err := r.atLeast(record.HeaderSize)
+	b, err := r.peek(record.HeaderSize)
 	if err != nil {
 		return header{}, nil, err
 	}
@@ -76,7 +76,7 @@ func (r *batchReader) next() (header, []byte, error) {
 	if err != nil {
 		return header{}, nil, &CorruptError{File: r.file.Name(), Position: r.position, Err: err}
 	}
-	if b, err = r.atLeast(h.size); err != nil {
+	if b, err = r.peek(h.size); err != nil {
 		return header{}, nil, err
 	}
 	if len(b) < h.size {
@@ -86,18 +86,18 @@ func (r *batchReader) next() (header, []byte, error) {
 	return h, b[:h.size:h.size], nil
 }
 
-// recoverChunk is the number of bytes that a batchReader reads at a time.
-const recoverChunk = 256 << 10
+// readChunkSize is the number of bytes that a batchReader reads at a time.
+const readChunkSize = 256 << 10
 
-// atLeast returns at least n bytes from the current position, or fewer at the end of the file.
-func (r *batchReader) atLeast(n int) ([]byte, error) {
+// peek returns at least n bytes from the current position, or fewer at the end of the file.
+func (r *batchReader) peek(n int) ([]byte, error) {
 	r.buf.Next(int(r.position - r.start))
 	r.start = r.position
 	if r.buf.Len() >= n {
 		return r.buf.Bytes(), nil
 	}
 	at := r.start + int64(r.buf.Len())
-	want := int(min(int64(max(n-r.buf.Len(), recoverChunk)), r.limit-at))
+	want := int(min(int64(max(n-r.buf.Len(), readChunkSize)), r.limit-at))
 	if want <= 0 {
 		return r.buf.Bytes(), nil
 	}
@@ -112,7 +112,7 @@ func (r *batchReader) atLeast(n int) ([]byte, error) {
 }
 
 func (r *batchReader) release() {
-	if r.buf.Cap() <= 4*recoverChunk {
+	if r.buf.Cap() <= 4*readChunkSize {
 		bufferPool.Put(r.buf)
 	}
 	r.buf = nil

@@ -19,8 +19,8 @@ type Extent struct {
 	size     int
 }
 
-// Extents calls each for every complete batch of a non-empty Slice, until each returns false. It returns an I/O error
-// or a *CorruptError.
+// Extents calls a function for every complete batch of a non-empty Slice, until the function returns false. It returns
+// an I/O error or a *CorruptError.
 func (s *Slice) Extents(each func(Extent) bool) error {
 	scan := s.seg.scan(s.seg.log.file, s.Position, s.seg.Size())
 	defer scan.release()

@@ -45,9 +45,9 @@ func appendTimeEntry(dst []byte, e timeEntry) []byte {
 	return binary.BigEndian.AppendUint32(dst, uint32(e.relative))
 }
 
-// validOffsetEntries counts the leading entries that increase strictly and point below size. Later entries were lost or
+// countValidOffsetEntries counts the leading entries that increase strictly and point below size. Later entries were lost or
 // torn in a crash, or are the unused part of a file that Kafka preallocated.
-func validOffsetEntries(b []byte, size int64) int {
+func countValidOffsetEntries(b []byte, size int64) int {
 	last := offsetEntry{relative: -1}
 	n := 0
 	for ; len(b) >= offsetEntrySize; b = b[offsetEntrySize:] {
@@ -61,8 +61,8 @@ func validOffsetEntries(b []byte, size int64) int {
 	return n
 }
 
-// validTimeEntries counts the leading entries that increase strictly and are below the relative offset end.
-func validTimeEntries(b []byte, end int64) int {
+// countValidTimeEntries counts the leading entries that increase strictly and are below the relative offset end.
+func countValidTimeEntries(b []byte, end int64) int {
 	last := timeEntry{timestamp: -1, relative: -1}
 	n := 0
 	for ; len(b) >= timeEntrySize; b = b[timeEntrySize:] {
@@ -97,7 +97,7 @@ func (x *index) bufferSnapshot(fn func(buffer []byte)) (inFile int32) {
 	return x.inFile
 }
 
-func (x *index) entries(width int) int {
+func (x *index) numEntries(width int) int {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return int(max(x.inFile, 0)) + len(x.buffer)/width
@@ -109,8 +109,8 @@ func (x *index) buffered() int {
 	return len(x.buffer)
 }
 
-// written records that the first n bytes of the buffer have been written to the file.
-func (x *index) written(n, width int) {
+// markWritten records that the first n bytes of the buffer have been written to the file.
+func (x *index) markWritten(n, width int) {
 	x.mu.Lock()
 	x.inFile = max(x.inFile, 0) + int32(n/width)
 	x.buffer = x.buffer[:copy(x.buffer, x.buffer[n:])]

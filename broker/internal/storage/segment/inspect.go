@@ -59,7 +59,7 @@ func FindEnd(fsys vfs.FS, path string, base kafka.Offset) (next kafka.Offset, ep
 			return next, epoch, nil
 		}
 		if err != nil {
-			return next, epoch, onlyIO(err)
+			return next, epoch, ignoreCorruption(err)
 		}
 		if next = h.lastOffset + 1; h.magic == record.Magic {
 			epoch = max(epoch, record.Batch(scan.buf[h.position-scan.bufStart:scan.bufLen]).LeaderEpoch())

@@ -18,7 +18,7 @@ import (
 func (s *Segment) LoadTail(limits Limits) (consistent bool, err error) {
 	size := s.Size()
 	if size == 0 {
-		s.forgetIndexes()
+		s.resetIndexes()
 		return true, nil
 	}
 	n, b, err := s.lastEntry(&s.offsetFile, IndexSuffix, offsetEntrySize)
@@ -56,7 +56,7 @@ func (s *Segment) indexRemaining(scan *scanner, last offsetEntry, limits Limits)
 			break
 		}
 		if err != nil {
-			return false, onlyIO(err)
+			return false, ignoreCorruption(err)
 		}
 		if first && last.position > 0 && h.lastOffset != s.base+kafka.Offset(last.relative) || h.lastOffset < next || !s.Fits(h.lastOffset) {
 			return false, nil
@@ -66,17 +66,17 @@ func (s *Segment) indexRemaining(scan *scanner, last offsetEntry, limits Limits)
 		}
 		next = h.lastOffset + 1
 	}
-	if s.Largest().Offset >= next {
+	if s.CachedLargestTimestamp().Offset >= next {
 		return false, nil // The time index refers to records that no longer exist.
 	}
 	// If the index files are already complete, closing the segment need not write them.
-	s.sealed = s.offsets.buffered() == 0 && s.lastTime == s.Largest().Timestamp
+	s.sealed = s.offsets.buffered() == 0 && s.lastTime == s.CachedLargestTimestamp().Timestamp
 	s.tail.store(scan.limit, next)
 	return true, nil
 }
 
-// onlyIO returns err unless it is a *CorruptError, which the caller handles in another way.
-func onlyIO(err error) error {
+// ignoreCorruption returns err unless it is a *CorruptError, which the caller handles in another way.
+func ignoreCorruption(err error) error {
 	if corrupt := (*CorruptError)(nil); errors.As(err, &corrupt) {
 		return nil
 	}
@@ -102,8 +102,8 @@ func (s *Segment) setIndexes(offsets, times int, lastTime []byte) {
 	}
 }
 
-// forgetIndexes empties both indexes.
-func (s *Segment) forgetIndexes() { s.setIndexes(0, 0, nil) }
+// resetIndexes empties both indexes.
+func (s *Segment) resetIndexes() { s.setIndexes(0, 0, nil) }
 
 // lastEntry returns the number of entries in an index file and the last one.
 func (s *Segment) lastEntry(h *handle, suffix string, width int) (n int, entry []byte, err error) {
@@ -156,7 +156,7 @@ func (s *Segment) readIndex(h *handle, suffix string) ([]byte, error) {
 // Recover prepares a segment for use after a crash. It trusts only the records below from. It verifies each later batch
 // until it finds one that is torn, corrupt or out of order, and rebuilds the indexes for those batches.
 //
-// Recover calls each for every valid batch of magic 2, possibly starting before from. A batch is valid only during the
+// Recover calls the callback for every valid batch of magic 2, possibly starting before from. A batch is valid only during the
 // call. The segment then ends after the last valid batch. Any later bytes stay in the file and are described by the
 // result, so the caller can decide whether to truncate them.
 func (s *Segment) Recover(limits Limits, from kafka.Offset, each func(record.Batch) error) (TrailingBytes, error) {
@@ -179,7 +179,7 @@ func (s *Segment) Recover(limits Limits, from kafka.Offset, each func(record.Bat
 	var stopErr error // stopErr is the reason why the scan stopped.
 	for first := true; ; first = false {
 		h, b, err := walk.next()
-		if err != nil && !errors.Is(err, io.EOF) && onlyIO(err) != nil {
+		if err != nil && !errors.Is(err, io.EOF) && ignoreCorruption(err) != nil {
 			return TrailingBytes{}, err
 		}
 		if first && last.position > 0 && (err != nil || h.lastOffset != s.base+kafka.Offset(last.relative)) {
@@ -202,7 +202,7 @@ func (s *Segment) Recover(limits Limits, from kafka.Offset, each func(record.Bat
 		}
 		next, position = h.lastOffset+1, h.end()
 	}
-	if s.Largest().Offset >= next {
+	if s.CachedLargestTimestamp().Offset >= next {
 		return s.Recover(limits, s.base, each) // The time index refers to records that no longer exist, so scan the whole segment.
 	}
 	s.tail.store(position, next)
@@ -223,7 +223,7 @@ func (s *Segment) Recover(limits Limits, from kafka.Offset, each func(record.Bat
 // the .timeindex, because the timestamps of later records may be missing from it.
 func (s *Segment) loadIndexesBelow(from kafka.Offset, size int64) (last offsetEntry, err error) {
 	if from <= s.base {
-		s.forgetIndexes()
+		s.resetIndexes()
 		return last, nil
 	}
 	times, err := s.readIndex(&s.timeFile, TimeIndexSuffix)
@@ -234,13 +234,13 @@ func (s *Segment) loadIndexesBelow(from kafka.Offset, size int64) (last offsetEn
 	if err != nil {
 		return last, err
 	}
-	k := validTimeEntries(times, int64(from-s.base))
+	k := countValidTimeEntries(times, int64(from-s.base))
 	if k == 0 {
-		s.forgetIndexes()
+		s.resetIndexes()
 		return last, nil
 	}
 	lastTime := times[(k-1)*timeEntrySize : k*timeEntrySize]
-	n := validOffsetEntries(offsets, size)
+	n := countValidOffsetEntries(offsets, size)
 	end := min(int64(from-s.base), int64(parseTimeEntry(lastTime).relative)+1)
 	for n > 0 && int64(parseOffsetEntry(offsets[(n-1)*offsetEntrySize:]).relative) >= end {
 		n--

@@ -33,7 +33,7 @@ func (s *Segment) positionFor(target kafka.Offset) (int64, error) {
 		if err != nil || n == 0 {
 			return 0, err
 		}
-		if valid, err := s.leadsToBatch(entry); err != nil || valid {
+		if valid, err := s.pointsToBatch(entry); err != nil || valid {
 			return int64(entry.position), err
 		}
 		relative = int64(entry.relative) - 1
@@ -41,9 +41,9 @@ func (s *Segment) positionFor(target kafka.Offset) (int64, error) {
 	return 0, nil
 }
 
-// leadsToBatch reports whether an index entry points to the start of a batch whose last offset is not above the entry's
+// pointsToBatch reports whether an index entry points to the start of a batch whose last offset is not above the entry's
 // offset.
-func (s *Segment) leadsToBatch(e offsetEntry) (bool, error) {
+func (s *Segment) pointsToBatch(e offsetEntry) (bool, error) {
 	if int64(e.position) >= s.Size() || e.position < 0 {
 		return false, nil
 	}

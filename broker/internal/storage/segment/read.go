@@ -80,7 +80,7 @@ func (s *Slice) AvoidPlaceholders() (next kafka.Offset, err error) {
 	for scan.position < min(s.Position+int64(s.Size), scan.limit) {
 		switch h, err := scan.next(); {
 		case err != nil:
-			return next, onlyIO(err) // Ignore corruption here, because the batches before it can still be read.
+			return next, ignoreCorruption(err) // Ignore corruption here, because the batches before it can still be read.
 		case h.placeholder && (h.position == s.Position || next != kafka.UnknownOffset):
 			next = h.lastOffset + 1
 		case h.placeholder:
@@ -119,7 +119,7 @@ func (s *Segment) Read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOn
 			s.dir.handles.unpin(&s.log)
 		}
 	}()
-	if first.size == 0 || from < first.baseOffset { // A reader at the end of the log wants the last batch, which needs no index lookup.
+	if first.size == 0 || from < first.baseOffset { // A reader at the end of the log reads the last batch, which needs no index lookup.
 		start, err := s.positionFor(from)
 		if err != nil {
 			return Slice{}, false, err
@@ -133,7 +133,7 @@ func (s *Segment) Read(from kafka.Offset, maxBytes int, upTo kafka.Offset, minOn
 	}
 	end := size
 	if upTo < next {
-		if end, err = s.endFor(first, size, upTo); err != nil {
+		if end, err = s.endPositionFor(first, size, upTo); err != nil {
 			return Slice{}, false, err
 		}
 	}
@@ -166,8 +166,8 @@ func (s *Segment) checkGap(from kafka.Offset, size int64) error {
 	return err
 }
 
-// endFor returns the position of the first batch with an offset at or above upTo. The search starts at the batch first.
-func (s *Segment) endFor(first header, size int64, upTo kafka.Offset) (int64, error) {
+// endPositionFor returns the position of the first batch with an offset at or above upTo. The search starts at the batch first.
+func (s *Segment) endPositionFor(first header, size int64, upTo kafka.Offset) (int64, error) {
 	if first.lastOffset >= upTo {
 		return first.position, nil
 	}

@@ -151,7 +151,7 @@ func Create(dir *Dir, base kafka.Offset, limits Limits, nowMs int64) (*Segment, 
 // the moment.
 func New(dir *Dir, base kafka.Offset, nowMs int64) *Segment {
 	s := newSegment(dir, base, nowMs)
-	s.forgetIndexes()
+	s.resetIndexes()
 	s.tail.store(0, base)
 	s.noFile, s.noIndexFiles = true, true
 	return s
@@ -210,8 +210,8 @@ func (s *Segment) ShouldRoll(bytes int, last kafka.Offset, maxTimestamp, nowMs i
 	if size > limits.SegmentBytes-int64(bytes) || !s.Fits(last) {
 		return true, nil
 	}
-	if s.offsets.entries(offsetEntrySize) >= limits.IndexBytes/offsetEntrySize ||
-		s.times.entries(timeEntrySize) >= limits.IndexBytes/timeEntrySize-1 {
+	if s.offsets.numEntries(offsetEntrySize) >= limits.IndexBytes/offsetEntrySize ||
+		s.times.numEntries(timeEntrySize) >= limits.IndexBytes/timeEntrySize-1 {
 		return size > 0, nil
 	}
 	if size == 0 {
@@ -391,7 +391,7 @@ func (s *Segment) writeEntries(h *handle, x *index, suffix string, width int, st
 	if err != nil {
 		return err
 	}
-	x.written(len(b), width)
+	x.markWritten(len(b), width)
 	return nil
 }
 
@@ -417,7 +417,7 @@ func (s *Segment) Seal() error {
 		s.reserved = 0
 	}
 	if size > 0 {
-		s.indexTime(s.Largest())
+		s.indexTime(s.CachedLargestTimestamp())
 		if err := s.writeAllEntries(); err != nil {
 			return err
 		}
@@ -488,9 +488,9 @@ func (s *Segment) sync(h *handle, suffix string) error {
 	})
 }
 
-// Largest returns the largest timestamp and the last offset of its batch, as far as they are known without reading the
+// CachedLargestTimestamp returns the largest timestamp and the last offset of its batch, as far as they are known without reading the
 // files.
-func (s *Segment) Largest() TimestampOffset {
+func (s *Segment) CachedLargestTimestamp() TimestampOffset {
 	s.times.mu.Lock()
 	defer s.times.mu.Unlock()
 	return s.largest

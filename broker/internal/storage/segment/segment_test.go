@@ -64,7 +64,7 @@ func checkLookups(t *testing.T, s *Segment, n int) {
 	}
 }
 
-func TestLookupsFromBufferAndFile(t *testing.T) {
+func TestIndexLookupsUseBufferedAndWrittenEntries(t *testing.T) {
 	const n = 3000 // This many batches fill the index buffers twice.
 	fs := memfs.New()
 	s := newTestSegment(t, fs, 7, n)
@@ -167,7 +167,7 @@ func TestIndexFilesUseKafkaFormat(t *testing.T) {
 	}
 }
 
-func TestShouldRoll(t *testing.T) {
+func TestShouldRollAppliesSegmentLimits(t *testing.T) {
 	fs := memfs.New()
 	s := newTestSegment(t, fs, 0, 10)
 	limits := testLimits
@@ -314,7 +314,7 @@ func TestAbortedTransactionsSurviveReopenAndTruncation(t *testing.T) {
 	}
 }
 
-func TestAbortedTransactionsOfARange(t *testing.T) {
+func TestAbortedTransactionsAreFilteredByOffsetRange(t *testing.T) {
 	txns := []AbortedTxn{
 		{ProducerID: 1, FirstOffset: 0, LastOffset: 10, LastStableOffset: 11},
 		{ProducerID: 2, FirstOffset: 5, LastOffset: 20, LastStableOffset: 21},
@@ -347,7 +347,7 @@ func TestAbortedTransactionsOfARange(t *testing.T) {
 	}
 }
 
-func TestFileNames(t *testing.T) {
+func TestSegmentFileNamesAreFormattedAndParsed(t *testing.T) {
 	if got := FileName(42, LogSuffix); got != "00000000000000000042.log" {
 		t.Error(got)
 	}
@@ -424,7 +424,7 @@ func FuzzTxnIndex(f *testing.F) {
 }
 
 // A power failure may leave zeros in place of the last transaction index entry.
-func TestTornTransactionIndex(t *testing.T) {
+func TestTornTransactionIndexKeepsValidEntries(t *testing.T) {
 	whole := AbortedTxn{ProducerID: 7, FirstOffset: 3, LastOffset: 4, LastStableOffset: 5}
 	for _, want := range [][]AbortedTxn{{whole}, nil} {
 		fsys := memfs.New()

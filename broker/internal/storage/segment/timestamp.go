@@ -19,7 +19,7 @@ type Found struct {
 // LargestTimestamp returns the largest timestamp of the segment. For a segment that this process did not write, it
 // reads the value from the time index.
 func (s *Segment) LargestTimestamp() (TimestampOffset, error) {
-	if t := s.Largest(); t.Timestamp != unknownTimestamp {
+	if t := s.CachedLargestTimestamp(); t.Timestamp != unknownTimestamp {
 		return t, nil
 	}
 	e, ok, err := s.timeEntryFor(1<<63 - 1)
@@ -59,8 +59,8 @@ func (s *Segment) hasTimestamp(t TimestampOffset) (bool, error) {
 	return found && h.maxTimestamp == t.Timestamp, err
 }
 
-// scanLargest returns the largest timestamp of the batches that include accepts, by scanning all headers. It is used
-// when the time index cannot provide the result.
+// scanLargest scans all batch headers and returns the largest timestamp of the batches for which the filter returns
+// true. It is used when the time index cannot provide the result.
 func (s *Segment) scanLargest(include func(header) bool) (TimestampOffset, error) {
 	largest := TimestampOffset{Timestamp: record.NoTimestamp, Offset: s.base}
 	f, err := s.openLog()

@@ -48,7 +48,7 @@ func classifyTrailing(f vfs.File, position, size int64, next kafka.Offset, cause
 	}
 	r := newBatchReader(f, position, size)
 	defer r.release()
-	b, err := r.atLeast(record.HeaderSize)
+	b, err := r.peek(record.HeaderSize)
 	if err != nil {
 		return trailing, err
 	}
@@ -60,7 +60,7 @@ func classifyTrailing(f vfs.File, position, size int64, next kafka.Offset, cause
 	case err != nil: // The header is invalid, so the batch size is unknown.
 		h.size = min(len(b), record.HeaderSize)
 	default:
-		if b, err = r.atLeast(int(min(int64(h.size), trailing.Bytes))); err != nil {
+		if b, err = r.peek(int(min(int64(h.size), trailing.Bytes))); err != nil {
 			return trailing, err
 		}
 	}

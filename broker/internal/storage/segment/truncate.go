@@ -68,7 +68,7 @@ func (s *Segment) TruncateFiles(limits Limits) error {
 	}
 	defer s.dir.handles.unpin(&s.log)
 	s.noFile = false
-	if err := s.cutIndexes(next); err != nil {
+	if err := s.removeIndexEntriesFrom(next); err != nil {
 		return err
 	}
 	err = f.Truncate(size)
@@ -91,19 +91,19 @@ func (s *Segment) TruncateFiles(limits Limits) error {
 	return nil
 }
 
-// cutIndexes removes the index entries at or above offset. It also drops the buffered entries, which LoadTail rebuilds.
-func (s *Segment) cutIndexes(offset kafka.Offset) error {
+// removeIndexEntriesFrom removes the index entries at or above offset. It also drops the buffered entries, which LoadTail rebuilds.
+func (s *Segment) removeIndexEntriesFrom(offset kafka.Offset) error {
 	relative := int64(offset - s.base)
 	below := func(e []byte) bool { return int64(parseOffsetEntry(e).relative) < relative }
-	if err := s.cutIndex(&s.offsetFile, &s.offsets, IndexSuffix, offsetEntrySize, below); err != nil {
+	if err := s.removeIndexEntries(&s.offsetFile, &s.offsets, IndexSuffix, offsetEntrySize, below); err != nil {
 		return err
 	}
 	belowTime := func(e []byte) bool { return int64(parseTimeEntry(e).relative) < relative }
-	return s.cutIndex(&s.timeFile, &s.times, TimeIndexSuffix, timeEntrySize, belowTime)
+	return s.removeIndexEntries(&s.timeFile, &s.times, TimeIndexSuffix, timeEntrySize, belowTime)
 }
 
-// cutIndex truncates an index file to the entries for which keep returns true.
-func (s *Segment) cutIndex(h *handle, x *index, suffix string, width int, keep func([]byte) bool) error {
+// removeIndexEntries truncates an index file to the entries for which keep returns true.
+func (s *Segment) removeIndexEntries(h *handle, x *index, suffix string, width int, keep func([]byte) bool) error {
 	inFile := x.bufferSnapshot(func([]byte) {})
 	n, err := s.searchFile(h, x, suffix, width, inFile, keep, func([]byte) {})
 	if err != nil {

@@ -198,9 +198,9 @@ func (s *Segment) Aborted(dst []AbortedTxn, from, upTo kafka.Offset) (all []Abor
 	return dst, false, nil
 }
 
-// fewAborted is the number of aborted transactions up to which including them in a fetch response is cheaper than
+// maxAbortedWithoutScan is the number of aborted transactions up to which including them in a fetch response is cheaper than
 // finding the response's end offset.
-const fewAborted = 64
+const maxAbortedWithoutScan = 64
 
 // AbortedEnd returns the offset up to which a consumer of a non-empty Slice needs the aborted transactions. UpperBound
 // may be a gigabyte further on, and fetch size limits do not count the list of aborted transactions. If that list may
@@ -208,7 +208,7 @@ const fewAborted = 64
 func (s *Slice) AbortedEnd() (end kafka.Offset, err error) {
 	txns := &s.seg.txns
 	txns.mu.Lock()
-	few := txns.loaded && (len(txns.entries) <= fewAborted || txns.entries[len(txns.entries)-fewAborted].LastOffset < s.BaseOffset)
+	few := txns.loaded && (len(txns.entries) <= maxAbortedWithoutScan || txns.entries[len(txns.entries)-maxAbortedWithoutScan].LastOffset < s.BaseOffset)
 	txns.mu.Unlock()
 	limit, size := s.Position+int64(s.Size), s.seg.Size()
 	if few || limit >= size {
@@ -219,7 +219,7 @@ func (s *Slice) AbortedEnd() (end kafka.Offset, err error) {
 	for scan.position < limit {
 		h, err := scan.next()
 		if err != nil {
-			return s.UpperBound, onlyIO(err) // Ignore corruption here, because the batches before it can still be read.
+			return s.UpperBound, ignoreCorruption(err) // Ignore corruption here, because the batches before it can still be read.
 		}
 		end = h.lastOffset + 1
 	}
