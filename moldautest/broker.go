@@ -35,7 +35,7 @@ type Broker struct {
 	tracker *connTracker
 	// stopExpected is set when the test has stopped or killed the node.
 	stopExpected bool
-	watched      chan struct{} // watched is closed when the goroutine that watches the node has handled its exit.
+	exitHandled  chan struct{} // watched is closed when the goroutine that watches the node has handled its exit.
 }
 
 // ID returns the broker's node.id. The brokers of a cluster are numbered from 1.
@@ -74,7 +74,7 @@ func (b *Broker) start() error {
 	defer cancel()
 	tracker := newConnTracker(b.endpoint)
 	node, err := broker.Start(ctx, broker.Config{
-		Environ: []string{"CLUSTER_ID=" + b.clusterID}, Overrides: b.overrides, Logger: b.logger, Internal: nodehooks.Hooks{FS: b.disk.files()},
+		Environ: []string{"CLUSTER_ID=" + b.clusterID}, Overrides: b.overrides, Logger: b.logger, Internal: nodehooks.Hooks{FS: b.disk.fileSystem()},
 		Listen: tracker.Listen, Dial: tracker.Dial, Intercept: b.intercept,
 	})
 	if err != nil {
@@ -82,7 +82,7 @@ func (b *Broker) start() error {
 	}
 	watched := make(chan struct{})
 	b.mu.Lock()
-	b.node, b.tracker, b.stopExpected, b.watched = node, tracker, false, watched
+	b.node, b.tracker, b.stopExpected, b.exitHandled = node, tracker, false, watched
 	b.mu.Unlock()
 	go func() {
 		defer close(watched)
@@ -97,7 +97,7 @@ func (b *Broker) handleExit(node *broker.Node) {
 	b.mu.Lock()
 	expected := b.stopExpected
 	b.mu.Unlock()
-	if err := node.Err(); err != nil && !expected && !b.disk.broken() {
+	if err := node.Err(); err != nil && !expected && !b.disk.hasSyncFailed() {
 		b.t.Errorf("moldautest: the broker stopped unexpectedly: %v", err)
 	}
 }
@@ -117,7 +117,7 @@ func (b *Broker) stop() error {
 	defer cancel()
 	var failed error
 	b.stopWith(func(node *broker.Node, _ *connTracker) {
-		if err := node.Shutdown(ctx); err != nil && !b.disk.broken() {
+		if err := node.Shutdown(ctx); err != nil && !b.disk.hasSyncFailed() {
 			failed = fmt.Errorf("stop the broker: %w", err)
 		}
 	})
@@ -168,7 +168,7 @@ func (b *Broker) crash(cutDisk func()) {
 // stopWith calls stop with the running node, if there is one, and waits until the node has exited.
 func (b *Broker) stopWith(stop func(node *broker.Node, tracker *connTracker)) {
 	b.mu.Lock()
-	node, tracker, watched := b.node, b.tracker, b.watched
+	node, tracker, watched := b.node, b.tracker, b.exitHandled
 	b.node, b.stopExpected = nil, true
 	b.mu.Unlock()
 	if node == nil {
@@ -185,8 +185,8 @@ func (b *Broker) isRunning() bool {
 	return b.node != nil && b.node.Err() == nil
 }
 
-// each calls do for all brokers concurrently, and returns the joined errors.
-func each(brokers []*Broker, do func(*Broker) error) error {
+// forEachBroker calls do for all brokers concurrently, and returns the joined errors.
+func forEachBroker(brokers []*Broker, do func(*Broker) error) error {
 	errs := make([]error, len(brokers))
 	var all sync.WaitGroup
 	for i, b := range brokers {

@@ -110,7 +110,7 @@ const retryPause = 10 * time.Millisecond
 
 func createTopic(ctx context.Context, cl *kgo.Client, t topic) error {
 	fail := func(err error) error { return fmt.Errorf("create topic %s: %w", t.name, err) }
-	settings, err := settingsOf(t.config)
+	settings, err := parseSettings(t.config)
 	if err != nil {
 		return fail(err)
 	}
@@ -142,8 +142,8 @@ func createTopic(ctx context.Context, cl *kgo.Client, t topic) error {
 	return nil
 }
 
-// self returns the broker's entry for a Metadata response.
-func (b *Broker) self() kmsg.MetadataResponseBroker {
+// metadataEntry returns the broker's entry for a Metadata response.
+func (b *Broker) metadataEntry() kmsg.MetadataResponseBroker {
 	self := kmsg.NewMetadataResponseBroker()
 	host, service, _ := net.SplitHostPort(b.Addr()) // The address is always a valid host:port pair.
 	port, _ := strconv.Atoi(service)
@@ -151,8 +151,8 @@ func (b *Broker) self() kmsg.MetadataResponseBroker {
 	return self
 }
 
-// settingsOf parses settings of the form key=value.
-func settingsOf(config []string) (map[string]*string, error) {
+// parseSettings parses settings of the form key=value.
+func parseSettings(config []string) (map[string]*string, error) {
 	settings := map[string]*string{}
 	for _, setting := range config {
 		key, value, ok := strings.Cut(setting, "=")

@@ -67,7 +67,7 @@ func StartCluster(t testing.TB, size int, opts ...Option) *Cluster {
 	}
 	c.configure(o)
 	t.Cleanup(c.cleanup)
-	if err := each(c.brokers, (*Broker).start); err != nil { // Start the brokers concurrently, because none becomes ready without a majority.
+	if err := forEachBroker(c.brokers, (*Broker).start); err != nil { // Start the brokers concurrently, because none becomes ready without a majority.
 		t.Fatalf("moldautest: %v", err)
 	}
 	c.withClient(func(ctx context.Context, cl *kgo.Client) error {
@@ -129,7 +129,7 @@ func (c *Cluster) cleanup() {
 		return
 	}
 	// Kill the brokers, because a graceful shutdown would wait for other brokers to take over.
-	_ = each(c.brokers, func(b *Broker) error {
+	_ = forEachBroker(c.brokers, func(b *Broker) error {
 		b.Kill()
 		return nil
 	})

@@ -15,7 +15,7 @@ import (
 // after each failure. No record may be lost.
 func TestClusterSurvivesRepeatedLeaderFailures(t *testing.T) {
 	// This test has real election timeouts, so it must not compete for the CPU with tests in virtual time.
-	eachKind(t, func(t *testing.T, opts ...moldautest.Option) {
+	forEachVariant(t, func(t *testing.T, opts ...moldautest.Option) {
 		began := time.Now()
 		c := moldautest.StartCluster(t, 3, append(opts, moldautest.WithTopic("t", 1, "min.insync.replicas=2"))...)
 		t.Logf("ready after %v", time.Since(began))

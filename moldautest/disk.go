@@ -38,8 +38,8 @@ func newDisk(t testing.TB, tempDir bool) *disk {
 	return &disk{dir: "/kafka", mem: mem, faulty: faultfs.New(mem)}
 }
 
-// files returns the file system for the next run of the broker.
-func (d *disk) files() vfs.FS {
+// fileSystem returns the file system for the next run of the broker.
+func (d *disk) fileSystem() vfs.FS {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.syncFailed = d.noSync != nil
@@ -74,8 +74,8 @@ func (d *disk) attach() {
 	}
 }
 
-// broken reports whether an injected sync failure may have stopped the broker.
-func (d *disk) broken() bool {
+// hasSyncFailed reports whether an injected sync failure may have stopped the broker.
+func (d *disk) hasSyncFailed() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.syncFailed

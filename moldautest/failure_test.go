@@ -169,7 +169,7 @@ func TestRecordOrderMattersOnlyWithinPartitions(t *testing.T) {
 	}
 	records := []*kgo.Record{record(0, 0, "a"), record(0, 1, "c"), record(1, 0, "b"), record(1, 1, "d")}
 	for want, text := range map[string]string{"a b c d": "", "b d a c": "", "b a d c": "", "c b a d": "partition 0 has its", "a d b c": "partition 1 has its"} {
-		if got, final := difference(strings.Fields(want), records); !final || !strings.HasPrefix(got, text) || text == "" && got != "" {
+		if got, final := describeDifference(strings.Fields(want), records); !final || !strings.HasPrefix(got, text) || text == "" && got != "" {
 			t.Errorf("%s: %q", want, got)
 		}
 	}

@@ -72,12 +72,12 @@ func (b *Broker) Inject(fault Fault, apis ...string) *Injected {
 	i := &Injected{faults: &b.faults, fault: fault}
 	var err error
 	if fault.Error != "" {
-		if i.err, err = errorNamed(fault.Error); err != nil {
+		if i.err, err = lookupError(fault.Error); err != nil {
 			b.t.Fatalf("moldautest: Inject: %v", err)
 		}
 	}
 	for _, name := range apis {
-		key, err := apiNamed(name)
+		key, err := lookupAPI(name)
 		if err != nil {
 			b.t.Fatalf("moldautest: Inject: %v", err)
 		}
@@ -101,8 +101,8 @@ func (f *faults) clear() {
 	f.all = nil
 }
 
-// hit returns the fault that applies to a request, or nil.
-func (f *faults) hit(r *broker.ClientRequest) *Injected {
+// match returns the fault that applies to a request, or nil.
+func (f *faults) match(r *broker.ClientRequest) *Injected {
 	if r.ClientID == ownClientID {
 		return nil
 	}
@@ -110,7 +110,7 @@ func (f *faults) hit(r *broker.ClientRequest) *Injected {
 	candidates := slices.Clone(f.all)
 	f.mu.Unlock()
 	for _, i := range candidates {
-		if i.matches(r) && i.due() {
+		if i.matches(r) && i.trigger() {
 			return i
 		}
 	}
@@ -131,8 +131,8 @@ func (i *Injected) matches(r *broker.ClientRequest) bool {
 	return err == nil && i.fault.Match(req)
 }
 
-// due counts a matching request and reports whether the fault affects it, according to Skip and Times.
-func (i *Injected) due() bool {
+// trigger counts a matching request and reports whether the fault affects it, according to Skip and Times.
+func (i *Injected) trigger() bool {
 	i.faults.mu.Lock()
 	defer i.faults.mu.Unlock()
 	i.seen++
@@ -145,7 +145,7 @@ func (i *Injected) due() bool {
 
 // intercept applies the first matching fault to a request.
 func (b *Broker) intercept(ctx context.Context, r *broker.ClientRequest) broker.Interception {
-	injected := b.faults.hit(r)
+	injected := b.faults.match(r)
 	if injected == nil {
 		return broker.Interception{}
 	}
@@ -160,7 +160,7 @@ func (b *Broker) intercept(ctx context.Context, r *broker.ClientRequest) broker.
 	}
 	if injected.err != nil {
 		if req, err := r.Decode(); err == nil {
-			if resp := errorResponse(req, injected.err, b.self()); resp != nil {
+			if resp := errorResponse(req, injected.err, b.metadataEntry()); resp != nil {
 				return broker.Interception{Response: resp}
 			}
 		}

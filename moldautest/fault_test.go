@@ -20,7 +20,7 @@ import (
 
 func TestProducerRetriesAfterErrors(t *testing.T) {
 	t.Parallel()
-	eachKind(t, func(t *testing.T, opts ...moldautest.Option) {
+	forEachVariant(t, func(t *testing.T, opts ...moldautest.Option) {
 		b := moldautest.Start(t, append(opts, moldautest.WithTopic("t", 1))...)
 		fault := b.Inject(moldautest.Fault{Error: "NOT_ENOUGH_REPLICAS", Times: 2}, "Produce")
 		produce(t, b, "t", "a")
@@ -51,7 +51,7 @@ func TestInjectedErrorReachesTheClient(t *testing.T) {
 // contains it only once.
 func TestDroppedResponseCausesNoDuplicate(t *testing.T) {
 	t.Parallel()
-	eachKind(t, func(t *testing.T, opts ...moldautest.Option) {
+	forEachVariant(t, func(t *testing.T, opts ...moldautest.Option) {
 		b := moldautest.Start(t, append(opts, moldautest.WithTopic("t", 1))...)
 		fault := b.Inject(moldautest.Fault{DropResponse: true, Times: 1}, "Produce")
 		produce(t, b, "t", "once")

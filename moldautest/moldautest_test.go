@@ -9,13 +9,13 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-// kinds are the broker configurations with which eachKind runs a test.
-var kinds = map[string][]moldautest.Option{
+// brokerVariants lists the broker configurations with which forEachVariant runs a test.
+var brokerVariants = map[string][]moldautest.Option{
 	"memory": nil, "temp dir": {moldautest.WithTempDir()}, "virtual network": {moldautest.WithVirtualNetwork()},
 }
 
-func eachKind(t *testing.T, test func(t *testing.T, opts ...moldautest.Option)) {
-	for name, opts := range kinds {
+func forEachVariant(t *testing.T, test func(t *testing.T, opts ...moldautest.Option)) {
+	for name, opts := range brokerVariants {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			test(t, opts...)
@@ -25,7 +25,7 @@ func eachKind(t *testing.T, test func(t *testing.T, opts ...moldautest.Option)) 
 
 func TestRestartKeepsDataAndAddress(t *testing.T) {
 	t.Parallel()
-	eachKind(t, func(t *testing.T, opts ...moldautest.Option) {
+	forEachVariant(t, func(t *testing.T, opts ...moldautest.Option) {
 		b := moldautest.Start(t, append(opts, moldautest.WithTopic("t", 1, "retention.ms=-1"))...)
 		addr := b.Addr()
 		produce(t, b, "t", "a", "b")
@@ -41,7 +41,7 @@ func TestRestartKeepsDataAndAddress(t *testing.T) {
 
 func TestKillKeepsWrittenRecords(t *testing.T) {
 	t.Parallel()
-	eachKind(t, func(t *testing.T, opts ...moldautest.Option) {
+	forEachVariant(t, func(t *testing.T, opts ...moldautest.Option) {
 		b := moldautest.Start(t, append(opts, moldautest.WithTopic("t", 1))...)
 		produce(t, b, "t", "a")
 		b.Kill()

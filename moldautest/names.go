@@ -15,28 +15,28 @@ import (
 // maxErrorCode is larger than every Kafka error code.
 const maxErrorCode = 1000
 
-// errorNamed returns the Kafka error with the given name.
-func errorNamed(name string) (*kerr.Error, error) {
+// lookupError returns the Kafka error with the given name.
+func lookupError(name string) (*kerr.Error, error) {
 	byName := map[string]*kerr.Error{}
 	for code := int16(-1); code < maxErrorCode; code++ {
 		if err := kerr.TypedErrorForCode(code); err != nil && err.Code == code {
 			byName[protocol.ErrorName(code)] = err
 		}
 	}
-	return named("error", name, byName)
+	return lookupByName("error", name, byName)
 }
 
-// apiNamed returns the key of the Kafka API with the given name.
-func apiNamed(name string) (kmsg.Key, error) {
+// lookupAPI returns the key of the Kafka API with the given name.
+func lookupAPI(name string) (kmsg.Key, error) {
 	byName := map[string]kmsg.Key{}
 	for key := range int16(protocol.MaxKey + 1) {
 		byName[protocol.KeyName(key)] = kmsg.Key(key)
 	}
-	return named("API", name, byName)
+	return lookupByName("API", name, byName)
 }
 
-// named looks up a name, ignoring case. If the name is unknown, the error suggests similar names.
-func named[T any](kind, name string, byName map[string]T) (T, error) {
+// lookupByName looks up a name, ignoring case. If the name is unknown, the error suggests similar names.
+func lookupByName[T any](kind, name string, byName map[string]T) (T, error) {
 	var near []string
 	for known, value := range byName {
 		if strings.EqualFold(known, name) {

@@ -54,11 +54,11 @@ func (c *clients) WantRecords(topic string, values ...string) {
 	problem := "the topic cannot be read to its end"
 	_, err := c.read(topic, func(records []*kgo.Record) bool {
 		var final bool
-		problem, final = difference(values, records)
+		problem, final = describeDifference(values, records)
 		return final
 	})
 	if problem != "" {
-		c.t.Errorf("moldautest: topic %s does not have the expected records%s:\n%s", topic, because(err), problem)
+		c.t.Errorf("moldautest: topic %s does not have the expected records%s:\n%s", topic, errorSuffix(err), problem)
 	}
 }
 
@@ -68,13 +68,13 @@ func (c *clients) Records(topic string, count int) []*kgo.Record {
 	c.t.Helper()
 	records, err := c.read(topic, func(records []*kgo.Record) bool { return len(records) >= count })
 	if err != nil {
-		c.t.Fatalf("moldautest: topic %s has %d records, want %d%s", topic, len(records), count, because(err))
+		c.t.Fatalf("moldautest: topic %s has %d records, want %d%s", topic, len(records), count, errorSuffix(err))
 	}
 	return records
 }
 
-// because formats err as a suffix for a failure message. It returns "" for nil and for a timeout.
-func because(err error) string {
+// errorSuffix formats err as a suffix for a failure message. It returns "" for nil and for a timeout.
+func errorSuffix(err error) string {
 	if err == nil || errors.Is(err, context.DeadlineExceeded) {
 		return ""
 	}
@@ -98,7 +98,7 @@ func (c *clients) read(topic string, enough func([]*kgo.Record) bool) ([]*kgo.Re
 			return r.records, nil
 		}
 		if failed == nil {
-			err, failed = nil, r.more(ctx)
+			err, failed = nil, r.waitForMore(ctx)
 		}
 		if failed != nil && pause.For(ctx, retryPause) == nil { // The error may come from a leader change, so retry.
 			err = failed
@@ -129,12 +129,12 @@ type topicReader struct {
 // stableEnds returns the last stable offset of each partition. It first waits for transactions that are completing,
 // because a coordinator acknowledges a commit before it writes the markers.
 func (r *topicReader) stableEnds(ctx context.Context) (map[int32]int64, error) {
-	written, err := r.offsets(ctx, latest, readUncommitted)
+	written, err := r.listOffsets(ctx, latest, readUncommitted)
 	if err != nil {
 		return nil, err
 	}
-	for ending := true; ; ending = r.anyEnding(ctx) && pause.For(ctx, retryPause) == nil {
-		stable, err := r.offsets(ctx, latest, readCommitted)
+	for ending := true; ; ending = r.hasCompletingTransaction(ctx) && pause.For(ctx, retryPause) == nil {
+		stable, err := r.listOffsets(ctx, latest, readCommitted)
 		if err != nil {
 			return nil, err
 		}
@@ -148,7 +148,7 @@ func (r *topicReader) stableEnds(ctx context.Context) (map[int32]int64, error) {
 	}
 }
 
-func (r *topicReader) anyEnding(ctx context.Context) bool {
+func (r *topicReader) hasCompletingTransaction(ctx context.Context) bool {
 	list := kmsg.NewPtrListTransactionsRequest()
 	list.StateFilters = []string{"PrepareCommit", "PrepareAbort"}
 	listed, _ := list.RequestWith(ctx, r.cl) // Errors are ignored, because a coordinator that is down completes no transactions.
@@ -157,7 +157,7 @@ func (r *topicReader) anyEnding(ctx context.Context) bool {
 
 // catchUp reads up to the current last stable offsets, and sorts the records.
 func (r *topicReader) catchUp(ctx context.Context) error {
-	starts, err := r.offsets(ctx, earliest, readCommitted)
+	starts, err := r.listOffsets(ctx, earliest, readCommitted)
 	if err != nil {
 		return err
 	}
@@ -178,8 +178,8 @@ func (r *topicReader) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// more waits until more records may be available.
-func (r *topicReader) more(ctx context.Context) error {
+// waitForMore waits until more records may be available.
+func (r *topicReader) waitForMore(ctx context.Context) error {
 	if len(r.next) > 0 {
 		return r.poll(ctx)
 	}
@@ -198,8 +198,8 @@ func (r *topicReader) poll(ctx context.Context) error {
 	return fetches.Err()
 }
 
-// offsets returns the result of ListOffsets for every partition of the topic.
-func (r *topicReader) offsets(ctx context.Context, timestamp int64, isolation int8) (map[int32]int64, error) {
+// listOffsets returns the result of ListOffsets for every partition of the topic.
+func (r *topicReader) listOffsets(ctx context.Context, timestamp int64, isolation int8) (map[int32]int64, error) {
 	metadata := kmsg.NewPtrMetadataRequest()
 	requested := kmsg.NewMetadataRequestTopic()
 	requested.Topic = &r.topic
@@ -235,9 +235,9 @@ func (r *topicReader) offsets(ctx context.Context, timestamp int64, isolation in
 	return offsets, nil
 }
 
-// difference compares the sorted records of a topic with the expected values, and describes the difference. The text is
+// describeDifference compares the sorted records of a topic with the expected values, and describes the difference. The text is
 // empty if they match. final reports whether the result is final, which it is unless records are only missing.
-func difference(want []string, records []*kgo.Record) (text string, final bool) {
+func describeDifference(want []string, records []*kgo.Record) (text string, final bool) {
 	unmatched := map[string][]*kgo.Record{}
 	for _, r := range records {
 		value := canonical(string(r.Value))
@@ -248,11 +248,11 @@ func difference(want []string, records []*kgo.Record) (text string, final bool) 
 	for _, value := range want {
 		same := unmatched[canonical(value)]
 		if len(same) == 0 {
-			lines = append(lines, "- "+show(value))
+			lines = append(lines, "- "+formatValue(value))
 			missing++
 			continue
 		}
-		lines = append(lines, "  "+show(value))
+		lines = append(lines, "  "+formatValue(value))
 		unmatched[canonical(value)] = same[1:]
 	}
 	extra := 0
@@ -265,11 +265,11 @@ func difference(want []string, records []*kgo.Record) (text string, final bool) 
 	if missing+extra > 0 {
 		return strings.Join(lines, "\n") + "\n(- is missing, + is unexpected)", extra > 0
 	}
-	return disorder(want, records), true
+	return describeWrongOrder(want, records), true
 }
 
-// disorder describes the first partition whose records are not in the expected order. It returns "" if there is none.
-func disorder(want []string, records []*kgo.Record) string {
+// describeWrongOrder describes the first partition whose records are not in the expected order. It returns "" if there is none.
+func describeWrongOrder(want []string, records []*kgo.Record) string {
 	for len(records) > 0 {
 		n := slices.IndexFunc(records, func(r *kgo.Record) bool { return r.Partition != records[0].Partition })
 		if n < 0 {
@@ -311,15 +311,15 @@ func canonical(value string) string {
 }
 
 func describe(r *kgo.Record) string {
-	text := fmt.Sprintf("%s (partition %d, offset %d", show(string(r.Value)), r.Partition, r.Offset)
+	text := fmt.Sprintf("%s (partition %d, offset %d", formatValue(string(r.Value)), r.Partition, r.Offset)
 	if r.Key != nil {
-		text += ", key " + show(string(r.Key))
+		text += ", key " + formatValue(string(r.Key))
 	}
 	return text + ")"
 }
 
-// show formats a value on one line. It quotes unprintable values and truncates long ones.
-func show(value string) string {
+// formatValue formats a value on one line. It quotes unprintable values and truncates long ones.
+func formatValue(value string) string {
 	const maxRunes = 500
 	if value == "" || !utf8.ValidString(value) || strings.ContainsFunc(value, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		value = fmt.Sprintf("%q", value)

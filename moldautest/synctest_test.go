@@ -33,7 +33,7 @@ func inBubble(t *testing.T, test func(t *testing.T, b *moldautest.Broker), opts 
 // days later.
 func TestRetentionDeletesSegments(t *testing.T) {
 	t.Parallel()
-	day := testtier.Pick(2*time.Hour, day) // Virtual time costs CPU, so the quick tier has short days.
+	day := testtier.Pick(2*time.Hour, day) // Advancing virtual time costs CPU time, so the quick test tier uses a shorter duration for a day.
 	inBubble(t, func(t *testing.T, b *moldautest.Broker) {
 		for range 3 {
 			produce(t, b, "t", "x")
@@ -106,7 +106,7 @@ func TestSilentMemberLosesItsPartitions(t *testing.T) {
 // offsets.retention.minutes has passed, and is gone one day after.
 func TestCommittedOffsetsExpire(t *testing.T) {
 	t.Parallel()
-	day := testtier.Pick(time.Hour, day) // Virtual time costs CPU, so the quick tier has short days.
+	day := testtier.Pick(time.Hour, day) // Advancing virtual time costs CPU time, so the quick test tier uses a shorter duration for a day.
 	var retention []string
 	if !testtier.IsFull() {
 		retention = append(retention, fmt.Sprint("offsets.retention.minutes=", (7*day).Minutes()))

@@ -118,8 +118,8 @@ func TestTransactionTimesOutAfterCoordinatorOrLeaderFailure(t *testing.T) {
 	}
 }
 
-// The state record of an abort may be larger than that of the open transaction, which already has the maximum size
-// here.
+// The transaction state record for an abort may be larger than the record of the open transaction. In this test, the
+// open transaction's record already has the maximum size.
 func TestTransactionWithMaximumStateSizeTimesOut(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, b *moldautest.Broker) {

@@ -148,12 +148,12 @@ func (d *dumper) forEachIndexEntry(ctx context.Context, width int, each func(pos
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		b, err := w.at(position, width)
+		b, err := w.bytesAt(position, width)
 		if err != nil {
 			return err
 		}
 		if allZero(b) {
-			zeros, err := w.zeros(position)
+			zeros, err := w.isZeroFrom(position)
 			if err != nil {
 				return err
 			}
@@ -162,7 +162,7 @@ func (d *dumper) forEachIndexEntry(ctx context.Context, width int, each func(pos
 				d.report(newFinding(codeZeros, d.path, "the last %d bytes are zero", w.size-position).withPosition(position))
 				return nil
 			}
-			if b, err = w.at(position, width); err != nil {
+			if b, err = w.bytesAt(position, width); err != nil {
 				return err
 			}
 		}

@@ -32,8 +32,8 @@ func (w *fixture) dump(path string, o DumpOptions) []Entry {
 	return entries[1:]
 }
 
-// only checks that entries is not empty and that every entry has type E, and returns the typed entries.
-func only[E Entry](t *testing.T, entries []Entry) (all []E) {
+// entriesOfType checks that entries is not empty and that every entry has type E, and returns the typed entries.
+func entriesOfType[E Entry](t *testing.T, entries []Entry) (all []E) {
 	t.Helper()
 	for _, e := range entries {
 		if f, ok := e.(*Finding); ok {
@@ -55,7 +55,7 @@ func only[E Entry](t *testing.T, entries []Entry) (all []E) {
 func TestDumpDecodesEveryFileType(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t)
-	batches := only[*Batch](t, w.dump(w.file(0, ".log"), DumpOptions{}))
+	batches := entriesOfType[*Batch](t, w.dump(w.file(0, ".log"), DumpOptions{}))
 	b := batches[2]
 	if b.BaseOffset != 6 || b.LastOffset != 8 || b.Count != 3 || b.ProducerID != 200 || b.ProducerEpoch != 3 || b.BaseSequence != 0 ||
 		b.LastSequence != 2 || !b.IsTransactional || b.IsControl || !b.IsValid || b.MaxTimestamp != 1_000_062 || b.Compression != "none" {
@@ -64,34 +64,34 @@ func TestDumpDecodesEveryFileType(t *testing.T) {
 	if batches[4].Compression != "gzip" || batches[3].IsControl != true || batches[1].Position != int64(batches[0].Size) {
 		t.Errorf("batches %+v %+v", batches[3], batches[4])
 	}
-	if e := only[*IndexEntry](t, w.dump(w.file(0, ".index"), DumpOptions{})); e[0].Position <= 0 || e[0].Offset <= 0 {
+	if e := entriesOfType[*IndexEntry](t, w.dump(w.file(0, ".index"), DumpOptions{})); e[0].Position <= 0 || e[0].Offset <= 0 {
 		t.Errorf("index %+v", e[0])
 	}
-	if e := only[*TimeIndexEntry](t, w.dump(w.file(0, ".timeindex"), DumpOptions{})); e[0].Timestamp < 1_000_000 {
+	if e := entriesOfType[*TimeIndexEntry](t, w.dump(w.file(0, ".timeindex"), DumpOptions{})); e[0].Timestamp < 1_000_000 {
 		t.Errorf("time index %+v", e[0])
 	}
-	if e := only[*AbortedTxn](t, w.dump(w.file(0, ".txnindex"), DumpOptions{})); e[0].ProducerID != 200 || e[0].FirstOffset != 16 || e[0].LastOffset != 19 {
+	if e := entriesOfType[*AbortedTxn](t, w.dump(w.file(0, ".txnindex"), DumpOptions{})); e[0].ProducerID != 200 || e[0].FirstOffset != 16 || e[0].LastOffset != 19 {
 		t.Errorf("aborted transaction %+v", e[0])
 	}
-	if e := only[*Producer](t, w.dump(w.file(2, ".snapshot"), DumpOptions{})); len(e) != 10 || e[0].ProducerID != 100 || e[9].CoordinatorEpoch != 2 || e[3].LastOffset >= e[4].LastOffset {
+	if e := entriesOfType[*Producer](t, w.dump(w.file(2, ".snapshot"), DumpOptions{})); len(e) != 10 || e[0].ProducerID != 100 || e[9].CoordinatorEpoch != 2 || e[3].LastOffset >= e[4].LastOffset {
 		t.Errorf("producers %+v", e)
 	}
-	if e := only[*LeaderEpoch](t, w.dump(testPartitionDir+"/"+leaderepoch.File, DumpOptions{})); len(e) != 3 || *e[1] != (LeaderEpoch{"leaderEpoch", 1, 200}) {
+	if e := entriesOfType[*LeaderEpoch](t, w.dump(testPartitionDir+"/"+leaderepoch.File, DumpOptions{})); len(e) != 3 || *e[1] != (LeaderEpoch{"leaderEpoch", 1, 200}) {
 		t.Errorf("leader epochs %+v", e)
 	}
-	if e := only[*PartitionOffset](t, w.dump(testDir+"/recovery-point-offset-checkpoint", DumpOptions{})); e[0].Topic != "events" || e[0].Offset != 600 {
+	if e := entriesOfType[*PartitionOffset](t, w.dump(testDir+"/recovery-point-offset-checkpoint", DumpOptions{})); e[0].Topic != "events" || e[0].Offset != 600 {
 		t.Errorf("offsets %+v", e)
 	}
-	if e := only[*PartitionMetadata](t, w.dump(testPartitionDir+"/partition.metadata", DumpOptions{})); e[0].TopicID != testTopicID.String() {
+	if e := entriesOfType[*PartitionMetadata](t, w.dump(testPartitionDir+"/partition.metadata", DumpOptions{})); e[0].TopicID != testTopicID.String() {
 		t.Errorf("partition.metadata %+v", e)
 	}
-	if e := only[*MetaProperties](t, w.dump(testDir+"/meta.properties", DumpOptions{})); e[0].NodeID != 1 || e[0].ClusterID != "cluster" {
+	if e := entriesOfType[*MetaProperties](t, w.dump(testDir+"/meta.properties", DumpOptions{})); e[0].NodeID != 1 || e[0].ClusterID != "cluster" {
 		t.Errorf("meta.properties %+v", e)
 	}
-	if e := only[*QuorumState](t, w.dump(testMetadataDir+"/"+quorum.StateFile, DumpOptions{})); e[0].LeaderEpoch != 1 || e[0].VotedID != -1 {
+	if e := entriesOfType[*QuorumState](t, w.dump(testMetadataDir+"/"+quorum.StateFile, DumpOptions{})); e[0].LeaderEpoch != 1 || e[0].VotedID != -1 {
 		t.Errorf("quorum-state %+v", e)
 	}
-	if e := only[*CleanShutdown](t, w.dump(testDir+"/.kafka_cleanshutdown", DumpOptions{})); e[0].BrokerEpoch != 42 {
+	if e := entriesOfType[*CleanShutdown](t, w.dump(testDir+"/.kafka_cleanshutdown", DumpOptions{})); e[0].BrokerEpoch != 42 {
 		t.Errorf("clean shutdown %+v", e)
 	}
 }
@@ -138,7 +138,7 @@ func TestDumpRedactsCredentialsByDefault(t *testing.T) {
 	}
 }
 
-func TestMetadataIsFoundByPath(t *testing.T) {
+func TestMetadataTreeNodeIsFoundByPath(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t)
 	m, err := loadMetadata(t.Context(), w.fs, []string{testMetadataDir}, MetadataOptions{}, func(f *Finding) { t.Error(f) })

@@ -139,7 +139,7 @@ func (v *verifier) logEnd(f *partitionDir, s *segmentFiles, report func(*Finding
 		report(finding.withTailSeverity(!f.dir.clean))
 	}}
 	err = w.walk(context.Background(), func(b *batch) error {
-		if !b.valid() {
+		if !b.isValid() {
 			w.report(newChecksumFinding(path, b))
 		}
 		if damaged {
@@ -169,7 +169,7 @@ func (v *verifier) lastIndexedPosition(f *partitionDir, s *segmentFiles, log *wi
 	}
 	defer win.close()
 	for at := win.size - win.size%width - width; at >= 0; at -= width {
-		b, err := win.at(at, width)
+		b, err := win.bytesAt(at, width)
 		if err != nil {
 			return 0
 		}
@@ -186,7 +186,7 @@ func (v *verifier) lastIndexedPosition(f *partitionDir, s *segmentFiles, log *wi
 		if e.Position < 0 {
 			return 0
 		}
-		head, err := log.at(e.Position, record.HeaderSize)
+		head, err := log.bytesAt(e.Position, record.HeaderSize)
 		if err != nil {
 			return 0
 		}

@@ -85,11 +85,11 @@ func (m *metadataReader) loadSnapshot(ctx context.Context, path string, s metada
 		}
 		for r, err := range v2.Records(maxBatchBytes) {
 			if err != nil {
-				return bad(b, "%s", reason(err))
+				return bad(b, "%s", errorReason(err))
 			}
 			kind, _, err := decodeControl(r.Key, r.Value)
 			if err != nil {
-				return bad(b, "%s", reason(err))
+				return bad(b, "%s", errorReason(err))
 			}
 			header = header || b.position == 0 && kind == record.ControlSnapshotHeader.String()
 			footer = kind == record.ControlSnapshotFooter.String()
@@ -114,7 +114,7 @@ func (m *metadataReader) walk(ctx context.Context, path string, from kafka.Offse
 		return errUnreadableMetadata
 	}
 	defer win.close()
-	win.read = m.onRead
+	win.onRead = m.onRead
 	broken := false
 	w := walker{window: win, next: from, report: func(f *Finding) {
 		broken = broken || f.Code != codeZeros.Name && f.Code != codeBatchTorn.Name
@@ -130,7 +130,7 @@ func (m *metadataReader) walk(ctx context.Context, path string, from kafka.Offse
 		}
 		v2 := record.Batch(b.data)
 		if err := v2.Check(); err != nil {
-			m.report(newFinding(codeBatchCRC, path, "%s", reason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
+			m.report(newFinding(codeBatchCRC, path, "%s", errorReason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
 			return errUnreadableMetadata
 		}
 		return visit(b, v2)
@@ -141,7 +141,7 @@ func (m *metadataReader) walk(ctx context.Context, path string, from kafka.Offse
 func (m *metadataReader) replay(delta *metadata.Delta, path string, b *batch, v2 record.Batch) error {
 	for r, err := range v2.Records(maxBatchBytes) {
 		if err != nil {
-			m.report(newFinding(codeRecord, path, "%s", reason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
+			m.report(newFinding(codeRecord, path, "%s", errorReason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
 			return errUnreadableMetadata
 		}
 		offset := int64(v2.Offset(&r))

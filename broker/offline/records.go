@@ -32,7 +32,7 @@ func (d *dumper) dumpBatches(ctx context.Context) error {
 // checkAndEmitRecords reports the problems of a batch, and emits its records if DumpOptions.Records is set.
 func (d *dumper) checkAndEmitRecords(b *batch) {
 	switch {
-	case !b.valid():
+	case !b.isValid():
 		d.report(newChecksumFinding(d.path, b))
 		return
 	case b.Magic != record.Magic:
@@ -46,7 +46,7 @@ func (d *dumper) checkAndEmitRecords(b *batch) {
 	}
 	v2 := record.Batch(b.data)
 	if err := v2.Check(); err != nil {
-		d.report(newFinding(codeBatchHeader, d.path, "%s", reason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
+		d.report(newFinding(codeBatchHeader, d.path, "%s", errorReason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
 		return
 	}
 	if !d.Records {
@@ -54,7 +54,7 @@ func (d *dumper) checkAndEmitRecords(b *batch) {
 	}
 	for r, err := range v2.Records(record.DefaultMaxDecompressed) {
 		if err != nil {
-			d.report(newFinding(codeRecord, d.path, "%s", reason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
+			d.report(newFinding(codeRecord, d.path, "%s", errorReason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
 			return
 		}
 		d.emitEntry(d.newRecordEntry(b, v2, &r))
@@ -71,7 +71,7 @@ func headerOf(b *batch) *Batch {
 		Magic: b.Magic, PartitionLeaderEpoch: int32(kafka.NoLeaderEpoch), ProducerID: int64(kafka.NoProducerID),
 		ProducerEpoch: int16(kafka.NoProducerEpoch), BaseSequence: kafka.NoSequence, LastSequence: kafka.NoSequence,
 		TimestampType: "NoTimestampType", BaseTimestamp: record.NoTimestamp, MaxTimestamp: record.NoTimestamp,
-		CRC: b.stored, IsValid: b.valid(),
+		CRC: b.stored, IsValid: b.isValid(),
 	}
 	if b.Magic != record.Magic {
 		const attributesAt, timestampAt = 17, 18

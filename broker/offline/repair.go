@@ -289,7 +289,7 @@ func (s *segmentRepairer) read(ctx context.Context, fsys vfs.FS) error {
 
 // finish counts the bytes at the end of the file that do not form a batch, unless the node truncates them at startup.
 func (s *segmentRepairer) finish(w *walker, problem *Finding) error {
-	zeros, err := w.zeros(s.end)
+	zeros, err := w.isZeroFrom(s.end)
 	if torn := zeros || problem != nil && problem.Code == codeBatchTorn.Name; !s.torn || !torn {
 		s.Cut += w.size - s.end
 	}
@@ -301,7 +301,7 @@ func (s *segmentRepairer) finish(w *walker, problem *Finding) error {
 // with a corrupt length or magic byte, which is corrected, or lost records.
 func (s *segmentRepairer) repairUnframed(w *window, position int64) error {
 	if n := position - s.end; n >= record.HeaderSize && n <= maxBatchBytes {
-		b, err := w.at(s.end, int(n))
+		b, err := w.bytesAt(s.end, int(n))
 		if err != nil {
 			return err
 		}
@@ -324,7 +324,7 @@ func (s *segmentRepairer) repairUnframed(w *window, position int64) error {
 // corrected.
 func (s *segmentRepairer) addBatch(b *batch) bool {
 	if b.Magic != record.Magic || b.data == nil {
-		if !b.valid() {
+		if !b.isValid() {
 			return false
 		}
 		s.keep(b.position, b.end())

@@ -15,8 +15,8 @@ type indexCursor struct {
 	*window
 	path  string
 	width int
-	// at is the byte position of the next entry in the index file.
-	at int64
+	// position is the byte position of the next entry in the index file.
+	position int64
 	// broken is true if the rest of the index file is unusable.
 	broken     bool
 	lastOffset *segment.OffsetIndexEntry
@@ -60,29 +60,29 @@ func (s *segmentCheck) close() {
 // peek returns the bytes of the next index entry, or false at the end of the index. Unused preallocated space counts as
 // the end.
 func (x *indexCursor) peek(s *segmentCheck) ([]byte, bool) {
-	if x.broken || x.at+int64(x.width) > x.window.size {
+	if x.broken || x.position+int64(x.width) > x.window.size {
 		return nil, false
 	}
-	b, err := x.window.at(x.at, x.width)
+	b, err := x.window.bytesAt(x.position, x.width)
 	if err != nil {
 		return nil, x.fail(s, newFinding(codeUnreadable, x.path, "%v", err))
 	}
 	if !allZero(b) {
 		return b, true
 	}
-	zeros, err := x.zeros(x.at)
+	zeros, err := x.isZeroFrom(x.position)
 	if err != nil {
 		return nil, x.fail(s, newFinding(codeUnreadable, x.path, "%v", err))
 	}
-	if zeros && (x.at > 0 || x.window.size > int64(x.width)) {
-		f := newFinding(codeZeros, x.path, "the last %d bytes are zero", x.window.size-x.at).withPosition(x.at)
+	if zeros && (x.position > 0 || x.window.size > int64(x.width)) {
+		f := newFinding(codeZeros, x.path, "the last %d bytes are zero", x.window.size-x.position).withPosition(x.position)
 		// Apache Kafka does not trim the indexes of the metadata log at shutdown, so zeros are normal there.
 		if x.broken = true; !s.needsRecovery && !s.isMetadata() {
 			s.report(f)
 		}
 		return nil, false
 	}
-	b, err = x.window.at(x.at, x.width)
+	b, err = x.window.bytesAt(x.position, x.width)
 	if err != nil {
 		return nil, x.fail(s, newFinding(codeUnreadable, x.path, "%v", err))
 	}
@@ -113,7 +113,7 @@ func (x *indexCursor) offsetEntry(s *segmentCheck) (segment.OffsetIndexEntry, bo
 	}
 	e := segment.ParseOffsetIndexEntry(s.base, b)
 	if p := offsetOrderProblem(x.lastOffset, e, s.base); p != "" {
-		return e, x.fail(s, newFinding(codeIndexOrder, x.path, "%s", p).withPosition(x.at))
+		return e, x.fail(s, newFinding(codeIndexOrder, x.path, "%s", p).withPosition(x.position))
 	}
 	return e, true
 }
@@ -125,7 +125,7 @@ func (x *indexCursor) timeEntry(s *segmentCheck) (segment.TimestampOffset, bool)
 	}
 	e := segment.ParseTimeIndexEntry(s.base, b)
 	if p := timeOrderProblem(x.lastTime, e, s.base); p != "" {
-		return e, x.fail(s, newFinding(codeIndexOrder, x.path, "%s", p).withPosition(x.at))
+		return e, x.fail(s, newFinding(codeIndexOrder, x.path, "%s", p).withPosition(x.position))
 	}
 	return e, true
 }
@@ -139,17 +139,17 @@ func (x *indexCursor) checkUpToPosition(s *segmentCheck, b *batch) {
 		}
 		switch {
 		case e.Position < b.position && e.Position < s.lostFrom:
-			s.reportIndex(newFinding(codeIndexPosition, x.path, "the entry points to byte %d, which is not the start of a batch", e.Position).withPosition(x.at).withOffset(int64(e.Offset)))
-		case e.Position == b.position && b.Magic == record.Magic && b.valid() && b.v2().LastOffset() != e.Offset:
+			s.reportIndex(newFinding(codeIndexPosition, x.path, "the entry points to byte %d, which is not the start of a batch", e.Position).withPosition(x.position).withOffset(int64(e.Offset)))
+		case e.Position == b.position && b.Magic == record.Magic && b.isValid() && b.v2().LastOffset() != e.Offset:
 			f := newFinding(codeIndexOffset, x.path, "the entry has offset %d, but the batch at byte %d has offsets %d to %d",
-				e.Offset, e.Position, b.v2().BaseOffset(), b.v2().LastOffset()).withPosition(x.at).withOffset(int64(e.Offset))
+				e.Offset, e.Position, b.v2().BaseOffset(), b.v2().LastOffset()).withPosition(x.position).withOffset(int64(e.Offset))
 			if e.Offset >= b.v2().BaseOffset() {
 				f.withSeverity(Warning) // An offset inside the batch is only a warning, because lookups still find the batch.
 			}
 			s.reportIndex(f)
 		}
 		x.lastOffset = &e
-		x.at += int64(x.width)
+		x.position += int64(x.width)
 	}
 }
 
@@ -162,7 +162,7 @@ func (x *indexCursor) checkUpToOffset(s *segmentCheck, v2 record.Batch) {
 		}
 		x.checkTime(s, e, v2)
 		x.lastTime = &e
-		x.at += int64(x.width)
+		x.position += int64(x.width)
 	}
 }
 
@@ -172,7 +172,7 @@ func (x *indexCursor) checkTime(s *segmentCheck, e segment.TimestampOffset, v2 r
 	case s.damaged:
 		return
 	case e.Offset < v2.BaseOffset():
-		if s.retention == retentionDelete {
+		if s.policy == policyDelete {
 			f = newFinding(codeTimeIndex, x.path, "the entry has offset %d, which is not in any batch", e.Offset)
 		}
 	case s.maxTimestamp > e.Timestamp:
@@ -181,7 +181,7 @@ func (x *indexCursor) checkTime(s *segmentCheck, e segment.TimestampOffset, v2 r
 		f = newFinding(codeTimeIndex, x.path, "the entry has timestamp %d, but the batch at offset %d has timestamp %d", e.Timestamp, e.Offset, v2.MaxTimestamp())
 	}
 	if f != nil {
-		s.reportIndex(f.withPosition(x.at).withOffset(int64(e.Offset)))
+		s.reportIndex(f.withPosition(x.position).withOffset(int64(e.Offset)))
 	}
 }
 
@@ -195,14 +195,14 @@ func (x *indexCursor) finish(s *segmentCheck, end int64) {
 		switch {
 		case !ok || e.Position >= s.lostFrom:
 		case e.Position < end:
-			s.reportIndex(newFinding(codeIndexPosition, x.path, "the entry points to byte %d, which is not the start of a batch", e.Position).withPosition(x.at).withOffset(int64(e.Offset)))
+			s.reportIndex(newFinding(codeIndexPosition, x.path, "the entry points to byte %d, which is not the start of a batch", e.Position).withPosition(x.position).withOffset(int64(e.Offset)))
 		default:
-			s.reportIndex(newFinding(codeIndexPosition, x.path, "the entry points to byte %d, but the records end at byte %d", e.Position, end).withPosition(x.at).withOffset(int64(e.Offset)))
+			s.reportIndex(newFinding(codeIndexPosition, x.path, "the entry points to byte %d, but the records end at byte %d", e.Position, end).withPosition(x.position).withOffset(int64(e.Offset)))
 		}
 		return
 	}
 	if e, ok := x.timeEntry(s); ok && s.lostFrom > end {
-		s.reportIndex(newFinding(codeTimeIndex, x.path, "the entry has offset %d, but the segment ends at offset %d", e.Offset, s.next-1).withPosition(x.at).withOffset(int64(e.Offset)))
+		s.reportIndex(newFinding(codeTimeIndex, x.path, "the entry has offset %d, but the segment ends at offset %d", e.Offset, s.next-1).withPosition(x.position).withOffset(int64(e.Offset)))
 	}
 }
 
@@ -231,7 +231,7 @@ func (s *segmentCheck) checkTxnIndex() {
 			continue // The abort marker was lost in the crash, and the node drops the index entry at startup.
 		}
 		// The replay cannot see a transaction that began before the first record or that compaction removed.
-		if !expected[e.LastOffset] && kafka.Offset(e.FirstOffset) >= s.first && s.retention != retentionCompact && !s.gaps {
+		if !expected[e.LastOffset] && kafka.Offset(e.FirstOffset) >= s.first && s.policy != policyCompact && !s.gaps {
 			s.reportIndex(newFinding(codeTxnExtra, path, "no transaction of producer %d was aborted at offset %d", e.ProducerID, e.LastOffset).
 				withPosition(int64(i) * txnEntrySize).withOffset(e.LastOffset))
 		}

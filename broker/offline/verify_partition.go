@@ -20,21 +20,21 @@ import (
 // noOffset represents an unknown offset.
 const noOffset kafka.Offset = -1
 
-// retention is a topic's cleanup policy, which determines whether its log may have offset gaps.
-type retention int
+// cleanupPolicy is a topic's cleanup policy, which determines whether its log may have offset gaps.
+type cleanupPolicy int
 
 const (
-	retentionUnknown retention = iota
-	retentionDelete
-	retentionCompact
+	policyUnknown cleanupPolicy = iota
+	policyDelete
+	policyCompact
 )
 
 // partitionCheck reads all files of one partition and checks them against each other.
 type partitionCheck struct {
 	*partitionDir
-	v         *verifier
-	report    func(*Finding)
-	retention retention
+	v      *verifier
+	report func(*Finding)
+	policy cleanupPolicy
 	// recoveryPoint and logStart come from the checkpoints and are 0 if unknown. A recovery point of 0 means that no
 	// record is known to be synced.
 	recoveryPoint, logStart kafka.Offset
@@ -57,29 +57,29 @@ func newPartitionCheck(v *verifier, f *partitionDir, report func(*Finding)) *par
 	c := &partitionCheck{partitionDir: f, v: v, report: report, first: noOffset, next: noOffset, lastEpoch: kafka.NoLeaderEpoch}
 	c.recoveryPoint, _ = f.dir.offset(checkpoint.RecoveryPointFile, f.tp)
 	c.logStart, _ = f.dir.offset(checkpoint.LogStartOffsetFile, f.tp)
-	c.retention = v.retentionOf(f.tp.Topic)
+	c.policy = v.cleanupPolicyOf(f.tp.Topic)
 	if cleaned, _ := f.dir.offset(checkpoint.CleanerOffsetFile, f.tp); cleaned > 0 || f.unfinished {
-		c.retention = retentionCompact // The topic is compacted because of the broker's default policy, or was compacted in the past.
+		c.policy = policyCompact // The topic is compacted because of the broker's default policy, or was compacted in the past.
 	}
 	c.producers.init(c)
 	return c
 }
 
-// retentionOf returns the cleanup policy of a topic, or retentionUnknown if the metadata is unavailable.
-func (v *verifier) retentionOf(topic string) retention {
+// cleanupPolicyOf returns the cleanup policy of a topic, or policyUnknown if the metadata is unavailable.
+func (v *verifier) cleanupPolicyOf(topic string) cleanupPolicy {
 	switch topic {
 	case kafka.ConsumerOffsetsTopic, kafka.TransactionStateTopic:
-		return retentionCompact
+		return policyCompact
 	case kafka.ClusterMetadataTopic, kafka.ShareGroupStateTopic:
-		return retentionDelete
+		return policyDelete
 	}
 	if v.image == nil {
-		return retentionUnknown
+		return policyUnknown
 	}
 	if strings.Contains(v.image.TopicConfig(topic)["cleanup.policy"], "compact") {
-		return retentionCompact
+		return policyCompact
 	}
-	return retentionDelete
+	return policyDelete
 }
 
 func (c *partitionCheck) run(ctx context.Context) error {
@@ -96,7 +96,7 @@ func (c *partitionCheck) run(ctx context.Context) error {
 	}
 	c.readEpochs()
 	for i := range c.segments {
-		if err := c.segment(ctx, i); err != nil {
+		if err := c.checkSegment(ctx, i); err != nil {
 			return err
 		}
 	}
@@ -135,8 +135,8 @@ func (c *partitionCheck) readEpochs() {
 	}
 }
 
-// segment checks the i-th segment and its indexes.
-func (c *partitionCheck) segment(ctx context.Context, i int) error {
+// checkSegment checks the i-th segment and its indexes.
+func (c *partitionCheck) checkSegment(ctx context.Context, i int) error {
 	s := c.segments[i]
 	path := c.filePath(s.base, segment.LogSuffix)
 	win, err := openWindow(c.v.fs, path)
@@ -146,7 +146,7 @@ func (c *partitionCheck) segment(ctx context.Context, i int) error {
 		return nil
 	}
 	defer win.close()
-	win.read = c.v.addProgress
+	win.onRead = c.v.addProgress
 	c.v.segments.Add(1)
 	if c.next != noOffset {
 		c.checkContiguous(path, 0, s.base)
@@ -160,7 +160,7 @@ func (c *partitionCheck) segment(ctx context.Context, i int) error {
 	sc.openIndexes()
 	w := walker{window: win, next: c.next, report: sc.reportBytes}
 	err = w.walk(ctx, func(b *batch) error {
-		sc.batch(b)
+		sc.checkBatch(b)
 		return nil
 	})
 	if err != nil {
@@ -182,11 +182,11 @@ func (c *partitionCheck) checkContiguous(path string, position int64, base kafka
 		c.lost = true
 	case base > c.next:
 		c.gaps = true
-		if c.retention == retentionCompact || c.lost {
+		if c.policy == policyCompact || c.lost {
 			return
 		}
 		f := newFinding(codeGap, path, "offsets %d to %d are missing", c.next, base-1).withPosition(position).withOffset(int64(c.next))
-		if c.retention == retentionUnknown {
+		if c.policy == policyUnknown {
 			f.withSeverity(Warning)
 		}
 		c.report(f)
@@ -308,12 +308,12 @@ func (s *segmentCheck) reportBytes(f *Finding) {
 	s.report(f.withTailSeverity(tail))
 }
 
-// batch checks one batch whose length and magic byte are valid.
-func (s *segmentCheck) batch(b *batch) {
+// checkBatch checks one batch whose length and magic byte are valid.
+func (s *segmentCheck) checkBatch(b *batch) {
 	s.v.batches.Add(1)
 	s.offsets.checkUpToPosition(s, b)
 	s.lostFrom = math.MaxInt64
-	if !b.valid() {
+	if !b.isValid() {
 		s.report(newChecksumFinding(s.file, b))
 		s.lost, s.damaged = true, true
 		return
@@ -330,7 +330,7 @@ func (s *segmentCheck) batch(b *batch) {
 	if b.data != nil {
 		v2 = record.Batch(b.data)
 		if err := v2.Check(); err != nil {
-			s.report(newFinding(codeBatchHeader, s.file, "%s", reason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
+			s.report(newFinding(codeBatchHeader, s.file, "%s", errorReason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
 			s.lost, s.damaged = true, true
 			return
 		}
@@ -346,42 +346,42 @@ func (s *segmentCheck) batch(b *batch) {
 		s.report(newFinding(codeLargeBatch, s.file, "%d bytes", b.Size).withPosition(b.position).withOffset(int64(b.Offset)))
 		s.lost = s.lost || v2.IsControl()
 	} else {
-		s.records(b, v2)
+		s.checkRecords(b, v2)
 		s.producers.replay(s, v2)
 	}
 	s.times.checkUpToOffset(s, v2)
 	s.maxTimestamp = max(s.maxTimestamp, v2.MaxTimestamp())
 }
 
-// records checks the records of a batch.
-func (s *segmentCheck) records(b *batch, v2 record.Batch) {
+// checkRecords checks the records of a batch.
+func (s *segmentCheck) checkRecords(b *batch, v2 record.Batch) {
 	at := func(f *Finding, r *record.Record) *Finding {
 		return f.withPosition(b.position).withOffset(int64(v2.Offset(r)))
 	}
 	last, largest, count := int32(-1), record.NoTimestamp, int64(0)
-	dense := s.retention != retentionCompact
+	dense := s.policy != policyCompact
 	for r, err := range v2.Records(record.DefaultMaxDecompressed) {
 		switch {
 		case errors.Is(err, compress.ErrTooLarge):
 			s.report(at(newFinding(codeLargeBatch, s.file, "the records decompress to more than %d bytes", record.DefaultMaxDecompressed), &r))
 			return
 		case err != nil:
-			s.report(newFinding(codeRecord, s.file, "%s", reason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
+			s.report(newFinding(codeRecord, s.file, "%s", errorReason(err)).withPosition(b.position).withOffset(int64(b.Offset)))
 			return
 		case r.OffsetDelta <= last || r.OffsetDelta > v2.LastOffsetDelta():
 			s.report(at(newFinding(codeRecordOffset, s.file, "offset %d in a batch of offsets %d to %d, after offset %d",
 				v2.Offset(&r), v2.BaseOffset(), v2.LastOffset(), v2.BaseOffset()+kafka.Offset(last)), &r))
 			return
-		case dense && r.OffsetDelta != last+1 && s.retention == retentionDelete:
+		case dense && r.OffsetDelta != last+1 && s.policy == policyDelete:
 			s.report(at(newFinding(codeRecordOffset, s.file, "offset %d follows offset %d within a batch", v2.Offset(&r), v2.BaseOffset()+kafka.Offset(last)), &r).withSeverity(Warning))
 			dense = false
 		}
 		last, largest = r.OffsetDelta, max(largest, v2.Timestamp(&r))
 		count++
-		s.decode(b, v2, &r)
+		s.checkDecodable(b, v2, &r)
 	}
 	s.v.records.Add(count)
-	if dense && s.retention == retentionDelete && last != v2.LastOffsetDelta() {
+	if dense && s.policy == policyDelete && last != v2.LastOffsetDelta() {
 		s.report(newFinding(codeRecordOffset, s.file, "the batch ends at offset %d, but its last record has offset %d", v2.LastOffset(), v2.BaseOffset()+kafka.Offset(last)).
 			withPosition(b.position).withOffset(int64(b.Offset)).withSeverity(Warning))
 	}
@@ -390,12 +390,12 @@ func (s *segmentCheck) records(b *batch, v2 record.Batch) {
 	}
 }
 
-// decode checks that control records and records of internal topics can be decoded.
-func (s *segmentCheck) decode(b *batch, v2 record.Batch, r *record.Record) {
+// checkDecodable checks that control records and records of internal topics can be decoded.
+func (s *segmentCheck) checkDecodable(b *batch, v2 record.Batch, r *record.Record) {
 	switch {
 	case v2.IsControl():
 		if _, _, err := decodeControl(r.Key, r.Value); err != nil {
-			s.report(newFinding(codeControl, s.file, "%s", reason(err)).withPosition(b.position).withOffset(int64(v2.Offset(r))))
+			s.report(newFinding(codeControl, s.file, "%s", errorReason(err)).withPosition(b.position).withOffset(int64(v2.Offset(r))))
 		}
 	case !s.isMetadata(): // Metadata records were already decoded when the metadata was loaded.
 		if _, err := decodeRecord(s.tp.Topic, r.Key, r.Value, false); err != nil {

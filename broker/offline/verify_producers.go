@@ -87,7 +87,7 @@ func (p *producerCheck) compare(offset kafka.Offset) {
 		}
 		r, ok := replayed[e.ProducerID]
 		delete(replayed, e.ProducerID)
-		if difference := p.difference(offset, e, r, ok); difference != "" {
+		if difference := p.describeDifference(offset, e, r, ok); difference != "" {
 			p.c.report(newFinding(codeSnapshotWrong, path, "producer %d: %s", e.ProducerID, difference))
 		}
 	}
@@ -99,10 +99,10 @@ func (p *producerCheck) compare(offset kafka.Offset) {
 	}
 }
 
-// difference describes how a producer's snapshot entry e differs from its replayed entry r, or returns "" if they are
+// describeDifference describes how a producer's snapshot entry e differs from its replayed entry r, or returns "" if they are
 // consistent.
-func (p *producerCheck) difference(offset kafka.Offset, e, r producerstate.SnapshotEntry, replayed bool) string {
-	unknown := p.c.gaps || p.c.retention == retentionCompact
+func (p *producerCheck) describeDifference(offset kafka.Offset, e, r producerstate.SnapshotEntry, replayed bool) string {
+	unknown := p.c.gaps || p.c.policy == policyCompact
 	switch {
 	case e.LastOffset >= offset || e.CurrentTxnFirstOffset >= offset:
 		return fmt.Sprintf("last offset %d and transaction start %d are not both below the snapshot's offset %d", e.LastOffset, e.CurrentTxnFirstOffset, offset)

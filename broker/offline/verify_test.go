@@ -46,8 +46,8 @@ func nthBatch(b []byte, n int) int {
 	return position
 }
 
-// rebuilt modifies the batch at position in place and recomputes its checksum.
-func rebuilt(b []byte, position int, change func(batch record.Batch)) []byte {
+// modifyBatch modifies the batch at position in place and recomputes its checksum.
+func modifyBatch(b []byte, position int, change func(batch record.Batch)) []byte {
 	size, err := record.PeekSize(b[position:])
 	if err != nil {
 		panic(err)
@@ -91,7 +91,7 @@ var damages = []struct {
 	{"the end of the last segment cut off in a crash", func(w *fixture) {
 		n := len(w.segments()) - 1
 		w.edit(w.file(n, ".log"), func(b []byte) []byte { return b[:len(b)-7] })
-		w.unclean()
+		w.removeCleanShutdown()
 		w.must(w.fs.Remove(testPartitionDir + "/00000000000000000600.snapshot"))
 		for _, name := range []string{checkpoint.HighWatermarkFile, checkpoint.RecoveryPointFile} {
 			w.write(testDir+"/"+name, []byte("0\n1\nevents 0 590\n"))
@@ -107,12 +107,12 @@ var damages = []struct {
 	}, []string{"error recovery-point-beyond-end", "warning producer-snapshot-beyond-end"}},
 	{"a malformed record", func(w *fixture) {
 		w.edit(w.file(1, ".log"), func(b []byte) []byte {
-			return rebuilt(b, nthBatch(b, 3), func(batch record.Batch) { batch[61] = 0x03 })
+			return modifyBatch(b, nthBatch(b, 3), func(batch record.Batch) { batch[61] = 0x03 })
 		})
 	}, []string{"error record-corrupt"}},
 	{"a record offset outside its batch", func(w *fixture) {
 		w.edit(w.file(1, ".log"), func(b []byte) []byte {
-			return rebuilt(b, nthBatch(b, 3), func(batch record.Batch) {
+			return modifyBatch(b, nthBatch(b, 3), func(batch record.Batch) {
 				at := bytes.Index(batch[61:], []byte("key")) + 61
 				batch[at-2] = 40 // 40 is the zigzag encoding of the offset delta 20.
 			})
@@ -120,7 +120,7 @@ var damages = []struct {
 	}, []string{"error record-offset"}},
 	{"a wrong maximum timestamp", func(w *fixture) {
 		w.edit(w.file(1, ".log"), func(b []byte) []byte {
-			return rebuilt(b, nthBatch(b, 3), func(batch record.Batch) { batch.SetMaxTimestamp(record.CreateTime, batch.MaxTimestamp()-1) })
+			return modifyBatch(b, nthBatch(b, 3), func(batch record.Batch) { batch.SetMaxTimestamp(record.CreateTime, batch.MaxTimestamp()-1) })
 		})
 	}, []string{"warning batch-max-timestamp", "error timeindex-mismatch"}},
 	{"a missing segment", func(w *fixture) {
@@ -289,7 +289,9 @@ func (w *fixture) removedSegmentBase() int64 {
 	return -1
 }
 
-func (w *fixture) unclean() { w.must(w.fs.Remove(testDir + "/" + checkpoint.CleanShutdownFile)) }
+func (w *fixture) removeCleanShutdown() {
+	w.must(w.fs.Remove(testDir + "/" + checkpoint.CleanShutdownFile))
+}
 
 func (w *fixture) copyDir(from, to string) {
 	w.t.Helper()

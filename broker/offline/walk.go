@@ -30,8 +30,8 @@ type window struct {
 	size  int64
 	buf   []byte
 	start int64 // start is the file position of buf[0].
-	// read, if not nil, is called with the number of bytes read, for progress reporting.
-	read func(n int64)
+	// onRead, if not nil, is called with the number of bytes read, for progress reporting.
+	onRead func(n int64)
 }
 
 // openWindow opens a file for reading. The caller must close the window.
@@ -49,8 +49,8 @@ func openWindow(fsys vfs.FS, path string) (*window, error) {
 
 func (w *window) close() { _ = w.file.Close() } // The file was only read, so the error does not matter.
 
-// at returns n bytes starting at position, or fewer at the end of the file. The slice is valid until the next call.
-func (w *window) at(position int64, n int) ([]byte, error) {
+// bytesAt returns n bytes starting at position, or fewer at the end of the file. The slice is valid until the next call.
+func (w *window) bytesAt(position int64, n int) ([]byte, error) {
 	n = int(max(0, min(int64(n), w.size-position)))
 	if position >= w.start && position+int64(n) <= w.start+int64(len(w.buf)) {
 		return w.buf[position-w.start:][:n], nil
@@ -62,8 +62,8 @@ func (w *window) at(position int64, n int) ([]byte, error) {
 	w.start, w.buf = position, w.buf[:want]
 	got, err := w.file.ReadAt(w.buf, position)
 	w.buf = w.buf[:got]
-	if w.read != nil {
-		w.read(int64(got))
+	if w.onRead != nil {
+		w.onRead(int64(got))
 	}
 	if got < want {
 		if err == nil || errors.Is(err, io.EOF) {
@@ -74,10 +74,10 @@ func (w *window) at(position int64, n int) ([]byte, error) {
 	return w.buf[:n], nil
 }
 
-// zeros reports whether all bytes from position to the end of the file are zero.
-func (w *window) zeros(position int64) (bool, error) {
+// isZeroFrom reports whether all bytes from position to the end of the file are zero.
+func (w *window) isZeroFrom(position int64) (bool, error) {
 	for position < w.size {
-		b, err := w.at(position, windowBytes)
+		b, err := w.bytesAt(position, windowBytes)
 		if err != nil {
 			return false, err
 		}
@@ -104,7 +104,7 @@ type batch struct {
 	stored, computed uint32
 }
 
-func (b *batch) valid() bool { return b.stored == b.computed }
+func (b *batch) isValid() bool { return b.stored == b.computed }
 
 // end returns the byte position after the batch.
 func (b *batch) end() int64 { return b.position + int64(b.Size) }
@@ -152,7 +152,7 @@ func (w *walker) walk(ctx context.Context, visit func(*batch) error) error {
 // read returns the batch at the current position, or a finding if no complete batch starts there.
 func (w *walker) read() (*batch, *Finding, error) {
 	name := w.file.Name()
-	head, err := w.at(w.position, record.HeaderSize)
+	head, err := w.bytesAt(w.position, record.HeaderSize)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -161,7 +161,7 @@ func (w *walker) read() (*batch, *Finding, error) {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return nil, newFinding(codeBatchTorn, name, "the last %d bytes are an incomplete batch header", w.size-w.position).withPosition(w.position), nil
 	case err != nil:
-		return nil, newFinding(codeBatchFraming, name, "no batch begins here: %s", reason(err)).withPosition(w.position), nil
+		return nil, newFinding(codeBatchFraming, name, "no batch begins here: %s", errorReason(err)).withPosition(w.position), nil
 	case int64(p.Size) > w.size-w.position:
 		return nil, newFinding(codeBatchTorn, name, "a batch of %d bytes is truncated after %d bytes", p.Size, w.size-w.position).
 			withPosition(w.position).withOffset(int64(p.Offset)), nil
@@ -170,9 +170,9 @@ func (w *walker) read() (*batch, *Finding, error) {
 	return b, nil, w.checksum(b)
 }
 
-// reason returns the message of err. For a record.CorruptError it omits the position, which is relative to the batch
+// errorReason returns the message of err. For a record.CorruptError it omits the position, which is relative to the batch
 // rather than the file.
-func reason(err error) string {
+func errorReason(err error) string {
 	if corrupt := (*record.CorruptError)(nil); errors.As(err, &corrupt) {
 		return corrupt.Reason
 	}
@@ -193,7 +193,7 @@ func (w *walker) checksum(b *batch) error {
 	}
 	b.stored = binary.BigEndian.Uint32(b.header[at:])
 	if b.Size <= maxBatchBytes {
-		data, err := w.at(b.position, b.Size)
+		data, err := w.bytesAt(b.position, b.Size)
 		if err != nil {
 			return err
 		}
@@ -201,7 +201,7 @@ func (w *walker) checksum(b *batch) error {
 		return nil
 	}
 	for position := b.position + int64(from); position < b.end(); {
-		piece, err := w.at(position, int(min(windowBytes, b.end()-position)))
+		piece, err := w.bytesAt(position, int(min(windowBytes, b.end()-position)))
 		if err != nil {
 			return err
 		}
@@ -213,7 +213,7 @@ func (w *walker) checksum(b *batch) error {
 
 // resume reports a corrupt range and moves to the next valid batch. It returns done if there is no such batch.
 func (w *walker) resume(ctx context.Context, problem *Finding) (done bool, err error) {
-	zeros, err := w.zeros(w.position)
+	zeros, err := w.isZeroFrom(w.position)
 	if err != nil {
 		return true, err
 	}
@@ -226,7 +226,7 @@ func (w *walker) resume(ctx context.Context, problem *Finding) (done bool, err e
 	if err != nil || !ok {
 		return true, err
 	}
-	head, err := w.at(position, record.HeaderSize)
+	head, err := w.bytesAt(position, record.HeaderSize)
 	if err != nil {
 		return true, err
 	}
@@ -244,7 +244,7 @@ func (w *walker) search(ctx context.Context) (position int64, ok bool, err error
 		if err := ctx.Err(); err != nil {
 			return 0, false, err
 		}
-		piece, err := w.at(at, windowBytes)
+		piece, err := w.bytesAt(at, windowBytes)
 		if err != nil {
 			return 0, false, err
 		}
@@ -258,10 +258,10 @@ func (w *walker) search(ctx context.Context) (position int64, ok bool, err error
 				if err := w.checksum(&b); err != nil {
 					return 0, false, err
 				}
-				if b.valid() {
+				if b.isValid() {
 					return b.position, true, nil
 				}
-				if piece, err = w.at(at, windowBytes); err != nil {
+				if piece, err = w.bytesAt(at, windowBytes); err != nil {
 					return 0, false, err
 				}
 			}

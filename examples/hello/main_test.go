@@ -7,7 +7,7 @@ import (
 	"moldau.dev/moldau/moldautest"
 )
 
-func TestHello(t *testing.T) {
+func TestHelloProducesAndConsumesRecords(t *testing.T) {
 	b := moldautest.Start(t)
 	var out strings.Builder
 	if err := run(t.Context(), b.Addr(), &out); err != nil {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestDelayDoublesUpToMax(t *testing.T) {
+func TestBackoffDelayDoublesUpToMax(t *testing.T) {
 	for _, c := range []struct {
 		policy Policy
 		retry  int
@@ -27,7 +27,7 @@ func TestDelayDoublesUpToMax(t *testing.T) {
 	}
 }
 
-func TestCounterStartsAgainAfterReset(t *testing.T) {
+func TestBackoffStartsAtMinAfterReset(t *testing.T) {
 	policy := Policy{Min: 1, Max: 5}
 	var c Counter
 	for range 2 {

@@ -16,8 +16,8 @@ import (
 
 var (
 	mu         sync.Mutex
-	running    int // the number of bubbles that need a single CPU
-	savedProcs int // GOMAXPROCS before the first of them started
+	running    int // running is the number of running synctest bubbles that need a single CPU.
+	savedProcs int // savedProcs is the value of GOMAXPROCS before the first running bubble started.
 )
 
 // Test runs f in a new bubble, like [synctest.Test]. Under the race detector, it sets GOMAXPROCS to 1 for the whole

@@ -8,7 +8,7 @@ import (
 )
 
 // With synctest.Test in place of Test, this test crashes the race detector on a machine with several CPUs.
-func TestExpiredTimersInParallelBubbles(t *testing.T) {
+func TestExpiredTimersInParallelBubblesDoNotCrashRaceDetector(t *testing.T) {
 	procs := runtime.GOMAXPROCS(0)
 	t.Cleanup(func() {
 		if got := runtime.GOMAXPROCS(0); got != procs {

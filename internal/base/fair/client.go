@@ -53,7 +53,7 @@ func (c Client) keys() [levels]accountKey {
 
 // Error reports that a client did not get a resource, or lost it, because the pool was full.
 type Error struct {
-	// Resource is the Name of the pool's Limit.
+	// Resource names the exhausted resource, as given in Limit.Name.
 	Resource string
 	// Revoked is true if the client had the resource and lost it to another client.
 	Revoked bool
@@ -72,7 +72,7 @@ func (e *Error) Error() string {
 // Stats counts the errors of all pools that a set of clients uses. It is safe for concurrent use, and its zero value
 // is ready to use.
 type Stats struct {
-	mu     sync.Mutex // Guards counts; leaf lock.
+	mu     sync.Mutex // mu guards counts. It is a leaf lock.
 	counts map[Error]int64
 }
 

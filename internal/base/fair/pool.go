@@ -10,10 +10,10 @@ import (
 	"time"
 )
 
-// grace is how long Acquire waits for units to be released before it revokes leases.
-const grace = time.Second
+// revocationDelay is how long Acquire waits for units to be released before it revokes leases.
+const revocationDelay = time.Second
 
-// Limit describes a resource.
+// Limit describes the resource that a Pool divides among clients.
 type Limit struct {
 	// Name is a plural noun for messages and metrics, such as "consumer instances".
 	Name string
@@ -35,14 +35,14 @@ type Limit struct {
 type Pool struct {
 	limit Limit
 
-	mu       sync.Mutex // Guards the fields below and those of all leases. It is not held during Client.Revoke.
+	mu       sync.Mutex // mu guards the fields below and the fields of all leases. It is not held during Client.Revoke.
 	used     int64
 	accounts map[accountKey]*account
 	// revocable holds the leases that may be revoked, least recently renewed first.
 	revocable list.List
 	// waiting holds the leases for which Acquire is blocked, in order of arrival.
 	waiting []*Lease
-	// clock is a logical time for account.served.
+	// clock is a logical clock that provides the values of account.lastServed.
 	clock uint64
 }
 
@@ -52,9 +52,9 @@ type account struct {
 	refs int
 	// held is the number of units in leases that are not pinned.
 	held int64
-	// served is the logical time at which the account was created or last released units. It orders clients with equal
+	// lastServed is the logical time at which the account was created or last released units. It orders clients with equal
 	// holdings round-robin.
-	served uint64
+	lastServed uint64
 }
 
 // Lease is the right to use units of a pool until Release.
@@ -105,7 +105,7 @@ func (p *Pool) Acquire(ctx context.Context, units int64) (*Lease, error) {
 		select {
 		case <-l.granted:
 			return l, nil
-		case <-time.After(grace):
+		case <-time.After(revocationDelay):
 			l.preempt()
 		case <-ctx.Done():
 			if l.Release(); errors.Is(ctx.Err(), context.DeadlineExceeded) {
@@ -130,14 +130,14 @@ func (p *Pool) TryAcquire(c Client, units int64) (*Lease, error) {
 }
 
 // Seize takes units without waiting, and then revokes the oldest leases of the client that holds the most until the
-// pool is within its limit. That may be the caller's own client, and in the end the new lease itself. Seize is for
-// resources that stalled clients hold, where a newcomer is more likely to make progress than an old holder.
+// pool is within its limit. It may revoke leases of the calling client, including the new lease. Use Seize for
+// resources that stalled clients tend to hold, where a new request is more likely to make progress than an old one.
 func (p *Pool) Seize(c Client, units int64) *Lease {
 	var victims []*Lease
 	p.mu.Lock()
 	l := p.newLeaseLocked(c, units)
 	for p.grantLocked(l); p.used > p.limit.Size; {
-		victim := p.victimLocked(func(*Lease) bool { return true })
+		victim := p.pickVictimLocked(func(*Lease) bool { return true })
 		if victim == nil {
 			break
 		}
@@ -149,7 +149,7 @@ func (p *Pool) Seize(c Client, units int64) *Lease {
 	return l
 }
 
-// Release returns the units. It does nothing if the lease is nil, revoked or already released.
+// Release returns the lease's units to the pool. It does nothing if the lease is nil, revoked or already released.
 func (l *Lease) Release() {
 	if l == nil {
 		return
@@ -185,14 +185,15 @@ func (l *Lease) preempt() (granted bool) {
 	var victims []*Lease
 	p.mu.Lock()
 	for l.state == pending && !p.fitsLocked(l) {
-		victim := p.victimLocked(l.mayRevoke)
+		victim := p.pickVictimLocked(l.mayRevoke)
 		if victim == nil {
 			break
 		}
 		p.endLocked(victim)
 		victims = append(victims, victim)
 	}
-	// A waiter that has revoked nothing must not overtake the queue. A large waiter would starve otherwise.
+	// A waiter that has revoked no lease must not overtake the queue. Otherwise a waiter that needs many units would
+	// starve.
 	if l.state == pending && p.fitsLocked(l) && (l.granted == nil || victims != nil) {
 		p.grantLocked(l)
 	}
@@ -206,26 +207,26 @@ func (l *Lease) preempt() (granted bool) {
 }
 
 // mayRevoke reports whether the other lease's client holds more than this lease's client would after the grant, or
-// holds more now and has used up its Limit.Turn. The two are compared at the first level at which they differ, so a
-// client never revokes its own leases. The caller holds Pool.mu.
+// holds more now and has used up its Limit.TimeSlice. The two are compared at the first level at which they differ, so
+// a client never revokes its own leases. The caller holds Pool.mu.
 func (l *Lease) mayRevoke(other *Lease) bool {
 	for i, own := range l.accounts {
 		if theirs := other.accounts[i]; theirs != own {
-			return theirs.held > own.held+l.units || theirs.held > own.held && l.isDueAfter(other)
+			return theirs.held > own.held+l.units || theirs.held > own.held && l.isNextAfterTimeSlice(other)
 		}
 	}
 	return false
 }
 
-// isDueAfter reports whether the other lease's time slice has expired and this lease is first in the queue. The caller
+// isNextAfterTimeSlice reports whether the other lease's time slice has expired and this lease is first in the queue. The caller
 // holds Pool.mu.
-func (l *Lease) isDueAfter(other *Lease) bool {
+func (l *Lease) isNextAfterTimeSlice(other *Lease) bool {
 	p := l.pool
 	return p.limit.Turn > 0 && time.Since(other.renewed) >= p.limit.Turn && len(p.waiting) > 0 && p.nextLocked() == l
 }
 
-// victimLocked returns the least recently renewed eligible lease of the client that holds the most, or nil.
-func (p *Pool) victimLocked(eligible func(*Lease) bool) (victim *Lease) {
+// pickVictimLocked returns the least recently renewed eligible lease of the client that holds the most, or nil.
+func (p *Pool) pickVictimLocked(eligible func(*Lease) bool) (victim *Lease) {
 	byHeld := func(a, b *account) int { return cmp.Compare(a.held, b.held) }
 	for e := p.revocable.Front(); e != nil; e = e.Next() {
 		l := e.Value.(*Lease)
@@ -245,7 +246,9 @@ func (p *Pool) revoke(victims []*Lease) {
 // nextLocked returns the first waiter in the queue, which must not be empty. The client that holds the least goes
 // first, and then the one that has waited longest for its turn.
 func (p *Pool) nextLocked() *Lease {
-	byNeed := func(a, b *account) int { return cmp.Or(cmp.Compare(a.held, b.held), cmp.Compare(a.served, b.served)) }
+	byNeed := func(a, b *account) int {
+		return cmp.Or(cmp.Compare(a.held, b.held), cmp.Compare(a.lastServed, b.lastServed))
+	}
 	return slices.MinFunc(p.waiting, func(a, b *Lease) int {
 		return slices.CompareFunc(a.accounts[:], b.accounts[:], byNeed)
 	})
@@ -270,7 +273,7 @@ func (p *Pool) newLeaseLocked(c Client, units int64) *Lease {
 	for i, key := range c.keys() {
 		a := p.accounts[key]
 		if a == nil {
-			a = &account{key: key, served: p.clock}
+			a = &account{key: key, lastServed: p.clock}
 			p.accounts[key] = a
 		}
 		a.refs++
@@ -299,7 +302,7 @@ func (p *Pool) endLocked(l *Lease) {
 	p.clock++
 	for _, a := range l.accounts {
 		if hadUnits {
-			a.served = p.clock
+			a.lastServed = p.clock
 		}
 		if a.refs--; a.refs == 0 {
 			delete(p.accounts, a.key)

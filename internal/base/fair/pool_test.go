@@ -15,17 +15,17 @@ import (
 	"moldau.dev/moldau/internal/base/bubble"
 )
 
-// holder takes single units for one client and tracks which of them it still has.
-type holder struct {
+// testClient acquires single units from a pool and tracks which of them it still holds.
+type testClient struct {
 	client Client
 	leases []*Lease
 }
 
-func newHolder(principal, addr string) *holder {
-	return &holder{client: Client{Principal: principal, Addr: netip.MustParseAddr(addr)}}
+func newTestClient(principal, addr string) *testClient {
+	return &testClient{client: Client{Principal: principal, Addr: netip.MustParseAddr(addr)}}
 }
 
-func (h *holder) try(p *Pool) bool {
+func (h *testClient) tryAcquire(p *Pool) bool {
 	var l *Lease
 	c := h.client
 	c.Revoke = func(error) { h.leases = slices.DeleteFunc(h.leases, func(other *Lease) bool { return other == l }) }
@@ -39,24 +39,24 @@ func (h *holder) try(p *Pool) bool {
 func TestGreedyClientsReachEqualSharesInAnyOrder(t *testing.T) {
 	for seed := range uint64(50) {
 		rng := rand.New(rand.NewPCG(seed, 0))
-		want := map[*holder]int{
-			newHolder("alice", "10.0.0.1"):    8,
-			newHolder("bob", "10.0.0.1"):      8, // bob is behind the same proxy as alice.
-			newHolder("eve", "10.0.0.2"):      4,
-			newHolder("eve", "2001:db8::1"):   2,
-			newHolder("eve", "2001:db8::2"):   2,
-			newHolder("", "2001:db8:1::1"):    4,
-			newHolder("", "2001:db8:2::1234"): 4,
+		want := map[*testClient]int{
+			newTestClient("alice", "10.0.0.1"):    8,
+			newTestClient("bob", "10.0.0.1"):      8, // bob is behind the same proxy as alice.
+			newTestClient("eve", "10.0.0.2"):      4,
+			newTestClient("eve", "2001:db8::1"):   2,
+			newTestClient("eve", "2001:db8::2"):   2,
+			newTestClient("", "2001:db8:1::1"):    4,
+			newTestClient("", "2001:db8:2::1234"): 4,
 		}
 		holders := slices.Collect(maps.Keys(want))
-		slices.SortFunc(holders, func(a, b *holder) int { return a.client.Addr.Compare(b.client.Addr) })
+		slices.SortFunc(holders, func(a, b *testClient) int { return a.client.Addr.Compare(b.client.Addr) })
 		p := NewPool(Limit{Size: 32, Revocable: true})
-		for holders[rng.IntN(len(holders))].try(p) && rng.IntN(8) > 0 {
+		for holders[rng.IntN(len(holders))].tryAcquire(p) && rng.IntN(8) > 0 {
 		}
-		for first := holders[rng.IntN(len(holders))]; first.try(p); {
+		for first := holders[rng.IntN(len(holders))]; first.tryAcquire(p); {
 		}
 		for range 1000 {
-			holders[rng.IntN(len(holders))].try(p)
+			holders[rng.IntN(len(holders))].tryAcquire(p)
 		}
 		for h, share := range want {
 			if len(h.leases) != share {
@@ -74,9 +74,9 @@ func TestGreedyClientsReachEqualSharesInAnyOrder(t *testing.T) {
 }
 
 func TestOneClientMayUseAnIdlePool(t *testing.T) {
-	p, h := NewPool(Limit{Name: "things", Size: 10, Revocable: true}), newHolder("User:ANONYMOUS", "10.0.0.1")
+	p, h := NewPool(Limit{Name: "things", Size: 10, Revocable: true}), newTestClient("User:ANONYMOUS", "10.0.0.1")
 	h.client.Stats = new(Stats)
-	for h.try(p) {
+	for h.tryAcquire(p) {
 	}
 	counts := h.client.Stats.Counts()
 	if len(h.leases) != 10 || !maps.Equal(counts, map[Error]int64{{"things", false}: 1}) {
@@ -110,14 +110,14 @@ func TestAcquireRevokesOnlyRevocableLeasesOfOthers(t *testing.T) {
 		revocable, granted bool
 	}{{"other", true, true}, {"other", false, false}, {"greedy", true, false}} {
 		bubble.Test(t, func(t *testing.T) {
-			p, greedy := NewPool(Limit{Size: 4, Revocable: test.revocable}), newHolder("greedy", "10.0.0.1")
-			for greedy.try(p) {
+			p, greedy := NewPool(Limit{Size: 4, Revocable: test.revocable}), newTestClient("greedy", "10.0.0.1")
+			for greedy.tryAcquire(p) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			began := time.Now()
-			_, err := p.Acquire(NewContext(ctx, newHolder(test.principal, "10.0.0.1").client), 2)
-			if test.granted && (err != nil || time.Since(began) != grace || len(greedy.leases) != 2) ||
+			_, err := p.Acquire(NewContext(ctx, newTestClient(test.principal, "10.0.0.1").client), 2)
+			if test.granted && (err != nil || time.Since(began) != revocationDelay || len(greedy.leases) != 2) ||
 				!test.granted && (!errors.As(err, new(*Error)) || len(greedy.leases) != 4) || len(p.waiting) != 0 {
 				t.Errorf("%+v: %v after %v, and %d leases remain", test, err, time.Since(began), len(greedy.leases))
 			}
@@ -147,12 +147,12 @@ func TestSeizeRevokesTheOldestUnpinnedLeaseOfTheLargestHolder(t *testing.T) {
 
 func TestExpiredTimeSliceGoesToFirstWaiter(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		p := NewPool(Limit{Size: 1, Revocable: true, Turn: 10 * grace})
-		newHolder("slow", "10.0.0.1").try(p)
+		p := NewPool(Limit{Size: 1, Revocable: true, Turn: 10 * revocationDelay})
+		newTestClient("slow", "10.0.0.1").tryAcquire(p)
 		granted := make(chan string)
 		// The second waiter is the first to retry after the holder's time slice has expired.
 		for _, name := range []string{"first", "second"} {
-			time.Sleep(grace * 2 / 3)
+			time.Sleep(revocationDelay * 2 / 3)
 			go func() {
 				l, _ := p.Acquire(NewContext(t.Context(), Client{Principal: name}), 1)
 				granted <- name

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestBytes(t *testing.T) {
+func TestBytesFormatsBinaryUnits(t *testing.T) {
 	for n, want := range map[int64]string{
 		0: "0 B", 1: "1 B", 1023: "1023 B", 1024: "1.0 KiB", 1536: "1.5 KiB", 1<<20 - 1: "1.0 MiB", 1 << 30: "1.0 GiB", -2048: "-2.0 KiB", math.MaxInt64: "8.0 EiB",
 	} {
@@ -16,7 +16,7 @@ func TestBytes(t *testing.T) {
 	}
 }
 
-func TestDuration(t *testing.T) {
+func TestDurationFormatsAtMostTwoUnits(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		0: "0s", 1500 * time.Microsecond: "1ms", 250 * time.Millisecond: "250ms", 1500 * time.Millisecond: "1.5s", 59990 * time.Millisecond: "59.9s",
 		150 * time.Second: "2m30s", time.Hour: "1h", 90 * time.Minute: "1h30m", 7 * 24 * time.Hour: "7d", 76 * time.Hour: "3d4h", -time.Second: "-1s",
@@ -27,7 +27,7 @@ func TestDuration(t *testing.T) {
 	}
 }
 
-func TestCount(t *testing.T) {
+func TestCountPluralizesNoun(t *testing.T) {
 	for want, got := range map[string]string{
 		"2 batches": Count(2, "batch"),
 		"1 topic":   Count(1, "topic"), "0 topics": Count(0, "topic"), "2 entries": Count(2, "entry"), "1 entry": Count(int64(1), "entry"),
@@ -38,7 +38,7 @@ func TestCount(t *testing.T) {
 	}
 }
 
-func TestTimestamp(t *testing.T) {
+func TestTimestampFormatsUnixMilliseconds(t *testing.T) {
 	if got := Timestamp(1577836800123); got != "2020-01-01T00:00:00.123Z" {
 		t.Errorf("got %s", got)
 	}
@@ -47,13 +47,13 @@ func TestTimestamp(t *testing.T) {
 	}
 }
 
-func TestWrap(t *testing.T) {
+func TestWrapBreaksLinesAtWidth(t *testing.T) {
 	if got, want := Wrap("one two  three four", 11, "  "), "  one two\n  three\n  four"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
-func TestParseInstant(t *testing.T) {
+func TestParseInstantAcceptsAbsoluteAndRelativeTimes(t *testing.T) {
 	zone := time.FixedZone("CET", 3600)
 	now := time.Date(2026, 1, 31, 18, 30, 0, 0, zone)
 	for text, want := range map[string]time.Time{
@@ -81,7 +81,7 @@ func TestParseInstant(t *testing.T) {
 	}
 }
 
-func TestParseDuration(t *testing.T) {
+func TestParseDurationAcceptsDaysAndWeeks(t *testing.T) {
 	for text, want := range map[string]time.Duration{
 		"250ms": 250 * time.Millisecond, "1h30m": 90 * time.Minute, "7d": 7 * 24 * time.Hour, "2w": 14 * 24 * time.Hour, "1d1s": 24*time.Hour + time.Second, "0s": 0,
 	} {

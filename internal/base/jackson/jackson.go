@@ -34,7 +34,7 @@ func Unmarshal(data []byte, v any) error {
 // appendConverted appends a valid JSON value with its scalars converted to what t needs. A value that cannot be
 // converted is appended unchanged, so that json.Unmarshal reports it. t is nil for a value that has no destination.
 func appendConverted(dst, value []byte, t reflect.Type) []byte {
-	if t == nil || decodesItself(t) {
+	if t == nil || hasCustomUnmarshaler(t) {
 		return append(dst, value...)
 	}
 	switch kind := t.Kind(); {
@@ -53,13 +53,14 @@ func appendConverted(dst, value []byte, t reflect.Type) []byte {
 	return append(dst, value...)
 }
 
-func decodesItself(t reflect.Type) bool {
+func hasCustomUnmarshaler(t reflect.Type) bool {
 	p := reflect.PointerTo(t)
 	return p.Implements(reflect.TypeFor[json.Unmarshaler]()) ||
 		p.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
 }
 
-// appendMembers is appendConverted for an object or an array. The value is valid JSON, so decoding it cannot fail.
+// appendMembers is like appendConverted, but for a JSON object or array. The value is valid JSON, so decoding it cannot
+// fail.
 func appendMembers(dst, value []byte, t reflect.Type) []byte {
 	in := json.NewDecoder(bytes.NewReader(value))
 	_, _ = in.Token()

@@ -9,7 +9,7 @@ import (
 )
 
 // The expected results come from Jackson 2.21 with its default settings.
-func TestScalarsAreConverted(t *testing.T) {
+func TestJSONScalarsAreConvertedLikeJackson(t *testing.T) {
 	const rejected = "rejected"
 	for value, want := range map[string][3]string{ // Each value is decoded as an integer, a boolean and a string.
 		`1`:            {"1", "true", `"1"`},
@@ -41,7 +41,7 @@ func TestScalarsAreConverted(t *testing.T) {
 	}
 }
 
-func TestScalarsAreConvertedAtAnyDepth(t *testing.T) {
+func TestNestedJSONScalarsAreConverted(t *testing.T) {
 	type embedded struct{ Version int32 }
 	var v struct {
 		embedded

@@ -11,7 +11,7 @@ import (
 var (
 	// ErrUnsupported is wrapped by the error for an expression that is valid in Java but cannot be evaluated here.
 	ErrUnsupported = errors.New("is not supported")
-	// ErrTooExpensive is returned when the caller's budget ends before there is a result.
+	// ErrTooExpensive is returned when matching exhausts the caller's step budget before it has a result.
 	ErrTooExpensive = errors.New("matching takes too long: avoid nested repetitions, or use shorter strings")
 )
 
@@ -23,7 +23,7 @@ func ToRE2(expression string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	re, err := p.re2()
+	re, err := p.compileRE2()
 	if err != nil {
 		return "", err
 	}
@@ -40,10 +40,10 @@ func WholeJava(expression string) (*regexp.Regexp, error) {
 	return regexp.Compile(`\A` + translated + `\z`)
 }
 
-func (p *javaParser) re2() (*regexp.Regexp, error) {
+func (p *javaParser) compileRE2() (*regexp.Regexp, error) {
 	switch {
-	case p.backtracks != "":
-		return nil, fmt.Errorf("%s %w here: write the expression without it", p.backtracks, ErrUnsupported)
+	case p.backtrackReason != "":
+		return nil, fmt.Errorf("%s %w here: write the expression without it", p.backtrackReason, ErrUnsupported)
 	case p.root.size > maxSize:
 		return nil, errTooLarge
 	}
@@ -93,21 +93,21 @@ func (n *node) writeRE2(b *strings.Builder) {
 	}
 }
 
-// Java is an expression of java.util.regex. Package regexp runs it where it can, in linear time. The rest (lookaround,
-// backreferences, atomic groups, long repetitions) runs by backtracking, within a budget. It is not safe for concurrent
-// use.
+// Java is a compiled regular expression in the syntax of java.util.regex. If possible, it is matched by package regexp
+// in linear time. Expressions with lookaround, backreferences, atomic groups or long repetitions are matched by
+// backtracking, within a step budget. A Java is not safe for concurrent use.
 type Java struct {
 	root   *node
 	groups int
-	// linear is nil if the expression needs backtracking.
+	// linear is the equivalent expression for package regexp, or nil if the expression needs backtracking.
 	linear *regexp.Regexp
 	// hasDollar is set if the expression has $ or \Z.
 	hasDollar bool
 	spend     func(steps int) bool
 }
 
-// CompileJava parses an expression. Compiling and matching charge their work to spend, which reports whether the budget
-// had that many steps left. A step takes up to about 100 ns.
+// CompileJava parses a Java regular expression. Compiling and matching report their work to the function spend, which
+// returns false if the budget is exhausted. One step of work takes up to about 100 ns.
 //
 // Unicode blocks, most binary Unicode properties, \G, \N, \X, the flags d and U, and case-insensitive backreferences
 // cause an error that wraps ErrUnsupported.
@@ -121,7 +121,7 @@ func CompileJava(expression string, spend func(steps int) bool) (*Java, error) {
 	}
 	j := &Java{root: p.root, groups: p.groups, hasDollar: p.hasDollar, spend: spend}
 	if !p.hasLineAnchors && p.root.size <= maxSize && spend(20*p.root.size) {
-		j.linear, _ = p.re2() // If compilation fails, linear stays nil and Find uses backtracking.
+		j.linear, _ = p.compileRE2() // If compilation fails, linear stays nil and Find uses backtracking.
 	}
 	return j, nil
 }

@@ -8,30 +8,30 @@ import (
 	"unicode/utf16"
 )
 
-// class parses a character class after its opening bracket. A ^ negates the whole class, including its intersections.
-func (p *javaParser) class() runeSet {
-	p.enter()
+// parseClass parses a character class after its opening bracket. A ^ negates the whole class, including its intersections.
+func (p *javaParser) parseClass() runeSet {
+	p.enterNesting()
 	negated := p.cut("^")
 	set, members, empty := runeSet{}.complement(), runeSet{}, true
 	endOperand := func() {
 		if !empty { // Java ignores a missing left operand of &&.
-			set, members, empty = p.counted(set.intersect(union(members))), nil, true
+			set, members, empty = p.countRanges(set.intersect(union(members))), nil, true
 		}
 	}
-	for first := true; first || !p.take("]"); first = false {
+	for first := true; first || !p.consume("]"); first = false {
 		if !p.skip() {
-			p.invalid("missing closing ]")
+			p.failInvalid("missing closing ]")
 			break
 		}
 		switch {
-		case p.take("&&&"): // Java's interpretation of &&& depends on the surrounding class members.
-			p.unsupported("&&& in a class")
-		case p.take("&&]"): // Java intersects the class with its last member, for some kinds of members.
-			p.unsupported("&& at the end of a class")
-		case p.take("&&"):
+		case p.consume("&&&"): // Java's interpretation of &&& depends on the surrounding class members.
+			p.failUnsupported("&&& in a class")
+		case p.consume("&&]"): // Java intersects the class with its last member, for some kinds of members.
+			p.failUnsupported("&& at the end of a class")
+		case p.consume("&&"):
 			endOperand()
 		default:
-			members, empty = append(members, p.classMember()...), false
+			members, empty = append(members, p.parseClassMember()...), false
 		}
 	}
 	endOperand()
@@ -41,52 +41,53 @@ func (p *javaParser) class() runeSet {
 	return set
 }
 
-func (p *javaParser) classMember() runeSet {
-	if p.take("[") {
-		return p.class()
+func (p *javaParser) parseClassMember() runeSet {
+	if p.consume("[") {
+		return p.parseClass()
 	}
-	if set, ok := p.classEscape(); ok {
+	if set, ok := p.parseClassEscape(); ok {
 		return set
 	}
-	first := p.literal()
+	first := p.parseLiteral()
 	last := first
-	if !p.sees("-]") && !p.sees("-[") && p.take("-") {
+	if !p.peekIs("-]") && !p.peekIs("-[") && p.consume("-") {
 		if p.skip(); p.rest != "" {
-			last = p.literal()
+			last = p.parseLiteral()
 		}
 	}
 	if last < first {
-		p.invalid("invalid character class range")
+		p.failInvalid("invalid character class range")
 		return nil
 	}
-	return p.folded(runeSet{{first, last}})
+	return p.foldCase(runeSet{{first, last}})
 }
 
-// counted returns the set, and fails if parsing has handled too many ranges.
-func (p *javaParser) counted(set runeSet) runeSet {
+// countRanges adds the set's character ranges to the parser's total, and returns the set. Parsing fails if the total
+// exceeds maxRanges.
+func (p *javaParser) countRanges(set runeSet) runeSet {
 	if p.ranges += len(set); p.ranges > maxRanges {
 		p.fail(errTooLarge)
 	}
 	return set
 }
 
-// folded adds case variants to the set if the flag i is set. It folds only ASCII letters unless the flag u is also set.
-func (p *javaParser) folded(set runeSet) runeSet {
-	if !p.has('i') {
+// foldCase adds case variants to the set if the flag i is set. It folds only ASCII letters unless the flag u is also set.
+func (p *javaParser) foldCase(set runeSet) runeSet {
+	if !p.hasFlag('i') {
 		return set
 	}
 	last := rune(unicode.MaxASCII)
-	if p.has('u') {
+	if p.hasFlag('u') {
 		last = lastCased
 	}
 	set, work := set.withOtherCases(last)
 	p.ranges += work / 16
-	return p.counted(set)
+	return p.countRanges(set)
 }
 
-// classEscape reads an escape that stands for a class, such as \d or \P{Lu}, and reports whether there was one.
-func (p *javaParser) classEscape() (set runeSet, ok bool) {
-	if !p.sees(`\`) || len(p.rest) < 2 || !strings.ContainsAny(p.rest[1:2], "dDhHsSvVwWpP") {
+// parseClassEscape reads an escape that stands for a class, such as \d or \P{Lu}, and reports whether there was one.
+func (p *javaParser) parseClassEscape() (set runeSet, ok bool) {
+	if !p.peekIs(`\`) || len(p.rest) < 2 || !strings.ContainsAny(p.rest[1:2], "dDhHsSvVwWpP") {
 		return nil, false
 	}
 	letter := p.rest[1:2]
@@ -96,41 +97,41 @@ func (p *javaParser) classEscape() (set runeSet, ok bool) {
 	case lower != "p":
 		set = predefinedClass(lower)
 	case p.cut("{"):
-		set = p.property(p.until("}"))
+		set = p.propertySet(p.readUntil("}"))
 	default:
-		set = p.property(string(p.next()))
+		set = p.propertySet(string(p.next()))
 	}
 	if letter != lower {
 		set = set.complement()
 	}
-	return p.counted(set), true
+	return p.countRanges(set), true
 }
 
-func (p *javaParser) property(name string) runeSet {
+func (p *javaParser) propertySet(name string) runeSet {
 	if set := predefinedClass(name); set != nil && len(name) > 1 {
-		if p.has('i') {
+		if p.hasFlag('i') {
 			set, _ = set.withOtherCases(unicode.MaxASCII)
 		}
 		return set
 	}
 	set := unicodeClass(name)
 	if set == nil {
-		p.unsupported(`the Unicode property \p{` + name + "}")
+		p.failUnsupported(`the Unicode property \p{` + name + "}")
 	}
-	if !p.has('i') {
+	if !p.hasFlag('i') {
 		return set
 	}
 	// With the flag i, Java treats an uppercase, lowercase or titlecase class as the union of all three.
 	for _, cases := range [][]string{{"Lu", "Ll", "Lt"}, {"uppercase", "lowercase", "Lt"}} {
-		if slices.ContainsFunc(cases, func(c string) bool { return slices.Equal(p.counted(unicodeClass(c)), set) }) {
+		if slices.ContainsFunc(cases, func(c string) bool { return slices.Equal(p.countRanges(unicodeClass(c)), set) }) {
 			return union(unicodeClass(cases[0]), unicodeClass(cases[1]), unicodeClass(cases[2]))
 		}
 	}
 	return set
 }
 
-// literal reads one character, which may be escaped.
-func (p *javaParser) literal() rune {
+// parseLiteral reads one character, which may be escaped.
+func (p *javaParser) parseLiteral() rune {
 	if p.quoting || !p.cut(`\`) {
 		return p.next()
 	}
@@ -142,23 +143,23 @@ func (p *javaParser) literal() rune {
 	case r == 'c':
 		return p.next() ^ 0x40
 	case r == '0':
-		return p.octal()
+		return p.parseOctal()
 	case (r == 'x' || r == 'u') && p.cut("{"):
-		return p.codePoint(p.until("}"), 16)
+		return p.codePoint(p.readUntil("}"), 16)
 	case r == 'x':
-		return p.hexadecimal(2)
+		return p.parseHex(2)
 	case r == 'u':
-		return p.utf16()
+		return p.parseUTF16()
 	case r == 'G' || r == 'N' || r == 'X':
-		p.unsupported(`\` + string(r))
+		p.failUnsupported(`\` + string(r))
 	case r <= unicode.MaxASCII && (unicode.IsLetter(r) || unicode.IsDigit(r)):
-		p.invalid(`invalid escape sequence \` + string(r))
+		p.failInvalid(`invalid escape sequence \` + string(r))
 	}
 	return r
 }
 
-// octal reads up to three digits that are at most 0377.
-func (p *javaParser) octal() rune {
+// parseOctal reads an octal escape of up to three digits, whose value is at most 0377.
+func (p *javaParser) parseOctal() rune {
 	n := min(3, len(p.rest)-len(strings.TrimLeft(p.rest, "01234567")))
 	if n == 3 && p.rest[0] > '3' {
 		n = 2
@@ -168,11 +169,11 @@ func (p *javaParser) octal() rune {
 	return p.codePoint(digits, 8)
 }
 
-// utf16 reads the digits of a \u escape, and a second escape if the two are a surrogate pair.
-func (p *javaParser) utf16() rune {
-	r := p.hexadecimal(4)
+// parseUTF16 reads the digits of a \u escape, and a second escape if the two are a surrogate pair.
+func (p *javaParser) parseUTF16() rune {
+	r := p.parseHex(4)
 	if rest := p.rest; utf16.IsSurrogate(r) && p.cut(`\u`) {
-		if pair := utf16.DecodeRune(r, p.hexadecimal(4)); pair != unicode.ReplacementChar || p.err != nil {
+		if pair := utf16.DecodeRune(r, p.parseHex(4)); pair != unicode.ReplacementChar || p.err != nil {
 			return pair
 		}
 		p.rest = rest
@@ -180,7 +181,7 @@ func (p *javaParser) utf16() rune {
 	return r
 }
 
-func (p *javaParser) hexadecimal(n int) rune {
+func (p *javaParser) parseHex(n int) rune {
 	digits := ""
 	if len(p.rest) >= n {
 		digits, p.rest = p.rest[:n], p.rest[n:]
@@ -191,7 +192,7 @@ func (p *javaParser) hexadecimal(n int) rune {
 func (p *javaParser) codePoint(digits string, base int) rune {
 	n, err := strconv.ParseUint(digits, base, 31)
 	if err != nil || n > unicode.MaxRune {
-		p.invalid("invalid character code")
+		p.failInvalid("invalid character code")
 		return 0
 	}
 	return rune(n)

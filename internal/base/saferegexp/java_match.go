@@ -54,8 +54,8 @@ func (m *backtracker) isCharacterStart(at int) bool {
 	return at == len(m.text) || utf8.RuneStart(m.text[at])
 }
 
-// match tries each way in which n can match at a position, in Java's order of preference, and calls next with the end
-// of each until next returns true.
+// match tries every possible match of node n at a position, in Java's order of preference. It calls next with the end
+// position of each match until next returns true.
 func (m *backtracker) match(n *node, at int, next func(end int) bool) bool {
 	m.depth++
 	m.exhausted = m.exhausted || m.depth > maxMatchDepth
@@ -67,12 +67,12 @@ func (m *backtracker) match(n *node, at int, next func(end int) bool) bool {
 func (m *backtracker) matchOp(n *node, at int, next func(int) bool) bool {
 	switch n.op {
 	case opSet:
-		end, ok := m.character(n.set, at)
+		end, ok := m.matchCharacter(n.set, at)
 		return ok && next(end)
 	case opAnchor:
-		return n.holds(m.text[:at], m.text[at:]) && next(at)
+		return n.anchorMatches(m.text[:at], m.text[at:]) && next(at)
 	case opConcat:
-		return m.concat(n.subs, at, next)
+		return m.matchConcat(n.subs, at, next)
 	case opAlternate:
 		for _, sub := range n.subs {
 			if found := m.match(sub, at, next); found || m.exhausted {
@@ -82,9 +82,9 @@ func (m *backtracker) matchOp(n *node, at int, next func(int) bool) bool {
 		return false
 	case opRepeat:
 		if n.subs[0].op == opSet {
-			return m.repeatSet(n, at, next)
+			return m.matchRepeatSet(n, at, next)
 		}
-		return m.repeat(n, 0, at, next)
+		return m.matchRepeat(n, 0, at, next)
 	case opCapture:
 		return m.match(n.subs[0], at, func(end int) bool {
 			before := m.captures[n.group]
@@ -106,31 +106,31 @@ func (m *backtracker) matchOp(n *node, at int, next func(int) bool) bool {
 	case opLookahead:
 		return m.match(n.subs[0], at, func(int) bool { return true }) != n.negated && next(at)
 	default:
-		return m.lookbehind(n.subs[0], at) != n.negated && next(at)
+		return m.matchLookbehind(n.subs[0], at) != n.negated && next(at)
 	}
 }
 
-// character returns the end of the character at a position, and reports whether it is in the set.
-func (m *backtracker) character(set runeSet, at int) (end int, ok bool) {
+// matchCharacter returns the end of the character at a position, and reports whether it is in the set.
+func (m *backtracker) matchCharacter(set runeSet, at int) (end int, ok bool) {
 	r, size := utf8.DecodeRuneInString(m.text[at:])
 	return at + size, size > 0 && set.contains(r)
 }
 
-func (m *backtracker) concat(nodes []*node, at int, next func(int) bool) bool {
+func (m *backtracker) matchConcat(nodes []*node, at int, next func(int) bool) bool {
 	if len(nodes) == 0 {
 		return next(at)
 	}
-	return m.match(nodes[0], at, func(end int) bool { return m.concat(nodes[1:], end, next) })
+	return m.match(nodes[0], at, func(end int) bool { return m.matchConcat(nodes[1:], end, next) })
 }
 
-// repeat continues a repetition that has matched count times.
-func (m *backtracker) repeat(n *node, count, at int, next func(int) bool) bool {
+// matchRepeat continues a repetition that has matched count times.
+func (m *backtracker) matchRepeat(n *node, count, at int, next func(int) bool) bool {
 	again := func() bool {
 		return count < n.maxCount && m.match(n.subs[0], at, func(end int) bool {
 			if end == at { // Stop repeating after an empty match, which would otherwise loop forever.
 				return next(end)
 			}
-			return m.repeat(n, count+1, end, next)
+			return m.matchRepeat(n, count+1, end, next)
 		})
 	}
 	switch {
@@ -142,14 +142,15 @@ func (m *backtracker) repeat(n *node, count, at int, next func(int) bool) bool {
 	return again() || m.visit(1) && next(at)
 }
 
-// repeatSet is repeat for a single character. It needs no stack, so it works on long strings.
-func (m *backtracker) repeatSet(n *node, at int, next func(int) bool) bool {
+// matchRepeatSet is like matchRepeat, but for the repetition of a single character. It does not recurse, so it works on
+// long strings.
+func (m *backtracker) matchRepeatSet(n *node, at int, next func(int) bool) bool {
 	count := 0
 	for ; m.visit(1); count++ {
 		if n.lazy && count >= n.minCount && next(at) {
 			return true
 		}
-		end, ok := m.character(n.subs[0].set, at)
+		end, ok := m.matchCharacter(n.subs[0].set, at)
 		if !ok || count == n.maxCount {
 			break
 		}
@@ -165,8 +166,8 @@ func (m *backtracker) repeatSet(n *node, at int, next func(int) bool) bool {
 	return false
 }
 
-// lookbehind reports whether n has a match that ends at a position.
-func (m *backtracker) lookbehind(n *node, at int) bool {
+// matchLookbehind reports whether n has a match that ends at a position.
+func (m *backtracker) matchLookbehind(n *node, at int) bool {
 	for start := at; start >= 0 && (at-start)/utf8.UTFMax <= n.width && m.visit(1); start-- {
 		if m.isCharacterStart(start) && m.match(n, start, func(end int) bool { return end == at }) {
 			return true
@@ -205,7 +206,7 @@ func atLastLineEnd(before, after string) bool {
 	return (size == len(after) || after == "\r\n") && atLineEnd(before, after)
 }
 
-// atWordBoundary counts only ASCII as word characters, as Java does since version 19.
+// atWordBoundary reports whether \b matches. Only ASCII characters count as word characters, as in Java 19 and later.
 func atWordBoundary(before, after string) bool {
 	isWord := func(c byte) bool { return c == '_' || '0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'z' }
 	return (before != "" && isWord(before[len(before)-1])) != (after != "" && isWord(after[0]))

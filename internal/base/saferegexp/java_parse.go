@@ -15,8 +15,8 @@ type node struct {
 	op   op
 	subs []*node
 	set  runeSet
-	// holds reports whether an anchor matches between the two strings.
-	holds func(before, after string) bool
+	// anchorMatches reports whether an anchor matches at a position, given the text before and after that position.
+	anchorMatches func(before, after string) bool
 	// text is an anchor in the syntax of RE2, or the name of a group.
 	text string
 	// group is the number of a capturing group, or of the group that a backreference refers to.
@@ -48,12 +48,12 @@ const (
 	unbounded = math.MaxInt32
 	// maxNesting bounds how deep groups and classes nest.
 	maxNesting = 200
-	// maxRanges bounds the ranges of characters that parsing handles. \p{L} has about 700.
+	// maxRanges limits the total number of character ranges that the parser handles. The class \p{L} has about 700.
 	maxRanges = 100_000
 )
 
-// measured returns n with its width and size computed from its subexpressions.
-func measured(n node) *node {
+// newNode returns n with its width and size computed from its subexpressions.
+func newNode(n node) *node {
 	var width, size int64
 	for _, sub := range n.subs {
 		if size += int64(sub.size); n.op == opAlternate {
@@ -83,7 +83,7 @@ func measured(n node) *node {
 type javaParser struct {
 	rest string
 	err  error
-	// flags has the letters of the flags that are set.
+	// flags holds the letters of the regular expression flags that are currently set, such as i and x.
 	flags          string
 	quoting        bool
 	groups, ranges int
@@ -91,10 +91,10 @@ type javaParser struct {
 	groupNamed     map[string]int
 
 	root *node
-	// backtracks names a construct in the expression that package regexp does not support, or is empty.
-	backtracks     string
-	hasLineAnchors bool
-	hasDollar      bool
+	// backtrackReason names a construct in the expression that package regexp does not support, or is empty.
+	backtrackReason string
+	hasLineAnchors  bool
+	hasDollar       bool
 }
 
 func parseJava(expression string) (*javaParser, error) {
@@ -102,23 +102,23 @@ func parseJava(expression string) (*javaParser, error) {
 	if len(expression) > maxSize {
 		return p, errTooLarge
 	}
-	if p.root = p.alternatives(); p.rest != "" {
-		p.invalid("unexpected )")
+	if p.root = p.parseAlternatives(); p.rest != "" {
+		p.failInvalid("unexpected )")
 	}
 	return p, p.err
 }
 
 func (p *javaParser) fail(err error) { p.err, p.rest = cmp.Or(p.err, err), "" }
 
-func (p *javaParser) invalid(why string) {
+func (p *javaParser) failInvalid(why string) {
 	p.fail(fmt.Errorf("it is not a valid regular expression: %s", why))
 }
 
-func (p *javaParser) unsupported(what string) {
+func (p *javaParser) failUnsupported(what string) {
 	p.fail(fmt.Errorf("%.80s %w: write the expression without it", what, ErrUnsupported))
 }
 
-func (p *javaParser) has(flag rune) bool { return strings.ContainsRune(p.flags, flag) }
+func (p *javaParser) hasFlag(flag rune) bool { return strings.ContainsRune(p.flags, flag) }
 
 func (p *javaParser) cut(prefix string) (found bool) {
 	p.rest, found = strings.CutPrefix(p.rest, prefix)
@@ -131,7 +131,7 @@ func (p *javaParser) skip() bool {
 		switch {
 		case p.quoting && p.cut(`\E`), !p.quoting && p.cut(`\Q`):
 			p.quoting = !p.quoting
-		case p.quoting || !p.has('x'):
+		case p.quoting || !p.hasFlag('x'):
 			return true
 		case p.cut("#"):
 			p.rest = strings.TrimLeftFunc(p.rest, func(r rune) bool { return !isLineTerminator(r) })
@@ -144,190 +144,190 @@ func (p *javaParser) skip() bool {
 	return false
 }
 
-// sees reports whether the next token is the given operator, without consuming it.
-func (p *javaParser) sees(operator string) bool {
+// peekIs reports whether the next token is the given operator, without consuming it.
+func (p *javaParser) peekIs(operator string) bool {
 	return p.skip() && !p.quoting && strings.HasPrefix(p.rest, operator)
 }
 
-func (p *javaParser) take(operator string) bool { return p.sees(operator) && p.cut(operator) }
+func (p *javaParser) consume(operator string) bool { return p.peekIs(operator) && p.cut(operator) }
 
 func (p *javaParser) next() rune {
 	r, size := utf8.DecodeRuneInString(p.rest)
 	if p.rest = p.rest[size:]; size == 0 {
-		p.invalid("it ends too early")
+		p.failInvalid("it ends too early")
 	}
 	return r
 }
 
-// until consumes the input through the next delimiter, and returns the text before the delimiter.
-func (p *javaParser) until(delimiter string) string {
+// readUntil consumes the input through the next delimiter, and returns the text before the delimiter.
+func (p *javaParser) readUntil(delimiter string) string {
 	text, rest, found := strings.Cut(p.rest, delimiter)
 	if p.rest = rest; !found {
-		p.invalid("missing closing " + delimiter)
+		p.failInvalid("missing closing " + delimiter)
 	}
 	return text
 }
 
-// enter begins a group or class. The caller decrements nesting at its end.
-func (p *javaParser) enter() {
+// enterNesting begins a group or class. The caller decrements nesting at its end.
+func (p *javaParser) enterNesting() {
 	if p.nesting++; p.nesting > maxNesting {
 		p.fail(errTooLarge)
 	}
 }
 
-func (p *javaParser) alternatives() *node {
+func (p *javaParser) parseAlternatives() *node {
 	var alternatives []*node
-	for more := true; more; more = p.take("|") {
+	for more := true; more; more = p.consume("|") {
 		var sequence []*node
-		for p.skip() && !p.sees("|") && !p.sees(")") {
-			if atom := p.atom(); atom != nil {
-				sequence = append(sequence, p.repetitions(atom))
+		for p.skip() && !p.peekIs("|") && !p.peekIs(")") {
+			if atom := p.parseAtom(); atom != nil {
+				sequence = append(sequence, p.parseQuantifier(atom))
 			}
 		}
-		alternatives = append(alternatives, combined(opConcat, sequence))
+		alternatives = append(alternatives, newCompoundNode(opConcat, sequence))
 	}
-	return combined(opAlternate, alternatives)
+	return newCompoundNode(opAlternate, alternatives)
 }
 
-func combined(op op, subs []*node) *node {
+func newCompoundNode(op op, subs []*node) *node {
 	if len(subs) == 1 {
 		return subs[0]
 	}
-	return measured(node{op: op, subs: subs})
+	return newNode(node{op: op, subs: subs})
 }
 
-func (p *javaParser) seesCount() bool {
-	return p.sees("{") && len(p.rest) > 1 && unicode.IsDigit(rune(p.rest[1]))
+func (p *javaParser) peekIsCount() bool {
+	return p.peekIs("{") && len(p.rest) > 1 && unicode.IsDigit(rune(p.rest[1]))
 }
 
-// repetitions returns the atom with its quantifier, if it has one.
-func (p *javaParser) repetitions(atom *node) *node {
+// parseQuantifier returns the atom with its quantifier, if it has one.
+func (p *javaParser) parseQuantifier(atom *node) *node {
 	n := node{op: opRepeat, subs: []*node{atom}, maxCount: unbounded}
 	switch {
-	case p.take("*"):
-	case p.take("+"):
+	case p.consume("*"):
+	case p.consume("+"):
 		n.minCount = 1
-	case p.take("?"):
+	case p.consume("?"):
 		n.maxCount = 1
-	case p.seesCount():
-		minCount, maxCount, isRange := strings.Cut(strings.TrimPrefix(p.until("}"), "{"), ",")
-		if n.minCount = p.count(minCount); !isRange {
+	case p.peekIsCount():
+		minCount, maxCount, isRange := strings.Cut(strings.TrimPrefix(p.readUntil("}"), "{"), ",")
+		if n.minCount = p.parseCount(minCount); !isRange {
 			n.maxCount = n.minCount
 		} else if maxCount != "" {
-			n.maxCount = p.count(maxCount)
+			n.maxCount = p.parseCount(maxCount)
 		}
 		if n.maxCount < n.minCount {
-			p.invalid("invalid repeat count")
+			p.failInvalid("invalid repeat count")
 		}
 	default:
 		return atom
 	}
-	if n.lazy = p.take("?"); !n.lazy && p.take("+") {
-		p.backtracks = "a possessive quantifier"
-		return measured(node{op: opAtomic, subs: []*node{measured(n)}})
+	if n.lazy = p.consume("?"); !n.lazy && p.consume("+") {
+		p.backtrackReason = "a possessive quantifier"
+		return newNode(node{op: opAtomic, subs: []*node{newNode(n)}})
 	}
-	return measured(n)
+	return newNode(n)
 }
 
-func (p *javaParser) count(digits string) int {
+func (p *javaParser) parseCount(digits string) int {
 	n, err := strconv.ParseUint(strings.TrimSpace(digits), 10, 31)
 	if err != nil {
-		p.invalid("invalid repeat count")
+		p.failInvalid("invalid repeat count")
 	}
 	return int(n)
 }
 
-// atom parses one atom of the expression. It returns nil for a group that only sets flags.
-func (p *javaParser) atom() *node {
+// parseAtom parses one atom of the expression. It returns nil for a group that only sets flags.
+func (p *javaParser) parseAtom() *node {
 	switch {
-	case p.take("("):
-		return p.group()
-	case p.take("["):
-		return setNode(p.class())
-	case p.take("."):
-		if p.has('s') {
+	case p.consume("("):
+		return p.parseGroup()
+	case p.consume("["):
+		return setNode(p.parseClass())
+	case p.consume("."):
+		if p.hasFlag('s') {
 			return setNode(runeSet{}.complement())
 		}
 		return setNode(rangesOf("\n\n\r\r\u0085\u0085\u2028\u2029").complement())
-	case p.has('m') && p.take("^"):
+	case p.hasFlag('m') && p.consume("^"):
 		p.hasLineAnchors = true
-		return anchor(`\A`, atLineStart)
-	case p.has('m') && p.take("$"):
+		return newAnchorNode(`\A`, atLineStart)
+	case p.hasFlag('m') && p.consume("$"):
 		p.hasLineAnchors = true
-		return anchor(`\z`, atLineEnd)
-	case p.take("^"), p.take(`\A`):
-		return anchor(`\A`, atStart)
-	case p.take("$"), p.take(`\Z`):
+		return newAnchorNode(`\z`, atLineEnd)
+	case p.consume("^"), p.consume(`\A`):
+		return newAnchorNode(`\A`, atStart)
+	case p.consume("$"), p.consume(`\Z`):
 		p.hasDollar = true
-		return anchor(`\z`, atLastLineEnd)
-	case p.take(`\z`):
-		return anchor(`\z`, atEnd)
-	case p.take(`\b{g}`):
-		p.unsupported(`\b{g}`)
-	case p.take(`\b`):
-		return anchor(`\b`, atWordBoundary)
-	case p.take(`\B`):
-		return anchor(`\B`, func(before, after string) bool { return !atWordBoundary(before, after) })
-	case p.take(`\R`):
-		crlf := combined(opConcat, []*node{setNode(rangesOf("\r\r")), setNode(rangesOf("\n\n"))})
-		return combined(opAlternate, []*node{crlf, setNode(predefinedClass("v"))})
-	case p.sees(`\k<`), p.sees(`\`) && len(p.rest) > 1 && '1' <= p.rest[1] && p.rest[1] <= '9':
-		return p.backreference()
-	case p.seesCount():
-		return combined(opConcat, nil) // Java applies a repetition count without an operand to the empty string.
-	case p.take("*"), p.take("+"), p.take("?"):
-		p.invalid("missing argument to repetition operator")
+		return newAnchorNode(`\z`, atLastLineEnd)
+	case p.consume(`\z`):
+		return newAnchorNode(`\z`, atEnd)
+	case p.consume(`\b{g}`):
+		p.failUnsupported(`\b{g}`)
+	case p.consume(`\b`):
+		return newAnchorNode(`\b`, atWordBoundary)
+	case p.consume(`\B`):
+		return newAnchorNode(`\B`, func(before, after string) bool { return !atWordBoundary(before, after) })
+	case p.consume(`\R`):
+		crlf := newCompoundNode(opConcat, []*node{setNode(rangesOf("\r\r")), setNode(rangesOf("\n\n"))})
+		return newCompoundNode(opAlternate, []*node{crlf, setNode(predefinedClass("v"))})
+	case p.peekIs(`\k<`), p.peekIs(`\`) && len(p.rest) > 1 && '1' <= p.rest[1] && p.rest[1] <= '9':
+		return p.parseBackreference()
+	case p.peekIsCount():
+		return newCompoundNode(opConcat, nil) // Java applies a repetition count without an operand to the empty string.
+	case p.consume("*"), p.consume("+"), p.consume("?"):
+		p.failInvalid("missing argument to repetition operator")
 	}
-	if set, ok := p.classEscape(); ok {
+	if set, ok := p.parseClassEscape(); ok {
 		return setNode(set)
 	}
-	r := p.literal()
-	return setNode(p.folded(runeSet{{r, r}}))
+	r := p.parseLiteral()
+	return setNode(p.foldCase(runeSet{{r, r}}))
 }
 
-func setNode(set runeSet) *node { return measured(node{op: opSet, set: set}) }
+func setNode(set runeSet) *node { return newNode(node{op: opSet, set: set}) }
 
-func anchor(re2 string, holds func(before, after string) bool) *node {
-	return measured(node{op: opAnchor, text: re2, holds: holds})
+func newAnchorNode(re2 string, holds func(before, after string) bool) *node {
+	return newNode(node{op: opAnchor, text: re2, anchorMatches: holds})
 }
 
-// group parses a group after its opening parenthesis.
-func (p *javaParser) group() *node {
+// parseGroup parses a group after its opening parenthesis.
+func (p *javaParser) parseGroup() *node {
 	n, outerFlags := node{op: opConcat}, p.flags
 	switch {
-	case p.sees("?=") || p.sees("?!"):
-		n.op, n.negated, p.backtracks, p.rest = opLookahead, p.rest[1] == '!', "lookahead", p.rest[2:]
-	case p.sees("?<=") || p.sees("?<!"):
-		n.op, n.negated, p.backtracks, p.rest = opLookbehind, p.rest[2] == '!', "lookbehind", p.rest[3:]
-	case p.take("?>"):
-		n.op, p.backtracks = opAtomic, "an atomic group"
-	case p.take("?<"), p.take("?P<"):
+	case p.peekIs("?=") || p.peekIs("?!"):
+		n.op, n.negated, p.backtrackReason, p.rest = opLookahead, p.rest[1] == '!', "lookahead", p.rest[2:]
+	case p.peekIs("?<=") || p.peekIs("?<!"):
+		n.op, n.negated, p.backtrackReason, p.rest = opLookbehind, p.rest[2] == '!', "lookbehind", p.rest[3:]
+	case p.consume("?>"):
+		n.op, p.backtrackReason = opAtomic, "an atomic group"
+	case p.consume("?<"), p.consume("?P<"):
 		p.groups++
-		n.op, n.group, n.text = opCapture, p.groups, p.until(">")
+		n.op, n.group, n.text = opCapture, p.groups, p.readUntil(">")
 		isInvalid := func(r rune) bool { return r > unicode.MaxASCII || !atWordBoundary("", string(r)) }
 		if n.text == "" || strings.ContainsFunc(n.text, isInvalid) || p.groupNamed[n.text] != 0 {
-			p.invalid("invalid or duplicate group name")
+			p.failInvalid("invalid or duplicate group name")
 		}
 		p.groupNamed[n.text] = n.group
-	case p.take("?"):
+	case p.consume("?"):
 		if p.setFlags(); p.cut(")") {
 			return nil
 		} else if !p.cut(":") {
-			p.invalid("unknown kind of group")
+			p.failInvalid("unknown kind of group")
 		}
 	default:
 		p.groups++
 		n.op, n.group = opCapture, p.groups
 	}
-	p.enter()
-	if n.subs = []*node{p.alternatives()}; !p.take(")") {
-		p.invalid("missing closing )")
+	p.enterNesting()
+	if n.subs = []*node{p.parseAlternatives()}; !p.consume(")") {
+		p.failInvalid("missing closing )")
 	}
 	p.nesting--
 	if p.flags = outerFlags; n.op == opConcat {
 		return n.subs[0]
 	}
-	return measured(n)
+	return newNode(n)
 }
 
 func (p *javaParser) setFlags() {
@@ -338,28 +338,28 @@ func (p *javaParser) setFlags() {
 		case !on:
 			p.flags = strings.ReplaceAll(p.flags, flag, "")
 		case flag == "d" || flag == "U":
-			p.unsupported("the flag " + flag)
+			p.failUnsupported("the flag " + flag)
 		case !strings.Contains(p.flags, flag):
 			p.flags += flag
 		}
 	}
 }
 
-func (p *javaParser) backreference() *node {
+func (p *javaParser) parseBackreference() *node {
 	n := node{op: opBackreference}
 	if p.cut(`\k<`) {
-		if n.group = p.groupNamed[p.until(">")]; n.group == 0 {
-			p.invalid(`\k names no earlier group`)
+		if n.group = p.groupNamed[p.readUntil(">")]; n.group == 0 {
+			p.failInvalid(`\k names no earlier group`)
 		}
 	} else {
-		// Further digits belong to the number as long as there is such a group.
+		// As in Java, a further digit is part of the backreference's number only if a group with that number exists.
 		n.group, p.rest = int(p.rest[1]-'0'), p.rest[2:]
 		for p.rest != "" && unicode.IsDigit(rune(p.rest[0])) && 10*n.group+int(p.rest[0]-'0') <= p.groups {
 			n.group = 10*n.group + int(p.next()-'0')
 		}
 	}
-	if p.backtracks = "a backreference"; p.has('i') {
-		p.unsupported("a backreference that ignores case")
+	if p.backtrackReason = "a backreference"; p.hasFlag('i') {
+		p.failUnsupported("a backreference that ignores case")
 	}
-	return measured(n)
+	return newNode(n)
 }

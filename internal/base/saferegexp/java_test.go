@@ -20,7 +20,7 @@ func find(expression, s string) (bool, error) {
 }
 
 // The expected results come from java.util.regex.
-func TestJavaExpressions(t *testing.T) {
+func TestExpressionsMatchLikeJavaRegex(t *testing.T) {
 	for _, c := range []struct{ expression, matching, other string }{
 		{`^\u0041$`, "A", "u0041"},
 		{`^\uD83D\uDE00\0101\x42\cA\e$`, "😀AB\x01\x1b", "😀"},
@@ -51,7 +51,7 @@ func TestJavaExpressions(t *testing.T) {
 	}
 }
 
-func TestJavaErrorsNameTheCause(t *testing.T) {
+func TestJavaRegexErrorsNameTheCause(t *testing.T) {
 	for expression, want := range map[string]string{
 		`a)|(b`: "unexpected )", `[a`: "missing closing ]", `*`: "missing argument", `a{2,1}`: "repeat count",
 		`\y`: `escape sequence \y`, `\p{InGreek}`: `\p{InGreek} is not supported`, `(?U)\w`: "flag U is not supported",
@@ -66,7 +66,7 @@ func TestJavaErrorsNameTheCause(t *testing.T) {
 	}
 }
 
-func TestJavaMatchingIsBounded(t *testing.T) {
+func TestJavaRegexMatchingStopsAtStepBudget(t *testing.T) {
 	long := strings.Repeat("a", 100_000)
 	for expression, s := range map[string]string{
 		`^(?=(a+)+b)`: long[:100], `(?=a)a*b`: long, `(?<=ba*)c`: long, `^(?:(?!b).)*$`: long, `(a*)\1*b`: long,
@@ -90,7 +90,7 @@ func TestAFinalNewlineDoesNotMakeMatchingExpensive(t *testing.T) {
 	}
 }
 
-func TestTranslationsAreShortAndMatchTheSameCharacters(t *testing.T) {
+func TestRE2TranslationsAreShortAndMatchTheSameCharacters(t *testing.T) {
 	if translated, err := ToRE2(strings.Repeat("orders.eu.a.*|", 25) + "x"); err != nil || len(translated) > 2000 {
 		t.Errorf("the translation has %d bytes: %v", len(translated), err)
 	}
@@ -111,7 +111,8 @@ func TestTranslationsAreShortAndMatchTheSameCharacters(t *testing.T) {
 	}
 }
 
-// generate returns one of the forms, with each @ replaced by a generated expression.
+// generate returns a random regular expression. It picks one of the templates in forms and replaces each @ with a
+// generated subexpression.
 func generate(r *rand.Rand, depth int, forms []string) string {
 	form := forms[r.IntN(len(forms))]
 	for strings.Contains(form, "@") {

@@ -1,6 +1,6 @@
 // Package saferegexp evaluates the regular expressions that clients and operators supply, at a bounded cost.
 //
-// [Whole] takes the syntax of RE2, which Kafka uses for subscriptions and transactional IDs. Such an expression takes
+// [CompileFullMatch] takes the syntax of RE2, which Kafka uses for subscriptions and transactional IDs. Such an expression takes
 // time in proportion to its program, which x{1000} makes far larger than its text.
 //
 // [ToRE2] and [CompileJava] take the syntax of java.util.regex, which Kafka's configuration and Confluent's services

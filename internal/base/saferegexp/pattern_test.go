@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestWholeMatchesEntireName(t *testing.T) {
+func TestFullMatchRequiresEntireName(t *testing.T) {
 	for expression, want := range map[string]bool{"l|list.*?": true, "list": false, "isted": false, `[\w.-]{1,249}`: true} {
 		if matches, err := Whole(expression); err != nil || matches("listed") != want {
 			t.Errorf("%s: %v, want %v", expression, err, want)

@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 )
 
-// runeSet is a character class as inclusive ranges, which are sorted and do not touch.
+// runeSet is a character class, stored as inclusive ranges that are sorted and neither overlap nor adjoin.
 type runeSet [][2]rune
 
 // union returns the set of the characters in any of the lists of ranges, which need not be sorted.
@@ -27,7 +27,8 @@ func union(lists ...runeSet) (set runeSet) {
 	return set
 }
 
-// rangesOf returns the set of a string in which each two characters are the first and last of a range.
+// rangesOf builds a set from a string in which each pair of characters gives the first and the last character of a
+// range.
 func rangesOf(bounds string) (set runeSet) {
 	for pair := range slices.Chunk([]rune(bounds), 2) {
 		set = append(set, [2]rune(pair))
@@ -79,11 +80,11 @@ func (s runeSet) intersect(other runeSet) runeSet {
 	return union(s.complement(), other.complement()).complement()
 }
 
-// lastCased is above all characters that have another case.
+// lastCased is an upper bound for the code points of all characters that have another case.
 const lastCased = 0x1FFFF
 
-// withOtherCases returns the set with the other cases of its characters, as far as both are at most last. It also
-// returns how many characters it has looked at.
+// withOtherCases returns the set extended by the case variants of its characters. It ignores characters and variants
+// above the code point last. It also returns the number of characters that it examined.
 func (s runeSet) withOtherCases(last rune) (_ runeSet, work int) {
 	var others runeSet
 	for _, pair := range s {

@@ -21,7 +21,7 @@ var loopback = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 
 // Network is an in-memory network. It is safe for concurrent use.
 type Network struct {
-	mu        sync.Mutex // Guards the fields below. A stream's lock may be taken while it is held.
+	mu        sync.Mutex // mu guards the fields below. A stream's lock may be acquired while it is held.
 	hosts     map[string]*Host
 	byIP      map[netip.Addr]*Host
 	listeners map[endpoint]*Listener
@@ -53,7 +53,7 @@ func (n *Network) SetLatency(latency time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.latency = latency
-	n.changedLocked()
+	n.applyLinksLocked()
 }
 
 // Link describes the faults on the path from one host to another. The zero value is a healthy link.
@@ -69,7 +69,7 @@ func (n *Network) SetLink(from, to *Host, l Link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.links[direction{from, to}] = l
-	n.changedLocked()
+	n.applyLinksLocked()
 }
 
 // Cut partitions two hosts from each other, in both directions, until Reconnect is called.
@@ -82,7 +82,7 @@ func (n *Network) setLinks(a, b *Host, l Link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.links[direction{a, b}], n.links[direction{b, a}] = l, l
-	n.changedLocked()
+	n.applyLinksLocked()
 }
 
 // linkLocked returns the link between two hosts, with the network's latency added to its delay.
@@ -92,8 +92,8 @@ func (n *Network) linkLocked(from, to *Host) Link {
 	return l
 }
 
-// changedLocked applies the current link settings to all connections and wakes blocked dialers.
-func (n *Network) changedLocked() {
+// applyLinksLocked applies the current link settings to all connections and wakes blocked dialers.
+func (n *Network) applyLinksLocked() {
 	for c := range n.conns {
 		c.out.setLink(n.linkLocked(c.near, c.far))
 		c.in.setLink(n.linkLocked(c.far, c.near))

@@ -20,8 +20,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// connected returns both ends of a new connection between the hosts a and b.
-func connected(t *testing.T, n *Network) (dialed, accepted *Conn) {
+// newConnPair returns both ends of a new connection between the hosts a and b.
+func newConnPair(t *testing.T, n *Network) (dialed, accepted *Conn) {
 	t.Helper()
 	l, err := n.Host("b").Listen(t.Context(), "tcp", ":0")
 	if err != nil {
@@ -61,7 +61,7 @@ func wantRead(t *testing.T, c net.Conn, want string) {
 	}
 }
 
-func TestAddressResolution(t *testing.T) {
+func TestHostNamesAndAddressesAreResolved(t *testing.T) {
 	n := New()
 	a, b := n.Host("a"), n.Host("b")
 	l, err := b.Listen(t.Context(), "tcp", "b:9092")
@@ -179,7 +179,7 @@ func TestFullBacklogBlocksDialers(t *testing.T) {
 func TestCloseBehavesLikeTCP(t *testing.T) {
 	one := make([]byte, 1)
 	t.Run("close after sending", func(t *testing.T) {
-		d, a := connected(t, New())
+		d, a := newConnPair(t, New())
 		send(t, d, "bye")
 		if err := d.Close(); err != nil {
 			t.Fatal(err)
@@ -199,7 +199,7 @@ func TestCloseBehavesLikeTCP(t *testing.T) {
 		wantErr(t, "own write", err, net.ErrClosed)
 	})
 	t.Run("close with bytes unread", func(t *testing.T) {
-		d, a := connected(t, New())
+		d, a := newConnPair(t, New())
 		send(t, a, "unread")
 		send(t, d, "lost")
 		_ = d.Close()
@@ -209,7 +209,7 @@ func TestCloseBehavesLikeTCP(t *testing.T) {
 		wantErr(t, "write", err, syscall.ECONNRESET)
 	})
 	t.Run("reset", func(t *testing.T) {
-		d, a := connected(t, New())
+		d, a := newConnPair(t, New())
 		send(t, d, "lost")
 		d.Reset()
 		_, err := a.Read(one)
@@ -218,7 +218,7 @@ func TestCloseBehavesLikeTCP(t *testing.T) {
 		wantErr(t, "own read", err, net.ErrClosed)
 	})
 	t.Run("half close", func(t *testing.T) {
-		d, a := connected(t, New())
+		d, a := newConnPair(t, New())
 		send(t, d, "request")
 		if err := d.CloseWrite(); err != nil {
 			t.Fatal(err)
@@ -232,14 +232,14 @@ func TestCloseBehavesLikeTCP(t *testing.T) {
 		wantErr(t, "write after CloseWrite", err, syscall.EPIPE)
 	})
 	t.Run("close unblocks readers and writers", func(t *testing.T) {
-		d, _ := connected(t, New())
+		d, _ := newConnPair(t, New())
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			_, err := d.Read(one)
 			wantErr(t, "read", err, net.ErrClosed)
 		})
 		wg.Go(func() {
-			_, err := d.Write(make([]byte, streamMax+1))
+			_, err := d.Write(make([]byte, maxBytesInFlight+1))
 			wantErr(t, "write", err, net.ErrClosed)
 		})
 		time.Sleep(time.Millisecond)
@@ -248,9 +248,9 @@ func TestCloseBehavesLikeTCP(t *testing.T) {
 	})
 }
 
-func TestDeadlines(t *testing.T) {
+func TestDeadlinesInterruptBlockedCalls(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		d, a := connected(t, New())
+		d, a := newConnPair(t, New())
 		one := make([]byte, 1)
 		began := time.Now()
 		_ = d.SetReadDeadline(began.Add(time.Hour))
@@ -264,9 +264,9 @@ func TestDeadlines(t *testing.T) {
 			t.Errorf("waited %v", took)
 		}
 		_ = d.SetWriteDeadline(time.Now().Add(time.Minute))
-		n, err := d.Write(make([]byte, streamMax+5))
+		n, err := d.Write(make([]byte, maxBytesInFlight+5))
 		wantErr(t, "write", err, os.ErrDeadlineExceeded)
-		if n != streamMax {
+		if n != maxBytesInFlight {
 			t.Errorf("%d bytes were sent", n)
 		}
 		_ = d.SetDeadline(time.Time{})
@@ -283,12 +283,12 @@ func TestDeadlines(t *testing.T) {
 	})
 }
 
-func TestLatency(t *testing.T) {
+func TestLatencyDelaysDeliveryWithoutReordering(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := New()
 		n.SetLatency(10 * time.Millisecond)
 		began := time.Now()
-		d, a := connected(t, n)
+		d, a := newConnPair(t, n)
 		check := func(what string, want time.Duration) {
 			t.Helper()
 			if got := time.Since(began); got != want {
@@ -316,10 +316,10 @@ func TestLatency(t *testing.T) {
 	})
 }
 
-func TestPartitionHoldsDataUntilReconnect(t *testing.T) {
+func TestNetworkPartitionHoldsDataUntilReconnect(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := New()
-		d, a := connected(t, n)
+		d, a := newConnPair(t, n)
 		n.Cut(n.Host("b"), n.Host("a"))
 		send(t, d, "late")
 		_ = a.SetReadDeadline(time.Now().Add(time.Minute))
@@ -355,7 +355,7 @@ func TestPartitionHoldsDataUntilReconnect(t *testing.T) {
 func TestBytesArriveInOrderOnce(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := New()
-		d, a := connected(t, n)
+		d, a := newConnPair(t, n)
 		const total = 3 << 20
 		var wg sync.WaitGroup
 		for i, pipe := range [][2]*Conn{{d, a}, {a, d}} {
@@ -396,7 +396,7 @@ func TestBytesArriveInOrderOnce(t *testing.T) {
 func TestSetLinkAffectsOneDirection(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := New()
-		dialed, accepted := connected(t, n)
+		dialed, accepted := newConnPair(t, n)
 		a, b, began := n.Host("a"), n.Host("b"), time.Now()
 		n.SetLink(a, b, Link{Cut: true})
 		n.SetLink(b, a, Link{Delay: time.Second})

@@ -9,12 +9,12 @@ import (
 	"time"
 )
 
-// streamMax limits the bytes in flight in one direction. It models the combined socket buffers of both ends.
-const streamMax = 256 << 10
+// maxBytesInFlight limits the bytes in flight in one direction. It models the combined socket buffers of both ends.
+const maxBytesInFlight = 256 << 10
 
 // stream carries the bytes of one direction of a connection.
 type stream struct {
-	mu   sync.Mutex // Guards the fields below.
+	mu   sync.Mutex // mu guards the fields below.
 	cond sync.Cond  // cond is signaled when a field changes, a deadline expires or data arrives.
 
 	latency time.Duration
@@ -66,7 +66,7 @@ func (s *stream) recv(p []byte) (int, error) {
 		switch now := time.Now(); {
 		case s.readerGone:
 			return 0, net.ErrClosed
-		case s.read.passed(now):
+		case s.read.hasPassed(now):
 			return 0, os.ErrDeadlineExceeded
 		case len(p) == 0:
 			return 0, nil
@@ -145,7 +145,7 @@ func (s *stream) send(p []byte) (int, error) {
 		switch now := time.Now(); {
 		case s.writerGone:
 			return n, net.ErrClosed
-		case s.write.passed(now):
+		case s.write.hasPassed(now):
 			return n, os.ErrDeadlineExceeded
 		case s.reset && !s.held:
 			return n, os.NewSyscallError("write", syscall.ECONNRESET)
@@ -153,8 +153,8 @@ func (s *stream) send(p []byte) (int, error) {
 			return n, os.NewSyscallError("write", syscall.EPIPE)
 		case n == len(p):
 			return n, nil
-		case s.size < streamMax:
-			room := min(streamMax-s.size, len(p)-n)
+		case s.size < maxBytesInFlight:
+			room := min(maxBytesInFlight-s.size, len(p)-n)
 			s.putLocked(p[n:n+room], now)
 			if n += room; n == len(p) {
 				return n, nil
@@ -253,7 +253,7 @@ type deadline struct {
 	timer *time.Timer
 }
 
-func (d *deadline) passed(now time.Time) bool { return !d.at.IsZero() && !d.at.After(now) }
+func (d *deadline) hasPassed(now time.Time) bool { return !d.at.IsZero() && !d.at.After(now) }
 
 func (d *deadline) set(at time.Time, wake func()) {
 	d.at = at

@@ -33,7 +33,7 @@ func TestMarkTracksDurability(t *testing.T) {
 			t.Errorf("%d syncs, want %d", n, want)
 		}
 	}
-	syncs(1) // A zero Mark has an unknown state, so the first call must sync.
+	syncs(1) // A zero vfs.Mark has an unknown state, so the first call must sync.
 	syncs(0)
 	if _, err := f.WriteAt([]byte("x"), 0); err != nil {
 		t.Fatal(err)
@@ -90,7 +90,7 @@ func TestFailedSyncFailsAllLaterSyncs(t *testing.T) {
 	}
 }
 
-func TestOpenDiskOnOSFileSystem(t *testing.T) {
+func TestOpenDiskWorksOnOSFileSystem(t *testing.T) {
 	d, err := vfs.OpenDisk(vfs.Default, t.TempDir())
 	if err != nil {
 		t.Fatal(err)

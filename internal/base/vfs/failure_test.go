@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestClassify(t *testing.T) {
+func TestClassifyDistinguishesTransientAndPermanentErrors(t *testing.T) {
 	for name, test := range map[string]struct {
 		err  error
 		want Failure

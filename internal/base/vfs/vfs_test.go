@@ -104,7 +104,7 @@ func TestFilesAreReadAndWrittenByPosition(t *testing.T) {
 	})
 }
 
-func TestCreateRenameAndRemove(t *testing.T) {
+func TestFilesCanBeCreatedRenamedAndRemoved(t *testing.T) {
 	forEach(t, func(t *testing.T, fsys vfs.FS, dir string) {
 		name := func(parts ...string) string { return filepath.Join(append([]string{dir}, parts...)...) }
 		_, err := fsys.OpenFile(name("a"), os.O_RDWR, 0)
@@ -169,7 +169,7 @@ func TestLockIsExclusive(t *testing.T) {
 	})
 }
 
-func TestDiskUsage(t *testing.T) {
+func TestDiskUsageReportsTotalAndUsableBytes(t *testing.T) {
 	forEach(t, func(t *testing.T, fsys vfs.FS, dir string) {
 		total, usable, err := fsys.DiskUsage(dir)
 		must(t, err)

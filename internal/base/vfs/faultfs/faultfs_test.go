@@ -23,7 +23,7 @@ func open(t *testing.T, fsys vfs.FS, name string) vfs.File {
 	return f
 }
 
-func TestFaultsByKindPathAndNumber(t *testing.T) {
+func TestFaultsMatchByKindPathAndCount(t *testing.T) {
 	fsys := New(memfs.New())
 	a, b := open(t, fsys, "/a.log"), open(t, fsys, "/b.index")
 	fault := fsys.Inject(Fault{Kinds: []Kind{Write}, Path: "*.log", Skip: 1, Times: 2, Err: errBoom})
@@ -70,7 +70,7 @@ func TestFailedSyncSyncsNothing(t *testing.T) {
 	}
 }
 
-func TestTornWrite(t *testing.T) {
+func TestTornWriteStoresHalfOfTheData(t *testing.T) {
 	fsys := New(memfs.New())
 	f := open(t, fsys, "/f")
 	fsys.Inject(Fault{Kinds: []Kind{Write}, Times: 1, Err: errBoom, Torn: true})
@@ -97,7 +97,7 @@ func TestHookSeesOperationsInOrder(t *testing.T) {
 	}
 }
 
-func TestSlowDisk(t *testing.T) {
+func TestDelayFaultSlowsOperations(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		fsys := New(memfs.New())
 		f := open(t, fsys, "/f")

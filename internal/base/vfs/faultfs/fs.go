@@ -73,8 +73,8 @@ func (f *FS) Count(of ...Kind) int {
 	return total
 }
 
-// before counts an operation, calls the hook, applies any delay, and returns the fault that affects the operation.
-func (f *FS) before(op Op) Fault {
+// beforeOp counts an operation, calls the hook, applies any delay, and returns the fault that affects the operation.
+func (f *FS) beforeOp(op Op) Fault {
 	f.mu.Lock()
 	f.counts[op.Kind]++
 	hook, hit := f.hook, Fault{}
@@ -95,7 +95,7 @@ func (f *FS) before(op Op) Fault {
 }
 
 func (f *FS) check(op Op) error {
-	if hit := f.before(op); hit.Err != nil {
+	if hit := f.beforeOp(op); hit.Err != nil {
 		return &fs.PathError{Op: op.Kind.String(), Path: op.Path, Err: hit.Err}
 	}
 	return nil
@@ -200,7 +200,7 @@ type volume struct {
 }
 
 func (v *volume) Sync() error {
-	if hit := v.fsys.before(Op{Kind: SyncVolume, Path: v.name}); hit.Err != nil {
+	if hit := v.fsys.beforeOp(Op{Kind: SyncVolume, Path: v.name}); hit.Err != nil {
 		return &fs.PathError{Op: "sync", Path: v.name, Err: hit.Err}
 	}
 	return v.inner.Sync()
@@ -232,7 +232,7 @@ func (f *file) ReadAt(p []byte, off int64) (int, error) {
 
 func (f *file) WriteAt(p []byte, off int64) (int, error) {
 	op := Op{Kind: Write, Path: f.Name(), Position: off, Length: int64(len(p))}
-	hit := f.fsys.before(op)
+	hit := f.fsys.beforeOp(op)
 	if hit.Err == nil {
 		return f.inner.WriteAt(p, off)
 	}

@@ -156,7 +156,7 @@ func (f *file) ReadAt(p []byte, off int64) (int, error) {
 func (f *file) WriteAt(p []byte, off int64) (int, error) {
 	f.fsys.mu.Lock()
 	defer f.fsys.mu.Unlock()
-	if err := f.writable("write"); err != nil {
+	if err := f.checkWritable("write"); err != nil {
 		return 0, err
 	}
 	if off < 0 {
@@ -174,7 +174,7 @@ func (f *file) WriteAt(p []byte, off int64) (int, error) {
 	return len(p), nil
 }
 
-func (f *file) writable(op string) error {
+func (f *file) checkWritable(op string) error {
 	switch {
 	case f.closed:
 		return f.fail(op, fs.ErrClosed)
@@ -197,7 +197,7 @@ func (f *file) Sync() error {
 func (f *file) Truncate(size int64) error {
 	f.fsys.mu.Lock()
 	defer f.fsys.mu.Unlock()
-	if err := f.writable("truncate"); err != nil {
+	if err := f.checkWritable("truncate"); err != nil {
 		return err
 	}
 	if size < 0 {
@@ -212,7 +212,7 @@ func (f *file) Truncate(size int64) error {
 func (f *file) Preallocate(position, size int64) error {
 	f.fsys.mu.Lock()
 	defer f.fsys.mu.Unlock()
-	if err := f.writable("preallocate"); err != nil {
+	if err := f.checkWritable("preallocate"); err != nil {
 		return err
 	}
 	if position < 0 || size < 0 {
@@ -242,7 +242,7 @@ func (f *file) Close() error {
 	f.closed = true
 	f.node.handles--
 	f.fsys.open--
-	f.fsys.collect(f.node)
+	f.fsys.freeIfUnreferenced(f.node)
 	return nil
 }
 

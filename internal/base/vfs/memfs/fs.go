@@ -84,14 +84,14 @@ func (f *FS) release(n *node, size int64) {
 	}
 }
 
-// collect frees the blocks of a node that has no directory entries and no open handles.
-func (f *FS) collect(n *node) {
+// freeIfUnreferenced frees the blocks of a node that has no directory entries and no open handles.
+func (f *FS) freeIfUnreferenced(n *node) {
 	if n.links == 0 && n.handles == 0 {
 		f.release(n, 0)
 	}
 }
 
-func fail(op, name string, err error) error { return &fs.PathError{Op: op, Path: name, Err: err} }
+func pathError(op, name string, err error) error { return &fs.PathError{Op: op, Path: name, Err: err} }
 
 // split returns the elements of a path, relative to the root.
 func split(name string) []string {
@@ -138,14 +138,14 @@ func (f *FS) OpenFile(name string, flag int, _ fs.FileMode) (vfs.File, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if flag&os.O_APPEND != 0 {
-		return nil, fail("open", name, syscall.EINVAL) // Appending is not supported, because files are written only at explicit positions.
+		return nil, pathError("open", name, syscall.EINVAL) // Appending is not supported, because files are written only at explicit positions.
 	}
 	if f.open >= f.maxOpen {
-		return nil, fail("open", name, syscall.EMFILE)
+		return nil, pathError("open", name, syscall.EMFILE)
 	}
 	n, err := f.openNode(name, flag)
 	if err != nil {
-		return nil, fail("open", name, err)
+		return nil, pathError("open", name, err)
 	}
 	n.handles++
 	f.open++
@@ -182,14 +182,14 @@ func (f *FS) Remove(name string) error {
 	defer f.mu.Unlock()
 	dir, base, err := f.parent(name)
 	if err != nil {
-		return fail("remove", name, err)
+		return pathError("remove", name, err)
 	}
 	n := dir.names[base]
 	switch {
 	case n == nil:
-		return fail("remove", name, fs.ErrNotExist)
+		return pathError("remove", name, fs.ErrNotExist)
 	case len(n.names) > 0:
-		return fail("remove", name, syscall.ENOTEMPTY)
+		return pathError("remove", name, syscall.ENOTEMPTY)
 	}
 	f.apply(&change{edits: []edit{{dir: dir, name: base, from: n}}})
 	return nil
@@ -282,7 +282,7 @@ func (f *FS) MkdirAll(name string, _ fs.FileMode) error {
 			f.apply(&change{edits: []edit{{dir: dir, name: part, to: next}}})
 		}
 		if !next.isDir() {
-			return fail("mkdir", name, syscall.ENOTDIR)
+			return pathError("mkdir", name, syscall.ENOTDIR)
 		}
 		dir = next
 	}
@@ -301,7 +301,7 @@ func (f *FS) ReadDir(name string) ([]fs.DirEntry, error) {
 		err = syscall.EMFILE
 	}
 	if err != nil {
-		return nil, fail("open", name, err)
+		return nil, pathError("open", name, err)
 	}
 	entries := make([]fs.DirEntry, 0, len(dir.names))
 	for _, base := range slices.Sorted(maps.Keys(dir.names)) {
@@ -316,7 +316,7 @@ func (f *FS) Stat(name string) (fs.FileInfo, error) {
 	defer f.mu.RUnlock()
 	n, err := f.find(name)
 	if err != nil {
-		return nil, fail("stat", name, err)
+		return nil, pathError("stat", name, err)
 	}
 	return newInfo(filepath.Base(name), n), nil
 }
@@ -330,7 +330,7 @@ func (f *FS) Lock(name string) (io.Closer, error) {
 		err = vfs.ErrLocked
 	}
 	if err != nil {
-		return nil, fail("lock", name, err)
+		return nil, pathError("lock", name, err)
 	}
 	n.locked = true
 	n.handles++
@@ -355,7 +355,7 @@ func (f *FS) DiskUsage(name string) (total, usable int64, err error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	if _, err := f.find(name); err != nil {
-		return 0, 0, fail("statfs", name, err)
+		return 0, 0, pathError("statfs", name, err)
 	}
 	if f.capacity == math.MaxInt64 {
 		return unlimited, unlimited - f.used*blockSize, nil

@@ -58,7 +58,7 @@ func TestCrashLosesUnsyncedChanges(t *testing.T) {
 	}
 }
 
-func TestSyncedFileWithoutSyncedNameIsLost(t *testing.T) {
+func TestSyncedFileIsLostIfDirectoryIsNotSynced(t *testing.T) {
 	fsys := New()
 	must(t, fsys.MkdirAll("/d", 0o755))
 	must(t, create(t, fsys, "/d/f", []byte("x")).Sync())
@@ -190,7 +190,7 @@ func TestCloneAndOriginalAreIndependent(t *testing.T) {
 	}
 }
 
-func TestFullDisk(t *testing.T) {
+func TestWritesFailWhenCapacityIsReached(t *testing.T) {
 	fsys := New()
 	fsys.SetCapacity(3 * blockSize)
 	f := create(t, fsys, "/f", make([]byte, 2*blockSize))
@@ -224,7 +224,7 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-func TestMaxOpen(t *testing.T) {
+func TestOpenFailsAtOpenFileLimit(t *testing.T) {
 	fsys := New()
 	fsys.SetMaxOpen(1)
 	f := create(t, fsys, "/f", nil)

@@ -33,7 +33,7 @@ func (f *FS) apply(c *change) {
 	}
 	for _, e := range c.edits {
 		if e.from != nil {
-			f.collect(e.from)
+			f.freeIfUnreferenced(e.from)
 		}
 	}
 	f.pending = append(f.pending, c)
@@ -57,10 +57,10 @@ func (f *FS) SyncDir(name string) error {
 		err = syscall.ENOTDIR
 	}
 	if err != nil {
-		return fail("sync", name, err)
+		return pathError("sync", name, err)
 	}
 	if f.open >= f.maxOpen {
-		return fail("open", name, syscall.EMFILE)
+		return pathError("open", name, syscall.EMFILE)
 	}
 	f.pending = slices.DeleteFunc(f.pending, func(c *change) bool {
 		done := true
