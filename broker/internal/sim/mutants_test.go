@@ -64,8 +64,8 @@ var bugs = []bug{
 	{
 		name:       "acknowledge records before they are committed",
 		file:       "replica/append.go",
-		right:      "r.reached(r.Log().HighWatermark(),",
-		wrong:      "r.reached(r.Log().LogEndOffset(),",
+		right:      "r.hasReached(r.Log().HighWatermark(),",
+		wrong:      "r.hasReached(r.Log().LogEndOffset(),",
 		simulation: nodesArgs("partition"),
 		violation:  lost,
 	},
@@ -328,7 +328,7 @@ var bugs = []bug{
 	{
 		name:       "wait for a follower outside the ISR",
 		file:       "replica/partition/high_watermark.go",
-		right:      "now.Before(f.joinBy)",
+		right:      "now.Before(f.joinDeadline)",
 		wrong:      "now.Sub(f.lastFetch) < 2*time.Second",
 		simulation: cores,
 		violation:  "slow commit",

@@ -76,7 +76,7 @@ func (l *Log) finishSwap() error {
 	return l.finishSwapLocked()
 }
 
-// finishSwapLocked is like finishSwap, but the caller must hold l.finishing. It must succeed before the files of old
+// finishSwapLocked is like finishSwap, but the caller must hold l.fileOpsMu. It must succeed before the files of old
 // segments are modified or another cleaned segment is created.
 func (l *Log) finishSwapLocked() error {
 	if l.pendingSwap == nil {
