@@ -128,8 +128,8 @@ var bugs = []bug{
 	{
 		name:       "remove tombstones while a replica is out of sync",
 		file:       "storage/cleaner/cleaner.go",
-		right:      "KeepsDeletes: !inSync",
-		wrong:      "KeepsDeletes: false",
+		right:      "KeepDeletes: !inSync",
+		wrong:      "KeepDeletes: false",
 		simulation: nodesArgs("partition"),
 		violation:  "latest value|transactions are open",
 	},
