@@ -68,7 +68,7 @@ func (n *testNode) grant(permission kmsg.ACLPermissionType) {
 	for _, resourceType := range []kmsg.ACLResourceType{kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeGroup} {
 		req.Creations = append(req.Creations, acl.Binding{
 			Pattern: acl.Pattern{Type: resourceType, Name: "t", PatternType: acl.Literal}, Principal: "User:alice", Host: "*", Operation: kmsg.ACLOperationRead, Permission: permission,
-		}.Creation())
+		}.ToCreation())
 	}
 	if resp, err := req.RequestWith(n.t.Context(), n.client(loginAs("root"))); err != nil || resp.Results[0].ErrorCode != 0 {
 		n.t.Fatalf("%+v, %v", resp, err)
@@ -172,7 +172,7 @@ func TestControllerServesOnlySuperUsersBeforeACLsLoad(t *testing.T) {
 		}()
 		var err error
 		eventually(t, "the controller listens", func() bool {
-			_, err = peer.DoOnce(ctx, peer.Options{}, address, acl.Everything().Request())
+			_, err = peer.DoOnce(ctx, peer.Options{}, address, acl.MatchAll().Request())
 			return !errors.Is(err, peer.ErrNotDelivered)
 		})
 		cancel()

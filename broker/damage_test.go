@@ -330,7 +330,7 @@ func TestDamagedPartitionCanBeDeleted(t *testing.T) {
 	if _, err := n.admin().DeleteTopics(t.Context(), damagedTopic); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the damaged log is gone", func() bool { return len(n.broker.logs.Damaged()) == 0 })
+	eventually(t, "the damaged log is gone", func() bool { return len(n.broker.logs.DamagedLogs()) == 0 })
 	n.createTopic(damagedTopic, 2, nil)
 	if err := n.raw().produce(damagedTopic, 0); err != nil {
 		t.Errorf("produce to the new topic: %v", err)

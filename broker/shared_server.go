@@ -196,7 +196,7 @@ func (s *sharedServer) startAudit(ctx context.Context) error {
 	if queue := s.audit.File; queue != nil {
 		file := audit.File{FS: s.cfg.hooks.FS, Name: b.AuditFile, MaxBytes: b.AuditMaxBytes}
 		if err := file.Write(ctx, nil); err != nil {
-			return fmt.Errorf("moldau.audit.file, set %s: %w; choose a file in an existing directory that this user may write to", s.static.Place("moldau.audit.file"), err)
+			return fmt.Errorf("moldau.audit.file, set %s: %w; choose a file in an existing directory that this user may write to", s.static.OriginPhrase("moldau.audit.file"), err)
 		}
 		s.tasks.OnStop("audit file", func(ctx context.Context) error { return queue.Flush(ctx, file) })
 		s.tasks.Go("audit file", func(ctx context.Context) error { return queue.Run(ctx, file) })

@@ -63,7 +63,7 @@ func (a *testCA) client(keyStore string) *tls.Config {
 	if err != nil {
 		a.t.Fatal(err)
 	}
-	return c.ClientOf("localhost")
+	return c.ClientForHost("localhost")
 }
 
 // connectTLS opens a TLS connection, and returns it with the error of its first request.

@@ -40,7 +40,7 @@ type Partition struct {
 // List returns the partitions in the log directories of a stopped node, ordered by directory and name. It reads only
 // the end of each log. It passes problems to report with the same severity as Verify.
 func List(ctx context.Context, dirs []string, report func(*Finding)) ([]Partition, error) {
-	v := &verifier{fs: vfs.Default, isLocked: vfs.Locked, node: kafka.NoNode}
+	v := &verifier{fs: vfs.Default, isLocked: vfs.IsLocked, node: kafka.NoNode}
 	return v.list(ctx, dirs, report)
 }
 

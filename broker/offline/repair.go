@@ -53,10 +53,10 @@ func (r *Repair) checkMetadata() error {
 	return nil
 }
 
-// Diverges reports whether the repair would drop records that other replicas may still have. Such a loss would go
+// WouldDiverge reports whether the repair would drop records that other replicas may still have. Such a loss would go
 // undetected, because the replica keeps all offsets and stays in the ISR. Consumers would miss the records whenever
 // this replica is the leader.
-func (r *Repair) Diverges() bool {
+func (r *Repair) WouldDiverge() bool {
 	return len(r.Replicas) > 1 && slices.ContainsFunc(r.Segments, func(s *SegmentRepair) bool { return len(s.Lost) > 0 })
 }
 
@@ -397,7 +397,7 @@ func (r *Repair) Apply() (err error) {
 	if err := r.checkMetadata(); err != nil {
 		return err
 	}
-	if r.Diverges() && !r.DespiteReplicas {
+	if r.WouldDiverge() && !r.DespiteReplicas {
 		return fmt.Errorf("%s has other replicas, and this repair would permanently drop records that they may have: move %s out of its log directory and start the node, "+"which replicates the partition again. Use --despite-replicas only if the other replicas have also lost the records", r.Partition, r.Dir)
 	}
 	lock, err := r.fs.Lock(filepath.Join(filepath.Dir(r.Dir), lockFile))

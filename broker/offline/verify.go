@@ -71,7 +71,7 @@ type verifier struct {
 // in no particular order. Verify returns an error if emit fails, the context is canceled, or a directory cannot be
 // read.
 func Verify(ctx context.Context, dirs []string, o VerifyOptions, emit func(*Finding) error) (*Summary, error) {
-	v := &verifier{fs: vfs.Default, progress: o.Progress, isLocked: vfs.Locked, emit: emit, node: kafka.NoNode}
+	v := &verifier{fs: vfs.Default, progress: o.Progress, isLocked: vfs.IsLocked, emit: emit, node: kafka.NoNode}
 	return v.verify(ctx, dirs)
 }
 

@@ -136,7 +136,7 @@ The exit code is 0 on success, 1 if any operation failed, 2 for a usage error
 		&cobra.Group{ID: groupCluster, Title: "Cluster:"},
 	)
 	addCommands(root, env)
-	cmdline.KafkaFlags(root)
+	cmdline.AcceptKafkaFlags(root)
 	cmdline.RejectEmpty(root)
 	markErrors(root)
 	return root

@@ -57,7 +57,7 @@ func newService(env *cmdline.Env, d service.Definition) *cobra.Command {
 	s := standalone{service: d.Name}
 	title := "the " + d.Title
 	address := "localhost:0"
-	if key, ok := config.OwnKeys().Lookup(d.ListenerKey); ok {
+	if key, ok := config.MoldauKeys().Lookup(d.ListenerKey); ok {
 		address = key.Default.(string)
 	}
 	var log logging
@@ -130,7 +130,7 @@ func (s *standalone) run(ctx context.Context, logger *slog.Logger) error {
 	}
 	cluster.SubjectClaim, _ = static.Get("sasl.oauthbearer.sub.claim.name")
 	server := service.Server{MaxConnections: maxStandaloneConnections, Logger: logger}
-	if err := server.Secure(static.Broker); err != nil {
+	if err := server.EnableTLS(static.Broker); err != nil {
 		return err
 	}
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", s.listen)
@@ -143,7 +143,7 @@ func (s *standalone) run(ctx context.Context, logger *slog.Logger) error {
 		// The other services are present only so that the chosen service can call them.
 		hosted[i].Eager = hosted[i].Eager && hosted[i].Name == s.service
 	}
-	host := service.NewHost(service.Options{Config: static.Broker.HTTP, Services: hosted, Cluster: cluster, Names: []string{name}, Logger: logger})
+	host := service.NewHost(service.Options{Config: static.Broker.HTTP, Services: hosted, Cluster: cluster, HostNames: []string{name}, Logger: logger})
 	server.Serve(listener, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/healthz" {
 			host.Serve(s.service, w, r)
@@ -175,8 +175,8 @@ func (s *standalone) cluster(ctx context.Context) (service.Cluster, error) {
 	}
 	user, auth := s.conn.WithoutLogin()
 	cluster := service.Cluster{
-		Brokers: strings.Join(brokers, ","), Own: own,
-		User: func(context.Context, string, netip.Addr) []kgo.Opt { return user },
+		Brokers: strings.Join(brokers, ","), ServiceOpts: own,
+		UserOpts: func(context.Context, string, netip.Addr) []kgo.Opt { return user },
 	}
 	switch {
 	case s.noLogin:

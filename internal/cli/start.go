@@ -82,7 +82,7 @@ func addOverrides(cmd *cobra.Command, overrides *[]string) {
 	cmd.Flags().StringArrayVarP(overrides, "override", "o", nil, "set `key=value` as in server.properties (repeatable)")
 	// Registration fails only for an unknown flag.
 	_ = cmd.RegisterFlagCompletionFunc("override", func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
-		return cmdline.CompleteKeys(slices.Concat(config.BrokerKeys().Keys(), config.OwnKeys().Keys()), "="), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
+		return cmdline.CompleteKeys(slices.Concat(config.BrokerKeys().Keys(), config.MoldauKeys().Keys()), "="), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 	})
 }
 

@@ -30,7 +30,7 @@ func (f *externalRegistry) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (f *externalRegistry) proxy(w http.ResponseWriter, r *http.Request) error {
-	if err := f.host.Writable(); err != nil && r.Method != http.MethodGet {
+	if err := f.host.CheckWritable(); err != nil && r.Method != http.MethodGet {
 		return err
 	}
 	if strings.Contains(r.URL.Path+"/", "/../") {

@@ -25,10 +25,10 @@ type Cluster struct {
 	// suggested commands.
 	Brokers string
 	// ServiceOpts holds the Kafka client options that authenticate as the services themselves.
-	Own []kgo.Opt
+	ServiceOpts []kgo.Opt
 	// UserOpts returns the options, without credentials, of a Kafka client that acts for a principal at an address. The
 	// options are valid until ctx ends.
-	User func(ctx context.Context, principal string, from netip.Addr) []kgo.Opt
+	UserOpts func(ctx context.Context, principal string, from netip.Addr) []kgo.Opt
 	// PasswordVersion, if not nil, returns a value that changes whenever the user's password for a SASL mechanism is
 	// set or deleted. It is called for each request and must not block. See also Host.PasswordsChanged.
 	PasswordVersion func(mechanism, user string) string
@@ -47,13 +47,13 @@ type Options struct {
 	Cluster  Cluster
 	// Node is nil if the host runs outside a broker.
 	Node *Node
-	// Names are host names of this process that browsers may use, in addition to moldau.http.allowed.hosts.
-	Names []string
+	// HostNames are host names of this process that browsers may use, in addition to moldau.http.allowed.hosts.
+	HostNames []string
 	// MaxRequests limits the number of concurrent requests. The default is 1,024.
 	MaxRequests int
-	// Recheck is how long a revoked credential may still be accepted if Cluster.PasswordVersion does not show the
+	// RecheckInterval is how long a revoked credential may still be accepted if Cluster.PasswordVersion does not show the
 	// revocation. It is also the minimum time for which an unused identity is cached. The default is 30 seconds.
-	Recheck time.Duration
+	RecheckInterval time.Duration
 	// Stats, if not nil, counts the requests that were rejected or stopped at a limit.
 	Stats *fair.Stats
 	// Logger receives the log of the host and its services. If it is nil, the log is discarded.
@@ -93,7 +93,7 @@ type Host struct {
 func NewHost(o Options) *Host {
 	h := &Host{
 		Config: o.Config, Logger: cmp.Or(o.Logger, slog.New(slog.DiscardHandler)), Node: o.Node, cluster: o.Cluster,
-		guard: NewGuard(o.Config, o.Names), stats: o.Stats,
+		guard: NewGuard(o.Config, o.HostNames), stats: o.Stats,
 		requests: fair.NewPool(fair.Limit{Name: "requests", Size: int64(cmp.Or(o.MaxRequests, 1024)), Revocable: true}),
 		bodies: fair.NewPool(fair.Limit{
 			Name: "large request bodies", Size: largeBodies * o.Config.MaxRequestBytes, Revocable: true,
@@ -109,7 +109,7 @@ func NewHost(o Options) *Host {
 		h.services = slices.Insert(h.services, 0, &lazyService{Definition: external})
 	}
 	logins := fair.NewPool(fair.Limit{Name: "logins", Size: maxLogins})
-	h.identities = identityCache{host: h, logins: logins, recheck: cmp.Or(o.Recheck, 30*time.Second)}
+	h.identities = identityCache{host: h, logins: logins, recheck: cmp.Or(o.RecheckInterval, 30*time.Second)}
 	h.ctx, h.stop = context.WithCancel(context.Background())
 	return h
 }
@@ -168,7 +168,7 @@ func (h *Host) Context() context.Context { return h.ctx }
 // NewClient returns a Kafka client with the credentials of the services themselves. Never use it to act on behalf of a
 // user; use Identity.NewClient for that. The caller must close the client.
 func (h *Host) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
-	return kgo.NewClient(slices.Concat(clientDefaults(), h.cluster.Own, opts)...)
+	return kgo.NewClient(slices.Concat(clientDefaults(), h.cluster.ServiceOpts, opts)...)
 }
 
 // Software and SoftwareVersion are the name and version that the host's Kafka clients report (KIP-511). Software is
@@ -207,8 +207,8 @@ func (h *Host) ClusterID(ctx context.Context) (string, error) {
 	return *resp.ClusterID, nil
 }
 
-// Writable returns an error with the status 403 if moldau.http.read.only is set, and nil otherwise.
-func (h *Host) Writable() error {
+// CheckWritable returns an error with the status 403 if moldau.http.read.only is set, and nil otherwise.
+func (h *Host) CheckWritable() error {
 	if h.Config.ReadOnly {
 		return Errorf(40302, "Changes over HTTP are disabled by moldau.http.read.only: use the moldau command or a Kafka client")
 	}

@@ -15,17 +15,17 @@ import (
 // the check.
 const keyStoreCheckInterval = 5 * time.Second
 
-// Secure enables HTTPS if moldau.http.ssl.enable is set. Call it before Serve. As on a SASL_SSL listener, only
+// EnableTLS enables HTTPS if moldau.http.ssl.enable is set. Call it before Serve. As on a SASL_SSL listener, only
 // listener.name.http.ssl.client.auth makes the server request a client certificate, and the certificate does not
 // determine the principal. New connections use a replaced key store or trust store without a restart.
-func (s *Server) Secure(b *config.Broker) error {
+func (s *Server) EnableTLS(b *config.Broker) error {
 	if !b.HTTP.SSLEnable {
 		return nil
 	}
-	keys := b.SSL.Of("HTTP", config.SASLSSL)
+	keys := b.SSL.ForListener("HTTP", config.SASLSSL)
 	load := func() (*ssl.Context, error) {
 		c, err := ssl.Load(func(key string) string { return keys[key] })
-		if err == nil && len(c.Own()) == 0 {
+		if err == nil && len(c.KeyStoreCertificates()) == 0 {
 			err = errors.New("there is no key store: set ssl.keystore.location; 'moldau certs' creates one")
 		}
 		return c, err
@@ -43,7 +43,7 @@ func (s *Server) Secure(b *config.Broker) error {
 			return current.Server(), nil
 		}
 		lastCheck = time.Now()
-		if current.Stale() {
+		if current.IsStale() {
 			if next, err := load(); err == nil {
 				current = next
 			} else {

@@ -37,8 +37,8 @@ type Identity struct {
 	// Forwarded is true if another broker has checked the login and relayed the request. Such an identity has no
 	// credentials, and so no clients.
 	Forwarded bool
-	// Refusals collects the error messages that brokers have sent to the identity's producers.
-	Refusals client.Rejections
+	// Rejections collects the error messages that brokers have sent to the identity's producers.
+	Rejections client.Rejections
 
 	host        *Host
 	credentials credentials
@@ -87,7 +87,7 @@ func (id *Identity) FairClient(revoke func(cause error)) fair.Client {
 
 // AtAddress returns the identity that has the same credentials and another client address. If there is none yet, it
 // logs in to the cluster. It must not be called on a Forwarded identity. The caller must call Release on the result.
-func (id *Identity) At(ctx context.Context, addr netip.Addr) (*Identity, error) {
+func (id *Identity) AtAddress(ctx context.Context, addr netip.Addr) (*Identity, error) {
 	return id.host.identities.get(ctx, id.credentials, addr)
 }
 
@@ -128,16 +128,16 @@ func (id *Identity) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
 // that do not reach the cluster as a Kafka request of the user. The error of a denial names the missing ACL. Outside a
 // broker, the result may be cached for up to a second.
 func (id *Identity) Authorize(ctx context.Context, kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) error {
-	allowed, err := id.decide(ctx, Action{Kind: kind, Name: name, Operation: op, Via: requestInfoOf(ctx).request})
+	allowed, err := id.decide(ctx, Action{Kind: kind, Name: name, Operation: op, HTTPRequest: requestInfoOf(ctx).request})
 	if err != nil || allowed {
 		return err
 	}
 	return id.deniedError(kind, name, op)
 }
 
-// May is like Authorize, but does not log denials, and treats errors as denials. Use it to filter lists.
-func (id *Identity) May(ctx context.Context, kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) bool {
-	allowed, err := id.decide(ctx, Action{Kind: kind, Name: name, Operation: op, Quiet: true})
+// IsAllowed is like Authorize, but does not log denials, and treats errors as denials. Use it to filter lists.
+func (id *Identity) IsAllowed(ctx context.Context, kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) bool {
+	allowed, err := id.decide(ctx, Action{Kind: kind, Name: name, Operation: op, SkipLogging: true})
 	return err == nil && allowed
 }
 
@@ -157,14 +157,16 @@ func (id *Identity) Explain(err error, kind kmsg.ACLResourceType, name string, o
 func (id *Identity) deniedError(kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) error {
 	action := acl.Action{Principal: id.Principal, Operation: op, Resource: acl.Resource{Type: kind, Name: name}}
 	return Errorf(codeDenied, "%s does not have the ACL %v on %s %s. Unless a DENY rule applies, this command grants it: %s",
-		id.Principal, op, acl.Word(kind), name, id.Suggest(action.Hint(acl.Decision{})))
+		id.Principal, op, acl.CLIName(kind), name, id.SuggestCommand(action.Hint(acl.Decision{})))
 }
 
 // Brokers returns the bootstrap servers at which the user's own tools reach the cluster.
 func (id *Identity) Brokers() string { return id.host.cluster.Brokers }
 
-// Suggest adds -b to a command line that the user may copy, so that the command cannot act on another cluster.
-func (id *Identity) Suggest(command string) string { return command + " -b " + acl.Quote(id.Brokers()) }
+// SuggestCommand adds -b to a command line that the user may copy, so that the command cannot act on another cluster.
+func (id *Identity) SuggestCommand(command string) string {
+	return command + " -b " + acl.Quote(id.Brokers())
+}
 
 func (id *Identity) decide(ctx context.Context, a Action) (bool, error) {
 	if a.Kind == kmsg.ACLResourceTypeCluster {

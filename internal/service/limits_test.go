@@ -39,7 +39,7 @@ func newHostHandler(t *testing.T, handler http.HandlerFunc) http.Handler {
 		Services: service.Services{servicetest.Stub(service.Console, func(*service.Host) (service.Handler, error) {
 			return serviceFunc{handler}, nil
 		})},
-		Cluster: service.Cluster{User: func(context.Context, string, netip.Addr) []kgo.Opt { return nil }},
+		Cluster: service.Cluster{UserOpts: func(context.Context, string, netip.Addr) []kgo.Opt { return nil }},
 	})
 	t.Cleanup(host.Close)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { host.Serve(service.Console, w, r) })

@@ -166,7 +166,7 @@ func (p *identityCache) newIdentity(c credentials, addr netip.Addr) *Identity {
 		_, id.expires = moldausasl.PeekToken(c.token, "")
 	}
 	id.ctx, id.end = context.WithCancel(p.host.ctx)
-	id.options = slices.Concat(userDefaults(), cluster.User(id.ctx, id.Principal, addr))
+	id.options = slices.Concat(userDefaults(), cluster.UserOpts(id.ctx, id.Principal, addr))
 	return id
 }
 

@@ -137,9 +137,9 @@ func TestStandaloneHostLogsOutDeletedUser(t *testing.T) {
 	t.Parallel()
 	node, b := startSecured(t, "SASL_PLAINTEXT")
 	admin := addAlice(t, node)
-	host := service.NewHost(service.Options{Config: config.HTTP{MaxRequestBytes: 1000}, Services: service.Services{servicetest.Stub(service.Console, openEchoIdentity)}, Recheck: 50 * time.Millisecond, Cluster: service.Cluster{
+	host := service.NewHost(service.Options{Config: config.HTTP{MaxRequestBytes: 1000}, Services: service.Services{servicetest.Stub(service.Console, openEchoIdentity)}, RecheckInterval: 50 * time.Millisecond, Cluster: service.Cluster{
 		Mechanisms: []string{"PLAIN", "SCRAM-SHA-256"},
-		User: func(context.Context, string, netip.Addr) []kgo.Opt {
+		UserOpts: func(context.Context, string, netip.Addr) []kgo.Opt {
 			return []kgo.Opt{kgo.SeedBrokers(node.Addr("OUT").String())}
 		},
 	}})

@@ -38,13 +38,13 @@ type Action struct {
 	Kind      kmsg.ACLResourceType
 	Name      string
 	// HTTPRequest is the method and path of the HTTP request that caused the action.
-	Via string
+	HTTPRequest string
 	// SkipLogging is true if a denial should not be logged.
-	Quiet bool
+	SkipLogging bool
 }
 
 // LocalNode is the node ID that selects this process in Call and Forward.
-const Here int32 = -1
+const LocalNode int32 = -1
 
 // call is an HTTP request from one service to another. Its JSON form is the message of Node.Relay.
 type call struct {
@@ -99,7 +99,7 @@ func (h *Host) Forward(w http.ResponseWriter, r *http.Request, node int32) error
 }
 
 func (h *Host) send(ctx context.Context, id *Identity, node int32, c call) (*BufferedResponse, error) {
-	if node == Here || h.Node == nil || node == h.Node.ID {
+	if node == LocalNode || h.Node == nil || node == h.Node.ID {
 		return h.serveCall(ctx, id, c), nil
 	}
 	c.Principal, c.Addr = id.Principal, id.Addr
@@ -114,9 +114,9 @@ func (h *Host) send(ctx context.Context, id *Identity, node int32, c call) (*Buf
 	return resp, json.Unmarshal(message, resp)
 }
 
-// Relayed handles a message from Node.Relay on another broker. The caller must have checked that the sender is a
+// HandleRelayed handles a message from Node.Relay on another broker. The caller must have checked that the sender is a
 // broker, because the principal in the message is trusted, like that of an Envelope request (KIP-590).
-func (h *Host) Relayed(ctx context.Context, message []byte) (resp []byte, err error) {
+func (h *Host) HandleRelayed(ctx context.Context, message []byte) (resp []byte, err error) {
 	var c call
 	if err := json.Unmarshal(message, &c); err != nil {
 		return nil, err

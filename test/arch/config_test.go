@@ -31,7 +31,7 @@ func TestEveryConfigKeyIsUsedOrMarkedUnsupported(t *testing.T) {
 	}
 	plain := loadWith(t, nil)
 	least, most := groupWith("0", "1", "2", "100", "1000"), groupWith("2147483647") // Extreme group settings make the broker's minimum and maximum take effect.
-	for _, k := range slices.Concat(config.BrokerKeys().Keys(), config.OwnKeys().Keys()) {
+	for _, k := range slices.Concat(config.BrokerKeys().Keys(), config.MoldauKeys().Keys()) {
 		if k.Name == "config.providers" || k.Name == "broker.id" {
 			continue // config.Load reads these keys itself.
 		}

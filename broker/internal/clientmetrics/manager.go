@@ -131,7 +131,7 @@ func (m *Manager) Push(ctx context.Context, c Client, req *kmsg.PushTelemetryReq
 // forge its metrics.
 func (m *Manager) admit(c *Client, decide func(*pacer, time.Time) error) (subscription, error) {
 	s, now := subscriptionFor(c, *m.subscriptions.Load()), time.Now()
-	c.ID, c.SoftwareName, c.SoftwareVersion = observed.Clip(c.ID), observed.Clip(c.SoftwareName), observed.Clip(c.SoftwareVersion)
+	c.ID, c.SoftwareName, c.SoftwareVersion = observed.Truncate(c.ID), observed.Truncate(c.SoftwareName), observed.Truncate(c.SoftwareVersion)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.sweepLocked(now)

@@ -20,7 +20,7 @@ type batch[R any] struct {
 	start    time.Time
 	position int
 	// proof is the transaction verification result that is appended with a transactional batch.
-	proof producerstate.Proof
+	proof producerstate.VerificationResult
 }
 
 // write adds the records of an operation to the open batch, and arranges for done to be called when they are committed.

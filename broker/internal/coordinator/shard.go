@@ -78,7 +78,7 @@ type Result[R any] struct {
 	// and is appended immediately.
 	Producer *Producer
 	// Proof is the result of verifying the producer's transaction.
-	Proof producerstate.Proof
+	Proof producerstate.VerificationResult
 	// Done, if not nil, is a hook for updating soft state. It runs on the shard's loop just before the operation
 	// completes, with nil if the records are committed and with the error otherwise. After a timeout, the records may
 	// still be committed later.

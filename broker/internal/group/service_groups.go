@@ -201,7 +201,7 @@ func (s *Service) OffsetCommit(ctx context.Context, req *kmsg.OffsetCommitReques
 }
 
 // TxnOffsetCommit handles a TxnOffsetCommit request. The caller must have verified the transaction.
-func (s *Service) TxnOffsetCommit(ctx context.Context, req *kmsg.TxnOffsetCommitRequest, proof producerstate.Proof) *kmsg.TxnOffsetCommitResponse {
+func (s *Service) TxnOffsetCommit(ctx context.Context, req *kmsg.TxnOffsetCommitRequest, proof producerstate.VerificationResult) *kmsg.TxnOffsetCommitResponse {
 	c := s.newCommit(req.Group)
 	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
 	for _, t := range req.Topics {

@@ -438,7 +438,7 @@ func TestTransactionalOffsetsAreUnstableUntilTheMarker(t *testing.T) {
 		p.Offset = 2
 		topic.Partitions = append(topic.Partitions, p)
 		req.Topics = append(req.Topics, topic)
-		wantCode(t, "commit in a transaction", f.TxnOffsetCommit(f.ctx, req, producerstate.Proof{}).Topics[0].Partitions[0].ErrorCode, nil)
+		wantCode(t, "commit in a transaction", f.TxnOffsetCommit(f.ctx, req, producerstate.VerificationResult{}).Topics[0].Partitions[0].ErrorCode, nil)
 		_, code := f.fetch("g")
 		wantCode(t, "fetch", code, kerr.UnstableOffsetCommit)
 		f.failover(2)

@@ -57,7 +57,7 @@ func (s *Shard) commitOffsets(now time.Time, req *kmsg.OffsetCommitRequest, reco
 }
 
 // commitTxnOffsets handles TxnOffsetCommit. The offsets stay pending until the transaction marker arrives.
-func (s *Shard) commitTxnOffsets(req *kmsg.TxnOffsetCommitRequest, proof producerstate.Proof, records []Record) (result, error) {
+func (s *Shard) commitTxnOffsets(req *kmsg.TxnOffsetCommitRequest, proof producerstate.VerificationResult, records []Record) (result, error) {
 	c := common.Commit{MemberID: req.MemberID, InstanceID: req.InstanceID, MemberEpoch: req.Generation, Version: req.Version, Transactional: true}
 	if err := s.validateCommit(req.Group, c, records); err != nil {
 		return result{}, err

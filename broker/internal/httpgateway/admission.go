@@ -46,7 +46,7 @@ func securityRank(b *config.Broker, l config.Listener) int {
 // requiresClientCertificate reports whether a listener accepts only clients with a certificate. A SASL_SSL listener
 // does so only if ssl.client.auth is set with the listener's prefix (KIP-684).
 func requiresClientCertificate(b *config.Broker, l config.Listener) bool {
-	return l.SecurityProtocol.TLS() && strings.EqualFold(b.SSL.Of(l.Name, l.SecurityProtocol)["ssl.client.auth"], "required")
+	return l.SecurityProtocol.TLS() && strings.EqualFold(b.SSL.ForListener(l.Name, l.SecurityProtocol)["ssl.client.auth"], "required")
 }
 
 // admit returns an error if the Kafka listener l would not accept the HTTP client at the address from. bound is the

@@ -91,7 +91,7 @@ func New(o Options) *Gateway {
 // must call Close even if Listen fails.
 func (g *Gateway) Listen(ctx context.Context) error {
 	g.options.Metrics.Attach(func(s *metrics.Sources) { s.HTTP = &g.rejections })
-	if err := g.server.Secure(g.config); err != nil {
+	if err := g.server.EnableTLS(g.config); err != nil {
 		return err
 	}
 	err := g.openPort(ctx, service.Console, "Health and metrics are", mainListenerKey, g.config.HTTPListener, g.Handler())

@@ -86,5 +86,5 @@ func (g *Gateway) HandleRelayed(ctx context.Context, rc *request.Context, messag
 	case host == nil:
 		return nil, service.ErrNotReady
 	}
-	return host.Relayed(ctx, message)
+	return host.HandleRelayed(ctx, message)
 }

@@ -53,7 +53,7 @@ func (g *Gateway) StartServices(backend Backend) error {
 		Config:      g.config.HTTP,
 		Services:    g.options.Services,
 		Cluster:     cluster,
-		Names:       hostNames(g.config),
+		HostNames:   hostNames(g.config),
 		Logger:      g.options.Logger,
 		Stats:       &g.rejections,
 		MaxRequests: g.options.MaxConnections * 3 / 4, // A quarter of the connections stays free for health checks and metrics.
@@ -119,10 +119,10 @@ func (g *Gateway) clusterOptions(backend Backend) (service.Cluster, error) {
 	bound, _ := netip.ParseAddrPort(backend.Listeners.Addr(users.Name).String()) // An in-memory network has no IP addresses.
 	cluster := service.Cluster{
 		Brokers:         users.Address(),
-		Own:             backend.connectOptions(b, interBroker, backend.Keyring.Dialer),
+		ServiceOpts:     backend.connectOptions(b, interBroker, backend.Keyring.Dialer),
 		PasswordVersion: backend.passwordVersion,
 		Admit:           func(from netip.Addr) error { return admit(backend.Config(), users, bound.Addr(), from) },
-		User: func(ctx context.Context, principal string, from netip.Addr) []kgo.Opt {
+		UserOpts: func(ctx context.Context, principal string, from netip.Addr) []kgo.Opt {
 			opts := backend.connectOptions(b, users, backend.Keyring.AnonymousDialer)
 			if from.IsValid() {
 				token := g.IssueAddressToken(ctx, principal, from)
@@ -132,7 +132,7 @@ func (g *Gateway) clusterOptions(backend Backend) (service.Cluster, error) {
 		},
 	}
 	if backend.Logins.BrokerClient != nil {
-		cluster.Own = append(cluster.Own, kgo.SASL(backend.Logins.BrokerClient))
+		cluster.ServiceOpts = append(cluster.ServiceOpts, kgo.SASL(backend.Logins.BrokerClient))
 	}
 	if users.SecurityProtocol.SASL() {
 		enabled, _ := b.ListenerValue(users.Name, "sasl.enabled.mechanisms")
@@ -191,8 +191,8 @@ func (be Backend) authorize(a service.Action) bool {
 		Operation: a.Operation,
 		Resource:  acl.Resource{Type: a.Kind, Name: a.Name},
 	}
-	if a.Quiet {
+	if a.SkipLogging {
 		return be.Authorizer.Decide(action).Allowed
 	}
-	return be.Authorizer.AuthorizeAction(action, a.Via)
+	return be.Authorizer.AuthorizeAction(action, a.HTTPRequest)
 }

@@ -110,7 +110,7 @@ func tlsTransport(t testing.TB, pollers *Pollers) transport {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return transport{pollers: pollers, server: &TLS{Context: func() *ssl.Context { return c }}, client: c.ClientOf("node")}
+	return transport{pollers: pollers, server: &TLS{Context: func() *ssl.Context { return c }}, client: c.ClientForHost("node")}
 }
 
 // startPollers runs two pollers until the test ends.

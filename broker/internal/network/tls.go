@@ -125,7 +125,7 @@ func (s *tlsLink) handshake(yield func(struct{}) bool) {
 	s.records.yield = nil
 	if chain := s.tls.ConnectionState().PeerCertificates; s.err == nil && len(chain) > 0 {
 		s.conn.certificates.Store(&chain)
-		if current := listener.Context(); !current.SameTrust(context) { // Verify the certificate again if the trust store has changed during the handshake, because EvictUntrusted may have missed this connection.
+		if current := listener.Context(); !current.HasSameTrustStore(context) { // Verify the certificate again if the trust store has changed during the handshake, because EvictUntrusted may have missed this connection.
 			s.err = current.CheckClient(chain)
 		}
 	}

@@ -22,7 +22,7 @@ func (s *Service) Observe(group string) map[kafka.TopicPartition]*observed.Queue
 		age := time.Since(p.LoadedAt)
 		queues[p.TopicPartition] = &observed.Queue{
 			StartOffset: int64(p.StartOffset), EndOffset: int64(p.EndOffset), MaxInFlight: int64(p.MaxInFlight),
-			Lag: p.Lag, Acquired: int64(p.Acquired), Holder: p.Holder, Deliveries: int(p.Deliveries),
+			Lag: p.Lag, Acquired: int64(p.Acquired), AcquiredBy: p.Holder, Deliveries: int(p.Deliveries),
 			Age: age, Accepted: p.Accepted, Released: p.Released, Rejected: p.Rejected, Expired: p.Expired,
 			FetchedAgo: min(age, time.Since(p.LastFetch)), AcknowledgedAgo: min(age, time.Since(p.LastAck)),
 		}

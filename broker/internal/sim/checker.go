@@ -26,8 +26,8 @@ type term struct {
 	highWatermark kafka.Offset
 }
 
-// Leader is the state of a node that considers itself the leader of a partition, which may be the metadata partition.
-type Leader struct {
+// LeaderState is the state of a node that considers itself the leader of a partition, which may be the metadata partition.
+type LeaderState struct {
 	Partition
 	Node                        kafka.NodeID
 	LeaderEpoch                 kafka.LeaderEpoch
@@ -41,8 +41,8 @@ func NewChecker() *Checker {
 	return &Checker{images: map[kafka.Offset]*metadata.Image{}, terms: map[Partition]map[kafka.LeaderEpoch]*term{}}
 }
 
-// Image checks that a node's metadata image equals the images observed earlier at the same offset.
-func (c *Checker) Image(node kafka.NodeID, image *metadata.Image) error {
+// CheckImage checks that a node's metadata image equals the images observed earlier at the same offset.
+func (c *Checker) CheckImage(node kafka.NodeID, image *metadata.Image) error {
 	first, seen := c.images[image.Offset()]
 	if !seen {
 		c.images[image.Offset()] = image
@@ -52,9 +52,9 @@ func (c *Checker) Image(node kafka.NodeID, image *metadata.Image) error {
 	return nil
 }
 
-// Leader checks that a leader epoch has only one leader, that the leader's high watermark never decreases, and that the
+// CheckLeader checks that a leader epoch has only one leader, that the leader's high watermark never decreases, and that the
 // leader's log reaches every offset committed by an earlier leader.
-func (c *Checker) Leader(l Leader) error {
+func (c *Checker) CheckLeader(l LeaderState) error {
 	terms := c.terms[l.Partition]
 	if terms == nil {
 		terms = map[kafka.LeaderEpoch]*term{}
@@ -80,9 +80,9 @@ func (c *Checker) Leader(l Leader) error {
 	return nil
 }
 
-// InSync returns an error unless the partition has a leader and a full ISR, is not being reassigned, and is not
+// CheckInSync returns an error unless the partition has a leader and a full ISR, is not being reassigned, and is not
 // recovering from an unclean election.
-func InSync(p *metadata.Partition) error {
+func CheckInSync(p *metadata.Partition) error {
 	if p.Leader == kafka.NoNode || len(p.ISR) < len(p.Replicas) || p.IsReassigning() || p.LeaderRecoveryState == metadata.LeaderRecovering {
 		return fmt.Errorf("not in sync: %+v", *p)
 	}

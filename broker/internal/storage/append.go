@@ -209,7 +209,7 @@ func (l *Log) appendLocked(batches []byte, nowMs int64) error {
 			base = first.BaseOffset()
 		}
 		// If there is no space for a new segment, try to append to the current segment.
-		if err := l.rollLocked(base, nowMs); err != nil && (!l.dir.recordIfTransient(err) || !l.activeSegment().Fits(last)) {
+		if err := l.rollLocked(base, nowMs); err != nil && (!l.dir.recordIfTransient(err) || !l.activeSegment().CanHoldOffset(last)) {
 			return err
 		}
 	}

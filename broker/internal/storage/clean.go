@@ -49,7 +49,7 @@ func (l *Log) backlogLocked() (compaction.Backlog, error) {
 	if err != nil {
 		return compaction.Backlog{}, l.readError(err)
 	}
-	return compaction.Assess(segments, firstDirty, l.LastStableOffset(), c, l.dir.env.nowMs()), nil
+	return compaction.ComputeBacklog(segments, firstDirty, l.LastStableOffset(), c, l.dir.env.nowMs()), nil
 }
 
 func describeSegments(list []*segment.Segment) []compaction.Segment {
@@ -149,13 +149,13 @@ func (c *cleaning) beginPass() error {
 	o := compaction.Options{
 		FirstDirtyOffset: backlog.FirstDirtyOffset, FirstUncleanableOffset: backlog.FirstUncleanableOffset,
 		Producers: c.producers.LastRecords(c.HighWatermark()), NowMs: c.dir.env.nowMs(), DeleteRetentionMs: c.Config().DeleteRetentionMs,
-		KeepsDeletes: c.options.KeepDeletes, Memory: c.options.Memory, LoadFactor: c.options.LoadFactor,
+		KeepDeletes: c.options.KeepDeletes, Memory: c.options.Memory, LoadFactor: c.options.LoadFactor,
 	}
 	_, _ = rand.Read(o.Secret[:]) // crypto/rand.Read never fails.
 	list := c.segmentList()
 	list = list[floorSegmentIndex(list, c.LogStartOffset()):]
 	for _, s := range list {
-		if o.Aborted, _, err = s.Aborted(o.Aborted, 0, math.MaxInt64); err != nil {
+		if o.Aborted, _, err = s.CollectAborted(o.Aborted, 0, math.MaxInt64); err != nil {
 			return c.readError(err)
 		}
 	}
@@ -197,7 +197,7 @@ func (c *cleaning) run() error {
 	// Clean the oldest segments first, so that an interrupted cleaning never leaves a value whose tombstone was
 	// removed.
 	for segments := describeSegments(c.sources); len(segments) > 0; {
-		n := compaction.Group(segments, c.Config())
+		n := compaction.GroupSize(segments, c.Config())
 		if err := c.cleanGroup(c.sources[:n]); err != nil {
 			return err
 		}
@@ -208,7 +208,7 @@ func (c *cleaning) run() error {
 	if err := c.checkAborted(); err != nil {
 		return err
 	}
-	c.stats.End, c.stats.Keyless, c.stats.BufferUsed = c.pass.End(), c.pass.Keyless(), c.pass.BufferUsed()
+	c.stats.End, c.stats.Keyless, c.stats.BufferUsed = c.pass.End(), c.pass.NumKeyless(), c.pass.BufferUsed()
 	c.cleaned.Store(int64(c.stats.End))
 	c.dir.cleanedChanged.Store(true)
 	c.dir.wakeUp()
@@ -238,7 +238,7 @@ func (c *cleaning) prepareRecovery() error {
 // valid checksum.
 func (c *cleaning) forEachBatch(s *segment.Segment, from kafka.Offset, each func(record.Batch) (bool, error)) error {
 	next := s.BaseOffset()
-	return s.Batches(max(from, next), func(b record.Batch) (bool, error) {
+	return s.ForEachBatch(max(from, next), func(b record.Batch) (bool, error) {
 		err := b.Check()
 		if err == nil && (b.BaseOffset() < next || b.NextOffset() > s.NextOffset()) {
 			err = fmt.Errorf("its offsets are outside the expected range %d to %d", next, s.NextOffset()-1)

@@ -206,7 +206,7 @@ func (fx *compactionFixture) check() {
 	var index []segment.AbortedTxn
 	for _, s := range fx.l.segmentList() {
 		var err error
-		index, _, err = s.Aborted(index, 0, math.MaxInt64)
+		index, _, err = s.CollectAborted(index, 0, math.MaxInt64)
 		fx.must(err)
 	}
 	seen := map[string]bool{}
@@ -228,7 +228,7 @@ func (fx *compactionFixture) check() {
 			fx.t.Fatalf("batch %v is in the uncleanable range but has changed", b)
 		}
 	}
-	for _, p := range fx.l.producers.Active() {
+	for _, p := range fx.l.producers.ActiveProducers() {
 		if first, open := want.open[p.ProducerID]; open != (p.CurrentTxnFirstOffset >= 0) || open && first != p.CurrentTxnFirstOffset || max(p.LastSequence, 0) != want.sequences[p.ProducerID] {
 			fx.t.Fatalf("producer state %+v does not match the model", p)
 		}
@@ -300,7 +300,7 @@ func collectCrashStates(mem *memfs.FS, fs *faultfs.FS, keep []int, do func()) (l
 	fs.SetHook(func(op faultfs.Op) {
 		mu.Lock()
 		defer mu.Unlock()
-		for i := 0; op.Kind.Changes() && i < len(keep); i++ {
+		for i := 0; op.Kind.IsMutation() && i < len(keep); i++ {
 			left = append(left, mem.CrashClone(memfs.CrashOptions{Seed: uint64(len(left)), KeepPercent: keep[i], TearPercent: 100 - keep[i]}))
 		}
 	})

@@ -114,7 +114,7 @@ func verify(fs *memfs.FS, acked kafka.Offset) error {
 	if err != nil {
 		return err
 	}
-	if damaged := m.Damaged(); len(damaged) > 0 {
+	if damaged := m.DamagedLogs(); len(damaged) > 0 {
 		return fmt.Errorf("%v is damaged: %w", damaged[0], damaged[0].Damage())
 	}
 	l, ok := m.Log(testPartition)
@@ -187,7 +187,7 @@ func failPowerAtAnyMoment(t *testing.T, config *config.Topic) {
 	var acked kafka.Offset
 	seed := uint64(0)
 	fs.SetHook(func(op faultfs.Op) {
-		if !op.Kind.Changes() {
+		if !op.Kind.IsMutation() {
 			return
 		}
 		mu.Lock()

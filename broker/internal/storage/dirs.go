@@ -60,13 +60,13 @@ func (m *Manager) PreviousBrokerEpoch() kafka.BrokerEpoch {
 }
 
 // OpenFiles returns the number of log files that are currently open.
-func (m *Manager) OpenFiles() int { return m.env.handles.Open() }
+func (m *Manager) OpenFiles() int { return m.env.handles.NumOpen() }
 
 // ActiveProducers returns the producers in the log's producer state, sorted by ID.
 func (l *Log) ActiveProducers() []producerstate.Entry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.producers.Active()
+	return l.producers.ActiveProducers()
 }
 
 // OpenTransactions returns the producers that have an open transaction in this log.
@@ -111,7 +111,7 @@ func (l *Log) abortedTxns(from, upTo kafka.Offset) ([]AbortedTxn, error) {
 	var all []AbortedTxn
 	list := l.segmentList()
 	for _, s := range list[floorSegmentIndex(list, from):] {
-		found, done, err := s.Aborted(all, from, upTo)
+		found, done, err := s.CollectAborted(all, from, upTo)
 		if all = found; err != nil || done {
 			return all, err
 		}

@@ -453,7 +453,7 @@ func TestRecoverySurvivesSecondPowerFailure(t *testing.T) {
 			}
 			mem = mem.CrashClone(memfs.CrashOptions{Seed: seed, KeepPercent: 80})
 			m := mustOpen(t, testOptions(mem, c, "/data"))
-			if d := m.Damaged(); len(d) > 0 {
+			if d := m.DamagedLogs(); len(d) > 0 {
 				t.Fatalf("seed %d: %v", seed, d[0].Damage())
 			}
 			var ok bool

@@ -22,7 +22,7 @@ import (
 func collectPowerFailureStates(mem *memfs.FS, fs *faultfs.FS, do func()) (left []*memfs.FS) {
 	fs.SetHook(func(op faultfs.Op) {
 		for range testtier.Pick(1, 10) {
-			if op.Kind.Changes() {
+			if op.Kind.IsMutation() {
 				crashed := mem.CrashClone(memfs.CrashOptions{Seed: uint64(len(left)), KeepPercent: 60, TearPercent: 30})
 				crashed.SetCapacity(-1)
 				left = append(left, crashed)

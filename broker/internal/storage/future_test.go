@@ -196,7 +196,7 @@ func TestMoveSurvivesAPowerFailureAtAnyMoment(t *testing.T) {
 	var mu sync.Mutex
 	var crashes []func()
 	fs.SetHook(func(op faultfs.Op) {
-		if !op.Kind.Changes() {
+		if !op.Kind.IsMutation() {
 			return
 		}
 		mu.Lock()

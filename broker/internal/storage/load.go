@@ -71,7 +71,7 @@ const slowLoadThreshold = time.Second
 
 // initSegments initializes a new log with its first segment.
 func (l *Log) initSegments(first *segment.Segment, topicID kafka.UUID) {
-	first.NoTxnIndex()
+	first.MarkNoTxnIndex()
 	l.markDirChanged()
 	l.epochs = leaderepoch.New(l.dir.disk, filepath.Join(l.Dir(), leaderepoch.File))
 	l.segments.Store(&[]*segment.Segment{first})
@@ -213,7 +213,7 @@ func (l *loader) checkEpochs() error {
 func (l *loader) epochMatches(offset kafka.Offset) (matches bool, err error) {
 	matches = true
 	list := l.segmentList()
-	err = list[floorSegmentIndex(list, offset)].Batches(offset, func(b record.Batch) (bool, error) {
+	err = list[floorSegmentIndex(list, offset)].ForEachBatch(offset, func(b record.Batch) (bool, error) {
 		epoch, ok := l.epochs.EpochForOffset(max(b.BaseOffset(), l.LogStartOffset()))
 		matches = b.LeaderEpoch() < 0 || ok && epoch == b.LeaderEpoch()
 		return false, nil
@@ -224,7 +224,7 @@ func (l *loader) epochMatches(offset kafka.Offset) (matches bool, err error) {
 func (l *loader) replayEpochs() error {
 	l.epochs.Clear()
 	for _, s := range l.segmentList() {
-		err := s.Batches(s.BaseOffset(), func(b record.Batch) (bool, error) {
+		err := s.ForEachBatch(s.BaseOffset(), func(b record.Batch) (bool, error) {
 			l.recordEpoch(b)
 			return true, nil
 		})
@@ -261,10 +261,10 @@ func (l *loader) openSegments() error {
 		}
 		list[i] = segment.Open(l.path, f.base, f.size, next, nowMs)
 		if !f.txnIndex {
-			list[i].NoTxnIndex()
+			list[i].MarkNoTxnIndex()
 		}
 		if !f.index && !f.timeIndex {
-			list[i].NoIndexFiles()
+			list[i].MarkNoIndexFiles()
 		}
 	}
 	if len(list) == 0 && l.known.requiredEnd() > 0 {
@@ -278,7 +278,7 @@ func (l *loader) openSegments() error {
 		if err != nil {
 			return err
 		}
-		s.NoTxnIndex()
+		s.MarkNoTxnIndex()
 		list = append(list, s)
 		l.listing.segments = append(l.listing.segments, segmentFiles{base: l.known.logStart, index: true, timeIndex: true})
 	}
@@ -442,7 +442,7 @@ func (l *loader) removeFailedRolls(i int) ([]*segment.Segment, error) {
 
 // recoverSegment recovers the records of one segment, starting at offset from.
 func (l *loader) recoverSegment(s *segment.Segment, from kafka.Offset) (segment.TrailingBytes, error) {
-	if err := s.ForgetAborted(from); err != nil {
+	if err := s.RemoveAbortedFrom(from); err != nil {
 		return segment.TrailingBytes{}, err
 	}
 	done := from

@@ -467,8 +467,8 @@ func (m *Manager) Logs() []*Log {
 	return logs
 }
 
-// Damaged returns the logs that are offline because they are damaged, sorted by partition.
-func (m *Manager) Damaged() []*Log {
+// DamagedLogs returns the logs that are offline because they are damaged, sorted by partition.
+func (m *Manager) DamagedLogs() []*Log {
 	damaged := slices.DeleteFunc(m.Logs(), func(l *Log) bool { return l.damage == nil })
 	slices.SortFunc(damaged, func(a, b *Log) int { return a.tp.Compare(b.tp) })
 	return damaged

@@ -102,7 +102,7 @@ func (l *Log) restoreUnstableLocked() error {
 		if _, corrupt := errors.AsType[*segment.CorruptError](err); err != nil && !corrupt { // Readers and the cleaner report a corrupt index when they encounter it.
 			return err
 		}
-		l.producers.NoteUnreplicated(aborted)
+		l.producers.TrackUnreplicated(aborted)
 	}
 	l.updateUnstableLocked()
 	return nil

@@ -17,7 +17,7 @@ import (
 type Slice = segment.Slice
 
 // Found is the result of a lookup by timestamp. All fields are -1 if no record matches.
-type Found = segment.Found
+type Found = segment.TimestampMatch
 
 var notFound = Found{Offset: kafka.UnknownOffset, Timestamp: record.NoTimestamp, LeaderEpoch: kafka.NoLeaderEpoch}
 

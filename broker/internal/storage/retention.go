@@ -178,7 +178,7 @@ func retentionTimestamp(s *segment.Segment) (int64, error) {
 	if err != nil || largest.Timestamp >= 0 {
 		return largest.Timestamp, err
 	}
-	modified, err := s.Modified()
+	modified, err := s.ModTime()
 	return modified.UnixMilli(), err
 }
 

@@ -25,7 +25,7 @@ func (l *Log) Roll() error {
 // although a roll is due. See StandaloneOptions.MayRoll.
 func (l *Log) postponesRollLocked(size int, last kafka.Offset) bool {
 	mayRoll, active := l.dir.env.mayRoll, l.activeSegment()
-	return mayRoll != nil && active.Fits(last) && active.Size()+int64(size) <= math.MaxInt32 && !mayRoll()
+	return mayRoll != nil && active.CanHoldOffset(last) && active.Size()+int64(size) <= math.MaxInt32 && !mayRoll()
 }
 
 // rollLocked seals the active segment and adds a new segment with the given base offset, which may be above the log end
@@ -58,7 +58,7 @@ func (l *Log) addSegmentLocked(base kafka.Offset, nowMs int64) error {
 	if err != nil {
 		return err
 	}
-	next.NoTxnIndex()
+	next.MarkNoTxnIndex()
 	if err := next.MakeIndexFiles(); err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (l *Log) replaceEmptyLocked(base kafka.Offset, nowMs int64) error {
 		return err
 	}
 	next := segment.New(l.path, base, nowMs)
-	next.NoTxnIndex()
+	next.MarkNoTxnIndex()
 	replaced := slices.Clone(list)
 	replaced[last] = next
 	l.segments.Store(&replaced)

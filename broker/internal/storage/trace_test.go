@@ -41,7 +41,7 @@ func newTracer(t *testing.T) *tracer {
 	tr := &tracer{t: t, fs: faultfs.New(memfs.New())}
 	tr.c = testOptions(tr.fs, c, "/data")
 	tr.fs.SetHook(func(op faultfs.Op) {
-		if !op.Kind.Changes() || op.Kind == faultfs.Preallocate {
+		if !op.Kind.IsMutation() || op.Kind == faultfs.Preallocate {
 			return
 		}
 		if op.Kind == faultfs.Sync || op.Kind == faultfs.SyncDir {

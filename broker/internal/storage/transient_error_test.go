@@ -237,7 +237,7 @@ func runWithTransientFault(t *testing.T, n, times int, cause error) bool {
 	var mu sync.Mutex
 	var crashes []crash
 	fs.SetHook(func(op faultfs.Op) {
-		if hits := injected.Hits(); !op.Kind.Changes() || hits == 0 {
+		if hits := injected.Hits(); !op.Kind.IsMutation() || hits == 0 {
 			return
 		}
 		mu.Lock()

@@ -116,7 +116,7 @@ func (l *Log) beginTruncationLocked(offset kafka.Offset) error {
 
 func (l *Log) beginFullTruncationLocked(offset kafka.Offset) error {
 	next := segment.New(l.path, offset, l.dir.env.nowMs())
-	next.NoTxnIndex()
+	next.MarkNoTxnIndex()
 	l.truncations.Add(1)
 	l.truncated = l.segmentList()
 	l.segments.Store(&[]*segment.Segment{next})
@@ -267,7 +267,7 @@ func (l *Log) replayProducers(from, end kafka.Offset) error {
 		if s.BaseOffset() >= end {
 			break
 		}
-		err := s.Batches(max(from, s.BaseOffset()), func(b record.Batch) (bool, error) {
+		err := s.ForEachBatch(max(from, s.BaseOffset()), func(b record.Batch) (bool, error) {
 			if b.BaseOffset() >= end {
 				return false, nil
 			}

@@ -25,7 +25,7 @@ type Batch struct {
 	BaseSequence int32
 	// Verify sets either Proof, which must be passed to the append, or Err. If the coordinator is unavailable, Err is
 	// NOT_ENOUGH_REPLICAS, which all producers retry.
-	Proof producerstate.Proof
+	Proof producerstate.VerificationResult
 	Err   error
 }
 

@@ -22,10 +22,10 @@ type Limit struct {
 	// Revocable allows the pool to revoke leases. Set it if a client decides how long it holds the resource. Leave
 	// it unset for short computations, for which a fair queue is enough.
 	Revocable bool
-	// Turn, if positive, is a time slice for a revocable pool that is too small to divide. A lease that has been held
+	// TimeSlice, if positive, is a time slice for a revocable pool that is too small to divide. A lease that has been held
 	// this long without Renew may be revoked by the first waiter in the queue, if that waiter's client holds fewer
 	// units.
-	Turn time.Duration
+	TimeSlice time.Duration
 }
 
 // Pool is a semaphore that is fair to clients. It is safe for concurrent use.
@@ -222,7 +222,7 @@ func (l *Lease) mayRevoke(other *Lease) bool {
 // holds Pool.mu.
 func (l *Lease) isNextAfterTimeSlice(other *Lease) bool {
 	p := l.pool
-	return p.limit.Turn > 0 && time.Since(other.renewed) >= p.limit.Turn && len(p.waiting) > 0 && p.nextLocked() == l
+	return p.limit.TimeSlice > 0 && time.Since(other.renewed) >= p.limit.TimeSlice && len(p.waiting) > 0 && p.nextLocked() == l
 }
 
 // pickVictimLocked returns the least recently renewed eligible lease of the client that holds the most, or nil.

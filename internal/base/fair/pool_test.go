@@ -147,7 +147,7 @@ func TestSeizeRevokesTheOldestUnpinnedLeaseOfTheLargestHolder(t *testing.T) {
 
 func TestExpiredTimeSliceGoesToFirstWaiter(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		p := NewPool(Limit{Size: 1, Revocable: true, Turn: 10 * revocationDelay})
+		p := NewPool(Limit{Size: 1, Revocable: true, TimeSlice: 10 * revocationDelay})
 		newTestClient("slow", "10.0.0.1").tryAcquire(p)
 		granted := make(chan string)
 		// The second waiter is the first to retry after the holder's time slice has expired.

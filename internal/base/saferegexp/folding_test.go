@@ -13,7 +13,7 @@ func TestWideCaseInsensitiveRangesAreRejected(t *testing.T) {
 		"(?i)[" + strings.Repeat("B-\U0001e942", 10) + "]":  errTooLarge,
 		"(?si:[" + strings.Repeat(`B-\x{1e942}`, 10) + "])": errTooLarge,
 	} {
-		if _, err := Whole(expression); !errors.Is(err, want) {
+		if _, err := CompileFullMatch(expression); !errors.Is(err, want) {
 			t.Errorf("%s: got %v, want %v", expression, err, want)
 		}
 	}

@@ -30,9 +30,9 @@ func ToRE2(expression string) (string, error) {
 	return re.String(), nil
 }
 
-// WholeJava returns a regexp that matches the names that an expression of java.util.regex matches as a whole. The
+// CompileJavaFullMatch returns a regexp that matches the names that an expression of java.util.regex matches as a whole. The
 // errors are those of ToRE2.
-func WholeJava(expression string) (*regexp.Regexp, error) {
+func CompileJavaFullMatch(expression string) (*regexp.Regexp, error) {
 	translated, err := ToRE2(expression)
 	if err != nil {
 		return nil, err

@@ -97,7 +97,7 @@ func TestRE2TranslationsAreShortAndMatchTheSameCharacters(t *testing.T) {
 	for _, r := range "\x00\n !$(*+,-./09:?[\\]^_a{|}é\ufffd\ud7ff\U0010ffff" {
 		for _, form := range []string{`\x{%x}`, `[\x{%x}z]`, `[^\x{%x}]`, `[\x{%x}-\x{10ffff}]`} {
 			expression := fmt.Sprintf(form, r)
-			got, err := WholeJava(expression)
+			got, err := CompileJavaFullMatch(expression)
 			if err != nil {
 				t.Fatal(expression, err)
 			}

@@ -23,11 +23,11 @@ const maxSize = 16 << 10
 
 var errTooLarge = errors.New("it is too large: use fewer alternatives or smaller repetition counts")
 
-// Whole compiles an RE2 expression and returns a function that reports whether the expression matches an entire name.
+// CompileFullMatch compiles an RE2 expression and returns a function that reports whether the expression matches an entire name.
 // It returns an error if the expression is invalid or too large.
 //
 // Differs from Kafka: a regular expression with more than 16,384 bytes or instructions is rejected.
-func Whole(expression string) (func(name string) bool, error) {
+func CompileFullMatch(expression string) (func(name string) bool, error) {
 	if len(expression) > maxSize || FoldingSize(expression) > maxSize {
 		return nil, errTooLarge
 	}

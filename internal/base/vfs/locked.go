@@ -6,9 +6,9 @@ import (
 	"os"
 )
 
-// Locked reports whether a process holds the exclusive lock on the named file. It neither creates the file nor acquires
+// IsLocked reports whether a process holds the exclusive lock on the named file. It neither creates the file nor acquires
 // the lock. It returns false on platforms that cannot query locks.
-func Locked(name string) (bool, error) {
+func IsLocked(name string) (bool, error) {
 	f, err := os.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil

@@ -16,7 +16,7 @@ func TestLockedDetectsLockWithoutAcquiringIt(t *testing.T) {
 	expect := func(when string, want bool) {
 		t.Helper()
 		for range 2 { // Call Locked twice to check that the first call does not leave a lock behind.
-			if got, err := vfs.Locked(name); err != nil || got != want {
+			if got, err := vfs.IsLocked(name); err != nil || got != want {
 				t.Fatalf("%s: locked %v, %v", when, got, err)
 			}
 		}

@@ -76,7 +76,7 @@ func (s *session) aclTable(all []admin.ACL) *cmdline.Table {
 	table := cmdline.NewTable(s.env, "PERMISSION", "PRINCIPAL", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST")
 	for _, a := range all {
 		b := a.Binding
-		table.Row(acl.Word(b.Permission), b.Principal, acl.Word(b.Operation), acl.Word(b.Type), b.Name, acl.Word(b.PatternType), b.Host)
+		table.Row(acl.CLIName(b.Permission), b.Principal, acl.CLIName(b.Operation), acl.CLIName(b.Type), b.Name, acl.CLIName(b.PatternType), b.Host)
 	}
 	return table
 }
@@ -94,5 +94,5 @@ func (s *session) writeChangedACLs(done []admin.ACL, err error) error {
 	if isFatal(err) {
 		return err
 	}
-	return cmp.Or(s.out.Write(done, s.aclTable(done).WriteDone), err)
+	return cmp.Or(s.out.Write(done, s.aclTable(done).WriteUnlessEmpty), err)
 }

@@ -31,7 +31,7 @@ func (c *aclChange) addFlags(cmd *cobra.Command) {
 
 func (t *commandGroup) newACLsAdd(permission kmsg.ACLPermissionType) *cobra.Command {
 	var c aclChange
-	verb := acl.Word(permission)
+	verb := acl.CLIName(permission)
 	cmd := &cobra.Command{
 		Use:   verb + " PRINCIPAL OPERATION[,OPERATION]...",
 		Short: "Add ACLs that " + verb + " operations on resources",

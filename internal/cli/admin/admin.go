@@ -38,7 +38,7 @@ func newCommandGroup(env *cmdline.Env, cmd *cobra.Command) *commandGroup {
 // namedBy lets each subcommand of parent also accept its positional names through a flag, as Kafka's tools do.
 func namedBy(parent *cobra.Command, flag string) {
 	for _, cmd := range parent.Commands() {
-		cmdline.NamedBy(cmd, flag)
+		cmdline.AddNameFlag(cmd, flag)
 	}
 }
 
@@ -65,7 +65,7 @@ func (t *commandGroup) run(f func(ctx context.Context, s *session, args []string
 			RequestTimeout: timeout,
 			OnProgress:     progressLine(t.env),
 			OnWarning:      func(message string) { t.env.Notef("moldau: %s", message) },
-			Dial:           t.conn.Direct,
+			Dial:           t.conn.DirectClient,
 			Now:            t.env.Now,
 		})}
 		defer s.admin.WatchController(cmd.Context())()

@@ -69,6 +69,6 @@ func (d *groupsDelete) run(ctx context.Context, s *session, args []string) error
 		for _, r := range rows {
 			table.Row(r.Group, r.State, r.Members, s.status(r.Status))
 		}
-		return table.WriteDone()
+		return table.WriteUnlessEmpty()
 	}), plan.Err())
 }

@@ -109,7 +109,7 @@ func (r *groupsReset) run(ctx context.Context, s *session, args []string) error 
 	groupType := plan.Group.Type
 	rows := plan.Items
 	if r.dryRun {
-		return s.out.Write(rows, func() error { return s.movedTable(groupType, rows).WriteDone() })
+		return s.out.Write(rows, func() error { return s.movedTable(groupType, rows).WriteUnlessEmpty() })
 	}
 	if s.env.InIsTerminal() && s.env.ErrIsTerminal() && !s.out.JSON() {
 		if err := s.movedTable(groupType, rows).Write(); err != nil {
@@ -123,7 +123,7 @@ func (r *groupsReset) run(ctx context.Context, s *session, args []string) error 
 	if isFatal(err) {
 		return err
 	}
-	return cmp.Or(s.out.Write(rows, func() error { return s.movedTable(groupType, rows).WriteDone() }), err)
+	return cmp.Or(s.out.Write(rows, func() error { return s.movedTable(groupType, rows).WriteUnlessEmpty() }), err)
 }
 
 // request builds the request for the named group from the flags.

@@ -128,7 +128,7 @@ func (s *session) writeChangedQuotas(changed []admin.Quota, err error) error {
 	if err != nil {
 		return err
 	}
-	return s.out.Write(changed, func() error { return s.quotaTable(changed, "STATUS").WriteDone() })
+	return s.out.Write(changed, func() error { return s.quotaTable(changed, "STATUS").WriteUnlessEmpty() })
 }
 
 func (s *session) quotaTable(all []admin.Quota, more ...string) *cmdline.Table {

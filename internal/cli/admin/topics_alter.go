@@ -100,6 +100,6 @@ func (s *session) writeAltered(results []admin.AlteredConfigs, err error) error 
 				table.Row(r.Kind, r.Name, text, s.status(r.Status))
 			}
 		}
-		return table.WriteDone()
+		return table.WriteUnlessEmpty()
 	}), err)
 }

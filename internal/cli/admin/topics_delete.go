@@ -54,7 +54,7 @@ func (d *topicsDelete) run(ctx context.Context, s *session, args []string) error
 			return err
 		}
 	}
-	return cmp.Or(s.out.Write(plan.Items, s.deletedTable(plan.Items).WriteDone), plan.Err())
+	return cmp.Or(s.out.Write(plan.Items, s.deletedTable(plan.Items).WriteUnlessEmpty), plan.Err())
 }
 
 // confirmDeletion shows how many records would be lost, and prompts for confirmation.

@@ -57,7 +57,7 @@ func (o *topicsOffsets) run(ctx context.Context, s *session, args []string) erro
 	if isFatal(err) {
 		return err
 	}
-	return cmp.Or(s.out.Write(rows, func() error { return o.table(s, rows).WriteDone() }), err)
+	return cmp.Or(s.out.Write(rows, func() error { return o.table(s, rows).WriteUnlessEmpty() }), err)
 }
 
 func (o *topicsOffsets) table(s *session, rows []admin.PartitionOffsets) *cmdline.Table {

@@ -25,7 +25,7 @@ transactions of other ids appear to hang.`,
 		ValidArgsFunction: t.conn.CompleteTopics,
 		RunE:              t.run(findHanging),
 	}
-	cmdline.NamedBy(cmd, "topic")
+	cmdline.AddNameFlag(cmd, "topic")
 	return cmd
 }
 
@@ -42,6 +42,6 @@ func findHanging(ctx context.Context, s *session, args []string) error {
 		for _, t := range rows {
 			table.Row(t.Topic, t.Partition, t.StartOffset, t.ProducerID, t.ProducerEpoch, human.Timestamp(t.LastTimestamp))
 		}
-		return table.WriteDone()
+		return table.WriteUnlessEmpty()
 	}), err)
 }

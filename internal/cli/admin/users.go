@@ -115,7 +115,7 @@ func (u *usersSet) run(ctx context.Context, s *session, args []string) (err erro
 	result := map[string]string{"user": user}
 	if u.generate {
 		result["password"] = password
-	} else if password, err = s.env.NewPassword(ctx); err != nil {
+	} else if password, err = s.env.ReadNewPassword(ctx); err != nil {
 		return err
 	}
 	req := admin.SetPasswordRequest{User: user, Password: password, Mechanisms: u.mechanisms, Iterations: u.iterations}
@@ -182,6 +182,6 @@ func (d *usersDelete) run(ctx context.Context, s *session, args []string) error 
 		for _, r := range rows {
 			table.Row(r.User, r.Mechanism, s.status(r.Status))
 		}
-		return table.WriteDone()
+		return table.WriteUnlessEmpty()
 	}), plan.Err())
 }

@@ -207,9 +207,9 @@ func (c *Connection) Client(ctx context.Context, more ...kgo.Opt) (*kgo.Client, 
 	return client, nil
 }
 
-// Direct creates a client for a single node, such as a controller, with the other settings of the connection. The
+// DirectClient creates a client for a single node, such as a controller, with the other settings of the connection. The
 // caller must close the client.
-func (c *Connection) Direct(address string) (*kgo.Client, error) {
+func (c *Connection) DirectClient(address string) (*kgo.Client, error) {
 	opts, err := c.Options()
 	if err != nil {
 		return nil, err

@@ -16,8 +16,8 @@ var kafkaFlags = map[string]string{
 	"replication-factor": "replicas",
 }
 
-// KafkaFlags makes root and all its subcommands accept the flag names of Kafka's tools as aliases.
-func KafkaFlags(root *cobra.Command) {
+// AcceptKafkaFlags makes root and all its subcommands accept the flag names of Kafka's tools as aliases.
+func AcceptKafkaFlags(root *cobra.Command) {
 	root.SetGlobalNormalizationFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		if alias, ok := kafkaFlags[name]; ok {
 			name = alias
@@ -26,9 +26,9 @@ func KafkaFlags(root *cobra.Command) {
 	})
 }
 
-// NamedBy adds a hidden flag as an alternative to the first arguments of cmd, such as --topic orders in Kafka's tools.
+// AddNameFlag adds a hidden flag as an alternative to the first arguments of cmd, such as --topic orders in Kafka's tools.
 // It does nothing if cmd already has a flag with that name.
-func NamedBy(cmd *cobra.Command, flag string) {
+func AddNameFlag(cmd *cobra.Command, flag string) {
 	if cmd.Flags().Lookup(flag) != nil {
 		return
 	}

@@ -3,7 +3,7 @@ package cmdline
 import "testing"
 
 func TestPatternMatchesWholeName(t *testing.T) {
-	p, err := WholeName("a|b.*")
+	p, err := CompileNamePattern("a|b.*")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -16,7 +16,7 @@ func TestPatternMatchesWholeName(t *testing.T) {
 		"a[":  `"a[" is not a regular expression: missing closing ] in "["`,
 		"a)(": `"a)(" is not a regular expression: unexpected ) in "a)("`,
 	} {
-		if _, err := WholeName(expression); err == nil || err.Error() != want || ExitCode(err) != ExitUsage {
+		if _, err := CompileNamePattern(expression); err == nil || err.Error() != want || ExitCode(err) != ExitUsage {
 			t.Errorf("%s: %v, want %s", expression, err, want)
 		}
 	}

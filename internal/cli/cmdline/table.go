@@ -57,9 +57,9 @@ func (t *Table) Row(cells ...any) {
 	t.rows = append(t.rows, row)
 }
 
-// WriteDone prints a table of completed operations. It prints nothing if the table is empty, because the command then
+// WriteUnlessEmpty prints a table of completed operations. It prints nothing if the table is empty, because the command then
 // reports an error instead.
-func (t *Table) WriteDone() error {
+func (t *Table) WriteUnlessEmpty() error {
 	if len(t.rows) == 0 {
 		return nil
 	}

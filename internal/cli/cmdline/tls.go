@@ -60,7 +60,7 @@ func (k sslKeys) load() (func(host string) *tls.Config, error) {
 		return nil, err
 	}
 	if algorithm, set := k[identification]; set && algorithm == "" {
-		return c.ClientOfAnyName, nil
+		return c.ClientWithoutHostCheck, nil
 	}
-	return c.ClientOf, nil
+	return c.ClientForHost, nil
 }

@@ -80,7 +80,7 @@ func printRepairs(env *cmdline.Env, repairs []*offline.Repair) error {
 				return err
 			}
 		}
-		if r.Diverges() {
+		if r.WouldDiverge() {
 			if err := env.Printf("  %s", env.Warn("other replicas may have these records: move the directory out of the log directory instead")); err != nil {
 				return err
 			}

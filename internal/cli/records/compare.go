@@ -82,7 +82,7 @@ func (c *compareCommand) print(found *browse.Comparison) error {
 	for _, s := range found.Settings {
 		settings.Row(s.Name, s.Left, s.Right)
 	}
-	place := func(p *browse.Place) string {
+	place := func(p *browse.Location) string {
 		if p == nil {
 			return "-"
 		}

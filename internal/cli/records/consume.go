@@ -121,7 +121,7 @@ __share_group_state are decoded to JSON, unless you pass --value-as raw.`,
 	cmd.ValidArgsFunction = c.conn.CompleteTopics
 	flags.BoolVar(&c.fromBeginning, "from-beginning", false, "") // This flag exists for users of kafka-console-consumer.
 	_ = flags.MarkHidden("from-beginning")
-	cmdline.NamedBy(cmd, "topic")
+	cmdline.AddNameFlag(cmd, "topic")
 	return cmd
 }
 
@@ -290,7 +290,7 @@ type selector struct {
 func compileWhole(expressions []string) ([]*regexp.Regexp, error) {
 	var patterns []*regexp.Regexp
 	for _, e := range expressions {
-		pattern, err := cmdline.WholeName(e)
+		pattern, err := cmdline.CompileNamePattern(e)
 		if err != nil {
 			return nil, err
 		}

@@ -134,7 +134,7 @@ read_committed see all records, or none after a failure or an interrupt.`,
 		}
 		return c.conn.CompleteTopics(cmd, args, toComplete)
 	}
-	cmdline.NamedBy(cmd, "topic")
+	cmdline.AddNameFlag(cmd, "topic")
 	return cmd
 }
 

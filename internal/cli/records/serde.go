@@ -19,7 +19,7 @@ func parseExpression(text string) (func(*kgo.Record) (bool, error), error) {
 	filter, err := serde.NewFilter(text)
 	return func(r *kgo.Record) (bool, error) {
 		// No cancellation is needed, because the evaluation budget for one record is small.
-		return filter.Matches(context.Background(), new(serde.View).Show(r))
+		return filter.Matches(context.Background(), new(serde.View).Decode(r))
 	}, err
 }
 
@@ -37,7 +37,7 @@ func newSchemas(ctx context.Context, registry *cmdline.Registry) *schemas {
 func (s *schemas) decode(r *kgo.Record, p *part) error {
 	single := kgo.Record{Topic: r.Topic, Headers: r.Headers}
 	*p.field(&single) = *p.field(r)
-	shown := (&serde.View{Schemas: s.Schemas}).Show(&single)
+	shown := (&serde.View{Schemas: s.Schemas}).Decode(&single)
 	d, header := shown.Value, schema.ValueIDHeader
 	if d == nil {
 		d, header = shown.Key, schema.KeyIDHeader

@@ -112,14 +112,14 @@ func (cl *Client) ListACLs(ctx context.Context, req ListACLsRequest) (_ []ACL, e
 
 // readACLs returns all ACLs, sorted.
 func readACLs(ctx context.Context, from kmsg.Requestor) ([]acl.Binding, error) {
-	resp, err := acl.Everything().Request().RequestWith(ctx, from)
+	resp, err := acl.MatchAll().Request().RequestWith(ctx, from)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the ACLs: %w", err)
 	}
-	return slices.SortedFunc(slices.Values(acl.Described(resp)), acl.Binding.Compare), nil
+	return slices.SortedFunc(slices.Values(acl.FromDescribeResponse(resp)), acl.Binding.Compare), nil
 }
 
 // aclPrincipal adds the type "User:" to a principal name that has no type.
@@ -147,7 +147,7 @@ func parseACLOperations(list string) (ops []kmsg.ACLOperation, err error) {
 func ACLOperationNames(bits int32) (words []string) {
 	for op := kmsg.ACLOperationAll; op <= acl.TwoPhaseCommit; op++ {
 		if bits&(1<<op) != 0 {
-			words = append(words, acl.Word(op))
+			words = append(words, acl.CLIName(op))
 		}
 	}
 	return words

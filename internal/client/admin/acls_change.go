@@ -54,7 +54,7 @@ func (cl *Client) CreateACLs(ctx context.Context, req CreateACLsRequest) (_ []AC
 	}
 	create := kmsg.NewPtrCreateACLsRequest()
 	for _, b := range wanted {
-		create.Creations = append(create.Creations, b.Creation())
+		create.Creations = append(create.Creations, b.ToCreation())
 	}
 	resp, err := create.RequestWith(ctx, cl.kgo)
 	if err != nil {
@@ -109,7 +109,7 @@ func checkEffect(b acl.Binding) error {
 	_, addrErr := netip.ParseAddr(b.Host)
 	switch {
 	case has&(1<<b.Operation) == 0:
-		return invalidf("a %s has no operation %s, only %s", acl.Word(b.Type), acl.Word(b.Operation), strings.Join(ACLOperationNames(has), ", "))
+		return invalidf("a %s has no operation %s, only %s", acl.CLIName(b.Type), acl.CLIName(b.Operation), strings.Join(ACLOperationNames(has), ", "))
 	case strings.HasSuffix(b.Name, "*") && (b.Name != acl.Wildcard || b.PatternType == acl.Prefixed):
 		return invalidf("the * in %q would be matched literally: give the prefix and --prefixed, or '*' alone", b.Name)
 	case addrErr != nil && b.Host != acl.Wildcard && !b.HasRange():

@@ -56,7 +56,7 @@ func (cl *Client) ExplainACL(ctx context.Context, req ExplainACLRequest) (_ *ACL
 	}) {
 		notes = append(notes, "it may depend on the client's address: give --host")
 	}
-	if d.Reason == acl.NoneAllows && policy.AllowIfNoACL {
+	if d.Reason == acl.NoMatchingACL && policy.AllowIfNoACL {
 		notes = append(notes, config.AllowIfNoACLKey+" applies only to resources that have no ACL at all")
 	}
 	result := &ACLExplanation{Allowed: d.Allowed, Rule: d.String(), Notes: notes, ACLs: toACLs(all), Action: action}

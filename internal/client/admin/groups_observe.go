@@ -197,20 +197,20 @@ func (o *observation) add(broker int32, topic string, partitionResp *kmsg.Descri
 	case !reported || p == nil:
 		return nil
 	}
-	readers, crowded, growth := append(p.Readers, seen.Readers...), p.Crowded || seen.Crowded, p.Growth
+	readers, crowded, growth := append(p.Readers, seen.Readers...), p.HasUntrackedReaders || seen.HasUntrackedReaders, p.Growth
 	if n := len(seen.Growth); n > 0 && (len(growth) == 0 || seen.Growth[n-1].Ago < growth[len(growth)-1].Ago) {
 		growth = seen.Growth
 	}
 	if err == nil {
 		p.Partition, p.Problem = seen, ""
 		if seen.Queue != nil {
-			p.Committed, p.Holder = seen.Queue.StartOffset, o.clients[seen.Queue.Holder]
+			p.Committed, p.LockOwner = seen.Queue.StartOffset, o.clients[seen.Queue.AcquiredBy]
 		} else if o.Share {
 			stored, _ := o.starts.Lag(topic, p.Index, p.HighWatermark) // The lag is zero before the group has a start offset.
 			p.StoredLag = &stored
 		}
 	}
-	p.Readers, p.Crowded, p.Growth = readers, crowded, growth
+	p.Readers, p.HasUntrackedReaders, p.Growth = readers, crowded, growth
 	for _, producer := range partitionResp.ActiveProducers {
 		if first := producer.CurrentTxnStartOffset; first >= 0 && first <= seen.LastStableOffset {
 			p.Producer = producer.ProducerID
@@ -242,7 +242,7 @@ func (cl *Client) sampleKeys(ctx context.Context, topic kadm.TopicDetail, p *lag
 				return
 			}
 			if p.Sampled++; r.Key != nil {
-				p.Keys[observed.Clip(string(r.Key))]++
+				p.Keys[observed.Truncate(string(r.Key))]++
 			}
 		}
 	}

@@ -47,7 +47,7 @@ func New(bytesPerSecond int64) *Browser {
 		cpus:      fair.NewPool(fair.Limit{Name: "record scans", Size: int64(max(1, runtime.GOMAXPROCS(0)/4))}),
 		comparing: fair.NewPool(fair.Limit{Name: "topic comparisons", Size: maxComparisons, Revocable: true}),
 		large: fair.NewPool(fair.Limit{
-			Name: "reads of large batches", Size: 1, Revocable: true, Turn: largeLeaseTime,
+			Name: "reads of large batches", Size: 1, Revocable: true, TimeSlice: largeLeaseTime,
 		}),
 	}
 	if bytesPerSecond > 0 {

@@ -48,9 +48,9 @@ type Setting struct {
 // has no value for the key.
 type Difference struct {
 	// Key is truncated to 4 KiB. It is nil if the record was deleted during the comparison.
-	Key   []byte `json:"keyBase64"`
-	Left  *Place `json:"left"`
-	Right *Place `json:"right"`
+	Key   []byte    `json:"keyBase64"`
+	Left  *Location `json:"left"`
+	Right *Location `json:"right"`
 }
 
 // Kind returns "changed", "only left" or "only right".
@@ -65,8 +65,8 @@ func (d Difference) Kind() string {
 	}
 }
 
-// Place is the partition and offset of a record.
-type Place struct {
+// Location is the partition and offset of a record.
+type Location struct {
 	Partition int32 `json:"partition"`
 	Offset    int64 `json:"offset"`
 }
@@ -191,11 +191,11 @@ func (t *table) add(side int, r *kgo.Record) {
 	}
 }
 
-func (v version) place() *Place {
+func (v version) place() *Location {
 	if !v.present {
 		return nil
 	}
-	return &Place{v.partition, v.offset}
+	return &Location{v.partition, v.offset}
 }
 
 func (c *Comparison) count(t *table, limit int) {

@@ -95,7 +95,7 @@ func starts(readers []observed.Reader) (n int) {
 // tooSlow reports whether a member left because max.poll.interval.ms expired, according to the coordinator or to the
 // leave reason of the Java client.
 func tooSlow(e observed.Event) bool {
-	return e.Kind == observed.TooLate || strings.Contains(e.Reason, "poll timeout")
+	return e.Kind == observed.RebalanceTimedOut || strings.Contains(e.Reason, "poll timeout")
 }
 
 func (q *analysis) rebalancing() bool {
@@ -143,7 +143,7 @@ func (q *analysis) stalled(p *Partition) bool { return min(q.sinceCommit(p), q.s
 func (q *analysis) busy(p *Partition) bool {
 	r := q.reader(p)
 	if r == nil {
-		return q.stalled(p) && p.Owner != nil && !p.Crowded
+		return q.stalled(p) && p.Owner != nil && !p.HasUntrackedReaders
 	}
 	return q.stalled(p) && r.Last.Ago > q.tolerance && r.Last.Offset < p.HighWatermark
 }

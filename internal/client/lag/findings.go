@@ -125,9 +125,9 @@ func (q *analysis) endlessRebalances(ps []*Partition) Finding {
 		len(q.rebalances), formatDuration(q.rebalances[0].Ago), DescribeEvent(most), human.Count(counts[most], "time"))
 	switch {
 	case tooSlow(most):
-	case most.Kind == observed.SessionEnded:
+	case most.Kind == observed.SessionExpired:
 		f.Hint = "The member is being killed, paused or disconnected. Check its host, or raise session.timeout.ms (a group setting, except in classic groups)."
-	case most.Kind.Departure():
+	case most.Kind.IsDeparture():
 		f.Hint = "Check the member's log for the reason; max.poll.interval.ms may be too short. With group.instance.id, a restart causes no rebalance."
 	default:
 		f.Hint = "Make all members subscribe once to the same topics, and keep their consumers open."
@@ -136,7 +136,7 @@ func (q *analysis) endlessRebalances(ps []*Partition) Finding {
 }
 
 func (q *analysis) noConsumer(ps []*Partition) Finding {
-	f := Finding{Cause: NobodyReads, Evidence: append([]string{waiting(ps)}, each(ps, q.commit)...)}
+	f := Finding{Cause: NoConsumer, Evidence: append([]string{waiting(ps)}, each(ps, q.commit)...)}
 	if len(q.Members) > 0 {
 		f.Sentence = fmt.Sprintf("No member reads %s: the members are assigned other partitions.", names(ps))
 		f.Hint = "Subscribe to the topic again. If the group is done with it, remove its offsets."
@@ -287,7 +287,7 @@ func (q *analysis) fetchAndCommit(p *Partition) string {
 		return deliveries(p)
 	case r != nil:
 		return fmt.Sprintf("%s last fetched at offset %d of %d, %s ago; %s", q.consumerName(p), r.Last.Offset, p.HighWatermark, formatDuration(r.Last.Ago), q.commit(p))
-	case p.Crowded:
+	case p.HasUntrackedReaders:
 		return "the partition has more readers than the broker tracks; " + q.commit(p)
 	default:
 		return "no fetch was seen; " + q.commit(p)

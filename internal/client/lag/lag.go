@@ -48,8 +48,8 @@ type Partition struct {
 	Owner *observed.Client
 	// StoredLag is a share group's lag as reported by its coordinator. It is set only if Queue is nil.
 	StoredLag *int64
-	// Holder is the client of the member Queue.Holder, or the zero value if it is unknown.
-	Holder observed.Client
+	// LockOwner is the client of the member Queue.Holder, or the zero value if it is unknown.
+	LockOwner observed.Client
 	// Problem explains why the partition could not be observed. It is normally empty.
 	Problem string
 	// Producer is the ID of the producer whose open transaction holds back the last stable offset. TransactionalID is
@@ -70,7 +70,7 @@ const (
 	Unavailable     Cause = "unavailable"
 	PoisonRecord    Cause = "poison-record"
 	Rebalances      Cause = "rebalances"
-	NobodyReads     Cause = "nobody-reads"
+	NoConsumer      Cause = "nobody-reads"
 	OpenTransaction Cause = "open-transaction"
 	Quota           Cause = "quota"
 	BusyMember      Cause = "busy-member"
@@ -163,7 +163,7 @@ func Explain(g *Group, tolerance time.Duration) Explanation {
 func newAnalysis(g *Group, tolerance time.Duration) *analysis {
 	q := &analysis{Group: g, tolerance: tolerance, settled: cmp.Or(g.InState, forever), known: map[observed.Client]bool{}, topics: map[string]traffic{}}
 	q.rebalances = filter(g.Events, func(e observed.Event) bool { return e.Kind == observed.Rebalance && e.Ago < recentWindow })
-	q.departures = filter(g.Events, func(e observed.Event) bool { return e.Kind.Departure() })
+	q.departures = filter(g.Events, func(e observed.Event) bool { return e.Kind.IsDeparture() })
 	for _, m := range g.Members {
 		q.known[m] = true
 	}

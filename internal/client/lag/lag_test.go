@@ -59,11 +59,11 @@ func TestExplainIdentifiesCauseOfLag(t *testing.T) {
 			p.Readers = append(p.Readers, observed.Reader{Client: worker, Start: at(118, 101), Last: at(0, 220)})
 		}, "nothing new for 2m", []Cause{NoCommits}},
 		{"member never fetched", func(_ *Group, p *Partition) { p.Readers = nil }, "does not fetch", []Cause{BusyMember}},
-		{"too many readers to track", func(_ *Group, p *Partition) { p.Readers, p.Crowded = nil, true }, "not yet seen enough", []Cause{Unknown}},
+		{"too many readers to track", func(_ *Group, p *Partition) { p.Readers, p.HasUntrackedReaders = nil, true }, "not yet seen enough", []Cause{Unknown}},
 		{"only transaction markers remain", func(_ *Group, p *Partition) { p.Unread = 220 }, "nothing to read", nil},
 		{"new records have old timestamps", func(_ *Group, p *Partition) { p.Growth = []observed.Mark{at(5, 100)} }, "none older than 5s", nil},
 		{"old records have no timestamps", func(_ *Group, p *Partition) { p.UnreadAge, p.Growth = 0, []observed.Mark{at(90, 130)} }, "busy", []Cause{BusyMember}},
-		{"member crashes at a record", func(g *Group, p *Partition) { restarted(g, p, observed.SessionEnded) }, "Record 100 of t-0", []Cause{PoisonRecord}},
+		{"member crashes at a record", func(g *Group, p *Partition) { restarted(g, p, observed.SessionExpired) }, "Record 100 of t-0", []Cause{PoisonRecord}},
 		{"member crashes before reading its other partition", func(g *Group, p *Partition) {
 			restarted(g, p, observed.Left)
 			g.Partitions = append(g.Partitions, &Partition{Partition: p.Partition, Topic: "t", Index: 1, Committed: 100})
@@ -71,18 +71,18 @@ func TestExplainIdentifiesCauseOfLag(t *testing.T) {
 		{"member seeks back to a record", func(_ *Group, p *Partition) {
 			p.Readers[0] = observed.Reader{Client: worker, Start: at(1, 100), Starts: 9, Last: at(1, 220)}
 		}, "Record 100 of t-0", []Cause{PoisonRecord}},
-		{"member is removed for slow polling", func(g *Group, p *Partition) { restarted(g, p, observed.TooLate) }, "5 times in 1m40s", []Cause{Rebalances}},
+		{"member is removed for slow polling", func(g *Group, p *Partition) { restarted(g, p, observed.RebalanceTimedOut) }, "5 times in 1m40s", []Cause{Rebalances}},
 		{"rebalances ended after a deployment", func(g *Group, _ *Partition) { rebalanced(g, observed.Left, 800, 300, 290, 280, 270) }, "busy", []Cause{BusyMember}},
 		{"one rebalance does not end", func(g *Group, _ *Partition) { g.State = "PreparingRebalance" }, "waiting for a member for 1h", []Cause{Rebalances}},
 		{"there are no members", func(g *Group, p *Partition) {
 			g.State, g.Members, p.Owner = "Empty", nil, nil
-			rebalanced(g, observed.SessionEnded, 70)
-		}, "for 1m10s, since the last member, worker at 10.0.0.1, sent no heartbeat", []Cause{NobodyReads}},
+			rebalanced(g, observed.SessionExpired, 70)
+		}, "for 1m10s, since the last member, worker at 10.0.0.1, sent no heartbeat", []Cause{NoConsumer}},
 		{"client reads without membership", func(g *Group, p *Partition) {
 			g.State, g.Members, p.Owner, p.UnreadAge = "Empty", nil, nil, time.Second
 			committing(g, p, 60)
 		}, "keeps up", nil},
-		{"the topic is no longer subscribed", func(_ *Group, p *Partition) { p.Owner = nil }, "No member reads t-0", []Cause{NobodyReads}},
+		{"the topic is no longer subscribed", func(_ *Group, p *Partition) { p.Owner = nil }, "No member reads t-0", []Cause{NoConsumer}},
 		{"a transaction is open", func(_ *Group, p *Partition) {
 			p.LastStableOffset, p.Producer, p.Readers[0].ReadCommitted = 100, 7, true
 		}, "of producer 7", []Cause{OpenTransaction}},

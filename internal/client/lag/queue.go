@@ -47,7 +47,7 @@ func (q *analysis) held(p *Partition) bool {
 		return false
 	}
 	done := p.HighWatermark - p.Queue.StartOffset - p.Queue.Lag
-	return p.Queue.Holder != "" && (p.Queue.AcknowledgedAgo > q.tolerance || done > 10*p.Queue.Acquired)
+	return p.Queue.AcquiredBy != "" && (p.Queue.AcknowledgedAgo > q.tolerance || done > 10*p.Queue.Acquired)
 }
 
 func (q *analysis) noFetches(ps []*Partition) Finding {
@@ -83,7 +83,7 @@ func (q *analysis) released(ps []*Partition) Finding {
 func (q *analysis) heldRecord(ps []*Partition) Finding {
 	p := ps[0]
 	f := Finding{
-		Cause: BusyMember, Sentence: fmt.Sprintf("%s holds record %d of %s, and does not acknowledge it.", name(cmp.Or(p.Holder, *p.Owner)), p.Queue.StartOffset, p),
+		Cause: BusyMember, Sentence: fmt.Sprintf("%s holds record %d of %s, and does not acknowledge it.", name(cmp.Or(p.LockOwner, *p.Owner)), p.Queue.StartOffset, p),
 		Evidence: append(each(ps, deliveries), waiting(ps)),
 		Hint:     "Take a thread dump to see what the member is waiting for. Another member gets the record when the lock expires, unless it is renewed.",
 	}

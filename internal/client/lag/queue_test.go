@@ -19,9 +19,9 @@ func TestExplainShareGroupLag(t *testing.T) {
 		"Locks on records of jobs-0":                    func(_ *Group, p *Partition) { p.Queue.Deliveries, p.Queue.Expired = 2, 5 },
 		"Members release record 10":                     func(_ *Group, p *Partition) { p.Queue.Deliveries, p.Queue.Released = 3, 2 },
 		"Members release most":                          func(_ *Group, p *Partition) { p.Queue.Released = 80 },
-		"w at h holds record 10":                        func(_ *Group, p *Partition) { p.Queue.Holder, p.Queue.AcknowledgedAgo = "m", time.Hour },
+		"w at h holds record 10":                        func(_ *Group, p *Partition) { p.Queue.AcquiredBy, p.Queue.AcknowledgedAgo = "m", time.Hour },
 		"x at h holds record 10": func(_ *Group, p *Partition) {
-			p.Queue.Holder, p.Holder, p.Queue.Acquired, p.Queue.Lag = "m", observed.NewClient("x", "h"), 1, 1
+			p.Queue.AcquiredBy, p.LockOwner, p.Queue.Acquired, p.Queue.Lag = "m", observed.NewClient("x", "h"), 1, 1
 		},
 		"An open transaction":    func(_ *Group, p *Partition) { p.LastStableOffset, p.UnstableAge = 10, time.Hour },
 		"The group is behind in": func(g *Group, p *Partition) { g.Topics, p.Owner, p.Queue = []string{"jobs"}, nil, nil }, // The member has just joined and has no assignment yet.

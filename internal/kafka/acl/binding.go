@@ -44,9 +44,9 @@ func (r Resource) String() string {
 	case r.Type == kmsg.ACLResourceTypeCluster:
 		return "the cluster"
 	case r.Any:
-		return "any " + Word(r.Type)
+		return "any " + CLIName(r.Type)
 	default:
-		return Word(r.Type) + " " + r.Name
+		return CLIName(r.Type) + " " + r.Name
 	}
 }
 
@@ -59,7 +59,7 @@ func Name(value fmt.Stringer) string {
 }
 
 // CLIName returns the name of a resource type or operation as the command line spells it, such as transactional-id.
-func Word(value fmt.Stringer) string {
+func CLIName(value fmt.Stringer) string {
 	return strings.ReplaceAll(strings.ToLower(Name(value)), "_", "-")
 }
 
@@ -109,9 +109,9 @@ func (p Pattern) Covers(name string) bool {
 func (p Pattern) String() string {
 	switch {
 	case p.PatternType == Prefixed:
-		return "every " + Word(p.Type) + " that begins with " + p.Name
+		return "every " + CLIName(p.Type) + " that begins with " + p.Name
 	case p.Name == Wildcard:
-		return "every " + Word(p.Type)
+		return "every " + CLIName(p.Type)
 	default:
 		return Resource{Type: p.Type, Name: p.Name}.String()
 	}
@@ -213,26 +213,26 @@ func (b Binding) operations() uint32 {
 
 func operationBit(op kmsg.ACLOperation) uint32 { return 1 << uint8(op) }
 
-// Creation converts the ACL to an entry of a CreateAcls request.
-func (b Binding) Creation() kmsg.CreateACLsRequestCreation {
+// ToCreation converts the ACL to an entry of a CreateAcls request.
+func (b Binding) ToCreation() kmsg.CreateACLsRequestCreation {
 	return kmsg.CreateACLsRequestCreation{
 		ResourceType: b.Type, ResourceName: b.Name, ResourcePatternType: b.PatternType,
 		Principal: b.Principal, Host: b.Host, Operation: b.Operation, PermissionType: b.Permission,
 	}
 }
 
-// Created converts an entry of a CreateAcls request to a Binding.
-func Created(c kmsg.CreateACLsRequestCreation) Binding {
+// FromCreation converts an entry of a CreateAcls request to a Binding.
+func FromCreation(c kmsg.CreateACLsRequestCreation) Binding {
 	return Binding{Pattern{c.ResourceName, c.ResourceType, c.ResourcePatternType}, c.Principal, c.Host, c.Operation, c.PermissionType}
 }
 
-// Deleted converts an entry of a DeleteAcls response to a Binding.
-func Deleted(m kmsg.DeleteACLsResponseResultMatchingACL) Binding {
+// FromDeletion converts an entry of a DeleteAcls response to a Binding.
+func FromDeletion(m kmsg.DeleteACLsResponseResultMatchingACL) Binding {
 	return Binding{Pattern{m.ResourceName, m.ResourceType, m.ResourcePatternType}, m.Principal, m.Host, m.Operation, m.PermissionType}
 }
 
-// Described returns the ACLs in a DescribeAcls response. The caller must check the response's error code.
-func Described(resp *kmsg.DescribeACLsResponse) (all []Binding) {
+// FromDescribeResponse returns the ACLs in a DescribeAcls response. The caller must check the response's error code.
+func FromDescribeResponse(resp *kmsg.DescribeACLsResponse) (all []Binding) {
 	for _, r := range resp.Resources {
 		for _, a := range r.ACLs {
 			all = append(all, Binding{Pattern{r.ResourceName, r.ResourceType, r.ResourcePatternType}, a.Principal, a.Host, a.Operation, a.PermissionType})

@@ -11,8 +11,8 @@ import (
 // exception, the pattern type MATCH selects all patterns that cover the resource name.
 type Filter kmsg.DeleteACLsRequestFilter
 
-// Everything returns a filter that selects all ACLs.
-func Everything() Filter {
+// MatchAll returns a filter that selects all ACLs.
+func MatchAll() Filter {
 	return Filter{
 		ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
 		Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny,
@@ -27,8 +27,8 @@ func (b Binding) Filter() Filter {
 	}
 }
 
-// Requested returns the filter of a DescribeAcls request.
-func Requested(r *kmsg.DescribeACLsRequest) Filter {
+// FilterFromRequest returns the filter of a DescribeAcls request.
+func FilterFromRequest(r *kmsg.DescribeACLsRequest) Filter {
 	return Filter{
 		ResourceType: r.ResourceType, ResourceName: r.ResourceName, ResourcePatternType: r.ResourcePatternType,
 		Principal: r.Principal, Host: r.Host, Operation: r.Operation, PermissionType: r.PermissionType,

@@ -104,7 +104,7 @@ func (d *Decision) apply(acls principals, a *Action) {
 		return
 	}
 	if d.Reason == NoACL {
-		d.Reason = NoneAllows
+		d.Reason = NoMatchingACL
 	}
 	for r := range acls.matching(a) {
 		if d.Rule == nil || d.Allowed {

@@ -40,12 +40,12 @@ type Reason uint8
 
 // These are the reasons for a decision.
 const (
-	NotLoaded    Reason = iota // The ACLs have not been loaded yet.
-	NoAuthorizer               // The node has no authorizer (Policy.Open).
-	SuperUser                  // The principal is in Policy.SuperUsers.
-	ByACL                      // The ACL in Decision.Rule matched.
-	NoneAllows                 // The resource has ACLs, but none matches the action.
-	NoACL                      // The resource has no ACLs, so Policy.AllowIfNoACL applies.
+	NotLoaded     Reason = iota // The ACLs have not been loaded yet.
+	NoAuthorizer                // The node has no authorizer (Policy.Open).
+	SuperUser                   // The principal is in Policy.SuperUsers.
+	ByACL                       // The ACL in Decision.Rule matched.
+	NoMatchingACL               // The resource has ACLs, but none matches the action.
+	NoACL                       // The resource has no ACLs, so Policy.AllowIfNoACL applies.
 )
 
 // Decide authorizes an action. It does not allocate. A nil Index means that the ACLs have not been loaded yet.
@@ -98,7 +98,7 @@ func (a Action) Hint(d Decision) string {
 }
 
 func (b Binding) arguments() string {
-	words := []string{Quote(b.Principal), Word(b.Operation), "--" + Word(b.Type)}
+	words := []string{Quote(b.Principal), CLIName(b.Operation), "--" + CLIName(b.Type)}
 	if b.Type != kmsg.ACLResourceTypeCluster {
 		words = append(words, Quote(b.Name))
 	}

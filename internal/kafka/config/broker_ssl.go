@@ -127,9 +127,9 @@ func sslSettings(v values, raw map[string]string) SSLSettings {
 	return s
 }
 
-// Of returns the effective ssl.* settings of one listener, without the listener prefix. For a SASL listener,
+// ForListener returns the effective ssl.* settings of one listener, without the listener prefix. For a SASL listener,
 // ssl.client.auth applies only if it is set with the listener prefix (KIP-684).
-func (s SSLSettings) Of(listener string, protocol SecurityProtocol) map[string]string {
+func (s SSLSettings) ForListener(listener string, protocol SecurityProtocol) map[string]string {
 	keys := map[string]string{}
 	for name, value := range s {
 		switch own, ok := s["listener.name."+strings.ToLower(listener)+"."+name]; {

@@ -24,7 +24,7 @@ func TestConfigReferenceIsCurrent(t *testing.T) {
 		def   *Def
 	}{
 		{"Broker", BrokerKeys()},
-		{"Broker, keys that Kafka does not have", OwnKeys()},
+		{"Broker, keys that Kafka does not have", MoldauKeys()},
 		{"Broker, replication throttles (dynamic only)", DynamicQuotaKeys()},
 		{"Topic", TopicKeys()},
 		{"Group", GroupKeys()},
@@ -36,7 +36,7 @@ func TestConfigReferenceIsCurrent(t *testing.T) {
 }
 
 func TestEveryKeyIsDocumented(t *testing.T) {
-	for _, def := range []*Def{BrokerKeys(), OwnKeys(), DynamicQuotaKeys(), TopicKeys(), GroupKeys(), ClientMetricsKeys()} {
+	for _, def := range []*Def{BrokerKeys(), MoldauKeys(), DynamicQuotaKeys(), TopicKeys(), GroupKeys(), ClientMetricsKeys()} {
 		for _, k := range def.Keys() {
 			if !k.Internal && !strings.HasSuffix(k.Doc, ".") {
 				t.Errorf("%s: the documentation %q does not end with a period", k.Name, k.Doc)

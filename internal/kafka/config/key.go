@@ -121,8 +121,8 @@ var (
 // BrokerKeys returns Apache Kafka's server.properties keys.
 func BrokerKeys() *Def { return brokerDef }
 
-// OwnKeys returns the server.properties keys that only Moldau has. Their names start with "moldau.".
-func OwnKeys() *Def { return moldauDef }
+// MoldauKeys returns the server.properties keys that only Moldau has. Their names start with "moldau.".
+func MoldauKeys() *Def { return moldauDef }
 
 // DynamicQuotaKeys returns the broker's replication throttle keys. They can be set only dynamically, not in
 // server.properties.

@@ -102,7 +102,7 @@ func (l *loader) environmentProvider(allowed string) (provider, error) {
 	allowlist := regexp.MustCompile(`^.*$`)
 	if allowed != "" {
 		var err error
-		if allowlist, err = saferegexp.WholeJava(allowed); err != nil {
+		if allowlist, err = saferegexp.CompileJavaFullMatch(allowed); err != nil {
 			return nil, fmt.Errorf("allowlist.pattern of the environment config provider: %w", err)
 		}
 	}

@@ -21,8 +21,8 @@ func invalidConfig(err error) error {
 	return kafka.Errorf(kerr.InvalidConfig, "%v", err)
 }
 
-// Splittable reports whether a key is a list and therefore supports the APPEND and SUBTRACT operations.
-func (d *Def) Splittable(name string) bool {
+// IsList reports whether a key is a list and therefore supports the APPEND and SUBTRACT operations.
+func (d *Def) IsList(name string) bool {
 	k, ok := d.index[name]
 	return ok && k.Type == List
 }
@@ -242,7 +242,7 @@ func ParseClientMatch(match []string) (map[string]*regexp.Regexp, error) {
 		}
 		// Differs from Kafka: an expression cannot have lookaround, backreferences, atomic groups or possessive
 		// quantifiers, so that matching takes linear time.
-		whole, err := saferegexp.WholeJava(expression)
+		whole, err := saferegexp.CompileJavaFullMatch(expression)
 		if errors.Is(err, saferegexp.ErrUnsupported) {
 			return nil, messageError("Illegal client matching pattern: %s: %v", entry, err)
 		} else if err != nil {

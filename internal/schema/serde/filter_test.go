@@ -58,7 +58,7 @@ func TestFilterStopsWhenItsContextEnds(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, err = f.Matches(ctx, new(View).Show(kgo.StringRecord("[0"+strings.Repeat(",0", 999)+"]")))
+	_, err = f.Matches(ctx, new(View).Decode(kgo.StringRecord("[0"+strings.Repeat(",0", 999)+"]")))
 	if !errors.Is(err, context.Canceled) || f.remaining < budget {
 		t.Errorf("got %v after spending %d of the budget", err, budget-f.remaining)
 	}

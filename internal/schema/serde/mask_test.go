@@ -58,7 +58,7 @@ func TestMasksApplyToEveryFormat(t *testing.T) {
 		view, _ := viewOf(t, test.kind, test.schema)
 		view.Mask = Mask{"value": {strings.Split(test.path, ".")}}
 		for _, view.Raw = range []bool{false, true} {
-			got := view.Show(&kgo.Record{Value: append(schema.AppendID(nil, 1), test.payload...)}).Value
+			got := view.Decode(&kgo.Record{Value: append(schema.AppendID(nil, 1), test.payload...)}).Value
 			if string(got.Bytes) != test.want {
 				t.Errorf("%s, raw %v: got %q, want %s", name, view.Raw, got.Bytes, test.want)
 			}
@@ -77,7 +77,7 @@ func TestMaskedDataIsHiddenIfTheRegistryFails(t *testing.T) {
 			}
 			return send(ctx, method, target, body, out)
 		}
-		got := view.Show(&kgo.Record{Value: append(schema.AppendID(nil, 1), `{"n":1}`...)}).Value
+		got := view.Decode(&kgo.Record{Value: append(schema.AppendID(nil, 1), `{"n":1}`...)}).Value
 		if string(got.Bytes) != maskPlaceholder || !strings.Contains(got.Problem, "another context") {
 			t.Errorf("%s fails: got %s with the problem %q", failing, got.Bytes, got.Problem)
 		}

@@ -58,7 +58,7 @@ func TestEncodeDecodeRoundTrip(t *testing.T) {
 		if _, invalid := s.Encode(7, []byte(sample.invalid)); err != nil || invalid == nil {
 			t.Fatalf("%s: got error %v for the valid document and %v for the invalid one", sample.kind, err, invalid)
 		}
-		shown := view.Show(&kgo.Record{Key: b, Value: b[5:], Headers: []kgo.RecordHeader{{Key: schema.ValueIDHeader, Value: b[:5]}}})
+		shown := view.Decode(&kgo.Record{Key: b, Value: b[5:], Headers: []kgo.RecordHeader{{Key: schema.ValueIDHeader, Value: b[:5]}}})
 		for _, d := range []*Data{shown.Key, shown.Value} {
 			if string(d.Bytes) != sample.document || d.Type != sample.kind || d.Schema.Number != 7 {
 				t.Errorf("%s: %s %s", sample.kind, d.Bytes, d.Problem)
@@ -130,7 +130,7 @@ func FuzzView(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, view := range views {
-			if r := view.Show(&kgo.Record{Key: b, Value: b}); b != nil && (r.Key.IsJSON() && !json.Valid(r.Key.Bytes) || r.Value.IsJSON() && !json.Valid(r.Value.Bytes)) {
+			if r := view.Decode(&kgo.Record{Key: b, Value: b}); b != nil && (r.Key.IsJSON() && !json.Valid(r.Key.Bytes) || r.Value.IsJSON() && !json.Valid(r.Value.Bytes)) {
 				t.Errorf("%s\n%s", r.Key.Bytes, r.Value.Bytes)
 			}
 		}
@@ -204,7 +204,7 @@ func TestMaskHidesMatchingJSONFields(t *testing.T) {
 		{"a", `{"b": 1}`, `{"b": 1}`},
 	} {
 		view := View{Mask: Mask{"value": {strings.Split(test[0], ".")}}}
-		if got := view.Show(kgo.StringRecord(test[1])).Value; string(got.Bytes) != test[2] {
+		if got := view.Decode(kgo.StringRecord(test[1])).Value; string(got.Bytes) != test[2] {
 			t.Errorf("%s in %s: %s", test[0], test[1], got.Bytes)
 		}
 	}
@@ -212,7 +212,7 @@ func TestMaskHidesMatchingJSONFields(t *testing.T) {
 
 func TestFilterResultsAndLimits(t *testing.T) {
 	t.Parallel()
-	shown := new(View).Show(kgo.KeyStringRecord("Key", `{"n":5,"items":[{"sku":"A1"}],"s":"`+strings.Repeat("a", 1<<20)+`","l":[0`+strings.Repeat(",0", 999)+`]}`))
+	shown := new(View).Decode(kgo.KeyStringRecord("Key", `{"n":5,"items":[{"sku":"A1"}],"s":"`+strings.Repeat("a", 1<<20)+`","l":[0`+strings.Repeat(",0", 999)+`]}`))
 	for want, filters := range map[string][]string{
 		"true": {
 			`value.n > 4.5 && lower(key) == "key"`, `any(value.items, .sku startsWith "A")`, `key matches "^K.y$"`, `value.n in [1, 5]`, `value.x?.y == nil`,

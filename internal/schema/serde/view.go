@@ -48,9 +48,9 @@ type View struct {
 	TaggedUnions bool
 }
 
-// Show decodes and masks a record. It detects from the content whether each key and value has a schema ID, is a JSON
+// Decode decodes and masks a record. It detects from the content whether each key and value has a schema ID, is a JSON
 // object or array, is text, or is binary.
-func (v *View) Show(r *kgo.Record) Record {
+func (v *View) Decode(r *kgo.Record) Record {
 	headers := v.Mask.headers(r.Headers)
 	masked := !slices.EqualFunc(headers, r.Headers, func(a, b kgo.RecordHeader) bool { return bytes.Equal(a.Value, b.Value) })
 	return Record{r, v.decodePart(r, "key", r.Key, schema.KeyIDHeader), v.decodePart(r, "value", r.Value, schema.ValueIDHeader), headers, masked}

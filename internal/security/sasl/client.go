@@ -46,8 +46,8 @@ func OpenClient(o Options) (Client, error) {
 	return auth.AsSha512Mechanism(), nil
 }
 
-// Failing returns a Client that fails every login with err.
-func Failing(mechanism string, err error) Client { return failingClient{mechanism, err} }
+// FailingClient returns a Client that fails every login with err.
+func FailingClient(mechanism string, err error) Client { return failingClient{mechanism, err} }
 
 type failingClient struct {
 	mechanism string

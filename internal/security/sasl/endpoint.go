@@ -44,7 +44,7 @@ func openEndpoint(address string, o *Options, entry map[string]string) (*endpoin
 		if err != nil {
 			return nil, err
 		}
-		transport.TLSClientConfig = stores.ClientOf(u.Hostname())
+		transport.TLSClientConfig = stores.ClientForHost(u.Hostname())
 	}
 	e.client = &http.Client{Transport: transport, Timeout: connect + read, CheckRedirect: func(req *http.Request, via []*http.Request) error {
 		if req.URL.Scheme != u.Scheme || via[0].Method != http.MethodGet || len(via) > 5 { // A redirect must not downgrade from TLS or forward credentials to another URL.

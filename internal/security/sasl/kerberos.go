@@ -114,7 +114,7 @@ func parseNameRules(texts []string) ([]nameRule, error) {
 		r := nameRule{components: int(m[1][0] - '0'), format: m[2], to: goReplacement(m[6]), replaceAll: m[7] != "", letterCase: m[8]}
 		var err error
 		if m[3] != "" {
-			r.match, err = saferegexp.WholeJava(m[3])
+			r.match, err = saferegexp.CompileJavaFullMatch(m[3])
 		}
 		if m[4] != "" && err == nil {
 			if m[5], err = saferegexp.ToRE2(m[5]); err == nil {

@@ -66,8 +66,8 @@ func newUnsecuredServer(options map[string]string) (Server, error) {
 	}, nil
 }
 
-// Unsecured reports whether a server accepts unsigned tokens, which lets any client log in as any user.
-func Unsecured(server Server) bool {
+// IsUnsecured reports whether a server accepts unsigned tokens, which lets any client log in as any user.
+func IsUnsecured(server Server) bool {
 	s, ok := server.(*oauthServer)
 	return ok && s.keys == nil
 }
@@ -144,7 +144,7 @@ func (s *oauthServer) verifyToken(ctx context.Context, token string) (claims, *R
 		return nil, &Rejection{Reason: fmt.Sprintf("the token has more than %d bytes", maxTokenBytes), Hint: "configure the identity provider to put fewer claims into the token"}
 	}
 	header, payload, signature := splitToken(token)
-	if Unsecured(s) {
+	if IsUnsecured(s) {
 		if header.text("alg") != "none" || signature != "" {
 			return nil, &Rejection{Reason: "the listener accepts only unsigned JSON Web Tokens", Hint: "set sasl.oauthbearer.jwks.endpoint.url to accept signed tokens"}
 		}
@@ -223,11 +223,11 @@ func (s *oauthServer) checkClaims(c claims, now time.Time) *Rejection {
 	case c.text(s.SubjectClaim) == "":
 		return reject("set sasl.oauthbearer.sub.claim.name to the claim that contains the user name",
 			"the token has no claim %q whose value is a string", s.SubjectClaim)
-	case c.time("exp").IsZero(), c.time("iat").IsZero() && !Unsecured(s):
+	case c.time("exp").IsZero(), c.time("iat").IsZero() && !IsUnsecured(s):
 		return reject("configure the identity provider to set both claims", "the token is missing a numeric claim exp or iat")
 	case !now.Add(-s.ClockSkew).Before(c.time("exp")):
 		return reject("let the client get a new token; if the token is new, "+clocks, "the token has expired at %s", c.time("exp").Format(time.RFC3339))
-	case c.time("nbf").After(latest), c.time("iat").After(latest) && Unsecured(s):
+	case c.time("nbf").After(latest), c.time("iat").After(latest) && IsUnsecured(s):
 		return reject(clocks, "the token is not valid yet")
 	case s.Issuer != "" && c["iss"] != s.Issuer:
 		return reject("correct sasl.oauthbearer.expected.issuer, or the client's token endpoint", "the token's issuer is %q, not %q", c.text("iss"), s.Issuer)

@@ -155,7 +155,7 @@ func TestUnsecuredTokenNeedsRequiredScopes(t *testing.T) {
 	server := must(OpenServer(options(OAuthBearer, `unsecuredValidatorRequiredScope="a b"`), nil))
 	for scopes, want := range map[string]string{"|a|b": "User:alice", "|a": "scopes"} {
 		client := must(OpenClient(options(OAuthBearer, "unsecuredLoginStringClaim_sub=alice unsecuredLoginListClaim_scope="+scopes)))
-		if got, _ := logIn(server, client); !strings.Contains(got, want) || !Unsecured(server) {
+		if got, _ := logIn(server, client); !strings.Contains(got, want) || !IsUnsecured(server) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

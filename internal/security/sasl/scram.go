@@ -188,7 +188,7 @@ func (s *scramServer) decoy(name string) scram.Credential {
 	random := sha3.SumSHAKE256(secret, max(len(model.Salt), 17))
 	salt := random[:len(model.Salt)]
 	if len(bytes.Trim(model.Salt, "0123456789abcdefghijklmnopqrstuvwxyz")) == 0 {
-		salt = scram.SaltOf([17]byte(random))
+		salt = scram.FormatSalt([17]byte(random))
 	}
 	return scram.Credential{Salt: salt, StoredKey: secret, ServerKey: secret, Iterations: model.Iterations}
 }

@@ -45,8 +45,8 @@ func Parse(name string) (Mechanism, bool) {
 	return 0, false
 }
 
-// Known reports whether m is a supported mechanism.
-func (m Mechanism) Known() bool { return m == SHA256 || m == SHA512 }
+// IsKnown reports whether m is a supported mechanism.
+func (m Mechanism) IsKnown() bool { return m == SHA256 || m == SHA512 }
 
 func (m Mechanism) String() string {
 	switch m {
@@ -105,11 +105,11 @@ func (m Mechanism) Derive(password string, salt []byte, iterations int32) (Crede
 func NewSalt() []byte {
 	var random [17]byte
 	_, _ = rand.Read(random[:]) // rand.Read never fails.
-	return SaltOf(random)
+	return FormatSalt(random)
 }
 
-// SaltOf formats random bytes like the salts of Kafka's tools, which are 130-bit numbers in base 36.
-func SaltOf(random [17]byte) []byte {
+// FormatSalt formats random bytes like the salts of Kafka's tools, which are 130-bit numbers in base 36.
+func FormatSalt(random [17]byte) []byte {
 	random[0] &= 3
 	return new(big.Int).SetBytes(random[:]).Append(nil, 36)
 }

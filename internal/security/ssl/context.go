@@ -80,7 +80,7 @@ func (c *Context) Anonymous() *Context {
 	} else if a.roots, _ = x509.SystemCertPool(); a.roots == nil {
 		a.roots = x509.NewCertPool()
 	}
-	for _, own := range c.Own() {
+	for _, own := range c.KeyStoreCertificates() {
 		a.roots.AddCert(own)
 	}
 	return &a
@@ -97,8 +97,8 @@ func (c *Context) Accept(conn net.Conn) *tls.Conn {
 // Client returns a client configuration for callers that set ServerName themselves, as net/http does.
 func (c *Context) Client() *tls.Config { return c.config() }
 
-// ClientOf returns the configuration for connecting to host. The server's certificate must be valid for that host.
-func (c *Context) ClientOf(host string) *tls.Config {
+// ClientForHost returns the configuration for connecting to host. The server's certificate must be valid for that host.
+func (c *Context) ClientForHost(host string) *tls.Config {
 	return c.client(host, func(leaf *x509.Certificate) error { return CheckHost(leaf, host) })
 }
 
@@ -114,7 +114,7 @@ func CheckHost(certificate *x509.Certificate, host string) error {
 
 // ClientWithoutHostCheck is like ClientForHost but accepts any certificate from a trusted CA, regardless of host name.
 // It implements an empty ssl.endpoint.identification.algorithm.
-func (c *Context) ClientOfAnyName(host string) *tls.Config {
+func (c *Context) ClientWithoutHostCheck(host string) *tls.Config {
 	return c.client(host, func(*x509.Certificate) error { return nil })
 }
 
@@ -150,8 +150,8 @@ func (c *Context) CheckClient(chain []*x509.Certificate) error {
 	return nil
 }
 
-// SameTrust reports whether both contexts have the same certificates in their trust stores.
-func (c *Context) SameTrust(other *Context) bool {
+// HasSameTrustStore reports whether both contexts have the same certificates in their trust stores.
+func (c *Context) HasSameTrustStore(other *Context) bool {
 	return slices.EqualFunc(c.trusted, other.trusted, (*x509.Certificate).Equal)
 }
 
@@ -177,8 +177,8 @@ func (c *Context) Principal(state tls.ConnectionState) (string, error) {
 	return "User:" + name, nil
 }
 
-// Own returns the certificates of the key store. Each leaf certificate is followed by its CA certificates.
-func (c *Context) Own() (all []*x509.Certificate) {
+// KeyStoreCertificates returns the certificates of the key store. Each leaf certificate is followed by its CA certificates.
+func (c *Context) KeyStoreCertificates() (all []*x509.Certificate) {
 	for _, own := range c.own {
 		all = append(all, parseChain(own)...)
 	}
@@ -193,8 +193,8 @@ func parseChain(own tls.Certificate) []*x509.Certificate {
 // Trusted returns the certificates of the trust store, which the caller must not change.
 func (c *Context) Trusted() []*x509.Certificate { return c.trusted }
 
-// Stale rereads the store files and reports whether any of them has changed or become unreadable since Load.
-func (c *Context) Stale() bool { return c.files.changed() }
+// IsStale rereads the store files and reports whether any of them has changed or become unreadable since Load.
+func (c *Context) IsStale() bool { return c.files.changed() }
 
 // CheckMutual returns an error if two nodes that both use this context would reject each other's certificates. It does
 // not check host names.
@@ -211,8 +211,8 @@ func (c *Context) CheckMutual() error {
 	return nil
 }
 
-// Changes specifies how a renewed certificate may differ from its predecessor (KIP-978).
-type Changes struct {
+// AllowedChanges specifies how a renewed certificate may differ from its predecessor (KIP-978).
+type AllowedChanges struct {
 	Name             bool // Name is the value of ssl.allow.dn.changes.
 	AlternativeNames bool // AlternativeNames is the value of ssl.allow.san.changes.
 }
@@ -220,7 +220,7 @@ type Changes struct {
 // CheckRenewal returns an error if next cannot safely replace c on a running listener.
 //
 // Differs from Kafka: a new certificate that has expired or is not valid yet is rejected.
-func (c *Context) CheckRenewal(next *Context, allowed Changes, now time.Time) error {
+func (c *Context) CheckRenewal(next *Context, allowed AllowedChanges, now time.Time) error {
 	if len(c.own) > 0 && len(next.own) == 0 {
 		return errors.New("the key store cannot be removed while it is in use")
 	}

@@ -72,10 +72,10 @@ func TestLoadStoresCreatedByKeytoolAndOpenSSL(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		state, err := handshake(c, c.ClientOf("localhost"))
+		state, err := handshake(c, c.ClientForHost("localhost"))
 		expectError(t, name, err, "")
-		if got, want := must(c.Principal(state)), "User:"+string(must(os.ReadFile("name.txt"))); got != want || len(c.Own()) != 2 {
-			t.Errorf("%s: got %s with a chain of %d, want %s with a chain of 2", name, got, len(c.Own()), want)
+		if got, want := must(c.Principal(state)), "User:"+string(must(os.ReadFile("name.txt"))); got != want || len(c.KeyStoreCertificates()) != 2 {
+			t.Errorf("%s: got %s with a chain of %d, want %s with a chain of 2", name, got, len(c.KeyStoreCertificates()), want)
 		}
 	}
 }
@@ -147,14 +147,14 @@ func TestHandshakeVerifiesCertificates(t *testing.T) {
 		client *tls.Config
 		want   string
 	}{
-		"matching IP address":                      {good, good.ClientOf("10.0.0.1"), ""},
-		"wrong IP address":                         {good, good.ClientOf("10.0.0.2"), "not 10.0.0.2"},
-		"common name is ignored if there are SANs": {good, good.ClientOf("node"), "not node"},
-		"any name":                            {good, good.ClientOfAnyName("other"), ""},
-		"any name, expired":                   {expired, good.ClientOfAnyName("host"), "expired"},
-		"any name, untrusted CA":              {untrusted, good.ClientOfAnyName("host"), "unknown authority"},
-		"client certificate used by a server": {contextWithCert(a, Subject{Name: "host"}, time.Hour), good.ClientOf("host"), "key usage"},
-		"anonymous":                           {contextWithCert(a, node, time.Hour, "client.auth=required"), good.Anonymous().ClientOf("host"), "didn't provide"},
+		"matching IP address":                      {good, good.ClientForHost("10.0.0.1"), ""},
+		"wrong IP address":                         {good, good.ClientForHost("10.0.0.2"), "not 10.0.0.2"},
+		"common name is ignored if there are SANs": {good, good.ClientForHost("node"), "not node"},
+		"any name":                            {good, good.ClientWithoutHostCheck("other"), ""},
+		"any name, expired":                   {expired, good.ClientWithoutHostCheck("host"), "expired"},
+		"any name, untrusted CA":              {untrusted, good.ClientWithoutHostCheck("host"), "unknown authority"},
+		"client certificate used by a server": {contextWithCert(a, Subject{Name: "host"}, time.Hour), good.ClientForHost("host"), "key usage"},
+		"anonymous":                           {contextWithCert(a, node, time.Hour, "client.auth=required"), good.Anonymous().ClientForHost("host"), "didn't provide"},
 		"optional client certificate from an untrusted CA": {contextWithCert(a, node, time.Hour, "client.auth=requested"), &tls.Config{InsecureSkipVerify: true, Certificates: untrusted.own}, "unknown authority"},
 	} {
 		_, err := handshake(test.server, test.client)
@@ -171,7 +171,7 @@ func TestHandshakeUsesConfiguredVersionsAndCipherSuites(t *testing.T) {
 		for _, curves := range [][]tls.CurveID{nil, {tls.CurveP256}} { // The second curve list forces a HelloRetryRequest.
 			server := with("cipher.suites=TLS_DHE_RSA_WITH_AES_256_GCM_SHA384, " + suite)
 			server.server.CurvePreferences = curves
-			if state, err := handshake(server, with("").ClientOf("node")); err != nil || tls.CipherSuiteName(state.CipherSuite) != suite {
+			if state, err := handshake(server, with("").ClientForHost("node")); err != nil || tls.CipherSuiteName(state.CipherSuite) != suite {
 				t.Errorf("%s, %v: %s, %v", suite, curves, tls.CipherSuiteName(state.CipherSuite), err)
 			}
 		}
@@ -181,7 +181,7 @@ func TestHandshakeUsesConfiguredVersionsAndCipherSuites(t *testing.T) {
 		{"cipher.suites=TLS_AES_256_GCM_SHA384", "enabled.protocols=TLSv1.2", "protocol version"},
 		{"cipher.suites=TLS_AES_128_GCM_SHA256", "cipher.suites=TLS_AES_256_GCM_SHA384", "not among ssl.cipher.suites"},
 	} {
-		_, err := handshake(with(test[0]), with(test[1]).ClientOf("node"))
+		_, err := handshake(with(test[0]), with(test[1]).ClientForHost("node"))
 		expectError(t, test, err, test[2])
 	}
 }
@@ -208,7 +208,7 @@ func TestUnsupportedStoresAndCertificatesHaveHints(t *testing.T) {
 			c.UnhandledCriticalExtensions = []asn1.ObjectIdentifier{{1, 2}}
 		},
 	} {
-		leaf := *node.Own()[0]
+		leaf := *node.KeyStoreCertificates()[0]
 		change(&leaf)
 		if hint := Hint(node.CheckClient([]*x509.Certificate{&leaf})); !strings.Contains(hint, want) {
 			t.Errorf("got hint %q, want %q", hint, want)

@@ -49,7 +49,7 @@ func withBrokers(id *service.Identity) func(command string) string {
 		if len(words) < 3 || words[0] != "moldau" || slices.Contains(words, "-b") {
 			return command
 		}
-		return id.Suggest(command)
+		return id.SuggestCommand(command)
 	}
 }
 
@@ -87,7 +87,7 @@ func (c *console) missingACL(ctx context.Context, call *call, needs permission, 
 	// Kafka does not list a resource that the user may not describe, so the resource seems not to exist. Only a
 	// console that runs inside a node can distinguish the two cases, by consulting the authorizer.
 	hidden := isUnlisted(err) && c.host.Node != nil && resource != cluster && name != "" &&
-		!id.May(ctx, resource, name, kmsg.ACLOperationDescribe)
+		!id.IsAllowed(ctx, resource, name, kmsg.ACLOperationDescribe)
 	switch {
 	case hidden, name != "" && denied(resource):
 		return id.Explain(codes[resource], resource, name, needs.operation)

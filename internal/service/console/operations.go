@@ -210,7 +210,7 @@ func (c *console) serveOperation(r *http.Request, id *service.Identity) (any, er
 		if r.Method != http.MethodPost {
 			return nil, service.Errorf(http.StatusMethodNotAllowed, "'moldau %s' changes the cluster: use POST", name)
 		}
-		if err := c.host.Writable(); err != nil {
+		if err := c.host.CheckWritable(); err != nil {
 			return nil, err
 		}
 		defer c.snapshots.invalidate()
@@ -243,5 +243,5 @@ func (c *console) serveOperation(r *http.Request, id *service.Identity) (any, er
 
 // adminClient returns an admin client that acts as the user.
 func adminClient(id *service.Identity) *admin.Client {
-	return admin.New(id.Client(), admin.Options{Allowed: id.May})
+	return admin.New(id.Client(), admin.Options{Allowed: id.IsAllowed})
 }

@@ -72,7 +72,7 @@ func (c *call) authorizeSubject(op kmsg.ACLOperation) error {
 func (c *call) authorizeUnnamed(subject catalog.Subject, op kmsg.ACLOperation, description string) error {
 	err := c.authorize(subject, op)
 	if err == nil || subject.Name() == "" ||
-		c.identity.May(c.ctx, kmsg.ACLResourceTypeTopic, subject.Topic(), kmsg.ACLOperationDescribe) {
+		c.identity.IsAllowed(c.ctx, kmsg.ACLResourceTypeTopic, subject.Topic(), kmsg.ACLOperationDescribe) {
 		return err
 	}
 	denied := service.AsError(err)
@@ -97,7 +97,7 @@ func (c *call) authorize(subject catalog.Subject, op kmsg.ACLOperation) error {
 
 func (c *call) canRead(subject catalog.Subject) bool {
 	topic := subject.Topic()
-	return c.identity.May(c.ctx, kmsg.ACLResourceTypeTopic, topic, read) || c.identity.May(c.ctx, kmsg.ACLResourceTypeTopic, topic, write)
+	return c.identity.IsAllowed(c.ctx, kmsg.ACLResourceTypeTopic, topic, read) || c.identity.IsAllowed(c.ctx, kmsg.ACLResourceTypeTopic, topic, write)
 }
 
 func (c *call) segment(name string) string {
@@ -108,7 +108,7 @@ func (c *call) segment(name string) string {
 }
 
 func (c *call) qualify(subject string) catalog.Subject {
-	return catalog.Subject(subject).In(cmp.Or(c.context, catalog.DefaultContext))
+	return catalog.Subject(subject).InContext(cmp.Or(c.context, catalog.DefaultContext))
 }
 
 func (c *call) prefix() catalog.Subject { return c.qualify(c.query.Get("subjectPrefix")) }
@@ -184,7 +184,7 @@ func (c *call) render(v *catalog.Version, err error) (*versionResponse, error) {
 	if strings.EqualFold(c.query.Get("referenceFormat"), "qualified") {
 		s.References = slices.Clone(s.References)
 		for i, r := range s.References {
-			s.References[i].Subject = r.Subject.In(v.Subject.Context())
+			s.References[i].Subject = r.Subject.InContext(v.Subject.Context())
 		}
 	}
 	format, wanted := strings.ToLower(c.query.Get("format")), c.query["findTags"]

@@ -63,7 +63,7 @@ func (r *registry) Inspect(
 		return validation.Findings{}, timeoutErr
 	}
 	// In count-only mode, producers must not wait for the _schemas topic while it is known to be unavailable.
-	found.Doubtful = (keys.needsRefresh || values.needsRefresh) && (!rules.OnlyCounts || !r.store.failing.Load())
+	found.NeedsCatchUp = (keys.needsRefresh || values.needsRefresh) && (!rules.OnlyCounts || !r.store.failing.Load())
 	return found, nil
 }
 
@@ -156,7 +156,7 @@ func (i *idValidator) recordName(id schema.ID, rest []byte) (string, []byte) {
 }
 
 func (i *idValidator) firstUse(id schema.ID, subject catalog.Subject) *catalog.Version {
-	for v := range i.view.Uses(id, subject) {
+	for v := range i.view.VersionsWithID(id, subject) {
 		return v
 	}
 	return nil
@@ -171,7 +171,7 @@ func (i *idValidator) checkSubject(id schema.ID, name string) string {
 	}
 	subject = i.view.Unalias(subject)
 	v := i.firstUse(id, subject)
-	if v != nil && v.Subject == subject.In(v.Subject.Context()) {
+	if v != nil && v.Subject == subject.InContext(v.Subject.Context()) {
 		return ""
 	}
 	switch i.needsRefresh = true; {

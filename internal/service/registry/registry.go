@@ -132,7 +132,7 @@ func (r *registry) execute(c *call) (any, error) {
 
 // write appends the records of an outcome. If another write was appended first, it runs the handler again.
 func (r *registry) write(c *call, o outcome) (any, error) {
-	if err := r.host.Writable(); err != nil {
+	if err := r.host.CheckWritable(); err != nil {
 		return nil, err
 	}
 	for o.err == nil && !o.isRead() {

@@ -22,7 +22,7 @@ func (c *call) readableVersionsWithID(limit int) (visible []*catalog.Version, _ 
 		return nil, statusError(http.StatusNotFound)
 	}
 	var hidden *catalog.Version
-	for v := range c.Uses(id, c.requestedSubject()) {
+	for v := range c.VersionsWithID(id, c.requestedSubject()) {
 		if !c.canRead(v.Subject) {
 			hidden = cmp.Or(hidden, v)
 		} else if visible = append(visible, v); len(visible) == limit {

@@ -89,9 +89,9 @@ func (c *call) listContexts() (any, error) {
 		return c.contextsOfID(c.query.Get("schemaId"))
 	}
 	contexts := c.Contexts()
-	if !c.identity.May(c.ctx, kmsg.ACLResourceTypeCluster, service.ClusterName, inspect) {
+	if !c.identity.IsAllowed(c.ctx, kmsg.ACLResourceTypeCluster, service.ClusterName, inspect) {
 		visible := map[string]bool{catalog.DefaultContext: true}
-		for _, subject := range c.Subjects(catalog.Subject("").In(catalog.AnyContext), catalog.All) {
+		for _, subject := range c.Subjects(catalog.Subject("").InContext(catalog.AnyContext), catalog.All) {
 			visible[subject.Context()] = visible[subject.Context()] || c.canRead(subject)
 		}
 		contexts = slices.DeleteFunc(contexts, func(context string) bool { return !visible[context] })
@@ -109,7 +109,7 @@ func (c *call) contextsOfID(text string) (any, error) {
 	}
 	// uses holds one version for each context, preferably one that the caller may read.
 	uses := map[string]*catalog.Version{}
-	for v := range c.UsesInAllContexts(id) {
+	for v := range c.VersionsWithIDInAllContexts(id) {
 		if context := v.Subject.Context(); uses[context] == nil || !c.canRead(uses[context].Subject) {
 			uses[context] = v
 		}

@@ -16,7 +16,7 @@ func (c *call) filterReadable(subjects []catalog.Subject) []catalog.Subject {
 func (c *call) listSubjects() (any, error) {
 	prefix := c.prefix()
 	if !c.query.Has("subjectPrefix") { // Without a prefix, the list of subjects covers all contexts, unlike the list of schemas.
-		prefix = catalog.Subject("").In(cmp.Or(c.context, catalog.AnyContext))
+		prefix = catalog.Subject("").InContext(cmp.Or(c.context, catalog.AnyContext))
 	}
 	return page(c, c.filterReadable(c.Subjects(prefix, c.filter()))), nil
 }
@@ -67,7 +67,7 @@ func (c *call) referencedBy() (any, error) {
 		return nil, err
 	}
 	var ids []int32
-	for _, from := range c.Referring(v.Subject, v.Version, c.filter()) {
+	for _, from := range c.ReferringVersions(v.Subject, v.Version, c.filter()) {
 		if c.canRead(from.Subject) {
 			ids = append(ids, from.ID)
 		}
@@ -127,7 +127,7 @@ func (c *call) registerResponse(v *catalog.Version, err error) (any, error) {
 }
 
 func (c *call) retag() (any, error) {
-	var r catalog.Retagging
+	var r catalog.RetagRequest
 	if err := c.decode(&r); err != nil {
 		return nil, err
 	}

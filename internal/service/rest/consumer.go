@@ -112,7 +112,7 @@ func (k *consumer) switchToCallerAddress(c *call) error {
 			return err
 		}
 	}
-	owner, err := k.owner.At(c.ctx, c.id.Addr) // A forwarded request has no credentials of its own.
+	owner, err := k.owner.AtAddress(c.ctx, c.id.Addr) // A forwarded request has no credentials of its own.
 	if err != nil {
 		return err
 	}
@@ -204,7 +204,7 @@ func (k *consumer) subscribe(c *call) (any, error) {
 	}
 	opts := []kgo.Opt{kgo.ConsumeTopics(body.Topics...)}
 	if body.Pattern != "" {
-		whole, err := saferegexp.WholeJava(body.Pattern)
+		whole, err := saferegexp.CompileJavaFullMatch(body.Pattern)
 		if err == nil {
 			err = serde.CheckPattern(whole.String())
 		}

@@ -139,7 +139,7 @@ func (k *consumer) renderer(c *call) func(*kgo.Record) ([]byte, error) {
 		if r.Topic != topic {
 			topic, view.Mask = r.Topic, serde.MaskOf(c.host.Config, k.name.principal, r.Topic)
 		}
-		decoded := view.Show(r)
+		decoded := view.Decode(r)
 		value, ok := k.embed(decoded.Value)
 		if !ok {
 			return nil, service.Errorf(42207, "Offset %d of %s-%d: value deserialization error for format %s. Seek past it, or read it as binary. %s",

@@ -112,8 +112,8 @@ func TestGroupMemberKeepsItsIdentityWhenClientAddressChanges(t *testing.T) {
 	seed := []kgo.Opt{kgo.SeedBrokers(node.Kafka)}
 	host := service.NewHost(service.Options{
 		Config:   config.HTTP{MaxRequestBytes: 1 << 20, ConsumerInstanceTimeout: time.Hour},
-		Services: service.Services{Definition()}, Recheck: 10 * time.Millisecond,
-		Cluster: service.Cluster{Own: seed, User: func(ctx context.Context, _ string, from netip.Addr) []kgo.Opt {
+		Services: service.Services{Definition()}, RecheckInterval: 10 * time.Millisecond,
+		Cluster: service.Cluster{ServiceOpts: seed, UserOpts: func(ctx context.Context, _ string, from netip.Addr) []kgo.Opt {
 			lifetimes.Store(from.String(), ctx)
 			return seed
 		}},

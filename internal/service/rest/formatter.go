@@ -75,7 +75,7 @@ func (f formatter) offset(offset int64) any {
 	return offset
 }
 
-func (f formatter) position(p *browse.Place) object {
+func (f formatter) position(p *browse.Location) object {
 	if p == nil {
 		return nil
 	}

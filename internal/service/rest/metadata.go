@@ -67,7 +67,7 @@ func (c *call) topicsMetadata(req kmsg.MetadataRequest, op kmsg.ACLOperation) ([
 		}
 		if errors.Is(err, kerr.UnknownTopicOrPartition) {
 			return nil, service.Errorf(c.byVersion(40401, 40403), "Topic %s not found. To create it, run: %s",
-				name, c.id.Suggest("moldau topics create "+acl.Quote(name)))
+				name, c.id.SuggestCommand("moldau topics create "+acl.Quote(name)))
 		}
 		return resp.Topics, c.explainTopicError(err, name, op)
 	}

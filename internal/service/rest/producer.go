@@ -238,7 +238,7 @@ func (p *producer) send(records []*kgo.Record) []error {
 		if errors.Is(err, kerr.ClusterAuthorizationFailed) { // A user who may not write to any topic is denied a producer ID with this error.
 			err = kerr.TopicAuthorizationFailed
 		}
-		if message := p.id.Refusals.Message(records[i], p.topic.TopicID, err); message != "" {
+		if message := p.id.Rejections.Message(records[i], p.topic.TopicID, err); message != "" {
 			err = fmt.Errorf("%w The broker reported for the record's batch: %s", err, message)
 		}
 		errs[i] = p.explainTopicError(err, *p.topic.Topic, kmsg.ACLOperationWrite)

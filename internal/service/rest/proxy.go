@@ -126,7 +126,7 @@ func (c *call) admit(route route) (err error) {
 		return service.Errorf(http.StatusBadRequest, "Only requests for consumer instances are relayed")
 	}
 	// In read-only mode, also reject GET requests to consumer instances, because a poll advances and commits offsets.
-	if err := c.host.Writable(); err != nil && (forInstance || !strings.HasPrefix(route.pattern, http.MethodGet)) {
+	if err := c.host.CheckWritable(); err != nil && (forInstance || !strings.HasPrefix(route.pattern, http.MethodGet)) {
 		return err
 	}
 	if forInstance && c.r.Method == http.MethodHead {
@@ -196,7 +196,7 @@ func (p *proxy) schemas(ctx context.Context, id *service.Identity) *serde.Schema
 	return serde.NewSchemas(ctx, &p.parsed, func(ctx context.Context, method, target string, body []byte, out any) error {
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
-		resp, err := p.host.Call(ctx, id, service.Here, service.Registry, method, target, body)
+		resp, err := p.host.Call(ctx, id, service.LocalNode, service.Registry, method, target, body)
 		if err != nil {
 			return err
 		}

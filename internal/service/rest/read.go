@@ -152,11 +152,11 @@ func (c *call) newRenderer(q *parameters, view serde.View) (func(*kgo.Record) ([
 	outputView.Raw = q.choice("type", "AUTO", string(serde.Binary)) == string(serde.Binary)
 	return func(r *kgo.Record) ([]byte, error) {
 		if filter != nil {
-			if matches, err := filter.Matches(c.r.Context(), view.Show(r)); !matches {
+			if matches, err := filter.Matches(c.r.Context(), view.Decode(r)); !matches {
 				return nil, err
 			}
 		}
-		return serde.Marshal(style.record(outputView.Show(r))), nil
+		return serde.Marshal(style.record(outputView.Decode(r))), nil
 	}, nil
 }
 
@@ -303,7 +303,7 @@ func (c *call) compare() (any, error) {
 		"keyless_left": found.Keyless[0], "keyless_right": found.Keyless[1],
 		"differences": mapSlice(found.Differences, func(d browse.Difference) object {
 			return object{
-				"kind": strings.ReplaceAll(d.Kind(), " ", "_"), "key": style.data(view.Show(&kgo.Record{Topic: left, Key: d.Key}).Key),
+				"kind": strings.ReplaceAll(d.Kind(), " ", "_"), "key": style.data(view.Decode(&kgo.Record{Topic: left, Key: d.Key}).Key),
 				"left": style.position(d.Left), "right": style.position(d.Right),
 			}
 		}),

@@ -28,7 +28,7 @@ func (n *Node) AttackService(t *testing.T, services service.Services, target ser
 	seed := []kgo.Opt{kgo.SeedBrokers(n.Kafka)}
 	host := service.NewHost(service.Options{
 		Config: config.HTTP{MaxRequestBytes: 1 << 20}, Services: services, MaxRequests: maxRequests,
-		Cluster: service.Cluster{Own: seed, User: func(context.Context, string, netip.Addr) []kgo.Opt { return seed }},
+		Cluster: service.Cluster{ServiceOpts: seed, UserOpts: func(context.Context, string, netip.Addr) []kgo.Opt { return seed }},
 	})
 	defer host.Close()
 	serve := func(w http.ResponseWriter, r *http.Request) { host.Serve(target, w, r) }

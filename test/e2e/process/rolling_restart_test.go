@@ -38,7 +38,7 @@ func TestRollingRestartCausesNoErrorsOrDataLoss(t *testing.T) {
 		cl := c.client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		go func() {
 			defer func() { done <- cl }()
-			ledger.Produce(producing, cl, history.Steady{
+			ledger.Produce(producing, cl, history.SteadyProducer{
 				Name: fmt.Sprint("producer-", i), Topic: rollingTopic, Partitions: rollingPartitions, Interval: 2 * time.Millisecond, Fail: func(err error) { t.Error(err) },
 			})
 		}()

@@ -249,7 +249,7 @@ func (w *walkthrough) produce(ledger *history.Ledger, name string, opts ...kgo.O
 	failures := make(chan error, 1)
 	var producing sync.WaitGroup
 	producing.Go(func() {
-		ledger.Produce(ctx, cl, history.Steady{Name: name, Topic: "orders", Partitions: 3, Interval: 5 * time.Millisecond, Fail: func(err error) {
+		ledger.Produce(ctx, cl, history.SteadyProducer{Name: name, Topic: "orders", Partitions: 3, Interval: 5 * time.Millisecond, Fail: func(err error) {
 			select {
 			case failures <- err:
 			default:

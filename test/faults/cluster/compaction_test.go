@@ -104,7 +104,7 @@ func (c *cluster) compareBatches(ctx context.Context, topic string, leader, foll
 	described, err := c.admin.DescribeTopicConfigs(ctx, topic)
 	for _, d := range described {
 		if slices.ContainsFunc(d.Configs, func(c kadm.Config) bool { return c.Key == "cleanup.policy" && c.MaybeValue() == "compact" }) {
-			return history.SameCompacted(leader, follower)
+			return history.CompareCompacted(leader, follower)
 		}
 	}
 	return errors.Join(fmt.Errorf("the follower's %d bytes differ from the leader's %d bytes", len(follower), len(leader)), err)

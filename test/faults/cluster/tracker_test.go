@@ -114,7 +114,7 @@ func (w *tracker) verify(ends counts) error {
 		}
 		if r.Offset < w.readers[p].Next(p) { // The consumer lost its assignment and resumed from its last committed offset.
 			w.readers[p] = w.ledger.Reader()
-			w.check(w.readers[p].Jump(p, r.Offset, r.Offset))
+			w.check(w.readers[p].SkipTo(p, r.Offset, r.Offset))
 		}
 		w.check(w.readers[p].Read(r))
 		w.deliveries++
@@ -127,7 +127,7 @@ func (w *tracker) verify(ends counts) error {
 		if next := w.readers[p].Next(p); next != end {
 			return fmt.Errorf("%v: %d of %d records were read", p, next, end)
 		}
-		w.check(w.readers[p].AtEnd(p))
+		w.check(w.readers[p].CheckEnd(p))
 	}
 	return nil
 }

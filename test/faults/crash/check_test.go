@@ -57,7 +57,7 @@ func (expected *expectedState) endOffsets(ctx context.Context, adm *kadm.Client,
 		}
 	}
 	ends := map[history.Partition]int64{}
-	for p := range expected.ledger.Partitions() {
+	for p := range expected.ledger.AckedEndOffsets() {
 		if listed.Has(p.Topic) { // A topic that is not listed was being deleted at the time of the crash.
 			ends[p] = 0
 		}
@@ -142,7 +142,7 @@ func (expected *expectedState) checkRecords(ctx context.Context, t *testing.T, a
 		}
 	}
 	for p := range ends {
-		if err := reader.AtEnd(p); err != nil {
+		if err := reader.CheckEnd(p); err != nil {
 			return 0, err
 		}
 	}

@@ -46,7 +46,7 @@ var outages = []outage{
 }
 
 func (o outage) matches(op faultfs.Op) bool {
-	if !op.Kind.Changes() || len(o.kinds) > 0 && !slices.Contains(o.kinds, op.Kind) {
+	if !op.Kind.IsMutation() || len(o.kinds) > 0 && !slices.Contains(o.kinds, op.Kind) {
 		return false
 	}
 	return strings.Contains(filepath.ToSlash(op.Path), o.path) || strings.Contains(filepath.ToSlash(op.NewPath), o.path)

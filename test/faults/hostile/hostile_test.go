@@ -153,7 +153,7 @@ func (s *harness) attack(addresses []string) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	logged := s.process.Logged()
+	logged := s.process.LoggedBytes()
 	if err := attacker.Start(); err != nil {
 		s.t.Fatal(err)
 	}
@@ -168,7 +168,7 @@ func (s *harness) attack(addresses []string) {
 		s.t.Errorf("the attacker failed: %v", err)
 	}
 	stop()
-	s.logged = s.process.Logged() - logged
+	s.logged = s.process.LoggedBytes() - logged
 	if err != nil || json.Unmarshal(output, &s.attacks) != nil {
 		s.t.Fatalf("cannot parse the attacker's output %q (%v)", output, err)
 	}

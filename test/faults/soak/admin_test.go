@@ -105,7 +105,7 @@ func (s *soak) readBack(ctx context.Context, topic string, offsets map[int32]kgo
 		})
 	}
 	for partition := range offsets {
-		if err := reader.AtEnd(history.Partition{Topic: topic, Partition: partition}); err != nil {
+		if err := reader.CheckEnd(history.Partition{Topic: topic, Partition: partition}); err != nil {
 			s.reportViolation(err)
 		}
 	}
@@ -268,7 +268,7 @@ type start struct {
 }
 
 func (w *logWatch) check(ctx context.Context) {
-	ends := w.ledger.Partitions()
+	ends := w.ledger.AckedEndOffsets()
 	_, generation, _ := w.node.current()
 	starts, err := w.adm.ListStartOffsets(ctx, topicNames()...)
 	if err != nil {

@@ -170,7 +170,7 @@ func (s *soak) verify(ctx context.Context) {
 		cl.PollFetches(ctx).EachRecord(func(r *kgo.Record) {
 			p := history.Partition{Topic: r.Topic, Partition: r.Partition}
 			if next := reader.Next(p); r.Offset > next {
-				if err := reader.Jump(p, r.Offset, s.deletions.deletableBelow(p)); err != nil {
+				if err := reader.SkipTo(p, r.Offset, s.deletions.deletableBelow(p)); err != nil {
 					s.reportViolation(err)
 				}
 			}

@@ -171,9 +171,9 @@ func sleepWithJitter(ctx context.Context, d time.Duration) bool {
 // awaitVerified waits until the verifying consumer has read all acknowledged records.
 func (s *soak) awaitVerified() {
 	deadline := time.Now().Add(time.Minute)
-	for s.deletions.describeUnverified(s.ledger.Partitions()) != "" {
+	for s.deletions.describeUnverified(s.ledger.AckedEndOffsets()) != "" {
 		if time.Now().After(deadline) {
-			s.reportViolation(errors.New("some acknowledged records cannot be read: " + s.deletions.describeUnverified(s.ledger.Partitions())))
+			s.reportViolation(errors.New("some acknowledged records cannot be read: " + s.deletions.describeUnverified(s.ledger.AckedEndOffsets())))
 			return
 		}
 		time.Sleep(50 * time.Millisecond)
@@ -187,7 +187,7 @@ func (s *soak) rereadKeptTopic() {
 	reader := s.ledger.Reader()
 	offsets := map[int32]kgo.Offset{}
 	ends := map[int32]int64{}
-	for p, end := range s.ledger.Partitions() {
+	for p, end := range s.ledger.AckedEndOffsets() {
 		if p.Topic == keptTopic {
 			offsets[p.Partition], ends[p.Partition] = kgo.NewOffset().At(0), end
 		}
@@ -210,7 +210,7 @@ func (s *soak) rereadKeptTopic() {
 		})
 	}
 	for partition := range offsets {
-		if err := reader.AtEnd(history.Partition{Topic: keptTopic, Partition: partition}); err != nil {
+		if err := reader.CheckEnd(history.Partition{Topic: keptTopic, Partition: partition}); err != nil {
 			s.reportViolation(err)
 		}
 	}

@@ -72,7 +72,7 @@ func dumpFiles(dir string) (data, offsets, metadata, indexes []string, err error
 
 // dump runs DumpLogSegments once and returns the problems that it reported.
 func (i *Install) dump(ctx context.Context, files, compacted []string, flags ...string) (found []string) {
-	stdout, stderr, err := i.Tool(ctx, DumpLogSegments, append(flags, "--files", strings.Join(files, ","))...)
+	stdout, stderr, err := i.RunTool(ctx, DumpLogSegments, append(flags, "--files", strings.Join(files, ","))...)
 	if err != nil {
 		return []string{fmt.Sprintf("dump-log %v: %v", flags, err)}
 	}

@@ -109,9 +109,9 @@ func (i *Install) jvm(ctx context.Context, libs, log4j string, flags []string, c
 	return exec.CommandContext(ctx, i.java, append(all, args...)...)
 }
 
-// Tool runs an Apache Kafka command-line tool and waits for it to exit. If the tool fails, the error includes the end
+// RunTool runs an Apache Kafka command-line tool and waits for it to exit. If the tool fails, the error includes the end
 // of its output.
-func (i *Install) Tool(ctx context.Context, class string, args ...string) (stdout, stderr string, err error) {
+func (i *Install) RunTool(ctx context.Context, class string, args ...string) (stdout, stderr string, err error) {
 	var out, errs bytes.Buffer
 	cmd := i.command(ctx, "", class, args...)
 	cmd.Stdout, cmd.Stderr = &out, &errs

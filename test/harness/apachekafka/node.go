@@ -123,7 +123,7 @@ func (n *Node) Format(ctx context.Context, clusterID, release string) error {
 	if !n.opts.StaticVoters && n.opts.Controllers == "" {
 		args = append(args, "--standalone")
 	}
-	_, _, err := n.install.Tool(ctx, StorageTool, args...)
+	_, _, err := n.install.RunTool(ctx, StorageTool, args...)
 	return err
 }
 

@@ -90,7 +90,7 @@ func TestReaderDetectsAnomalies(t *testing.T) {
 				}
 			}
 			if err == nil {
-				err = r.AtEnd(p0)
+				err = r.CheckEnd(p0)
 			}
 			expect(t, "the log", err, c.want)
 		})
@@ -115,9 +115,9 @@ func TestLedgerChecksTopicWithRetention(t *testing.T) {
 	expect(t, "ack 3 where 1 was read", l.Acked(a[3], 1), "a different record was read")
 	expect(t, "ack 4", l.Acked(a[4], 4), "")
 	expect(t, "ack 5", l.Acked(a[5], 5), "")
-	expect(t, "jump too far", r.Jump(p0, 6, 5), "1 acknowledged records are lost")
+	expect(t, "jump too far", r.SkipTo(p0, 6, 5), "1 acknowledged records are lost")
 	expect(t, "ack 6, deleted before it was read", l.Acked(a[6], 3), "")
-	expect(t, "jump back", r.Jump(p0, 1, 9), "follows")
+	expect(t, "jump back", r.SkipTo(p0, 1, 9), "follows")
 	if state := l.state(p0); len(state.acked)+len(state.offsets)+len(state.read) > 0 {
 		t.Errorf("the ledger still holds %+v, want no records", state)
 	}
@@ -134,8 +134,8 @@ func TestLedgerSnapshotIgnoresLaterAcks(t *testing.T) {
 	a := l.Attempt("p", p0, 1)
 	before := l.Snapshot()
 	expect(t, "ack", l.Acked(a, 0), "")
-	expect(t, "before", before.Reader().AtEnd(p0), "")
-	expect(t, "after", l.Snapshot().Reader().AtEnd(p0), "lost")
+	expect(t, "before", before.Reader().CheckEnd(p0), "")
+	expect(t, "after", l.Snapshot().Reader().CheckEnd(p0), "lost")
 }
 
 func TestCommitsDetectInvalidOffsets(t *testing.T) {

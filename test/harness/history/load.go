@@ -9,9 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Steady configures a producer that writes one record per Interval to the partitions of a topic in round-robin order.
+// SteadyProducer configures a producer that writes one record per Interval to the partitions of a topic in round-robin order.
 // Every error is passed to Fail.
-type Steady struct {
+type SteadyProducer struct {
 	Name, Topic string
 	Partitions  int32
 	Interval    time.Duration
@@ -19,7 +19,7 @@ type Steady struct {
 }
 
 // Produce writes records until ctx ends. The client must use the manual partitioner, and the caller must flush it.
-func (l *Ledger) Produce(ctx context.Context, cl *kgo.Client, s Steady) {
+func (l *Ledger) Produce(ctx context.Context, cl *kgo.Client, s SteadyProducer) {
 	ticker := time.NewTicker(s.Interval)
 	defer ticker.Stop()
 	for n := int32(0); ; n++ {
@@ -43,7 +43,7 @@ func (l *Ledger) Produce(ctx context.Context, cl *kgo.Client, s Steady) {
 // ReadAll reads every partition from offset 0 and checks that the partitions contain exactly the acknowledged records.
 // The client must not be consuming any partition yet.
 func (l *Ledger) ReadAll(ctx context.Context, cl *kgo.Client) (err error) {
-	reader, ends := l.Reader(), l.Partitions()
+	reader, ends := l.Reader(), l.AckedEndOffsets()
 	for p := range ends {
 		cl.AddConsumePartitions(map[string]map[int32]kgo.Offset{p.Topic: {p.Partition: kgo.NewOffset().At(0)}})
 	}
@@ -61,8 +61,8 @@ func (l *Ledger) ReadAll(ctx context.Context, cl *kgo.Client) (err error) {
 			}
 		}
 	}
-	for p := range l.Partitions() {
-		err = errors.Join(err, reader.AtEnd(p))
+	for p := range l.AckedEndOffsets() {
+		err = errors.Join(err, reader.CheckEnd(p))
 	}
 	if acked := l.AckedRecords(); reader.Records != acked {
 		err = errors.Join(err, fmt.Errorf("read %d records, but %d were acknowledged", reader.Records, acked))

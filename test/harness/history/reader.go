@@ -79,7 +79,7 @@ func (l *Ledger) read(i id, offset int64) error {
 // SkipTo advances the reader to the given offset after the broker has deleted the earlier records. The broker may only
 // delete records below the offset allowed, so SkipTo returns an error if it skips an acknowledged record at or above
 // that offset.
-func (r *Reader) Jump(p Partition, to, allowed int64) error {
+func (r *Reader) SkipTo(p Partition, to, allowed int64) error {
 	from := r.next[p]
 	r.next[p] = to
 	l := r.ledger
@@ -105,8 +105,8 @@ func (r *Reader) Jump(p Partition, to, allowed int64) error {
 	return nil
 }
 
-// AtEnd must be called at the end of a partition. It returns an error if an acknowledged record has not been read.
-func (r *Reader) AtEnd(p Partition) error {
+// CheckEnd must be called at the end of a partition. It returns an error if an acknowledged record has not been read.
+func (r *Reader) CheckEnd(p Partition) error {
 	r.ledger.mu.Lock()
 	defer r.ledger.mu.Unlock()
 	if err := r.ledger.state(p).checkNoneAcked(r.next[p], math.MaxInt64); err != nil {
@@ -115,8 +115,8 @@ func (r *Reader) AtEnd(p Partition) error {
 	return nil
 }
 
-// Partitions returns the highest acknowledged offset plus 1 for each partition that the Ledger tracks.
-func (l *Ledger) Partitions() map[Partition]int64 {
+// AckedEndOffsets returns the highest acknowledged offset plus 1 for each partition that the Ledger tracks.
+func (l *Ledger) AckedEndOffsets() map[Partition]int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	ends := map[Partition]int64{}

@@ -126,10 +126,10 @@ func (t *Table) CheckReplica(partition int32, batches []byte) (removed int, err 
 	return len(want.rows) - len(got.rows), want.compare(got)
 }
 
-// SameCompacted compares the batches of two replicas that were compacted independently. The replicas must agree on the
+// CompareCompacted compares the batches of two replicas that were compacted independently. The replicas must agree on the
 // end offset, on the records that both still have, on the latest committed value of each key, and on the open
 // transactions.
-func SameCompacted(leader, follower []byte) error {
+func CompareCompacted(leader, follower []byte) error {
 	if bytes.Equal(leader, follower) {
 		return nil
 	}

@@ -161,8 +161,8 @@ func (p *Process) Output() string {
 	return strings.Join(p.log, "")
 }
 
-// Logged returns the number of bytes that the process has logged.
-func (p *Process) Logged() int64 {
+// LoggedBytes returns the number of bytes that the process has logged.
+func (p *Process) LoggedBytes() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.logged

@@ -84,7 +84,7 @@ func runMatrix(n *node) *matrix {
 	grant := &kmsg.CreateACLsRequest{Version: 3}
 	for _, u := range n.users {
 		for _, b := range u.acls {
-			grant.Creations = append(grant.Creations, b.Creation())
+			grant.Creations = append(grant.Creations, b.ToCreation())
 		}
 	}
 	n.retryUntilOK("broker", grant, "")

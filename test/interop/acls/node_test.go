@@ -148,7 +148,7 @@ func (n *node) retryAs(username, at string, req kmsg.Request, good func(kmsg.Res
 func (n *node) awaitMetadata() {
 	mark := wildcardACL(acl.Allow, kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeDelegationToken)
 	mark.Principal = "Mark:" + n.newName()
-	n.retryUntilOK("broker", &kmsg.CreateACLsRequest{Version: 3, Creations: []kmsg.CreateACLsRequestCreation{mark.Creation()}}, "")
+	n.retryUntilOK("broker", &kmsg.CreateACLsRequest{Version: 3, Creations: []kmsg.CreateACLsRequestCreation{mark.ToCreation()}}, "")
 	describe := mark.Filter().Request()
 	describe.Version = 3
 	n.retryUntilOK("broker", describe, "Mark:")

@@ -42,7 +42,7 @@ func users() []*user {
 	for t := kmsg.ACLResourceTypeTopic; t <= kmsg.ACLResourceTypeUser; t++ {
 		for op := kmsg.ACLOperationAll; op <= acl.TwoPhaseCommit; op++ {
 			if op == kmsg.ACLOperationAll || acl.Operations(t)&(1<<op) != 0 || op == kmsg.ACLOperationDelete && t == kmsg.ACLResourceTypeCluster {
-				both(acl.Word(t)+":"+acl.Word(op), wildcardACL(acl.Allow, op, t))
+				both(acl.CLIName(t)+":"+acl.CLIName(op), wildcardACL(acl.Allow, op, t))
 			}
 		}
 	}

@@ -119,7 +119,7 @@ func TestReassignPartitionsCommandOnMoldau(t *testing.T) {
 	run := func(tries int, args string, want ...string) {
 		t.Helper()
 		for ; ; tries-- {
-			out, _, err := install.Tool(t.Context(), apachekafka.ReassignCommand, append(strings.Fields(args), "--bootstrap-server", c.Addr(), "--reassignment-json-file", plan)...)
+			out, _, err := install.RunTool(t.Context(), apachekafka.ReassignCommand, append(strings.Fields(args), "--bootstrap-server", c.Addr(), "--reassignment-json-file", plan)...)
 			t.Logf("%s\n%s", args, out)
 			if err == nil && !slices.ContainsFunc(want, func(s string) bool { return !strings.Contains(out, s) }) {
 				return

@@ -129,7 +129,7 @@ func TestApacheKafkaQuorumToolAddsAndRemovesVoter(t *testing.T) {
 	}()
 	tool := func(args ...string) string {
 		t.Helper()
-		stdout, stderr, err := kafka.Tool(ctx, apachekafka.QuorumCommand, append([]string{"--bootstrap-controller", first.ControllerAddr()}, args...)...)
+		stdout, stderr, err := kafka.RunTool(ctx, apachekafka.QuorumCommand, append([]string{"--bootstrap-controller", first.ControllerAddr()}, args...)...)
 		check(t, err, stdout+stderr)
 		return stdout
 	}

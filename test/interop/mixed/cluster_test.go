@@ -117,7 +117,7 @@ func (c *cluster) formatAndStart(nodes ...*node) {
 		if n.roles != "broker" && len(c.initial) > 0 {
 			args = append(args, "--initial-controllers", strings.Join(c.initial, ","))
 		}
-		_, _, err := c.kafka.Tool(c.ctx, apachekafka.StorageTool, args...)
+		_, _, err := c.kafka.RunTool(c.ctx, apachekafka.StorageTool, args...)
 		check(c.t, err, "format")
 	}
 	c.start(byKafka, nodes...)

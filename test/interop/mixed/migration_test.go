@@ -102,7 +102,7 @@ func beginMigration(c *cluster, brokers []*node) *migration {
 	ctx, cancel := context.WithCancel(c.ctx)
 	var load sync.WaitGroup
 	load.Go(func() {
-		m.ledger.Produce(ctx, producer, history.Steady{
+		m.ledger.Produce(ctx, producer, history.SteadyProducer{
 			Name: "producer", Topic: loadTopic, Partitions: loadPartitions, Interval: 20 * time.Millisecond, Fail: func(err error) {
 				if c.ctx.Err() == nil {
 					c.t.Error(err)
@@ -220,7 +220,7 @@ func (m *migration) checkWithKafkaTools(n *node) {
 	}
 	snapshots, err := filepath.Glob(filepath.Join(dir, "*.checkpoint"))
 	check(m.t, err, "list the snapshots")
-	topics, _, err := m.kafka.Tool(m.ctx, apachekafka.MetadataShell, "--snapshot", slices.Max(snapshots), "ls", "/image/topics/byName")
+	topics, _, err := m.kafka.RunTool(m.ctx, apachekafka.MetadataShell, "--snapshot", slices.Max(snapshots), "ls", "/image/topics/byName")
 	if newest := m.markerTopics[len(m.markerTopics)-1]; err != nil || !strings.Contains(topics, newest) {
 		m.t.Errorf("the metadata shell does not find %s: %v\n%s", newest, err, topics)
 	}
@@ -228,13 +228,13 @@ func (m *migration) checkWithKafkaTools(n *node) {
 
 // awaitProgress waits until newly produced records have been consumed and committed in every partition.
 func (m *migration) awaitProgress() {
-	ends := m.ledger.Partitions()
+	ends := m.ledger.AckedEndOffsets()
 	m.eventually(func() error {
 		committed := m.commits.Snapshot()
 		for i := range int32(loadPartitions) {
 			p := history.Partition{Topic: loadTopic, Partition: i}
 			if at := committed[history.GroupPartition{Group: loadGroup, Partition: p}]; at < ends[p]+5 {
-				return fmt.Errorf("%v makes no progress: acknowledged up to %d, committed %d", p, m.ledger.Partitions()[p], at)
+				return fmt.Errorf("%v makes no progress: acknowledged up to %d, committed %d", p, m.ledger.AckedEndOffsets()[p], at)
 			}
 		}
 		return nil
@@ -250,7 +250,7 @@ func (m *migration) verify() {
 		return errors.Join(err, topics.Error())
 	})
 	m.eventually(m.compareCommits)
-	for p, end := range m.ledger.Partitions() {
+	for p, end := range m.ledger.AckedEndOffsets() {
 		m.eventually(func() error { return m.compareFiles(p, end) })
 	}
 }
@@ -303,7 +303,7 @@ func (m *migration) compareFiles(p history.Partition, end int64) error {
 func (m *migration) end() {
 	m.stopLoad()
 	check(m.t, m.ledger.ReadAll(m.ctx, m.client()), "read everything")
-	for p, end := range m.ledger.Partitions() {
+	for p, end := range m.ledger.AckedEndOffsets() {
 		m.eventually(func() error { return m.compareFiles(p, end) })
 	}
 	m.eventually(func() error { // The metadata logs of all controllers must be identical where they overlap.

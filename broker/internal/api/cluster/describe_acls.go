@@ -17,7 +17,7 @@ func (h *Handlers) DescribeACLs(_ context.Context, _ *request.Context, req *kmsg
 	if h.EnforcedACLImage == nil {
 		return nil, kafka.Errorf(kerr.SecurityDisabled, "No Authorizer is configured on the broker")
 	}
-	filter := acl.Requested(req)
+	filter := acl.FilterFromRequest(req)
 	if err := filter.Validate(); err != nil {
 		return nil, err
 	}

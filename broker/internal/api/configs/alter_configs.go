@@ -254,7 +254,7 @@ func (a *alteration) applyTo(existing map[string]string) (map[string]string, err
 // to its default value.
 func alterList(op kmsg.IncrementalAlterConfigsRequestResourceConfig, existing map[string]string) (string, error) {
 	key, ok := config.BrokerKeys().Lookup(op.Name)
-	if !ok || !config.BrokerKeys().Splittable(key.Name) {
+	if !ok || !config.BrokerKeys().IsList(key.Name) {
 		return "", kafka.Errorf(kerr.InvalidConfig, "Config value %s is not allowed for config key: %s", strings.ToLower(op.Op.String()), op.Name)
 	}
 	var current *string

@@ -321,10 +321,10 @@ func includesLogStart(err error) bool {
 
 // parseBatch parses the single batch that a Produce request may carry for a partition. For a transactional batch, it also
 // returns the verification result.
-func (p *produceRequest) parseBatch(tp kafka.TopicPartition, records []byte) (record.Batch, producerstate.Proof, error) {
+func (p *produceRequest) parseBatch(tp kafka.TopicPartition, records []byte) (record.Batch, producerstate.VerificationResult, error) {
 	batch, err := record.ReadProduce(records, p.req.Version)
 	if err != nil || !batch.IsTransactional() {
-		return batch, producerstate.Proof{}, err
+		return batch, producerstate.VerificationResult{}, err
 	}
 	verified := p.write.Batches[tp]
 	return batch, verified.Proof, verified.Err

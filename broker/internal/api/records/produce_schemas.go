@@ -71,7 +71,7 @@ func (p *produceRequest) collectSchemaChecks() {
 			}
 			if batch, err := record.ReadProduce(partitions[j].Records, p.req.Version); err == nil {
 				p.schemaChecks = append(p.schemaChecks, make([]schemaCheck, first+j+1-len(p.schemaChecks))...)
-				p.schemaChecks[first+j] = schemaCheck{topic: topic.name, rules: rules, batch: batch, Findings: validation.Findings{Doubtful: true}}
+				p.schemaChecks[first+j] = schemaCheck{topic: topic.name, rules: rules, batch: batch, Findings: validation.Findings{NeedsCatchUp: true}}
 			}
 		}
 		first += len(partitions)
@@ -85,10 +85,10 @@ func (p *produceRequest) validateSchemaIDs(ctx context.Context, inspector valida
 		registryErr = fmt.Errorf("the topic %s cannot be read: %w", kafka.SchemasTopic, registryErr)
 	}
 	for i := range p.schemaChecks {
-		if in := &p.schemaChecks[i]; in.Doubtful {
+		if in := &p.schemaChecks[i]; in.NeedsCatchUp {
 			if in.err = registryErr; registryErr == nil {
 				in.Findings, in.err = inspector.Inspect(ctx, in.topic, in.rules, in.batch)
-				inconclusive = inconclusive || in.Doubtful
+				inconclusive = inconclusive || in.NeedsCatchUp
 			}
 		}
 	}

@@ -57,7 +57,7 @@ func matcher(expression *string) (func(id string) bool, error) {
 	if expression == nil || *expression == "" {
 		return func(string) bool { return true }, nil
 	}
-	matches, err := saferegexp.Whole(*expression)
+	matches, err := saferegexp.CompileFullMatch(*expression)
 	if err != nil {
 		return nil, kafka.Errorf(kerr.InvalidRegularExpression, "invalid transactional ID pattern: %v", err)
 	}

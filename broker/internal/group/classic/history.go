@@ -15,7 +15,7 @@ func (g *Group) recordEvent(now time.Time, kind observed.Kind, m *member, reason
 	if m != nil {
 		client = observed.NewClient(m.clientID, m.clientHost)
 	}
-	g.history.Note(now, kind, client, *cmp.Or(reason, new(string)))
+	g.history.Record(now, kind, client, *cmp.Or(reason, new(string)))
 }
 
 // Observe returns the group's recent events, for diagnostics. The caller must add the offset commits.

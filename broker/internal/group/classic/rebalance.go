@@ -100,7 +100,7 @@ func (g *Group) completeJoinPhase(now time.Time) *Store {
 	for _, m := range append([]*member(nil), g.order...) {
 		if m.join == nil && m.instanceID == nil {
 			g.env.Logger.Info("Removed a member that did not rejoin in time", "group", g.id, "member", m.id)
-			g.recordEvent(now, observed.TooLate, m, nil)
+			g.recordEvent(now, observed.RebalanceTimedOut, m, nil)
 			g.remove(m.id)
 		}
 	}
@@ -174,7 +174,7 @@ func (g *Group) expireHeartbeat(now time.Time, memberID string) *Store {
 		return nil
 	}
 	g.env.Logger.Info("A member has failed", "group", g.id, "member", memberID, "instance", m.instance())
-	g.recordEvent(now, observed.SessionEnded, m, nil)
+	g.recordEvent(now, observed.SessionExpired, m, nil)
 	g.remove(memberID)
 	switch g.state {
 	case Stable, CompletingRebalance:
@@ -201,7 +201,7 @@ func (g *Group) expireSync(now time.Time) *Store {
 	for _, m := range append([]*member(nil), g.order...) {
 		if _, pending := g.pendingSync[m.id]; pending {
 			g.env.Logger.Info("Removed a member that has not synced", "group", g.id, "member", m.id)
-			g.recordEvent(now, observed.TooLate, m, nil)
+			g.recordEvent(now, observed.RebalanceTimedOut, m, nil)
 			g.remove(m.id)
 		}
 	}

@@ -148,7 +148,7 @@ func (b *Base[M, T, C]) RecordStateChange(now time.Time, state, reason string) {
 		return
 	}
 	if b.phase, b.since = state, now; state == "Rebalancing" {
-		b.History.Note(now, observed.Rebalance, observed.Client{}, reason)
+		b.History.Record(now, observed.Rebalance, observed.Client{}, reason)
 	}
 }
 

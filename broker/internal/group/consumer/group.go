@@ -170,9 +170,9 @@ func (g *Group) Expire(now time.Time, key coordinator.TimerKey) {
 	switch m, c := g.Members[key.Member], g.current(key.Member); {
 	case m == nil:
 	case key.Kind == common.SessionTimer:
-		g.remove(now, observed.SessionEnded, key.Member)
+		g.remove(now, observed.SessionExpired, key.Member)
 	case key.Kind == common.RebalanceTimer && (m.Classic != nil || len(c.Revoking) > 0):
-		g.remove(now, observed.TooLate, key.Member)
+		g.remove(now, observed.RebalanceTimedOut, key.Member)
 	}
 }
 
@@ -198,7 +198,7 @@ func (g *Group) remove(now time.Time, event observed.Kind, ids ...string) {
 
 func (g *Group) recordEvent(now time.Time, event observed.Kind, id string) {
 	m := g.Members[id]
-	g.History.Note(now, event, observed.NewClient(m.ClientID, m.ClientHost), "")
+	g.History.Record(now, event, observed.NewClient(m.ClientID, m.ClientHost), "")
 	g.Env.Logger.Info("Consumer group membership changed", "group", g.ID, "member", id, "client", m.ClientID, "event", string(event))
 }
 

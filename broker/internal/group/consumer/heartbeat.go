@@ -37,7 +37,7 @@ func NewHeartbeat(client classic.Client, req *kmsg.ConsumerGroupHeartbeatRequest
 		return Heartbeat{}, common.InvalidRequestf("%s", problem)
 	}
 	if a := req.ServerAssignor; a != nil && !slices.Contains(assignors, *a) {
-		return Heartbeat{}, kafka.Errorf(kerr.UnsupportedAssignor, "ServerAssignor %s is not supported. Supported assignors: %s.", observed.Clip(*a), strings.Join(assignors, ", "))
+		return Heartbeat{}, kafka.Errorf(kerr.UnsupportedAssignor, "ServerAssignor %s is not supported. Supported assignors: %s.", observed.Truncate(*a), strings.Join(assignors, ", "))
 	}
 	if err := checkRegex(text(req.SubscribedTopicRegex)); err != nil {
 		return Heartbeat{}, err

@@ -20,8 +20,8 @@ func checkRegex(regex string) error {
 	if regex == "" {
 		return nil
 	}
-	if _, err := saferegexp.Whole(regex); err != nil {
-		return kafka.Errorf(kerr.InvalidRegularExpression, "SubscribedTopicRegex `%s` is not a valid regular expression: %s.", observed.Clip(regex), observed.Clip(err.Error()))
+	if _, err := saferegexp.CompileFullMatch(regex); err != nil {
+		return kafka.Errorf(kerr.InvalidRegularExpression, "SubscribedTopicRegex `%s` is not a valid regular expression: %s.", observed.Truncate(regex), observed.Truncate(err.Error()))
 	}
 	return nil
 }
@@ -60,7 +60,7 @@ func (g *Group) Query(now time.Time, memberID string) *Query {
 // Resolve finds the visible topics whose entire name matches. It can be slow and does not access the group. It calls
 // pause after each topic, and returns false if it paused. The next call resumes the search.
 func (q *Query) Resolve(visible func(topic string) bool, pause func() bool) (done bool) {
-	matches, err := saferegexp.Whole(q.Regex) // The compiled expression is not cached, because it can take a megabyte.
+	matches, err := saferegexp.CompileFullMatch(q.Regex) // The compiled expression is not cached, because it can take a megabyte.
 	if err != nil {
 		return true // The expression was accepted by Kafka's RE2 engine but is not supported here.
 	}

@@ -169,7 +169,7 @@ func (g *Group) update(now time.Time, clientID, clientHost string, req *kmsg.Sha
 }
 
 func (g *Group) recordEvent(now time.Time, event observed.Kind, m *member) {
-	g.History.Note(now, event, observed.NewClient(m.ClientID, m.ClientHost), "")
+	g.History.Record(now, event, observed.NewClient(m.ClientID, m.ClientHost), "")
 	g.RecordStateChange(now, g.State(), "")
 }
 
@@ -241,7 +241,7 @@ func (g *Group) current(id string) current { return *cmp.Or(g.Current[id], &curr
 func (g *Group) Expire(now time.Time, key coordinator.TimerKey) {
 	if key.Kind == common.SessionTimer && g.Members[key.Member] != nil {
 		g.Env.Logger.Info("Removed a member whose session has expired", "group", g.ID, "member", key.Member)
-		g.remove(now, key.Member, observed.SessionEnded)
+		g.remove(now, key.Member, observed.SessionExpired)
 	}
 }
 

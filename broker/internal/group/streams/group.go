@@ -202,10 +202,10 @@ func (g *Group) Expire(now time.Time, key coordinator.TimerKey) {
 	case g.Members[id] == nil:
 	case key.Kind == common.SessionTimer:
 		g.Env.Logger.Info("Removed a member whose session has expired", "group", g.ID, "member", id)
-		g.remove(now, id, observed.SessionEnded)
+		g.remove(now, id, observed.SessionExpired)
 	case key.Kind == common.RebalanceTimer && len(g.current(id).PendingRevocation) > 0:
 		g.Env.Logger.Info("Removed a member that did not revoke its tasks within max.poll.interval.ms", "group", g.ID, "member", id)
-		g.remove(now, id, observed.TooLate)
+		g.remove(now, id, observed.RebalanceTimedOut)
 	}
 }
 
@@ -225,7 +225,7 @@ func (g *Group) pruneSoftState() {
 }
 
 func (g *Group) recordEvent(now time.Time, event observed.Kind, id string) {
-	g.History.Note(now, event, observed.NewClient(g.Members[id].ClientID, g.Members[id].ClientHost), "")
+	g.History.Record(now, event, observed.NewClient(g.Members[id].ClientID, g.Members[id].ClientHost), "")
 }
 
 // State implements common.Group.

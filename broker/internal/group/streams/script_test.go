@@ -191,7 +191,7 @@ func commit(s *grouptest.Harness, d *datadriven.TestData) int16 {
 		return s.TxnOffsetCommit(s.T.Context(), &kmsg.TxnOffsetCommitRequest{
 			Version: 5, Group: "g", MemberID: id, Generation: epoch,
 			Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: topic, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Partition: partition}}}},
-		}, *new(producerstate.Proof)).Topics[0].Partitions[0].ErrorCode
+		}, *new(producerstate.VerificationResult)).Topics[0].Partitions[0].ErrorCode
 	}
 	return s.OffsetCommit(s.T.Context(), &kmsg.OffsetCommitRequest{
 		Version: 9, Group: "g", MemberID: id, Generation: epoch, RetentionTimeMillis: -1,

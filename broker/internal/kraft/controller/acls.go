@@ -22,7 +22,7 @@ func (c *Core) CreateACLs(_ time.Time, req *kmsg.CreateACLsRequest) Result {
 	}
 	missing := map[acl.Binding]bool{}
 	for _, creation := range req.Creations {
-		missing[acl.Created(creation)] = true
+		missing[acl.FromCreation(creation)] = true
 	}
 	for r := range c.image.ACLs() {
 		delete(missing, r.Binding())
@@ -30,7 +30,7 @@ func (c *Core) CreateACLs(_ time.Time, req *kmsg.CreateACLsRequest) Result {
 	resp := req.ResponseKind().(*kmsg.CreateACLsResponse)
 	var records []metadata.Record
 	for _, creation := range req.Creations {
-		b := acl.Created(creation)
+		b := acl.FromCreation(creation)
 		err := c.validateACL(b)
 		if err == nil && missing[b] {
 			delete(missing, b)

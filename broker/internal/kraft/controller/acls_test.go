@@ -29,7 +29,7 @@ func TestACLLimits(t *testing.T) {
 			req.Creations = append(req.Creations, acl.Binding{
 				Pattern:   acl.Pattern{Type: kmsg.ACLResourceTypeTopic, Name: fmt.Sprint(i), PatternType: acl.Literal},
 				Principal: "User:a", Host: host, Operation: kmsg.ACLOperationRead, Permission: acl.Deny,
-			}.Creation())
+			}.ToCreation())
 		}
 		result := c.CreateACLs(time.Time{}, req)
 		c.Replay(result.Records...)
@@ -45,7 +45,7 @@ func TestACLLimits(t *testing.T) {
 	if r := create(maxRecordsPerOperation+1, "*"); len(r.Records) != maxRecordsPerOperation || !r.Atomic {
 		t.Errorf("the maximum number of new ACLs: got %d records, %v", len(r.Records), r.Err)
 	}
-	all, none := kmsg.DeleteACLsRequestFilter(acl.Everything()), kmsg.DeleteACLsRequestFilter{}
+	all, none := kmsg.DeleteACLsRequestFilter(acl.MatchAll()), kmsg.DeleteACLsRequestFilter{}
 	for _, filters := range [][]kmsg.DeleteACLsRequestFilter{{all}, slices.Repeat([]kmsg.DeleteACLsRequestFilter{none}, 1000)} {
 		if r := c.DeleteACLs(time.Time{}, &kmsg.DeleteACLsRequest{Filters: filters}); !errors.Is(r.Err, kerr.InvalidRequest) || r.Records != nil {
 			t.Errorf("%d filters: %d records, %v", len(filters), len(r.Records), r.Err)

@@ -302,7 +302,7 @@ func (change *configChange) alter(ops []kmsg.IncrementalAlterConfigsRequestResou
 // alterList appends to or subtracts from a list config. If the config is not set, it starts from the default.
 func (change *configChange) alterList(op *kmsg.IncrementalAlterConfigsRequestResourceConfig) (string, error) {
 	def := definitions(change.resource.Type)
-	if def == nil || !def.Splittable(op.Name) {
+	if def == nil || !def.IsList(op.Name) {
 		return "", kafka.Errorf(kerr.InvalidConfig, "Can't %s to key %s because its type is not LIST.", strings.ToUpper(op.Op.String()), op.Name)
 	}
 	if op.Value == nil {

@@ -103,7 +103,7 @@ func checkScramUser(name string, mechanism int8) error {
 	switch {
 	case name == "":
 		return kafka.Errorf(kerr.UnacceptableCredential, "Username must not be empty")
-	case !scram.Mechanism(mechanism).Known():
+	case !scram.Mechanism(mechanism).IsKnown():
 		return kafka.Errorf(kerr.UnsupportedSaslMechanism, "Unknown SCRAM mechanism")
 	}
 	return nil

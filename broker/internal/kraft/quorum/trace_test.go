@@ -30,7 +30,7 @@ func (tr *tracer) run(t *testing.T, d *datadriven.TestData) string {
 	if tr.fsys == nil {
 		tr.fsys = faultfs.New(newFormattedFS(t))
 		tr.fsys.SetHook(func(op faultfs.Op) {
-			if op.Kind.Changes() {
+			if op.Kind.IsMutation() {
 				fmt.Fprintln(&tr.out, strings.ReplaceAll(op.String(), filepath.Join(testDir, metadatalog.DirName)+"/", ""))
 			}
 		})

@@ -156,7 +156,7 @@ func (r *Report) checkLogs(logs *storage.Manager) {
 	for _, s := range logs.Exhaustions() {
 		r.warn("log.dirs", "%s has rejected writes since %s, but still serves reads: %v", s.Dir, s.Since.UTC().Format(time.RFC3339), s.Err)
 	}
-	damaged := logs.Damaged()
+	damaged := logs.DamagedLogs()
 	for i, l := range damaged {
 		if i == maxListedLogs {
 			r.warn("logs", "%d more partitions are offline", len(damaged)-i)

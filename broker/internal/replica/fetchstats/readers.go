@@ -103,7 +103,7 @@ func (t *Table) Describe(now time.Time, p *observed.Partition) {
 	convert := func(m sample) observed.Mark { return observed.Mark{Ago: ago(m.atMs), Offset: int64(m.offset)} }
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	p.Crowded = ago(t.lastFullMs) < forgetAfter
+	p.HasUntrackedReaders = ago(t.lastFullMs) < forgetAfter
 	for _, m := range t.growth {
 		p.Growth = append(p.Growth, convert(m))
 	}

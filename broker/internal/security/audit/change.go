@@ -171,7 +171,7 @@ type configResource struct {
 	name string
 }
 
-func (r configResource) String() string { return strings.TrimSpace(acl.Word(r.kind) + " " + r.name) }
+func (r configResource) String() string { return strings.TrimSpace(acl.CLIName(r.kind) + " " + r.name) }
 
 // formatSetting formats a config for the audit trail. It includes the value only if the key is known not to be sensitive.
 func (r configResource) formatSetting(name string, value *string) string {
@@ -244,7 +244,7 @@ func (c changeRecorder) recordSecurity(req kmsg.Request, resp kmsg.Response) {
 	case *kmsg.CreateACLsResponse:
 		creations := req.(*kmsg.CreateACLsRequest).Creations
 		for i := range min(len(creations), len(resp.Results)) {
-			c(resp.Results[i].ErrorCode, "%v", acl.Created(creations[i]))
+			c(resp.Results[i].ErrorCode, "%v", acl.FromCreation(creations[i]))
 		}
 	case *kmsg.DeleteACLsResponse:
 		for _, r := range resp.Results {
@@ -252,7 +252,7 @@ func (c changeRecorder) recordSecurity(req kmsg.Request, resp kmsg.Response) {
 				c(r.ErrorCode, "ACLs")
 			}
 			for _, m := range r.MatchingACLs {
-				c(m.ErrorCode, "%v", acl.Deleted(m))
+				c(m.ErrorCode, "%v", acl.FromDeletion(m))
 			}
 		}
 	case *kmsg.AlterUserSCRAMCredentialsResponse:

@@ -127,7 +127,7 @@ func (all *Logins) openMechanism(l *listener, name string) error {
 	if err != nil {
 		return err
 	}
-	if sasl.Unsecured(server) {
+	if sasl.IsUnsecured(server) {
 		all.o.Logger.Warn("OAUTHBEARER accepts unsigned tokens, so any client can authenticate as any user", "listener", l.Name,
 			"hint", "unless this is a test, set sasl.oauthbearer.jwks.endpoint.url")
 	}
@@ -150,7 +150,7 @@ func (all *Logins) openClient(listener, mechanism, key string) (client sasl.Clie
 	}
 	if err != nil {
 		all.o.Logger.Warn("This node cannot authenticate to other nodes", "listener", listener, key, mechanism, "error", err)
-		return sasl.Failing(mechanism, err)
+		return sasl.FailingClient(mechanism, err)
 	}
 	return client
 }

@@ -65,7 +65,7 @@ func (all *Logins) identifiesNode(own nodeLogin, principal string) bool {
 	if principal == anonymous {
 		return stores.Server().ClientAuth == tls.NoClientCert
 	}
-	self, err := stores.Principal(tls.ConnectionState{PeerCertificates: stores.Own()})
+	self, err := stores.Principal(tls.ConnectionState{PeerCertificates: stores.KeyStoreCertificates()})
 	if err == nil && self == principal {
 		return true
 	}

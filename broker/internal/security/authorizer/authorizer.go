@@ -39,7 +39,7 @@ func New(policy acl.Policy, trail *audit.Trail, logger *slog.Logger) *Authorizer
 // Follow applies a metadata change. All ACL changes in one delta take effect atomically.
 func (a *Authorizer) Follow(delta *metadata.Delta, image *metadata.Image) {
 	if delta.ACLsChanged() {
-		a.index.Store(acl.NewIndex(image.Bindings(acl.Everything())))
+		a.index.Store(acl.NewIndex(image.Bindings(acl.MatchAll())))
 	}
 	a.image.Store(image)
 }

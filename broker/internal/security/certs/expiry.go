@@ -39,7 +39,7 @@ func (k *Keyring) Certificates() (all []Certificate) {
 	}
 	for _, l := range k.listeners {
 		now := l.loaded.Load()
-		add(l.name, "keystore", now.Own())
+		add(l.name, "keystore", now.KeyStoreCertificates())
 		add(l.name, "truststore", now.Trusted())
 	}
 	return all

@@ -68,7 +68,7 @@ func Open(b *config.Broker, logger *slog.Logger) (*Keyring, error) {
 		if !b.ListenerProtocols[name].TLS() || !l.served && !l.dialed {
 			continue
 		}
-		l.static = b.SSL.Of(name, b.ListenerProtocols[name])
+		l.static = b.SSL.ForListener(name, b.ListenerProtocols[name])
 		first, err := l.load(l.static)
 		if err != nil {
 			return nil, fmt.Errorf("listener %s: %w", name, err)
@@ -97,7 +97,7 @@ func (k *Keyring) warnAboutConfig(l *listener, b *config.Broker) {
 		if a.Name != l.name || !l.served || l.static[identification] == "" {
 			continue
 		}
-		if err := ssl.CheckHost(now.Own()[0], a.Host); err != nil {
+		if err := ssl.CheckHost(now.KeyStoreCertificates()[0], a.Host); err != nil {
 			k.logger.Warn("The certificate does not match the advertised host; clients will reject it", "listener", l.name, "error", err,
 				"hint", "issue a certificate for "+a.Host+", or change advertised.listeners")
 		}
@@ -151,9 +151,9 @@ func (k *Keyring) dialer(name string, plain Dial, as func(*ssl.Context) *ssl.Con
 			return nil, err
 		}
 		now := l.loaded.Load()
-		of := (*ssl.Context).ClientOf
+		of := (*ssl.Context).ClientForHost
 		if now.keys[identification] == "" {
-			of = (*ssl.Context).ClientOfAnyName
+			of = (*ssl.Context).ClientWithoutHostCheck
 		}
 		host, _, _ := net.SplitHostPort(address) // The address is valid, because dialing it succeeded.
 		conn := tls.Client(readAhead{raw, bufio.NewReaderSize(raw, readAheadBytes)}, of(as(now.Context), host))
@@ -249,13 +249,13 @@ func (k *Keyring) refreshLocked(l *listener) {
 	switch now := l.loaded.Load(); {
 	case !maps.Equal(now.keys, l.configs):
 		load = l.load // Skip the comparison with the current stores, because Check has already validated these configs, possibly before the node restarted.
-	case !now.Stale():
+	case !now.IsStale():
 		l.lastError = ""
 		return
 	}
 	next, err := load(l.configs)
 	if err == nil {
-		if !l.loaded.Swap(next).SameTrust(next.Context) {
+		if !l.loaded.Swap(next).HasSameTrustStore(next.Context) {
 			l.trustChanged.Store(true)
 			select {
 			case k.reloaded <- struct{}{}:
@@ -274,7 +274,7 @@ func (k *Keyring) refreshLocked(l *listener) {
 // sslConfigs returns the listener's ssl.* configs. Read-only configs keep their startup values, even if they were set with
 // the listener prefix.
 func (l *listener) sslConfigs(b *config.Broker) map[string]string {
-	keys := b.SSL.Of(l.name, b.ListenerProtocols[l.name])
+	keys := b.SSL.ForListener(l.name, b.ListenerProtocols[l.name])
 	for name := range keys {
 		if key, _ := config.BrokerKeys().Lookup(name); key.Dynamic == config.ReadOnly {
 			keys[name] = l.static[name]
@@ -288,7 +288,7 @@ func (l *listener) load(keys map[string]string) (*loadedStores, error) {
 	if err != nil {
 		return nil, err
 	}
-	if l.served && len(c.Own()) == 0 {
+	if l.served && len(c.KeyStoreCertificates()) == 0 {
 		return nil, errors.New("it uses SSL but has no key store: set ssl.keystore.location (moldau certs can create a key store)")
 	}
 	return &loadedStores{c, keys}, nil
@@ -302,7 +302,7 @@ func (l *listener) loadReplacement(keys map[string]string) (*loadedStores, error
 		return nil, err
 	}
 	now := l.loaded.Load()
-	allowed := ssl.Changes{Name: strings.EqualFold(keys["ssl.allow.dn.changes"], "true"), AlternativeNames: strings.EqualFold(keys["ssl.allow.san.changes"], "true")}
+	allowed := ssl.AllowedChanges{Name: strings.EqualFold(keys["ssl.allow.dn.changes"], "true"), AlternativeNames: strings.EqualFold(keys["ssl.allow.san.changes"], "true")}
 	if err = now.CheckRenewal(next.Context, allowed, time.Now()); err == nil && l.checkMutualTrust(now) == nil {
 		err = l.checkMutualTrust(next)
 	}

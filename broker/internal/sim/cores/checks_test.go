@@ -18,7 +18,7 @@ func (sm *simulation) replay(node kafka.NodeID, base *metadata.Image, records []
 		sm.check(delta.Replay(r))
 	}
 	image := delta.Apply(last, 0)
-	sm.check(sm.checker.Image(node, image))
+	sm.check(sm.checker.CheckImage(node, image))
 	return image
 }
 
@@ -46,11 +46,11 @@ func (sm *simulation) onRecordsCommitted(r *replica) {
 	tp, known := partitions[r.index], sm.committed[r.index]
 	sm.tracef("%d commits %v up to %d", r.broker.id, tp, r.highWatermark)
 	sm.lastCommit[r.index] = sm.elapsed
-	l := sim.Leader{
+	l := sim.LeaderState{
 		Partition: sim.Partition{TopicPartition: tp}, Node: r.broker.id, LeaderEpoch: r.core.LeaderEpoch(), HighWatermark: r.highWatermark, LogEndOffset: r.end(),
 		Unclean: tp.Topic == uncleanTopic || sm.destroyed[r.index],
 	}
-	if sm.check(sm.checker.Leader(l)); tp.Topic == uncleanTopic {
+	if sm.check(sm.checker.CheckLeader(l)); tp.Topic == uncleanTopic {
 		return
 	}
 	both := min(len(known), int(r.highWatermark))
@@ -168,7 +168,7 @@ func (sm *simulation) checkInSync() error {
 	}
 	for _, tp := range partitions {
 		if p := image.Partition(tp); p != nil {
-			if err := sim.InSync(p); err != nil {
+			if err := sim.CheckInSync(p); err != nil {
 				return fmt.Errorf("%v: %w", tp, err)
 			}
 		}

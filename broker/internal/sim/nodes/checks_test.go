@@ -88,18 +88,18 @@ func (c *cluster) watchInvariants() {
 			}
 			if image := parts.Metadata.Image(); image != checked[m] {
 				checked[m] = image
-				c.check(checker.Image(m.id, image))
+				c.check(checker.CheckImage(m.id, image))
 			}
 			for _, l := range m.leaderStates(&parts) {
-				c.check(checker.Leader(l))
+				c.check(checker.CheckLeader(l))
 			}
 		}
 	}
 }
 
-func (m *machine) leaderStates(parts *metrics.Sources) (all []sim.Leader) {
+func (m *machine) leaderStates(parts *metrics.Sources) (all []sim.LeaderState) {
 	if leader, epoch := parts.Raft.Leader(); leader == m.id && m.isController {
-		all = append(all, sim.Leader{
+		all = append(all, sim.LeaderState{
 			Partition: sim.Partition{TopicPartition: kafka.TopicPartition{Topic: kafka.ClusterMetadataTopic}},
 			Node:      m.id, LeaderEpoch: epoch, HighWatermark: parts.Raft.HighWatermark(), LogEndOffset: parts.Raft.LogEndOffset(),
 		})
@@ -109,7 +109,7 @@ func (m *machine) leaderStates(parts *metrics.Sources) (all []sim.Leader) {
 	}
 	for _, r := range parts.Replicas.Replicas() {
 		if _, epoch, leads := r.Leadership(); leads && r.Log().Offline() == nil {
-			all = append(all, sim.Leader{
+			all = append(all, sim.LeaderState{
 				Partition: sim.Partition{TopicPartition: r.TopicPartition(), TopicID: r.TopicID()},
 				Node:      m.id, LeaderEpoch: epoch, HighWatermark: r.Log().HighWatermark(), LogEndOffset: r.Log().LogEndOffset(),
 				Unclean: r.TopicPartition().Topic == uncleanTopic,
@@ -148,7 +148,7 @@ func (c *cluster) eachPartition(check func(kafka.TopicPartition, *metadata.Parti
 }
 
 func (c *cluster) allInSync() error {
-	return c.eachPartition(func(_ kafka.TopicPartition, p *metadata.Partition) error { return sim.InSync(p) })
+	return c.eachPartition(func(_ kafka.TopicPartition, p *metadata.Partition) error { return sim.CheckInSync(p) })
 }
 
 // replicasEqual compares each follower's segment files with the leader's, starting at the follower's log start offset.
@@ -182,7 +182,7 @@ func compareReplicas(tp kafka.TopicPartition, leader, follower *machine) error {
 	}
 	got, err := follower.readBatches(replica, start)
 	if err == nil && original.Config().Cleanup.Compact {
-		return history.SameCompacted(want, got)
+		return history.CompareCompacted(want, got)
 	}
 	if err == nil && !bytes.Equal(got, want) {
 		return fmt.Errorf("the leader's %d bytes and the follower's %d bytes from offset %d differ", len(want), len(got), start)

@@ -141,7 +141,7 @@ func (s *injection) crashDuringDiskIO(crash func(), machines ...*machine) {
 	for _, m := range machines {
 		p, _ := m.current()
 		p.files.SetHook(func(op faultfs.Op) {
-			if !op.Kind.Changes() {
+			if !op.Kind.IsMutation() {
 				return
 			}
 			if n := left.Add(-1); n == 0 {

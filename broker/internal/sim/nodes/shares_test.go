@@ -111,7 +111,7 @@ func (j *jobs) checkDone(ctx context.Context, partition int32) error {
 		return fmt.Errorf("cannot describe the share group: %+v, %w", resp, err)
 	}
 	p := resp.Groups[0].Topics[0].Partitions[0]
-	if end := j.ledger.Partitions()[history.Partition{Topic: keptTopic, Partition: partition}]; p.StartOffset < end || p.Lag != 0 {
+	if end := j.ledger.AckedEndOffsets()[history.Partition{Topic: keptTopic, Partition: partition}]; p.StartOffset < end || p.Lag != 0 {
 		return fmt.Errorf("the share group is stuck before offset %d: %+v", end, p)
 	}
 	for offset := range p.StartOffset {

@@ -151,7 +151,7 @@ func (c *cluster) readBack(p history.Partition, deletable int64) (records []*kgo
 		return errors.Join(startErr, endErr, starts.Error(), ends.Error())
 	})
 	reader := c.ledger.Reader()
-	if err := reader.Jump(p, starts[p.Topic][p.Partition].Offset, deletable); err != nil {
+	if err := reader.SkipTo(p, starts[p.Topic][p.Partition].Offset, deletable); err != nil {
 		return nil, err
 	}
 	for reader.Next(p) < ends[p.Topic][p.Partition].Offset {
@@ -166,7 +166,7 @@ func (c *cluster) readBack(p history.Partition, deletable int64) (records []*kgo
 			records = append(records, r)
 		}
 	}
-	return records, reader.AtEnd(p)
+	return records, reader.CheckEnd(p)
 }
 
 // keptRecords checks that records stay at the offsets at which they were acknowledged or consumed, even if the consumer
@@ -206,7 +206,7 @@ func trimmedRecords(l *load) func() error {
 	admin := kadm.NewClient(l.client(1))
 	l.repeat("DeleteRecords", 2*time.Second, func(ctx context.Context, rng sim.RNG) {
 		p := rng.Int32N(partitions)
-		deleteBefore[p] = max(deleteBefore[p], l.ledger.Partitions()[history.Partition{Topic: trimmedTopic, Partition: p}]-rng.Int64N(5))
+		deleteBefore[p] = max(deleteBefore[p], l.ledger.AckedEndOffsets()[history.Partition{Topic: trimmedTopic, Partition: p}]-rng.Int64N(5))
 		var below kadm.Offsets
 		below.AddOffset(trimmedTopic, p, deleteBefore[p], -1)
 		if resp, err := admin.DeleteRecords(ctx, below); err == nil && resp.Error() == nil {

@@ -50,7 +50,7 @@ const (
 
 // ComputeBacklog returns the pending compaction work of a log with the given segments, the last of which is the active
 // segment.
-func Assess(segments []Segment, firstDirtyOffset, lastStableOffset kafka.Offset, c *config.Topic, nowMs int64) Backlog {
+func ComputeBacklog(segments []Segment, firstDirtyOffset, lastStableOffset kafka.Offset, c *config.Topic, nowMs int64) Backlog {
 	delayMs := func(s Segment) int64 {
 		if s.Size == 0 || s.FirstTimestampMs < 0 {
 			return 0
@@ -86,9 +86,9 @@ func (b Backlog) DirtyRatio() float64 {
 	return float64(b.DirtyBytes) / float64(max(b.CleanBytes+b.DirtyBytes, 1))
 }
 
-// Group returns the number of leading segments to merge into one cleaned segment, which is at least 1. It takes as many
+// GroupSize returns the number of leading segments to merge into one cleaned segment, which is at least 1. It takes as many
 // as are guaranteed to fit segment.bytes, segment.index.bytes and the 31-bit relative offsets of an index.
-func Group(segments []Segment, c *config.Topic) int {
+func GroupSize(segments []Segment, c *config.Topic) int {
 	const timeEntrySize = 12
 	indexable := int64(c.SegmentIndexBytes/timeEntrySize-1) * int64(max(c.IndexIntervalBytes, record.HeaderSize))
 	room := min(int64(c.SegmentBytes), indexable)

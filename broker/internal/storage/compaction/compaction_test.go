@@ -69,7 +69,7 @@ func TestCompactionScripts(t *testing.T) {
 			case "clean":
 				o := Options{
 					FirstDirtyOffset: tr.dirty, FirstUncleanableOffset: kafka.Offset(arg("end", int64(tr.end))), Producers: tr.producers.LastRecords(tr.end),
-					NowMs: arg("now", 0), DeleteRetentionMs: 100, KeepsDeletes: d.HasArg("keep-deletes"),
+					NowMs: arg("now", 0), DeleteRetentionMs: 100, KeepDeletes: d.HasArg("keep-deletes"),
 					Memory: make([]byte, (2*arg("keys", 100)+1)*entrySize), LoadFactor: 0.5,
 				}
 				if !d.HasArg("lost-index") {
@@ -78,10 +78,10 @@ func TestCompactionScripts(t *testing.T) {
 				return tr.clean(NewPass(o))
 			case "assess":
 				c := &config.Topic{MinCleanableDirtyRatio: float64(arg("ratio", 50)) / 100, MinCompactionLagMs: arg("min-lag", 0), MaxCompactionLagMs: arg("max-lag", math.MaxInt64)}
-				b := Assess(segmentsOf(d.Input), kafka.Offset(arg("dirty", 0)), kafka.Offset(arg("stable", 0)), c, arg("now", 0))
+				b := ComputeBacklog(segmentsOf(d.Input), kafka.Offset(arg("dirty", 0)), kafka.Offset(arg("stable", 0)), c, arg("now", 0))
 				return fmt.Sprintf("%d bytes clean, %d dirty; offset %d waits for %s\ndue=%t delay=%d roll=%t", b.CleanBytes, b.DirtyBytes, b.FirstUncleanableOffset, b.Obstacle, b.Due, b.DelayMs, b.RollDue)
 			case "group":
-				return fmt.Sprint(Group(segmentsOf(d.Input), &config.Topic{SegmentBytes: int(arg("bytes", 0)), SegmentIndexBytes: 1 << 20}))
+				return fmt.Sprint(GroupSize(segmentsOf(d.Input), &config.Topic{SegmentBytes: int(arg("bytes", 0)), SegmentIndexBytes: 1 << 20}))
 			default:
 				t.Fatalf("unknown command %s", d.Cmd)
 			}

@@ -22,8 +22,8 @@ type Options struct {
 	Producers map[kafka.ProducerID]producerstate.LastRecord
 	// NowMs is the current time in Unix milliseconds, and DeleteRetentionMs is delete.retention.ms.
 	NowMs, DeleteRetentionMs int64
-	// KeepsDeletes retains tombstones and transaction markers even after their delete horizon.
-	KeepsDeletes bool
+	// KeepDeletes retains tombstones and transaction markers even after their delete horizon.
+	KeepDeletes bool
 
 	// Memory backs the offset map. It must be zeroed and have at least MinMemory bytes. The Pass takes ownership of it.
 	Memory []byte
@@ -132,9 +132,9 @@ func (p *Pass) End() kafka.Offset { return p.end }
 // BufferUsed returns the number of bytes of the offset map that hold keys.
 func (p *Pass) BufferUsed() int { return (p.latest.n + len(p.latest.pending)) * entrySize }
 
-// Keyless returns the number of records that Filter has dropped because they have no key. Such records were written
+// NumKeyless returns the number of records that Filter has dropped because they have no key. Such records were written
 // before the topic was compacted.
-func (p *Pass) Keyless() int64 { return p.keyless }
+func (p *Pass) NumKeyless() int64 { return p.keyless }
 
 // Filter returns the retained part of a batch. The result is b itself, nil, or a new batch that is valid until the next
 // call.
@@ -274,7 +274,7 @@ func (p *Pass) deleteHorizon(b record.Batch) (horizonMs int64, ok bool) {
 // isExpired reports whether the tombstones or the transaction marker in a batch may be removed.
 func (p *Pass) isExpired(b record.Batch) bool {
 	horizonMs, ok := p.deleteHorizon(b)
-	return ok && horizonMs <= p.o.NowMs && !p.o.KeepsDeletes
+	return ok && horizonMs <= p.o.NowMs && !p.o.KeepDeletes
 }
 
 func (p *Pass) withHorizon(b record.Batch) record.Options {

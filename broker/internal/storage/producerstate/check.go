@@ -24,14 +24,14 @@ type Append struct {
 	IfUnchanged *Entry
 }
 
-// Proof is the result of verifying a transactional batch with the coordinator. It is passed on to the append.
-type Proof struct {
+// VerificationResult is the result of verifying a transactional batch with the coordinator. It is passed on to the append.
+type VerificationResult struct {
 	Guard      Guard
 	Connection Connection
 }
 
 // Append returns the append options for the verified batch.
-func (p Proof) Append(origin record.Origin) Append {
+func (p VerificationResult) Append(origin record.Origin) Append {
 	return Append{Origin: origin, Guard: p.Guard, Connection: p.Connection}
 }
 

@@ -185,10 +185,10 @@ func (m *Manager) Unstable() *Unstable {
 	return m.unstable
 }
 
-// NoteUnreplicated registers aborted transactions whose markers may be above the high watermark, because snapshots do
+// TrackUnreplicated registers aborted transactions whose markers may be above the high watermark, because snapshots do
 // not record them. They must be in marker order. They are tracked as a single transaction, because their number is
 // limited only by the size of the log.
-func (m *Manager) NoteUnreplicated(aborted []AbortedTxn) {
+func (m *Manager) TrackUnreplicated(aborted []AbortedTxn) {
 	if len(aborted) == 0 {
 		return
 	}
@@ -252,8 +252,8 @@ func (p *producer) isExpired(nowMs, expirationMs int64) bool {
 	return !p.inTxn() && nowMs-p.lastTimestamp >= expirationMs
 }
 
-// Active returns the known producers, sorted by ID, for DescribeProducers.
-func (m *Manager) Active() []Entry {
+// ActiveProducers returns the known producers, sorted by ID, for DescribeProducers.
+func (m *Manager) ActiveProducers() []Entry {
 	entries := make([]Entry, 0, len(m.producers))
 	for id, p := range m.producers {
 		entries = append(entries, p.entry(id))

@@ -78,13 +78,13 @@ func TestIdleProducersExpire(t *testing.T) {
 	}
 	m.RemoveExpired(1000 + day)
 	if m.producers[1] != nil || m.producers[2] == nil || m.producers[3] == nil || m.verifications != nil {
-		t.Errorf("producers %+v, verifications %v", m.Active(), m.verifications)
+		t.Errorf("producers %+v, verifications %v", m.ActiveProducers(), m.verifications)
 	}
 	config.ExpirationMs.Store(10)
 	m.Update(markerSpec{id: 2, offset: 3, timestamp: 2000}.batch())
 	m.RemoveExpired(2010)
 	if m.producers != nil {
-		t.Errorf("producers %+v", m.Active())
+		t.Errorf("producers %+v", m.ActiveProducers())
 	}
 }
 
@@ -97,7 +97,7 @@ func TestActiveProducersAreSortedByID(t *testing.T) {
 		{ProducerID: 3, ProducerEpoch: 1, LastSequence: kafka.NoSequence, LastTimestamp: 10, CoordinatorEpoch: 4, CurrentTxnFirstOffset: kafka.UnknownOffset},
 		{ProducerID: 7, ProducerEpoch: 2, LastSequence: 6, LastTimestamp: 9, CoordinatorEpoch: -1, CurrentTxnFirstOffset: 0},
 	}
-	got := m.Active()
+	got := m.ActiveProducers()
 	if len(got) != 2 || got[0] != want[0] || got[1] != want[1] {
 		t.Errorf("active %+v", got)
 	}

@@ -194,7 +194,7 @@ func TestProducerStateMatchesModel(t *testing.T) {
 			},
 			"": func(t *rapid.T) {
 				producers, unstable := m.producers()
-				got := state.Active()
+				got := state.ActiveProducers()
 				for _, e := range got {
 					if p := producers[e.ProducerID]; p == nil || !reflect.DeepEqual(p.entry, e) {
 						t.Fatalf("producer %+v, want %+v", e, p)

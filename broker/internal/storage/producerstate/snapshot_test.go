@@ -46,8 +46,8 @@ func TestSnapshotMatchesApacheKafka(t *testing.T) {
 	read := New(partition, nil)
 	from, err := read.Load(fsys, "/", 0, 30, 1700000000300)
 	must(t, err)
-	if from != 24 || !reflect.DeepEqual(read.Active(), m.Active()) {
-		t.Errorf("from %d, producers %+v, want %+v", from, read.Active(), m.Active())
+	if from != 24 || !reflect.DeepEqual(read.ActiveProducers(), m.ActiveProducers()) {
+		t.Errorf("from %d, producers %+v, want %+v", from, read.ActiveProducers(), m.ActiveProducers())
 	}
 	wantUnstable(t, read, 20)
 	if again := encodeSnapshot(read.producers); !bytes.Equal(again, data) {
@@ -88,8 +88,8 @@ func TestSnapshotRemembersEveryBatchInFlight(t *testing.T) {
 	if _, err := loaded.Load(fsys, "/", 0, 100, 0); err != nil {
 		t.Fatal(err)
 	}
-	if !reflect.DeepEqual(loaded.Active(), m.Active()) {
-		t.Errorf("producers %+v, want %+v", loaded.Active(), m.Active())
+	if !reflect.DeepEqual(loaded.ActiveProducers(), m.ActiveProducers()) {
+		t.Errorf("producers %+v, want %+v", loaded.ActiveProducers(), m.ActiveProducers())
 	}
 	for i, b := range batches[len(batches)-maxRecentBatches:] {
 		d, err := loaded.Check(b, record.Client)
@@ -243,7 +243,7 @@ func TestLoadUsesNewestValidSnapshot(t *testing.T) {
 				_, err := m.Replay(b)
 				must(t, err)
 			}
-			if e := m.Active()[0]; e.LastSequence != int32(test.end)-1 || m.MapEndOffset() != test.end {
+			if e := m.ActiveProducers()[0]; e.LastSequence != int32(test.end)-1 || m.MapEndOffset() != test.end {
 				t.Errorf("after replay %+v, map end %d", e, m.MapEndOffset())
 			}
 		})
@@ -289,7 +289,7 @@ func TestLoadForgetsExpiredProducers(t *testing.T) {
 	_, err = m.Load(fsys, "/", 0, 3, 150)
 	must(t, err)
 	if m.Len() != 2 || m.producers[1] != nil {
-		t.Errorf("producers %+v", m.Active())
+		t.Errorf("producers %+v", m.ActiveProducers())
 	}
 }
 
@@ -350,8 +350,8 @@ func TestLoadRestoresProducerStateAfterCrash(t *testing.T) {
 			_, err := m.Replay(b)
 			must(t, err)
 		}
-		if !reflect.DeepEqual(m.Active(), live.Active()) {
-			t.Fatalf("seed %d, from %d: %+v, want %+v", seed, from, m.Active(), live.Active())
+		if !reflect.DeepEqual(m.ActiveProducers(), live.ActiveProducers()) {
+			t.Fatalf("seed %d, from %d: %+v, want %+v", seed, from, m.ActiveProducers(), live.ActiveProducers())
 		}
 	}
 	if len(froms) != 4 {
@@ -413,7 +413,7 @@ func FuzzDecodeSnapshot(f *testing.F) {
 		m := New(partition, nil)
 		m.restore(entries, 0)
 		m.RemoveExpired(0)
-		for _, e := range m.Active() {
+		for _, e := range m.ActiveProducers() {
 			_, _ = m.Check(dataSpec{id: e.ProducerID, epoch: e.ProducerEpoch}.batch(), record.Client)
 			m.Update(dataSpec{id: e.ProducerID, epoch: e.ProducerEpoch, transactional: true}.batch())
 			m.Update(markerSpec{id: e.ProducerID, epoch: e.ProducerEpoch, offset: 1}.batch())

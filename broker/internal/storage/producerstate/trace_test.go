@@ -118,7 +118,7 @@ func (r *replayer) state() string {
 	unstable, _ := r.m.Unstable().FirstOffset(0)
 	undecided, _ := r.m.FirstUndecidedOffset()
 	s := fmt.Sprintf("%d %d", unstable, undecided)
-	for _, e := range r.m.Active() {
+	for _, e := range r.m.ActiveProducers() {
 		s += fmt.Sprintf(" | %d %d %d %d %d %d", e.ProducerID, e.ProducerEpoch, e.LastSequence, e.LastTimestamp,
 			e.CoordinatorEpoch, e.CurrentTxnFirstOffset)
 	}

@@ -12,7 +12,7 @@ import (
 
 // ForEachBatch calls a function for every batch from the batch that contains offset from to the end of the segment,
 // until the function returns false. It skips batches older than magic 2. A batch is valid only during the call.
-func (s *Segment) Batches(from kafka.Offset, each func(record.Batch) (more bool, err error)) error {
+func (s *Segment) ForEachBatch(from kafka.Offset, each func(record.Batch) (more bool, err error)) error {
 	size, next := s.tail.load()
 	if from >= next || size == 0 {
 		return nil

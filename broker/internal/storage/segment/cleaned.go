@@ -19,7 +19,7 @@ type Cleaned struct {
 // NewCleaned returns an empty segment without files.
 func NewCleaned(dir *Dir, base kafka.Offset, nowMs int64) *Cleaned {
 	c := &Cleaned{Segment: New(dir, base, nowMs)}
-	c.NoTxnIndex()
+	c.MarkNoTxnIndex()
 	return c
 }
 

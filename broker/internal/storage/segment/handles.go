@@ -36,8 +36,8 @@ func NewHandles(limit int) *Handles {
 	return &Handles{max: limit}
 }
 
-// Open returns the number of files that are currently open.
-func (hs *Handles) Open() int {
+// NumOpen returns the number of files that are currently open.
+func (hs *Handles) NumOpen() int {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
 	return len(hs.files)
@@ -127,7 +127,7 @@ func (hs *Handles) open(h *handle, disk *vfs.Disk, path func() string, flag int)
 const filePerm fs.FileMode = 0o644
 
 // CloseHalf closes half of the open files. It is used when the process runs out of file descriptors.
-func (hs *Handles) CloseHalf() { hs.shrink(hs.Open() / 2) }
+func (hs *Handles) CloseHalf() { hs.shrink(hs.NumOpen() / 2) }
 
 // shrink closes idle files until no more than limit are open, or all that
 // remain are in use.

@@ -50,7 +50,7 @@ func TestFilesThatAreClosedEarlyAreSynced(t *testing.T) {
 		var segments []*Segment
 		for i := range files {
 			segments = append(segments, unsyncedSegment(t, disk, handles, fmt.Sprintf("/p-%d", i)))
-			if n := handles.Open(); n > limit {
+			if n := handles.NumOpen(); n > limit {
 				t.Fatalf("%d files are open", n)
 			}
 		}
@@ -71,7 +71,7 @@ func TestFilesThatAreClosedEarlyAreSynced(t *testing.T) {
 			t.Errorf("whole=%v: the failed sync was forgotten: %v", whole, err)
 		}
 		handles.CloseAll()
-		if n := handles.Open(); n != 0 {
+		if n := handles.NumOpen(); n != 0 {
 			t.Errorf("whole=%v: %d files are open", whole, n)
 		}
 	}
@@ -124,7 +124,7 @@ func TestHandlesTrackAllFilesUnderConcurrentUse(t *testing.T) {
 		}
 	}
 	handles.CloseAll()
-	if n := handles.Open(); n != 0 {
+	if n := handles.NumOpen(); n != 0 {
 		t.Errorf("got %d open files while none is in use, want 0", n)
 	}
 }

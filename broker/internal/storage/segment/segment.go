@@ -198,8 +198,8 @@ func (s *Segment) path(suffix string) string {
 // Path returns the path of the .log file.
 func (s *Segment) Path() string { return s.path(LogSuffix) }
 
-// Fits reports whether an offset can be stored relative to the base offset.
-func (s *Segment) Fits(offset kafka.Offset) bool {
+// CanHoldOffset reports whether an offset can be stored relative to the base offset.
+func (s *Segment) CanHoldOffset(offset kafka.Offset) bool {
 	return offset >= s.base && offset-s.base <= math.MaxInt32
 }
 
@@ -207,7 +207,7 @@ func (s *Segment) Fits(offset kafka.Offset) bool {
 // segment.
 func (s *Segment) ShouldRoll(bytes int, last kafka.Offset, maxTimestamp, nowMs int64, limits Limits) (bool, error) {
 	size := s.Size()
-	if size > limits.SegmentBytes-int64(bytes) || !s.Fits(last) {
+	if size > limits.SegmentBytes-int64(bytes) || !s.CanHoldOffset(last) {
 		return true, nil
 	}
 	if s.offsets.numEntries(offsetEntrySize) >= limits.IndexBytes/offsetEntrySize ||
@@ -449,8 +449,8 @@ func (s *Segment) TrimIndexes() error {
 // would then record wrong start offsets for the leader epochs.
 func (s *Segment) MakeIndexFiles() error { return s.writeIndexes() }
 
-// NoIndexFiles records that an opened segment has no index files.
-func (s *Segment) NoIndexFiles() { s.noIndexFiles = true }
+// MarkNoIndexFiles records that an opened segment has no index files.
+func (s *Segment) MarkNoIndexFiles() { s.noIndexFiles = true }
 
 // Sync makes the segment's records, its transaction index and the producer snapshot at its base offset durable. It
 // skips files that are already durable.

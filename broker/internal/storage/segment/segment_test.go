@@ -89,7 +89,7 @@ func TestErrorsNameTheirFileOnce(t *testing.T) {
 	s := newTestSegment(t, fs, 0, 1)
 	fs.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write, faultfs.Read, faultfs.Truncate, faultfs.Sync}, Err: syscall.ENOSPC})
 	for operation, err := range map[string]error{
-		"append": s.Append(oneRecord(1, 10), testLimits), "cut": s.DropTrailingBytes(), "read": s.Batches(0, func(record.Batch) (bool, error) { return true, nil }),
+		"append": s.Append(oneRecord(1, 10), testLimits), "cut": s.DropTrailingBytes(), "read": s.ForEachBatch(0, func(record.Batch) (bool, error) { return true, nil }),
 	} {
 		if err == nil || strings.Count(err.Error(), s.Path()) != 1 {
 			t.Errorf("%s: %v", operation, err)
@@ -299,17 +299,17 @@ func TestAbortedTransactionsSurviveReopenAndTruncation(t *testing.T) {
 		}
 	}
 	again := Open(NewDir(fs, "/p-0", NewHandles(0)), 0, s.Size(), 30, 0)
-	got, done, err := again.Aborted(nil, 0, 4)
+	got, done, err := again.CollectAborted(nil, 0, 4)
 	if err != nil || !done || len(got) != 2 {
 		t.Fatalf("%v, %v, %v", got, done, err)
 	}
-	if got, _, _ := again.Aborted(nil, 6, 30); len(got) != 1 || got[0] != txns[1] {
+	if got, _, _ := again.CollectAborted(nil, 6, 30); len(got) != 1 || got[0] != txns[1] {
 		t.Fatalf("%v", got)
 	}
 	if _, err := truncate(s, 9); err != nil {
 		t.Fatal(err)
 	}
-	if got, _, _ := s.Aborted(nil, 0, 30); len(got) != 1 || got[0] != txns[0] {
+	if got, _, _ := s.CollectAborted(nil, 0, 30); len(got) != 1 || got[0] != txns[0] {
 		t.Fatalf("after a truncation: %v", got)
 	}
 }
@@ -340,7 +340,7 @@ func TestAbortedTransactionsAreFilteredByOffsetRange(t *testing.T) {
 		{11, 26, txns[1:], false},
 		{31, 100, nil, false},
 	} {
-		got, done, err := s.Aborted(nil, test.from, test.upTo)
+		got, done, err := s.CollectAborted(nil, test.from, test.upTo)
 		if err != nil || !slices.Equal(got, test.want) || done != test.done {
 			t.Errorf("[%d, %d): %+v, %t, %v, want %+v, %t", test.from, test.upTo, got, done, err, test.want, test.done)
 		}
@@ -436,10 +436,10 @@ func TestTornTransactionIndexKeepsValidEntries(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := Open(NewDir(fsys, "/", NewHandles(0)), 0, 1000, 20, 0)
-		if err := s.ForgetAborted(10); err != nil {
+		if err := s.RemoveAbortedFrom(10); err != nil {
 			t.Fatal(err)
 		}
-		if got, _, err := s.Aborted(nil, 0, 20); err != nil || !slices.Equal(got, want) {
+		if got, _, err := s.CollectAborted(nil, 0, 20); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%v, %v, want %v", got, err, want)
 		}
 		if info, err := fsys.Stat("/" + FileName(0, TxnIndexSuffix)); err != nil || info.Size() != int64(len(b)) {

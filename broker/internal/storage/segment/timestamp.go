@@ -9,8 +9,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Found is the result of a lookup by timestamp.
-type Found struct {
+// TimestampMatch is the result of a lookup by timestamp.
+type TimestampMatch struct {
 	Offset      kafka.Offset
 	Timestamp   int64 // Timestamp is in Unix milliseconds.
 	LeaderEpoch kafka.LeaderEpoch
@@ -86,14 +86,14 @@ func (s *Segment) scanLargest(include func(header) bool) (TimestampOffset, error
 
 // FindTimestamp returns the first record at or after offset from whose timestamp
 // is at least target.
-func (s *Segment) FindTimestamp(target int64, from kafka.Offset) (Found, bool, error) {
+func (s *Segment) FindTimestamp(target int64, from kafka.Offset) (TimestampMatch, bool, error) {
 	largest, err := s.LargestTimestamp()
 	if err != nil || largest.Timestamp < target {
-		return Found{}, false, err
+		return TimestampMatch{}, false, err
 	}
 	e, ok, err := s.timeEntryFor(target)
 	if err != nil {
-		return Found{}, false, err
+		return TimestampMatch{}, false, err
 	}
 	start := from
 	if ok {
@@ -108,22 +108,22 @@ func (s *Segment) FindTimestamp(target int64, from kafka.Offset) (Found, bool, e
 
 // FindLargest returns the first record with the largest timestamp of any record in the segment. That timestamp is below
 // LargestTimestamp if compaction has emptied the batch with the largest one.
-func (s *Segment) FindLargest() (Found, bool, error) {
+func (s *Segment) FindLargest() (TimestampMatch, bool, error) {
 	largest, err := s.LargestTimestamp()
 	if err != nil || largest.Timestamp < 0 {
-		return Found{}, false, err
+		return TimestampMatch{}, false, err
 	}
 	if found, ok, err := s.firstOf(largest); err != nil || ok {
 		return found, ok, err
 	}
 	largest, err = s.scanLargest(func(h header) bool { return h.magic != record.Magic || h.size > record.HeaderSize })
 	if err != nil || largest.Timestamp < 0 {
-		return Found{}, false, err
+		return TimestampMatch{}, false, err
 	}
 	return s.firstOf(largest)
 }
 
-func (s *Segment) firstOf(largest TimestampOffset) (Found, bool, error) {
+func (s *Segment) firstOf(largest TimestampOffset) (TimestampMatch, bool, error) {
 	return s.firstRecord(largest.Offset, func(h *header) bool {
 		return h.maxTimestamp >= largest.Timestamp
 	}, func(_ kafka.Offset, timestamp int64) bool {
@@ -133,18 +133,18 @@ func (s *Segment) firstOf(largest TimestampOffset) (Found, bool, error) {
 
 // firstRecord returns the first record that matches, starting at the batch that contains offset start. It decodes only
 // the batches that batchMatches accepts.
-func (s *Segment) firstRecord(start kafka.Offset, batchMatches func(*header) bool, matches func(kafka.Offset, int64) bool) (Found, bool, error) {
+func (s *Segment) firstRecord(start kafka.Offset, batchMatches func(*header) bool, matches func(kafka.Offset, int64) bool) (TimestampMatch, bool, error) {
 	size, next := s.tail.load()
 	if size == 0 || s.base >= next {
-		return Found{}, false, nil
+		return TimestampMatch{}, false, nil
 	}
 	position, err := s.positionFor(start)
 	if err != nil {
-		return Found{}, false, err
+		return TimestampMatch{}, false, err
 	}
 	f, err := s.openLog()
 	if err != nil {
-		return Found{}, false, err
+		return TimestampMatch{}, false, err
 	}
 	defer s.dir.handles.unpin(&s.log)
 	scan := s.scan(f, position, size)
@@ -152,17 +152,17 @@ func (s *Segment) firstRecord(start kafka.Offset, batchMatches func(*header) boo
 	for {
 		h, err := scan.next()
 		if errors.Is(err, io.EOF) {
-			return Found{}, false, nil
+			return TimestampMatch{}, false, nil
 		}
 		if err != nil {
-			return Found{}, false, err
+			return TimestampMatch{}, false, err
 		}
 		if !batchMatches(&h) {
 			continue
 		}
 		b := make([]byte, h.size)
 		if _, err := f.ReadAt(b, h.position); err != nil {
-			return Found{}, false, readError(f, err)
+			return TimestampMatch{}, false, readError(f, err)
 		}
 		if found, ok, err := firstInBatch(h, b, matches); err != nil || ok {
 			if err != nil {
@@ -175,27 +175,27 @@ func (s *Segment) firstRecord(start kafka.Offset, batchMatches func(*header) boo
 
 // firstInBatch returns the first matching record of one batch. For a message older than magic 2, only the wrapper
 // message is considered.
-func firstInBatch(h header, b []byte, matches func(kafka.Offset, int64) bool) (Found, bool, error) {
+func firstInBatch(h header, b []byte, matches func(kafka.Offset, int64) bool) (TimestampMatch, bool, error) {
 	if h.magic != record.Magic {
-		return Found{Offset: h.lastOffset, Timestamp: h.maxTimestamp, LeaderEpoch: kafka.NoLeaderEpoch}, true, nil
+		return TimestampMatch{Offset: h.lastOffset, Timestamp: h.maxTimestamp, LeaderEpoch: kafka.NoLeaderEpoch}, true, nil
 	}
 	batch := record.Batch(b)
 	if err := batch.Check(); err != nil {
-		return Found{}, false, err
+		return TimestampMatch{}, false, err
 	}
 	for r, err := range batch.RecordsThrottled(record.MaxStoredDecompressed) {
 		if err != nil {
-			return Found{}, false, err
+			return TimestampMatch{}, false, err
 		}
 		if offset, timestamp := batch.Offset(&r), batch.Timestamp(&r); matches(offset, timestamp) {
-			return Found{Offset: offset, Timestamp: timestamp, LeaderEpoch: batch.LeaderEpoch()}, true, nil
+			return TimestampMatch{Offset: offset, Timestamp: timestamp, LeaderEpoch: batch.LeaderEpoch()}, true, nil
 		}
 	}
-	return Found{}, false, nil
+	return TimestampMatch{}, false, nil
 }
 
-// Modified returns the modification time of the .log file.
-func (s *Segment) Modified() (time.Time, error) {
+// ModTime returns the modification time of the .log file.
+func (s *Segment) ModTime() (time.Time, error) {
 	info, err := s.dir.disk.Stat(s.Path())
 	if err != nil {
 		return time.Time{}, err

@@ -84,8 +84,8 @@ func (s *Segment) readTxnFile() ([]byte, error) {
 	return b, nil
 }
 
-// NoTxnIndex records that the segment has no .txnindex file, which avoids an attempt to open it.
-func (s *Segment) NoTxnIndex() {
+// MarkNoTxnIndex records that the segment has no .txnindex file, which avoids an attempt to open it.
+func (s *Segment) MarkNoTxnIndex() {
 	s.txns.mu.Lock()
 	s.txns.loaded, s.txns.entries = true, nil
 	s.txns.mu.Unlock()
@@ -147,8 +147,8 @@ func (s *Segment) writeTxnsLocked() error {
 	return nil
 }
 
-// ForgetAborted removes the aborted transactions whose marker is at or above from, so that recovery can add them again.
-func (s *Segment) ForgetAborted(from kafka.Offset) error { return s.truncateTxns(from) }
+// RemoveAbortedFrom removes the aborted transactions whose marker is at or above from, so that recovery can add them again.
+func (s *Segment) RemoveAbortedFrom(from kafka.Offset) error { return s.truncateTxns(from) }
 
 // truncateTxns drops the transactions whose marker is at or above offset.
 func (s *Segment) truncateTxns(offset kafka.Offset) error {
@@ -178,9 +178,9 @@ func (s *Segment) truncateTxns(offset kafka.Offset) error {
 	return s.writeTxnsLocked()
 }
 
-// Aborted appends the aborted transactions that overlap the offset range [from, upTo) to dst. done indicates that later
+// CollectAborted appends the aborted transactions that overlap the offset range [from, upTo) to dst. done indicates that later
 // segments have no such transactions.
-func (s *Segment) Aborted(dst []AbortedTxn, from, upTo kafka.Offset) (all []AbortedTxn, done bool, err error) {
+func (s *Segment) CollectAborted(dst []AbortedTxn, from, upTo kafka.Offset) (all []AbortedTxn, done bool, err error) {
 	s.txns.mu.Lock()
 	defer s.txns.mu.Unlock()
 	if err := s.loadTxnsLocked(); err != nil {

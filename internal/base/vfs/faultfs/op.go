@@ -42,8 +42,8 @@ func (k Kind) String() string {
 	return kindNames[k]
 }
 
-// Changes reports whether the operation can change what is on disk.
-func (k Kind) Changes() bool {
+// IsMutation reports whether the operation can change what is on disk.
+func (k Kind) IsMutation() bool {
 	switch k {
 	case Create, Write, Sync, Truncate, Preallocate, Remove, RemoveAll, Rename, MkdirAll, SyncDir, SyncVolume:
 		return true

@@ -66,10 +66,10 @@ type Client struct {
 }
 
 // NewClient returns a Client whose ID is shortened by Truncate.
-func NewClient(id, host string) Client { return Client{ID: Clip(id), Host: host} }
+func NewClient(id, host string) Client { return Client{ID: Truncate(id), Host: host} }
 
-// Clip truncates a client-supplied string to 160 bytes. A truncated result does not retain the memory of s.
-func Clip(s string) string {
+// Truncate truncates a client-supplied string to 160 bytes. A truncated result does not retain the memory of s.
+func Truncate(s string) string {
 	const limit = 160
 	if len(s) <= limit {
 		return s
@@ -112,18 +112,18 @@ type Kind string
 
 // These are the event kinds.
 const (
-	Rebalance    Kind = "began to rebalance"
-	Joined       Kind = "joined"
-	Rejoined     Kind = "requested a rebalance"
-	Left         Kind = "left"
-	Restarted    Kind = "was restarted"
-	SessionEnded Kind = "sent no heartbeat for session.timeout.ms"
-	TooLate      Kind = "missed a rebalance for max.poll.interval.ms"
+	Rebalance         Kind = "began to rebalance"
+	Joined            Kind = "joined"
+	Rejoined          Kind = "requested a rebalance"
+	Left              Kind = "left"
+	Restarted         Kind = "was restarted"
+	SessionExpired    Kind = "sent no heartbeat for session.timeout.ms"
+	RebalanceTimedOut Kind = "missed a rebalance for max.poll.interval.ms"
 )
 
-// Departure reports whether the event removed a member from the group.
-func (k Kind) Departure() bool {
-	return k == Left || k == Restarted || k == SessionEnded || k == TooLate
+// IsDeparture reports whether the event removed a member from the group.
+func (k Kind) IsDeparture() bool {
+	return k == Left || k == Restarted || k == SessionExpired || k == RebalanceTimedOut
 }
 
 // PartitionOffsets maps each partition to the next offset that a group will read. For a partition without an entry, the
@@ -156,7 +156,7 @@ type Partition struct {
 	Growth  []Mark   `json:"growth"`
 	Readers []Reader `json:"readers"`
 	// HasUntrackedReaders indicates that the partition has more readers than the broker tracks.
-	Crowded bool `json:"crowded"`
+	HasUntrackedReaders bool `json:"crowded"`
 	// Queue is nil unless the request named a ShareGroup that fetches from this leader.
 	Queue *Queue `json:"queue,omitempty"`
 }
@@ -174,9 +174,9 @@ type Queue struct {
 	// currently hold.
 	Lag      int64 `json:"lag"`
 	Acquired int64 `json:"acquired"`
-	// Holder is the ID of the member that has acquired the record at StartOffset, if any. Deliveries is that record's
+	// AcquiredBy is the ID of the member that has acquired the record at StartOffset, if any. Deliveries is that record's
 	// delivery count.
-	Holder     string `json:"holder"`
+	AcquiredBy string `json:"holder"`
 	Deliveries int    `json:"deliveries"`
 	// Age is the period over which this leader has counted the delivery outcomes Accepted, Released, Rejected and
 	// Expired.

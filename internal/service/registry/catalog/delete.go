@@ -73,7 +73,7 @@ func (v *View) PurgeVersion(subject Subject, number int32) (*Version, error) {
 // checkDeletable returns an error if the subject is read-only or another schema refers to the version. If number is 0,
 // it checks for references from other subjects to any version.
 func (v *View) checkDeletable(subject Subject, number int32, f Filter) error {
-	referring := slices.DeleteFunc(v.Referring(subject, number, f), func(from *Version) bool { return number == 0 && from.Subject == subject })
+	referring := slices.DeleteFunc(v.ReferringVersions(subject, number, f), func(from *Version) bool { return number == 0 && from.Subject == subject })
 	if err := v.checkWritable(subject); err != nil || len(referring) == 0 {
 		return err
 	}
@@ -87,7 +87,7 @@ func stillReferencedError(subject Subject, from *Version) error {
 // DeleteContext removes a context that has no subjects.
 func (v *View) DeleteContext(context string) error {
 	switch {
-	case len(v.versionsInScope(Subject("").In(context))) > 0:
+	case len(v.versionsInScope(Subject("").InContext(context))) > 0:
 		return Errorf(ContextNotEmpty, "The context %s is not empty: delete its subjects permanently first", context)
 	case !v.contexts[context]:
 		return Errorf(SubjectNotFound, "Context '%s' not found.", context)

@@ -45,7 +45,7 @@ func (s *State) Contexts() []string {
 // the subject of that name in the first context that has one.
 func (s *State) Locate(subject Subject) Subject {
 	for _, context := range s.Contexts() {
-		if qualified := subject.In(context); s.subjects[qualified] != nil {
+		if qualified := subject.InContext(context); s.subjects[qualified] != nil {
 			return qualified
 		}
 	}
@@ -93,15 +93,15 @@ func (s *State) VersionWithID(subject Subject, id schema.ID) *Version {
 	return nil
 }
 
-// Uses returns all versions that have the given ID, including soft-deleted ones. A version of subject, which may be
+// VersionsWithID returns all versions that have the given ID, including soft-deleted ones. A version of subject, which may be
 // empty, comes first. A numeric ID is looked up in the context of subject, or else in the first context where a subject
 // of the same name has that ID.
-func (s *State) Uses(id schema.ID, subject Subject) iter.Seq[*Version] {
+func (s *State) VersionsWithID(id schema.ID, subject Subject) iter.Seq[*Version] {
 	return func(yield func(*Version) bool) {
 		context, own := subject.Context(), s.VersionWithID(subject, id)
 		if own == nil && subject != "" {
 			for _, other := range s.Contexts() {
-				if own = s.VersionWithID(subject.In(other), id); own != nil {
+				if own = s.VersionWithID(subject.InContext(other), id); own != nil {
 					context = other
 					break
 				}
@@ -122,10 +122,10 @@ func (s *State) Uses(id schema.ID, subject Subject) iter.Seq[*Version] {
 	}
 }
 
-// UsesInAllContexts returns the versions of all contexts that have an ID, including the soft-deleted ones.
-func (s *State) UsesInAllContexts(id schema.ID) iter.Seq[*Version] {
+// VersionsWithIDInAllContexts returns the versions of all contexts that have an ID, including the soft-deleted ones.
+func (s *State) VersionsWithIDInAllContexts(id schema.ID) iter.Seq[*Version] {
 	if id.GUID != (schema.GUID{}) {
-		return s.Uses(id, "")
+		return s.VersionsWithID(id, "")
 	}
 	return func(yield func(*Version) bool) {
 		for _, context := range s.Contexts() {
@@ -141,13 +141,13 @@ func (s *State) UsesInAllContexts(id schema.ID) iter.Seq[*Version] {
 // HighestID returns the highest ID that was ever assigned in a context.
 func (s *State) HighestID(context string) int32 { return s.highestIDs[context] }
 
-// Referring returns the versions that refer to the given version of the subject, in no particular order. If number is
+// ReferringVersions returns the versions that refer to the given version of the subject, in no particular order. If number is
 // 0, references to any version count.
-func (s *State) Referring(subject Subject, number int32, f Filter) (referring []*Version) {
+func (s *State) ReferringVersions(subject Subject, number int32, f Filter) (referring []*Version) {
 	for from, versions := range s.subjects {
 		for _, v := range versions {
 			if f.Matches(v) && slices.ContainsFunc(v.References, func(r Reference) bool {
-				return (number == 0 || r.Version == number) && r.Subject.In(from.Context()) == subject
+				return (number == 0 || r.Version == number) && r.Subject.InContext(from.Context()) == subject
 			}) {
 				referring = append(referring, v)
 			}

@@ -259,7 +259,7 @@ func (v *View) assignNext(version *Version, p Proposal, c *candidate) error {
 	}
 	context := version.Subject.Context()
 	version.ID = v.highestIDs[context] + 1
-	for other := range v.Uses(schema.ID{GUID: version.guid()}, "") {
+	for other := range v.VersionsWithID(schema.ID{GUID: version.guid()}, "") {
 		if other.Subject.Context() == context && other.equal(version.Content) {
 			version.ID = other.ID
 			break
@@ -292,15 +292,15 @@ func (v *View) add(version *Version) error {
 	version.GUID = version.guid()
 	v.put(version.key(), version)
 	for _, old := range v.versions(version.Subject, DeletedOnly) {
-		if old.ID == version.ID && old.Version < version.Version && len(v.Referring(old.Subject, old.Version, All)) == 0 {
+		if old.ID == version.ID && old.Version < version.Version && len(v.ReferringVersions(old.Subject, old.Version, All)) == 0 {
 			v.put(old.key(), nil)
 		}
 	}
 	return nil
 }
 
-// Retagging is a request to register a copy of an existing version with different tags, metadata or rules.
-type Retagging struct {
+// RetagRequest is a request to register a copy of an existing version with different tags, metadata or rules.
+type RetagRequest struct {
 	NewVersion  int32         `json:"newVersion"`
 	Add         []schema.Tags `json:"tagsToAdd"`
 	Remove      []schema.Tags `json:"tagsToRemove"`
@@ -311,7 +311,7 @@ type Retagging struct {
 }
 
 // Retag applies the changes in r to the version old, and registers the result as a new version.
-func (v *View) Retag(old *Version, r Retagging) (*Version, error) {
+func (v *View) Retag(old *Version, r RetagRequest) (*Version, error) {
 	p := Proposal{Content: old.Content, Version: cmp.Or(r.NewVersion, Latest), AddTags: r.Add, RemoveTags: r.Remove}
 	p.Metadata, p.RuleSet = cmp.Or(r.Metadata, old.Metadata).withVersion(""), r.RuleSet
 	if r.MergeRules != nil || len(r.RemoveRules) > 0 {

@@ -83,7 +83,7 @@ func (s *State) OwnConfig(subject Subject) (Config, error) {
 // aliases.
 func (s *State) Unalias(subject Subject) Subject {
 	if alias := s.configs[subject].Alias; alias != "" && subject.Name() != "" {
-		return alias.In(subject.Context())
+		return alias.InContext(subject.Context())
 	}
 	return subject
 }
@@ -193,7 +193,7 @@ func (v *View) ClearForImport(scope Subject) error {
 	}
 	for _, from := range v.versionsInScope(global) {
 		for _, r := range from.References {
-			if to := r.Subject.In(from.Subject.Context()); scope.covers(to) && !scope.covers(from.Subject) {
+			if to := r.Subject.InContext(from.Subject.Context()); scope.covers(to) && !scope.covers(from.Subject) {
 				return stillReferencedError(to, from)
 			}
 		}

@@ -20,8 +20,8 @@ const (
 	maxSubject = 1024
 )
 
-// In returns the subject in its shortest form. An unqualified subject is placed in the given context.
-func (s Subject) In(context string) Subject {
+// InContext returns the subject in its shortest form. An unqualified subject is placed in the given context.
+func (s Subject) InContext(context string) Subject {
 	own, name := s.split()
 	if name != string(s) {
 		context = own
@@ -77,7 +77,7 @@ func (s Subject) covers(other Subject) bool {
 }
 
 // scopes returns the scopes from which the subject gets its settings, starting with the most specific.
-func (s Subject) scopes() []Subject { return []Subject{s, Subject("").In(s.Context()), global} }
+func (s Subject) scopes() []Subject { return []Subject{s, Subject("").InContext(s.Context()), global} }
 
 func (s Subject) check() error {
 	if name := s.Name(); len(s) > maxSubject || strings.ContainsFunc(string(s), func(r rune) bool { return unicode.IsControl(r) || r == unicode.ReplacementChar }) ||

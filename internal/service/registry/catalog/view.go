@@ -127,7 +127,7 @@ func (v *View) resolveImports(subject Subject, references []Reference) (imports 
 }
 
 func (v *View) resolveReference(from Subject, r Reference, f Filter) (*Version, error) {
-	target, err := v.Version(r.Subject.In(from.Context()), r.Version, f)
+	target, err := v.Version(r.Subject.InContext(from.Context()), r.Version, f)
 	if err != nil || r.Name == "" {
 		return nil, Errorf(InvalidSchema, "Invalid schema: the reference %.200q points to version %d of %.200q, which does not exist: register that schema first", r.Name, r.Version, r.Subject)
 	}
