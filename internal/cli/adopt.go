@@ -28,13 +28,13 @@ that case, move the __cluster_metadata-0 directory of that cluster away first.`
 // adoption implements 'moldau format --adopt'.
 type adoption struct {
 	env     *cmdline.Env
-	wanted  bool
+	enabled bool
 	confirm *cmdline.Confirmation
 }
 
 func (a *adoption) addFlags(env *cmdline.Env, cmd *cobra.Command) {
 	a.env = env
-	cmd.Flags().BoolVar(&a.wanted, "adopt", false, "import the topics in the log directories into a new cluster")
+	cmd.Flags().BoolVar(&a.enabled, "adopt", false, "import the topics in the log directories into a new cluster")
 	a.confirm = cmdline.NewConfirmation(env, cmd)
 	cmdline.OnlyWith(cmd, "adopt", "yes")
 }
@@ -49,7 +49,7 @@ func (a *adoption) run(ctx context.Context, cfg broker.Config, dryRun bool) erro
 	if len(found.Topics) == 0 && found.ClusterID == "" {
 		return a.env.Printf("the log directories contain no partitions: run 'moldau start' to create a new cluster in them")
 	}
-	if err := a.show(found); err != nil || dryRun {
+	if err := a.printPlan(found); err != nil || dryRun {
 		return err
 	}
 	if err := a.confirm.Ask(ctx, "Import %s into a new cluster on node %d?", human.Count(len(found.Topics), "topic"), found.NodeID); err != nil {
@@ -62,8 +62,8 @@ func (a *adoption) run(ctx context.Context, cfg broker.Config, dryRun bool) erro
 	return nil
 }
 
-// show prints the topics that were found and explains how they will be imported.
-func (a *adoption) show(found *offline.Adoption) error {
+// printPlan prints the topics that were found and explains how they will be imported.
+func (a *adoption) printPlan(found *offline.Adoption) error {
 	table := cmdline.NewTable(a.env, "TOPIC", ">PARTITIONS", ">OFFSETS", ">SIZE", "TOPIC-ID", "~CONFIGS")
 	var ordinary, compacted []string
 	for _, t := range found.Topics {

@@ -112,7 +112,7 @@ func callHTTP(t *testing.T, method, url, body string) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Only the v2 API uses the media type, and even there the schema ID determines the format.
+	// Only the REST proxy's v2 API uses the media type, and even there the schema ID determines the format.
 	req.Header.Set("Content-Type", "application/vnd.kafka.avro.v2+json")
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {

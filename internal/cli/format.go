@@ -49,7 +49,7 @@ required. With a dynamic quorum, also pass --standalone, --initial-controllers o
 				}
 				cfg.File = args[0]
 			}
-			if adopt.wanted {
+			if adopt.enabled {
 				return adopt.run(cmd.Context(), cfg, o.DryRun)
 			}
 			if o.ClusterID == "random" {

@@ -26,7 +26,7 @@ import (
 )
 
 func newLocal(env *cmdline.Env) *cobra.Command {
-	l := local{env: env}
+	l := localCluster{env: env}
 	cmd := &cobra.Command{
 		Use:   "local",
 		Short: "Run a test cluster on this machine",
@@ -63,8 +63,8 @@ const (
 	localStartTimeout = time.Minute
 )
 
-// local implements 'moldau cluster local', which runs a cluster on this machine.
-type local struct {
+// localCluster implements 'moldau cluster local', which runs a cluster on this machine.
+type localCluster struct {
 	env               *cmdline.Env
 	count             int
 	countSet, portSet bool // countSet and portSet record whether --nodes and --port were given.
@@ -76,22 +76,22 @@ type local struct {
 
 // localNode is a node of a local cluster.
 type localNode struct {
-	id   int
-	dir  string
-	http string
-	// kafka is the address of the node's client listener.
-	kafka string
-	// data is the log directory that contains the node's metadata.
-	data   string
-	cmd    *exec.Cmd
-	exited chan struct{}
+	id       int
+	dir      string
+	httpAddr string
+	// kafkaAddr is the address of the node's client listener.
+	kafkaAddr string
+	// dataDir is the log directory that contains the node's metadata.
+	dataDir string
+	cmd     *exec.Cmd
+	exited  chan struct{}
 }
 
-func (n *localNode) file() string { return filepath.Join(n.dir, "server.properties") }
-func (n *localNode) log() string  { return filepath.Join(n.dir, "log") }
+func (n *localNode) configFile() string { return filepath.Join(n.dir, "server.properties") }
+func (n *localNode) logFile() string    { return filepath.Join(n.dir, "log") }
 
-// down reports whether the node's process has exited or was never started.
-func (n *localNode) down() bool {
+// isDown reports whether the node's process has exited or was never started.
+func (n *localNode) isDown() bool {
 	if n.cmd == nil {
 		return true
 	}
@@ -103,7 +103,7 @@ func (n *localNode) down() bool {
 	}
 }
 
-func (l *local) run(ctx context.Context) error {
+func (l *localCluster) run(ctx context.Context) error {
 	err := l.loadNodes()
 	if err == nil && len(l.nodes) == 0 {
 		err = l.create(ctx)
@@ -132,7 +132,7 @@ func (l *local) run(ctx context.Context) error {
 			l.env.Notef("Stopping; the data stays in %s", l.dir)
 			return nil
 		case n := <-ended:
-			l.env.Notef("Node %d exited: %v. Press Enter to restart it, or run in another shell: moldau start %s", n.id, n.cmd.ProcessState, n.file())
+			l.env.Notef("Node %d exited: %v. Press Enter to restart it, or run in another shell: moldau start %s", n.id, n.cmd.ProcessState, n.configFile())
 		case <-enter:
 			if err := l.start(ctx, ended); err != nil {
 				l.env.Report(err)
@@ -142,7 +142,7 @@ func (l *local) run(ctx context.Context) error {
 }
 
 // loadNodes loads the nodes that an earlier run created.
-func (l *local) loadNodes() error {
+func (l *localCluster) loadNodes() error {
 	dir, err := filepath.Abs(l.dir)
 	if err != nil {
 		return err
@@ -150,19 +150,19 @@ func (l *local) loadNodes() error {
 	l.dir = dir
 	for id := 1; id <= maxLocalNodes; id++ {
 		n := &localNode{id: id, dir: filepath.Join(dir, fmt.Sprint("node-", id))}
-		if _, err := os.Stat(n.file()); err != nil {
+		if _, err := os.Stat(n.configFile()); err != nil {
 			continue // Keep looking, so that a new cluster is never created on top of nodes with higher IDs.
 		}
-		static, _, err := config.Load(config.Sources{File: n.file()})
+		static, _, err := config.Load(config.Sources{File: n.configFile()})
 		if err != nil {
-			return fmt.Errorf("%s: %w", n.file(), err)
+			return fmt.Errorf("%s: %w", n.configFile(), err)
 		}
 		b := static.Broker
 		if len(b.AdvertisedListeners) == 0 {
-			return fmt.Errorf("%s is not the configuration of a broker", n.file())
+			return fmt.Errorf("%s is not the configuration of a broker", n.configFile())
 		}
-		n.kafka, n.http = fmt.Sprintf("%s:%d", b.AdvertisedListeners[0].Host, b.AdvertisedListeners[0].Port), b.HTTPListener
-		n.data = b.MetadataDir
+		n.kafkaAddr, n.httpAddr = fmt.Sprintf("%s:%d", b.AdvertisedListeners[0].Host, b.AdvertisedListeners[0].Port), b.HTTPListener
+		n.dataDir = b.MetadataDir
 		l.nodes = append(l.nodes, n)
 	}
 	if len(l.nodes) > 0 && (l.countSet && l.count != len(l.nodes) || l.portSet || len(l.overrides) > 0) {
@@ -173,7 +173,7 @@ func (l *local) loadNodes() error {
 }
 
 // create writes the configuration of new nodes and formats them. All nodes are initial controllers of a dynamic quorum.
-func (l *local) create(ctx context.Context) error {
+func (l *localCluster) create(ctx context.Context) error {
 	port := int(l.port)
 	var controllers, initial []string
 	for id := 1; id <= l.count; id++ {
@@ -187,8 +187,8 @@ func (l *local) create(ctx context.Context) error {
 		}
 		dir := filepath.Join(l.dir, fmt.Sprint("node-", id))
 		l.nodes = append(l.nodes, &localNode{
-			id: id, dir: dir, data: filepath.Join(dir, "data"),
-			kafka: fmt.Sprint("localhost:", port), http: fmt.Sprint("localhost:", port-defaultPort+defaultHTTPPort),
+			id: id, dir: dir, dataDir: filepath.Join(dir, "data"),
+			kafkaAddr: fmt.Sprint("localhost:", port), httpAddr: fmt.Sprint("localhost:", port-defaultPort+defaultHTTPPort),
 		})
 		controller := fmt.Sprint("localhost:", port+1)
 		controllers = append(controllers, controller)
@@ -197,7 +197,7 @@ func (l *local) create(ctx context.Context) error {
 	}
 	var addresses []string
 	for _, n := range l.nodes {
-		addresses = append(addresses, n.kafka)
+		addresses = append(addresses, n.kafkaAddr)
 	}
 	if err := os.MkdirAll(l.dir, 0o750); err != nil {
 		return err
@@ -207,9 +207,9 @@ func (l *local) create(ctx context.Context) error {
 	}
 	clusterID := kafka.NewUUID().String()
 	for i, n := range l.nodes {
-		err := n.write(l.count, controllers, l.overrides)
+		err := n.writeConfig(l.count, controllers, l.overrides)
 		if err == nil {
-			_, err = broker.Format(ctx, broker.Config{File: n.file()}, broker.FormatOptions{ClusterID: clusterID, InitialControllers: initial})
+			_, err = broker.Format(ctx, broker.Config{File: n.configFile()}, broker.FormatOptions{ClusterID: clusterID, InitialControllers: initial})
 		}
 		if err != nil {
 			for _, created := range l.nodes[:i+1] { // Do not leave a partially created cluster behind.
@@ -222,7 +222,7 @@ func (l *local) create(ctx context.Context) error {
 }
 
 // clientFile returns the path of the client properties file for the cluster.
-func (l *local) clientFile() string { return filepath.Join(l.dir, "client.properties") }
+func (l *localCluster) clientFile() string { return filepath.Join(l.dir, "client.properties") }
 
 // isPortFree reports whether a TCP port on localhost is available.
 func isPortFree(port int) bool {
@@ -230,31 +230,31 @@ func isPortFree(port int) bool {
 	return err == nil && listener.Close() == nil
 }
 
-func (n *localNode) write(count int, controllers, overrides []string) error {
+func (n *localNode) writeConfig(count int, controllers, overrides []string) error {
 	if err := os.MkdirAll(n.dir, 0o750); err != nil {
 		return err
 	}
-	if n.kafka != fmt.Sprint("localhost:", defaultPort) {
+	if n.kafkaAddr != fmt.Sprint("localhost:", defaultPort) {
 		overrides = append(noServicePorts(), overrides...)
 	}
 	settings := slices.Concat([]string{
 		"# Written by 'moldau cluster local'. Changes take effect when the node restarts.",
 		fmt.Sprint("node.id=", n.id), "process.roles=broker,controller",
-		"listeners=PLAINTEXT://" + n.kafka + ",CONTROLLER://" + controllers[n.id-1], "controller.listener.names=CONTROLLER",
+		"listeners=PLAINTEXT://" + n.kafkaAddr + ",CONTROLLER://" + controllers[n.id-1], "controller.listener.names=CONTROLLER",
 		"controller.quorum.bootstrap.servers=" + strings.Join(controllers, ","),
-		"log.dirs=" + n.data, "moldau.http.listener=" + n.http, fmt.Sprint("broker.rack=rack-", n.id),
+		"log.dirs=" + n.dataDir, "moldau.http.listener=" + n.httpAddr, fmt.Sprint("broker.rack=rack-", n.id),
 		fmt.Sprint("default.replication.factor=", min(count, 3)), fmt.Sprint("min.insync.replicas=", max(1, min(count, 3)-1)),
 		"group.initial.rebalance.delay.ms=0",
 	}, overrides)
-	return os.WriteFile(n.file(), []byte(strings.Join(settings, "\n")+"\n"), 0o600)
+	return os.WriteFile(n.configFile(), []byte(strings.Join(settings, "\n")+"\n"), 0o600)
 }
 
 // start starts all nodes that are down and waits until they are ready. It launches all of them before it waits, because
 // no node becomes ready without a majority of the controllers.
-func (l *local) start(ctx context.Context, ended chan<- *localNode) error {
+func (l *localCluster) start(ctx context.Context, ended chan<- *localNode) error {
 	var started []*localNode
 	for _, n := range l.nodes {
-		if !n.down() {
+		if !n.isDown() {
 			continue
 		}
 		flags, err := l.formatWiped(ctx, n)
@@ -278,7 +278,7 @@ func (l *local) start(ctx context.Context, ended chan<- *localNode) error {
 
 // formatWiped formats a node whose data was deleted, as if its disk had been replaced. It returns the flags that make
 // the node replace its old voter in the quorum.
-func (l *local) formatWiped(ctx context.Context, n *localNode) (flags []string, err error) {
+func (l *localCluster) formatWiped(ctx context.Context, n *localNode) (flags []string, err error) {
 	if _, err := n.clusterID(); !errors.Is(err, fs.ErrNotExist) {
 		return nil, nil // If the file is unreadable for another reason, the node reports the error when it starts.
 	}
@@ -292,12 +292,12 @@ func (l *local) formatWiped(ctx context.Context, n *localNode) (flags []string, 
 		return nil, cmdline.WithHint(fmt.Errorf("the data of node %d is missing, and fewer than a majority of the nodes have the metadata", n.id), "remove %s to create a new cluster", l.dir)
 	}
 	l.env.Notef("The data of node %d is missing. The node rejoins the cluster and copies its replicas from the other nodes", n.id)
-	_, err = broker.Format(ctx, broker.Config{File: n.file()}, o)
+	_, err = broker.Format(ctx, broker.Config{File: n.configFile()}, o)
 	return []string{"--override", "controller.quorum.auto.join.enable=true"}, err
 }
 
 func (n *localNode) clusterID() (string, error) {
-	text, err := os.ReadFile(filepath.Join(n.data, "meta.properties"))
+	text, err := os.ReadFile(filepath.Join(n.dataDir, "meta.properties"))
 	if err != nil {
 		return "", err
 	}
@@ -311,13 +311,13 @@ func (n *localNode) launch(ended chan<- *localNode, flags []string) error {
 	if err != nil {
 		return err
 	}
-	log, err := os.OpenFile(n.log(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	log, err := os.OpenFile(n.logFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = log.Close() }() // The child process has its own file descriptor.
 	// Do not use CommandContext, which would kill the node. The node is stopped cleanly with SIGTERM.
-	cmd := exec.Command(program, append([]string{"start", n.file()}, flags...)...) //nolint:noctx // The node must stop cleanly.
+	cmd := exec.Command(program, append([]string{"start", n.configFile()}, flags...)...) //nolint:noctx // The node must stop cleanly.
 	cmd.Args[0] = os.Args[0]
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, childProcAttr()
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { // Remove the variables that would change the node's configuration.
@@ -338,7 +338,7 @@ func (n *localNode) launch(ended chan<- *localNode, flags []string) error {
 
 func (n *localNode) awaitReady(ctx context.Context) error {
 	for {
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.http+"/readyz", nil)
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.httpAddr+"/readyz", nil)
 		if err != nil {
 			return err
 		}
@@ -350,19 +350,19 @@ func (n *localNode) awaitReady(ctx context.Context) error {
 		}
 		select {
 		case <-n.exited:
-			return cmdline.WithHint(fmt.Errorf("node %d exited during startup: %v", n.id, n.cmd.ProcessState), "see %s for the cause", n.log())
+			return cmdline.WithHint(fmt.Errorf("node %d exited during startup: %v", n.id, n.cmd.ProcessState), "see %s for the cause", n.logFile())
 		case <-ctx.Done():
-			return cmdline.WithHint(fmt.Errorf("node %d is not ready: %w", n.id, ctx.Err()), "see %s for the cause", n.log())
+			return cmdline.WithHint(fmt.Errorf("node %d is not ready: %w", n.id, ctx.Err()), "see %s for the cause", n.logFile())
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
 }
 
 // printOverview prints the addresses of the nodes and some commands to try.
-func (l *local) printOverview() error {
+func (l *localCluster) printOverview() error {
 	table := cmdline.NewTable(l.env, ">NODE", "KAFKA", "METRICS", ">PID", "DIRECTORY")
 	for _, n := range l.nodes {
-		table.Row(n.id, n.kafka, "http://"+n.http+"/metrics", n.cmd.Process.Pid, n.dir)
+		table.Row(n.id, n.kafkaAddr, "http://"+n.httpAddr+"/metrics", n.cmd.Process.Pid, n.dir)
 	}
 	if err := table.Write(); err != nil {
 		return err
@@ -377,9 +377,9 @@ Press Ctrl-C to stop all nodes.`, cmdline.ConfigVariable, l.clientFile(), last.c
 }
 
 // stop sends SIGTERM to all running nodes and waits for them to exit.
-func (l *local) stop() {
+func (l *localCluster) stop() {
 	for _, n := range l.nodes {
-		if !n.down() {
+		if !n.isDown() {
 			_ = n.cmd.Process.Signal(syscall.SIGTERM) // Signal fails if the process has just exited.
 		}
 	}

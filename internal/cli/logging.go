@@ -15,10 +15,10 @@ import (
 // logLevelVariable is the environment variable that sets the log level in Apache Kafka's container image.
 const logLevelVariable = "KAFKA_LOG4J_ROOT_LOGLEVEL"
 
-// logging holds the values of --log-format and --log-level.
-type logging struct{ format, level string }
+// logFlags holds the values of --log-format and --log-level.
+type logFlags struct{ format, level string }
 
-func (l *logging) addFlags(cmd *cobra.Command) {
+func (l *logFlags) addFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&l.format, "log-format", "text", "log `format`: text or json")
 	cmd.Flags().StringVar(&l.level, "log-level", "", "log `level`: trace, debug, info, warn, error or fatal (default $"+logLevelVariable+", or info)")
 	// Registration fails only for an unknown flag.
@@ -26,8 +26,8 @@ func (l *logging) addFlags(cmd *cobra.Command) {
 	_ = cmd.RegisterFlagCompletionFunc("log-level", cobra.FixedCompletions([]string{"trace", "debug", "info", "warn", "error", "fatal"}, cobra.ShellCompDirectiveNoFileComp))
 }
 
-// open returns a logger that writes to w, and the variable through which its level can be changed.
-func (l *logging) open(w io.Writer, getenv func(string) string) (*slog.Logger, *slog.LevelVar, error) {
+// newLogger returns a logger that writes to w, and the variable through which its level can be changed.
+func (l *logFlags) newLogger(w io.Writer, getenv func(string) string) (*slog.Logger, *slog.LevelVar, error) {
 	level := new(slog.LevelVar)
 	name, origin := l.level, "--log-level"
 	if name == "" {

@@ -49,8 +49,9 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 func Execute(ctx context.Context, env *cmdline.Env, args []string) int {
 	addCommands := addAllCommands
 	if len(args) > 0 && args[0] == "start" {
-		// Building the other commands would add about a tenth to the time that a node takes to start.
-		addCommands = func(root *cobra.Command, _ *cmdline.Env) { add(root, groupNode, newStart()) }
+		// For 'moldau start', build only that command. Building the others would add about a tenth to the startup time
+		// of a node.
+		addCommands = func(root *cobra.Command, _ *cmdline.Env) { addToGroup(root, groupNode, newStart()) }
 	}
 	root := newRoot(env, addCommands)
 	root.SetArgs(args)
@@ -143,11 +144,11 @@ The exit code is 0 on success, 1 if any operation failed, 2 for a usage error
 }
 
 func addAllCommands(root *cobra.Command, env *cmdline.Env) {
-	add(root, groupNode, newStart(), newFormat(env), certs.New(env), logfiles.New(env), newVersion(env))
+	addToGroup(root, groupNode, newStart(), newFormat(env), certs.New(env), logfiles.New(env), newVersion(env))
 	addServices(root, env)
-	add(root, groupData, records.New(env)...)
-	add(root, groupCluster, withExtraSubcommands(env, admin.New(env))...)
-	add(root, groupCluster, bench.New(env)...)
+	addToGroup(root, groupData, records.New(env)...)
+	addToGroup(root, groupCluster, withExtraSubcommands(env, admin.New(env))...)
+	addToGroup(root, groupCluster, bench.New(env)...)
 }
 
 // withExtraSubcommands adds the subcommands that are implemented outside package admin to the admin commands.
@@ -163,7 +164,7 @@ func withExtraSubcommands(env *cmdline.Env, commands []*cobra.Command) []*cobra.
 	return commands
 }
 
-func add(root *cobra.Command, group string, commands ...*cobra.Command) {
+func addToGroup(root *cobra.Command, group string, commands ...*cobra.Command) {
 	for _, cmd := range commands {
 		cmd.GroupID = group
 		root.AddCommand(cmd)

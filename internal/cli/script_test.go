@@ -15,8 +15,8 @@ import (
 
 func TestMain(m *testing.M) { clitest.MainInProcess(m) }
 
-// TestScripts runs each script in testdata/script against a new node.
-func TestScripts(t *testing.T) {
+// TestSingleNodeScripts runs each script in testdata/script against a new node.
+func TestSingleNodeScripts(t *testing.T) {
 	t.Parallel()
 	clitest.Run(t, clitest.Params{Dir: "testdata/script", Software: clitest.Moldau, Cluster: startNode})
 }

@@ -34,8 +34,8 @@ func services() service.Services {
 	}
 }
 
-// standalone runs an HTTP service outside a node.
-type standalone struct {
+// standaloneService runs an HTTP service outside a node.
+type standaloneService struct {
 	service   service.Name
 	conn      *cmdline.Connection
 	listen    string
@@ -47,20 +47,20 @@ type standalone struct {
 const maxStandaloneConnections = 2048
 
 func addServices(root *cobra.Command, env *cmdline.Env) {
-	add(root, groupData, schemas.New(env))
+	addToGroup(root, groupData, schemas.New(env))
 	for _, d := range services() {
-		add(root, groupNode, newService(env, d))
+		addToGroup(root, groupNode, newService(env, d))
 	}
 }
 
 func newService(env *cmdline.Env, d service.Definition) *cobra.Command {
-	s := standalone{service: d.Name}
+	s := standaloneService{service: d.Name}
 	title := "the " + d.Title
 	address := "localhost:0"
 	if key, ok := config.MoldauKeys().Lookup(d.ListenerKey); ok {
 		address = key.Default.(string)
 	}
-	var log logging
+	var log logFlags
 	cmd := &cobra.Command{
 		Use:   string(d.Name),
 		Short: "Run " + title + " for any Kafka cluster",
@@ -77,7 +77,7 @@ except for the listener keys. It also accepts ssl.* to configure HTTPS.`,
 		Example: fmt.Sprintf("  moldau %s -b kafka:9092\n  moldau %[1]s -b kafka:9092 --listen :8000 -o moldau.http.read.only=true", d.Name),
 		Args:    cmdline.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			logger, _, err := log.open(cmd.ErrOrStderr(), os.Getenv)
+			logger, _, err := log.newLogger(cmd.ErrOrStderr(), os.Getenv)
 			if err != nil {
 				return err
 			}
@@ -116,7 +116,7 @@ func checkServiceOverrides(overrides []string) error {
 	return nil
 }
 
-func (s *standalone) run(ctx context.Context, logger *slog.Logger) error {
+func (s *standaloneService) run(ctx context.Context, logger *slog.Logger) error {
 	static, warnings, err := config.Load(config.Sources{Overrides: s.overrides})
 	for _, w := range warnings {
 		logger.Warn(string(w)) //nolint:sloglint // The warning is the message.
@@ -124,7 +124,7 @@ func (s *standalone) run(ctx context.Context, logger *slog.Logger) error {
 	if err != nil {
 		return cmdline.AsUsage(err)
 	}
-	cluster, err := s.cluster(ctx)
+	cluster, err := s.clusterSettings(ctx)
 	if err != nil {
 		return err
 	}
@@ -140,7 +140,7 @@ func (s *standalone) run(ctx context.Context, logger *slog.Logger) error {
 	name, _, _ := config.ParseHostPort(s.listen)
 	hosted := services()
 	for i := range hosted {
-		// The other services are present only so that the chosen service can call them.
+		// Only the chosen service may start eagerly. The other services are hosted only so that it can call them.
 		hosted[i].Eager = hosted[i].Eager && hosted[i].Name == s.service
 	}
 	host := service.NewHost(service.Options{Config: static.Broker.HTTP, Services: hosted, Cluster: cluster, HostNames: []string{name}, Logger: logger})
@@ -157,9 +157,9 @@ func (s *standalone) run(ctx context.Context, logger *slog.Logger) error {
 	return nil
 }
 
-// cluster returns the service's settings for connecting to the cluster. It tests the connection first, so that a
+// clusterSettings returns the service's settings for connecting to the cluster. It tests the connection first, so that a
 // configuration mistake is reported at startup.
-func (s *standalone) cluster(ctx context.Context) (service.Cluster, error) {
+func (s *standaloneService) clusterSettings(ctx context.Context) (service.Cluster, error) {
 	client, err := s.conn.Client(ctx)
 	if err != nil {
 		return service.Cluster{}, err

@@ -16,7 +16,7 @@ import (
 func TestCommandsSendClientSoftwareName(t *testing.T) {
 	t.Parallel()
 	b := moldautest.Start(t)
-	const introduced = 3 // This is the first version with a client software name.
+	const introduced = 3 // Version 3 is the first version of ApiVersions with a client software name.
 	countRequests := func(name bool) *moldautest.Injected {
 		return b.Inject(moldautest.Fault{Match: func(r kmsg.Request) bool {
 			req := r.(*kmsg.ApiVersionsRequest)

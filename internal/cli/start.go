@@ -23,7 +23,7 @@ const shutdownTimeout = 5 * time.Minute
 func newStart() *cobra.Command {
 	var overrides []string
 	var port uint16
-	var log logging
+	var log logFlags
 	cmd := &cobra.Command{
 		Use:   "start [server.properties]",
 		Short: "Run a node",
@@ -49,7 +49,7 @@ The node logs to standard error. SIGTERM, SIGINT and SIGHUP stop it cleanly.`,
   moldau start server.properties --override log.dirs=/var/lib/moldau`,
 		Args: cmdline.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			logger, level, err := log.open(cmd.ErrOrStderr(), os.Getenv)
+			logger, level, err := log.newLogger(cmd.ErrOrStderr(), os.Getenv)
 			if err != nil {
 				return err
 			}

@@ -19,7 +19,7 @@ import (
 
 // The tests in this file walk the whole command tree, so they also cover commands and flags that are added later.
 
-// shell runs command lines in this process, with its entries as the environment.
+// shell maps environment variables to their values, and runs command lines in this process with that environment.
 type shell map[string]string
 
 // run returns the standard output and standard error of a command line, and its exit code.
@@ -228,11 +228,12 @@ func TestEveryFlagIsUsedByAScript(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// A script cannot set up what these flags need: a damaged follower, a skewed group, a new controller or a browser.
+	// These flags are exempt, because a script cannot set up a damaged follower, a skewed group, a new controller or a
+	// browser.
 	needsMore := map[string]bool{"despite-replicas": true, "no-keys": true, "endpoint": true, "no-login": true}
 	for _, cmd := range leaves(root) {
 		if cmd.Parent().Name() == "schemas" {
-			continue // The nodes of scripts have no schema registry. Package schemas tests these flags.
+			continue // The nodes that scripts run against have no schema registry. Package schemas tests the registry flags.
 		}
 		var missing []string
 		cmd.InheritedFlags()

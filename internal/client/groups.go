@@ -103,7 +103,7 @@ func DescribeGroups(ctx context.Context, cl *kgo.Client, groups ...*Group) error
 		d.groups[g.Group], byType[g.Type] = g, append(byType[g.Type], g.Group)
 	}
 	for groupType, describe := range map[string]func(context.Context, []string) error{
-		ClassicGroup: d.classic, ConsumerGroup: d.consumer, ShareGroup: d.share, StreamsGroup: d.streams,
+		ClassicGroup: d.describeClassic, ConsumerGroup: d.describeConsumer, ShareGroup: d.describeShare, StreamsGroup: d.describeStreams,
 	} {
 		if names := byType[groupType]; len(names) > 0 {
 			err := describe(ctx, names)
@@ -139,7 +139,7 @@ func (d *groupDescriber) groupToFill(name string, coordinator int32, err error) 
 	return new(Group)
 }
 
-func (d *groupDescriber) classic(ctx context.Context, names []string) error {
+func (d *groupDescriber) describeClassic(ctx context.Context, names []string) error {
 	described, err := d.admin.DescribeGroups(ctx, names...)
 	var large []*Group
 	for name, result := range described {
@@ -164,7 +164,8 @@ func (d *groupDescriber) classic(ctx context.Context, names []string) error {
 	return cmp.Or(err, d.dropUnknownPartitions(ctx, large))
 }
 
-// maxUncheckedListing is the listingSize up to which the assignments of a classic group are reported unchecked.
+// maxUncheckedListing is the listingSize, in bytes, up to which the assignments of a classic group are reported without
+// checking that their partitions exist.
 const maxUncheckedListing = 64 << 10
 
 // listingSize estimates the bytes of a listing that has one entry, with all names, for each assigned partition.
@@ -202,10 +203,10 @@ func (d *groupDescriber) dropUnknownPartitions(ctx context.Context, groups []*Gr
 	return err
 }
 
-// consumer describes KIP-848 consumer groups. Like share and streams, it bypasses kadm, which fails for all groups if
-// the user may not describe a topic of one group.
+// describeConsumer describes KIP-848 consumer groups. Like describeShare and describeStreams, it bypasses kadm, which
+// fails for all groups if the user may not describe a topic of one group.
 
-func (d *groupDescriber) consumer(ctx context.Context, names []string) (err error) {
+func (d *groupDescriber) describeConsumer(ctx context.Context, names []string) (err error) {
 	for _, shard := range d.cl.RequestSharded(ctx, &kmsg.ConsumerGroupDescribeRequest{Groups: names}) {
 		if err = cmp.Or(err, shard.Err); shard.Err != nil {
 			continue
@@ -224,7 +225,7 @@ func (d *groupDescriber) consumer(ctx context.Context, names []string) (err erro
 	return err
 }
 
-func (d *groupDescriber) share(ctx context.Context, names []string) (err error) {
+func (d *groupDescriber) describeShare(ctx context.Context, names []string) (err error) {
 	for _, shard := range d.cl.RequestSharded(ctx, &kmsg.ShareGroupDescribeRequest{GroupIDs: names}) {
 		if err = cmp.Or(err, shard.Err); shard.Err != nil {
 			continue
@@ -247,9 +248,9 @@ func (d *groupDescriber) share(ctx context.Context, names []string) (err error) 
 	return err
 }
 
-// streams describes streams groups. It looks up the coordinators itself, because franz-go does not route
+// describeStreams describes streams groups. It looks up the coordinators itself, because franz-go does not route
 // StreamsGroupDescribe requests.
-func (d *groupDescriber) streams(ctx context.Context, names []string) error {
+func (d *groupDescriber) describeStreams(ctx context.Context, names []string) error {
 	byCoordinator := map[int32][]string{}
 	for name, found := range d.admin.FindGroupCoordinators(ctx, names...) {
 		if found.Err != nil {
@@ -269,7 +270,7 @@ func (d *groupDescriber) streams(ctx context.Context, names []string) error {
 				tasks := &Tasks{tasksOf(m.Assignment.ActiveTasks), tasksOf(m.Assignment.StandbyTasks), tasksOf(m.Assignment.WarmupTasks)}
 				g.Members = append(g.Members, Member{
 					MemberID: m.MemberID, InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.ClientHost, MemberEpoch: m.MemberEpoch, Classic: m.IsClassic,
-					Tasks: tasks, Assigned: d.inputOf(ctx, result.Topology, tasks.Active), Target: d.inputOf(ctx, result.Topology, tasksOf(m.TargetAssignment.ActiveTasks)),
+					Tasks: tasks, Assigned: d.inputPartitions(ctx, result.Topology, tasks.Active), Target: d.inputPartitions(ctx, result.Topology, tasksOf(m.TargetAssignment.ActiveTasks)),
 				})
 			}
 		}
@@ -310,9 +311,9 @@ func tasksOf(result []kmsg.TaskIDs) Assignment {
 	return a.sorted()
 }
 
-// inputOf returns the partitions that the tasks read. Task n reads partition n of each source topic that has such a
+// inputPartitions returns the partitions that the tasks read. Task n reads partition n of each source topic that has such a
 // partition.
-func (d *groupDescriber) inputOf(ctx context.Context, topology *kmsg.StreamsGroupDescribeResponseGroupTopology, tasks Assignment) Assignment {
+func (d *groupDescriber) inputPartitions(ctx context.Context, topology *kmsg.StreamsGroupDescribeResponseGroupTopology, tasks Assignment) Assignment {
 	a := Assignment{}
 	if topology == nil {
 		return a

@@ -52,7 +52,7 @@ func IsExplained(err error) bool {
 
 type explanation struct{ description, hint string }
 
-const aclHint = "an ACL must allow it for your principal: the broker's log has the command, 'moldau acls explain' the reason"
+const aclHint = "an ACL must allow it for your principal; the broker's log has the command that adds the ACL, and 'moldau acls explain' shows the reason"
 
 // producerFenced explains the codes that report a fenced producer. The code depends on the request and its version.
 var producerFenced = explanation{

@@ -131,8 +131,8 @@ func (b *broker) start(pin int) error {
 // pid returns the process ID of the node.
 func (b *broker) pid() int { return b.cmd.Process.Pid }
 
-// running reports whether the node's process has started and has not exited.
-func (b *broker) running() bool {
+// isRunning reports whether the node's process has started and has not exited.
+func (b *broker) isRunning() bool {
 	if b.cmd == nil {
 		return false
 	}
@@ -159,7 +159,7 @@ func (b *broker) resume(ctx context.Context) error {
 		}
 		b.paused = false
 	}
-	return b.await(ctx)
+	return b.awaitReady(ctx)
 }
 
 // stop sends SIGTERM to the node and waits for it to exit. It kills the node if ctx is done first.
@@ -177,7 +177,7 @@ func (b *broker) stop(ctx context.Context) error {
 
 // kill sends SIGKILL to the node and waits for it to exit. It does nothing if the node is not running.
 func (b *broker) kill() error {
-	if !b.running() {
+	if !b.isRunning() {
 		return nil
 	}
 	err := b.cmd.Process.Kill()
@@ -188,8 +188,8 @@ func (b *broker) kill() error {
 // remove kills the node and deletes its directory.
 func (b *broker) remove() error { return errors.Join(b.kill(), os.RemoveAll(b.dir)) }
 
-// output returns the last 4 KiB of the node's log.
-func (b *broker) output() string {
+// logTail returns the last 4 KiB of the node's log.
+func (b *broker) logTail() string {
 	text, err := os.ReadFile(filepath.Join(b.dir, "log"))
 	if err != nil {
 		return err.Error()
@@ -206,8 +206,8 @@ const (
 	settleDelay = time.Second
 )
 
-// await waits until the broker can create a topic and serve ListOffsets for it.
-func (b *broker) await(ctx context.Context) error {
+// awaitReady waits until the broker can create a topic and serve ListOffsets for it.
+func (b *broker) awaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, awaitTimeout)
 	defer cancel()
 	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.MetadataMinAge(pollInterval))
@@ -223,9 +223,9 @@ func (b *broker) await(ctx context.Context) error {
 		}
 		select {
 		case <-b.exited:
-			return fmt.Errorf("%s exited\n%s", b.kind, b.output())
+			return fmt.Errorf("%s exited\n%s", b.kind, b.logTail())
 		case <-ctx.Done():
-			return fmt.Errorf("%s did not become ready: %w\n%s", b.kind, last, b.output())
+			return fmt.Errorf("%s did not become ready: %w\n%s", b.kind, last, b.logTail())
 		case <-time.After(pollInterval):
 		}
 	}

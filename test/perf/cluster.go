@@ -31,12 +31,12 @@ const (
 	clusterTimeout = 2 * time.Minute
 )
 
-// cluster measures the outages that clients observe when a node fails or stops.
-func (s *suite) cluster(ctx context.Context) error {
+// measureOutages measures the outages that clients observe when a node fails or stops.
+func (s *suite) measureOutages(ctx context.Context) error {
 	for round := range s.options.rounds {
-		for _, kind := range order(round, s.kinds()) {
+		for _, kind := range roundOrder(round, s.kinds()) {
 			s.logf("cluster, round %d of %d: %s", round+1, s.options.rounds, kind)
-			if err := s.clusterOf(ctx, kind, round); err != nil {
+			if err := s.measureOutagesOf(ctx, kind, round); err != nil {
 				return fmt.Errorf("%s: %w", kind, err)
 			}
 		}
@@ -44,7 +44,7 @@ func (s *suite) cluster(ctx context.Context) error {
 	return nil
 }
 
-func (s *suite) clusterOf(ctx context.Context, kind string, round int) (err error) {
+func (s *suite) measureOutagesOf(ctx context.Context, kind string, round int) (err error) {
 	c, err := s.installation.newCluster(ctx, kind)
 	if err != nil {
 		return err
@@ -58,12 +58,12 @@ func (s *suite) clusterOf(ctx context.Context, kind string, round int) (err erro
 	}
 	defer c.client.Close()
 	if round < idleRounds {
-		if err := c.idle(ctx, report); err != nil {
+		if err := c.measureIdle(ctx, report); err != nil {
 			return err
 		}
 	}
 	for _, step := range []func(context.Context, func(string, float64)) error{c.killLeader, c.killController, c.stopLeader, c.pauseLeader} {
-		if err := c.settle(ctx); err != nil {
+		if err := c.restoreLeaders(ctx); err != nil {
 			return fmt.Errorf("wait until all replicas are in sync: %w", err)
 		}
 		if err := step(ctx, report); err != nil {
@@ -114,7 +114,7 @@ func (c *testCluster) start(ctx context.Context) error {
 		}
 	}
 	for _, b := range c.nodes {
-		if err := b.await(ctx); err != nil {
+		if err := b.awaitReady(ctx); err != nil {
 			return err
 		}
 	}
@@ -150,19 +150,19 @@ func (c *testCluster) start(ctx context.Context) error {
 func (c *testCluster) connect(options ...kgo.Opt) (*kgo.Client, error) {
 	var seeds []string
 	for _, b := range c.nodes {
-		if b.running() {
+		if b.isRunning() {
 			seeds = append(seeds, b.addr)
 		}
 	}
 	return kgo.NewClient(append(options, kgo.SeedBrokers(seeds...), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 }
 
-// settle restarts stopped nodes, and waits until all replicas are in sync and every node leads its own partition.
-func (c *testCluster) settle(ctx context.Context) error {
+// restoreLeaders restarts stopped nodes, and waits until all replicas are in sync and every node leads its own partition.
+func (c *testCluster) restoreLeaders(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, clusterTimeout)
 	defer cancel()
 	for _, b := range c.nodes {
-		if !b.running() {
+		if !b.isRunning() {
 			if err := b.start(anyCPU); err != nil {
 				return err
 			}
@@ -184,14 +184,14 @@ func (c *testCluster) settle(ctx context.Context) error {
 	}
 }
 
-// controller returns the index of the active controller in c.nodes.
-func (c *testCluster) controller(ctx context.Context) (int, error) {
+// activeController returns the index of the active controller in c.nodes.
+func (c *testCluster) activeController(ctx context.Context) (int, error) {
 	id, err := process.ActiveController(ctx, c.client)
 	return int(id) - 1, err
 }
 
-// idle measures the memory and CPU usage of an idle node, averaged over the three nodes.
-func (c *testCluster) idle(ctx context.Context, report func(string, float64)) error {
+// measureIdle measures the memory and CPU usage of an idle node, averaged over the three nodes.
+func (c *testCluster) measureIdle(ctx context.Context, report func(string, float64)) error {
 	if err := wait(ctx, idleSettle); err != nil {
 		return err
 	}
@@ -218,11 +218,11 @@ func (c *testCluster) idle(ctx context.Context, report func(string, float64)) er
 
 // killLeader measures the outage after killing a partition leader that is not the active controller.
 func (c *testCluster) killLeader(ctx context.Context, report func(string, float64)) error {
-	active, err := c.controller(ctx)
+	active, err := c.activeController(ctx)
 	if err != nil {
 		return err
 	}
-	elapsed, err := c.outage(ctx, (active+1)%clusterSize, (*broker).kill)
+	elapsed, err := c.measureOutage(ctx, (active+1)%clusterSize, (*broker).kill)
 	if err == nil {
 		report("cluster-leader-killed", ms(elapsed))
 	}
@@ -232,7 +232,7 @@ func (c *testCluster) killLeader(ctx context.Context, report func(string, float6
 // pauseLeader measures the outage after suspending a partition leader that is not the active controller. The node is
 // not resumed.
 func (c *testCluster) pauseLeader(ctx context.Context, report func(string, float64)) error {
-	active, err := c.controller(ctx)
+	active, err := c.activeController(ctx)
 	if err != nil {
 		return err
 	}
@@ -243,7 +243,7 @@ func (c *testCluster) pauseLeader(ctx context.Context, report func(string, float
 		kgo.ProduceRequestTimeout(pollInterval), kgo.RequestTimeoutOverhead(2 * pollInterval), kgo.MetadataMinAge(pollInterval),
 		kgo.DialTimeout(2 * pollInterval), kgo.RetryBackoffFn(func(int) time.Duration { return produceInterval }),
 	}
-	elapsed, err := failFast.outage(ctx, (active+1)%clusterSize, (*broker).pause)
+	elapsed, err := failFast.measureOutage(ctx, (active+1)%clusterSize, (*broker).pause)
 	if err == nil {
 		report("cluster-leader-paused", ms(elapsed))
 	}
@@ -252,13 +252,13 @@ func (c *testCluster) pauseLeader(ctx context.Context, report func(string, float
 
 // killController measures the outage after killing a partition leader that is also the active controller.
 func (c *testCluster) killController(ctx context.Context, report func(string, float64)) error {
-	active, err := c.controller(ctx)
+	active, err := c.activeController(ctx)
 	if err != nil {
 		return err
 	}
 	changed := make(chan error, 1)
 	var changeTook time.Duration
-	elapsed, err := c.outage(ctx, active, (*broker).kill, func(killed time.Time) {
+	elapsed, err := c.measureOutage(ctx, active, (*broker).kill, func(killed time.Time) {
 		_, err := c.admin.CreateTopic(ctx, 1, 1, nil, fmt.Sprint("after-", killed.UnixNano()))
 		changeTook = time.Since(killed)
 		changed <- err
@@ -275,9 +275,9 @@ func (c *testCluster) killController(ctx context.Context, report func(string, fl
 
 func ms(d time.Duration) float64 { return d.Seconds() * 1e3 }
 
-// outage applies fail to the node at index, and returns the time until the first record sent to its partition after the
+// measureOutage applies fail to the node at index, and returns the time until the first record sent to its partition after the
 // failure is acknowledged. The concurrent functions start in their own goroutines right after the failure.
-func (c *testCluster) outage(ctx context.Context, index int, fail func(*broker) error, concurrent ...func(killed time.Time)) (time.Duration, error) {
+func (c *testCluster) measureOutage(ctx context.Context, index int, fail func(*broker) error, concurrent ...func(killed time.Time)) (time.Duration, error) {
 	p, err := c.produce(ctx, index)
 	if err != nil {
 		return 0, err
@@ -298,7 +298,7 @@ func (c *testCluster) outage(ctx context.Context, index int, fail func(*broker) 
 // stopLeader shuts down a partition leader gracefully. It measures the highest produce latency from the start of the
 // shutdown until shortly after the node has exited.
 func (c *testCluster) stopLeader(ctx context.Context, report func(string, float64)) error {
-	active, err := c.controller(ctx)
+	active, err := c.activeController(ctx)
 	if err != nil {
 		return err
 	}

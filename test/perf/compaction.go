@@ -17,9 +17,9 @@ import (
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
-// compaction measures the log cleaner in isolation, on dedicated brokers. It fills a topic first and enables compaction
+// measureCompaction measures the log cleaner in isolation, on dedicated brokers. It fills a topic first and enables compaction
 // afterwards.
-func (s *suite) compaction(ctx context.Context) error {
+func (s *suite) measureCompaction(ctx context.Context) error {
 	for _, kind := range s.kinds() {
 		b, err := s.installation.newBroker(ctx, kind)
 		if err != nil {
@@ -36,7 +36,7 @@ func (s *suite) compactOn(ctx context.Context, b *broker) error {
 	if err := b.start(s.options.brokerCore); err != nil {
 		return err
 	}
-	if err := b.await(ctx); err != nil {
+	if err := b.awaitReady(ctx); err != nil {
 		return err
 	}
 	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(64<<10), kgo.MetadataMinAge(pollInterval))
@@ -84,7 +84,7 @@ func compact(ctx context.Context, b *broker, client *kgo.Client, topic string, k
 		checkpoint, _ := os.ReadFile(filepath.Join(b.dir, "data", "cleaner-offset-checkpoint")) // The checkpoint file may not exist yet.
 		now, err := loadgen.ReadProcess(b.pid())
 		if err := errors.Join(err, wait(ctx, pollInterval)); err != nil {
-			return 0, 0, fmt.Errorf("wait for the cleaner: %w\n%s", err, b.output())
+			return 0, 0, fmt.Errorf("wait for the cleaner: %w\n%s", err, b.logTail())
 		}
 		if rss = max(rss, now.RSS); bytes.Contains(checkpoint, clean) {
 			_, err := admin.DeleteTopic(ctx, topic)

@@ -15,17 +15,18 @@ import (
 )
 
 const (
-	// With the default timers, a join on either broker mostly waits for those timers. With this heartbeat interval and
-	// no initial delay, the join time reflects the broker's own work.
+	// fastHeartbeat is a short heartbeat interval for the join benchmarks. With the default timers, a join on either
+	// broker mostly waits for those timers. With this interval and no initial delay, the join time reflects the
+	// broker's own work.
 	fastHeartbeat = 100 * time.Millisecond
 	// classicHeartbeat is the default heartbeat.interval.ms of the classic protocol. In the other protocols, the broker
 	// sets the interval.
 	classicHeartbeat = 3 * time.Second
 )
 
-// consuming measures classic, consumer and share groups. Both brokers use their defaults, except that they allow a
+// measureGroups measures classic, consumer and share groups. Both brokers use their defaults, except that they allow a
 // heartbeat interval as short as fastHeartbeat.
-func (s *suite) consuming(ctx context.Context) (err error) {
+func (s *suite) measureGroups(ctx context.Context) (err error) {
 	pair, err := s.warmPair(ctx, func(ctx context.Context, kind string) (*broker, error) {
 		ms := fmt.Sprint(fastHeartbeat.Milliseconds())
 		return s.installation.newBrokerWith(ctx, kind, map[string]string{"group.consumer.min.heartbeat.interval.ms": ms, "group.share.min.heartbeat.interval.ms": ms})
@@ -56,13 +57,13 @@ type (
 
 func (s *suite) groupMeasures() []groupMeasure {
 	return []groupMeasure{
-		{"join-classic", join(s.largeGroup(client.ClassicGroup, 0), 0)},
-		{"join-consumer", join(s.largeGroup(client.ConsumerGroup, 0), 0)},
-		{"join-classic-brisk", join(s.largeGroup(client.ClassicGroup, fastHeartbeat), 0)},
-		{"join-consumer-brisk", join(s.largeGroup(client.ConsumerGroup, fastHeartbeat), 0)},
-		{"share-1024", s.drain(largeRecords)},
-		{"share-100", s.drain(smallRecords)},
-		{"groups-idle", s.idleGroups},
+		{"join-classic", joinMeasure(s.largeGroup(client.ClassicGroup, 0), 0)},
+		{"join-consumer", joinMeasure(s.largeGroup(client.ConsumerGroup, 0), 0)},
+		{"join-classic-brisk", joinMeasure(s.largeGroup(client.ClassicGroup, fastHeartbeat), 0)},
+		{"join-consumer-brisk", joinMeasure(s.largeGroup(client.ConsumerGroup, fastHeartbeat), 0)},
+		{"share-1024", s.drainMeasure(largeRecords)},
+		{"share-100", s.drainMeasure(smallRecords)},
+		{"groups-idle", s.measureIdleGroups},
 	}
 }
 
@@ -77,8 +78,8 @@ func (s *suite) warmGroups(ctx context.Context, b *broker) error {
 		return err
 	}
 	for _, warm := range []measure{
-		join(s.largeGroup(client.ClassicGroup, fastHeartbeat), s.options.duration/2), join(s.largeGroup(client.ConsumerGroup, fastHeartbeat), s.options.duration/2),
-		s.drain(smallRecords), s.drain(smallRecords),
+		joinMeasure(s.largeGroup(client.ClassicGroup, fastHeartbeat), s.options.duration/2), joinMeasure(s.largeGroup(client.ConsumerGroup, fastHeartbeat), s.options.duration/2),
+		s.drainMeasure(smallRecords), s.drainMeasure(smallRecords),
 	} {
 		if _, err := warm(ctx, b); err != nil {
 			return err
@@ -87,9 +88,9 @@ func (s *suite) warmGroups(ctx context.Context, b *broker) error {
 	return nil
 }
 
-// join returns a measure of the seconds from the first join request until every member has its partition. The members
-// then stay in the group for the given duration.
-func join(t groupSpec, stay time.Duration) measure {
+// joinMeasure returns a function that measures the seconds from the first join request until every member has its
+// partition. The members then stay in the group for the given duration.
+func joinMeasure(t groupSpec, stay time.Duration) measure {
 	return func(ctx context.Context, b *broker) (seconds float64, err error) {
 		err = withStableGroups(ctx, b, []groupSpec{t}, func(ctx context.Context, g *groupSet) error {
 			seconds = g.timeToStable.Seconds()
@@ -99,8 +100,8 @@ func join(t groupSpec, stay time.Duration) measure {
 	}
 }
 
-// idleGroups measures the broker's CPU usage for heartbeats, in percent of a core. Each member has its own connection.
-func (s *suite) idleGroups(ctx context.Context, b *broker) (percent float64, err error) {
+// measureIdleGroups measures the broker's CPU usage for heartbeats, in percent of a core. Each member has its own connection.
+func (s *suite) measureIdleGroups(ctx context.Context, b *broker) (percent float64, err error) {
 	var specs []groupSpec
 	for range s.options.members {
 		for _, protocol := range []string{client.ClassicGroup, client.ConsumerGroup} {

@@ -12,9 +12,9 @@ import (
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
-// failover measures how a three-node cluster with 10,000 partitions recovers when one node is killed and restarted. As
+// measureFailover measures how a three-node cluster with 10,000 partitions recovers when one node is killed and restarted. As
 // in onNewNodes, the data directories are deleted only after the last round.
-func (s *suite) failover(ctx context.Context) (err error) {
+func (s *suite) measureFailover(ctx context.Context) (err error) {
 	var brokers []*broker
 	defer func() { err = errors.Join(err, remove(brokers)) }()
 	for round, kind := range s.slowRounds(groupFailover) {
@@ -23,7 +23,7 @@ func (s *suite) failover(ctx context.Context) (err error) {
 			return err
 		}
 		brokers = append(brokers, c.nodes...)
-		err = s.failoverOf(ctx, c, round)
+		err = s.measureFailoverOf(ctx, c, round)
 		for _, b := range c.nodes {
 			err = errors.Join(err, b.kill())
 		}
@@ -34,7 +34,7 @@ func (s *suite) failover(ctx context.Context) (err error) {
 	return nil
 }
 
-func (s *suite) failoverOf(ctx context.Context, c *testCluster, round int) error {
+func (s *suite) measureFailoverOf(ctx context.Context, c *testCluster, round int) error {
 	s.dropCachesFor(groupFailover)
 	if err := c.start(ctx); err != nil {
 		return err
@@ -46,7 +46,7 @@ func (s *suite) failoverOf(ctx context.Context, c *testCluster, round int) error
 	if err := prepareMachine(); err != nil {
 		return err
 	}
-	active, err := c.controller(ctx)
+	active, err := c.activeController(ctx)
 	if err != nil {
 		return err
 	}
@@ -109,9 +109,9 @@ type partitionState = kmsg.MetadataResponseTopicPartition
 
 func inSync(p *partitionState) bool { return len(p.ISR) == clusterSize }
 
-// awaitPartitions waits until the broker's metadata satisfies wanted for every partition. It requests a few topics at a
-// time, so that polling does not take CPU time from the brokers.
-func awaitPartitions(ctx context.Context, b *broker, wanted func(*partitionState) bool) error {
+// awaitPartitions waits until every partition in the broker's metadata satisfies the predicate. It requests a few
+// topics at a time, so that polling does not take CPU time from the brokers.
+func awaitPartitions(ctx context.Context, b *broker, ready func(*partitionState) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, manyTimeout)
 	defer cancel()
 	conn, err := loadgen.Dial(ctx, b.addr)
@@ -130,7 +130,7 @@ func awaitPartitions(ctx context.Context, b *broker, wanted func(*partitionState
 		n := 0
 		for _, t := range resp.Topics {
 			for i := range t.Partitions {
-				if wanted(&t.Partitions[i]) {
+				if ready(&t.Partitions[i]) {
 					n++
 				}
 			}

@@ -58,7 +58,7 @@ func withStableGroups(ctx context.Context, b *broker, specs []groupSpec, fn func
 		}
 	}
 	var err error
-	for err == nil && slices.ContainsFunc(g.groups, unstable) {
+	for err == nil && slices.ContainsFunc(g.groups, isUnstable) {
 		err = wait(running, time.Millisecond)
 	}
 	if g.timeToStable = time.Since(began); err == nil {
@@ -77,9 +77,9 @@ func withStableGroups(ctx context.Context, b *broker, specs []groupSpec, fn func
 	return leaving.Wait()
 }
 
-// unstable reports whether the members have different epochs, or any member does not own exactly one distinct
+// isUnstable reports whether the members have different epochs, or any member does not own exactly one distinct
 // partition.
-func unstable(members []*groupMember) bool {
+func isUnstable(members []*groupMember) bool {
 	first, taken := members[0].current.Load(), make([]bool, len(members))
 	for _, a := range members {
 		current := a.current.Load()
@@ -117,7 +117,8 @@ func (t groupSpec) connect(ctx context.Context, b *broker) (members []*groupMemb
 	return members, errors.Join(err, t.configure(ctx, b, group))
 }
 
-// groupMember is a member of a classic, consumer or share group. In the last two, generation holds the member epoch.
+// groupMember is a member of a classic, consumer or share group. For consumer and share groups, the field generation
+// holds the member epoch.
 type groupMember struct {
 	member
 	spec    groupSpec

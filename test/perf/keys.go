@@ -21,8 +21,8 @@ import (
 // The searched topic holds 1 GiB of records with unique keys.
 const searchedRecords, searchedValueSize, searchedBatch, searchedPartitions = 10_000_000, 91, 1000, 8
 
-// keys measures key searches on a freshly started node whose files are in the page cache.
-func (s *suite) keys(ctx context.Context) (err error) {
+// measureKeySearch measures key searches on a freshly started node whose files are in the page cache.
+func (s *suite) measureKeySearch(ctx context.Context) (err error) {
 	addrs, err := process.FreeAddresses(3)
 	if err != nil {
 		return err
@@ -37,11 +37,11 @@ func (s *suite) keys(ctx context.Context) (err error) {
 	if err := startWithTopic(ctx, b, "searched", searchedPartitions); err != nil {
 		return err
 	}
-	if err := fillSearched(ctx, b); err != nil {
+	if err := fillSearchTopic(ctx, b); err != nil {
 		return err
 	}
 	for round := range s.options.rounds {
-		if err := errors.Join(s.stopWithin(ctx, b), b.start(anyCPU), b.await(ctx), wait(ctx, pollInterval)); err != nil {
+		if err := errors.Join(s.stopWithin(ctx, b), b.start(anyCPU), b.awaitReady(ctx), wait(ctx, pollInterval)); err != nil {
 			return err
 		}
 		start := time.Now()
@@ -53,7 +53,7 @@ func (s *suite) keys(ctx context.Context) (err error) {
 	return nil
 }
 
-func fillSearched(ctx context.Context, b *broker) error {
+func fillSearchTopic(ctx context.Context, b *broker) error {
 	client, err := kgo.NewClient(kgo.SeedBrokers(b.addr))
 	if err != nil {
 		return err
@@ -107,7 +107,7 @@ func startWithTopic(ctx context.Context, b *broker, topic string, partitions int
 	if err := b.start(anyCPU); err != nil {
 		return err
 	}
-	if err := b.await(ctx); err != nil {
+	if err := b.awaitReady(ctx); err != nil {
 		return err
 	}
 	return createTopic(ctx, b, topic, partitions)

@@ -20,8 +20,8 @@ const (
 	keepFiles = "file.delete.delay.ms=7200000"
 )
 
-// produce measures the broker's CPU time per GB produced in large batches.
-func (s *suite) produce(ctx context.Context, b *broker, round int) error {
+// measureProduce measures the broker's CPU time per GB produced in large batches.
+func (s *suite) measureProduce(ctx context.Context, b *broker, round int) error {
 	for _, partitions := range []int{8, 64} {
 		name := fmt.Sprintf("produce-%d", partitions)
 		r, err := s.load(ctx, b, name, round, "produce", "-p", strconv.Itoa(partitions), "--bytes", produceVolume, "--warmup", loadWarmup)
@@ -39,8 +39,8 @@ func (s *suite) fetchArgs(consumers int) []string {
 	return []string{"consume", "-t", "hot", "--keep", "--fill", fetchVolume, "--config", "retention.ms=-1", "-c", strconv.Itoa(consumers)}
 }
 
-// fetch measures the broker's CPU time per GB fetched from the page cache.
-func (s *suite) fetch(ctx context.Context, b *broker, round int) error {
+// measureFetch measures the broker's CPU time per GB fetched from the page cache.
+func (s *suite) measureFetch(ctx context.Context, b *broker, round int) error {
 	for _, consumers := range []int{1, 8, 100} {
 		name := fmt.Sprintf("fetch-%d", consumers)
 		r, err := s.load(ctx, b, name, round, append(s.fetchArgs(consumers), "-d", s.options.duration.String(), "--warmup", loadWarmup)...)
@@ -52,8 +52,8 @@ func (s *suite) fetch(ctx context.Context, b *broker, round int) error {
 	return nil
 }
 
-// requests measures the broker's CPU cost of Produce requests that contain a single record.
-func (s *suite) requests(ctx context.Context, b *broker, round int) error {
+// measureRequests measures the broker's CPU cost of Produce requests that contain a single record.
+func (s *suite) measureRequests(ctx context.Context, b *broker, round int) error {
 	for _, connections := range []int{1, 100, 1000} {
 		name := fmt.Sprintf("requests-%d", connections)
 		r, err := s.load(ctx, b, name, round, "requests", "-c", strconv.Itoa(connections), "-d", s.options.duration.String(), "--warmup", loadWarmup)
@@ -68,8 +68,8 @@ func (s *suite) requests(ctx context.Context, b *broker, round int) error {
 	return nil
 }
 
-// flush measures the rate of Produce requests that are fsynced before they are acknowledged.
-func (s *suite) flush(ctx context.Context, b *broker, round int) error {
+// measureFlush measures the rate of Produce requests that are fsynced before they are acknowledged.
+func (s *suite) measureFlush(ctx context.Context, b *broker, round int) error {
 	r, err := s.load(ctx, b, groupFlush, round, "requests", "-c", "64", "-p", "8", "--config", "flush.messages=1",
 		"-d", s.options.duration.String(), "--warmup", loadWarmup)
 	if err != nil {
@@ -79,8 +79,8 @@ func (s *suite) flush(ctx context.Context, b *broker, round int) error {
 	return nil
 }
 
-// endToEnd measures the latency from producer to consumer at a constant rate.
-func (s *suite) endToEnd(ctx context.Context, b *broker, round int) error {
+// measureEndToEnd measures the latency from producer to consumer at a constant rate.
+func (s *suite) measureEndToEnd(ctx context.Context, b *broker, round int) error {
 	for _, rate := range []int{10_000, 30_000} {
 		name := fmt.Sprintf("e2e-%d", rate)
 		r, err := s.load(ctx, b, name, round, "e2e", "--rate", strconv.Itoa(rate), "-d", (2 * s.options.duration).String(), "--warmup", "2s",
@@ -94,9 +94,9 @@ func (s *suite) endToEnd(ctx context.Context, b *broker, round int) error {
 	return nil
 }
 
-// transactions measures the throughput of large transactions relative to non-transactional produce, and the rate of
+// measureTransactions measures the throughput of large transactions relative to non-transactional produce, and the rate of
 // single-record transactions.
-func (s *suite) transactions(ctx context.Context, b *broker, round int) error {
+func (s *suite) measureTransactions(ctx context.Context, b *broker, round int) error {
 	flags := map[string][]string{"exactly-once": {"--transaction", "100ms"}}
 	// Alternate many short runs and delete their files immediately, because the machine's speed varies by more than the
 	// effect being measured.
@@ -104,7 +104,7 @@ func (s *suite) transactions(ctx context.Context, b *broker, round int) error {
 	var percents []float64
 	for turn := range 9 {
 		throughput := map[string]float64{}
-		for _, name := range order(turn, []string{"at-least-once", "exactly-once"}) {
+		for _, name := range roundOrder(turn, []string{"at-least-once", "exactly-once"}) {
 			r, err := s.loadWithoutPrefault(ctx, []*broker{b}, s.options.loadCore, name, round, slices.Concat(short, flags[name])...)
 			if err != nil {
 				return err
@@ -113,7 +113,7 @@ func (s *suite) transactions(ctx context.Context, b *broker, round int) error {
 		}
 		percents = append(percents, 100*throughput["exactly-once"]/throughput["at-least-once"])
 	}
-	s.record(measurement{Metric: "exactly-once", Broker: b.kind, Round: round, Value: middleOf(percents)})
+	s.record(measurement{Metric: "exactly-once", Broker: b.kind, Round: round, Value: median(percents)})
 	r, err := s.load(ctx, b, groupTransactions, round, "requests", "-c", "64", "--transaction", "0s", "-d", s.options.duration.String(), "--warmup", loadWarmup)
 	if err != nil {
 		return err
@@ -123,5 +123,5 @@ func (s *suite) transactions(ctx context.Context, b *broker, round int) error {
 	return nil
 }
 
-// middleOf returns the median of values, or the higher of the two middle values if their number is even.
-func middleOf(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
+// median returns the median of values, or the higher of the two middle values if their number is even.
+func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }

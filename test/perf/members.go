@@ -26,14 +26,14 @@ const (
 	stableTimeout     = 3 * time.Minute
 )
 
-// members measures how long classic groups take to become stable after a broker restart. The time runs from exec until
+// measureGroupRestart measures how long classic groups take to become stable after a broker restart. The time runs from exec until
 // every member has had a successful heartbeat and DescribeGroups reports every group as stable and complete.
-func (s *suite) members(ctx context.Context) error {
+func (s *suite) measureGroupRestart(ctx context.Context) error {
 	const maxRounds = 3
 	for round := range min(s.options.rounds, maxRounds) {
-		for _, kind := range order(round, s.kinds()) {
+		for _, kind := range roundOrder(round, s.kinds()) {
 			s.logf("groups, round %d: %s", round+1, kind)
-			if err := s.membersOf(ctx, kind, round); err != nil {
+			if err := s.measureGroupRestartOf(ctx, kind, round); err != nil {
 				return fmt.Errorf("%s: %w", kind, err)
 			}
 		}
@@ -41,7 +41,7 @@ func (s *suite) members(ctx context.Context) error {
 	return nil
 }
 
-func (s *suite) membersOf(ctx context.Context, kind string, round int) (err error) {
+func (s *suite) measureGroupRestartOf(ctx context.Context, kind string, round int) (err error) {
 	b, err := s.installation.newBroker(ctx, kind)
 	if err != nil {
 		return err
@@ -53,7 +53,7 @@ func (s *suite) membersOf(ctx context.Context, kind string, round int) (err erro
 	if err := b.start(anyCPU); err != nil {
 		return err
 	}
-	if err := b.await(ctx); err != nil {
+	if err := b.awaitReady(ctx); err != nil {
 		return err
 	}
 	tracker := &memberTracker{addr: b.addr}
@@ -87,7 +87,7 @@ func (s *suite) membersOf(ctx context.Context, kind string, round int) (err erro
 	}
 	tracker.incarnation.Store(2)
 	if err := tracker.awaitStable(running, 2); err != nil {
-		return fmt.Errorf("%w\n%s", err, b.output())
+		return fmt.Errorf("%w\n%s", err, b.logTail())
 	}
 	s.record(measurement{Metric: "groups-restart", Broker: kind, Round: round, Value: time.Since(begin).Seconds()})
 	return nil
@@ -107,7 +107,7 @@ func awaitListening(ctx context.Context, b *broker) error {
 		}
 		select {
 		case <-b.exited:
-			return fmt.Errorf("%s exited\n%s", b.kind, b.output())
+			return fmt.Errorf("%s exited\n%s", b.kind, b.logTail())
 		case <-ctx.Done():
 			return fmt.Errorf("%s does not accept connections: %w", b.kind, err)
 		case <-time.After(retryDelay):
@@ -197,7 +197,7 @@ func (m *member) run(ctx context.Context) error {
 			switch {
 			case err == nil:
 				pause = heartbeatInterval
-			case m.handle(err):
+			case m.handleError(err):
 				continue
 			}
 		}
@@ -249,8 +249,8 @@ func (m *member) step(ctx context.Context) error {
 	return nil
 }
 
-// handle resets the member state that err invalidates, and reports whether to retry immediately.
-func (m *member) handle(err error) bool {
+// handleError resets the member state that err invalidates, and reports whether to retry immediately.
+func (m *member) handleError(err error) bool {
 	if m.counted > 0 && !errors.Is(err, kerr.CoordinatorLoadInProgress) {
 		// The member does not count as alive until its next successful heartbeat.
 		m.alive[m.counted].Add(-1)

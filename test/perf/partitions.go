@@ -25,8 +25,10 @@ const (
 	manyTimeout = 5 * time.Minute
 )
 
-// partitions measures topic creation, shutdown and restart on a node with 10,000 partitions.
-func (s *suite) partitions(ctx context.Context) error { return s.onNewNodes(ctx, s.partitionsOf) }
+// measurePartitions measures topic creation, shutdown and restart on a node with 10,000 partitions.
+func (s *suite) measurePartitions(ctx context.Context) error {
+	return s.onNewNodes(ctx, s.measurePartitionsOf)
+}
 
 // slowRounds iterates over the round numbers and broker kinds of a slow benchmark. Apache Kafka runs fewer rounds
 // because each takes several minutes.
@@ -34,7 +36,7 @@ func (s *suite) slowRounds(group string) iter.Seq2[int, string] {
 	return func(yield func(int, string) bool) {
 		rounds := map[string]int{moldau: s.options.rounds, kafka: s.options.kafkaSlowRounds}
 		for round := range max(rounds[moldau], rounds[kafka]) {
-			for _, kind := range order(round, s.kinds()) {
+			for _, kind := range roundOrder(round, s.kinds()) {
 				if round >= rounds[kind] {
 					continue
 				}
@@ -80,7 +82,7 @@ func (s *suite) stopwatch(ctx context.Context, kind string, round int) func(metr
 	}
 }
 
-func (s *suite) partitionsOf(ctx context.Context, b *broker, round int) error {
+func (s *suite) measurePartitionsOf(ctx context.Context, b *broker, round int) error {
 	s.dropCachesFor(groupPartitions)
 	if err := prepareMachine(); err != nil {
 		return err
@@ -88,7 +90,7 @@ func (s *suite) partitionsOf(ctx context.Context, b *broker, round int) error {
 	if err := b.start(anyCPU); err != nil {
 		return err
 	}
-	if err := b.await(ctx); err != nil {
+	if err := b.awaitReady(ctx); err != nil {
 		return err
 	}
 	timed := s.stopwatch(ctx, b.kind, round)
@@ -236,7 +238,7 @@ func awaitEndOffsets(ctx context.Context, b *broker) error {
 	for first := 0; first < manyTopics; {
 		select {
 		case <-b.exited:
-			return fmt.Errorf("%s exited\n%s", b.kind, b.output())
+			return fmt.Errorf("%s exited\n%s", b.kind, b.logTail())
 		default:
 		}
 		first, last = checkEndOffsetsFrom(ctx, b, first)

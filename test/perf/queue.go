@@ -23,16 +23,16 @@ const (
 	queueBatchBytes, maxPollRecords = 16 << 10, 500
 )
 
-func queueOf(size int) string { return fmt.Sprint("queue-", size) }
+func queueTopic(size int) string { return fmt.Sprint("queue-", size) }
 
-// queued returns the number of records per partition. By default, all partitions together hold 256 MB.
-func (s *suite) queued(size int) int64 { return int64(s.options.members * 64_000 / size) }
+// recordsPerPartition returns the number of records per partition. By default, all partitions together hold 256 MB.
+func (s *suite) recordsPerPartition(size int) int64 { return int64(s.options.members * 64_000 / size) }
 
 func (s *suite) fillQueue(ctx context.Context, b *broker, size int) error {
-	if err := createTopic(ctx, b, queueOf(size), shareConsumers); err != nil {
+	if err := createTopic(ctx, b, queueTopic(size), shareConsumers); err != nil {
 		return err
 	}
-	cl, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.DefaultProduceTopic(queueOf(size)), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	cl, err := kgo.NewClient(kgo.SeedBrokers(b.addr), kgo.DefaultProduceTopic(queueTopic(size)), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerBatchMaxBytes(queueBatchBytes), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ManualFlushing(), kgo.MaxBufferedRecords(1<<20))
 	if err != nil {
 		return err
@@ -41,7 +41,7 @@ func (s *suite) fillQueue(ctx context.Context, b *broker, size int) error {
 	// Flush after a fixed number of records, so that both brokers receive the same batches regardless of their speed.
 	const flushEvery = 10_000
 	value, first := make([]byte, size), kgo.AbortingFirstErrPromise(cl)
-	for left := s.queued(size); left > 0; left -= flushEvery {
+	for left := s.recordsPerPartition(size); left > 0; left -= flushEvery {
 		for i := range min(left, flushEvery) * shareConsumers {
 			cl.Produce(ctx, &kgo.Record{Partition: int32(i % shareConsumers), Value: value}, first.Promise())
 		}
@@ -52,13 +52,14 @@ func (s *suite) fillQueue(ctx context.Context, b *broker, size int) error {
 	return first.Err()
 }
 
-// drain returns a measure of the records per second that a share group fetches and accepts. It repeats the measurement
-// with new groups. The time excludes joining and the first fetch, which loads the share partition.
-func (s *suite) drain(size int) measure {
+// drainMeasure returns a function that measures the records per second that a share group fetches and accepts. It
+// repeats the measurement with new groups. The time excludes joining and the first fetch, which loads the share
+// partition.
+func (s *suite) drainMeasure(size int) measure {
 	return func(ctx context.Context, b *broker) (_ float64, err error) {
 		var records int64
 		var elapsed time.Duration
-		t := groupSpec{protocol: client.ShareGroup, topic: queueOf(size), size: shareConsumers, heartbeat: fastHeartbeat}
+		t := groupSpec{protocol: client.ShareGroup, topic: queueTopic(size), size: shareConsumers, heartbeat: fastHeartbeat}
 		for began := time.Now(); err == nil && time.Since(began) < s.options.duration/2; {
 			err = withStableGroups(ctx, b, []groupSpec{t}, func(ctx context.Context, g *groupSet) error {
 				var sessions []*shareSession
@@ -73,7 +74,7 @@ func (s *suite) drain(size int) measure {
 					return err
 				}
 				for _, session := range sessions {
-					session.end = s.queued(size)
+					session.end = s.recordsPerPartition(size)
 					records += session.end - session.next
 				}
 				began := time.Now()

@@ -36,8 +36,8 @@ type schemaNode struct {
 	http http.Client
 }
 
-// registry measures Moldau's schema registry. Apache Kafka has no registry to compare it with.
-func (s *suite) registry(ctx context.Context) (err error) {
+// measureRegistry measures Moldau's schema registry. Apache Kafka has no registry to compare it with.
+func (s *suite) measureRegistry(ctx context.Context) (err error) {
 	addrs, err := process.FreeAddresses(3)
 	if err != nil {
 		return err
@@ -82,7 +82,7 @@ func (n *schemaNode) fill(ctx context.Context) error {
 	if err := n.start(anyCPU); err != nil {
 		return err
 	}
-	if err := n.await(ctx); err != nil {
+	if err := n.awaitReady(ctx); err != nil {
 		return err
 	}
 	client, err := kgo.NewClient(kgo.SeedBrokers(n.addr), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()))

@@ -12,17 +12,17 @@ import (
 // replicatedVolume is the amount of data produced in each round. The three nodes together write three times as much.
 const replicatedVolume = "1GB"
 
-// replicated measures the CPU cost and the end-to-end latency of a three-node cluster under load.
-func (s *suite) replicated(ctx context.Context) error {
+// measureReplicated measures the CPU cost and the end-to-end latency of a three-node cluster under load.
+func (s *suite) measureReplicated(ctx context.Context) error {
 	for _, kind := range s.kinds() {
-		if err := s.replicatedOf(ctx, kind); err != nil {
+		if err := s.measureReplicatedOf(ctx, kind); err != nil {
 			return fmt.Errorf("%s: %w", kind, err)
 		}
 	}
 	return nil
 }
 
-func (s *suite) replicatedOf(ctx context.Context, kind string) (err error) {
+func (s *suite) measureReplicatedOf(ctx context.Context, kind string) (err error) {
 	c, err := s.installation.newCluster(ctx, kind)
 	if err != nil {
 		return err

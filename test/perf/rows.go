@@ -34,73 +34,73 @@ type row struct {
 	target target
 }
 
-// target is the performance goal of a row. Exactly one of times, most and least is nonzero.
+// target is the performance goal of a row. Exactly one of speedup, atMost and atLeast is nonzero.
 type target struct {
-	// times is the factor by which Moldau must be better than Apache Kafka.
-	times float64
-	// most is the largest acceptable value.
-	most float64
-	// least is the smallest acceptable value.
-	least float64
-	// higher is true if higher values are better.
-	higher bool
+	// speedup is the factor by which Moldau must be better than Apache Kafka.
+	speedup float64
+	// atMost is the largest acceptable value.
+	atMost float64
+	// atLeast is the smallest acceptable value.
+	atLeast float64
+	// higherIsBetter is true if higher values are better.
+	higherIsBetter bool
 }
 
 // rows lists the rows of the results table in display order.
 var rows = []row{
-	{groupProduce, "produce-8", "Produce, 8 partitions (1 KiB records, 64 KiB batches, acks=all): broker CPU per GB", "s/GB", target{times: 4}},
-	{groupProduce, "produce-64", "Produce, 64 partitions: broker CPU per GB", "s/GB", target{times: 4}},
-	{groupFetch, "fetch-1", "Fetch from the page cache, 1 consumer: broker CPU per GB", "s/GB", target{times: 1.5}},
-	{groupFetch, "fetch-8", "Fetch from the page cache, 8 consumers: broker CPU per GB", "s/GB", target{times: 1.5}},
-	{groupFetch, "fetch-100", "Fetch from the page cache, 100 consumers: broker CPU per GB", "s/GB", target{times: 1.5}},
-	{groupRequests, "requests-1", "Single-record produce (100 B, acks=all), 1 connection: requests per CPU-second", "1/s", target{times: 3, higher: true}},
-	{groupRequests, "requests-100", "Single-record produce, 100 connections: requests per CPU-second", "1/s", target{times: 3, higher: true}},
-	{groupRequests, "requests-1000", "Single-record produce, 1,000 connections: requests per CPU-second", "1/s", target{times: 3, higher: true}},
-	{groupRequests, "requests-1-p50", "Single-record produce, 1 connection: p50 latency", "µs", target{times: 2}},
-	{groupFlush, "flush", "Produce with flush.messages=1 (100 B, 64 connections, 8 partitions): requests per second", "1/s", target{times: 8, higher: true}},
-	{groupEndToEnd, "e2e-10000-p99", "End-to-end latency at 10,000 records/s (1 KiB): p99", "ms", target{times: 5}},
-	{groupEndToEnd, "e2e-10000-p99.9", "End-to-end latency at 10,000 records/s: p99.9", "ms", target{times: 10}},
-	{groupEndToEnd, "e2e-30000-p99", "End-to-end latency at 30,000 records/s: p99", "ms", target{times: 5}},
-	{groupEndToEnd, "e2e-30000-p99.9", "End-to-end latency at 30,000 records/s: p99.9", "ms", target{times: 10}},
-	{groupTransactions, "exactly-once", "Transactions of 100 ms (1 KiB records, 64 KiB batches, 8 partitions): throughput relative to no transactions", "%", target{least: 90, higher: true}},
-	{groupTransactions, "transactions", "Single-record transactions (100 B, 64 producers): commits per second", "1/s", target{times: 3, higher: true}},
-	{groupTransactions, "transactions-cpu", "Single-record transactions: commits per CPU-second", "1/s", target{times: 3, higher: true}},
-	{groupTLS, "tls-produce", "Produce over TLS 1.3 (AES-256-GCM, 8 partitions): broker CPU per GB", "s/GB", target{times: 2}},
-	{groupTLS, "tls-fetch", "Fetch from the page cache over TLS 1.3, 8 consumers: broker CPU per GB", "s/GB", target{times: 2}},
-	{groupStart, "start", "Startup: time until the first produce is acknowledged", "ms", target{most: 100}},
-	{groupIdle, "idle-rss", "Idle node: resident memory", "MiB", target{most: 32}},
-	{groupIdle, "idle-cpu", "Idle node: CPU", "% of a core", target{most: 0.3}},
-	{groupKeys, "keys-first", "Key search over HTTP (10 million records, 1 GiB, 8 partitions): first search", "s", target{most: 3}},
-	{groupPartitions, "partitions-create", "10,000 partitions: time to create 1,000 topics and write one record to each partition", "s", target{most: 5}},
-	{groupPartitions, "partitions-rss", "10,000 partitions: resident memory", "MiB", target{most: 150}},
-	{groupPartitions, "partitions-stop", "10,000 partitions: clean shutdown", "s", target{most: 2}},
-	{groupPartitions, "partitions-restart", "10,000 partitions: restart after a clean shutdown, until all are available", "s", target{most: 2}},
-	{groupPartitions, "partitions-killed", "10,000 partitions: restart after kill -9, until all are available", "s", target{most: 4}},
-	{groupCompaction, "compaction-cpu", "Compaction (10 million keys, each written twice, 100 B values): broker CPU per GB", "s/GB", target{times: 1.5}},
-	{groupCompaction, "compaction-rss", "Compaction with a log.cleaner.dedupe.buffer.size of 128 MiB: peak resident memory", "MiB", target{most: 192}},
-	{groupMembers, "groups-restart", "100 classic groups of 5 members: time until all are stable after a broker restart", "s", target{times: 2}},
-	{groupConsuming, "join-classic", "500 members join a classic group (default timers): time until all have their partition", "s", target{times: 2}},
-	{groupConsuming, "join-consumer", "500 members join a KIP-848 group (default timers)", "s", target{times: 2}},
-	{groupConsuming, "join-classic-brisk", "500 members join a classic group (100 ms heartbeats, no initial delay)", "s", target{times: 2}},
-	{groupConsuming, "join-consumer-brisk", "500 members join a KIP-848 group (100 ms heartbeat and assignment intervals)", "s", target{times: 2}},
-	{groupConsuming, "share-1024", "Share group, 1 KiB records (8 consumers, 8 partitions, 500 records per fetch): records accepted", "1/s", target{times: 2, higher: true}},
-	{groupConsuming, "share-100", "Share group, 100 B records: records accepted", "1/s", target{times: 2, higher: true}},
-	{groupConsuming, "groups-idle", "1,000 idle groups of 5 members, half classic and half KIP-848: broker CPU", "% of a core", target{times: 3}},
-	{groupRegistry, "registry-ready", "Schema registry, 10,000 schemas, one CPU: time from startup until the last schema is served", "ms", target{most: 300}},
-	{groupRegistry, "registry-reads", "Schema registry, 10,000 schemas: reads by ID per CPU-second", "1/s", target{least: 20_000, higher: true}},
-	{groupRegistry, "registry-produce", "Schema ID validation (1 KiB records, 64 KiB batches): broker CPU relative to no validation", "times", target{most: 1.2}},
-	{groupRegistry, "registry-produce-lz4", "Schema ID validation with lz4: broker CPU relative to no validation", "times", target{most: 1.6}},
-	{groupCluster, "cluster-leader-killed", "Three nodes, leader killed with kill -9: time until the next record is acknowledged", "ms", target{most: 500}},
-	{groupCluster, "cluster-controller-killed", "Three nodes, leader killed that is also the active controller: time until the next record is acknowledged", "ms", target{most: 1000}},
-	{groupCluster, "cluster-leader-paused", "Three nodes, leader paused with SIGSTOP: time until the next record is acknowledged", "ms", target{times: 1}},
-	{groupCluster, "cluster-metadata", "Three nodes, active controller killed: time until a topic is created", "ms", target{most: 1000}},
-	{groupCluster, "cluster-stop-gap", "Three nodes, leader shut down gracefully: highest produce latency", "ms", target{most: 50}},
-	{groupCluster, "cluster-idle-rss", "Three idle nodes: resident memory per node", "MiB", target{most: 40}},
-	{groupCluster, "cluster-idle-cpu", "Three idle nodes: CPU per node", "% of a core", target{most: 0.5}},
-	{groupReplicated, "replicated-produce", "Three replicas, acks=all: CPU of all brokers per GB produced", "s/GB", target{times: 2.5}},
-	{groupReplicated, "replicated-e2e-p99", "Three replicas, acks=all: p99 end-to-end latency at 5,000 records/s (1 KiB)", "ms", target{times: 4}},
-	{groupFailover, "failover-led", "10,000 partitions with three replicas, one node killed: time until all are available", "s", target{most: 2}},
-	{groupFailover, "failover-in-sync", "10,000 partitions with three replicas, killed node restarted: time until all replicas are in sync", "s", target{times: 10}},
+	{groupProduce, "produce-8", "Produce, 8 partitions (1 KiB records, 64 KiB batches, acks=all): broker CPU per GB", "s/GB", target{speedup: 4}},
+	{groupProduce, "produce-64", "Produce, 64 partitions: broker CPU per GB", "s/GB", target{speedup: 4}},
+	{groupFetch, "fetch-1", "Fetch from the page cache, 1 consumer: broker CPU per GB", "s/GB", target{speedup: 1.5}},
+	{groupFetch, "fetch-8", "Fetch from the page cache, 8 consumers: broker CPU per GB", "s/GB", target{speedup: 1.5}},
+	{groupFetch, "fetch-100", "Fetch from the page cache, 100 consumers: broker CPU per GB", "s/GB", target{speedup: 1.5}},
+	{groupRequests, "requests-1", "Single-record produce (100 B, acks=all), 1 connection: requests per CPU-second", "1/s", target{speedup: 3, higherIsBetter: true}},
+	{groupRequests, "requests-100", "Single-record produce, 100 connections: requests per CPU-second", "1/s", target{speedup: 3, higherIsBetter: true}},
+	{groupRequests, "requests-1000", "Single-record produce, 1,000 connections: requests per CPU-second", "1/s", target{speedup: 3, higherIsBetter: true}},
+	{groupRequests, "requests-1-p50", "Single-record produce, 1 connection: p50 latency", "µs", target{speedup: 2}},
+	{groupFlush, "flush", "Produce with flush.messages=1 (100 B, 64 connections, 8 partitions): requests per second", "1/s", target{speedup: 8, higherIsBetter: true}},
+	{groupEndToEnd, "e2e-10000-p99", "End-to-end latency at 10,000 records/s (1 KiB): p99", "ms", target{speedup: 5}},
+	{groupEndToEnd, "e2e-10000-p99.9", "End-to-end latency at 10,000 records/s: p99.9", "ms", target{speedup: 10}},
+	{groupEndToEnd, "e2e-30000-p99", "End-to-end latency at 30,000 records/s: p99", "ms", target{speedup: 5}},
+	{groupEndToEnd, "e2e-30000-p99.9", "End-to-end latency at 30,000 records/s: p99.9", "ms", target{speedup: 10}},
+	{groupTransactions, "exactly-once", "Transactions of 100 ms (1 KiB records, 64 KiB batches, 8 partitions): throughput relative to no transactions", "%", target{atLeast: 90, higherIsBetter: true}},
+	{groupTransactions, "transactions", "Single-record transactions (100 B, 64 producers): commits per second", "1/s", target{speedup: 3, higherIsBetter: true}},
+	{groupTransactions, "transactions-cpu", "Single-record transactions: commits per CPU-second", "1/s", target{speedup: 3, higherIsBetter: true}},
+	{groupTLS, "tls-produce", "Produce over TLS 1.3 (AES-256-GCM, 8 partitions): broker CPU per GB", "s/GB", target{speedup: 2}},
+	{groupTLS, "tls-fetch", "Fetch from the page cache over TLS 1.3, 8 consumers: broker CPU per GB", "s/GB", target{speedup: 2}},
+	{groupStart, "start", "Startup: time until the first produce is acknowledged", "ms", target{atMost: 100}},
+	{groupIdle, "idle-rss", "Idle node: resident memory", "MiB", target{atMost: 32}},
+	{groupIdle, "idle-cpu", "Idle node: CPU", "% of a core", target{atMost: 0.3}},
+	{groupKeys, "keys-first", "Key search over HTTP (10 million records, 1 GiB, 8 partitions): first search", "s", target{atMost: 3}},
+	{groupPartitions, "partitions-create", "10,000 partitions: time to create 1,000 topics and write one record to each partition", "s", target{atMost: 5}},
+	{groupPartitions, "partitions-rss", "10,000 partitions: resident memory", "MiB", target{atMost: 150}},
+	{groupPartitions, "partitions-stop", "10,000 partitions: clean shutdown", "s", target{atMost: 2}},
+	{groupPartitions, "partitions-restart", "10,000 partitions: restart after a clean shutdown, until all are available", "s", target{atMost: 2}},
+	{groupPartitions, "partitions-killed", "10,000 partitions: restart after kill -9, until all are available", "s", target{atMost: 4}},
+	{groupCompaction, "compaction-cpu", "Compaction (10 million keys, each written twice, 100 B values): broker CPU per GB", "s/GB", target{speedup: 1.5}},
+	{groupCompaction, "compaction-rss", "Compaction with a log.cleaner.dedupe.buffer.size of 128 MiB: peak resident memory", "MiB", target{atMost: 192}},
+	{groupMembers, "groups-restart", "100 classic groups of 5 members: time until all are stable after a broker restart", "s", target{speedup: 2}},
+	{groupConsuming, "join-classic", "500 members join a classic group (default timers): time until all have their partition", "s", target{speedup: 2}},
+	{groupConsuming, "join-consumer", "500 members join a KIP-848 group (default timers)", "s", target{speedup: 2}},
+	{groupConsuming, "join-classic-brisk", "500 members join a classic group (100 ms heartbeats, no initial delay)", "s", target{speedup: 2}},
+	{groupConsuming, "join-consumer-brisk", "500 members join a KIP-848 group (100 ms heartbeat and assignment intervals)", "s", target{speedup: 2}},
+	{groupConsuming, "share-1024", "Share group, 1 KiB records (8 consumers, 8 partitions, 500 records per fetch): records accepted", "1/s", target{speedup: 2, higherIsBetter: true}},
+	{groupConsuming, "share-100", "Share group, 100 B records: records accepted", "1/s", target{speedup: 2, higherIsBetter: true}},
+	{groupConsuming, "groups-idle", "1,000 idle groups of 5 members, half classic and half KIP-848: broker CPU", "% of a core", target{speedup: 3}},
+	{groupRegistry, "registry-ready", "Schema registry, 10,000 schemas, one CPU: time from startup until the last schema is served", "ms", target{atMost: 300}},
+	{groupRegistry, "registry-reads", "Schema registry, 10,000 schemas: reads by ID per CPU-second", "1/s", target{atLeast: 20_000, higherIsBetter: true}},
+	{groupRegistry, "registry-produce", "Schema ID validation (1 KiB records, 64 KiB batches): broker CPU relative to no validation", "times", target{atMost: 1.2}},
+	{groupRegistry, "registry-produce-lz4", "Schema ID validation with lz4: broker CPU relative to no validation", "times", target{atMost: 1.6}},
+	{groupCluster, "cluster-leader-killed", "Three nodes, leader killed with kill -9: time until the next record is acknowledged", "ms", target{atMost: 500}},
+	{groupCluster, "cluster-controller-killed", "Three nodes, leader killed that is also the active controller: time until the next record is acknowledged", "ms", target{atMost: 1000}},
+	{groupCluster, "cluster-leader-paused", "Three nodes, leader paused with SIGSTOP: time until the next record is acknowledged", "ms", target{speedup: 1}},
+	{groupCluster, "cluster-metadata", "Three nodes, active controller killed: time until a topic is created", "ms", target{atMost: 1000}},
+	{groupCluster, "cluster-stop-gap", "Three nodes, leader shut down gracefully: highest produce latency", "ms", target{atMost: 50}},
+	{groupCluster, "cluster-idle-rss", "Three idle nodes: resident memory per node", "MiB", target{atMost: 40}},
+	{groupCluster, "cluster-idle-cpu", "Three idle nodes: CPU per node", "% of a core", target{atMost: 0.5}},
+	{groupReplicated, "replicated-produce", "Three replicas, acks=all: CPU of all brokers per GB produced", "s/GB", target{speedup: 2.5}},
+	{groupReplicated, "replicated-e2e-p99", "Three replicas, acks=all: p99 end-to-end latency at 5,000 records/s (1 KiB)", "ms", target{speedup: 4}},
+	{groupFailover, "failover-led", "10,000 partitions with three replicas, one node killed: time until all are available", "s", target{atMost: 2}},
+	{groupFailover, "failover-in-sync", "10,000 partitions with three replicas, killed node restarted: time until all replicas are in sync", "s", target{speedup: 10}},
 }
 
 // groupNames returns the names of all benchmark groups.

@@ -23,9 +23,9 @@ const (
 	retryDelay = time.Millisecond
 )
 
-// start measures the time from exec until the first record is acknowledged. The data directory and the topic exist
+// measureStartup measures the time from exec until the first record is acknowledged. The data directory and the topic exist
 // before the measurement.
-func (s *suite) start(ctx context.Context) error {
+func (s *suite) measureStartup(ctx context.Context) error {
 	var brokers []*broker
 	defer func() { _ = remove(brokers) }() // A cleanup error must not hide the benchmark's own error.
 	for _, kind := range s.kinds() {
@@ -37,7 +37,7 @@ func (s *suite) start(ctx context.Context) error {
 		if err := b.start(anyCPU); err != nil {
 			return err
 		}
-		if err := b.await(ctx); err != nil {
+		if err := b.awaitReady(ctx); err != nil {
 			return err
 		}
 		if err := createTopic(ctx, b, "first", 1); err != nil {
@@ -48,7 +48,7 @@ func (s *suite) start(ctx context.Context) error {
 		}
 	}
 	for round := range s.options.rounds {
-		for _, b := range order(round, brokers) {
+		for _, b := range roundOrder(round, brokers) {
 			if err := prepareMachine(); err != nil {
 				return err
 			}
@@ -56,11 +56,11 @@ func (s *suite) start(ctx context.Context) error {
 			if err := b.start(anyCPU); err != nil {
 				return err
 			}
-			if err := firstAck(ctx, b); err != nil {
+			if err := awaitFirstAck(ctx, b); err != nil {
 				return err
 			}
 			s.record(measurement{Metric: groupStart, Broker: b.kind, Round: round, Value: time.Since(begin).Seconds() * 1e3})
-			if err := b.await(ctx); err != nil {
+			if err := b.awaitReady(ctx); err != nil {
 				return err
 			}
 			if err := s.stopWithin(ctx, b); err != nil {
@@ -99,27 +99,27 @@ func createTopic(ctx context.Context, b *broker, topic string, partitions int32)
 	}
 }
 
-// firstAck tries to produce one record until the broker acknowledges it.
-func firstAck(ctx context.Context, b *broker) error {
+// awaitFirstAck tries to produce one record until the broker acknowledges it.
+func awaitFirstAck(ctx context.Context, b *broker) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	for {
-		err := tryFirst(ctx, b)
+		err := tryProduce(ctx, b)
 		if err == nil {
 			return nil
 		}
 		select {
 		case <-b.exited:
-			return fmt.Errorf("%s exited\n%s", b.kind, b.output())
+			return fmt.Errorf("%s exited\n%s", b.kind, b.logTail())
 		case <-ctx.Done():
-			return fmt.Errorf("%s did not acknowledge a record: %w\n%s", b.kind, err, b.output())
+			return fmt.Errorf("%s did not acknowledge a record: %w\n%s", b.kind, err, b.logTail())
 		case <-time.After(retryDelay):
 		}
 	}
 }
 
-// tryFirst connects and produces one record. It retries retriable error codes, but not connection errors.
-func tryFirst(ctx context.Context, b *broker) error {
+// tryProduce connects and produces one record. It retries retriable error codes, but not connection errors.
+func tryProduce(ctx context.Context, b *broker) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	conn, err := loadgen.Dial(ctx, b.addr)
@@ -168,9 +168,9 @@ const (
 	idleRounds = 3
 )
 
-// idle measures the memory and CPU usage of freshly started nodes without clients. Both brokers run at the same time,
+// measureIdle measures the memory and CPU usage of freshly started nodes without clients. Both brokers run at the same time,
 // which is safe because no elapsed time is measured.
-func (s *suite) idle(ctx context.Context) error {
+func (s *suite) measureIdle(ctx context.Context) error {
 	for round := range min(s.options.rounds, idleRounds) {
 		if err := s.idleRound(ctx, round); err != nil {
 			return err
@@ -191,7 +191,7 @@ func (s *suite) idleRound(ctx context.Context, round int) (err error) {
 		if err := b.start(anyCPU); err != nil {
 			return err
 		}
-		if err := b.await(ctx); err != nil {
+		if err := b.awaitReady(ctx); err != nil {
 			return err
 		}
 	}

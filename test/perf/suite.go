@@ -55,13 +55,13 @@ type group struct {
 // run runs the selected benchmark groups. If one group fails, the remaining groups still run.
 func (s *suite) run(ctx context.Context) error {
 	loaded := slices.DeleteFunc([]group{
-		{groupProduce, s.produce},
-		{groupFetch, s.fetch},
-		{groupRequests, s.requests},
-		{groupFlush, s.flush},
-		{groupEndToEnd, s.endToEnd},
-		{groupTransactions, s.transactions},
-	}, func(g group) bool { return !s.selected(g.name) })
+		{groupProduce, s.measureProduce},
+		{groupFetch, s.measureFetch},
+		{groupRequests, s.measureRequests},
+		{groupFlush, s.measureFlush},
+		{groupEndToEnd, s.measureEndToEnd},
+		{groupTransactions, s.measureTransactions},
+	}, func(g group) bool { return !s.isSelected(g.name) })
 	var failed error
 	if len(loaded) > 0 {
 		failed = s.runPinned(ctx, loaded)
@@ -70,20 +70,20 @@ func (s *suite) run(ctx context.Context) error {
 		name string
 		run  func(context.Context) error
 	}{
-		{groupTLS, s.encrypted},
-		{groupStart, s.start},
-		{groupIdle, s.idle},
-		{groupKeys, s.keys},
-		{groupPartitions, s.partitions},
-		{groupCompaction, s.compaction},
-		{groupMembers, s.members},
-		{groupConsuming, s.consuming},
-		{groupRegistry, s.registry},
-		{groupCluster, s.cluster},
-		{groupReplicated, s.replicated},
-		{groupFailover, s.failover},
+		{groupTLS, s.measureTLS},
+		{groupStart, s.measureStartup},
+		{groupIdle, s.measureIdle},
+		{groupKeys, s.measureKeySearch},
+		{groupPartitions, s.measurePartitions},
+		{groupCompaction, s.measureCompaction},
+		{groupMembers, s.measureGroupRestart},
+		{groupConsuming, s.measureGroups},
+		{groupRegistry, s.measureRegistry},
+		{groupCluster, s.measureOutages},
+		{groupReplicated, s.measureReplicated},
+		{groupFailover, s.measureFailover},
 	} {
-		if !s.selected(g.name) || ctx.Err() != nil {
+		if !s.isSelected(g.name) || ctx.Err() != nil {
 			continue
 		}
 		s.logf("%s", g.name)
@@ -136,7 +136,7 @@ func (s *suite) recordFailure(group string, err error) error {
 	return err
 }
 
-func (s *suite) selected(group string) bool { return slices.Contains(s.options.groups, group) }
+func (s *suite) isSelected(group string) bool { return slices.Contains(s.options.groups, group) }
 
 // kinds returns the broker implementations to measure.
 func (s *suite) kinds() []string {
@@ -146,8 +146,8 @@ func (s *suite) kinds() []string {
 	return []string{kafka, moldau}
 }
 
-// order returns a copy of items that is reversed in odd rounds, so that the brokers take turns going first.
-func order[T any](round int, items []T) []T {
+// roundOrder returns a copy of items that is reversed in odd rounds, so that the brokers take turns going first.
+func roundOrder[T any](round int, items []T) []T {
 	items = slices.Clone(items)
 	if round%2 == 1 {
 		slices.Reverse(items)
@@ -168,7 +168,7 @@ func (s *suite) warmPair(ctx context.Context, create func(context.Context, strin
 		if err := b.start(s.options.brokerCore); err != nil {
 			return pair, err
 		}
-		if err := b.await(ctx); err != nil {
+		if err := b.awaitReady(ctx); err != nil {
 			return pair, err
 		}
 		s.logf("warming up %s", kind)
@@ -185,19 +185,19 @@ func (s *suite) warmPair(ctx context.Context, create func(context.Context, strin
 // warm briefly runs each kind of load that the selected groups measure.
 func (s *suite) warm(ctx context.Context, b *broker) error {
 	loads := [][]string{{"produce", "--bytes", s.options.warmup, "--warmup", "0s"}}
-	if s.selected(groupFetch) {
+	if s.isSelected(groupFetch) {
 		loads = append(loads, append(s.fetchArgs(8), "-d", "10s", "--warmup", "0s"))
 	}
-	if s.selected(groupRequests) || s.selected(groupFlush) {
+	if s.isSelected(groupRequests) || s.isSelected(groupFlush) {
 		loads = append(loads, []string{"requests", "-c", "100", "-d", "10s", "--warmup", "0s"})
 	}
-	if s.selected(groupFlush) {
+	if s.isSelected(groupFlush) {
 		loads = append(loads, []string{"requests", "-d", "3s", "--warmup", "0s", "--config", "flush.messages=1"})
 	}
-	if s.selected(groupEndToEnd) {
+	if s.isSelected(groupEndToEnd) {
 		loads = append(loads, []string{"e2e", "-d", "8s", "--warmup", "0s", "--rate", "30000", "--config", keepFiles})
 	}
-	if s.selected(groupTransactions) {
+	if s.isSelected(groupTransactions) {
 		loads = append(loads, []string{"requests", "--transaction", "0s", "-d", "40s", "--warmup", "0s"})
 	}
 	for _, args := range loads {
@@ -211,7 +211,7 @@ func (s *suite) warm(ctx context.Context, b *broker) error {
 // alternate runs all rounds of a group on each broker in turn, while the other broker is paused.
 func (s *suite) alternate(ctx context.Context, pair []*broker, g group) error {
 	for round := range s.options.rounds {
-		for _, b := range order(round, pair) {
+		for _, b := range roundOrder(round, pair) {
 			s.logf("%s, round %d of %d: %s", g.name, round+1, s.options.rounds, b.kind)
 			syncDisks()
 			if err := b.resume(ctx); err != nil {
@@ -271,7 +271,7 @@ func (s *suite) loadWithoutPrefault(ctx context.Context, brokers []*broker, pin 
 		err = cmd.Wait()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("moldau %s: %w\n%s\n%s", strings.Join(args, " "), err, stderr.String(), b.output())
+		return nil, fmt.Errorf("moldau %s: %w\n%s\n%s", strings.Join(args, " "), err, stderr.String(), b.logTail())
 	}
 	result := &loadgen.Result{}
 	if err := json.Unmarshal(stdout.Bytes(), result); err != nil {
@@ -305,7 +305,7 @@ func (s *suite) save() error {
 		return err
 	}
 	fmt.Fprintln(os.Stderr, "results:", filepath.ToSlash(file))
-	fmt.Print(table(measured(outcomes([]*runResults{s.results}))))
+	fmt.Print(formatTable(onlyMeasured(outcomes([]*runResults{s.results}))))
 	if !s.options.writePage {
 		return nil
 	}

@@ -18,8 +18,8 @@ type outcome struct {
 	ours loadgen.Spread
 	// theirs holds Apache Kafka's results, if it was measured.
 	theirs loadgen.Spread
-	// The rounds fields count the measurements of each broker. The TimedOut fields indicate that a measurement timed
-	// out, so the median is a lower bound.
+	// ourRounds and theirRounds count the measurements of Moldau and of Apache Kafka. oursTimedOut and theirsTimedOut
+	// indicate that a measurement timed out, so the median is a lower bound.
 	ourRounds, theirRounds       int
 	oursTimedOut, theirsTimedOut bool
 }
@@ -47,8 +47,8 @@ func outcomes(results []*runResults) []outcome {
 	return all
 }
 
-// measured returns only the outcomes that have measurements.
-func measured(all []outcome) []outcome {
+// onlyMeasured returns only the outcomes that have measurements.
+func onlyMeasured(all []outcome) []outcome {
 	return slices.DeleteFunc(slices.Clone(all), func(o outcome) bool { return o.run == nil })
 }
 
@@ -68,7 +68,7 @@ func (o outcome) ratio() float64 {
 	if o.theirRounds == 0 || o.ours.Median == 0 || o.theirs.Median == 0 {
 		return 0
 	}
-	if o.row.target.higher {
+	if o.row.target.higherIsBetter {
 		return o.ours.Median / o.theirs.Median
 	}
 	return o.theirs.Median / o.ours.Median
@@ -80,14 +80,14 @@ func (o outcome) met() (met, known bool) {
 	if o.run == nil {
 		return false, false
 	}
-	if t.most > 0 {
-		return o.ours.Median <= t.most, true
+	if t.atMost > 0 {
+		return o.ours.Median <= t.atMost, true
 	}
-	if t.least > 0 {
-		return o.ours.Median >= t.least, true
+	if t.atLeast > 0 {
+		return o.ours.Median >= t.atLeast, true
 	}
 	ratio := o.ratio()
-	return ratio >= t.times, ratio > 0
+	return ratio >= t.speedup, ratio > 0
 }
 
 // status returns the text of the table's status column: whether the target is met and, if not, by how much it is
@@ -101,12 +101,12 @@ func (o outcome) status() string {
 		return "not compared"
 	case met:
 		return "met"
-	case o.row.target.least > 0:
-		return fmt.Sprintf("**missed** by a factor of %.2f", o.row.target.least/o.ours.Median)
-	case o.row.target.most > 0:
-		return fmt.Sprintf("**missed** by a factor of %.2f", o.ours.Median/o.row.target.most)
+	case o.row.target.atLeast > 0:
+		return fmt.Sprintf("**missed** by a factor of %.2f", o.row.target.atLeast/o.ours.Median)
+	case o.row.target.atMost > 0:
+		return fmt.Sprintf("**missed** by a factor of %.2f", o.ours.Median/o.row.target.atMost)
 	default:
-		return fmt.Sprintf("**missed**: %.0f %% of the target", 100*o.ratio()/o.row.target.times)
+		return fmt.Sprintf("**missed**: %.0f %% of the target", 100*o.ratio()/o.row.target.speedup)
 	}
 }
 
@@ -114,14 +114,14 @@ func (o outcome) status() string {
 func (o outcome) formatTarget() string {
 	t := o.row.target
 	switch {
-	case t.most > 0:
-		return "≤ " + number(t.most) + " " + o.row.unit
-	case t.least > 0:
-		return "≥ " + number(t.least) + " " + o.row.unit
-	case t.higher:
-		return "≥ " + number(t.times) + " : 1"
+	case t.atMost > 0:
+		return "≤ " + formatNumber(t.atMost) + " " + o.row.unit
+	case t.atLeast > 0:
+		return "≥ " + formatNumber(t.atLeast) + " " + o.row.unit
+	case t.higherIsBetter:
+		return "≥ " + formatNumber(t.speedup) + " : 1"
 	default:
-		return "≤ 1 : " + number(t.times)
+		return "≤ 1 : " + formatNumber(t.speedup)
 	}
 }
 
@@ -131,26 +131,26 @@ func (o outcome) formatRatio() string {
 	switch {
 	case ratio == 0:
 		return "–"
-	case o.row.target.higher:
-		return number(ratio) + " : 1"
+	case o.row.target.higherIsBetter:
+		return formatNumber(ratio) + " : 1"
 	default:
-		return "1 : " + number(ratio)
+		return "1 : " + formatNumber(ratio)
 	}
 }
 
-// table formats the outcomes as a Markdown table.
-func table(all []outcome) string {
+// formatTable formats the outcomes as a Markdown table.
+func formatTable(all []outcome) string {
 	var b strings.Builder
 	b.WriteString("| Benchmark | Unit | Target | Moldau | Apache Kafka | Moldau : Kafka | Status |\n|---|---|---|---|---|---|---|\n")
 	for _, o := range all {
 		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s | %s |\n", o.row.title, o.row.unit, o.formatTarget(),
-			spread(o.ours, o.ourRounds, o.oursTimedOut), spread(o.theirs, o.theirRounds, o.theirsTimedOut), o.formatRatio(), o.status())
+			formatSpread(o.ours, o.ourRounds, o.oursTimedOut), formatSpread(o.theirs, o.theirRounds, o.theirsTimedOut), o.formatRatio(), o.status())
 	}
 	return b.String()
 }
 
-// spread formats a median, followed by the range and the number of rounds.
-func spread(s loadgen.Spread, rounds int, timedOut bool) string {
+// formatSpread formats a median, followed by the range and the number of rounds.
+func formatSpread(s loadgen.Spread, rounds int, timedOut bool) string {
 	more := ""
 	if timedOut {
 		more = "more than "
@@ -159,15 +159,15 @@ func spread(s loadgen.Spread, rounds int, timedOut bool) string {
 	case 0:
 		return "–"
 	case 1:
-		return more + number(s.Median) + " (once)"
+		return more + formatNumber(s.Median) + " (once)"
 	default:
-		return fmt.Sprintf("%s%s (%s … %s, %d×)", more, number(s.Median), number(s.Min), number(s.Max), rounds)
+		return fmt.Sprintf("%s%s (%s … %s, %d×)", more, formatNumber(s.Median), formatNumber(s.Min), formatNumber(s.Max), rounds)
 	}
 }
 
-// number formats n with two or three significant digits. Values of 100 or more are rounded to integers with thousands
+// formatNumber formats n with two or three significant digits. Values of 100 or more are rounded to integers with thousands
 // separators.
-func number(n float64) string {
+func formatNumber(n float64) string {
 	a := math.Abs(n)
 	switch {
 	case a == 0:
@@ -207,8 +207,8 @@ func pageOf(results []*runResults) string {
 	var b strings.Builder
 	b.WriteString(pageHead)
 	all := outcomes(results)
-	b.WriteString(table(all))
-	b.WriteString("\n" + tally(all) + "\n")
+	b.WriteString(formatTable(all))
+	b.WriteString("\n" + targetSummary(all) + "\n")
 	writeRuns(&b, results, all)
 	b.WriteString(pageFoot)
 	return b.String()
@@ -216,7 +216,7 @@ func pageOf(results []*runResults) string {
 
 // writeRuns writes a table of the runs from which the outcomes were taken, followed by their notes.
 func writeRuns(b *strings.Builder, results []*runResults, all []outcome) {
-	if len(measured(all)) == 0 {
+	if len(onlyMeasured(all)) == 0 {
 		return
 	}
 	b.WriteString("\n## Benchmark runs\n\n")
@@ -243,8 +243,8 @@ func writeRuns(b *strings.Builder, results []*runResults, all []outcome) {
 	}
 }
 
-// tally returns a sentence that states how many targets are met.
-func tally(all []outcome) string {
+// targetSummary returns a sentence that states how many targets are met.
+func targetSummary(all []outcome) string {
 	met := 0
 	for _, o := range all {
 		if ok, known := o.met(); known && ok {

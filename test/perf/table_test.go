@@ -43,7 +43,7 @@ func TestOutcomeRatioAndStatus(t *testing.T) {
 		{"bound, zero value", "idle-cpu", []float64{0}, []float64{5}, "–", "met"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			all := measured(outcomes([]*runResults{newResults("2026-01-01T00:00:00Z", test.metric, test.ours, test.theirs)}))
+			all := onlyMeasured(outcomes([]*runResults{newResults("2026-01-01T00:00:00Z", test.metric, test.ours, test.theirs)}))
 			if len(all) != 1 || all[0].formatRatio() != test.ratio || all[0].status() != test.status {
 				t.Errorf("got ratio %q and status %q", all[0].formatRatio(), all[0].status())
 			}
@@ -54,7 +54,7 @@ func TestOutcomeRatioAndStatus(t *testing.T) {
 func TestTableShowsTimedOutMeasurementAsLowerBound(t *testing.T) {
 	r := newResults("2026-01-01T00:00:00Z", "partitions-killed", []float64{3}, []float64{300})
 	r.Measurements[1].AtLeast = true
-	if text := table(outcomes([]*runResults{r})); !strings.Contains(text, "| 3 (once) | more than 300 (once) | 1 : 100 | met |") {
+	if text := formatTable(outcomes([]*runResults{r})); !strings.Contains(text, "| 3 (once) | more than 300 (once) | 1 : 100 | met |") {
 		t.Error(text)
 	}
 }
@@ -120,7 +120,7 @@ func TestOrderAlternatesBetweenRounds(t *testing.T) {
 	pair := []string{"a", "b"}
 	var all []string
 	for round := range 3 {
-		all = append(all, order(round, pair)...)
+		all = append(all, roundOrder(round, pair)...)
 	}
 	if got := strings.Join(all, ""); got != "abbaab" {
 		t.Error(got)

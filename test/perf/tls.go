@@ -14,8 +14,8 @@ import (
 // make the comparison unfair.
 const cipherSuite = "TLS_AES_256_GCM_SHA384"
 
-// encrypted measures produce and fetch over TLS, on a dedicated pair of brokers.
-func (s *suite) encrypted(ctx context.Context) (err error) {
+// measureTLS measures produce and fetch over TLS, on a dedicated pair of brokers.
+func (s *suite) measureTLS(ctx context.Context) (err error) {
 	certs := filepath.Join(s.installation.dir, "certs")
 	if out, err := exec.CommandContext(ctx, s.options.moldau, "certs", "node", "localhost", "--dir", certs).CombinedOutput(); err != nil {
 		return fmt.Errorf("moldau certs: %w\n%s", err, out)

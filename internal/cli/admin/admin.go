@@ -35,8 +35,8 @@ func newCommandGroup(env *cmdline.Env, cmd *cobra.Command) *commandGroup {
 	return &commandGroup{env: env, conn: cmdline.NewConnection(env, cmd), out: cmdline.NewOutput(env, cmd)}
 }
 
-// namedBy lets each subcommand of parent also accept its positional names through a flag, as Kafka's tools do.
-func namedBy(parent *cobra.Command, flag string) {
+// addNameFlags lets each subcommand of parent also accept its positional names through a flag, as Kafka's tools do.
+func addNameFlags(parent *cobra.Command, flag string) {
 	for _, cmd := range parent.Commands() {
 		cmdline.AddNameFlag(cmd, flag)
 	}

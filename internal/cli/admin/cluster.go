@@ -84,13 +84,13 @@ func clusterDescribe(ctx context.Context, s *session, _ []string) error {
 	return s.out.Write(d, func() error {
 		facts := cmdline.NewFacts(s.env)
 		facts.Add("Cluster id", s.env.Bold(d.ClusterID))
-		facts.Add("Controller", number(d.Controller))
+		facts.Add("Controller", formatOptional(d.Controller))
 		brokers := strconv.Itoa(d.Brokers)
 		if d.Fenced > 0 {
 			brokers += ", " + s.env.Bad(fmt.Sprintf("%d of them fenced", d.Fenced))
 		}
 		facts.Add("Brokers", brokers)
-		facts.Add("Controllers", known(int64(d.Controllers)))
+		facts.Add("Controllers", formatKnown(int64(d.Controllers)))
 		facts.Add("Kafka version", d.KafkaVersion)
 		facts.Add("metadata.version", metadata)
 		facts.Add("Topics", d.Topics)
@@ -129,7 +129,7 @@ func clusterNodes(ctx context.Context, s *session, _ []string) error {
 			if !n.Broker {
 				leaders, replicas = "", ""
 			}
-			table.Row(n.NodeID, n.Address(), orEmpty(n.Rack), nodeRoles(&n), paintNodeState(s.env, &n), leaders, replicas, knownSize(orUnknown(n.SizeBytes)), n.Version)
+			table.Row(n.NodeID, n.Address(), orEmpty(n.Rack), nodeRoles(&n), paintNodeState(s.env, &n), leaders, replicas, formatKnownSize(orUnknown(n.SizeBytes)), n.Version)
 		}
 		return table.Write()
 	})

@@ -95,7 +95,7 @@ func healthFacts(env *cmdline.Env, h *admin.ClusterHealth) *cmdline.Facts {
 		state = env.Good("ok")
 	}
 	facts.Add("Health", state)
-	facts.Add("Controller", number(h.Controller))
+	facts.Add("Controller", formatOptional(h.Controller))
 	facts.Add("Brokers", joinIDs(h.Brokers))
 	facts.Add("Fenced", env.Bad(joinIDs(h.Fenced)))
 	facts.Add("Silent controllers", env.Bad(joinIDs(h.SilentVoters)))

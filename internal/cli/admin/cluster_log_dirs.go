@@ -60,7 +60,7 @@ func (c *clusterLogDirs) run(ctx context.Context, s *session, _ []string) error 
 			case d.Cordoned:
 				state = s.env.Warn("cordoned")
 			}
-			table.Row(d.Broker, d.Dir, d.Partitions, human.Bytes(d.SizeBytes), knownSize(orUnknown(d.TotalBytes)), knownSize(orUnknown(d.UsableBytes)), state)
+			table.Row(d.Broker, d.Dir, d.Partitions, human.Bytes(d.SizeBytes), formatKnownSize(orUnknown(d.TotalBytes)), formatKnownSize(orUnknown(d.UsableBytes)), state)
 		}
 		return table.Write()
 	}), err)

@@ -58,12 +58,12 @@ func (s *session) writeStatus(c *admin.ClusterStatus) error {
 		}
 		if c.Quorum != nil {
 			if r := c.Quorum.Replica(n.NodeID); r != nil {
-				lag = number(r.Lag)
+				lag = formatOptional(r.Lag)
 			}
 		}
 		nodes.Row(n.NodeID, n.Address(), orEmpty(n.Rack), nodeRoles(&n), paintNodeState(s.env, &n), leaders, preferred, replicas, lag)
 	}
-	if err := s.section(nodes); err != nil || len(c.Unhealthy) == 0 {
+	if err := s.writeSection(nodes); err != nil || len(c.Unhealthy) == 0 {
 		return err
 	}
 	return s.writeUnhealthy(c.Unhealthy)
@@ -80,7 +80,8 @@ func quorumText(env *cmdline.Env, q *admin.Quorum) string {
 func (s *session) writeUnhealthy(unhealthy []admin.UnhealthyPartition) error {
 	const limit = 20
 	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">LEADER", "REPLICAS", "ISR", "STATE")
-	// Sort by severity. Within one severity, put internal topics last, because they alone would fill the table.
+	// Sort by severity. Within one severity, put internal topics last, because their many partitions would fill the
+	// table.
 	rank := func(p admin.UnhealthyPartition) int {
 		r := 2 * slices.Index([]string{admin.StateOffline, admin.StateUnderMinISR, admin.StateUnderReplicated}, p.State)
 		if strings.HasPrefix(p.Topic, "__") {
@@ -96,9 +97,9 @@ func (s *session) writeUnhealthy(unhealthy []admin.UnhealthyPartition) error {
 		} else if len(p.WaitingFor) > 0 {
 			state = s.env.Bad(p.State + ", waiting for broker " + joinIDs(p.WaitingFor))
 		}
-		table.Row(p.Topic, p.Partition, known(int64(p.Leader)), joinIDs(p.Replicas), joinIDs(p.ISR), state)
+		table.Row(p.Topic, p.Partition, formatKnown(int64(p.Leader)), joinIDs(p.Replicas), joinIDs(p.ISR), state)
 	}
-	if err := s.section(table); err != nil || len(unhealthy) <= limit {
+	if err := s.writeSection(table); err != nil || len(unhealthy) <= limit {
 		return err
 	}
 	command := s.env.Suggest("moldau topics list --unhealthy")

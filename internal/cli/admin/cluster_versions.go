@@ -26,7 +26,7 @@ of "-" means that the feature is disabled.`,
 
 // featureLevelText formats the finalized level with the release that it belongs to.
 func featureLevelText(f *admin.Feature) string {
-	text := number(f.Level)
+	text := formatOptional(f.Level)
 	if f.Level != nil {
 		if name, _, _ := strings.Cut(f.Description(), ":"); name != "" {
 			text += " (" + name + ")"
@@ -43,7 +43,7 @@ func clusterFeatures(ctx context.Context, s *session, _ []string) error {
 	return s.out.Write(features, func() error {
 		table := cmdline.NewTable(s.env, "FEATURE", ">MIN", ">MAX", ">LEVEL", "ABOUT")
 		for _, f := range features {
-			table.Row(f.Feature, f.Min, f.Max, number(f.Level), f.Description())
+			table.Row(f.Feature, f.Min, f.Max, formatOptional(f.Level), f.Description())
 		}
 		return table.Write()
 	})

@@ -43,7 +43,8 @@ func newConfigs(env *cmdline.Env) *cobra.Command {
 	return cmd
 }
 
-// completeResource completes the kind, then the name, then configuration keys followed by end, such as "=".
+// completeResource returns a shell completion for the resource kind, then the resource name, and then configuration
+// keys. Each key is followed by the suffix end, such as "=".
 func (t *commandGroup) completeResource(end string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 		switch len(args) {

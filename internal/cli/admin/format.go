@@ -38,23 +38,23 @@ func joinIDs(nodes []int32) string {
 	return strings.Join(texts, ",")
 }
 
-// known formats a number, or returns "" if it is negative, which means unknown.
-func known(n int64) string {
+// formatKnown formats a number, or returns "" if it is negative, which means unknown.
+func formatKnown(n int64) string {
 	if n < 0 {
 		return ""
 	}
 	return human.Number(n)
 }
 
-// knownSize formats a size, or returns "" if it is negative, which means unknown.
-func knownSize(n int64) string {
+// formatKnownSize formats a size, or returns "" if it is negative, which means unknown.
+func formatKnownSize(n int64) string {
 	if n < 0 {
 		return ""
 	}
 	return human.Bytes(n)
 }
 
-func number[N int16 | int32 | int64](n *N) string {
+func formatOptional[N int16 | int32 | int64](n *N) string {
 	if n == nil || *n < 0 {
 		return ""
 	}
@@ -70,8 +70,8 @@ func abbreviateList(names []string) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
 }
 
-// status colours the status of an item.
-func (s *session) status(status string) string {
+// paintStatus colors the Status field of a result item for a table.
+func (s *session) paintStatus(status string) string {
 	switch {
 	case status == admin.StatusFailed:
 		return s.env.Bad(status)
@@ -82,8 +82,8 @@ func (s *session) status(status string) string {
 	}
 }
 
-// section prints an empty line and then the table.
-func (s *session) section(table *cmdline.Table) error {
+// writeSection prints an empty line and then the table.
+func (s *session) writeSection(table *cmdline.Table) error {
 	if err := s.env.Printf(""); err != nil {
 		return err
 	}

@@ -31,7 +31,7 @@ func (t *commandGroup) addGroupVerbs(noun *cobra.Command) {
 		t.newGroupsList(), t.newGroupsDescribe(), t.newGroupsExplain(), t.newGroupsMembers(),
 		t.newGroupsReset(), t.newGroupsDelete(), t.newGroupsDeleteOffsets(),
 	)
-	namedBy(noun, "group")
+	addNameFlags(noun, "group")
 }
 
 // paintState colours the state of a group.
@@ -48,7 +48,7 @@ func (s *session) paintState(state string) string {
 	}
 }
 
-// groups returns the groups that the arguments select, restricted to the group type of the command.
-func (s *session) groups(sel *selection, args []string) admin.GroupSelection {
+// groupSelection returns the groups that the arguments select, restricted to the group type of the command.
+func (s *session) groupSelection(sel *selection, args []string) admin.GroupSelection {
 	return admin.GroupSelection{Selection: sel.of(args), Type: s.groupType}
 }

@@ -41,7 +41,7 @@ type groupsDelete struct {
 }
 
 func (d *groupsDelete) run(ctx context.Context, s *session, args []string) error {
-	plan, err := s.admin.PlanDeleteGroups(ctx, s.groups(&d.selection, args))
+	plan, err := s.admin.PlanDeleteGroups(ctx, s.groupSelection(&d.selection, args))
 	if err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func (d *groupsDelete) run(ctx context.Context, s *session, args []string) error
 	return cmp.Or(s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "~GROUP", "STATE", ">MEMBERS", "STATUS")
 		for _, r := range rows {
-			table.Row(r.Group, r.State, r.Members, s.status(r.Status))
+			table.Row(r.Group, r.State, r.Members, s.paintStatus(r.Status))
 		}
 		return table.WriteUnlessEmpty()
 	}), plan.Err())

@@ -62,7 +62,7 @@ func (d *groupsDeleteOffsets) run(ctx context.Context, s *session, args []string
 	return cmp.Or(s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", offsetColumn(g.Type), "STATUS")
 		for _, r := range rows {
-			table.Row(r.Topic, r.Partition, r.Offset, s.status(r.Status))
+			table.Row(r.Topic, r.Partition, r.Offset, s.paintStatus(r.Status))
 		}
 		return table.WriteUnlessEmpty()
 	}), plan.Err())

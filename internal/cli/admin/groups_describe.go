@@ -42,7 +42,7 @@ type groupsDescribe struct {
 
 func (d *groupsDescribe) run(ctx context.Context, s *session, args []string) error {
 	described, err := s.admin.DescribeGroups(ctx, admin.DescribeGroupsRequest{
-		GroupSelection: s.groups(&d.selection, args), LaggingOnly: d.lagOnly,
+		GroupSelection: s.groupSelection(&d.selection, args), LaggingOnly: d.lagOnly,
 	})
 	if isFatal(err) {
 		return err
@@ -73,13 +73,13 @@ func (s *session) writeGroup(g admin.GroupDescription) error {
 	}
 	facts.Add("Coordinator", g.Coordinator)
 	facts.Add("Members", len(g.Members))
-	facts.Add("Lag", number(g.Lag))
+	facts.Add("Lag", formatOptional(g.Lag))
 	if err := facts.Write(); err != nil || len(g.Partitions) == 0 {
 		return err
 	}
 	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", offsetColumn(g.Type), ">END", ">LAG", "~MEMBER", "~CLIENT", "HOST")
 	for _, p := range g.Partitions {
-		cells := []any{p.Topic, p.Partition, number(p.CommittedOffset), number(p.EndOffset), s.paintLag(p.Lag)}
+		cells := []any{p.Topic, p.Partition, formatOptional(p.CommittedOffset), formatOptional(p.EndOffset), s.paintLag(p.Lag)}
 		if n := len(p.Members); n > 1 {
 			cells = append(cells, human.Count(n, "member"))
 		} else if n == 1 {
@@ -87,7 +87,7 @@ func (s *session) writeGroup(g admin.GroupDescription) error {
 		}
 		table.Row(cells...)
 	}
-	return s.section(table)
+	return s.writeSection(table)
 }
 
 // typeText formats the group type. It adds the protocol type of a classic group, such as "consumer" or "connect".
@@ -100,7 +100,7 @@ func typeText(groupType, protocolType string) string {
 
 func (s *session) paintLag(lag *int64) string {
 	if lag == nil || *lag == 0 {
-		return number(lag)
+		return formatOptional(lag)
 	}
-	return s.env.Warn(number(lag))
+	return s.env.Warn(formatOptional(lag))
 }

@@ -52,7 +52,7 @@ func (e *groupsExplain) run(ctx context.Context, s *session, args []string) erro
 		return cmdline.Usagef("--tolerance %v: want a time such as 40s", e.tolerance)
 	}
 	explained, err := s.admin.ExplainGroups(ctx, admin.ExplainGroupsRequest{
-		GroupSelection: s.groups(&e.selection, args), Tolerance: e.tolerance, SampleKeys: !e.noKeys,
+		GroupSelection: s.groupSelection(&e.selection, args), Tolerance: e.tolerance, SampleKeys: !e.noKeys,
 	})
 	if isFatal(err) {
 		return err

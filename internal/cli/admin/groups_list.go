@@ -67,7 +67,7 @@ func (l *groupsList) run(ctx context.Context, s *session, args []string) error {
 	return cmp.Or(s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "~GROUP", "TYPE", "STATE", ">MEMBERS", ">LAG", ">COORDINATOR")
 		for _, r := range rows {
-			table.Row(r.Group, r.Type, s.paintState(r.State), r.Members, number(r.Lag), r.Coordinator)
+			table.Row(r.Group, r.Type, s.paintState(r.State), r.Members, formatOptional(r.Lag), r.Coordinator)
 		}
 		return table.Write()
 	}), err)

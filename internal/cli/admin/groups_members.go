@@ -32,7 +32,7 @@ partitions, the target assignment follows. Members of a streams group also show 
 type groupsMembers struct{ selection }
 
 func (m *groupsMembers) run(ctx context.Context, s *session, args []string) error {
-	groups, err := s.admin.ListGroupMembers(ctx, s.groups(&m.selection, args))
+	groups, err := s.admin.ListGroupMembers(ctx, s.groupSelection(&m.selection, args))
 	if isFatal(err) {
 		return err
 	}

@@ -174,7 +174,7 @@ func (r *groupsReset) readFile(s *session) (map[string]map[int32]int64, error) {
 func (s *session) movedTable(groupType string, rows []admin.MovedOffset) *cmdline.Table {
 	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", offsetColumn(groupType), ">NEW", ">LAG", "STATUS")
 	for _, r := range rows {
-		table.Row(r.Topic, r.Partition, number(r.Before), r.Offset, r.Lag, s.status(r.Status))
+		table.Row(r.Topic, r.Partition, formatOptional(r.Before), r.Offset, r.Lag, s.paintStatus(r.Status))
 	}
 	return table
 }

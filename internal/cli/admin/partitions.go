@@ -29,7 +29,7 @@ working. 'moldau partitions status' shows the progress, also from another machin
 	}
 	t := newCommandGroup(env, cmd)
 	cmd.AddCommand(t.newPartitionsStatus(), t.newPartitionsMove(), t.newPartitionsBalance(), t.newPartitionsThrottle(), t.newPartitionsElect(), t.newPartitionsCancel())
-	namedBy(cmd, "topic")
+	addNameFlags(cmd, "topic")
 	return cmd
 }
 
@@ -58,7 +58,7 @@ func (s *session) writeMoves(all []admin.Reassignment) error {
 			if d := r.LogDir; d != nil {
 				adding, removing = inLogDir(d.Broker, d.To), inLogDir(d.Broker, d.From)
 			}
-			table.Row(r.Topic, r.Partition, joinIDs(r.Replicas), adding, removing, knownSize(orUnknown(r.CopiedBytes)), knownSize(orUnknown(r.SizeBytes)))
+			table.Row(r.Topic, r.Partition, joinIDs(r.Replicas), adding, removing, formatKnownSize(orUnknown(r.CopiedBytes)), formatKnownSize(orUnknown(r.SizeBytes)))
 		}
 		return table.Write()
 	})

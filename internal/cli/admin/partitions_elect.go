@@ -65,7 +65,7 @@ func (s *session) writeElections(elections []admin.Election) error {
 	return s.out.Write(elections, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">FROM", ">TO", "STATUS")
 		for _, e := range elections {
-			table.Row(e.Topic, e.Partition, known(int64(e.Previous)), known(int64(e.Leader)), s.status(e.Status))
+			table.Row(e.Topic, e.Partition, formatKnown(int64(e.Previous)), formatKnown(int64(e.Leader)), s.paintStatus(e.Status))
 		}
 		return table.Write()
 	})

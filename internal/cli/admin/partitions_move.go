@@ -103,7 +103,7 @@ func (s *session) readPlan(name string) ([]admin.PlannedMove, error) {
 		if err != nil {
 			return nil, cmdline.Usagef("--plan: %w", err)
 		}
-		defer func() { _ = file.Close() }() // The file was only read, so an error is harmless.
+		defer func() { _ = file.Close() }() // The file was only read, so a close error is harmless.
 		in = file
 	}
 	var plan admin.ReassignmentPlan
@@ -197,7 +197,7 @@ func (s *session) writePlan(plan *admin.ReassignmentPlan) error {
 	return s.out.Write(plan, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", "FROM", "TO", ">COPY", "STATUS")
 		for _, p := range plan.Partitions {
-			table.Row(p.Topic, p.Partition, joinIDs(p.Previous), p.Destination(), knownSize(orUnknown(p.CopyBytes)), s.status(p.Status))
+			table.Row(p.Topic, p.Partition, joinIDs(p.Previous), p.Destination(), formatKnownSize(orUnknown(p.CopyBytes)), s.paintStatus(p.Status))
 		}
 		return table.Write()
 	})

@@ -70,9 +70,9 @@ func quorumDescribe(ctx context.Context, s *session, _ []string) error {
 			case r.Voter:
 				role = "voter"
 			}
-			table.Row(r.NodeID, role, r.Address(), number(r.LogEndOffset), number(r.Lag), orEmpty(r.LastFetch), orEmpty(r.LastCaughtUp), orEmpty(r.DirectoryID))
+			table.Row(r.NodeID, role, r.Address(), formatOptional(r.LogEndOffset), formatOptional(r.Lag), orEmpty(r.LastFetch), orEmpty(r.LastCaughtUp), orEmpty(r.DirectoryID))
 		}
-		return s.section(table)
+		return s.writeSection(table)
 	})
 }
 
@@ -178,7 +178,7 @@ func (r *quorumRemove) run(ctx context.Context, s *session, args []string) error
 func (s *session) writeVoter(result *admin.VoterChange) error {
 	return s.out.Write(result, func() error {
 		table := cmdline.NewTable(s.env, ">NODE", "STATUS", "VOTERS")
-		table.Row(result.NodeID, s.status(result.Status), joinIDs(result.Voters))
+		table.Row(result.NodeID, s.paintStatus(result.Status), joinIDs(result.Voters))
 		return table.Write()
 	})
 }

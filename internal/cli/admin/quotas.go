@@ -139,7 +139,7 @@ func (s *session) quotaTable(all []admin.Quota, more ...string) *cmdline.Table {
 		if strings.HasSuffix(l.Key, "byte_rate") && l.Value < math.MaxInt64 {
 			value = human.Bytes(int64(l.Value)) + "/s"
 		}
-		table.Row([]any{cmp.Or(l.User, "-"), cmp.Or(l.ClientID, "-"), cmp.Or(l.IP, "-"), l.Key, value, s.status(l.Status)}[:len(columns)]...)
+		table.Row([]any{cmp.Or(l.User, "-"), cmp.Or(l.ClientID, "-"), cmp.Or(l.IP, "-"), l.Key, value, s.paintStatus(l.Status)}[:len(columns)]...)
 	}
 	return table
 }

@@ -28,7 +28,7 @@ reports each failure, and exits with 1.`,
 		t.newTopicsList(), t.newTopicsCreate(), t.newTopicsDescribe(), t.newTopicsAlter(), t.newTopicsAddPartitions(),
 		t.newTopicsDelete(), t.newTopicsDeleteRecords(), t.newTopicsOffsets(),
 	)
-	namedBy(cmd, "topic")
+	addNameFlags(cmd, "topic")
 	return cmd
 }
 

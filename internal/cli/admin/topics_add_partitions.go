@@ -50,7 +50,7 @@ func (a *topicsAddPartitions) run(ctx context.Context, s *session, args []string
 	return cmp.Or(s.out.Write(topics, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITIONS", "STATUS")
 		for _, t := range topics {
-			table.Row(t.Topic, number(t.Partitions), s.status(t.Status))
+			table.Row(t.Topic, formatOptional(t.Partitions), s.paintStatus(t.Status))
 		}
 		return table.WriteUnlessEmpty()
 	}), err)

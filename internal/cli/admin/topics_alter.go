@@ -97,7 +97,7 @@ func (s *session) writeAltered(results []admin.AlteredConfigs, err error) error 
 		table := cmdline.NewTable(s.env, "KIND", "~NAME", "~CHANGE", "STATUS")
 		for _, r := range results {
 			for _, text := range r.Changes {
-				table.Row(r.Kind, r.Name, text, s.status(r.Status))
+				table.Row(r.Kind, r.Name, text, s.paintStatus(r.Status))
 			}
 		}
 		return table.WriteUnlessEmpty()

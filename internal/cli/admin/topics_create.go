@@ -60,7 +60,7 @@ func (c *topicsCreate) run(ctx context.Context, s *session, args []string) error
 	if err := s.writeChanged(topics); err != nil {
 		return err
 	}
-	// All new topics have the same configuration, so it is enough to check one.
+	// All new topics have the same configuration, so check only one of them for ineffective settings.
 	if i := slices.IndexFunc(topics, func(t admin.ChangedTopic) bool { return t.Status == admin.StatusCreated }); i >= 0 {
 		s.writeNotes(s.admin.IneffectiveTopicSettings(ctx, topics[i].Topic, configs))
 	}
@@ -72,7 +72,7 @@ func (s *session) writeChanged(topics []admin.ChangedTopic) error {
 	return s.out.Write(topics, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITIONS", ">REPLICAS", "STATUS")
 		for _, t := range topics {
-			table.Row(t.Topic, number(t.Partitions), number(t.Replicas), s.status(t.Status))
+			table.Row(t.Topic, formatOptional(t.Partitions), formatOptional(t.Replicas), s.paintStatus(t.Status))
 		}
 		return table.Write()
 	})

@@ -73,7 +73,7 @@ func (d *topicsDelete) confirmDeletion(ctx context.Context, s *session, topics [
 func (s *session) deletedTable(topics []admin.DeletedTopic) *cmdline.Table {
 	table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITIONS", ">RECORDS", ">SIZE", "STATUS")
 	for _, t := range topics {
-		table.Row(t.Topic, t.Partitions, known(orUnknown(t.Records)), knownSize(orUnknown(t.SizeBytes)), s.status(t.Status))
+		table.Row(t.Topic, t.Partitions, formatKnown(orUnknown(t.Records)), formatKnownSize(orUnknown(t.SizeBytes)), s.paintStatus(t.Status))
 	}
 	return table
 }

@@ -91,7 +91,7 @@ func (d *topicsDeleteRecords) run(ctx context.Context, s *session, args []string
 	return cmp.Or(s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">START", ">NEW-START", ">RECORDS", "STATUS")
 		for _, r := range rows {
-			table.Row(r.Topic, r.Partition, r.Before, r.After, r.Records, s.status(r.Status))
+			table.Row(r.Topic, r.Partition, r.Before, r.After, r.Records, s.paintStatus(r.Status))
 		}
 		return table.WriteUnlessEmpty()
 	}), plan.Err())

@@ -72,30 +72,30 @@ func (s *session) writeTopic(t admin.TopicDescription) error {
 	}
 	facts.Add("Partitions", len(t.Partitions))
 	facts.Add("Replicas", t.Replicas)
-	facts.Add("Records", known(orUnknown(t.Records)))
-	facts.Add("Size", knownSize(orUnknown(t.SizeBytes)))
+	facts.Add("Records", formatKnown(orUnknown(t.Records)))
+	facts.Add("Size", formatKnownSize(orUnknown(t.SizeBytes)))
 	facts.Add("Health", paintTopicHealth(s.env, t.Health))
 	if err := facts.Write(); err != nil {
 		return err
 	}
 	table := cmdline.NewTable(s.env, ">PARTITION", ">LEADER", ">EPOCH", "REPLICAS", "ISR", ">START", ">END", ">SIZE")
 	for _, p := range t.Partitions {
-		leader, isr := known(int64(p.Leader)), joinIDs(p.ISR)
+		leader, isr := formatKnown(int64(p.Leader)), joinIDs(p.ISR)
 		if p.Leader < 0 {
 			leader = s.env.Bad("none")
 		}
 		if len(p.ISR) < len(p.Replicas) {
 			isr = s.env.Warn(isr)
 		}
-		table.Row(p.Partition, leader, p.LeaderEpoch, joinIDs(p.Replicas), isr, number(p.StartOffset), number(p.EndOffset), knownSize(orUnknown(p.SizeBytes)))
+		table.Row(p.Partition, leader, p.LeaderEpoch, joinIDs(p.Replicas), isr, formatOptional(p.StartOffset), formatOptional(p.EndOffset), formatKnownSize(orUnknown(p.SizeBytes)))
 	}
-	if err := s.section(table); err != nil {
+	if err := s.writeSection(table); err != nil {
 		return err
 	}
 	if err := s.writeCleaner(t.Partitions); err != nil || len(t.Configs) == 0 {
 		return err
 	}
-	return s.section(s.configTable(t.Configs))
+	return s.writeSection(s.configTable(t.Configs))
 }
 
 // writeCleaner prints the log cleaner's state for the partitions that report it.
@@ -112,7 +112,7 @@ func (s *session) writeCleaner(partitions []admin.PartitionDescription) error {
 			state += s.env.Warn("; keeps tombstones until all replicas are in sync")
 		}
 		ratio := fmt.Sprintf("%.2f", float64(c.DirtyBytes)/float64(max(c.CleanBytes+c.DirtyBytes, 1)))
-		table.Row(p.Partition, number(&c.FirstDirtyOffset), knownSize(c.CleanBytes), knownSize(c.DirtyBytes), knownSize(c.WaitingBytes), ratio, state)
+		table.Row(p.Partition, formatOptional(&c.FirstDirtyOffset), formatKnownSize(c.CleanBytes), formatKnownSize(c.DirtyBytes), formatKnownSize(c.WaitingBytes), ratio, state)
 	}
-	return s.section(table)
+	return s.writeSection(table)
 }

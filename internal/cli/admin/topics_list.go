@@ -53,7 +53,7 @@ func (l *topicsList) run(ctx context.Context, s *session, args []string) error {
 	return s.out.Write(topics, func() error {
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITIONS", ">REPLICAS", ">RECORDS", ">SIZE", "HEALTH")
 		for _, topic := range topics {
-			table.Row(topic.Topic, topic.Partitions, topic.Replicas, known(orUnknown(topic.Records)), knownSize(orUnknown(topic.SizeBytes)), paintTopicHealth(s.env, topic.Health))
+			table.Row(topic.Topic, topic.Partitions, topic.Replicas, formatKnown(orUnknown(topic.Records)), formatKnownSize(orUnknown(topic.SizeBytes)), paintTopicHealth(s.env, topic.Health))
 		}
 		return table.Write()
 	})

@@ -70,7 +70,7 @@ func (o *topicsOffsets) table(s *session, rows []admin.PartitionOffsets) *cmdlin
 	}
 	table := cmdline.NewTable(s.env, columns...)
 	for _, r := range rows {
-		cells := []any{r.Topic, r.Partition, number(r.StartOffset), number(r.EndOffset), number(r.Records)}
+		cells := []any{r.Topic, r.Partition, formatOptional(r.StartOffset), formatOptional(r.EndOffset), formatOptional(r.Records)}
 		if o.at != "" {
 			cells = append(cells, timestampCells(r.At)...)
 		}
@@ -86,5 +86,5 @@ func timestampCells(f *admin.TimestampOffset) []any {
 	if f == nil {
 		return []any{"", ""}
 	}
-	return []any{number(f.Offset), orEmpty(f.Timestamp)}
+	return []any{formatOptional(f.Offset), orEmpty(f.Timestamp)}
 }

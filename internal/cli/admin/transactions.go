@@ -30,19 +30,19 @@ record of the oldest transaction that is open there: the last stable offset.`,
 	}
 	t := newCommandGroup(env, cmd)
 	cmd.AddCommand(t.newTransactionsList(), t.newTransactionsDescribe(), t.newTransactionsAbort())
-	namedBy(cmd, "transactional-id")
+	addNameFlags(cmd, "transactional-id")
 	cmd.AddCommand(t.newTransactionsFindHanging())
 	return cmd
 }
 
-func openFor(t *admin.Transaction) string {
+func formatOpenFor(t *admin.Transaction) string {
 	if t.OpenForMs == nil {
 		return ""
 	}
 	return human.Duration(time.Duration(*t.OpenForMs) * time.Millisecond)
 }
 
-func transactionTimeout(t *admin.Transaction) string {
+func formatTransactionTimeout(t *admin.Transaction) string {
 	return human.Duration(time.Duration(t.TimeoutMs) * time.Millisecond)
 }
 
@@ -96,7 +96,7 @@ func (l *transactionsList) run(ctx context.Context, s *session, args []string) e
 	return s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "~TRANSACTIONAL ID", "STATE", ">OPEN FOR", ">TIMEOUT", ">PRODUCER", ">EPOCH", ">COORDINATOR")
 		for _, t := range rows {
-			table.Row(t.TransactionalID, t.State, openFor(&t), transactionTimeout(&t), t.ProducerID, t.ProducerEpoch, t.Coordinator)
+			table.Row(t.TransactionalID, t.State, formatOpenFor(&t), formatTransactionTimeout(&t), t.ProducerID, t.ProducerEpoch, t.Coordinator)
 		}
 		return table.Write()
 	})
@@ -125,8 +125,8 @@ func describeTransaction(ctx context.Context, s *session, args []string) error {
 		facts := cmdline.NewFacts(s.env)
 		facts.Add("Transactional id", t.TransactionalID)
 		facts.Add("State", t.State)
-		facts.Add("Open for", openFor(&t.Transaction))
-		facts.Add("Timeout", transactionTimeout(&t.Transaction))
+		facts.Add("Open for", formatOpenFor(&t.Transaction))
+		facts.Add("Timeout", formatTransactionTimeout(&t.Transaction))
 		facts.Add("Producer", fmt.Sprintf("%d, epoch %d", t.ProducerID, t.ProducerEpoch))
 		facts.Add("Coordinator", t.Coordinator)
 		if err := facts.Write(); err != nil || len(t.Partitions) == 0 {
@@ -134,7 +134,7 @@ func describeTransaction(ctx context.Context, s *session, args []string) error {
 		}
 		table := cmdline.NewTable(s.env, "~TOPIC", ">PARTITION", ">START OFFSET", ">HELD BACK")
 		for _, h := range t.Partitions {
-			table.Row(h.Topic, h.Partition, number(h.StartOffset), number(h.HeldBack))
+			table.Row(h.Topic, h.Partition, formatOptional(h.StartOffset), formatOptional(h.HeldBack))
 		}
 		return errors.Join(s.env.Printf(""), table.Write())
 	}), err)

@@ -180,7 +180,7 @@ func (d *usersDelete) run(ctx context.Context, s *session, args []string) error 
 	return cmp.Or(s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "~USER", "MECHANISM", "STATUS")
 		for _, r := range rows {
-			table.Row(r.User, r.Mechanism, s.status(r.Status))
+			table.Row(r.User, r.Mechanism, s.paintStatus(r.Status))
 		}
 		return table.WriteUnlessEmpty()
 	}), plan.Err())

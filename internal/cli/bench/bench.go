@@ -52,8 +52,8 @@ type session struct {
 	window   loadgen.Window
 	bytes    human.Size
 	maxBytes human.Size
-	// forNewTopic lists the given flags that apply only if the run creates the topic.
-	forNewTopic []string
+	// newTopicFlags lists the given flags that apply only if the run creates the topic.
+	newTopicFlags []string
 
 	against     []string
 	rounds      int
@@ -107,7 +107,7 @@ func (s *session) prepare(cmd *cobra.Command) error {
 	if s.bytes > 0 && !cmd.Flags().Changed("duration") {
 		s.window.Duration = 0
 	}
-	s.forNewTopic = cmdline.Given(cmd, "partitions", "replicas", "config")
+	s.newTopicFlags = cmdline.Given(cmd, "partitions", "replicas", "config")
 	s.topic.Configs = map[string]string{}
 	for _, pair := range s.configs {
 		key, value, ok := strings.Cut(pair, "=")
@@ -173,7 +173,7 @@ func (s *session) run(ctx context.Context, load func(*loadgen.Cluster, loadgen.T
 	}
 	defer b.Close()
 	comparison, err := loadgen.Compare(ctx, a, b, s.rounds, measured, func(round int, c *loadgen.Cluster) {
-		progress.Update("round %d of %d on %s", round+1, s.rounds, name(c))
+		progress.Update("round %d of %d on %s", round+1, s.rounds, clusterLabel(c))
 	})
 	progress.Done()
 	if err != nil {
@@ -185,7 +185,7 @@ func (s *session) run(ctx context.Context, load func(*loadgen.Cluster, loadgen.T
 // noteExistingTopic warns about flags that do not apply because the topic exists. This is not an error, so that a
 // command with --keep can be repeated.
 func (s *session) noteExistingTopic(ctx context.Context) {
-	if s.topic.Name == "" || len(s.forNewTopic) == 0 {
+	if s.topic.Name == "" || len(s.newTopicFlags) == 0 {
 		return
 	}
 	admin, err := s.connection.Admin(ctx)
@@ -195,7 +195,7 @@ func (s *session) noteExistingTopic(ctx context.Context) {
 	defer admin.Close()
 	if topics, err := admin.ListTopics(ctx, s.topic.Name); err == nil && topics.Has(s.topic.Name) {
 		s.env.Notef("topic %s exists and is used as it is: ignoring %s",
-			s.topic.Name, strings.Join(s.forNewTopic, ", "))
+			s.topic.Name, strings.Join(s.newTopicFlags, ", "))
 	}
 }
 
@@ -215,12 +215,12 @@ func (s *session) open(ctx context.Context, brokers []string, pids []int) (*load
 	return c, nil
 }
 
-// name returns the label of a cluster in the output.
-func name(c *loadgen.Cluster) string { return strings.Join(c.Info().Bootstrap, ",") }
+// clusterLabel returns the label of a cluster in the output.
+func clusterLabel(c *loadgen.Cluster) string { return strings.Join(c.Info().Bootstrap, ",") }
 
 // progressLine returns the progress of a run as one line.
 func (s *session) progressLine(c *loadgen.Cluster, p loadgen.Progress) string {
-	line := fmt.Sprintf("%s  %s", name(c), human.Duration(p.Elapsed.Truncate(time.Second)))
+	line := fmt.Sprintf("%s  %s", clusterLabel(c), human.Duration(p.Elapsed.Truncate(time.Second)))
 	if p.Total > 0 {
 		line += " of " + human.Duration(p.Total)
 	}
@@ -228,5 +228,5 @@ func (s *session) progressLine(c *loadgen.Cluster, p loadgen.Progress) string {
 		return line + " of warm-up"
 	}
 	return fmt.Sprintf("%s  %s  %s requests/s  %s records/s  p50 %s  p99 %s", line,
-		throughput(p.Bytes), thousands(p.Requests), thousands(p.Records), millis(p.P50.Seconds()*1e3), millis(p.P99.Seconds()*1e3))
+		formatThroughput(p.Bytes), formatThousands(p.Requests), formatThousands(p.Records), formatMillis(p.P50.Seconds()*1e3), formatMillis(p.P99.Seconds()*1e3))
 }

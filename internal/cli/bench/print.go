@@ -15,19 +15,19 @@ import (
 // writeResult prints a benchmark result in human-readable form.
 func (s *session) writeResult(r *loadgen.Result) error {
 	facts := cmdline.NewFacts(s.env)
-	facts.Add("Throughput", joinNonEmpty(throughput(r.BytesPerSecond()), thousands(r.RequestsPerSecond())+" requests/s", thousands(r.RecordsPerSecond())+" records/s"))
+	facts.Add("Throughput", joinNonEmpty(formatThroughput(r.BytesPerSecond()), formatThousands(r.RequestsPerSecond())+" requests/s", formatThousands(r.RecordsPerSecond())+" records/s"))
 	if r.Transactions > 0 {
-		facts.Add("Commits", thousands(r.TransactionsPerSecond())+" transactions/s")
+		facts.Add("Commits", formatThousands(r.TransactionsPerSecond())+" transactions/s")
 	}
 	if l := r.Latency; l != nil {
-		facts.Add("Latency", joinNonEmpty("p50 "+millis(l.P50), "p90 "+millis(l.P90), "p99 "+millis(l.P99), "p99.9 "+millis(l.P999), "max "+millis(l.Max)))
+		facts.Add("Latency", joinNonEmpty("p50 "+formatMillis(l.P50), "p90 "+formatMillis(l.P90), "p99 "+formatMillis(l.P99), "p99.9 "+formatMillis(l.P999), "max "+formatMillis(l.Max)))
 	}
 	if l := r.Load.Late; l != nil {
-		facts.Add("Load", joinNonEmpty("woke up late by p50 "+millis(l.P50), "p99 "+millis(l.P99), "p99.9 "+millis(l.P999), "max "+millis(l.Max)))
+		facts.Add("Load", joinNonEmpty("woke up late by p50 "+formatMillis(l.P50), "p99 "+formatMillis(l.P99), "p99.9 "+formatMillis(l.P999), "max "+formatMillis(l.Max)))
 	}
 	if u := r.Broker; u != nil {
 		facts.Add("Broker", joinNonEmpty(fmt.Sprintf("%.2f cores", u.Cores), formatCost(u.CPUMicrosPerRequest, "µs of CPU per request"),
-			formatCost(u.CPUSecondsPerGB, "s of CPU per GB"), "RSS "+human.Bytes(u.RSS), "pid "+pids(u.PIDs)))
+			formatCost(u.CPUSecondsPerGB, "s of CPU per GB"), "RSS "+human.Bytes(u.RSS), "pid "+formatPIDs(u.PIDs)))
 	}
 	if err := facts.Write(); err != nil {
 		return err
@@ -38,8 +38,8 @@ func (s *session) writeResult(r *loadgen.Result) error {
 	return nil
 }
 
-// saturated is the CPU utilization above which the load generator itself may be the bottleneck.
-const saturated = 0.9
+// saturationThreshold is the CPU utilization above which the load generator itself may be the bottleneck.
+const saturationThreshold = 0.9
 
 // notes returns the caveats that are needed to interpret a result.
 func notes(r *loadgen.Result) []string {
@@ -60,7 +60,7 @@ func notes(r *loadgen.Result) []string {
 	if r.Missing > 0 {
 		add("%s were acknowledged but never consumed.", human.Count(r.Missing, "record"))
 	}
-	if available := float64(r.Load.MaxProcs) * r.Seconds; r.Load.CPUSeconds > saturated*available && available > 0 {
+	if available := float64(r.Load.MaxProcs) * r.Seconds; r.Load.CPUSeconds > saturationThreshold*available && available > 0 {
 		add("The load generator used all its CPUs and may have been the bottleneck.")
 	}
 	return notes
@@ -70,12 +70,12 @@ func notes(r *loadgen.Result) []string {
 func (s *session) writeComparison(a, b *loadgen.Cluster, c *loadgen.Comparison) error {
 	t := cmdline.NewTable(s.env, "METRIC", "UNIT", ">A", "A MIN … MAX", ">B", "B MIN … MAX", ">A : B")
 	for _, m := range c.Metrics {
-		t.Row(m.Name, m.Unit, significant(m.A.Median), spread(m.A), significant(m.B.Median), spread(m.B), s.formatRatio(m))
+		t.Row(m.Name, m.Unit, formatSignificant(m.A.Median), formatSpread(m.A), formatSignificant(m.B.Median), formatSpread(m.B), s.formatRatio(m))
 	}
 	if err := t.Write(); err != nil {
 		return err
 	}
-	s.env.Notef("A is %s, B is %s; medians of %s on each, alternating.", name(a), name(b), human.Count(len(c.A), "round"))
+	s.env.Notef("A is %s, B is %s; medians of %s on each, alternating.", clusterLabel(a), clusterLabel(b), human.Count(len(c.A), "round"))
 	return nil
 }
 
@@ -84,7 +84,7 @@ func (s *session) formatRatio(m loadgen.Metric) string {
 	if m.Ratio == 0 {
 		return ""
 	}
-	text := significant(m.Ratio)
+	text := formatSignificant(m.Ratio)
 	const same = 0.05
 	switch better := (m.Ratio > 1) == m.HigherIsBetter; {
 	case math.Abs(m.Ratio-1) < same:
@@ -96,7 +96,9 @@ func (s *session) formatRatio(m loadgen.Metric) string {
 	}
 }
 
-func spread(s loadgen.Spread) string { return significant(s.Min) + " … " + significant(s.Max) }
+func formatSpread(s loadgen.Spread) string {
+	return formatSignificant(s.Min) + " … " + formatSignificant(s.Max)
+}
 
 // joinNonEmpty joins the non-empty strings with spaces.
 func joinNonEmpty(numbers ...string) string {
@@ -108,10 +110,10 @@ func formatCost(n float64, unit string) string {
 	if n == 0 {
 		return ""
 	}
-	return significant(n) + " " + unit
+	return formatSignificant(n) + " " + unit
 }
 
-func pids(ids []int) string {
+func formatPIDs(ids []int) string {
 	texts := make([]string, len(ids))
 	for i, id := range ids {
 		texts[i] = strconv.Itoa(id)
@@ -119,31 +121,31 @@ func pids(ids []int) string {
 	return strings.Join(texts, ",")
 }
 
-// throughput formats bytes per second in decimal units, as is usual for disks and networks.
-func throughput(n float64) string {
+// formatThroughput formats bytes per second in decimal units, as is usual for disks and networks.
+func formatThroughput(n float64) string {
 	switch {
 	case n >= 1e9:
-		return significant(n/1e9) + " GB/s"
+		return formatSignificant(n/1e9) + " GB/s"
 	case n >= 1e6:
-		return significant(n/1e6) + " MB/s"
+		return formatSignificant(n/1e6) + " MB/s"
 	default:
-		return significant(n/1e3) + " kB/s"
+		return formatSignificant(n/1e3) + " kB/s"
 	}
 }
 
-// millis formats a duration that is given in milliseconds.
-func millis(ms float64) string {
+// formatMillis formats a duration that is given in milliseconds.
+func formatMillis(ms float64) string {
 	if ms < 1 {
-		return significant(ms*1e3) + " µs"
+		return formatSignificant(ms*1e3) + " µs"
 	}
-	return significant(ms) + " ms"
+	return formatSignificant(ms) + " ms"
 }
 
-// significant formats a number with at least three significant digits.
-func significant(n float64) string {
+// formatSignificant formats a number with at least three significant digits.
+func formatSignificant(n float64) string {
 	switch a := math.Abs(n); {
 	case a >= 1000:
-		return thousands(n)
+		return formatThousands(n)
 	case a >= 100:
 		return strconv.FormatFloat(n, 'f', 0, 64)
 	case a >= 10:
@@ -155,8 +157,8 @@ func significant(n float64) string {
 	}
 }
 
-// thousands rounds a number and formats it with thousands separators.
-func thousands(n float64) string {
+// formatThousands rounds a number and formats it with thousands separators.
+func formatThousands(n float64) string {
 	text := strconv.FormatInt(int64(math.Round(n)), 10)
 	for at := len(text) - 3; at > 0; at -= 3 {
 		text = text[:at] + "," + text[at:]

@@ -9,17 +9,17 @@ import (
 
 func TestNumberFormatting(t *testing.T) {
 	for n, want := range map[float64]string{0: "0", 0.01234: "0.0123", 0.5: "0.5", 1.234: "1.23", 12.34: "12.3", 123.4: "123", 1234.4: "1,234", 1234567: "1,234,567"} {
-		if got := significant(n); got != want {
+		if got := formatSignificant(n); got != want {
 			t.Errorf("%v: %s, want %s", n, got, want)
 		}
 	}
 	for n, want := range map[float64]string{1.5e9: "1.50 GB/s", 2e6: "2.00 MB/s", 500: "0.5 kB/s"} {
-		if got := throughput(n); got != want {
+		if got := formatThroughput(n); got != want {
 			t.Errorf("%v: %s, want %s", n, got, want)
 		}
 	}
 	for ms, want := range map[float64]string{0.139: "139 µs", 12.5: "12.5 ms"} {
-		if got := millis(ms); got != want {
+		if got := formatMillis(ms); got != want {
 			t.Errorf("%v: %s, want %s", ms, got, want)
 		}
 	}

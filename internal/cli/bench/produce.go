@@ -40,7 +40,7 @@ several Produce requests in flight.`,
 		Args: cmdline.Args(0, 0),
 	}
 	f := &produceFlags{session: newSession(env, cmd)}
-	f.common(cmd, 4, 4, 1<<10)
+	f.addCommonFlags(cmd, 4, 4, 1<<10)
 	f.batchSize = 64 << 10
 	cmd.Flags().Var(&f.batchSize, "batch-size", "maximum `size` of a batch before compression (batch.size)")
 	cmd.Flags().IntVar(&f.options.BatchesPerRequest, "batches-per-request", 1, "how many partitions one request writes to")
@@ -63,13 +63,13 @@ requests are typical of clients that wait for each record or write rarely.`,
 		Args: cmdline.Args(0, 0),
 	}
 	f := &produceFlags{session: newSession(env, cmd), codec: compress.None.String()}
-	f.common(cmd, 64, 1, 100)
+	f.addCommonFlags(cmd, 64, 1, 100)
 	cmd.RunE = f.runE(loadgen.ScenarioRequests)
 	return cmd
 }
 
-// common adds the flags that 'bench produce' and 'bench requests' share, with the given defaults.
-func (f *produceFlags) common(cmd *cobra.Command, connections, inFlight int, recordSize human.Size) {
+// addCommonFlags adds the flags that 'bench produce' and 'bench requests' share, with the given defaults.
+func (f *produceFlags) addCommonFlags(cmd *cobra.Command, connections, inFlight int, recordSize human.Size) {
 	f.recordSize = recordSize
 	flags := cmd.Flags()
 	flags.IntVarP(&f.options.Connections, "connections", "c", connections, "number of concurrent connections")

@@ -61,7 +61,7 @@ A running node reloads the new file automatically.`,
 	cmd.AddCommand(&cobra.Command{
 		Use: "ca [NAME]", Short: "Create the certificate authority (CA)", Example: `  moldau certs ca "Example Kafka CA" --days 1825`,
 		Args: cmdline.Args(0, 1), RunE: func(_ *cobra.Command, args []string) error {
-			_, err := f.create(cmp.Or(args...), cmp.Or(f.days, caDays))
+			_, err := f.createCA(cmp.Or(args...), cmp.Or(f.days, caDays))
 			return err
 		},
 	}, &cobra.Command{
@@ -97,7 +97,7 @@ certificate is valid for NAME and the loopback addresses.`,
 
 func (f *certDir) path(name string) string { return filepath.Join(f.dir, name) }
 
-func (f *certDir) create(name string, days int) (*ssl.CA, error) {
+func (f *certDir) createCA(name string, days int) (*ssl.CA, error) {
 	for _, file := range []string{caKeyFile, trustFile} {
 		if _, err := os.Stat(f.path(file)); err == nil {
 			return nil, cmdline.WithHint(fmt.Errorf("a CA already exists: %s", f.path(file)),
@@ -123,7 +123,7 @@ func (f *certDir) create(name string, days int) (*ssl.CA, error) {
 func (f *certDir) loadCA() (*ssl.CA, error) {
 	text, err := os.ReadFile(f.path(caKeyFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return f.create("", caDays)
+		return f.createCA("", caDays)
 	}
 	if err != nil {
 		return nil, err
@@ -142,7 +142,7 @@ func (f *certDir) hosts(name string, given []string) []string {
 	if len(given) > 0 {
 		return given
 	}
-	if former := f.formerHosts(name); len(former) > 0 {
+	if former := f.existingHosts(name); len(former) > 0 {
 		return former
 	}
 	hosts := []string{"localhost", "127.0.0.1", "::1"}
@@ -152,8 +152,8 @@ func (f *certDir) hosts(name string, given []string) []string {
 	return hosts
 }
 
-// formerHosts returns the hosts of the existing certificate with the given name, or nil.
-func (f *certDir) formerHosts(name string) []string {
+// existingHosts returns the hosts of the existing certificate with the given name, or nil.
+func (f *certDir) existingHosts(name string) []string {
 	if before, _ := ssl.ReadCertificates(f.path(name+".pem"), ""); len(before) > 0 {
 		return ssl.Hosts(before[0])
 	}
@@ -172,13 +172,13 @@ func validateSubject(s ssl.Subject) error {
 	return nil
 }
 
-// issue writes a new key store. It writes the properties file only if it does not exist, because users add their own
-// settings to it.
+// issue creates a certificate and writes it to a new key store. It writes the properties file only if it does not
+// exist, because users add their own settings to it.
 func (f *certDir) issue(s ssl.Subject, properties string) error {
 	if err := validateSubject(s); err != nil {
 		return err
 	}
-	if len(s.Hosts) == 0 && len(f.formerHosts(s.Name)) > 0 {
+	if len(s.Hosts) == 0 && len(f.existingHosts(s.Name)) > 0 {
 		return cmdline.WithHint(fmt.Errorf("%s belongs to a node: its key would be overwritten, and the client would get the node's permissions", f.path(s.Name+".pem")), "choose another name")
 	}
 	a, err := f.loadCA()

@@ -37,7 +37,8 @@ func MainInProcess(m *testing.M) {
 	time.Local = time.UTC // Run sets TZ=UTC for child processes.
 	testtier.RaiseParallelism()
 	debug.SetGCPercent(400) // Commands create much garbage, and the live heap is small.
-	// testscript.Main is not used here, because the command that it registers would hide the one of Run.
+	// Do not use testscript.Main, because the moldau command that it registers would hide the in-process command that
+	// Run registers.
 	code, err := runWithMoldauInPath(m)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -57,7 +58,7 @@ func runWithMoldauInPath(m *testing.M) (exitCode int, err error) {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	// A symbolic link would not do: "cluster local" starts os.Executable, which resolves symbolic links.
+	// Do not use a symbolic link, because "cluster local" starts os.Executable, which resolves symbolic links.
 	link := filepath.Join(dir, "moldau")
 	if os.Link(binary, link) != nil {
 		content, err := os.ReadFile(binary)
@@ -87,14 +88,14 @@ func withMasks(getenv func(string) string, stdout, stderr io.Writer, run func(st
 		return run(stdout, stderr)
 	}
 	brokers := getenv(cmdline.BrokersVariable)
-	maskedOut := &masked{to: stdout, brokers: brokers}
-	maskedErr := &masked{to: stderr, brokers: brokers}
+	maskedOut := &maskingWriter{to: stdout, brokers: brokers}
+	maskedErr := &maskingWriter{to: stderr, brokers: brokers}
 	defer maskedOut.flush()
 	defer maskedErr.flush()
 	return run(maskedOut, maskedErr)
 }
 
-// moldau implements the script command of that name under [MainInProcess].
+// moldau implements the script command "moldau" when the tests run under [MainInProcess].
 func moldau(ts *testscript.TestScript, neg bool, args []string) {
 	result := execute(ts, "moldau", args)
 	result.publish(ts)
@@ -149,11 +150,11 @@ func needsProcess(ts *testscript.TestScript, args []string) bool {
 	if !ts.Value(quickKey{}).(bool) || ts.Getenv(cmdline.ConfigVariable) != "" || ts.Getenv("KAFKA_OPTS") != "" {
 		return true
 	}
-	// testscript has no accessor for the input that its command stdin has set.
+	// Use reflection, because testscript has no accessor for the input that a script sets with the command stdin.
 	if reflect.ValueOf(ts).Elem().FieldByName("stdin").Len() > 0 {
 		return true
 	}
-	// These commands write files or change settings of the process.
+	// These moldau commands need their own process, because they write files or change process-wide settings.
 	stateful := []string{"bench", "certs", "console", "find", "format", "local", "log", "rest", "start"}
 	return slices.ContainsFunc(args, func(arg string) bool {
 		_, err := os.Stat(ts.MkAbs(arg[strings.LastIndex(arg, "=")+1:]))

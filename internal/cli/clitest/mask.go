@@ -12,13 +12,14 @@ import (
 var masks = []*regexp.Regexp{
 	regexp.MustCompile(`(?:localhost|127\.0\.0\.1|\[::1\]):([0-9]{4,5})\b`),
 	regexp.MustCompile(`"port": ([0-9]{4,5})\b`),
-	// This matches a port in a table cell.
+	// This pattern matches a port in a table cell.
 	regexp.MustCompile(`(?:localhost|127\.0\.0\.1) +([0-9]{4,5})\b`),
-	// This matches timestamps from 2021 on. The fixed timestamps of the scripts are from 2020 and stay visible.
+	// This pattern matches timestamps from 2021 on. The fixed timestamps of the scripts are from 2020 and stay visible.
 	regexp.MustCompile(`\b(20(?:2[1-9]|[3-9][0-9])-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(?:\.[0-9]{3})?)Z`),
-	// This matches whole words with a digit or an upper-case letter. Those of 22 characters are Kafka UUIDs in base64.
+	// This pattern matches whole words with a digit or an upper-case letter. Such words of 22 characters are Kafka
+	// UUIDs in base64.
 	regexp.MustCompile(`(?:^|[\s"])([A-Za-z0-9_-]*[A-Z0-9][A-Za-z0-9_-]*)(?:[\s"]|$)`),
-	// This matches the UUID in a member ID.
+	// This pattern matches the UUID in a member ID.
 	regexp.MustCompile(`([0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12})`),
 }
 
@@ -59,23 +60,23 @@ func hide(text []byte, letters bool) {
 	}
 }
 
-// masked is a writer that masks its output line by line.
-type masked struct {
+// maskingWriter is a writer that masks its output line by line.
+type maskingWriter struct {
 	to          io.Writer
 	brokers     string // brokers is the value of $MOLDAU_BROKERS.
 	partialLine []byte
 }
 
-// mask also removes the -b with which suggested commands repeat $MOLDAU_BROKERS, because even the number of
-// addresses depends on the cluster.
-func (m *masked) mask(text []byte) []byte {
+// mask applies Mask to text. It also removes the flag -b from suggested commands, because the number of addresses after
+// it depends on the cluster.
+func (m *maskingWriter) mask(text []byte) []byte {
 	if m.brokers != "" {
 		text = bytes.ReplaceAll(text, []byte(" -b "+m.brokers), nil)
 	}
 	return Mask(text)
 }
 
-func (m *masked) Write(p []byte) (int, error) {
+func (m *maskingWriter) Write(p []byte) (int, error) {
 	m.partialLine = append(m.partialLine, p...)
 	end := bytes.LastIndexByte(m.partialLine, '\n') + 1
 	if end == 0 {
@@ -89,7 +90,7 @@ func (m *masked) Write(p []byte) (int, error) {
 }
 
 // flush writes the last line if it has no newline.
-func (m *masked) flush() {
+func (m *maskingWriter) flush() {
 	_, _ = m.to.Write(m.mask(m.partialLine))
 	m.partialLine = nil
 }

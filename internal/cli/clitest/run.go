@@ -25,7 +25,7 @@ const waitTimeout = 2 * time.Minute
 // Software identifies the broker implementation that scripts run against.
 type Software string
 
-// Each of these values is also the name of a script condition.
+// These are the broker implementations. Each value is also the name of a script condition.
 const (
 	Moldau Software = "moldau"
 	Kafka  Software = "kafka"
@@ -82,9 +82,9 @@ func Run(t *testing.T, p Params) {
 		t.Fatalf("no scripts in %s: %v", p.Dir, err)
 	}
 	quick := p.Software == Moldau && !testtier.IsFull()
-	var T testscript.T = parallel{t}
+	var T testscript.T = parallelT{t}
 	if p.Serial {
-		T = serial{parallel{t}}
+		T = serialT{parallelT{t}}
 	}
 	testscript.RunT(T, testscript.Params{
 		Dir:                 p.Dir,
@@ -119,7 +119,7 @@ func Run(t *testing.T, p Params) {
 	})
 }
 
-// The keys of values in a script's environment.
+// These types are the keys under which values are stored in a script's environment.
 type (
 	clusterKey struct{}
 	quickKey   struct{}
@@ -140,29 +140,29 @@ func onNode(action func(Cluster) func(id int) error) func(*testscript.TestScript
 
 // testOf returns the *testing.T of a script.
 func testOf(t testscript.T) *testing.T {
-	if s, ok := t.(serial); ok {
+	if s, ok := t.(serialT); ok {
 		return s.T
 	}
-	return t.(parallel).T
+	return t.(parallelT).T
 }
 
-// parallel adapts a *testing.T to testscript.T.
-type parallel struct{ *testing.T }
+// parallelT adapts a *testing.T to testscript.T.
+type parallelT struct{ *testing.T }
 
-func (p parallel) Run(name string, f func(testscript.T)) {
-	p.T.Run(name, func(t *testing.T) { f(parallel{t}) })
+func (p parallelT) Run(name string, f func(testscript.T)) {
+	p.T.Run(name, func(t *testing.T) { f(parallelT{t}) })
 }
-func (p parallel) Verbose() bool { return testing.Verbose() }
+func (p parallelT) Verbose() bool { return testing.Verbose() }
 
-// serial is a testscript.T that runs scripts one at a time.
-type serial struct{ parallel }
+// serialT is a testscript.T that runs scripts one at a time.
+type serialT struct{ parallelT }
 
-func (serial) Parallel() {}
-func (s serial) Run(name string, f func(testscript.T)) {
-	s.T.Run(name, func(t *testing.T) { f(serial{parallel{t}}) })
+func (serialT) Parallel() {}
+func (s serialT) Run(name string, f func(testscript.T)) {
+	s.T.Run(name, func(t *testing.T) { f(serialT{parallelT{t}}) })
 }
 
-// seed produces deterministic records.
+// seed implements the script command that produces deterministic records to a topic.
 func seed(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 {
 		ts.Fatalf("usage: seed TOPIC[:PARTITION] COUNT")

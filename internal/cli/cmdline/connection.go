@@ -43,7 +43,7 @@ type Connection struct {
 
 	// resolved caches the result of the settings method.
 	resolved *settings
-	dials    dials
+	dials    dialTracker
 }
 
 // settings holds the parsed client properties of a Connection, with defaults applied.
@@ -55,14 +55,15 @@ type settings struct {
 	dialTimeout    time.Duration
 	tls            func(host string) *tls.Config // tls is nil for plaintext connections.
 	security       security
-	more           []kgo.Opt
+	extraOptions   []kgo.Opt
 	values         map[string]string // values holds the unparsed properties.
 }
 
 // NewConnection adds the connection flags to cmd and its subcommands. The extra properties are client properties that
 // only this command accepts, such as those of a producer.
 func NewConnection(env *Env, cmd *cobra.Command, extra ...Property) *Connection {
-	// Every command has a Connection, but only one command runs. The list is therefore built on first use.
+	// Every command has a Connection, but only one command runs. The list of properties is therefore built on first
+	// use.
 	c := &Connection{env: env, properties: sync.OnceValue(func() []Property {
 		return slices.Concat(clientProperties(), securityProperties(), loginProperties(), registryProperties(), extra)
 	})}
@@ -75,7 +76,7 @@ func NewConnection(env *Env, cmd *cobra.Command, extra ...Property) *Connection 
 	cmd.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		env.root, env.conn = cmd.Root(), c
 		if slices.Contains(c.pairs, "list") {
-			return c.list()
+			return c.printProperties()
 		}
 		return nil
 	}
@@ -90,8 +91,8 @@ func NewConnection(env *Env, cmd *cobra.Command, extra ...Property) *Connection 
 	return c
 }
 
-// list implements -X list. It prints the supported properties and returns ErrDone, so that the command does not run.
-func (c *Connection) list() error {
+// printProperties implements -X list. It prints the supported properties and returns ErrDone, so that the command does not run.
+func (c *Connection) printProperties() error {
 	table := NewTable(c.env, "PROPERTY", "~MEANING")
 	for _, p := range slices.SortedFunc(slices.Values(c.properties()), func(a, b Property) int { return strings.Compare(a.Name, b.Name) }) {
 		table.Row(p.Name, p.Doc)
@@ -126,7 +127,7 @@ func (c *Connection) Options() ([]kgo.Opt, error) {
 	if err != nil {
 		return nil, err
 	}
-	return slices.Concat(c.transport(s), s.security.options(), s.more), nil
+	return slices.Concat(c.transportOptions(s), s.security.options(), s.extraOptions), nil
 }
 
 // AuthMethod is the method by which a client authenticates.
@@ -149,10 +150,10 @@ func (c *Connection) WithoutLogin() ([]kgo.Opt, AuthMethod) {
 	} else if s.tls != nil && len(s.tls("").Certificates) > 0 {
 		auth = AuthCertificate
 	}
-	return slices.Concat(c.transport(s), s.more), auth
+	return slices.Concat(c.transportOptions(s), s.extraOptions), auth
 }
 
-func (c *Connection) transport(s *settings) []kgo.Opt {
+func (c *Connection) transportOptions(s *settings) []kgo.Opt {
 	opts := []kgo.Opt{
 		kgo.SeedBrokers(s.seeds...),
 		kgo.ClientID(s.clientID),
@@ -198,7 +199,7 @@ func (c *Connection) Client(ctx context.Context, more ...kgo.Opt) (*kgo.Client, 
 	}
 	err = c.ping(ctx, client)
 	if err == nil {
-		err = reachAdvertised(ctx, client)
+		err = checkAdvertisedReachable(ctx, client)
 	}
 	if err != nil {
 		client.Close()
@@ -306,9 +307,9 @@ func speaksHTTP(ctx context.Context, address string) bool {
 	return err == nil && string(resp) == greeting
 }
 
-// reachAdvertised checks that at least one of the first few brokers is reachable at its advertised address. Without
+// checkAdvertisedReachable checks that at least one of the first few brokers is reachable at its advertised address. Without
 // this check, the client would retry for a minute before it fails.
-func reachAdvertised(ctx context.Context, client *kgo.Client) error {
+func checkAdvertisedReachable(ctx context.Context, client *kgo.Client) error {
 	const maxBrokers = 3
 	brokers := client.DiscoveredBrokers()
 	var err error
@@ -391,13 +392,13 @@ func (c *Connection) set(s *settings, key, value string) error {
 			if err != nil {
 				return Usagef("%s=%s: %w", key, value, err)
 			}
-			s.more = append(s.more, opts...)
+			s.extraOptions = append(s.extraOptions, opts...)
 		}
 		return nil
 	}
-	hint, ok := c.correction(key)
+	hint, ok := c.correctionHint(key)
 	if !ok {
-		hint = c.listing()
+		hint = c.propertiesHint()
 	}
 	return WithHint(Usagef("unknown client property %s", key), "%s", hint)
 }
@@ -412,8 +413,8 @@ func (c *Connection) propertyNames() []string {
 	return names
 }
 
-// listing returns a phrase for error messages that lists the supported properties.
-func (c *Connection) listing() string {
+// propertiesHint returns a phrase for error messages that lists the supported properties.
+func (c *Connection) propertiesHint() string {
 	return "the properties are " + strings.Join(c.propertyNames(), ", ")
 }
 

@@ -189,7 +189,7 @@ func TestSlowResponseIsReportedBeforeTimeout(t *testing.T) {
 	})
 }
 
-func TestDialCauses(t *testing.T) {
+func TestDialErrorsHaveShortDescriptions(t *testing.T) {
 	dial := func(err error) error { return &net.OpError{Op: "dial", Err: err} }
 	for want, err := range map[string]error{
 		"no such host":         dial(&net.DNSError{Err: "no such host", Name: "kafka", IsNotFound: true}),

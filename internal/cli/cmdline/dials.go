@@ -8,19 +8,19 @@ import (
 	"sync"
 )
 
-// dials records the last dial error for each address, for use in error messages.
-type dials struct {
+// dialTracker records the last dial error for each address, for use in error messages.
+type dialTracker struct {
 	mu       sync.Mutex // mu guards failures.
 	failures map[string]error
 }
 
 // dialer returns a dial function that applies the settings and records the result of each attempt.
-func (d *dials) dialer(s *settings) dialContext {
+func (d *dialTracker) dialer(s *settings) dialContext {
 	plain := &net.Dialer{Timeout: s.dialTimeout}
 	dial := plain.DialContext
 	if s.tls != nil {
 		dial = func(ctx context.Context, network, address string) (net.Conn, error) {
-			host, _, _ := net.SplitHostPort(address) // The dial reports an invalid address.
+			host, _, _ := net.SplitHostPort(address) // Ignore the error, because the dial itself reports an invalid address.
 			return (&tls.Dialer{NetDialer: plain, Config: s.tls(host)}).DialContext(ctx, network, address)
 		}
 	}
@@ -31,7 +31,7 @@ func (d *dials) dialer(s *settings) dialContext {
 	}
 }
 
-func (d *dials) record(address string, err error) {
+func (d *dialTracker) record(address string, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.failures == nil {
@@ -45,7 +45,7 @@ func (d *dials) record(address string, err error) {
 }
 
 // failed returns the addresses whose last attempt failed.
-func (d *dials) failed() map[string]error {
+func (d *dialTracker) failed() map[string]error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return maps.Clone(d.failures)

@@ -19,8 +19,8 @@ import (
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
-// Explain adds the address, the cause and a hint to an error from a client of this connection. It returns nil and
-// unrecognized errors unchanged.
+// Explain adds the address, the cause and a hint to an error from a client of this connection. If err is nil or not
+// recognized, Explain returns it unchanged.
 func (c *Connection) Explain(err error) error {
 	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, ErrReported) {
 		return err

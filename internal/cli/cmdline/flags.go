@@ -39,7 +39,7 @@ func Given(cmd *cobra.Command, names ...string) (given []string) {
 
 // OneOf makes cmd require exactly one of the named flags.
 func OneOf(cmd *cobra.Command, names ...string) {
-	// These marks make shell completion offer the flags until one of them is given.
+	// Marking the flags makes shell completion offer them until one of them is given.
 	cmd.MarkFlagsOneRequired(names...)
 	cmd.MarkFlagsMutuallyExclusive(names...)
 	Check(cmd, func([]string) error {

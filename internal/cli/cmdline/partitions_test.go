@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestPartitions(t *testing.T) {
+func TestPartitionsFlagParsesListsAndRanges(t *testing.T) {
 	var p Partitions
 	for _, text := range []string{"5,3-4", "0", "3"} {
 		if err := p.Set(text); err != nil {

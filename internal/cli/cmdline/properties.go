@@ -36,11 +36,11 @@ func clientProperties() []Property {
 		{Name: "client.rack", Doc: "the rack of this client, for fetching from the closest replica", Options: func(value string) ([]kgo.Opt, error) {
 			return []kgo.Opt{kgo.Rack(value)}, nil
 		}},
-		{Name: "request.timeout.ms", Doc: "how long one request may take (default 30000)", set: millis(func(s *settings) *time.Duration { return &s.requestTimeout })},
-		{Name: "default.api.timeout.ms", Doc: "how long an operation may take with its retries (default 60000)", set: millis(func(s *settings) *time.Duration { return &s.apiTimeout })},
-		{Name: "socket.connection.setup.timeout.ms", Doc: "how long to wait for a connection (default 10000)", set: millis(func(s *settings) *time.Duration { return &s.dialTimeout })},
+		{Name: "request.timeout.ms", Doc: "how long one request may take (default 30000)", set: millisSetter(func(s *settings) *time.Duration { return &s.requestTimeout })},
+		{Name: "default.api.timeout.ms", Doc: "how long an operation may take with its retries (default 60000)", set: millisSetter(func(s *settings) *time.Duration { return &s.apiTimeout })},
+		{Name: "socket.connection.setup.timeout.ms", Doc: "how long to wait for a connection (default 10000)", set: millisSetter(func(s *settings) *time.Duration { return &s.dialTimeout })},
 		{Name: "connections.max.idle.ms", Doc: "how long a connection may be idle before it is closed", Options: func(value string) ([]kgo.Opt, error) {
-			d, err := milliseconds(value)
+			d, err := parseMillis(value)
 			return []kgo.Opt{kgo.ConnIdleTimeout(d)}, err
 		}},
 	}
@@ -55,9 +55,9 @@ const javaNames = `acks allow.auto.create.topics application.id auto.commit.inte
 	partition.assignment.strategy receive.buffer.bytes reconnect.backoff.max.ms reconnect.backoff.ms retries retry.backoff.max.ms retry.backoff.ms
 	send.buffer.bytes session.timeout.ms socket.connection.setup.timeout.max.ms transaction.timeout.ms value.deserializer value.serializer`
 
-func millis(field func(*settings) *time.Duration) func(*settings, string) error {
+func millisSetter(field func(*settings) *time.Duration) func(*settings, string) error {
 	return func(s *settings, value string) error {
-		d, err := milliseconds(value)
+		d, err := parseMillis(value)
 		if err != nil {
 			return err
 		}
@@ -66,8 +66,8 @@ func millis(field func(*settings) *time.Duration) func(*settings, string) error 
 	}
 }
 
-// milliseconds parses a property value in milliseconds.
-func milliseconds(value string) (time.Duration, error) {
+// parseMillis parses a property value in milliseconds.
+func parseMillis(value string) (time.Duration, error) {
 	ms, err := strconv.ParseInt(value, 10, 32)
 	if err != nil || ms < 1 {
 		return 0, fmt.Errorf("want milliseconds, from 1 to 2147483647")

@@ -32,8 +32,8 @@ func (c *Connection) configFile() (file, namedBy string) {
 	return c.env.Getenv(ConfigVariable), "$" + ConfigVariable
 }
 
-// pair returns the last value that -X has for a key, or the empty string.
-func (c *Connection) pair(key string) string {
+// flagProperty returns the last value that -X has for a key, or the empty string.
+func (c *Connection) flagProperty(key string) string {
 	for _, pair := range slices.Backward(c.pairs) {
 		if k, value, _ := config.CutSetting(pair); k == key {
 			return strings.TrimSpace(value)
@@ -45,7 +45,7 @@ func (c *Connection) pair(key string) string {
 // brokerList returns the comma-separated bootstrap servers. The order of precedence is -b, -X, the file of
 // --command-config, $MOLDAU_BROKERS, the file of $MOLDAU_CONFIG, and the default. The files count only after readFile.
 func (c *Connection) brokerList() (string, origin) {
-	given := cmp.Or(cleanList(strings.Join(c.brokers, ",")), cleanList(c.pair(bootstrapServers)))
+	given := cmp.Or(cleanList(strings.Join(c.brokers, ",")), cleanList(c.flagProperty(bootstrapServers)))
 	inFile, variable := cleanList(c.fileValues[bootstrapServers]), cleanList(c.env.Getenv(BrokersVariable))
 	switch {
 	case given != "":
@@ -72,7 +72,7 @@ func (c *Connection) registryURL() (string, origin) {
 		list   string
 		origin origin
 	}{
-		{cmp.Or(c.registry, c.pair(key)), fromCommandLine},
+		{cmp.Or(c.registry, c.flagProperty(key)), fromCommandLine},
 		{c.fileValues[key], fromFile},
 		{c.env.Getenv(RegistryVariable), fromEnvironment},
 	} {
@@ -90,7 +90,7 @@ func (c *Connection) readProperties() (map[string]string, error) {
 	}
 	values, ignored := map[string]string{}, []string{}
 	for _, key := range sortedKeys(c.fileValues) {
-		if c.uses(key) {
+		if c.usesFileKey(key) {
 			values[key] = c.fileValues[key]
 		} else {
 			ignored = append(ignored, key)
@@ -99,7 +99,7 @@ func (c *Connection) readProperties() (map[string]string, error) {
 	for _, pair := range c.pairs {
 		key, value, ok := config.CutSetting(pair)
 		if !ok {
-			return nil, Usagef("-X %s: want key=value; %s", config.WithoutValue(pair), c.listing())
+			return nil, Usagef("-X %s: want key=value; %s", config.WithoutValue(pair), c.propertiesHint())
 		}
 		values[key] = strings.TrimSpace(value)
 	}
@@ -107,7 +107,7 @@ func (c *Connection) readProperties() (map[string]string, error) {
 	return values, c.checkBrokers()
 }
 
-// readFile sets fileValues. It trims the values, as Kafka's ConfigDef does.
+// readFile reads the properties file into fileValues. It trims the values, as Kafka's ConfigDef does.
 func (c *Connection) readFile() error {
 	file, namedBy := c.configFile()
 	if file == "" {
@@ -133,13 +133,13 @@ func (c *Connection) readFile() error {
 
 // securityProtocol returns the value of security.protocol in upper case.
 func (c *Connection) securityProtocol() string {
-	return strings.ToUpper(cmp.Or(c.pair("security.protocol"), c.fileValues["security.protocol"], "PLAINTEXT"))
+	return strings.ToUpper(cmp.Or(c.flagProperty("security.protocol"), c.fileValues["security.protocol"], "PLAINTEXT"))
 }
 
-// uses reports whether the command uses a key of the properties file. One file often serves several programs, so
+// usesFileKey reports whether the command uses a key of the properties file. One file often serves several programs, so
 // Kafka's tools ignore unknown keys, and TLS or SASL keys that security.protocol does not need. The same keys are
 // errors with -X.
-func (c *Connection) uses(key string) bool {
+func (c *Connection) usesFileKey(key string) bool {
 	switch protocol := c.securityProtocol(); {
 	case strings.HasPrefix(key, "ssl.") && !strings.HasSuffix(protocol, "SSL"),
 		strings.HasPrefix(key, "sasl.") && !strings.HasPrefix(protocol, "SASL"):
@@ -160,7 +160,7 @@ func (c *Connection) noteIgnored(keys []string) {
 	for _, key := range keys {
 		_, ofBrokers := config.BrokerKeys().Lookup(key)
 		known := ofBrokers || slices.Contains(strings.Fields(javaNames), key)
-		switch hint, mistaken := c.correction(key); {
+		switch hint, mistaken := c.correctionHint(key); {
 		case slices.Contains(c.propertyNames(), key):
 			ofOtherProtocol = append(ofOtherProtocol, key)
 		case mistaken && !known:
@@ -183,8 +183,8 @@ func (c *Connection) noteIgnored(keys []string) {
 	}
 }
 
-// correction returns a hint with the property that an unknown key probably stands for.
-func (c *Connection) correction(key string) (hint string, ok bool) {
+// correctionHint returns a hint with the property that an unknown key probably stands for.
+func (c *Connection) correctionHint(key string) (hint string, ok bool) {
 	if ours, ok := librdkafkaNames[key]; ok {
 		return "that is a librdkafka property, but this command uses the Java names: set " + ours, true
 	}

@@ -57,8 +57,8 @@ func (t *Table) Row(cells ...any) {
 	t.rows = append(t.rows, row)
 }
 
-// WriteUnlessEmpty prints a table of completed operations. It prints nothing if the table is empty, because the command then
-// reports an error instead.
+// WriteUnlessEmpty is like Write, but prints nothing if the table has no rows. Commands use it for a table of completed
+// operations, because they report an error if there are none.
 func (t *Table) WriteUnlessEmpty() error {
 	if len(t.rows) == 0 {
 		return nil
@@ -137,8 +137,8 @@ func truncate(cell string, width int) string {
 	return cut
 }
 
-// minShrunk is the minimum width of a truncated column.
-const minShrunk = 10
+// minTruncatedWidth is the minimum width of a truncated column.
+const minTruncatedWidth = 10
 
 // shrink truncates the shrinkable columns, widest first, until the table fits into width or all of them have the
 // minimum width.
@@ -150,14 +150,14 @@ func (t *Table) shrink(width int) {
 	for total-2 > width {
 		widest := -1
 		for i, c := range t.columns {
-			if c.Shrink && widths[i] > minShrunk && (widest < 0 || widths[i] > widths[widest]) {
+			if c.Shrink && widths[i] > minTruncatedWidth && (widest < 0 || widths[i] > widths[widest]) {
 				widest = i
 			}
 		}
 		if widest < 0 {
 			return
 		}
-		cut := min(total-2-width, widths[widest]-minShrunk)
+		cut := min(total-2-width, widths[widest]-minTruncatedWidth)
 		widths[widest] -= cut
 		total -= cut
 		for _, row := range t.rows {

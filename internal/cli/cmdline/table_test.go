@@ -50,7 +50,7 @@ func TestTableTruncatesShrinkableColumns(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 	table.shrink(5)
-	if got := table.rows[0]; len([]rune(got[0])) != minShrunk || len([]rune(got[2])) != minShrunk || got[1] != "12345" {
+	if got := table.rows[0]; len([]rune(got[0])) != minTruncatedWidth || len([]rune(got[2])) != minTruncatedWidth || got[1] != "12345" {
 		t.Errorf("got %q", got)
 	}
 }

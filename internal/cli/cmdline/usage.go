@@ -44,9 +44,9 @@ func Args(minArgs, maxArgs int) cobra.PositionalArgs {
 		case cmd.HasAvailableSubCommands():
 			return unknownCommand(cmd, args[0])
 		case maxArgs == 0 && strings.Contains(strings.Join(args, ""), "="): // Do not print the arguments, because they may be part of a JAAS entry with a password.
-			return WithHint(Usagef("%s takes no arguments, but got %d", title(cmd), n), "put a flag before each key=value, and quote values that contain spaces")
+			return WithHint(Usagef("%s takes no arguments, but got %d", commandName(cmd), n), "put a flag before each key=value, and quote values that contain spaces")
 		case maxArgs == 0:
-			return WithHint(Usagef("%s takes no arguments, but got %q", title(cmd), args), "see '%s --help'", cmd.CommandPath())
+			return WithHint(Usagef("%s takes no arguments, but got %q", commandName(cmd), args), "see '%s --help'", cmd.CommandPath())
 		}
 		want := human.Count(minArgs, "argument")
 		switch {
@@ -55,12 +55,12 @@ func Args(minArgs, maxArgs int) cobra.PositionalArgs {
 		case minArgs != maxArgs:
 			want = "at most " + human.Count(maxArgs, "argument")
 		}
-		return WithHint(Usagef("%s requires %s, but got %d", title(cmd), want, n), "the usage is: %s", cmd.UseLine())
+		return WithHint(Usagef("%s requires %s, but got %d", commandName(cmd), want, n), "the usage is: %s", cmd.UseLine())
 	}
 }
 
-// title returns the path of a command without the program name, which is already the prefix of every error message.
-func title(cmd *cobra.Command) string {
+// commandName returns the path of a command without the program name, which is already the prefix of every error message.
+func commandName(cmd *cobra.Command) string {
 	return strings.TrimSpace(strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()))
 }
 
@@ -71,7 +71,7 @@ func unknownCommand(cmd *cobra.Command, name string) error {
 			names = append(append(names, child.Name()), child.Aliases...)
 		}
 	}
-	err := Usagef("there is no command %q", strings.TrimSpace(title(cmd)+" "+name))
+	err := Usagef("there is no command %q", strings.TrimSpace(commandName(cmd)+" "+name))
 	if near, ok := Nearest(name, names); ok {
 		return WithHint(err, "did you mean '%s %s'?", cmd.CommandPath(), near)
 	}

@@ -68,7 +68,7 @@ func runDump(cmd *cobra.Command, env *cmdline.Env, output *cmdline.Output, o off
 	p := newPrinter(env, output.Format())
 	failed := false
 	for _, file := range files {
-		err := offline.Dump(cmd.Context(), file, o, p.entry)
+		err := offline.Dump(cmd.Context(), file, o, p.writeEntry)
 		if cmd.Context().Err() != nil || p.err != nil {
 			return err
 		}
@@ -99,7 +99,7 @@ func newPrinter(env *cmdline.Env, format cmdline.Format) *printer {
 	return &printer{env: env, format: format}
 }
 
-func (p *printer) entry(e offline.Entry) error {
+func (p *printer) writeEntry(e offline.Entry) error {
 	if f, ok := e.(*offline.Finding); ok && f.Severity == offline.Error {
 		p.errors++
 	}
@@ -109,13 +109,13 @@ func (p *printer) entry(e offline.Entry) error {
 	case cmdline.FormatJSONL:
 		p.err = p.env.WriteJSONLine(e)
 	default:
-		p.err = p.element(e)
+		p.err = p.writeElement(e)
 	}
 	return p.err
 }
 
-// element writes one element of a JSON array.
-func (p *printer) element(e offline.Entry) error {
+// writeElement writes one element of a JSON array.
+func (p *printer) writeElement(e offline.Entry) error {
 	separator := ",\n  "
 	if !p.begun {
 		p.begun, separator = true, "[\n  "

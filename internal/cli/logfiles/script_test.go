@@ -14,12 +14,12 @@ import (
 
 func TestMain(m *testing.M) { clitest.Main(m) }
 
-// TestScripts runs the scripts in testdata/script. Each script gets a directory named data, which is a copy of a log
+// TestLogCommandScripts runs the scripts in testdata/script. Each script gets a directory named data, which is a copy of a log
 // directory that Apache Kafka wrote. The scripts can use two extra commands:
 //
 //	flip FILE POSITION   flip the lowest bit of the byte at POSITION
 //	cut FILE N           remove the last N bytes
-func TestScripts(t *testing.T) {
+func TestLogCommandScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata/script", RequireUniqueNames: true, UpdateScripts: os.Getenv("UPDATE_SCRIPTS") != "",
 		Setup: func(env *testscript.Env) error {

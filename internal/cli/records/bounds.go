@@ -62,7 +62,7 @@ func partitionsOf(topics kadm.TopicDetails, chosen []int32) ([]partitionID, erro
 		if len(chosen) > 0 {
 			for _, p := range chosen {
 				if _, ok := topic.Partitions[p]; !ok {
-					return nil, noPartition(topic.Topic, p, len(numbers))
+					return nil, errNoPartition(topic.Topic, p, len(numbers))
 				}
 			}
 			numbers = chosen

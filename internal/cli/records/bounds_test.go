@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-func TestCursors(t *testing.T) {
+func TestCursorsCountUnfinishedPartitions(t *testing.T) {
 	c := newCursors()
 	a, b, empty := partitionID{Topic: "t", Partition: 0}, partitionID{Topic: "t", Partition: 1}, partitionID{Topic: "t", Partition: 2}
 	c.add(a, 0, 10)
@@ -41,7 +41,7 @@ func TestCursors(t *testing.T) {
 	}
 }
 
-func TestFilter(t *testing.T) {
+func TestFilterMatchesKeyAndValue(t *testing.T) {
 	r := &kgo.Record{Key: []byte("k"), Value: []byte("an ERROR")}
 	null := &kgo.Record{}
 	empty := &kgo.Record{Key: []byte{}, Value: []byte{}}
@@ -67,7 +67,7 @@ func TestFilter(t *testing.T) {
 	}
 }
 
-func TestDecodeInternal(t *testing.T) {
+func TestInternalTopicRecordsAreDecoded(t *testing.T) {
 	offsetKey := kmsg.OffsetCommitKey{Version: 1, Group: "g", Topic: "t", Partition: 3}
 	offsetValue := kmsg.OffsetCommitValue{Version: 3, Offset: 42, LeaderEpoch: 5, Metadata: "m", CommitTimestamp: 7}
 	groupKey := kmsg.GroupMetadataKey{Version: 2, Group: "g"}

@@ -64,8 +64,9 @@ func (p *part) Set(s string) error {
 	return nil
 }
 
-// onlyDecoded makes cmd reject a schema ID for parts that it reads, because each record has its own ID.
-func onlyDecoded(cmd *cobra.Command, parts ...*part) {
+// rejectSchemaID makes cmd reject the form schema:ID for keys or values that it reads, because each record has its own
+// schema ID.
+func rejectSchemaID(cmd *cobra.Command, parts ...*part) {
 	cmdline.Check(cmd, func([]string) error {
 		for _, p := range parts {
 			if p.id != 0 {
@@ -95,16 +96,16 @@ func (c *codec) open(ctx context.Context) {
 
 // decode converts the key and value of a consumed record to JSON in place. Data without a schema ID is left unchanged.
 func (c *codec) decode(r *kgo.Record) error {
-	if err := c.each(r, (*schemas).decode); err != nil {
-		return cmdline.WithHint(fmt.Errorf("%s: %w", appendPlace(nil, r), err), "choose another registry with --registry, or use the encoding hex to see the bytes")
+	if err := c.convertParts(r, (*schemas).decode); err != nil {
+		return cmdline.WithHint(fmt.Errorf("%s: %w", appendPosition(nil, r), err), "choose another registry with --registry, or use the encoding hex to see the bytes")
 	}
 	return nil
 }
 
 // encode converts the JSON key and value of a record to their schema's wire format in place.
-func (c *codec) encode(r *kgo.Record) error { return c.each(r, (*schemas).encode) }
+func (c *codec) encode(r *kgo.Record) error { return c.convertParts(r, (*schemas).encode) }
 
-func (c *codec) each(r *kgo.Record, change func(*schemas, *kgo.Record, *part) error) error {
+func (c *codec) convertParts(r *kgo.Record, change func(*schemas, *kgo.Record, *part) error) error {
 	for _, p := range [...]*part{&c.key, &c.value} {
 		if c.schemas != nil && p.hasSchema() && *p.field(r) != nil {
 			if err := change(c.schemas, r, p); err != nil {

@@ -89,7 +89,7 @@ func (c *compareCommand) print(found *browse.Comparison) error {
 		return fmt.Sprintf("%d@%d", p.Partition, p.Offset)
 	}
 	for _, d := range found.Differences {
-		keys.Row(strconv.Quote(string(text{}.append(nil, d.Key, c.keyAs))), d.Kind(), place(d.Left), place(d.Right))
+		keys.Row(strconv.Quote(string(textOptions{}.append(nil, d.Key, c.keyAs))), d.Kind(), place(d.Left), place(d.Right))
 	}
 	var err error
 	if len(found.Settings) > 0 {

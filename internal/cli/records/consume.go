@@ -39,15 +39,15 @@ type consumeCommand struct {
 	expression    string
 	quiet         bool
 
-	// watchEvery is the interval between checks for new partitions and topics.
-	watchEvery time.Duration
+	// watchInterval is the interval between checks for new partitions and topics.
+	watchInterval time.Duration
 }
 
-// watchEvery is the default interval between checks for new partitions and topics in follow mode.
-const watchEvery = 5 * time.Second
+// watchInterval is the default interval between checks for new partitions and topics in follow mode.
+const watchInterval = 5 * time.Second
 
 func newConsume(env *cmdline.Env, watchEvery time.Duration) *cobra.Command {
-	c := &consumeCommand{watchEvery: watchEvery}
+	c := &consumeCommand{watchInterval: watchEvery}
 	cmd := &cobra.Command{
 		Use:   "consume TOPIC...",
 		Short: "Read records from topics",
@@ -119,7 +119,7 @@ __share_group_state are decoded to JSON, unless you pass --value-as raw.`,
 	_ = cmd.RegisterFlagCompletionFunc("isolation", cobra.FixedCompletions([]string{"read_uncommitted", "read_committed"}, cobra.ShellCompDirectiveNoFileComp))
 	env.CompleteFlag(cmd, "group-protocol", cobra.FixedCompletions([]string{classicProtocol, consumerProtocol}, cobra.ShellCompDirectiveNoFileComp))
 	cmd.ValidArgsFunction = c.conn.CompleteTopics
-	flags.BoolVar(&c.fromBeginning, "from-beginning", false, "") // This flag exists for users of kafka-console-consumer.
+	flags.BoolVar(&c.fromBeginning, "from-beginning", false, "") // --from-beginning exists for users of kafka-console-consumer.
 	_ = flags.MarkHidden("from-beginning")
 	cmdline.AddNameFlag(cmd, "topic")
 	return cmd
@@ -267,8 +267,8 @@ func (c *consumeCommand) directOptions(want *consumeOptions) []kgo.Opt {
 		kgo.KeepRetryableFetchErrors(),
 		kgo.WithDecompressor(decompressor{kgo.DefaultDecompressor()}),
 		kgo.FetchMaxWait(time.Second),
-		// In a measurement with one partition, 4 MiB was a third faster than 1 MiB, and 16 MiB was no faster than 4
-		// MiB.
+		// In a measurement with one partition, a fetch size of 4 MiB was a third faster than 1 MiB, and 16 MiB was no
+		// faster than 4 MiB.
 		kgo.FetchMaxPartitionBytes(4 << 20),
 	}
 	if want.isolation == 1 {
@@ -381,11 +381,11 @@ func (s *session) consume(ctx context.Context, cancel context.CancelCauseFunc) e
 	if s.reader.group {
 		return s.consumeGroup(ctx)
 	}
-	s.reader.prober = s.prober(s.client)
+	s.reader.prober = s.newProber(s.client)
 	s.reader.atEnd = func() { s.note("-- end of %s; waiting for more, Ctrl-C stops", s.options.selector.describe()) }
 	s.assign(s.partitions)
 	if !s.options.bounded {
-		w := &watcher{env: s.command.env, admin: s.admin, selector: s.options.selector, every: s.command.watchEvery, found: s.extend}
+		w := &watcher{env: s.command.env, admin: s.admin, selector: s.options.selector, interval: s.command.watchInterval, onTopics: s.assignNewPartitions}
 		watched := make(chan struct{})
 		watchCtx, stop := context.WithCancel(ctx)
 		defer func() { stop(); <-watched }()
@@ -394,7 +394,7 @@ func (s *session) consume(ctx context.Context, cancel context.CancelCauseFunc) e
 	return s.reader.run(ctx)
 }
 
-func (s *session) prober(client *kgo.Client) *prober {
+func (s *session) newProber(client *kgo.Client) *prober {
 	ids := map[string][16]byte{}
 	for name, topic := range s.topics {
 		ids[name] = topic.ID
@@ -424,8 +424,8 @@ func (s *session) assign(partitions []partitionID) {
 	s.client.AddConsumePartitions(offsets)
 }
 
-// extend starts reading newly created partitions.
-func (s *session) extend(topics kadm.TopicDetails) {
+// assignNewPartitions starts reading newly created partitions.
+func (s *session) assignNewPartitions(topics kadm.TopicDetails) {
 	if len(s.options.partitions) > 0 {
 		return
 	}

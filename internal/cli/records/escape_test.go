@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestUnescape(t *testing.T) {
+func TestUnescapeExpandsEscapeSequences(t *testing.T) {
 	for _, c := range []struct{ in, want, err string }{
 		{in: ``, want: ""},
 		{in: `: `, want: ": "},
@@ -31,7 +31,7 @@ func TestUnescape(t *testing.T) {
 	}
 }
 
-func TestAppendPrintable(t *testing.T) {
+func TestAppendPrintableEscapesControlCharacters(t *testing.T) {
 	for in, want := range map[string]string{
 		"plain\ttext\n":        "plain\ttext\n",
 		"Grüße 🙂 👩‍💻":          "Grüße 🙂 👩‍💻",

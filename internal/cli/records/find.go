@@ -50,7 +50,7 @@ search only part of a large topic. The exit code is 1 if no record has the key.`
 	// Earlier versions kept a cache of keys. The flag remains so that existing scripts keep working.
 	flags.Bool("no-cache", false, "deprecated; has no effect")
 	_ = flags.MarkHidden("no-cache") // MarkDeprecated would print its warning among the records.
-	onlyDecoded(cmd, &c.codec.value)
+	rejectSchemaID(cmd, &c.codec.value)
 	return cmd
 }
 
@@ -78,7 +78,7 @@ func (c *findCommand) run(ctx context.Context, topic, keyText string) error {
 			return nil, err
 		}
 		p.printed++
-		return p.append(nil, p.shown(r), p.printed), nil
+		return p.append(nil, p.displayForm(r), p.printed), nil
 	}})
 	if err != nil {
 		return explainRead(err)

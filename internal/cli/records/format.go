@@ -126,14 +126,14 @@ func parseVerb(s string, keyAs, valueAs encoding) (piece, int, error) {
 	}
 }
 
-// text holds the settings for printing keys and values: the placeholder for null, and whether the output is a terminal.
-type text struct {
+// textOptions holds the settings for printing keys and values: the placeholder for null, and whether the output is a terminal.
+type textOptions struct {
 	null     string
 	terminal bool
 }
 
 // append appends a key or value, or the null placeholder if b is nil.
-func (t text) append(dst, b []byte, as encoding) []byte {
+func (t textOptions) append(dst, b []byte, as encoding) []byte {
 	switch {
 	case b == nil:
 		return append(dst, t.null...)
@@ -145,7 +145,7 @@ func (t text) append(dst, b []byte, as encoding) []byte {
 }
 
 // append appends the formatted record. number is the record's position in the output, starting at 1.
-func (f *format) append(dst []byte, r *kgo.Record, number int64, text text) []byte {
+func (f *format) append(dst []byte, r *kgo.Record, number int64, text textOptions) []byte {
 	for i := range f.pieces {
 		p := &f.pieces[i]
 		switch p.verb {
@@ -187,7 +187,7 @@ func appendSize(dst, b []byte) []byte {
 	return strconv.AppendInt(dst, int64(len(b)), 10)
 }
 
-func appendHeaders(dst []byte, headers []kgo.RecordHeader, text text) []byte {
+func appendHeaders(dst []byte, headers []kgo.RecordHeader, text textOptions) []byte {
 	for i, h := range headers {
 		if i > 0 {
 			dst = append(dst, ',')

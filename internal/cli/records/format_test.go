@@ -16,7 +16,7 @@ func sampleRecord() *kgo.Record {
 	}
 }
 
-func TestFormat(t *testing.T) {
+func TestFormatExpandsVerbs(t *testing.T) {
 	for format, want := range map[string]string{
 		`%t-%p@%o`:              "orders-3@42",
 		`%e %i`:                 "7 5",
@@ -36,7 +36,7 @@ func TestFormat(t *testing.T) {
 			t.Errorf("%q: %v", format, err)
 			continue
 		}
-		if got := string(f.append(nil, sampleRecord(), 5, text{null: "null"})); got != want {
+		if got := string(f.append(nil, sampleRecord(), 5, textOptions{null: "null"})); got != want {
 			t.Errorf("%q: got %q, want %q", format, got, want)
 		}
 	}
@@ -47,7 +47,7 @@ func TestFormatDistinguishesNullFromEmpty(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := string(f.append(nil, &kgo.Record{Key: []byte{}, Value: nil}, 1, text{null: "NULL"}))
+	got := string(f.append(nil, &kgo.Record{Key: []byte{}, Value: nil}, 1, textOptions{null: "NULL"}))
 	if want := "[] 0 [NULL] -1"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -58,7 +58,7 @@ func TestFormatEscapesForTerminal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := string(f.append(nil, &kgo.Record{Key: []byte("\x1b"), Value: []byte("\xff")}, 1, text{terminal: true}))
+	got := string(f.append(nil, &kgo.Record{Key: []byte("\x1b"), Value: []byte("\xff")}, 1, textOptions{terminal: true}))
 	if want := "\\x1b \\xff \xff"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -92,6 +92,6 @@ func FuzzFormat(f *testing.F) {
 			return
 		}
 		r := &kgo.Record{Topic: "t", Key: key, Value: value, Timestamp: time.UnixMilli(0), Headers: []kgo.RecordHeader{{Key: "h", Value: value}}}
-		parsed.append(nil, r, 1, text{null: "null", terminal: true})
+		parsed.append(nil, r, 1, textOptions{null: "null", terminal: true})
 	})
 }

@@ -33,13 +33,13 @@ func (s *session) consumeGroup(ctx context.Context) (err error) {
 		if err := requireAPI(ctx, s.client, kmsg.ConsumerGroupHeartbeat, "the consumer group protocol"); err != nil {
 			return err
 		}
-		opts, s.reader.settled, s.reader.assigned = append(opts, kgo.ServerSideBalancer()), s.settled, true
+		opts, s.reader.isAssignmentComplete, s.reader.assigned = append(opts, kgo.ServerSideBalancer()), s.isAssignmentComplete, true
 	}
 	client, err := s.command.conn.Client(ctx, opts...)
 	if err != nil {
 		return err
 	}
-	s.reader.client, s.reader.prober = client, s.prober(client)
+	s.reader.client, s.reader.prober = client, s.newProber(client)
 	runErr := s.reader.run(ctx)
 	// Commit the printed records, regardless of why the reader stopped.
 	exitCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), commitTimeout)
@@ -78,9 +78,9 @@ func requireAPI(ctx context.Context, cl *kgo.Client, key kmsg.Key, feature strin
 	return cmdline.WithHint(fmt.Errorf("the cluster does not support %s", feature), "upgrade the brokers; 'moldau cluster api-versions' lists the APIs that they support")
 }
 
-// settled reports whether every partition is assigned to a member and this member has read its partitions to the end.
+// isAssignmentComplete reports whether every partition is assigned to a member and this member has read its partitions to the end.
 // With KIP-848, partitions are assigned incrementally, and the first assignment may be empty.
-func (s *session) settled(ctx context.Context) (bool, error) {
+func (s *session) isAssignmentComplete(ctx context.Context) (bool, error) {
 	self, _ := s.reader.client.GroupMetadata()
 	g := &client.Group{Group: s.command.group, Type: client.ConsumerGroup}
 	if err := client.DescribeGroups(ctx, s.client, g); errors.Is(err, kerr.TopicAuthorizationFailed) {
@@ -113,16 +113,16 @@ func (s *session) groupOptions() []kgo.Opt {
 		kgo.AutoCommitInterval(time.Second),
 		kgo.BlockRebalanceOnPoll(),
 		// Refresh metadata often enough to notice new partitions.
-		kgo.MetadataMaxAge(2 * watchEvery),
-		kgo.OnPartitionsAssigned(s.assigned),
+		kgo.MetadataMaxAge(2 * watchInterval),
+		kgo.OnPartitionsAssigned(s.onAssigned),
 		kgo.AdjustFetchOffsetsFn(s.initOffsets),
-		kgo.OnPartitionsLost(func(_ context.Context, _ *kgo.Client, lost map[string][]int32) { s.unassigned(lost) }),
+		kgo.OnPartitionsLost(func(_ context.Context, _ *kgo.Client, lost map[string][]int32) { s.onUnassigned(lost) }),
 		kgo.OnPartitionsRevoked(func(ctx context.Context, client *kgo.Client, revoked map[string][]int32) {
 			// If the commit fails, another member receives some records again.
 			if err := client.CommitMarkedOffsets(ctx); err != nil {
 				s.note("commit before a rebalance: %v", err)
 			}
-			s.unassigned(revoked)
+			s.onUnassigned(revoked)
 		}),
 	}
 	if s.options.selector.patterns != nil {
@@ -135,10 +135,10 @@ func (s *session) groupOptions() []kgo.Opt {
 	return append(opts, kgo.ConsumeTopics(topics...))
 }
 
-// assigned is called with the newly assigned partitions of this member. If there are any, the client then calls
+// onAssigned is called with the newly assigned partitions of this member. If there are any, the client then calls
 // initOffsets, which hands them to the reader. The reader must not get them earlier, because it could finish before
 // initOffsets has committed.
-func (s *session) assigned(ctx context.Context, client *kgo.Client, assigned map[string][]int32) {
+func (s *session) onAssigned(ctx context.Context, client *kgo.Client, assigned map[string][]int32) {
 	s.member = client
 	if len(assigned) == 0 {
 		s.addCursors(ctx, nil)
@@ -150,7 +150,7 @@ func (s *session) assigned(ctx context.Context, client *kgo.Client, assigned map
 func (s *session) addCursors(ctx context.Context, assigned map[string][]int32) {
 	var starts map[partitionID]int64
 	if s.options.bounded {
-		starts = s.committed(ctx, assigned)
+		starts = s.startOffsets(ctx, assigned)
 	}
 	s.reader.mu.Lock()
 	defer s.reader.mu.Unlock()
@@ -168,7 +168,7 @@ func (s *session) addCursors(ctx context.Context, assigned map[string][]int32) {
 
 // initOffsets sets the start offset of each partition without a committed offset to the position that --from had when
 // the command started. It commits those offsets, so that the next member starts at the same position even if this one
-// exits before its first record. The client calls initOffsets after assigned, with the offsets that it fetched.
+// exits before its first record. The client calls initOffsets after onAssigned, with the offsets that it fetched.
 func (s *session) initOffsets(ctx context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
 	initial, assigned := map[string]map[int32]kgo.EpochOffset{}, map[string][]int32{}
 	for topic, partitions := range offsets {
@@ -194,10 +194,10 @@ func (s *session) initOffsets(ctx context.Context, offsets map[string]map[int32]
 	return offsets, nil
 }
 
-// committed returns the start offset of each assigned partition: the committed offset, or the --from position if there
+// startOffsets returns the start offset of each assigned partition: the committed offset, or the --from position if there
 // is none. If the offsets cannot be fetched, the result is empty, so the cursors start at 0 and the prober advances
 // them.
-func (s *session) committed(ctx context.Context, assigned map[string][]int32) map[partitionID]int64 {
+func (s *session) startOffsets(ctx context.Context, assigned map[string][]int32) map[partitionID]int64 {
 	starts := map[partitionID]int64{}
 	offsets, err := s.admin.FetchOffsets(ctx, s.command.group)
 	if err != nil {
@@ -215,7 +215,7 @@ func (s *session) committed(ctx context.Context, assigned map[string][]int32) ma
 	return starts
 }
 
-func (s *session) unassigned(partitions map[string][]int32) {
+func (s *session) onUnassigned(partitions map[string][]int32) {
 	s.reader.mu.Lock()
 	defer s.reader.mu.Unlock()
 	for topic, numbers := range partitions {

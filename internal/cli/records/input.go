@@ -102,13 +102,13 @@ func (t *template) field(name string, text []byte, as encoding) ([]byte, error) 
 	return b, nil
 }
 
-// texts is an input that reads records from command-line arguments.
-type texts struct {
+// argsInput is an input that reads records from command-line arguments.
+type argsInput struct {
 	template *template
 	pieces   []string
 }
 
-func (t *texts) read() ([]*kgo.Record, error) {
+func (t *argsInput) read() ([]*kgo.Record, error) {
 	records := make([]*kgo.Record, 0, len(t.pieces))
 	for i, piece := range t.pieces {
 		r := new(kgo.Record)
@@ -120,22 +120,22 @@ func (t *texts) read() ([]*kgo.Record, error) {
 	return records, io.EOF
 }
 
-// keyOnly is an input with a single tombstone for the key given by -k.
-type keyOnly struct{ key []byte }
+// tombstoneInput is an input with a single tombstone for the key given by -k.
+type tombstoneInput struct{ key []byte }
 
-func (k keyOnly) read() ([]*kgo.Record, error) {
+func (k tombstoneInput) read() ([]*kgo.Record, error) {
 	return []*kgo.Record{{Key: k.key, Partition: anyPartition}}, io.EOF
 }
 
-// lines is an input that reads delimited text.
-type lines struct {
+// lineInput is an input that reads delimited text.
+type lineInput struct {
 	template *template
 	splitter *splitter
 	n        int64
 }
 
 // read waits for one record and returns it with all further records that are available without blocking.
-func (l *lines) read() ([]*kgo.Record, error) {
+func (l *lineInput) read() ([]*kgo.Record, error) {
 	// Allocate records in slabs of growing size, which keeps the cost per record low for both slow and fast inputs.
 	var slab []kgo.Record
 	var records []*kgo.Record
@@ -159,14 +159,14 @@ func (l *lines) read() ([]*kgo.Record, error) {
 	return records, nil
 }
 
-// documents is an input that reads JSON documents.
-type documents struct {
+// jsonInput is an input that reads JSON documents.
+type jsonInput struct {
 	reader *jsonReader
 	n      int64
 }
 
 // read waits for one record and returns it with all further records that are available without blocking.
-func (d *documents) read() ([]*kgo.Record, error) {
+func (d *jsonInput) read() ([]*kgo.Record, error) {
 	var records []*kgo.Record
 	for {
 		r, err := d.reader.read()
@@ -184,13 +184,13 @@ func (d *documents) read() ([]*kgo.Record, error) {
 	}
 }
 
-// whole is an input that reads an entire stream as one record.
-type whole struct {
+// wholeInput is an input that reads an entire stream as one record.
+type wholeInput struct {
 	template *template
 	r        io.Reader
 }
 
-func (w *whole) read() ([]*kgo.Record, error) {
+func (w *wholeInput) read() ([]*kgo.Record, error) {
 	text, err := io.ReadAll(io.LimitReader(w.r, maxRecordSize+1))
 	if err != nil {
 		return nil, err
@@ -205,8 +205,8 @@ func (w *whole) read() ([]*kgo.Record, error) {
 	return []*kgo.Record{r}, io.EOF
 }
 
-// files is an input that reads several files in sequence. The name "-" means standard input.
-type files struct {
+// fileInput is an input that reads several files in sequence. The name "-" means standard input.
+type fileInput struct {
 	stdin io.Reader
 	names []string
 	open  func(io.Reader) input
@@ -215,7 +215,7 @@ type files struct {
 	file    *os.File // file is nil while standard input is read.
 }
 
-func (f *files) read() ([]*kgo.Record, error) {
+func (f *fileInput) read() ([]*kgo.Record, error) {
 	for len(f.names) > 0 {
 		name := f.names[0]
 		if f.current == nil {
@@ -244,7 +244,7 @@ func (f *files) read() ([]*kgo.Record, error) {
 	return nil, io.EOF
 }
 
-func (f *files) next(name string) error {
+func (f *fileInput) next(name string) error {
 	if name == "-" {
 		f.current = f.open(f.stdin)
 		return nil
@@ -262,11 +262,11 @@ func newInput(format inputFormat, delimiter []byte, t *template, now func() time
 	return func(r io.Reader) input {
 		switch format {
 		case inputJSON:
-			return &documents{reader: newJSONReader(r, t.keyAs, t.valueAs, now)}
+			return &jsonInput{reader: newJSONReader(r, t.keyAs, t.valueAs, now)}
 		case inputWhole:
-			return &whole{template: t, r: r}
+			return &wholeInput{template: t, r: r}
 		default:
-			return &lines{template: t, splitter: newSplitter(r, delimiter)}
+			return &lineInput{template: t, splitter: newSplitter(r, delimiter)}
 		}
 	}
 }

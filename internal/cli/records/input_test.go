@@ -63,7 +63,7 @@ func TestTemplateParsesKeysAndValues(t *testing.T) {
 		"keys and tombstones in hex":     {template: template{tombstone: true, keyAs: encodingHex}, in: "ff", want: `"\xff"=null`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := readAll(&lines{template: &c.template, splitter: newSplitter(strings.NewReader(c.in), []byte("\n"))})
+			got, err := readAll(&lineInput{template: &c.template, splitter: newSplitter(strings.NewReader(c.in), []byte("\n"))})
 			if show(got) != c.want {
 				t.Errorf("got %s, want %s", show(got), c.want)
 			}
@@ -86,7 +86,7 @@ func TestLinesReturnsDistinctRecords(t *testing.T) {
 	for i := range n {
 		fmt.Fprintf(&in, "%d\n", i)
 	}
-	got, err := readAll(&lines{template: &template{}, splitter: newSplitter(strings.NewReader(in.String()), []byte("\n"))})
+	got, err := readAll(&lineInput{template: &template{}, splitter: newSplitter(strings.NewReader(in.String()), []byte("\n"))})
 	if err != nil || len(got) != n {
 		t.Fatalf("%d records, %v", len(got), err)
 	}
@@ -108,20 +108,20 @@ func TestFilesAreReadInSequence(t *testing.T) {
 	}
 	one, empty, two := write("one", "1\n2"), write("empty", ""), write("two", "4\n")
 	open := newInput(inputLines, []byte("\n"), &template{}, time.Now)
-	got, err := readAll(&files{stdin: strings.NewReader("3\n"), names: []string{one, empty, "-", two}, open: open})
+	got, err := readAll(&fileInput{stdin: strings.NewReader("3\n"), names: []string{one, empty, "-", two}, open: open})
 	if want := `null="1" null="2" null="3" null="4"`; err != nil || show(got) != want {
 		t.Errorf("got %s, %v; want %s", show(got), err, want)
 	}
-	if _, err := readAll(&files{names: []string{filepath.Join(dir, "none")}, open: open}); !errors.Is(err, os.ErrNotExist) {
+	if _, err := readAll(&fileInput{names: []string{filepath.Join(dir, "none")}, open: open}); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("missing file: got %v, want ErrNotExist", err)
 	}
 	whole := newInput(inputWhole, nil, &template{}, time.Now)
-	got, err = readAll(&files{names: []string{one, empty}, open: whole})
+	got, err = readAll(&fileInput{names: []string{one, empty}, open: whole})
 	if want := `null="1\n2" null=""`; err != nil || show(got) != want {
 		t.Errorf("got %s, %v; want %s", show(got), err, want)
 	}
 	json := newInput(inputJSON, nil, &template{}, time.Now)
-	if _, err = readAll(&files{names: []string{one}, open: json}); err == nil || !strings.Contains(err.Error(), one+": record 1: ") {
+	if _, err = readAll(&fileInput{names: []string{one}, open: json}); err == nil || !strings.Contains(err.Error(), one+": record 1: ") {
 		t.Errorf("the error does not name the file: %v", err)
 	}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 func readJSON(text string, keyAs, valueAs encoding) ([]*kgo.Record, error) {
-	d := documents{reader: newJSONReader(strings.NewReader(text), keyAs, valueAs, func() time.Time { return time.Unix(1e9, 0).UTC() })}
+	d := jsonInput{reader: newJSONReader(strings.NewReader(text), keyAs, valueAs, func() time.Time { return time.Unix(1e9, 0).UTC() })}
 	var all []*kgo.Record
 	for {
 		records, err := d.read()

@@ -24,7 +24,7 @@ func split(r io.Reader, delimiter string) (pieces []string, err error) {
 	}
 }
 
-func TestSplitter(t *testing.T) {
+func TestSplitterSplitsAtDelimiter(t *testing.T) {
 	long := strings.Repeat("x", 3*chunkSize)
 	for name, c := range map[string]struct {
 		in, delimiter string
@@ -130,7 +130,7 @@ func BenchmarkLines(b *testing.B) {
 	in := strings.Repeat(strings.Repeat("x", 99)+"\n", 10_000)
 	b.SetBytes(int64(len(in)))
 	for b.Loop() {
-		l := lines{template: &template{keyAs: encodingText, valueAs: encodingText}, splitter: newSplitter(strings.NewReader(in), []byte("\n"))}
+		l := lineInput{template: &template{keyAs: encodingText, valueAs: encodingText}, splitter: newSplitter(strings.NewReader(in), []byte("\n"))}
 		for {
 			if _, err := l.read(); err != nil {
 				break

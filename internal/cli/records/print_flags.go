@@ -33,7 +33,7 @@ func (c *printFlags) addFlags(env *cmdline.Env, cmd *cobra.Command, conn *cmdlin
 	c.codec = newCodec(cmd, conn, &c.keyAs, &c.valueAs, "to print keys in", "to print values in")
 	flags.StringVar(&c.null, "null", "null", "the `text` to print for a null key or value")
 	cmdline.AllowEmpty(flags, "format", "key-separator", "delimiter", "null")
-	onlyDecoded(cmd, &c.codec.key, &c.codec.value)
+	rejectSchemaID(cmd, &c.codec.key, &c.codec.value)
 	asText := func([]string) bool { return c.output.Format() == formatText || c.output.Format() == formatFull }
 	cmdline.OnlyIf(cmd, asText, "on JSON output", "null")
 	cmdline.OnlyIf(cmd, c.usesKeys, "unless keys are printed: add -K, -f or -o full", "key-as")

@@ -68,7 +68,7 @@ type printerConfig struct {
 
 func newPrinter(w io.Writer, c printerConfig) *printer {
 	p := &printer{w: bufio.NewWriterSize(w, 64<<10), decode: !c.raw}
-	text := text{null: c.null, terminal: c.terminal}
+	text := textOptions{null: c.null, terminal: c.terminal}
 	switch c.output {
 	case cmdline.FormatJSON:
 		p.append = jsonAppender(c, c.terminal)
@@ -83,8 +83,8 @@ func newPrinter(w io.Writer, c printerConfig) *printer {
 	return p
 }
 
-// shown returns the form of r that is filtered and printed. Records of internal topics are decoded.
-func (p *printer) shown(r *kgo.Record) *kgo.Record {
+// displayForm returns the form of r that is filtered and printed. Records of internal topics are decoded.
+func (p *printer) displayForm(r *kgo.Record) *kgo.Record {
 	if p.decode && isInternal(r.Topic) {
 		return decodeInternal(r)
 	}
@@ -132,13 +132,13 @@ func jsonAppender(c printerConfig, indented bool) func([]byte, *kgo.Record, int6
 
 // fullLine formats a record on one line with its position, timestamp, key, headers and value.
 type fullLine struct {
-	text           text
+	text           textOptions
 	keyAs, valueAs encoding
 	colored        bool
 }
 
 func (f fullLine) append(dst []byte, r *kgo.Record) []byte {
-	dst = f.paint(dst, "\x1b[36m", func(dst []byte) []byte { return appendPlace(dst, r) })
+	dst = f.paint(dst, "\x1b[36m", func(dst []byte) []byte { return appendPosition(dst, r) })
 	dst = append(dst, ' ')
 	dst = f.paint(dst, "\x1b[2m", func(dst []byte) []byte { return appendTime(dst, r.Timestamp, timeUTC) })
 	if n := r.DeliveryCount(); n > 0 {

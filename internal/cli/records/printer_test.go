@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-func TestPrinter(t *testing.T) {
+func TestPrinterWritesEachOutputFormat(t *testing.T) {
 	record := &kgo.Record{
 		Topic: "t", Partition: 1, Offset: 2, Timestamp: time.UnixMilli(1577836800000), Key: []byte("k\x1b"), Value: []byte("\xff"),
 		Headers: []kgo.RecordHeader{{Key: "h", Value: []byte("1")}},

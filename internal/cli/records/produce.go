@@ -305,9 +305,9 @@ func (c *produceCommand) input(t *template, args []string) (input, error) {
 	case c.tombstone && t.hasKey && (len(values) > 0 || len(c.files) > 0):
 		return nil, cmdline.Usagef("--tombstone with -k takes no values: it deletes that key")
 	case c.tombstone && t.hasKey:
-		return keyOnly{t.key}, nil
+		return tombstoneInput{t.key}, nil
 	case len(values) > 0 && c.format == inputLines:
-		return &texts{template: t, pieces: values}, nil
+		return &argsInput{template: t, pieces: values}, nil
 	}
 	open := newInput(c.format, delimiter, t, c.env.Now)
 	if len(values) > 0 { // The arguments are JSON documents.
@@ -320,7 +320,7 @@ func (c *produceCommand) input(t *template, args []string) (input, error) {
 			c.env.Notef("Enter one record per line. Press Ctrl-D to finish")
 		}
 	}
-	return &files{stdin: c.env.In, names: names, open: open}, nil
+	return &fileInput{stdin: c.env.In, names: names, open: open}, nil
 }
 
 // options returns the producer options that result from the flags and properties. The sender adds further options.
@@ -408,7 +408,7 @@ func (c *produceCommand) pump(ctx context.Context, s *sender, in input) error {
 }
 
 func (c *produceCommand) sendAll(ctx context.Context, s *sender, results <-chan readResult, show *display) error {
-	tick := time.NewTicker(redrawEvery)
+	tick := time.NewTicker(redrawInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -455,8 +455,8 @@ func (c *produceCommand) drain(ctx context.Context, s *sender, results <-chan re
 	}
 }
 
-// redrawEvery is the interval at which acknowledgements are flushed and progress is updated.
-const redrawEvery = 100 * time.Millisecond
+// redrawInterval is the interval at which acknowledgements are flushed and progress is updated.
+const redrawInterval = 100 * time.Millisecond
 
 // display shows the progress of a sender.
 type display struct {

@@ -34,8 +34,8 @@ type reader struct {
 
 	// atEnd is called once, when all partitions have reached the end offsets that they had at startup.
 	atEnd func()
-	// settled, if not nil, reports whether the group's assignment is complete. The reader does not stop before then.
-	settled func(context.Context) (bool, error)
+	// isAssignmentComplete, if not nil, reports whether the group's assignment is complete. The reader does not stop before then.
+	isAssignmentComplete func(context.Context) (bool, error)
 
 	mu      sync.Mutex // mu guards the fields below, which the rebalance callbacks also change. It is held while printing.
 	cursors *cursors
@@ -53,10 +53,10 @@ var errStop = errors.New("done")
 func (r *reader) run(ctx context.Context) error {
 	for {
 		if r.finished() {
-			if r.settled == nil {
+			if r.isAssignmentComplete == nil {
 				return nil
 			}
-			if done, err := r.settled(ctx); done || err != nil {
+			if done, err := r.isAssignmentComplete(ctx); done || err != nil {
 				return err
 			}
 		}
@@ -65,7 +65,7 @@ func (r *reader) run(ctx context.Context) error {
 			return err
 		}
 		err = r.process(fetches)
-		r.release()
+		r.allowRebalance()
 		if err != nil {
 			return err
 		}
@@ -89,14 +89,14 @@ func (r *reader) poll(ctx context.Context) (kgo.Fetches, error) {
 	}
 	fetches := r.client.PollFetches(pollCtx)
 	if ctx.Err() != nil && fetches.Empty() {
-		r.release()
+		r.allowRebalance()
 		return nil, context.Cause(ctx)
 	}
 	return fetches, nil
 }
 
-// release allows rebalances again, which the last poll has blocked.
-func (r *reader) release() {
+// allowRebalance unblocks the rebalances that the last poll has blocked.
+func (r *reader) allowRebalance() {
 	if r.group {
 		r.client.AllowRebalance()
 	}
@@ -119,7 +119,7 @@ func (r *reader) finished() bool {
 
 // process prints the fetched records that pass the filter, and marks the processed records for commit.
 func (r *reader) process(fetches kgo.Fetches) error {
-	if err := r.failure(fetches); err != nil {
+	if err := r.fatalError(fetches); err != nil {
 		return err
 	}
 	r.mu.Lock()
@@ -167,7 +167,7 @@ func (r *reader) processPartition(p kgo.FetchTopicPartition) error {
 			if err := r.codec.decode(record); err != nil {
 				return err
 			}
-			shown := r.printer.shown(record)
+			shown := r.printer.displayForm(record)
 			wanted, err := r.filter.matches(shown)
 			if wanted {
 				err = r.printer.print(shown)
@@ -187,9 +187,9 @@ func (r *reader) processPartition(p kgo.FetchTopicPartition) error {
 	return nil
 }
 
-// failure returns the first fatal error in fetches. The client retries other errors, so they are only reported to the
+// fatalError returns the first fatal error in fetches. The client retries other errors, so they are only reported to the
 // user.
-func (r *reader) failure(fetches kgo.Fetches) error {
+func (r *reader) fatalError(fetches kgo.Fetches) error {
 	var failure error
 	r.retriable.backOff = false
 	fetches.EachError(func(topic string, partition int32, err error) {
@@ -313,16 +313,16 @@ type watcher struct {
 	env      *cmdline.Env
 	admin    *kadm.Client
 	selector selector
-	every    time.Duration // every is the polling interval.
-	// found is called with all existing topics that the selector matches.
-	found func(kadm.TopicDetails)
+	interval time.Duration // every is the polling interval.
+	// onTopics is called with all existing topics that the selector matches.
+	onTopics func(kadm.TopicDetails)
 }
 
 // run polls the topic metadata until ctx is canceled. It calls fail if a topic has been deleted.
 func (w *watcher) run(ctx context.Context, fail func(error)) {
 	missing, lost := 0, false
 	for {
-		if pause.For(ctx, w.every) != nil {
+		if pause.For(ctx, w.interval) != nil {
 			return
 		}
 		topics, err := w.selector.list(ctx, w.admin)
@@ -346,7 +346,7 @@ func (w *watcher) run(ctx context.Context, fail func(error)) {
 				w.env.Notef("the cluster responds again")
 			}
 			missing, lost = 0, false
-			w.found(topics)
+			w.onTopics(topics)
 		}
 	}
 }

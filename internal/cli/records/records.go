@@ -8,5 +8,5 @@ import (
 
 // New returns the commands of this package.
 func New(env *cmdline.Env) []*cobra.Command {
-	return []*cobra.Command{newProduce(env), newConsume(env, watchEvery), newFind(env), newCompare(env)}
+	return []*cobra.Command{newProduce(env), newConsume(env, watchInterval), newFind(env), newCompare(env)}
 }

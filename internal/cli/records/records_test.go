@@ -352,7 +352,7 @@ func TestReaderRetriesTransientErrors(t *testing.T) {
 		r := &reader{env: env, retryTimeout: 30 * time.Second}
 		offline := kgo.Fetches{{Topics: []kgo.FetchTopic{{Topic: "t", Partitions: []kgo.FetchPartition{{Err: kerr.KafkaStorageError}}}}}}
 		for range 600 {
-			if err := r.failure(offline); err != nil || !r.retriable.backOff {
+			if err := r.fatalError(offline); err != nil || !r.retriable.backOff {
 				t.Fatalf("unbounded reader: got %v, want nil and a back-off", err)
 			}
 			time.Sleep(retryBackoff)
@@ -361,12 +361,12 @@ func TestReaderRetriesTransientErrors(t *testing.T) {
 			t.Errorf("standard error has %q", got)
 		}
 		r.bounded = true
-		if err := r.failure(offline); !errors.Is(err, kerr.KafkaStorageError) {
+		if err := r.fatalError(offline); !errors.Is(err, kerr.KafkaStorageError) {
 			t.Errorf("bounded reader: got %v, want KAFKA_STORAGE_ERROR", err)
 		}
 		r.retriable = errorTracker{}
 		offline[0].Topics[0].Partitions[0].Err = kerr.CorruptMessage
-		if err := r.failure(offline); !errors.Is(err, kerr.CorruptMessage) {
+		if err := r.fatalError(offline); !errors.Is(err, kerr.CorruptMessage) {
 			t.Errorf("got %v, want CORRUPT_MESSAGE to be fatal", err)
 		}
 	})

@@ -17,15 +17,15 @@ import (
 // expensive. It is safe for concurrent use.
 type retryLogger struct {
 	next      kgo.Logger // next is the logger that -v selects, or nil.
-	listening atomic.Bool
+	capturing atomic.Bool
 
 	mu     sync.Mutex // mu guards latest.
 	latest error
 }
 
-// listen starts or stops capturing. Stopping clears the captured cause.
-func (r *retryLogger) listen(on bool) {
-	if r.listening.Swap(on) && !on {
+// setCapturing starts or stops capturing. Stopping clears the captured cause.
+func (r *retryLogger) setCapturing(on bool) {
+	if r.capturing.Swap(on) && !on {
 		r.mu.Lock()
 		r.latest = nil
 		r.mu.Unlock()
@@ -41,7 +41,7 @@ func (r *retryLogger) cause() error {
 
 // Level implements kgo.Logger.
 func (r *retryLogger) Level() kgo.LogLevel {
-	if r.listening.Load() {
+	if r.capturing.Load() {
 		return kgo.LogLevelDebug
 	}
 	return r.nextLevel()
@@ -59,7 +59,7 @@ func (r *retryLogger) Log(level kgo.LogLevel, message string, pairs ...any) {
 	if r.nextLevel() >= level {
 		r.next.Log(level, message, pairs...)
 	}
-	if !r.listening.Load() {
+	if !r.capturing.Load() {
 		return
 	}
 	if err := causeIn(pairs); err != nil {
@@ -69,9 +69,9 @@ func (r *retryLogger) Log(level kgo.LogLevel, message string, pairs ...any) {
 	}
 }
 
-// retried matches the client's log text for a partition whose batch is retried, such as
+// retryPattern matches the client's log text for a partition whose batch is retried, such as
 // orders[0{retrying@-1,1(KAFKA_STORAGE_ERROR: ...)}].
-var retried = regexp.MustCompile(`\{retrying@[^(]*\(([A-Z0-9_]+)`)
+var retryPattern = regexp.MustCompile(`\{retrying@[^(]*\(([A-Z0-9_]+)`)
 
 // causeIn returns the cause of a retry from the key-value pairs of a log line, or nil.
 func causeIn(pairs []any) error {
@@ -82,7 +82,7 @@ func causeIn(pairs []any) error {
 				return value
 			}
 		case string:
-			if m := retried.FindStringSubmatch(value); m != nil && pairs[i-1] == "to" {
+			if m := retryPattern.FindStringSubmatch(value); m != nil && pairs[i-1] == "to" {
 				return errorNamed(m[1])
 			}
 		}

@@ -14,7 +14,7 @@ func TestRetryLoggerCapturesOnlyWhileEnabled(t *testing.T) {
 	if r.Log(kgo.LogLevelDebug, "produced", produced...); r.cause() != nil || r.Level() != kgo.LogLevelNone {
 		t.Errorf("got cause %v at level %v while disabled, want none", r.cause(), r.Level())
 	}
-	r.listen(true)
+	r.setCapturing(true)
 	if r.Log(kgo.LogLevelDebug, "produced", produced...); !errors.Is(r.cause(), kerr.KafkaStorageError) {
 		t.Errorf("got cause %v, want KAFKA_STORAGE_ERROR", r.cause())
 	}
@@ -24,7 +24,7 @@ func TestRetryLoggerCapturesOnlyWhileEnabled(t *testing.T) {
 	if !errors.Is(r.cause(), kerr.NotEnoughReplicas) {
 		t.Errorf("got cause %v, want NOT_ENOUGH_REPLICAS", r.cause())
 	}
-	if r.listen(false); r.cause() != nil {
+	if r.setCapturing(false); r.cause() != nil {
 		t.Errorf("got cause %v after disabling, want nil", r.cause())
 	}
 }

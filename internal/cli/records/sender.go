@@ -38,7 +38,7 @@ type recordOverrides struct {
 	repartition bool      // repartition ignores the partitions in the input and lets the partitioner choose.
 }
 
-// sender writes records to topics. One goroutine calls send and then finish. The client calls done from its own
+// sender writes records to topics. One goroutine calls send and then finish. The client calls onResult from its own
 // goroutine.
 type sender struct {
 	env        *cmdline.Env
@@ -55,36 +55,36 @@ type sender struct {
 
 	topics map[string]int // topics maps each topic seen so far to its partition count.
 	sent   int64
-	limits limits
+	limits batchLimits
 
-	// writing is canceled when the delivery timeout expires. An interrupt does not cancel it, so that records that were
+	// writeCtx is canceled when the delivery timeout expires. An interrupt does not cancel it, so that records that were
 	// already read are still written.
-	writing context.Context
-	failed  chan struct{} // failed is closed when the first record fails.
+	writeCtx context.Context
+	failed   chan struct{} // failed is closed when the first record fails.
 
 	mu       sync.Mutex // mu guards the fields below. The client is never called while it is held.
 	acks     ackWriter
-	total    tally
+	total    ackTotals
 	topicIDs map[string][16]byte
 	// firstFailure is the error of the first failed record, and failures counts all failed records.
 	firstFailure error
 	failures     int64
 }
 
-// tally summarizes the acknowledged records.
-type tally struct {
+// ackTotals summarizes the acknowledged records.
+type ackTotals struct {
 	records, bytes int64
 	topics         map[string]bool
 	last           *kgo.Record
 }
 
-// limits holds the max.message.bytes of each topic, which the client uses as its batch size limit.
-type limits struct {
+// batchLimits holds the max.message.bytes of each topic, which the client uses as its batch size limit.
+type batchLimits struct {
 	mu      sync.Mutex // mu guards byTopic.
 	byTopic map[string]int32
 }
 
-func (l *limits) get(topic string) int32 {
+func (l *batchLimits) get(topic string) int32 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if limit, ok := l.byTopic[topic]; ok {
@@ -93,7 +93,7 @@ func (l *limits) get(topic string) int32 {
 	return defaultMaxBatch
 }
 
-func (l *limits) set(topic string, limit int32) {
+func (l *batchLimits) set(topic string, limit int32) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.byTopic[topic] = limit
@@ -107,11 +107,11 @@ func newSender(env *cmdline.Env, conn *cmdline.Connection, stamp recordOverrides
 		retries:   retryLogger{next: conn.Logger()},
 		line:      env.NewProgress(),
 		topics:    map[string]int{},
-		limits:    limits{byTopic: map[string]int32{}},
+		limits:    batchLimits{byTopic: map[string]int32{}},
 		failed:    make(chan struct{}),
 		acks:      acks,
 		topicIDs:  map[string][16]byte{},
-		total:     tally{topics: map[string]bool{}},
+		total:     ackTotals{topics: map[string]bool{}},
 	}
 }
 
@@ -129,29 +129,29 @@ func (s *sender) options(dial client.Dial) []kgo.Opt {
 
 // connect sets the sender's client and the context for its writes.
 func (s *sender) connect(writing context.Context, client *kgo.Client) {
-	s.writing, s.client, s.admin = writing, client, kadm.NewClient(client)
+	s.writeCtx, s.client, s.admin = writing, client, kadm.NewClient(client)
 }
 
 // send passes a record to the client, and blocks while too many records are in flight. If it returns an error, the
 // record was not sent.
 func (s *sender) send(r *kgo.Record) error {
 	s.sent++
-	if err := s.apply(r); err != nil {
+	if err := s.applyOverrides(r); err != nil {
 		return fmt.Errorf("record %d: %w", s.sent, err)
 	}
 	partitions, ok := s.topics[r.Topic]
 	if !ok {
 		var err error
-		if partitions, err = s.prepareTopic(s.writing, r.Topic); err != nil {
+		if partitions, err = s.prepareTopic(s.writeCtx, r.Topic); err != nil {
 			return err
 		}
 	}
 	if int(r.Partition) >= partitions {
-		err := fmt.Errorf("record %d: %w", s.sent, noPartition(r.Topic, r.Partition, partitions))
+		err := fmt.Errorf("record %d: %w", s.sent, errNoPartition(r.Topic, r.Partition, partitions))
 		return cmdline.WithHint(err, "add partitions with 'moldau topics add-partitions', or pass --repartition to ignore the partitions of JSON records")
 	}
 	number := s.sent
-	s.client.Produce(s.writing, r, func(r *kgo.Record, err error) { s.done(number, r, err) })
+	s.client.Produce(s.writeCtx, r, func(r *kgo.Record, err error) { s.onResult(number, r, err) })
 	return nil
 }
 
@@ -163,7 +163,7 @@ func (s *sender) send(r *kgo.Record) error {
 // the past.
 func (s *sender) watch(ctx, command context.Context, timeout time.Duration, stalled func(error)) {
 	last, since, reported := int64(-1), time.Now(), ""
-	for pause.For(ctx, redrawEvery) == nil {
+	for pause.For(ctx, redrawInterval) == nil {
 		s.mu.Lock()
 		settled, failures := s.total.records+s.failures, s.failures
 		s.mu.Unlock()
@@ -171,7 +171,7 @@ func (s *sender) watch(ctx, command context.Context, timeout time.Duration, stal
 			if reported != "" && failures == 0 {
 				s.note("records are acknowledged again")
 			}
-			s.retries.listen(false)
+			s.retries.setCapturing(false)
 			last, since, reported = settled, time.Now(), ""
 			continue
 		}
@@ -183,7 +183,7 @@ func (s *sender) watch(ctx, command context.Context, timeout time.Duration, stal
 			stalled(errStalled)
 			return
 		}
-		s.retries.listen(waited >= reportAfter)
+		s.retries.setCapturing(waited >= reportAfter)
 		if cause := s.retries.cause(); cause != nil {
 			if explained := s.explain(cause); explained.Error() != reported {
 				reported = explained.Error()
@@ -209,7 +209,7 @@ const interruptedTimeout = time.Second
 // errStalled indicates that no record was acknowledged within the delivery timeout.
 var errStalled = errors.New("timed out waiting for acknowledgements")
 
-func (s *sender) apply(r *kgo.Record) error {
+func (s *sender) applyOverrides(r *kgo.Record) error {
 	if s.overrides.topic != "" {
 		r.Topic = s.overrides.topic
 	}
@@ -276,8 +276,8 @@ func (s *sender) maxMessageBytes(ctx context.Context, topic string) int32 {
 	return defaultMaxBatch
 }
 
-// done handles the result of a produced record.
-func (s *sender) done(number int64, r *kgo.Record, err error) {
+// onResult handles the result of a produced record.
+func (s *sender) onResult(number int64, r *kgo.Record, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil {
@@ -313,12 +313,12 @@ func (s *sender) flushAcks() error {
 
 // finish waits for all records in flight and returns an error if any of them failed.
 func (s *sender) finish() error {
-	flushErr := s.client.Flush(s.writing)
+	flushErr := s.client.Flush(s.writeCtx)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	ackErr := s.acks.flush()
 	switch {
-	case errors.Is(context.Cause(s.writing), errStalled):
+	case errors.Is(context.Cause(s.writeCtx), errStalled):
 		return s.stalledLocked()
 	case s.firstFailure != nil && s.failures > 1:
 		return cmdline.WithHint(fmt.Errorf("%w\n%d records failed; this is the first of them", s.firstFailure, s.failures), "%s", hintOf(s.firstFailure))
@@ -396,7 +396,7 @@ func newAckWriter(w io.Writer, format cmdline.Format) ackWriter {
 func (a *ackWriter) write(r *kgo.Record) {
 	switch a.format {
 	case formatOffsets:
-		a.buf = appendPlace(a.buf[:0], r)
+		a.buf = appendPosition(a.buf[:0], r)
 	case cmdline.FormatJSON:
 		a.buf = append(a.buf[:0], `{"topic":`...)
 		a.buf = appendJSONString(a.buf, r.Topic)
@@ -410,11 +410,11 @@ func (a *ackWriter) write(r *kgo.Record) {
 	default:
 		return
 	}
-	_, _ = a.w.Write(append(a.buf, '\n')) // flush returns the error.
+	_, _ = a.w.Write(append(a.buf, '\n')) // Ignore a write error, because flush returns it.
 }
 
-// appendPlace appends topic-partition@offset.
-func appendPlace(dst []byte, r *kgo.Record) []byte {
+// appendPosition appends topic-partition@offset.
+func appendPosition(dst []byte, r *kgo.Record) []byte {
 	dst = append(dst, r.Topic...)
 	dst = append(dst, '-')
 	dst = strconv.AppendInt(dst, int64(r.Partition), 10)

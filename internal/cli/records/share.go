@@ -168,7 +168,7 @@ func (c *shareCommand) consume(ctx context.Context, r *reader, ack kgo.AckStatus
 		polling, cancel := context.WithTimeout(ctx, sharePollTimeout)
 		fetches := r.client.PollRecords(polling, int(max(0, c.number-r.printer.printed)))
 		cancel()
-		if err := cmp.Or(r.deliver(fetches.Records(), ack), r.failure(fetches), ctx.Err()); err != nil {
+		if err := cmp.Or(r.deliver(fetches.Records(), ack), r.fatalError(fetches), ctx.Err()); err != nil {
 			return err
 		}
 		switch empty, silent := quiet.durations(); {
@@ -191,7 +191,7 @@ func (c *shareCommand) consume(ctx context.Context, r *reader, ack kgo.AckStatus
 func (r *reader) deliver(records []*kgo.Record, ack kgo.AckStatus) (err error) {
 	for i, record := range records {
 		if err = r.codec.decode(record); err == nil {
-			err = r.printer.print(r.printer.shown(record))
+			err = r.printer.print(r.printer.displayForm(record))
 		}
 		if err != nil {
 			records = records[:i]

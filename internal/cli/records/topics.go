@@ -89,8 +89,8 @@ func partitionNumbers(topic kadm.TopicDetail) []int32 {
 	return numbers
 }
 
-// noPartition returns the error for a partition that does not exist.
-func noPartition(topic string, partition int32, count int) error {
+// errNoPartition returns the error for a partition that does not exist.
+func errNoPartition(topic string, partition int32, count int) error {
 	if count == 1 {
 		return fmt.Errorf("topic %s has no partition %d, only partition 0", topic, partition)
 	}

@@ -13,7 +13,7 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
-func (t *tool) newConfig() *cobra.Command {
+func (t *commandGroup) newConfig() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "config [SUBJECT]",
 		Short:   "Show or set compatibility and mode",
@@ -56,7 +56,7 @@ func (t *tool) newConfig() *cobra.Command {
 	return cmd
 }
 
-func (t *tool) showConfig(ctx context.Context, scope string) error {
+func (t *commandGroup) showConfig(ctx context.Context, scope string) error {
 	var settings map[string]any
 	for _, resource := range []string{"/config", "/mode"} {
 		if err := t.client.Do(ctx, http.MethodGet, resource+scope+"?defaultToGlobal=true", nil, &settings); err != nil {

@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/schema/registryclient"
 )
 
-func (t *tool) newDelete() *cobra.Command {
+func (t *commandGroup) newDelete() *cobra.Command {
 	var (
 		version   string
 		permanent bool

@@ -19,7 +19,7 @@ import (
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
-func (t *tool) newList() *cobra.Command {
+func (t *commandGroup) newList() *cobra.Command {
 	var deleted bool
 	cmd := &cobra.Command{
 		Use:     "list [PREFIX]",
@@ -39,7 +39,7 @@ func (t *tool) newList() *cobra.Command {
 	return cmd
 }
 
-func (t *tool) newVersions() *cobra.Command {
+func (t *commandGroup) newVersions() *cobra.Command {
 	return &cobra.Command{
 		Use:     "versions SUBJECT",
 		Short:   "List the versions of a subject, including soft-deleted ones",
@@ -59,7 +59,7 @@ func (t *tool) newVersions() *cobra.Command {
 	}
 }
 
-func (t *tool) versions(ctx context.Context, prefix, query string) ([]catalog.Version, error) {
+func (t *commandGroup) versions(ctx context.Context, prefix, query string) ([]catalog.Version, error) {
 	const limit = 500
 	for all := []catalog.Version{}; ; {
 		var page []catalog.Version
@@ -70,7 +70,7 @@ func (t *tool) versions(ctx context.Context, prefix, query string) ([]catalog.Ve
 	}
 }
 
-func (t *tool) writeVersions(versions []catalog.Version) error {
+func (t *commandGroup) writeVersions(versions []catalog.Version) error {
 	return t.out.Write(versions, func() error {
 		table := cmdline.NewTable(t.env, "~SUBJECT", ">VERSION", ">ID", "TYPE", "STATE")
 		for _, v := range versions {
@@ -80,7 +80,7 @@ func (t *tool) writeVersions(versions []catalog.Version) error {
 	})
 }
 
-func (t *tool) newShow() *cobra.Command {
+func (t *commandGroup) newShow() *cobra.Command {
 	var version, id, format string
 	cmd := &cobra.Command{
 		Use:     "show [SUBJECT]",

@@ -19,17 +19,17 @@ import (
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
-// proposal holds the flags that the commands register and check share.
-type proposal struct {
-	*tool
+// schemaFlags holds the flags that the commands register and check share.
+type schemaFlags struct {
+	*commandGroup
 	typ        string
 	references []string
 	properties map[string]string
 	normalize  bool
 }
 
-func (t *tool) newProposal(cmd *cobra.Command, run func(p *proposal, ctx context.Context, subject string, content catalog.Content) error) *cobra.Command {
-	p := &proposal{tool: t}
+func (t *commandGroup) addSchemaFlags(cmd *cobra.Command, run func(p *schemaFlags, ctx context.Context, subject string, content catalog.Content) error) *cobra.Command {
+	p := &schemaFlags{commandGroup: t}
 	cmd.Flags().StringVar(&p.typ, "type", "", "schema `type`: avro, protobuf or json (default: from the file extension .avsc, .proto or .json)")
 	cmd.Flags().StringArrayVar(&p.references, "reference", nil, "a schema that this schema refers to, as `NAME=SUBJECT[@VERSION]`; may be repeated")
 	cmd.Flags().StringToStringVar(&p.properties, "metadata", nil, "a metadata property, as `NAME=VALUE`; may be repeated")
@@ -46,7 +46,7 @@ func (t *tool) newProposal(cmd *cobra.Command, run func(p *proposal, ctx context
 	return cmd
 }
 
-func (p *proposal) read(file string) (c catalog.Content, err error) {
+func (p *schemaFlags) read(file string) (c catalog.Content, err error) {
 	c.Type = cmp.Or(schema.Type(strings.ToUpper(p.typ)), map[string]schema.Type{".proto": schema.Protobuf, ".json": schema.JSON}[filepath.Ext(file)])
 	for _, reference := range p.references {
 		name, target, named := strings.Cut(reference, "=")
@@ -71,17 +71,17 @@ func (p *proposal) read(file string) (c catalog.Content, err error) {
 	return c, err
 }
 
-func (t *tool) newRegister() *cobra.Command {
-	return t.newProposal(&cobra.Command{
+func (t *commandGroup) newRegister() *cobra.Command {
+	return t.addSchemaFlags(&cobra.Command{
 		Use:     "register SUBJECT FILE",
 		Aliases: []string{"create", "add"},
 		Short:   "Register a schema as a subject's next version",
 		Long:    "Register a schema as the next version of a subject, unless the subject already\nhas that schema. If FILE is -, the schema is read from standard input.",
 		Example: "  moldau schemas register orders-value order.avsc\n  moldau schemas register orders-value order.proto --reference money.proto=money",
-	}, (*proposal).register)
+	}, (*schemaFlags).register)
 }
 
-func (p *proposal) register(ctx context.Context, subject string, content catalog.Content) error {
+func (p *schemaFlags) register(ctx context.Context, subject string, content catalog.Content) error {
 	v, query := catalog.Version{Subject: catalog.Subject(subject)}, fmt.Sprint("?normalize=", p.normalize)
 	err := p.client.Do(ctx, http.MethodPost, registryclient.SubjectPath(subject)+"/versions"+query, content, &v)
 	if err == nil && v.Version == 0 { // Older registries return only the ID.
@@ -95,16 +95,16 @@ func (p *proposal) register(ctx context.Context, subject string, content catalog
 	})
 }
 
-func (t *tool) newCheck() *cobra.Command {
-	return t.newProposal(&cobra.Command{
+func (t *commandGroup) newCheck() *cobra.Command {
+	return t.addSchemaFlags(&cobra.Command{
 		Use:     "check SUBJECT FILE",
 		Short:   "Check whether a schema is compatible with a subject",
 		Long:    "Check whether a schema can be registered as the next version of a subject. If it\ncannot, the command prints the reasons and exits with code 1.",
 		Example: "  moldau schemas check orders-value order.avsc",
-	}, (*proposal).check)
+	}, (*schemaFlags).check)
 }
 
-func (p *proposal) check(ctx context.Context, subject string, content catalog.Content) error {
+func (p *schemaFlags) check(ctx context.Context, subject string, content catalog.Content) error {
 	var resp map[string]any
 	if err := p.client.Do(ctx, http.MethodPost, fmt.Sprint("/compatibility", registryclient.SubjectPath(subject), "/versions?verbose=true&normalize=", p.normalize), content, &resp); err != nil {
 		return err

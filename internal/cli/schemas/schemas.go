@@ -7,8 +7,8 @@ import (
 	"moldau.dev/moldau/internal/schema/registryclient"
 )
 
-// tool holds the state that the subcommands share.
-type tool struct {
+// commandGroup holds the state that the subcommands share.
+type commandGroup struct {
 	env    *cmdline.Env
 	out    *cmdline.Output
 	client registryclient.Client
@@ -27,7 +27,7 @@ func New(env *cmdline.Env) *cobra.Command {
 		Args: cmdline.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	t := &tool{env: env, out: cmdline.NewOutput(env, cmd)}
+	t := &commandGroup{env: env, out: cmdline.NewOutput(env, cmd)}
 	t.client.Transport = cmdline.NewRegistry(cmdline.NewConnection(env, cmd), cmd).Send
 	cmd.AddCommand(t.newList(), t.newVersions(), t.newShow(), t.newRegister(), t.newCheck(), t.newDelete(), t.newConfig())
 	return cmd

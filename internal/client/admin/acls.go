@@ -20,9 +20,9 @@ type ACLResources struct {
 	DelegationTokens []string
 	// Users names the principals whose delegation tokens are the resource.
 	Users []string
-	// Cluster adds the cluster as a whole.
+	// Cluster selects the cluster resource.
 	Cluster bool
-	// Prefixed makes all names prefixes. It does not apply to the cluster.
+	// Prefixed treats the resource names as prefixes. It does not apply to the cluster.
 	Prefixed bool
 }
 
@@ -60,8 +60,8 @@ func (r *ACLResources) validate() error {
 	return nil
 }
 
-// covering returns the ACLs that cover at least one of the resources. If no resource is named, it returns all ACLs.
-func (r *ACLResources) covering(all []acl.Binding) []acl.Binding {
+// filterCovering returns the ACLs that cover at least one of the resources. If no resource is named, it returns all ACLs.
+func (r *ACLResources) filterCovering(all []acl.Binding) []acl.Binding {
 	named := r.Patterns()
 	return slices.DeleteFunc(all, func(b acl.Binding) bool {
 		return named != nil && !slices.ContainsFunc(named, func(p acl.Pattern) bool { return b.Type == p.Type && b.Covers(p.Name) })
@@ -100,12 +100,12 @@ type ListACLsRequest struct {
 
 // ListACLs returns the selected ACLs, sorted.
 func (cl *Client) ListACLs(ctx context.Context, req ListACLsRequest) (_ []ACL, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	all, err := readACLs(ctx, cl.kgo)
 	if err != nil {
 		return nil, err
 	}
-	return toACLs(slices.DeleteFunc(req.Resources.covering(all), func(b acl.Binding) bool {
+	return toACLs(slices.DeleteFunc(req.Resources.filterCovering(all), func(b acl.Binding) bool {
 		return req.Principal != nil && b.Principal != aclPrincipal(*req.Principal) && b.Principal != acl.WildcardPrincipal
 	})), nil
 }

@@ -40,7 +40,7 @@ type CreateACLsRequest struct {
 // CreateACLs creates ACLs and waits until the brokers have applied them. It returns the ACLs that were created. An
 // ACL that the cluster rejects is a partial failure.
 func (cl *Client) CreateACLs(ctx context.Context, req CreateACLsRequest) (_ []ACL, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	principal := aclPrincipal(req.Principal)
 	if !strings.HasPrefix(principal, "User:") {
 		cl.warnf("%s matches no user, unless brokers of Apache Kafka have a principal.builder.class: a user is User:NAME, even if the name has colons", principal)
@@ -63,7 +63,7 @@ func (cl *Client) CreateACLs(ctx context.Context, req CreateACLsRequest) (_ []AC
 	done, failed := cl.finishACLs(ctx, wanted[:min(len(wanted), len(resp.Results))], "add", func(i int) (int16, *string) {
 		return resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage
 	})
-	return done, failed.partial()
+	return done, failed.partialError()
 }
 
 // bindings expands the request into ACLs. It rejects ACLs that the brokers would accept but never apply.
@@ -131,7 +131,7 @@ type DeleteACLsRequest struct {
 
 // PlanDeleteACLs returns the ACLs that the request selects. It fails with ErrNotFound if there are none.
 func (cl *Client) PlanDeleteACLs(ctx context.Context, req DeleteACLsRequest) (_ *Plan[ACL], err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	if err := req.Resources.validate(); err != nil {
 		return nil, err
 	}
@@ -163,7 +163,7 @@ func (cl *Client) PlanDeleteACLs(ctx context.Context, req DeleteACLsRequest) (_ 
 // DeleteACLs deletes exactly the ACLs of the plan, and waits until the brokers have applied the change. Afterwards
 // the plan's items are the ACLs that were deleted. Unless the whole request fails, DeleteACLs returns plan.Err().
 func (cl *Client) DeleteACLs(ctx context.Context, plan *Plan[ACL]) (err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	var selected []acl.Binding
 	req := kmsg.NewPtrDeleteACLsRequest()
 	for _, a := range plan.Items {

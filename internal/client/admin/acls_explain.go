@@ -39,7 +39,7 @@ type ACLExplanation struct {
 // ExplainACL reports whether the cluster would allow the action, and which rule decides. It uses the brokers' own
 // authorization code with the cluster's ACLs and the settings of its first broker.
 func (cl *Client) ExplainACL(ctx context.Context, req ExplainACLRequest) (_ *ACLExplanation, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	action, err := req.action()
 	if err != nil {
 		return nil, err
@@ -49,7 +49,7 @@ func (cl *Client) ExplainACL(ctx context.Context, req ExplainACLRequest) (_ *ACL
 		return nil, err
 	}
 	policy, notes := cl.readPolicy(ctx)
-	policy.Open, all = err != nil, req.Resource.covering(all)
+	policy.Open, all = err != nil, req.Resource.filterCovering(all)
 	d := policy.Decide(acl.NewIndex(all), action)
 	if req.Host == "" && slices.ContainsFunc(all, func(b acl.Binding) bool {
 		return b.Host != acl.Wildcard && (b.Principal == action.Principal || b.Principal == acl.WildcardPrincipal)

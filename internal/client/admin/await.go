@@ -77,7 +77,7 @@ func awaitAllBrokers[T any](ctx context.Context, cl *Client, list func(context.C
 	ctx, cancel := context.WithTimeout(ctx, propagationTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
-	brokers, _ := cl.kadm.ListBrokers(ctx) // The change has been made, even if it cannot be confirmed.
+	brokers, _ := cl.kadm.ListBrokers(ctx) // Ignore the error, because the change has been made even if it cannot be confirmed.
 	for _, broker := range brokers {
 		wg.Go(func() {
 			for {

@@ -65,13 +65,13 @@ func (cl *Client) timeoutMillis() int32 {
 	return int32(min(cl.opts.RequestTimeout.Milliseconds(), math.MaxInt32))
 }
 
-// allowed reports whether the user has the permission for an optional request. See Options.Allowed.
-func (cl *Client) allowed(ctx context.Context, kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) bool {
+// isAllowed reports whether the user has the permission for an optional request. See Options.Allowed.
+func (cl *Client) isAllowed(ctx context.Context, kind kmsg.ACLResourceType, name string, op kmsg.ACLOperation) bool {
 	return cl.opts.Allowed == nil || cl.opts.Allowed(ctx, kind, name, op)
 }
 
 func (cl *Client) mayDescribeCluster(ctx context.Context) bool {
-	return cl.allowed(ctx, kmsg.ACLResourceTypeCluster, acl.ClusterName, kmsg.ACLOperationDescribe)
+	return cl.isAllowed(ctx, kmsg.ACLResourceTypeCluster, acl.ClusterName, kmsg.ACLOperationDescribe)
 }
 
 func (cl *Client) warnf(format string, args ...any) {
@@ -103,4 +103,4 @@ type Plan[T any] struct {
 
 // Err returns the failures of individual items so far, such as names that do not exist, as an error of kind
 // ErrPartial. It returns nil if there are none.
-func (p *Plan[T]) Err() error { return p.failed.partial() }
+func (p *Plan[T]) Err() error { return p.failed.partialError() }

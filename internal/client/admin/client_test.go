@@ -204,7 +204,8 @@ func TestResetOffsetsIsClampedAndShowsInSnapshot(t *testing.T) {
 	}
 }
 
-// The console shares one Kafka client among operations. This client caches its metadata for as long as it can.
+// The console shares one Kafka client among operations, so the test uses a client that caches metadata for as long as
+// it can.
 func TestOperationsBypassTheMetadataCache(t *testing.T) {
 	t.Parallel()
 	cl := New(moldautest.Start(t).Client(kgo.MetadataMinAge(time.Hour), kgo.MetadataMaxAge(time.Hour)), Options{})

@@ -58,7 +58,7 @@ type ClusterDescription struct {
 
 // DescribeCluster returns a summary of the cluster.
 func (cl *Client) DescribeCluster(ctx context.Context) (_ *ClusterDescription, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	o, err := cl.readOverview(ctx)
 	if err != nil {
 		return nil, err
@@ -92,7 +92,7 @@ func (cl *Client) DescribeCluster(ctx context.Context) (_ *ClusterDescription, e
 // ListNodes returns the brokers sorted by ID, followed by the controllers that are not brokers. SizeBytes is nil for
 // a node whose log directories cannot be described.
 func (cl *Client) ListNodes(ctx context.Context) (_ []Node, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	o, err := cl.readOverview(ctx)
 	if err != nil {
 		return nil, err
@@ -109,7 +109,7 @@ func (cl *Client) ListNodes(ctx context.Context) (_ []Node, err error) {
 	return o.Nodes, nil
 }
 
-// overview is the information that a cluster reports about itself.
+// overview holds the nodes, topics, features and quorum that a cluster reports.
 type overview struct {
 	ClusterID string
 	Nodes     []Node
@@ -130,7 +130,7 @@ func (cl *Client) readOverview(ctx context.Context) (*overview, error) {
 		return nil, err
 	}
 	o := &overview{ClusterID: metadata.Cluster, Topics: metadata.Topics}
-	if o.Nodes, err = cl.brokers(ctx, metadata); err != nil {
+	if o.Nodes, err = cl.readBrokers(ctx, metadata); err != nil {
 		return nil, err
 	}
 	versions, err := cl.kadm.ApiVersions(ctx)
@@ -156,9 +156,9 @@ func (cl *Client) readOverview(ctx context.Context) (*overview, error) {
 	return o, nil
 }
 
-// brokers returns the brokers of the cluster, sorted by ID. It includes fenced brokers if the cluster reports them
+// readBrokers returns the brokers of the cluster, sorted by ID. It includes fenced brokers if the cluster reports them
 // (Kafka 4.0 and later).
-func (cl *Client) brokers(ctx context.Context, metadata kadm.Metadata) ([]Node, error) {
+func (cl *Client) readBrokers(ctx context.Context, metadata kadm.Metadata) ([]Node, error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.EndpointType, req.IncludeFencedBrokers = 1, true
 	resp, err := requestAnyBroker(ctx, cl.kgo, req, (*kmsg.DescribeClusterRequest).RequestWith)

@@ -25,7 +25,7 @@ type ClusterStatus struct {
 
 // ClusterStatus checks the health of the cluster. An unhealthy cluster is not an error; see ClusterHealth.Err.
 func (cl *Client) ClusterStatus(ctx context.Context) (_ *ClusterStatus, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	o, err := cl.readOverview(ctx)
 	if err != nil {
 		return nil, err
@@ -94,7 +94,7 @@ func (h *ClusterHealth) Err() error {
 	hint := "'moldau cluster status' and 'moldau topics list --unhealthy' show more"
 	if h.leaderless {
 		hint = noControllerHint
-	} else if awaited := h.awaited(); len(awaited) > 0 {
+	} else if awaited := h.awaitedBrokers(); len(awaited) > 0 {
 		hint = fmt.Sprintf(awaitedHint, joinIDs(awaited))
 	} else if len(h.FullLogDirs) > 0 {
 		hint = "a broker with a full disk still serves reads, and accepts writes again as soon as there is space: delete topics or records,\n" + "lower retention.ms or retention.bytes, or enlarge the disk"
@@ -174,10 +174,10 @@ func (o *overview) evaluateHealth(d diskStatus) *ClusterHealth {
 		for _, p := range t.Partitions.Sorted() {
 			name, state := fmt.Sprintf("%s-%d", t.Topic, p.Partition), ""
 			switch {
-			case offline(p), d.offline[replicaKey{t.Topic, p.Partition, p.Leader}]:
+			case isOffline(p), d.offline[replicaKey{t.Topic, p.Partition, p.Leader}]:
 				state = StateOffline
 				h.Offline = append(h.Offline, name)
-			case underReplicated(p):
+			case isUnderReplicated(p):
 				state = StateUnderReplicated
 				h.UnderReplicated = append(h.UnderReplicated, name)
 				// The brokers apply the same rule: a partition with fewer replicas than min.insync.replicas needs all
@@ -251,8 +251,8 @@ func (h *ClusterHealth) awaitedReplicas(p *kmsg.DescribeTopicPartitionsResponseT
 	return among(h.Brokers)
 }
 
-// awaited returns the brokers that partitions without a leader are waiting for.
-func (h *ClusterHealth) awaited() (brokers []int32) {
+// awaitedBrokers returns the brokers that partitions without a leader are waiting for.
+func (h *ClusterHealth) awaitedBrokers() (brokers []int32) {
 	for _, p := range h.unhealthy {
 		brokers = append(brokers, p.WaitingFor...)
 	}

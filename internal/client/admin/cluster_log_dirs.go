@@ -29,7 +29,7 @@ func (d *LogDir) IsFull() bool { return isFull(orUnknown(d.TotalBytes), orUnknow
 // ListLogDirs returns the log directories of the given brokers, or of all brokers if there are none. Offline
 // directories and brokers that do not respond are partial failures.
 func (cl *Client) ListLogDirs(ctx context.Context, brokers []int32) (_ []LogDir, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	described, failed, err := cl.describeLogDirs(ctx, nil)
 	if err != nil {
 		return nil, err
@@ -50,12 +50,12 @@ func (cl *Client) ListLogDirs(ctx context.Context, brokers []int32) (_ []LogDir,
 		}
 		dirs = append(dirs, dir)
 	}
-	return dirs, failed.partial()
+	return dirs, failed.partialError()
 }
 
 // ListReplicaLogsRequest selects replicas by topic and broker.
 type ListReplicaLogsRequest struct {
-	// Topics must all exist.
+	// Topics lists the topics to select. All of them must exist.
 	Topics []string
 	// Brokers, if not empty, restricts the result to these brokers.
 	Brokers []int32
@@ -75,8 +75,8 @@ type ReplicaLog struct {
 // ListReplicaLogs returns the logs of the selected replicas, sorted by topic and partition. Brokers that do not
 // respond are partial failures.
 func (cl *Client) ListReplicaLogs(ctx context.Context, req ListReplicaLogsRequest) (_ []ReplicaLog, err error) {
-	defer classify(&err)
-	_, failed, details, err := cl.pickTopics(ctx, Selection{Names: req.Topics})
+	defer convertError(&err)
+	_, failed, details, err := cl.selectTopics(ctx, Selection{Names: req.Topics})
 	if err != nil || len(failed) > 0 {
 		return nil, firstError(err, failed)
 	}
@@ -94,7 +94,7 @@ func (cl *Client) ListReplicaLogs(ctx context.Context, req ListReplicaLogsReques
 		}
 	}
 	slices.SortStableFunc(rows, func(a, b ReplicaLog) int { return comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition) })
-	return rows, failed.partial()
+	return rows, failed.partialError()
 }
 
 // describeLogDirs describes the log directories of all brokers. It returns a failure for each broker that does not

@@ -17,7 +17,7 @@ type MigrationObstacle struct {
 // CheckMigration returns the features that an Apache Kafka cluster uses and Moldau does not support. The error is of
 // kind ErrPartial if there is such a feature, or if a check failed.
 func (cl *Client) CheckMigration(ctx context.Context) (_ []MigrationObstacle, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	found := []MigrationObstacle{}
 	var failed failures
 	for _, check := range []struct {
@@ -35,7 +35,7 @@ func (cl *Client) CheckMigration(ctx context.Context) (_ []MigrationObstacle, er
 	if len(found) > 0 {
 		failed = append(failed, withHint(errors.New("the cluster uses features that Moldau does not support yet"), "stop using them, or stay with Apache Kafka; see docs/ops/migrate.md"))
 	}
-	return found, failed.partial()
+	return found, failed.partialError()
 }
 
 // topicsWith returns a function that lists the non-internal topics whose configuration key contains value.

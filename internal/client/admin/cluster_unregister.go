@@ -22,7 +22,7 @@ type UnregisterNodeRequest struct {
 // UnregisterNode removes the registration of a node that is permanently gone. It fails for a broker that is running
 // or has replicas, and for a controller that is a voter.
 func (cl *Client) UnregisterNode(ctx context.Context, req UnregisterNodeRequest) (err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	o, err := cl.readOverview(ctx)
 	if err != nil {
 		return err

@@ -33,7 +33,7 @@ func (f *Feature) Description() string {
 
 // ListFeatures returns the features of the cluster, sorted by name.
 func (cl *Client) ListFeatures(ctx context.Context) (_ []Feature, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	o, err := cl.readOverview(ctx)
 	if err != nil {
 		return nil, err
@@ -84,7 +84,7 @@ type APIVersion struct {
 // ListAPIVersions returns the requests and versions that a broker supports, sorted by API key. If broker is negative,
 // it returns those that all brokers support.
 func (cl *Client) ListAPIVersions(ctx context.Context, broker int32) (_ []APIVersion, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	versions, err := cl.kadm.ApiVersions(ctx)
 	if err != nil {
 		return nil, err

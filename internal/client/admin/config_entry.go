@@ -187,7 +187,8 @@ func toConfigEntries(kind kmsg.ConfigResourceType, configs []kmsg.DescribeConfig
 		}
 		for _, syn := range c.ConfigSynonyms {
 			e.Synonyms = append(e.Synonyms, ConfigSynonym{syn.Name, syn.Value, sourceName(syn.Source), syn.Source})
-			// Compare the units, because the last synonym of retention.ms is log.retention.hours.
+			// Use a synonym's default only if it has the same unit as the key. For example, the last synonym of
+			// retention.ms is log.retention.hours.
 			if syn.Source == kmsg.ConfigSourceDefaultConfig && keyUnit(syn.Name) == keyUnit(c.Name) {
 				e.Default = syn.Value
 			}

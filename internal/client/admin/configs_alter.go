@@ -123,7 +123,7 @@ type AlteredConfigs struct {
 // AlterConfigs applies all changes to the resource, or none. It returns one outcome. If the cluster rejects the
 // changes, the outcome has StatusFailed and the error is of kind ErrPartial.
 func (cl *Client) AlterConfigs(ctx context.Context, req AlterConfigsRequest) (_ []AlteredConfigs, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	if !req.SkipExistenceCheck {
 		if err := cl.checkResourceExists(ctx, req.Resource); err != nil {
 			return nil, err
@@ -135,8 +135,8 @@ func (cl *Client) AlterConfigs(ctx context.Context, req AlterConfigsRequest) (_ 
 // AlterTopicConfigs changes the configuration of the selected topics. Unknown names and topics that the cluster
 // rejects are partial failures.
 func (cl *Client) AlterTopicConfigs(ctx context.Context, req AlterTopicConfigsRequest) (_ []AlteredConfigs, err error) {
-	defer classify(&err)
-	names, failed, _, err := cl.pickTopics(ctx, req.Selection)
+	defer convertError(&err)
+	names, failed, _, err := cl.selectTopics(ctx, req.Selection)
 	if err != nil {
 		return nil, err
 	}
@@ -175,7 +175,7 @@ func (cl *Client) alterAll(ctx context.Context, dryRun bool, changes []ConfigCha
 			results = append(results, result)
 		}
 	}
-	return results, failed.partial()
+	return results, failed.partialError()
 }
 
 // alterConfigs applies the changes of each resource, and returns the errors by resource.

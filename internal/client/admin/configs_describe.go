@@ -34,7 +34,7 @@ type ResourceConfigs struct {
 // DescribeConfigs returns configuration entries with their documentation, sorted by key. An unknown topic or key is
 // an error of kind ErrNotFound.
 func (cl *Client) DescribeConfigs(ctx context.Context, req DescribeConfigsRequest) (_ *ResourceConfigs, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	r := req.Resource
 	if err := cl.checkResourceExists(ctx, r); err != nil {
 		return nil, err
@@ -59,7 +59,7 @@ type ConfigListing struct {
 // ListConfigs returns all entries of each resource, sorted by key and without documentation. The listings are in the
 // order of resources. A resource that the cluster rejects has Err set, and does not make ListConfigs fail.
 func (cl *Client) ListConfigs(ctx context.Context, resources []ConfigResource) (_ []ConfigListing, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	if len(resources) == 0 {
 		return nil, nil
 	}
@@ -76,7 +76,7 @@ func (cl *Client) ListConfigs(ctx context.Context, resources []ConfigResource) (
 
 // ListSubscriptions returns the client metrics subscriptions (KIP-714) with their configuration, sorted by name.
 func (cl *Client) ListSubscriptions(ctx context.Context) (_ []ResourceConfigs, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	const kind = kmsg.ConfigResourceTypeClientMetrics
 	listed, err := (&kmsg.ListConfigResourcesRequest{ResourceTypes: []int8{int8(kind)}}).RequestWith(ctx, cl.kgo)
 	if err == nil {

@@ -62,8 +62,8 @@ func (e *MultiError) Error() string { return errors.Join(e.Errs...).Error() }
 // Unwrap returns the individual failures.
 func (e *MultiError) Unwrap() []error { return e.Errs }
 
-// classify converts *err into an *Error. Every exported method of Client defers it.
-func classify(err *error) { *err = toError(*err) }
+// convertError converts *err into an *Error. Every exported method of Client defers it.
+func convertError(err *error) { *err = toError(*err) }
 
 // toError wraps err in an *Error with its kind and hint, unless err is nil or already an *Error. The text does not
 // change.
@@ -138,11 +138,11 @@ func (f *failures) add(err error, format string, args ...any) {
 	}
 }
 
-// partial returns the failures as the error of an operation that also has a result. It returns nil if there are none.
-func (f *failures) partial() error { return f.asError(ErrPartial) }
+// partialError returns the failures as the error of an operation that also has a result. It returns nil if there are none.
+func (f *failures) partialError() error { return f.asError(ErrPartial) }
 
-// fatal returns the failures as the error of an operation that has no result. It returns nil if there are none.
-func (f *failures) fatal() error { return f.asError(nil) }
+// fatalError returns the failures as the error of an operation that has no result. It returns nil if there are none.
+func (f *failures) fatalError() error { return f.asError(nil) }
 
 func (f *failures) asError(kind error) error {
 	if len(*f) == 0 {

@@ -40,13 +40,13 @@ func (cl *Client) listGroups(ctx context.Context) (map[string]*client.Group, err
 	return groups, err
 }
 
-// pickGroups returns the selected groups with their members, sorted by name.
-func (cl *Client) pickGroups(ctx context.Context, sel GroupSelection) ([]*client.Group, failures, error) {
+// selectGroups returns the selected groups with their members, sorted by name.
+func (cl *Client) selectGroups(ctx context.Context, sel GroupSelection) ([]*client.Group, failures, error) {
 	all, err := cl.listGroups(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	names, failed, err := sel.pick(sortedKeys(all), "group")
+	names, failed, err := sel.resolve(sortedKeys(all), "group")
 	if err != nil {
 		return nil, nil, err
 	}
@@ -80,8 +80,8 @@ func (cl *Client) fetchProgress(ctx context.Context, groups ...*client.Group) (a
 	return all, err
 }
 
-// committed returns the committed offsets of one group.
-func (cl *Client) committed(ctx context.Context, g *client.Group) (kadm.OffsetResponses, error) {
+// committedOffsets returns the committed offsets of one group.
+func (cl *Client) committedOffsets(ctx context.Context, g *client.Group) (kadm.OffsetResponses, error) {
 	all, err := cl.fetchProgress(ctx, g)
 	if err = cmp.Or(err, all[g.Group].Err); err != nil {
 		return nil, fmt.Errorf("offsets of group %q: %w", g.Group, err)
@@ -186,7 +186,8 @@ func sortPartitions(rows []GroupPartition) {
 // addAssigned sets the members of the committed partitions, and adds the partitions that are assigned but have no
 // committed offset.
 func addAssigned(rows []GroupPartition, g *client.Group) []GroupPartition {
-	// The group's leader chooses the assignment, which may name any number of partitions.
+	// Look up partitions in a map, because the group's leader chooses the assignment and may name any number of
+	// partitions.
 	index := make(map[kafka.TopicPartition]int, len(rows))
 	for i, r := range rows {
 		index[kafka.TopicPartition{Topic: r.Topic, Partition: r.Partition}] = i

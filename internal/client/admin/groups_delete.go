@@ -21,8 +21,8 @@ type DeletedGroup struct {
 
 // PlanDeleteGroups returns the selected groups. A group that has members gets StatusFailed and will not be deleted.
 func (cl *Client) PlanDeleteGroups(ctx context.Context, sel GroupSelection) (_ *Plan[DeletedGroup], err error) {
-	defer classify(&err)
-	groups, failed, err := cl.pickGroups(ctx, sel)
+	defer convertError(&err)
+	groups, failed, err := cl.selectGroups(ctx, sel)
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func (cl *Client) PlanDeleteGroups(ctx context.Context, sel GroupSelection) (_ *
 // DeleteGroups deletes the groups of the plan with their committed offsets. Unless the whole request fails, it
 // returns plan.Err().
 func (cl *Client) DeleteGroups(ctx context.Context, plan *Plan[DeletedGroup]) (err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	rows := plan.Items
 	var empty []string
 	for _, r := range rows {
@@ -102,8 +102,8 @@ type DeletedOffset struct {
 
 // PlanDeleteOffsets returns the committed offsets that the request selects. It fails with ErrNotFound if there are none.
 func (cl *Client) PlanDeleteOffsets(ctx context.Context, req DeleteOffsetsRequest) (_ *OffsetPlan[DeletedOffset], err error) {
-	defer classify(&err)
-	groups, failed, err := cl.pickGroups(ctx, GroupSelection{Selection: Selection{Names: []string{req.Group}}, Type: req.Type})
+	defer convertError(&err)
+	groups, failed, err := cl.selectGroups(ctx, GroupSelection{Selection: Selection{Names: []string{req.Group}}, Type: req.Type})
 	if err != nil || len(failed) > 0 {
 		return nil, firstError(err, failed)
 	}
@@ -113,7 +113,7 @@ func (cl *Client) PlanDeleteOffsets(ctx context.Context, req DeleteOffsetsReques
 			return nil, invalidf("the offsets of a share group can be removed only for whole topics: give -t %s", topic)
 		}
 	}
-	fetched, err := cl.committed(ctx, g)
+	fetched, err := cl.committedOffsets(ctx, g)
 	if err != nil {
 		return nil, err
 	}
@@ -133,7 +133,7 @@ func (cl *Client) PlanDeleteOffsets(ctx context.Context, req DeleteOffsetsReques
 
 // DeleteOffsets deletes the committed offsets of the plan. Unless the whole request fails, it returns plan.Err().
 func (cl *Client) DeleteOffsets(ctx context.Context, plan *OffsetPlan[DeletedOffset]) (err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	rows := plan.Items
 	set := kadm.TopicsSet{}
 	for _, r := range rows {

@@ -47,7 +47,7 @@ func summarizeGroup(g *client.Group, partitions []GroupPartition) GroupSummary {
 // ListGroups returns the groups that the user may describe, sorted by name. A group whose offsets cannot be read is a
 // partial failure.
 func (cl *Client) ListGroups(ctx context.Context, req ListGroupsRequest) (_ []GroupSummary, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	for _, state := range req.States {
 		if !matches(GroupStates, state) {
 			return nil, invalidf("--state %s: want %s", state, strings.Join(GroupStates, ", "))
@@ -86,17 +86,17 @@ func (cl *Client) ListGroups(ctx context.Context, req ListGroupsRequest) (_ []Gr
 	for _, g := range groups {
 		rows = append(rows, summarizeGroup(g, partitions[g.Group]))
 	}
-	return rows, failed.partial()
+	return rows, failed.partialError()
 }
 
 // ListGroupMembers returns the selected groups with their members. Unknown names are partial failures.
 func (cl *Client) ListGroupMembers(ctx context.Context, sel GroupSelection) (_ []*client.Group, err error) {
-	defer classify(&err)
-	groups, failed, err := cl.pickGroups(ctx, sel)
+	defer convertError(&err)
+	groups, failed, err := cl.selectGroups(ctx, sel)
 	if err != nil {
 		return nil, err
 	}
-	return nonNil(groups), failed.partial()
+	return nonNil(groups), failed.partialError()
 }
 
 // DescribeGroupsRequest selects the groups to describe.
@@ -119,8 +119,8 @@ type GroupDescription struct {
 // DescribeGroups returns the selected groups with their members, offsets and lag. Unknown names and groups whose
 // offsets cannot be read are partial failures.
 func (cl *Client) DescribeGroups(ctx context.Context, req DescribeGroupsRequest) (_ []GroupDescription, err error) {
-	defer classify(&err)
-	groups, failed, err := cl.pickGroups(ctx, req.GroupSelection)
+	defer convertError(&err)
+	groups, failed, err := cl.selectGroups(ctx, req.GroupSelection)
 	if err != nil {
 		return nil, err
 	}
@@ -139,5 +139,5 @@ func (cl *Client) DescribeGroups(ctx context.Context, req DescribeGroupsRequest)
 		}
 		described = append(described, GroupDescription{*g, knownOrNil(totalLag(partitions[g.Group])), rows})
 	}
-	return described, failed.partial()
+	return described, failed.partialError()
 }

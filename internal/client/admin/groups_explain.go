@@ -46,11 +46,11 @@ func (e *LagExplanation) RewriteCommands(rewrite func(command string) string) {
 // ExplainGroups diagnoses why the selected groups lag. It needs Moldau brokers, and the permissions Describe on the
 // group and Read on its topics. Unknown names and groups that cannot be explained are partial failures.
 func (cl *Client) ExplainGroups(ctx context.Context, req ExplainGroupsRequest) (_ []LagExplanation, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	if req.Tolerance <= 0 {
 		return nil, invalidf("the tolerance %v is not positive", req.Tolerance)
 	}
-	groups, failed, err := cl.pickGroups(ctx, req.GroupSelection)
+	groups, failed, err := cl.selectGroups(ctx, req.GroupSelection)
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +63,7 @@ func (cl *Client) ExplainGroups(ctx context.Context, req ExplainGroupsRequest) (
 		}
 		explained = append(explained, explanation)
 	}
-	return explained, failed.partial()
+	return explained, failed.partialError()
 }
 
 func (cl *Client) explainGroup(ctx context.Context, req *ExplainGroupsRequest, g *client.Group) (LagExplanation, error) {
@@ -77,7 +77,7 @@ func (cl *Client) explainGroup(ctx context.Context, req *ExplainGroupsRequest, g
 		case f.Cause == lag.Skew && req.SampleKeys:
 			cl.sampleKeys(ctx, obs.topics[f.Topic], p)
 		case f.Cause == lag.OpenTransaction:
-			listed, _ := cl.kadm.ListTransactions(ctx, []int64{p.Producer}, nil) // After an error, the producer ID names the transaction.
+			listed, _ := cl.kadm.ListTransactions(ctx, []int64{p.Producer}, nil) // If the lookup fails, the explanation identifies the transaction by its producer ID.
 			for id := range listed {
 				p.TransactionalID = id
 			}

@@ -107,7 +107,8 @@ func (cl *Client) observeGroup(ctx context.Context, g *client.Group) (observed.G
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Groups = []string{g.Group}
 	observed.Put(&req.UnknownTags, true)
-	// Send the request directly to the coordinator. franz-go's routing would build new requests without the tag.
+	// Send the request directly to the coordinator. franz-go's routing would build new requests without the tagged
+	// field that requests the observations.
 	resp, err := req.RequestWith(ctx, cl.kgo.Broker(int(g.Coordinator)))
 	if err != nil {
 		return observed.Group{}, err
@@ -123,8 +124,8 @@ func (cl *Client) observeGroup(ctx context.Context, g *client.Group) (observed.G
 	return observed.Group{}, errNoObservations(g.Coordinator)
 }
 
-// observeReplicas queries the brokers concurrently. The partitions of a leader that does not respond keep their
-// Problem.
+// observeReplicas queries the brokers concurrently. If a leader does not respond, the field Problem of its partitions
+// stays set.
 func (cl *Client) observeReplicas(ctx context.Context, o *observation) error {
 	ctx, cancel := context.WithTimeout(ctx, observeTimeout)
 	defer cancel()

@@ -69,7 +69,7 @@ type MovedOffset struct {
 // PlanResetOffsets returns the new offset of each partition, clamped to the partition's log. It fails with
 // ErrGroupNotEmpty if the group has members, and with kerr.LeaderNotAvailable if a partition is offline.
 func (cl *Client) PlanResetOffsets(ctx context.Context, req ResetOffsetsRequest) (_ *OffsetPlan[MovedOffset], err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	switch target := req.Target.(type) {
 	case nil:
 		return nil, invalidf("no target offset is given")
@@ -88,7 +88,7 @@ func (cl *Client) PlanResetOffsets(ctx context.Context, req ResetOffsetsRequest)
 	if err := cl.checkResettable(ctx, g, req.Type); err != nil {
 		return nil, err
 	}
-	fetched, err := cl.committed(ctx, g)
+	fetched, err := cl.committedOffsets(ctx, g)
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +101,7 @@ func (cl *Client) PlanResetOffsets(ctx context.Context, req ResetOffsetsRequest)
 
 // ResetOffsets commits the offsets of the plan. Unless the whole request fails, it returns plan.Err().
 func (cl *Client) ResetOffsets(ctx context.Context, plan *OffsetPlan[MovedOffset]) (err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	g := plan.Group
 	rows := plan.Items
 	offsets := kadm.Offsets{}
@@ -238,7 +238,7 @@ func (cl *Client) explicitOffsets(ctx context.Context, req *ResetOffsetsRequest)
 		if err != nil {
 			return nil, err
 		}
-		fetched, err := cl.committed(ctx, other)
+		fetched, err := cl.committedOffsets(ctx, other)
 		if err != nil {
 			return nil, err
 		}

@@ -75,13 +75,13 @@ func TestSelectionMatchesWholeNames(t *testing.T) {
 		{true, []string{"nothing"}, nil, 1},
 	} {
 		sel := Selection{Names: test.args, Regex: test.regex}
-		got, failed, err := sel.pick(names, "topic")
+		got, failed, err := sel.resolve(names, "topic")
 		if err != nil || !slices.Equal(got, test.want) || len(failed) != test.failed {
 			t.Errorf("%q: got %q, failures %v and error %v", test.args, got, failed, err)
 		}
 	}
 	sel := Selection{Names: []string{"("}, Regex: true}
-	if _, _, err := sel.pick(names, "topic"); !errors.Is(err, ErrInvalidRequest) {
+	if _, _, err := sel.resolve(names, "topic"); !errors.Is(err, ErrInvalidRequest) {
 		t.Errorf("invalid expression: got %v, want an invalid request", err)
 	}
 }

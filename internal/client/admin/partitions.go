@@ -21,15 +21,15 @@ type PartitionSelection struct {
 	Partitions []int32
 }
 
-// pickPartitions returns the metadata of all topics, and a function that reports whether a partition is selected. Every
+// selectPartitions returns the metadata of all topics, and a function that reports whether a partition is selected. Every
 // named topic must exist, because a partial plan would be misleading.
-func (cl *Client) pickPartitions(ctx context.Context, sel PartitionSelection) (kadm.TopicDetails, func(topic string, partition int32) bool, error) {
-	names, failed, details, err := cl.pickTopics(ctx, sel.Selection)
+func (cl *Client) selectPartitions(ctx context.Context, sel PartitionSelection) (kadm.TopicDetails, func(topic string, partition int32) bool, error) {
+	names, failed, details, err := cl.selectTopics(ctx, sel.Selection)
 	if err != nil {
 		return nil, nil, err
 	}
 	if len(failed) > 0 {
-		return nil, nil, failed.fatal()
+		return nil, nil, failed.fatalError()
 	}
 	if len(sel.Names) == 0 {
 		names = details.Names()
@@ -55,7 +55,7 @@ type Reassignment struct {
 
 // ListMoves returns the moves in progress with their sizes, both between brokers and between log directories.
 func (cl *Client) ListMoves(ctx context.Context) (_ []Reassignment, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	all, err := cl.readMoves(ctx)
 	if err != nil {
 		return nil, err
@@ -67,8 +67,8 @@ func (cl *Client) ListMoves(ctx context.Context) (_ []Reassignment, err error) {
 // CancelMoves cancels the moves of the selected partitions and removes their throttles. It returns the moves that
 // were in progress. A move that cannot be cancelled is a partial failure.
 func (cl *Client) CancelMoves(ctx context.Context, sel PartitionSelection) (_ []Reassignment, err error) {
-	defer classify(&err)
-	_, selected, err := cl.pickPartitions(ctx, sel)
+	defer convertError(&err)
+	_, selected, err := cl.selectPartitions(ctx, sel)
 	if err != nil {
 		return nil, err
 	}
@@ -94,7 +94,7 @@ func (cl *Client) CancelMoves(ctx context.Context, sel PartitionSelection) (_ []
 	failed = slices.DeleteFunc(failed, func(err error) bool { return errors.Is(err, kerr.NoReassignmentInProgress) })
 	failed = append(failed, logDirFailures...)
 	failed.add(cl.removeThrottles(ctx, all), "remove the throttles")
-	return all, failed.partial()
+	return all, failed.partialError()
 }
 
 // readReassignments returns the reassignments between brokers that are in progress, for all topics.

@@ -46,8 +46,8 @@ type ElectionPlan struct {
 // PlanElections returns the selected partitions that need an election. Unless req.DryRun is set, it fails if an
 // unclean election on Apache Kafka would choose an empty replica although another replica has records.
 func (cl *Client) PlanElections(ctx context.Context, req ElectionRequest) (_ *ElectionPlan, err error) {
-	defer classify(&err)
-	details, selected, err := cl.pickPartitions(ctx, req.PartitionSelection)
+	defer convertError(&err)
+	details, selected, err := cl.selectPartitions(ctx, req.PartitionSelection)
 	if err != nil {
 		return nil, err
 	}
@@ -56,7 +56,7 @@ func (cl *Client) PlanElections(ctx context.Context, req ElectionRequest) (_ *El
 		for _, p := range d.Partitions.Sorted() {
 			needed := p.Leader != preferredLeader(p)
 			if req.Unclean {
-				needed = offline(p)
+				needed = isOffline(p)
 			}
 			if !needed || !selected(d.Topic, p.Partition) {
 				continue
@@ -69,8 +69,8 @@ func (cl *Client) PlanElections(ctx context.Context, req ElectionRequest) (_ *El
 		}
 	}
 	if req.Unclean && !req.DryRun && len(elections) > 0 {
-		if failed := cl.emptyLeaders(ctx, details, elections); len(failed) > 0 {
-			return nil, failed.fatal()
+		if failed := cl.checkEmptyLeaders(ctx, details, elections); len(failed) > 0 {
+			return nil, failed.fatalError()
 		}
 	}
 	return &ElectionPlan{Plan: Plan[Election]{Items: elections}, unclean: req.Unclean, dryRun: req.DryRun}, nil
@@ -79,7 +79,7 @@ func (cl *Client) PlanElections(ctx context.Context, req ElectionRequest) (_ *El
 // ElectLeaders runs the elections of the plan and waits until the metadata shows the new leaders. Unless the whole
 // request fails, it returns plan.Err().
 func (cl *Client) ElectLeaders(ctx context.Context, plan *ElectionPlan) (err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	elections := plan.Items
 	if plan.dryRun || len(elections) == 0 {
 		return nil
@@ -116,7 +116,7 @@ func (cl *Client) ElectLeaders(ctx context.Context, plan *ElectionPlan) (err err
 		for i := range elections {
 			one := &elections[i]
 			p := details[one.Topic].Partitions[one.Partition]
-			if elected[one.Topic][one.Partition] && (offline(p) || !plan.unclean && p.Leader != one.Leader) {
+			if elected[one.Topic][one.Partition] && (isOffline(p) || !plan.unclean && p.Leader != one.Leader) {
 				return false
 			}
 			one.Leader = p.Leader
@@ -128,9 +128,10 @@ func (cl *Client) ElectLeaders(ctx context.Context, plan *ElectionPlan) (err err
 	return plan.Err()
 }
 
-// emptyLeaders returns an error for each partition whose first live replica is empty and on a broker of Apache Kafka,
-// while another replica has records. Kafka would elect the empty one, and the other would be truncated to it.
-func (cl *Client) emptyLeaders(ctx context.Context, details kadm.TopicDetails, elections []Election) (failed failures) {
+// checkEmptyLeaders returns an error for each partition whose first live replica is empty and on a broker of Apache
+// Kafka, while another replica has records. Kafka would elect the empty replica, and the other replica would lose its
+// records.
+func (cl *Client) checkEmptyLeaders(ctx context.Context, details kadm.TopicDetails, elections []Election) (failed failures) {
 	l := cl.readReplicaLogs(ctx)
 	for _, e := range elections {
 		var logs []kadm.DescribedLogDirPartition

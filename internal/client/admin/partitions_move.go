@@ -26,9 +26,9 @@ type MoveOptions struct {
 // progress through Options.OnProgress, and then elects the preferred leaders. If ctx ends first, the cluster continues
 // the moves. A partition that cannot be moved is a partial failure.
 func (cl *Client) MovePartitions(ctx context.Context, plan *ReassignmentPlan, opts MoveOptions) (err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	failed, err := cl.moveThrottled(ctx, plan, opts)
-	return cmp.Or(err, failed.partial())
+	return cmp.Or(err, failed.partialError())
 }
 
 // moveThrottled runs move under the requested throttle. The throttle also applies to moves that are already in
@@ -42,7 +42,7 @@ func (cl *Client) moveThrottled(ctx context.Context, plan *ReassignmentPlan, opt
 		return nil, err
 	}
 	for _, p := range plan.Partitions {
-		moves = append(moves, Reassignment{Topic: p.Topic, Partition: p.Partition, Replicas: slices.Concat(p.Previous, p.added()), Adding: p.added()})
+		moves = append(moves, Reassignment{Topic: p.Topic, Partition: p.Partition, Replicas: slices.Concat(p.Previous, p.addedReplicas()), Adding: p.addedReplicas()})
 		moves = append(moves, p.logDirMoves...)
 	}
 	var failed failures
@@ -63,7 +63,7 @@ func (cl *Client) move(ctx context.Context, plan *ReassignmentPlan, opts MoveOpt
 	if err != nil || opts.NoWait {
 		return failed, err
 	}
-	read := cl.readReassignments // This is cheaper than readMoves, which also describes all log directories.
+	read := cl.readReassignments // readReassignments is cheaper than readMoves, which also describes all log directories.
 	if slices.ContainsFunc(plan.Partitions, func(p PlannedMove) bool { return len(p.logDirMoves) > 0 }) {
 		read = cl.readMoves
 	}
@@ -78,7 +78,7 @@ func (cl *Client) move(ctx context.Context, plan *ReassignmentPlan, opts MoveOpt
 		case len(left) > 0:
 			p.fail(fmt.Errorf("the replica is not in %s: the log of broker %d has the reason", left[0].LogDir.To, left[0].LogDir.Broker), &failed)
 		default:
-			if p.Status = "moved"; p.reassigns() {
+			if p.Status = "moved"; p.changesReplicas() {
 				lead.Add(p.Topic, p.Partition)
 			}
 		}
@@ -98,7 +98,7 @@ func (cl *Client) move(ctx context.Context, plan *ReassignmentPlan, opts MoveOpt
 func (cl *Client) startMoves(ctx context.Context, plan *ReassignmentPlan) (moving map[replicaKey]bool, failed failures, err error) {
 	var req kadm.AlterPartitionAssignmentsReq
 	for _, p := range plan.Partitions {
-		if p.reassigns() {
+		if p.changesReplicas() {
 			cl.preferLogDirs(ctx, &p)
 			req.Assign(p.Topic, p.Partition, p.Replicas)
 		}

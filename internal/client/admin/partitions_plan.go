@@ -43,16 +43,16 @@ func plannedMoves(changes []placement.Change) (planned []PlannedMove) {
 	return planned
 }
 
-func (p *PlannedMove) reassigns() bool { return !slices.Equal(p.Previous, p.Replicas) }
+func (p *PlannedMove) changesReplicas() bool { return !slices.Equal(p.Previous, p.Replicas) }
 
-func (p *PlannedMove) added() []int32 {
+func (p *PlannedMove) addedReplicas() []int32 {
 	c := placement.Change{From: p.Previous, To: p.Replicas}
 	return c.Added()
 }
 
 // Copies returns how many copies of the partition's log the move makes.
 func (p *PlannedMove) Copies() int {
-	n := len(p.added())
+	n := len(p.addedReplicas())
 	for _, m := range p.logDirMoves {
 		if m.LogDir.From != "" && m.LogDir.From != m.LogDir.To {
 			n++
@@ -92,8 +92,8 @@ type MoveRequest struct {
 // PlanMove returns a plan that satisfies the request. It moves as few replicas as possible, and keeps the replicas of
 // a partition in different racks.
 func (cl *Client) PlanMove(ctx context.Context, req MoveRequest) (_ *ReassignmentPlan, err error) {
-	defer classify(&err)
-	details, movable, err := cl.pickPartitions(ctx, req.PartitionSelection)
+	defer convertError(&err)
+	details, movable, err := cl.selectPartitions(ctx, req.PartitionSelection)
 	if err != nil {
 		return nil, err
 	}
@@ -125,8 +125,8 @@ func (cl *Client) PlanMove(ctx context.Context, req MoveRequest) (_ *Reassignmen
 // PlanBalance returns a plan that spreads the replicas and leaders of the selected partitions evenly over the running
 // brokers. It counts partitions without regard to their size.
 func (cl *Client) PlanBalance(ctx context.Context, sel PartitionSelection) (_ *ReassignmentPlan, err error) {
-	defer classify(&err)
-	details, movable, err := cl.pickPartitions(ctx, sel)
+	defer convertError(&err)
+	details, movable, err := cl.selectPartitions(ctx, sel)
 	if err != nil {
 		return nil, err
 	}
@@ -143,7 +143,7 @@ func (cl *Client) placementCluster(ctx context.Context, details kadm.TopicDetail
 	if err != nil {
 		return nil, err
 	}
-	nodes, err := cl.brokers(ctx, metadata)
+	nodes, err := cl.readBrokers(ctx, metadata)
 	if err != nil {
 		return nil, err
 	}
@@ -215,7 +215,7 @@ func (cl *Client) completePlan(ctx context.Context, planned []PlannedMove, detai
 		if err := logs.check(&p); err != nil {
 			return nil, err
 		}
-		if p.Status, p.logDirMoves = "would move", logs.movesFor(&p); !p.reassigns() && len(p.logDirMoves) == 0 {
+		if p.Status, p.logDirMoves = "would move", logs.movesFor(&p); !p.changesReplicas() && len(p.logDirMoves) == 0 {
 			continue
 		}
 		if log, known := logs.current[replicaKey{p.Topic, p.Partition, details[p.Topic].Partitions[p.Partition].Leader}]; known {

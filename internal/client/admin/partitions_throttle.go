@@ -25,7 +25,7 @@ const (
 // SetThrottle limits the bytes per second that each broker copies for the moves in progress, and returns these moves.
 // It fails if no partition is moving. A rate of 0 removes the throttles from all topics and brokers.
 func (cl *Client) SetThrottle(ctx context.Context, rate int64) (_ []Reassignment, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	moves, err := cl.readMoves(ctx)
 	switch {
 	case err != nil:

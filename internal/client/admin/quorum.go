@@ -59,7 +59,7 @@ func (r *QuorumReplica) Address() string {
 	return r.Endpoints[0].String()
 }
 
-// voterTimeout is the time without a fetch after which a voter counts as silent.
+// voterTimeout is the time without a fetch after which SilentVoters reports a voter.
 const voterTimeout = 10 * time.Second
 
 // SilentVoters returns the voters that have not fetched from the leader for ten seconds. The leader's own last fetch
@@ -112,7 +112,7 @@ const (
 // DescribeQuorum describes the controller quorum, and waits for an election in progress. It fails with
 // ErrNoController if no leader is elected, and with kerr.UnsupportedVersion for a cluster without KRaft.
 func (cl *Client) DescribeQuorum(ctx context.Context) (_ *Quorum, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	return cl.readQuorum(ctx)
 }
 

@@ -30,7 +30,7 @@ type AddVoterRequest struct {
 
 // AddVoter makes a controller a voter (KIP-853).
 func (cl *Client) AddVoter(ctx context.Context, req AddVoterRequest) (_ *VoterChange, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	node := req.NodeID
 	q, err := cl.readQuorum(ctx)
 	if err != nil {
@@ -113,7 +113,7 @@ type VoterRemoval struct {
 
 // PlanRemoveVoter checks that the node is a voter, and returns the voters that would remain without it.
 func (cl *Client) PlanRemoveVoter(ctx context.Context, node int32) (_ *VoterRemoval, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	q, err := cl.readQuorum(ctx)
 	if err != nil {
 		return nil, err
@@ -128,7 +128,7 @@ func (cl *Client) PlanRemoveVoter(ctx context.Context, node int32) (_ *VoterRemo
 
 // RemoveVoter removes the voter of the plan (KIP-853). It fails for a static quorum.
 func (cl *Client) RemoveVoter(ctx context.Context, plan *VoterRemoval) (_ *VoterChange, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	voter := plan.voter
 	node := voter.NodeID
 	if voter.directoryID == [16]byte{} {

@@ -73,7 +73,7 @@ func quotaOf(entity kadm.ClientQuotaEntity, key string, value float64) Quota {
 
 // ListQuotas returns the quotas of all entities that have the components of filter. An empty filter selects all.
 func (cl *Client) ListQuotas(ctx context.Context, filter QuotaEntity) (_ []Quota, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	return cl.describeQuotas(ctx, filter.components(), false)
 }
 
@@ -137,7 +137,7 @@ type SetQuotasRequest struct {
 
 // SetQuotas sets all quotas of the request, or none, and waits until a broker reports them.
 func (cl *Client) SetQuotas(ctx context.Context, req SetQuotasRequest) (_ []Quota, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	entity, err := req.Entity.requireComponents()
 	if err != nil {
 		return nil, err
@@ -160,7 +160,7 @@ type DeleteQuotasRequest struct {
 
 // DeleteQuotas deletes the selected quotas and returns them. It fails with ErrNotFound if there are none.
 func (cl *Client) DeleteQuotas(ctx context.Context, req DeleteQuotasRequest) (_ []Quota, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	entity, err := req.Entity.requireComponents()
 	for _, key := range req.Keys {
 		err = cmp.Or(err, checkQuotaKey(key))
@@ -207,7 +207,7 @@ func (cl *Client) alterQuotas(ctx context.Context, entity kadm.ClientQuotaEntity
 	for deadline := cl.opts.Now().Add(propagationTimeout); !dryRun && cl.opts.Now().Before(deadline); {
 		now, err := cl.describeQuotas(ctx, entity, true)
 		if err != nil || !slices.ContainsFunc(changed, func(l Quota) bool { return slices.Contains(now, l) == remove }) || pause.For(ctx, pollInterval) != nil {
-			break // The change has been made, even if it cannot be confirmed.
+			break // Ignore the error, because the change has been made even if it cannot be confirmed.
 		}
 	}
 	for i := range changed {

@@ -16,9 +16,9 @@ type Selection struct {
 	Regex bool
 }
 
-// pick returns the existing names that the selection matches, sorted, and a failure for each entry that matches none.
+// resolve returns the existing names that the selection matches, sorted, and a failure for each entry that matches none.
 // noun names the kind of resource in errors.
-func (sel Selection) pick(names []string, noun string) ([]string, failures, error) {
+func (sel Selection) resolve(names []string, noun string) ([]string, failures, error) {
 	var picked []string
 	var failed failures
 	if sel.Regex && len(sel.Names) == 0 {
@@ -56,7 +56,7 @@ func filterNames(names, patterns []string) ([]string, error) {
 	if len(patterns) == 0 {
 		return names, nil
 	}
-	matched, _, err := Selection{Names: patterns, Regex: true}.pick(names, "")
+	matched, _, err := Selection{Names: patterns, Regex: true}.resolve(names, "")
 	return matched, err
 }
 

@@ -35,7 +35,7 @@ type TopicProgress struct{ Position, Lag int64 }
 // Snapshot reads the status, topics and groups that the user may see. It fails only if the cluster's metadata cannot
 // be read, so it also works for an unhealthy cluster.
 func (cl *Client) Snapshot(ctx context.Context) (_ *Snapshot, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	snapshot := new(Snapshot)
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -57,7 +57,7 @@ func (cl *Client) Snapshot(ctx context.Context) (_ *Snapshot, err error) {
 }
 
 func (cl *Client) snapshotGroups(ctx context.Context, snapshot *Snapshot) error {
-	groups, _, err := cl.pickGroups(ctx, GroupSelection{Selection: Selection{Names: []string{"(?s).*"}, Regex: true}})
+	groups, _, err := cl.selectGroups(ctx, GroupSelection{Selection: Selection{Names: []string{"(?s).*"}, Regex: true}})
 	if err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ type Token struct {
 
 // ListTokens returns the tokens that the user may see, oldest first.
 func (cl *Client) ListTokens(ctx context.Context) (_ []Token, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	all, err := readTokens(ctx, cl.kgo)
 	if err != nil {
 		return nil, err
@@ -78,7 +78,7 @@ type CreateTokenRequest struct {
 
 // CreateToken creates a token and waits until the brokers know it. The result includes the password.
 func (cl *Client) CreateToken(ctx context.Context, req CreateTokenRequest) (_ *Token, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	create := kmsg.NewPtrCreateDelegationTokenRequest()
 	create.MaxLifetimeMillis = periodMillis(req.MaxLifetime)
 	created := Token{Renewers: []string{}}
@@ -106,7 +106,7 @@ func (cl *Client) CreateToken(ctx context.Context, req CreateTokenRequest) (_ *T
 // RenewToken extends the validity of a token to period from now. Zero selects the cluster's default,
 // delegation.token.expiry.time.ms, which is also the maximum.
 func (cl *Client) RenewToken(ctx context.Context, id string, period time.Duration) (_ *Token, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	req := kmsg.NewPtrRenewDelegationTokenRequest()
 	req.RenewTimeMillis = periodMillis(period)
 	return cl.changeToken(ctx, id, func(hmac []byte) (int64, error) {
@@ -121,7 +121,7 @@ func (cl *Client) RenewToken(ctx context.Context, id string, period time.Duratio
 
 // ExpireToken makes a token expire after period, or immediately if period is zero.
 func (cl *Client) ExpireToken(ctx context.Context, id string, period time.Duration) (_ *Token, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	req := kmsg.NewPtrExpireDelegationTokenRequest()
 	req.ExpiryPeriodMillis = periodMillis(period)
 	return cl.changeToken(ctx, id, func(hmac []byte) (int64, error) {

@@ -11,14 +11,14 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/cleanertag"
 )
 
-// pickTopics returns the names of the selected topics, the failures of the selection, and the metadata of all topics.
+// selectTopics returns the names of the selected topics, the failures of the selection, and the metadata of all topics.
 // Regular expressions never match internal topics.
-func (cl *Client) pickTopics(ctx context.Context, sel Selection) ([]string, failures, kadm.TopicDetails, error) {
+func (cl *Client) selectTopics(ctx context.Context, sel Selection) ([]string, failures, kadm.TopicDetails, error) {
 	details, err := cl.kadm.ListTopicsWithInternal(ctx)
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	names, failed, err := sel.pick(topicNames(details, !sel.Regex), "topic")
+	names, failed, err := sel.resolve(topicNames(details, !sel.Regex), "topic")
 	return names, failed, details, err
 }
 
@@ -180,9 +180,9 @@ func healthOf(d kadm.TopicDetail) TopicHealth {
 	var h TopicHealth
 	for _, p := range d.Partitions {
 		switch {
-		case offline(p):
+		case isOffline(p):
 			h.Offline++
-		case underReplicated(p):
+		case isUnderReplicated(p):
 			h.UnderReplicated++
 		}
 	}
@@ -192,10 +192,10 @@ func healthOf(d kadm.TopicDetail) TopicHealth {
 // OK reports whether no partition is offline or under-replicated.
 func (h TopicHealth) OK() bool { return h == TopicHealth{} }
 
-func offline(p kadm.PartitionDetail) bool { return p.Leader < 0 }
+func isOffline(p kadm.PartitionDetail) bool { return p.Leader < 0 }
 
-// underReplicated reports whether a replica is missing from the ISR. Callers check for offline partitions first.
-func underReplicated(p kadm.PartitionDetail) bool { return len(p.ISR) < len(p.Replicas) }
+// isUnderReplicated reports whether a replica is missing from the ISR. Callers check for offline partitions first.
+func isUnderReplicated(p kadm.PartitionDetail) bool { return len(p.ISR) < len(p.Replicas) }
 
 // preferredLeader returns the first replica of the partition, or -1 if it has no replicas.
 func preferredLeader(p kadm.PartitionDetail) int32 {

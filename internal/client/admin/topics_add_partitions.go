@@ -22,11 +22,11 @@ type AddPartitionsRequest struct {
 // AddPartitions adds partitions to the selected topics and waits until they have leaders. Unknown names and topics
 // that the cluster rejects are partial failures.
 func (cl *Client) AddPartitions(ctx context.Context, req AddPartitionsRequest) (_ []ChangedTopic, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	if req.Add < 0 || req.Total < 0 || req.Add == 0 && req.Total == 0 {
 		return nil, invalidf("the number of partitions must be positive")
 	}
-	names, failed, details, err := cl.pickTopics(ctx, req.Selection)
+	names, failed, details, err := cl.selectTopics(ctx, req.Selection)
 	if err != nil {
 		return nil, err
 	}
@@ -63,13 +63,13 @@ func (cl *Client) AddPartitions(ctx context.Context, req AddPartitionsRequest) (
 			return nil, err
 		}
 	}
-	return topics, failed.partial()
+	return topics, failed.partialError()
 }
 
 // SetPartitionCount raises the number of partitions of one topic to count. Unlike AddPartitions, it leaves all
 // validation to the cluster and does not wait for leaders.
 func (cl *Client) SetPartitionCount(ctx context.Context, topic string, count int32) (err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	rejected, err := cl.createPartitions(ctx, false, []string{topic}, map[string]int{topic: int(count)})
 	return cmp.Or(err, rejected[topic])
 }

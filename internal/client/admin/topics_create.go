@@ -46,7 +46,7 @@ type ChangedTopic struct {
 // CreateTopics creates topics and waits until their partitions have leaders. It returns one outcome for each distinct
 // name, in the order of the request. A topic that the cluster rejects is a partial failure.
 func (cl *Client) CreateTopics(ctx context.Context, req CreateTopicsRequest) (_ []ChangedTopic, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	responses, err := cl.createTopics(ctx, &req)
 	if err != nil {
 		return nil, err
@@ -88,7 +88,7 @@ func (cl *Client) CreateTopics(ctx context.Context, req CreateTopicsRequest) (_ 
 	if err := cl.awaitLeaders(ctx, created); err != nil {
 		return nil, err
 	}
-	return topics, failed.partial()
+	return topics, failed.partialError()
 }
 
 // createTopics sends the CreateTopics request and returns the responses by topic name.

@@ -26,8 +26,8 @@ type DeletedTopic struct {
 
 // PlanDeleteTopics returns the selected topics with the amount of data that deleting them would destroy.
 func (cl *Client) PlanDeleteTopics(ctx context.Context, req DeleteTopicsRequest) (_ *Plan[DeletedTopic], err error) {
-	defer classify(&err)
-	names, failed, details, err := cl.pickTopics(ctx, req.Selection)
+	defer convertError(&err)
+	names, failed, details, err := cl.selectTopics(ctx, req.Selection)
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +52,7 @@ func (cl *Client) PlanDeleteTopics(ctx context.Context, req DeleteTopicsRequest)
 // DeleteTopics deletes the topics of the plan and waits until the metadata no longer lists them. Only the field Topic
 // of the items must be set. Unless the whole request fails, DeleteTopics returns plan.Err().
 func (cl *Client) DeleteTopics(ctx context.Context, plan *Plan[DeletedTopic]) (err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	topics := plan.Items
 	if len(topics) == 0 {
 		return plan.Err()

@@ -45,11 +45,11 @@ func (r *DeletedRecords) fail(err error, failed *failures) {
 // PlanDeleteRecords returns the new start offset and the number of deleted records for each selected partition. An
 // offline partition gets StatusFailed.
 func (cl *Client) PlanDeleteRecords(ctx context.Context, req DeleteRecordsRequest) (_ *Plan[DeletedRecords], err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	if req.BeforeOffset < EndOffset {
 		return nil, invalidf("invalid offset %d", req.BeforeOffset)
 	}
-	names, failed, details, err := cl.pickTopics(ctx, req.Selection)
+	names, failed, details, err := cl.selectTopics(ctx, req.Selection)
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +104,7 @@ func (cl *Client) planStartOffsets(ctx context.Context, req *DeleteRecordsReques
 // DeleteRecords advances the start offsets as planned. It skips partitions that already start at the planned offset.
 // Unless the whole request fails, it returns plan.Err().
 func (cl *Client) DeleteRecords(ctx context.Context, plan *Plan[DeletedRecords]) (err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	rows := plan.Items
 	offsets := kadm.Offsets{}
 	for _, r := range rows {

@@ -43,7 +43,7 @@ type PartitionDescription struct {
 
 // DescribeTopics describes the selected topics. Unknown names and unreadable configurations are partial failures.
 func (cl *Client) DescribeTopics(ctx context.Context, sel Selection) (_ []TopicDescription, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	names, failed, details, err := cl.findTopics(ctx, sel)
 	if err != nil {
 		return nil, err
@@ -59,7 +59,7 @@ func (cl *Client) DescribeTopics(ctx context.Context, sel Selection) (_ []TopicD
 	}
 	configs, configFailures := map[ConfigResource][]ConfigEntry{}, map[ConfigResource]error{}
 	if slices.ContainsFunc(names, func(name string) bool {
-		return cl.allowed(ctx, kmsg.ACLResourceTypeTopic, name, kmsg.ACLOperationDescribeConfigs)
+		return cl.isAllowed(ctx, kmsg.ACLResourceTypeTopic, name, kmsg.ACLOperationDescribeConfigs)
 	}) {
 		if configs, configFailures, err = cl.describeConfigs(ctx, nil, resources...); err != nil {
 			return nil, err
@@ -70,10 +70,10 @@ func (cl *Client) DescribeTopics(ctx context.Context, sel Selection) (_ []TopicD
 		failed.add(configFailures[resources[i]], "describe the configurations of topic %q", name)
 		topics = append(topics, describeTopic(details[name], logs, configs[resources[i]]))
 	}
-	return topics, failed.partial()
+	return topics, failed.partialError()
 }
 
-// findTopics is like pickTopics, but avoids requesting the metadata of all topics if every name exists and is not a
+// findTopics is like selectTopics, but avoids requesting the metadata of all topics if every name exists and is not a
 // regular expression.
 func (cl *Client) findTopics(ctx context.Context, sel Selection) ([]string, failures, kadm.TopicDetails, error) {
 	if !sel.Regex {
@@ -81,7 +81,7 @@ func (cl *Client) findTopics(ctx context.Context, sel Selection) ([]string, fail
 			return details.Names(), nil, details, nil
 		}
 	}
-	return cl.pickTopics(ctx, sel)
+	return cl.selectTopics(ctx, sel)
 }
 
 func describeTopic(d kadm.TopicDetail, logs *partitionLogs, configs []ConfigEntry) TopicDescription {

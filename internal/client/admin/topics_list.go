@@ -34,7 +34,7 @@ type TopicSummary struct {
 
 // ListTopics returns the topics that the user may describe, sorted by name.
 func (cl *Client) ListTopics(ctx context.Context, req ListTopicsRequest) (_ []TopicSummary, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	details, err := cl.kadm.ListTopicsWithInternal(ctx)
 	if err != nil {
 		return nil, err

@@ -42,8 +42,8 @@ type TimestampOffset struct {
 // ListOffsets returns the offsets of each partition of the selected topics. Unknown names and partitions whose end
 // offset cannot be read are partial failures.
 func (cl *Client) ListOffsets(ctx context.Context, req ListOffsetsRequest) (_ []PartitionOffsets, err error) {
-	defer classify(&err)
-	names, failed, details, err := cl.pickTopics(ctx, req.Selection)
+	defer convertError(&err)
+	names, failed, details, err := cl.selectTopics(ctx, req.Selection)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +80,7 @@ func (cl *Client) ListOffsets(ctx context.Context, req ListOffsetsRequest) (_ []
 			rows = append(rows, row)
 		}
 	}
-	return rows, failed.partial()
+	return rows, failed.partialError()
 }
 
 func timestampOffset(listed kadm.ListedOffsets, topic string, partition int32) *TimestampOffset {

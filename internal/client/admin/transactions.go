@@ -49,7 +49,7 @@ type ListTransactionsRequest struct {
 
 // ListTransactions returns the transactional IDs that the user may describe, sorted, each with its latest transaction.
 func (cl *Client) ListTransactions(ctx context.Context, req ListTransactionsRequest) (_ []Transaction, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	for _, state := range req.States {
 		if !matches(TransactionStates, state) {
 			return nil, invalidf("--state %s: want %s", state, strings.Join(TransactionStates, ", "))
@@ -90,7 +90,7 @@ type TransactionPartition struct {
 // DescribeTransaction describes the latest transaction of a transactional ID. A partition whose producers or end
 // offset cannot be read is a partial failure.
 func (cl *Client) DescribeTransaction(ctx context.Context, id string) (_ *TransactionDescription, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	t, err := cl.readTransaction(ctx, id)
 	if err != nil {
 		return nil, err
@@ -111,7 +111,7 @@ func (cl *Client) DescribeTransaction(ctx context.Context, id string) (_ *Transa
 			held = append(held, h)
 		}
 	}
-	return &TransactionDescription{Transaction: t, Partitions: held}, failed.partial()
+	return &TransactionDescription{Transaction: t, Partitions: held}, failed.partialError()
 }
 
 // listTransactionalIDs returns the sorted transactional IDs of the given producers, or of all producers if producerIDs

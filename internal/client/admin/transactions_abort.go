@@ -16,7 +16,7 @@ import (
 
 // PlanAbortTransaction returns the open transaction of a transactional ID. It fails unless the state is Ongoing.
 func (cl *Client) PlanAbortTransaction(ctx context.Context, id string) (_ *Transaction, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	t, err := cl.readTransaction(ctx, id)
 	if err != nil {
 		return nil, err
@@ -30,7 +30,7 @@ func (cl *Client) PlanAbortTransaction(ctx context.Context, id string) (_ *Trans
 // AbortTransaction aborts the transaction that PlanAbortTransaction returned. It does so by fencing the producer, as
 // a new producer with the same transactional ID would.
 func (cl *Client) AbortTransaction(ctx context.Context, t *Transaction) (err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.TransactionalID, req.TransactionTimeoutMillis = &t.TransactionalID, t.TimeoutMs
 	err = cl.retryCoordinator(ctx, func() error {
@@ -64,11 +64,11 @@ func (req AbortHangingRequest) String() string {
 // The marker ends whichever transaction the producer has open when it is written. The check and the write are
 // therefore one call, and a caller that needs confirmation must obtain it beforehand.
 func (cl *Client) AbortHangingTransaction(ctx context.Context, req AbortHangingRequest) (_ *OpenTransaction, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	partition := kadm.TopicsSet{req.Topic: {req.Partition: {}}}
 	open, failed, err := cl.partitionTransactions(ctx, partition)
 	if err != nil || len(failed) > 0 {
-		return nil, cmp.Or(err, failed.fatal())
+		return nil, cmp.Or(err, failed.fatalError())
 	}
 	i := slices.IndexFunc(open, func(t OpenTransaction) bool { return t.StartOffset == req.StartOffset })
 	if i < 0 {

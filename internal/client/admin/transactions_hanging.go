@@ -33,10 +33,10 @@ type OpenTransaction struct {
 // Coordinators report only the transactional IDs that the user may describe, so the open transactions of other IDs
 // appear to hang.
 func (cl *Client) FindHangingTransactions(ctx context.Context, topics []string) (_ []OpenTransaction, err error) {
-	defer classify(&err)
-	names, failed, details, err := cl.pickTopics(ctx, Selection{Names: topics})
+	defer convertError(&err)
+	names, failed, details, err := cl.selectTopics(ctx, Selection{Names: topics})
 	if err != nil || len(failed) > 0 {
-		return nil, cmp.Or(err, failed.fatal())
+		return nil, cmp.Or(err, failed.fatalError())
 	}
 	if len(topics) > 0 {
 		details = filterTopics(details, names)
@@ -50,7 +50,7 @@ func (cl *Client) FindHangingTransactions(ctx context.Context, topics []string) 
 		failed = append(failed, withHint(fmt.Errorf("found %s", human.Count(len(rows), "hanging transaction")),
 			"'moldau transactions abort --topic %s --partition %d --start-offset %d' ends the first", rows[0].Topic, rows[0].Partition, rows[0].StartOffset))
 	}
-	return rows, failed.partial()
+	return rows, failed.partialError()
 }
 
 // producerKey identifies a producer in a partition.

@@ -22,7 +22,7 @@ type Credential struct {
 
 // ListUsers returns all SCRAM credentials, sorted by user and mechanism.
 func (cl *Client) ListUsers(ctx context.Context) (_ []Credential, err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	all, err := readCredentials(ctx, cl.kgo)
 	if err != nil {
 		return nil, fmt.Errorf("list users: %w", err)
@@ -62,7 +62,7 @@ type SetPasswordRequest struct {
 // SetPassword adds a user or changes a password, and waits until the brokers have the new credentials. Only a salted
 // hash is sent to the cluster.
 func (cl *Client) SetPassword(ctx context.Context, req SetPasswordRequest) (err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	if len(req.Mechanisms) == 0 {
 		req.Mechanisms = scram.Mechanisms()
 	}
@@ -123,7 +123,7 @@ type DeletedCredential struct {
 
 // PlanDeleteUsers returns the credentials that the request selects, sorted by user and mechanism.
 func (cl *Client) PlanDeleteUsers(ctx context.Context, req DeleteUsersRequest) (_ *Plan[DeletedCredential], err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	all, err := cl.ListUsers(ctx)
 	if err != nil {
 		return nil, err
@@ -134,7 +134,7 @@ func (cl *Client) PlanDeleteUsers(ctx context.Context, req DeleteUsersRequest) (
 			byUser[c.User] = append(byUser[c.User], c)
 		}
 	}
-	users, failed, err := req.pick(sortedKeys(byUser), "user")
+	users, failed, err := req.resolve(sortedKeys(byUser), "user")
 	if err != nil {
 		return nil, err
 	}
@@ -149,7 +149,7 @@ func (cl *Client) PlanDeleteUsers(ctx context.Context, req DeleteUsersRequest) (
 
 // DeleteUsers deletes the credentials of the plan, and waits until the brokers have dropped them. It returns plan.Err().
 func (cl *Client) DeleteUsers(ctx context.Context, plan *Plan[DeletedCredential]) (err error) {
-	defer classify(&err)
+	defer convertError(&err)
 	for i := range plan.Items {
 		item := &plan.Items[i]
 		m, _ := scram.Parse(item.Mechanism)

@@ -20,33 +20,34 @@ const (
 	// the single reader that holds the large-batch lease.
 	normalSize, largeSize = 4 << 20, 256 << 20
 	// leaseTimeout is the maximum wait for the large-batch lease or a comparison lease.
-	leaseTimeout      = 15 * time.Second
-	arrivalsPerSecond = 200
+	leaseTimeout        = 15 * time.Second
+	admissionsPerSecond = 200
 	// largeLeaseTime is how long a reader may keep a large batch while another client waits. It is less than
 	// leaseTimeout.
 	largeLeaseTime = 10 * time.Second
-	// maxComparisons is the smallest pool in which one client can neither block nor stop the comparison of another.
-	// A time limit would let any client stop all long comparisons.
+	// maxComparisons is the number of topic comparisons that may run at a time. With two slots, one client can neither
+	// block nor cancel the comparison of another. A single slot with a time limit would let any client cancel all long
+	// comparisons.
 	maxComparisons = 2
 )
 
 // Browser holds the limits that all reads of a process share. It is safe for concurrent use.
 type Browser struct {
-	quota, arrivals *rate.Limiter
-	// admitting is a fair queue in front of the arrivals rate limiter, which alone would serve clients in FIFO order.
-	admitting                       *fair.Pool
-	readers, cpus, large, comparing *fair.Pool
+	quota, admissionRate *rate.Limiter
+	// admissionQueue is a fair queue in front of admissionRate, which alone would serve clients in FIFO order.
+	admissionQueue                           *fair.Pool
+	readers, cpus, largeBatches, comparisons *fair.Pool
 }
 
 // New returns a Browser whose readers together scan at most bytesPerSecond. Zero means no limit.
 func New(bytesPerSecond int64) *Browser {
 	b := &Browser{
-		arrivals:  rate.NewLimiter(arrivalsPerSecond, arrivalsPerSecond/20),
-		admitting: fair.NewPool(fair.Limit{Name: "new reads", Size: 1}),
-		readers:   fair.NewPool(fair.Limit{Name: "reads", Size: MaxReaders, Revocable: true}),
-		cpus:      fair.NewPool(fair.Limit{Name: "record scans", Size: int64(max(1, runtime.GOMAXPROCS(0)/4))}),
-		comparing: fair.NewPool(fair.Limit{Name: "topic comparisons", Size: maxComparisons, Revocable: true}),
-		large: fair.NewPool(fair.Limit{
+		admissionRate:  rate.NewLimiter(admissionsPerSecond, admissionsPerSecond/20),
+		admissionQueue: fair.NewPool(fair.Limit{Name: "new reads", Size: 1}),
+		readers:        fair.NewPool(fair.Limit{Name: "reads", Size: MaxReaders, Revocable: true}),
+		cpus:           fair.NewPool(fair.Limit{Name: "record scans", Size: int64(max(1, runtime.GOMAXPROCS(0)/4))}),
+		comparisons:    fair.NewPool(fair.Limit{Name: "topic comparisons", Size: maxComparisons, Revocable: true}),
+		largeBatches: fair.NewPool(fair.Limit{
 			Name: "reads of large batches", Size: 1, Revocable: true, TimeSlice: largeLeaseTime,
 		}),
 	}
@@ -59,14 +60,14 @@ func New(bytesPerSecond int64) *Browser {
 // Admit limits the rate of new reads, before they incur the cost of their connections. It returns a *fair.Error if
 // the client of ctx would not get a reader.
 func (b *Browser) Admit(ctx context.Context) error {
-	lease, err := b.admitting.Acquire(ctx, 1)
+	lease, err := b.admissionQueue.Acquire(ctx, 1)
 	if err != nil {
 		return err
 	}
 	defer lease.Release()
-	arrival := b.arrivals.Reserve()
+	arrival := b.admissionRate.Reserve()
 	if err := pause.For(ctx, arrival.Delay()); err != nil {
-		arrival.Cancel() // Return the token, or abandoned requests would delay all later reads.
+		arrival.Cancel() // Return the rate limiter's token, or abandoned requests would delay all later reads.
 		return err
 	}
 	reader, err := b.readers.TryAcquire(fair.FromContext(ctx), 1)
@@ -114,12 +115,12 @@ func acquireLease(ctx context.Context, pool *fair.Pool) (*fair.Lease, error) {
 
 // Conn is one user's connection to the cluster. It supports one Reader at a time.
 type Conn struct {
-	// Client may be used for other requests.
+	// Client is the underlying Kafka client. The caller may use it for other requests.
 	Client *kgo.Client
 
-	browser *Browser
-	large   *kgo.Client
-	connect func(...kgo.Opt) (*kgo.Client, error)
+	browser     *Browser
+	largeClient *kgo.Client
+	connect     func(...kgo.Opt) (*kgo.Client, error)
 }
 
 // Connect returns a Conn that creates its clients with the given function. The caller must close the Conn.
@@ -131,10 +132,10 @@ func (b *Browser) Connect(connect func(...kgo.Opt) (*kgo.Client, error)) (*Conn,
 	return &Conn{Client: client, browser: b, connect: connect}, nil
 }
 
-// Close closes the clients.
+// Close closes the Kafka clients of the connection.
 func (c *Conn) Close() {
 	c.Client.Close()
-	if c.large != nil {
-		c.large.Close()
+	if c.largeClient != nil {
+		c.largeClient.Close()
 	}
 }

@@ -10,25 +10,25 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 )
 
-// requestOf returns the context of a principal's request. A pool may revoke it.
-func requestOf(t *testing.T, principal string) context.Context {
+// requestContext returns the context of a request by the given principal. A fair.Pool may cancel it to revoke a lease.
+func requestContext(t *testing.T, principal string) context.Context {
 	ctx, revoke := context.WithCancelCause(t.Context())
 	return fair.NewContext(ctx, fair.Client{Principal: principal, Revoke: revoke})
 }
 
 func TestSlowReaderLosesItsLargeBatchOnlyToAnotherClient(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		b, slow := New(0), requestOf(t, "eve")
-		_, _ = acquireLease(slow, b.large)
-		if _, err := acquireLease(requestOf(t, "eve"), b.large); err == nil || slow.Err() != nil {
+		b, slow := New(0), requestContext(t, "eve")
+		_, _ = acquireLease(slow, b.largeBatches)
+		if _, err := acquireLease(requestContext(t, "eve"), b.largeBatches); err == nil || slow.Err() != nil {
 			t.Fatal("a client revoked its own read")
 		}
-		next := requestOf(t, "alice")
-		if _, err := acquireLease(next, b.large); err != nil || slow.Err() == nil {
+		next := requestContext(t, "alice")
+		if _, err := acquireLease(next, b.largeBatches); err != nil || slow.Err() == nil {
 			t.Fatalf("the slow reader kept its lease: %v", err)
 		}
 		began := time.Now()
-		if _, err := acquireLease(requestOf(t, "eve"), b.large); err != nil || time.Since(began) != largeLeaseTime {
+		if _, err := acquireLease(requestContext(t, "eve"), b.largeBatches); err != nil || time.Since(began) != largeLeaseTime {
 			t.Errorf("acquiring the next lease took %v: %v", time.Since(began), err)
 		}
 	})
@@ -36,14 +36,14 @@ func TestSlowReaderLosesItsLargeBatchOnlyToAnotherClient(t *testing.T) {
 
 func TestOneClientCanNeitherBlockNorStopAComparison(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		b, honest := New(0), requestOf(t, "alice")
+		b, honest := New(0), requestContext(t, "alice")
 		fill := func() {
 			for range maxComparisons + 1 {
-				_, _ = acquireLease(requestOf(t, "eve"), b.comparing)
+				_, _ = acquireLease(requestContext(t, "eve"), b.comparisons)
 			}
 		}
 		fill()
-		if _, err := acquireLease(honest, b.comparing); err != nil {
+		if _, err := acquireLease(honest, b.comparisons); err != nil {
 			t.Fatal(err)
 		}
 		if fill(); honest.Err() != nil {
@@ -67,7 +67,7 @@ func TestManyReadersOfOneClientDoNotTakeTheWholeQuota(t *testing.T) {
 				return nil
 			})
 		}
-		greedy, cancel := context.WithCancel(requestOf(t, "eve"))
+		greedy, cancel := context.WithCancel(requestContext(t, "eve"))
 		for range MaxReaders - 1 {
 			go func() {
 				for fetch(greedy) == nil {
@@ -76,7 +76,7 @@ func TestManyReadersOfOneClientDoNotTakeTheWholeQuota(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		began := time.Now()
-		if err := fetch(requestOf(t, "alice")); err != nil || time.Since(began) > 4*time.Second {
+		if err := fetch(requestContext(t, "alice")); err != nil || time.Since(began) > 4*time.Second {
 			t.Errorf("the fetch of another client took %v: %v", time.Since(began), err)
 		}
 		cancel()

@@ -82,7 +82,7 @@ func Compare(ctx context.Context, left, right Side, limit int) (*Comparison, err
 }
 
 func compare(ctx context.Context, sides [2]Side, limit, maxKeys int) (*Comparison, error) {
-	lease, err := acquireLease(ctx, sides[0].Conn.browser.comparing)
+	lease, err := acquireLease(ctx, sides[0].Conn.browser.comparisons)
 	if err != nil {
 		return nil, err
 	}
@@ -91,9 +91,9 @@ func compare(ctx context.Context, sides [2]Side, limit, maxKeys int) (*Compariso
 	if err := c.compareSettings(ctx, sides); err != nil {
 		return nil, err
 	}
-	t := table{last: math.MaxUint64, maxKeys: maxKeys, seeds: [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}}
+	t := keyTable{last: math.MaxUint64, maxKeys: maxKeys, seeds: [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}}
 	for {
-		t.newest, t.keyless = map[[2]uint64][2]version{}, [2]int64{}
+		t.newest, t.keyless = map[[2]uint64][2]keyVersion{}, [2]int64{}
 		for i, side := range sides {
 			if err := side.Conn.visit(ctx, Query{Topic: side.Topic}, func(r *kgo.Record) { t.add(i, r) }); err != nil {
 				return nil, err
@@ -154,24 +154,24 @@ func (c *Comparison) compareSettings(ctx context.Context, sides [2]Side) error {
 	return nil
 }
 
-// table holds the latest record of each key whose hash is between first and last. When it is full, it halves that range
+// keyTable holds the latest record of each key whose hash is between first and last. When it is full, it halves that range
 // and leaves the upper half to a later pass.
-type table struct {
+type keyTable struct {
 	seeds       [2]maphash.Seed
 	first, last uint64
 	maxKeys     int
-	newest      map[[2]uint64][2]version
+	newest      map[[2]uint64][2]keyVersion
 	keyless     [2]int64
 }
 
-type version struct {
+type keyVersion struct {
 	valueHash           uint64
 	offset, timestampMs int64
 	partition           int32
 	seen, present       bool
 }
 
-func (t *table) add(side int, r *kgo.Record) {
+func (t *keyTable) add(side int, r *kgo.Record) {
 	if r.Key == nil {
 		t.keyless[side]++
 		return
@@ -184,21 +184,21 @@ func (t *table) add(side int, r *kgo.Record) {
 	if old := both[side]; old.seen && old.partition != r.Partition && old.timestampMs > r.Timestamp.UnixMilli() {
 		return
 	}
-	both[side] = version{maphash.Bytes(t.seeds[0], r.Value), r.Offset, r.Timestamp.UnixMilli(), r.Partition, true, r.Value != nil}
+	both[side] = keyVersion{maphash.Bytes(t.seeds[0], r.Value), r.Offset, r.Timestamp.UnixMilli(), r.Partition, true, r.Value != nil}
 	if t.newest[key] = both; len(t.newest) > t.maxKeys {
 		t.last = t.first + (t.last-t.first)/2
-		maps.DeleteFunc(t.newest, func(key [2]uint64, _ [2]version) bool { return key[0] > t.last })
+		maps.DeleteFunc(t.newest, func(key [2]uint64, _ [2]keyVersion) bool { return key[0] > t.last })
 	}
 }
 
-func (v version) place() *Location {
+func (v keyVersion) location() *Location {
 	if !v.present {
 		return nil
 	}
 	return &Location{v.partition, v.offset}
 }
 
-func (c *Comparison) count(t *table, limit int) {
+func (c *Comparison) count(t *keyTable, limit int) {
 	c.Keyless = t.keyless
 	for _, both := range t.newest {
 		switch left, right := both[0], both[1]; {
@@ -215,7 +215,7 @@ func (c *Comparison) count(t *table, limit int) {
 			continue
 		}
 		if len(c.Differences) < limit {
-			c.Differences = append(c.Differences, Difference{Left: both[0].place(), Right: both[1].place()})
+			c.Differences = append(c.Differences, Difference{Left: both[0].location(), Right: both[1].location()})
 		}
 	}
 }

@@ -34,13 +34,13 @@ type fetchResult struct {
 // advance sends fetches to the brokers whose partitions need data, and processes at most one response.
 func (r *Reader) advance(timeout time.Duration) error {
 	if len(r.wantsLarge) == 0 {
-		r.leaveLarge() // All large results have been returned by now, so release the lease.
+		r.releaseLargeLease() // All large results have been returned by now, so release the lease.
 	}
 	if !r.query.Follow && r.Remaining() == 0 {
 		return io.EOF
 	}
 	if time.Since(r.described) > metadataAge {
-		if err := r.describe(); err != nil {
+		if err := r.refreshMetadata(); err != nil {
 			return err
 		}
 	}
@@ -71,7 +71,7 @@ func (r *Reader) sendFetches(wait time.Duration) {
 		}
 	}
 	for broker, partitions := range wanted {
-		// Skip a long poll while another partition of the broker has queued results, because it would delay that
+		// Skip a long poll while another partition of the broker has queued results, because the poll would delay that
 		// partition's next fetch.
 		if !r.inFlight[broker] && (behind[broker] || !merging[broker]) {
 			r.sendFetch(broker, partitions, wait)
@@ -86,7 +86,7 @@ func (r *Reader) sendFetches(wait time.Duration) {
 
 func (r *Reader) sendFetch(broker int32, partitions []*partition, wait time.Duration) {
 	// The broker fills a response in request order, so put first the partitions that the merge is waiting for.
-	slices.SortStableFunc(partitions, func(a, b *partition) int { return cmp.Compare(a.clock, b.clock) })
+	slices.SortStableFunc(partitions, func(a, b *partition) int { return cmp.Compare(a.lastTimestamp, b.lastTimestamp) })
 	req := kmsg.NewPtrFetchRequest()
 	req.MinBytes, req.MaxBytes, req.MaxWaitMillis, req.SessionEpoch = 1, fetchSize, int32(max(0, wait.Milliseconds())), -1
 	req.IsolationLevel = r.resolver().Isolation
@@ -101,7 +101,7 @@ func (r *Reader) sendFetch(broker int32, partitions []*partition, wait time.Dura
 	}
 	client, delay := r.conn.Client, time.Until(r.notBefore)
 	if a.large {
-		client = r.conn.large
+		client = r.conn.largeClient
 	}
 	r.inFlight[broker] = true
 	r.fetchers.Go(func() {
@@ -135,7 +135,7 @@ func (r *Reader) handleResult(a fetchResult) error {
 	}
 	// franz-go has no error value for an oversized response, so match the message.
 	if a.err != nil && !a.large && (errors.Is(a.err, compress.ErrTooLarge) || strings.Contains(a.err.Error(), "large response size")) {
-		return r.enterLarge(a.broker)
+		return r.acquireLargeLease(a.broker)
 	}
 	if len(failures) == 0 {
 		return a.err
@@ -171,8 +171,8 @@ func (r *Reader) scanAll(a fetchResult, failures map[*partition]error) error {
 			case got.ErrorCode != 0:
 				failures[p] = kerr.ErrorForCode(got.ErrorCode)
 			default:
-				p.stuckSince = time.Time{}
-				if err := s.partition(p, got); err != nil {
+				p.failingSince = time.Time{}
+				if err := s.scanPartition(p, got); err != nil {
 					return &PartitionError{p.id, err}
 				}
 			}
@@ -184,11 +184,11 @@ func (r *Reader) scanAll(a fetchResult, failures map[*partition]error) error {
 // handleFailures prepares a retry of the failed partitions, or returns the error that stops the reader.
 func (r *Reader) handleFailures(failures map[*partition]error) error {
 	for p, err := range failures {
-		if p.stuckSince.IsZero() {
-			p.stuckSince = time.Now()
+		if p.failingSince.IsZero() {
+			p.failingSince = time.Now()
 		}
 		code, _ := errors.AsType[*kerr.Error](err)
-		if code != nil && !code.Retriable && code != kerr.OffsetOutOfRange || time.Since(p.stuckSince) > leaderTimeout {
+		if code != nil && !code.Retriable && code != kerr.OffsetOutOfRange || time.Since(p.failingSince) > leaderTimeout {
 			return &PartitionError{p.id, err}
 		}
 		if code == kerr.OffsetOutOfRange {
@@ -204,17 +204,17 @@ func (r *Reader) handleFailures(failures map[*partition]error) error {
 	if err := pause.For(r.ctx, retryBackoff); err != nil {
 		return err
 	}
-	return r.describe()
+	return r.refreshMetadata()
 }
 
-func (r *Reader) enterLarge(broker int32) (err error) {
-	if r.conn.large == nil {
-		if r.conn.large, err = r.conn.connect(kgo.BrokerMaxReadBytes(largeSize)); err != nil {
+func (r *Reader) acquireLargeLease(broker int32) (err error) {
+	if r.conn.largeClient == nil {
+		if r.conn.largeClient, err = r.conn.connect(kgo.BrokerMaxReadBytes(largeSize)); err != nil {
 			return err
 		}
 	}
 	if r.largeLease == nil {
-		if r.largeLease, err = acquireLease(r.ctx, r.conn.browser.large); err != nil {
+		if r.largeLease, err = acquireLease(r.ctx, r.conn.browser.largeBatches); err != nil {
 			return err
 		}
 	}
@@ -222,7 +222,7 @@ func (r *Reader) enterLarge(broker int32) (err error) {
 	return nil
 }
 
-func (r *Reader) leaveLarge() {
+func (r *Reader) releaseLargeLease() {
 	r.largeLease.Release()
 	r.largeLease = nil
 }

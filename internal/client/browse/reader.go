@@ -26,7 +26,8 @@ type Query struct {
 	Partitions []int32
 	From       Position
 	Cursor     Cursor
-	// Offsets, if set, replaces the four fields above with start offsets for partitions of any topics.
+	// Offsets, if set, holds start offsets for partitions of any topics. It replaces Topic, Partitions, From and
+	// Cursor.
 	Offsets map[kafka.TopicPartition]int64
 
 	// Key, if not nil, selects only the records with this key.
@@ -82,12 +83,13 @@ type partition struct {
 	id                  kafka.TopicPartition
 	topicID             [16]byte
 	leader, leaderEpoch int32
-	// next is the first offset that has not been scanned, and clock is the timestamp of the last scanned record.
-	start, next, end, clock int64
-	queue                   []result
-	fetchSize               int32
-	// stuckSince is zero unless the last fetch has failed.
-	stuckSince time.Time
+	// next is the first offset that has not been scanned, and lastTimestamp is the timestamp of the last scanned
+	// record.
+	start, next, end, lastTimestamp int64
+	queue                           []result
+	fetchSize                       int32
+	// failingSince is the time at which fetches began to fail. It is zero if the last fetch succeeded.
+	failingSince time.Time
 }
 
 type result struct {
@@ -114,15 +116,15 @@ func (c *Conn) Open(ctx context.Context, q Query) (*Reader, error) {
 	r := &Reader{conn: c, query: q, inFlight: map[int32]bool{}, wantsLarge: map[int32]bool{}, results: make(chan fetchResult), notBefore: c.browser.charge(0)}
 	r.slot = slot
 	r.ctx, r.stop = context.WithCancel(ctx)
-	if err := r.begin(); err != nil {
+	if err := r.resolveStart(); err != nil {
 		r.Close()
 		return nil, err
 	}
 	return r, nil
 }
 
-func (r *Reader) begin() error {
-	if err := r.describe(); err != nil {
+func (r *Reader) resolveStart() error {
+	if err := r.refreshMetadata(); err != nil {
 		return err
 	}
 	ids := slices.Collect(maps.Keys(r.query.Offsets))
@@ -160,8 +162,8 @@ func (r *Reader) resolver() *Resolver {
 	return &Resolver{Client: r.conn.Client, Isolation: 1}
 }
 
-// describe refreshes the reader's partitions and their leaders.
-func (r *Reader) describe() error {
+// refreshMetadata refreshes the reader's partitions and their leaders.
+func (r *Reader) refreshMetadata() error {
 	topics := map[string]bool{}
 	for id := range r.query.Offsets {
 		topics[id.Topic] = true
@@ -188,12 +190,12 @@ func (r *Reader) describe() error {
 		}
 		for _, meta := range t.Partitions {
 			id := kafka.TopicPartition{Topic: *t.Topic, Partition: meta.Partition}
-			if !r.query.wants(id) {
+			if !r.query.includes(id) {
 				continue
 			}
 			p := known[id]
 			if p == nil {
-				p = &partition{id: id, topicID: t.TopicID, clock: math.MinInt64, fetchSize: firstFetchSize}
+				p = &partition{id: id, topicID: t.TopicID, lastTimestamp: math.MinInt64, fetchSize: firstFetchSize}
 				r.partitions = append(r.partitions, p)
 			}
 			if p.topicID != t.TopicID {
@@ -205,7 +207,7 @@ func (r *Reader) describe() error {
 	return nil
 }
 
-func (q *Query) wants(id kafka.TopicPartition) bool {
+func (q *Query) includes(id kafka.TopicPartition) bool {
 	if q.Offsets != nil {
 		_, ok := q.Offsets[id]
 		return ok
@@ -219,12 +221,12 @@ func (r *Reader) Next(timeout time.Duration) ([]byte, error) {
 	if r.query.Limit > 0 && r.returned >= r.query.Limit {
 		return nil, io.EOF
 	}
-	p := r.due()
+	p := r.nextPartition()
 	if p == nil {
 		if err := r.advance(timeout); err != nil {
 			return nil, err
 		}
-		if p = r.due(); p == nil {
+		if p = r.nextPartition(); p == nil {
 			return nil, nil
 		}
 	}
@@ -254,21 +256,21 @@ func (r *Reader) Each(fn func([]byte) error) error {
 
 // Ready reports whether Next can return a result without waiting, and the size of that result.
 func (r *Reader) Ready() (size int, ok bool) {
-	if p := r.due(); p != nil {
+	if p := r.nextPartition(); p != nil {
 		return len(p.queue[0].rendered), true
 	}
 	return 0, false
 }
 
-// due returns the partition with the oldest queued result. It returns nil if another partition may still produce an
+// nextPartition returns the partition with the oldest queued result. It returns nil if another partition may still produce an
 // older one.
-func (r *Reader) due() *partition {
+func (r *Reader) nextPartition() *partition {
 	var oldest *partition
 	horizon := int64(math.MaxInt64)
 	for _, p := range r.partitions {
 		switch {
 		case len(p.queue) == 0 && p.next < p.end:
-			horizon = min(horizon, p.clock)
+			horizon = min(horizon, p.lastTimestamp)
 		case len(p.queue) > 0 && (oldest == nil || p.queue[0].timestampMs < oldest.queue[0].timestampMs):
 			oldest = p
 		}
@@ -306,6 +308,6 @@ func (r *Reader) Remaining() (n int64) {
 func (r *Reader) Close() {
 	r.stop()
 	r.fetchers.Wait()
-	r.leaveLarge()
+	r.releaseLargeLease()
 	r.slot.Release()
 }

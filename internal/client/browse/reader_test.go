@@ -120,7 +120,7 @@ func TestScanSkipsOffsetsRemovedByCompaction(t *testing.T) {
 	builder.SetLastOffset(19)
 	p := &partition{next: 13, end: 20}
 	s := scan{Reader: &Reader{partitions: []*partition{p}}}
-	if err := s.partition(p, &kmsg.FetchResponseTopicPartition{RecordBatches: builder.Build()}); err != nil || p.next != 20 {
+	if err := s.scanPartition(p, &kmsg.FetchResponseTopicPartition{RecordBatches: builder.Build()}); err != nil || p.next != 20 {
 		t.Errorf("at %d: %v", p.next, err)
 	}
 }
@@ -199,7 +199,7 @@ func TestQuotaAndReadersAreShared(t *testing.T) {
 func TestAbandonedReadsDoNotDelayLaterOnes(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := New(0)
-		for range 10 * arrivalsPerSecond {
+		for range 10 * admissionsPerSecond {
 			ctx, cancel := context.WithCancel(t.Context())
 			go b.Admit(ctx)
 			synctest.Wait()
@@ -207,7 +207,7 @@ func TestAbandonedReadsDoNotDelayLaterOnes(t *testing.T) {
 			synctest.Wait()
 		}
 		began := time.Now()
-		if err := b.Admit(t.Context()); err != nil || time.Since(began) > time.Second/arrivalsPerSecond {
+		if err := b.Admit(t.Context()); err != nil || time.Since(began) > time.Second/admissionsPerSecond {
 			t.Errorf("the next read waited %v: %v", time.Since(began), err)
 		}
 	})

@@ -21,20 +21,21 @@ const timeSlice = 50 * time.Millisecond
 type scan struct {
 	*Reader
 	maxDecompressed int
-	// size is the number of bytes scanned. share is the number of bytes that the current partition may still queue.
-	size, share int
-	started     time.Time
-	done        bool
-	record      kgo.Record
+	// size is the number of bytes scanned. queueBudget is the number of bytes that the current partition may still
+	// queue.
+	size, queueBudget int
+	started           time.Time
+	done              bool
+	record            kgo.Record
 }
 
-func (s *scan) partition(p *partition, got *kmsg.FetchResponseTopicPartition) error {
+func (s *scan) scanPartition(p *partition, got *kmsg.FetchResponseTopicPartition) error {
 	if s.query.Follow && s.query.Uncommitted {
 		p.end = got.HighWatermark
 	} else if s.query.Follow {
 		p.end = got.LastStableOffset
 	}
-	s.share = max(1, queueSize/len(s.partitions))
+	s.queueBudget = max(1, queueSize/len(s.partitions))
 	aborts := newAborts(got.AbortedTransactions)
 	for remaining := got.RecordBatches; len(remaining) >= record.PeekLen; {
 		if !s.shouldContinue(p) {
@@ -45,9 +46,9 @@ func (s *scan) partition(p *partition, got *kmsg.FetchResponseTopicPartition) er
 			break // A fetch response may end with a partial batch.
 		}
 		if err == nil && head.Magic == record.Magic {
-			err = s.batch(p, remaining[:head.Size], &aborts)
+			err = s.scanBatch(p, remaining[:head.Size], &aborts)
 		} else if err == nil {
-			err = s.messageSet(p, remaining[:head.Size])
+			err = s.scanMessageSet(p, remaining[:head.Size])
 		}
 		if err != nil {
 			return err
@@ -61,10 +62,10 @@ func (s *scan) partition(p *partition, got *kmsg.FetchResponseTopicPartition) er
 }
 
 func (s *scan) shouldContinue(p *partition) bool {
-	return !s.done && s.share > 0 && p.next < p.end && s.size < 8*normalSize
+	return !s.done && s.queueBudget > 0 && p.next < p.end && s.size < 8*normalSize
 }
 
-func (s *scan) batch(p *partition, data []byte, aborts *aborts) error {
+func (s *scan) scanBatch(p *partition, data []byte, aborts *aborts) error {
 	batch, _, err := record.Read(data)
 	if err != nil || !batch.HasValidChecksum() {
 		return kerr.CorruptMessage
@@ -81,7 +82,7 @@ func (s *scan) batch(p *partition, data []byte, aborts *aborts) error {
 		if !s.shouldContinue(p) {
 			return nil
 		}
-		if s.pass(p, offset, batch.Timestamp(&r), r.Key, len(r.Value)) && !hidden {
+		if s.advancePast(p, offset, batch.Timestamp(&r), r.Key, len(r.Value)) && !hidden {
 			s.record = kgo.Record{Key: r.Key, Value: r.Value, Headers: s.record.Headers[:0], LeaderEpoch: int32(batch.LeaderEpoch())}
 			for _, h := range r.Headers {
 				s.record.Headers = append(s.record.Headers, kgo.RecordHeader(h))
@@ -89,41 +90,41 @@ func (s *scan) batch(p *partition, data []byte, aborts *aborts) error {
 			s.render(p, &s.record)
 		}
 	}
-	s.passTo(p, int64(batch.NextOffset()))
+	s.advanceTo(p, int64(batch.NextOffset()))
 	return nil
 }
 
-// messageSet scans a message in one of the formats before Kafka 0.11.
-func (s *scan) messageSet(p *partition, data []byte) error {
+// scanMessageSet scans a message in one of the formats before Kafka 0.11.
+func (s *scan) scanMessageSet(p *partition, data []byte) error {
 	got, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Offset: p.next}, &kmsg.FetchResponseTopicPartition{RecordBatches: data}, kgo.DefaultDecompressor(), nil)
 	for _, r := range got.Records {
 		if !s.shouldContinue(p) {
 			return nil
 		}
-		if s.pass(p, r.Offset, max(r.Timestamp.UnixMilli(), record.NoTimestamp), r.Key, len(r.Value)) {
+		if s.advancePast(p, r.Offset, max(r.Timestamp.UnixMilli(), record.NoTimestamp), r.Key, len(r.Value)) {
 			s.render(p, r)
 		}
 	}
-	s.passTo(p, next)
+	s.advanceTo(p, next)
 	return got.Err
 }
 
-// pass advances past a record and reports whether the record matches the query's key.
-func (s *scan) pass(p *partition, offset, timestampMs int64, key []byte, valueSize int) bool {
+// advancePast advances past a record and reports whether the record matches the query's key.
+func (s *scan) advancePast(p *partition, offset, timestampMs int64, key []byte, valueSize int) bool {
 	const overhead = 8 // overhead is the size in bytes of an empty record.
-	s.passTo(p, offset+1)
+	s.advanceTo(p, offset+1)
 	if offset >= p.end {
 		return false
 	}
 	size := overhead + len(key) + valueSize
-	p.clock, s.size, s.scanned = timestampMs, s.size+size, s.scanned+1
+	p.lastTimestamp, s.size, s.scanned = timestampMs, s.size+size, s.scanned+1
 	if s.query.Key == nil {
 		return true
 	}
 	return key != nil && bytes.Equal(key, s.query.Key)
 }
 
-func (s *scan) passTo(p *partition, next int64) {
+func (s *scan) advanceTo(p *partition, next int64) {
 	p.next = max(p.next, min(next, p.end))
 }
 
@@ -132,12 +133,12 @@ func (s *scan) render(p *partition, r *kgo.Record) {
 	if s.started.IsZero() {
 		s.started = time.Now()
 	}
-	r.Topic, r.Partition, r.Offset, r.Timestamp = p.id.Topic, p.id.Partition, p.next-1, time.UnixMilli(p.clock)
+	r.Topic, r.Partition, r.Offset, r.Timestamp = p.id.Topic, p.id.Partition, p.next-1, time.UnixMilli(p.lastTimestamp)
 	if rendered, err := s.query.Render(r); rendered != nil || err != nil {
-		p.queue = append(p.queue, result{r.Offset, p.clock, rendered, err})
-		s.queued, s.share = s.queued+len(rendered), s.share-len(rendered)
+		p.queue = append(p.queue, result{r.Offset, p.lastTimestamp, rendered, err})
+		s.queued, s.queueBudget = s.queued+len(rendered), s.queueBudget-len(rendered)
 		if err != nil || len(p.queue) == s.query.Limit-s.returned {
-			s.share = 0
+			s.queueBudget = 0
 		}
 	}
 	s.done = s.queued >= 2*queueSize || time.Since(s.started) > timeSlice

@@ -48,7 +48,8 @@ type Partition struct {
 	Owner *observed.Client
 	// StoredLag is a share group's lag as reported by its coordinator. It is set only if Queue is nil.
 	StoredLag *int64
-	// LockOwner is the client of the member Queue.Holder, or the zero value if it is unknown.
+	// LockOwner is the client of the member that holds the lock on the oldest record of a share group, or the zero
+	// value if it is unknown.
 	LockOwner observed.Client
 	// Problem explains why the partition could not be observed. It is normally empty.
 	Problem string
@@ -115,11 +116,11 @@ type analysis struct {
 	tolerance time.Duration
 	// rebalances holds the recent rebalance events, and departures holds the events in which a member left.
 	rebalances, departures []observed.Event
-	// settled is how long the current assignment has been in effect.
-	settled time.Duration
-	// known holds the current and former members.
-	known  map[observed.Client]bool
-	topics map[string]traffic
+	// assignmentAge is how long the current assignment has been in effect.
+	assignmentAge time.Duration
+	// knownClients holds the current and former members.
+	knownClients map[observed.Client]bool
+	topics       map[string]traffic
 }
 
 // Explain returns the reasons why a group is behind. It reports partitions whose records have waited longer than
@@ -128,7 +129,7 @@ func Explain(g *Group, tolerance time.Duration) Explanation {
 	q := newAnalysis(g, tolerance)
 	open := filter(g.Partitions, func(p *Partition) bool { return p.lag() > 0 || p.Problem != "" })
 	slices.SortStableFunc(open, func(a, b *Partition) int { return cmp.Compare(b.lag(), a.lag()) })
-	e := Explanation{Lag: total(open), WaitedMs: longestWait(open).Milliseconds(), Findings: []Finding{}}
+	e := Explanation{Lag: totalLag(open), WaitedMs: longestWait(open).Milliseconds(), Findings: []Finding{}}
 	report := func(ps []*Partition, describe func([]*Partition) Finding) {
 		if len(ps) > 0 {
 			f := describe(ps)
@@ -136,12 +137,12 @@ func Explain(g *Group, tolerance time.Duration) Explanation {
 			e.Findings = append(e.Findings, f)
 		}
 	}
-	report(filter(g.Partitions, q.endangered), q.retention) // Report a retention risk in addition to the cause of the lag.
+	report(filter(g.Partitions, q.hasRetentionRisk), q.retentionFinding) // Report a retention risk in addition to the cause of the lag.
 	causes, verb := q.causes(), "commit"
 	if g.Share {
 		causes, verb = q.queueCauses(), "acknowledge"
 	} else if g.State == "NotReady" {
-		causes, e.Findings = nil, append(e.Findings, q.notReady())
+		causes, e.Findings = nil, append(e.Findings, q.notReadyFinding())
 	}
 	for _, c := range causes {
 		report(filter(open, c.matches), c.describe)
@@ -161,18 +162,18 @@ func Explain(g *Group, tolerance time.Duration) Explanation {
 }
 
 func newAnalysis(g *Group, tolerance time.Duration) *analysis {
-	q := &analysis{Group: g, tolerance: tolerance, settled: cmp.Or(g.InState, forever), known: map[observed.Client]bool{}, topics: map[string]traffic{}}
+	q := &analysis{Group: g, tolerance: tolerance, assignmentAge: cmp.Or(g.InState, forever), knownClients: map[observed.Client]bool{}, topics: map[string]traffic{}}
 	q.rebalances = filter(g.Events, func(e observed.Event) bool { return e.Kind == observed.Rebalance && e.Ago < recentWindow })
 	q.departures = filter(g.Events, func(e observed.Event) bool { return e.Kind.IsDeparture() })
 	for _, m := range g.Members {
-		q.known[m] = true
+		q.knownClients[m] = true
 	}
 	for _, e := range q.departures {
-		q.known[e.Client] = true
+		q.knownClients[e.Client] = true
 	}
 	for _, p := range g.Partitions {
 		t := q.topics[p.Topic]
-		q.topics[p.Topic] = traffic{t.partitions + 1, t.inflow + p.inflow()}
+		q.topics[p.Topic] = traffic{t.partitions + 1, t.produceRate + p.produceRate()}
 	}
 	return q
 }

@@ -10,8 +10,8 @@ import (
 
 // traffic holds a topic's partition count and its produce rate in records per second.
 type traffic struct {
-	partitions int
-	inflow     float64
+	partitions  int
+	produceRate float64
 }
 
 // String returns the partition's name in Kafka's topic-partition form.
@@ -28,18 +28,18 @@ func (p *Partition) lag() int64 {
 // position returns the offset at which a new member would start to read.
 func (p *Partition) position() int64 { return max(p.Committed, p.LogStartOffset) }
 
-// lost returns the number of offsets that were deleted before they were committed. A single offset is ignored, because
+// lostOffsets returns the number of offsets that were deleted before they were committed. A single offset is ignored, because
 // it is usually a transaction marker.
-func (p *Partition) lost() int64 {
+func (p *Partition) lostOffsets() int64 {
 	if n := p.LogStartOffset - p.Committed; p.Committed >= 0 && n > 1 {
 		return n
 	}
 	return 0
 }
 
-// waited returns how long the first unread record has been in the log. Producers can set any timestamp, so the observed
+// waitTime returns how long the first unread record has been in the log. Producers can set any timestamp, so the observed
 // history of the high watermark takes precedence.
-func (p *Partition) waited() time.Duration {
+func (p *Partition) waitTime() time.Duration {
 	if p.lag() == 0 {
 		return 0
 	}
@@ -72,8 +72,8 @@ func (p *Partition) unreadBytes() float64 {
 	return float64(p.Retention.SizeBytes) * float64(p.lag()) / float64(max(1, p.HighWatermark-p.LogStartOffset))
 }
 
-// inflow returns the produce rate over the last few minutes, in records per second.
-func (p *Partition) inflow() float64 {
+// produceRate returns the produce rate over the last few minutes, in records per second.
+func (p *Partition) produceRate() float64 {
 	if len(p.Growth) == 0 {
 		return 0
 	}
@@ -86,10 +86,10 @@ func (p *Partition) inflow() float64 {
 	return rate(from, observed.Mark{Offset: p.HighWatermark})
 }
 
-// outflow returns the commit rate of the current members in records per second, or 0 if it is unknown.
-func (q *analysis) outflow(p *Partition) float64 {
-	marks := filter(q.Commits[p.Topic][p.Index], func(m observed.Mark) bool { return m.Ago <= q.settled })
-	if len(marks) == 0 || q.stalled(p) {
+// commitRate returns the commit rate of the current members in records per second, or 0 if it is unknown.
+func (q *analysis) commitRate(p *Partition) float64 {
+	marks := filter(q.Commits[p.Topic][p.Index], func(m observed.Mark) bool { return m.Ago <= q.assignmentAge })
+	if len(marks) == 0 || q.isStalled(p) {
 		return 0
 	}
 	return rate(marks[0], marks[len(marks)-1])
@@ -102,10 +102,10 @@ func rate(from, to observed.Mark) float64 {
 	return float64(max(0, to.Offset-from.Offset)) / (from.Ago - to.Ago).Seconds()
 }
 
-// share returns the fraction of the topic's incoming records that go to p.
-func (q *analysis) share(p *Partition) float64 {
-	if all := q.topics[p.Topic].inflow; all > 0 {
-		return p.inflow() / all
+// trafficShare returns the fraction of the topic's incoming records that go to p.
+func (q *analysis) trafficShare(p *Partition) float64 {
+	if all := q.topics[p.Topic].produceRate; all > 0 {
+		return p.produceRate() / all
 	}
 	return 0
 }
@@ -118,14 +118,14 @@ func (q *analysis) sinceCommit(p *Partition) time.Duration {
 	return forever
 }
 
-func (q *analysis) flows(ps []*Partition) (in, out float64) {
+func (q *analysis) totalRates(ps []*Partition) (in, out float64) {
 	for _, p := range ps {
-		in, out = in+p.inflow(), out+q.outflow(p)
+		in, out = in+p.produceRate(), out+q.commitRate(p)
 	}
 	return in, out
 }
 
-func total(ps []*Partition) (lag int64) {
+func totalLag(ps []*Partition) (lag int64) {
 	for _, p := range ps {
 		lag += p.lag()
 	}
@@ -134,7 +134,7 @@ func total(ps []*Partition) (lag int64) {
 
 func longestWait(ps []*Partition) (longest time.Duration) {
 	for _, p := range ps {
-		longest = max(longest, p.waited())
+		longest = max(longest, p.waitTime())
 	}
 	return longest
 }

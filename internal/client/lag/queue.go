@@ -12,20 +12,20 @@ import (
 // each record, so nothing has to be inferred from fetches and commits.
 func (q *analysis) queueCauses() []cause {
 	return []cause{
-		{func(p *Partition) bool { return p.Problem != "" }, q.unavailable},
-		{func(p *Partition) bool { return p.Owner == nil && !q.subscribes(p.Topic) }, q.noConsumer},
-		{q.behind(func(p *Partition) bool { return p.Owner == nil }), q.unknown}, // A member subscribes to the topic, so the partition is about to be assigned.
-		{q.behind(func(p *Partition) bool { return p.redelivers() && p.Queue.Expired > p.Queue.Released }), q.locksExpire},
-		{q.behind((*Partition).redelivers), q.released},
-		{q.behind(q.held), q.heldRecord},
-		{q.behind(func(p *Partition) bool { return p.Queue == nil || p.Queue.FetchedAgo > q.tolerance }), q.noFetches},
-		{q.behind(func(p *Partition) bool {
+		{func(p *Partition) bool { return p.Problem != "" }, q.unavailableFinding},
+		{func(p *Partition) bool { return p.Owner == nil && !q.subscribes(p.Topic) }, q.noConsumerFinding},
+		{q.whenBehind(func(p *Partition) bool { return p.Owner == nil }), q.unknownFinding}, // A member subscribes to the topic, so the partition is about to be assigned.
+		{q.whenBehind(func(p *Partition) bool { return p.isRedelivering() && p.Queue.Expired > p.Queue.Released }), q.locksExpireFinding},
+		{q.whenBehind((*Partition).isRedelivering), q.releasedFinding},
+		{q.whenBehind(q.hasStuckRecord), q.stuckRecordFinding},
+		{q.whenBehind(func(p *Partition) bool { return p.Queue == nil || p.Queue.FetchedAgo > q.tolerance }), q.noFetchesFinding},
+		{q.whenBehind(func(p *Partition) bool {
 			return p.Queue.Acquired == 0 && p.Queue.EndOffset == p.LastStableOffset && p.UnstableAge > q.tolerance
-		}), q.openTransaction},
-		{q.behind(func(p *Partition) bool {
+		}), q.openTransactionFinding},
+		{q.whenBehind(func(p *Partition) bool {
 			return p.Queue.Accepted+p.Queue.Rejected > 0 && p.Queue.AcknowledgedAgo <= q.tolerance
-		}), q.backlog},
-		{q.behind(func(*Partition) bool { return true }), q.unknown},
+		}), q.backlogFinding},
+		{q.whenBehind(func(*Partition) bool { return true }), q.unknownFinding},
 	}
 }
 
@@ -33,16 +33,16 @@ func (q *analysis) subscribes(topic string) bool {
 	return len(q.Members) > 0 && slices.Contains(q.Topics, topic)
 }
 
-// redelivers reports whether the oldest record, or most records, are being redelivered. The second test is needed
+// isRedelivering reports whether the oldest record, or most records, are being redelivered. The second test is needed
 // because the oldest record may just have reached the delivery limit.
-func (p *Partition) redelivers() bool {
+func (p *Partition) isRedelivering() bool {
 	s := p.Queue
 	return s != nil && (s.Deliveries > 1 || s.Expired+s.Released > s.Accepted+s.Rejected)
 }
 
-// held reports whether a member holds the oldest record while either nothing is being acknowledged or nearly all later
+// hasStuckRecord reports whether a member holds the oldest record while either nothing is being acknowledged or nearly all later
 // records have been acknowledged.
-func (q *analysis) held(p *Partition) bool {
+func (q *analysis) hasStuckRecord(p *Partition) bool {
 	if p.Queue == nil {
 		return false
 	}
@@ -50,65 +50,67 @@ func (q *analysis) held(p *Partition) bool {
 	return p.Queue.AcquiredBy != "" && (p.Queue.AcknowledgedAgo > q.tolerance || done > 10*p.Queue.Acquired)
 }
 
-func (q *analysis) noFetches(ps []*Partition) Finding {
+func (q *analysis) noFetchesFinding(ps []*Partition) Finding {
 	return Finding{
 		Cause: BusyMember, Sentence: fmt.Sprintf("%s is assigned %s but does not fetch from it.", q.consumerName(ps[0]), ps[0]),
-		Evidence: append(each(ps, deliveries), waiting(ps)),
+		Evidence: append(partitionEvidence(ps, deliveryEvidence), lagEvidence(ps)),
 		Hint:     "Take a thread dump to see what the member is waiting for. Check that it has permission to read the topic and can reach the leader.",
 	}
 }
 
-func (q *analysis) locksExpire(ps []*Partition) Finding {
+func (q *analysis) locksExpireFinding(ps []*Partition) Finding {
 	return Finding{
-		Cause: LocksExpire, Sentence: fmt.Sprintf("Locks on records of %s expire before the records are acknowledged, so they are processed again.", names(ps)),
-		Evidence: append(each(ps, deliveries), waiting(ps)),
+		Cause: LocksExpire, Sentence: fmt.Sprintf("Locks on records of %s expire before the records are acknowledged, so they are processed again.", formatPartitions(ps)),
+		Evidence: append(partitionEvidence(ps, deliveryEvidence), lagEvidence(ps)),
 		Hint:     "Fetch fewer records at a time (max.poll.records with share.acquire.mode=record_limit), renew the locks, or increase the lock duration.",
 		Command:  "moldau configs describe group " + human.ShellQuote(q.Name) + " share.record.lock.duration.ms",
 	}
 }
 
-func (q *analysis) released(ps []*Partition) Finding {
-	p, sentence := ps[0], fmt.Sprintf("Members release most records of %s.", names(ps))
+func (q *analysis) releasedFinding(ps []*Partition) Finding {
+	p, sentence := ps[0], fmt.Sprintf("Members release most records of %s.", formatPartitions(ps))
 	if p.Queue.Deliveries > 1 {
 		sentence = fmt.Sprintf("Members release record %d of %s: it has been delivered %d times.", p.Queue.StartOffset, p, p.Queue.Deliveries)
 	}
 	return Finding{
 		Cause: Released, Sentence: sentence,
-		Evidence: append(each(ps, deliveries), latest(q.departures)...),
+		Evidence: append(partitionEvidence(ps, deliveryEvidence), eventEvidence(q.departures)...),
 		Hint:     "Check the record and the members' logs. Reject records that cannot be processed. Otherwise they are redelivered until share.delivery.count.limit.",
 		Command:  fmt.Sprintf("moldau consume %s -p %d --from %d -n 1 -o full", p.Topic, p.Index, p.Queue.StartOffset),
 	}
 }
 
-func (q *analysis) heldRecord(ps []*Partition) Finding {
+func (q *analysis) stuckRecordFinding(ps []*Partition) Finding {
 	p := ps[0]
 	f := Finding{
-		Cause: BusyMember, Sentence: fmt.Sprintf("%s holds record %d of %s, and does not acknowledge it.", name(cmp.Or(p.LockOwner, *p.Owner)), p.Queue.StartOffset, p),
-		Evidence: append(each(ps, deliveries), waiting(ps)),
+		Cause: BusyMember, Sentence: fmt.Sprintf("%s holds record %d of %s, and does not acknowledge it.", formatClient(cmp.Or(p.LockOwner, *p.Owner)), p.Queue.StartOffset, p),
+		Evidence: append(partitionEvidence(ps, deliveryEvidence), lagEvidence(ps)),
 		Hint:     "Take a thread dump to see what the member is waiting for. Another member gets the record when the lock expires, unless it is renewed.",
 	}
-	if p.full() {
+	if p.isAtInFlightLimit() {
 		f.Hint += " Until then no member gets new records: raise the group's share.partition.max.record.locks."
 	}
 	return f
 }
 
-func (q *analysis) backlog(ps []*Partition) Finding {
+func (q *analysis) backlogFinding(ps []*Partition) Finding {
 	f := Finding{
 		Cause:    TooFewMembers,
 		Sentence: fmt.Sprintf("With %s, the group is processing records that have waited for %s.", human.Count(len(q.Members), "member"), formatDuration(longestWait(ps))),
-		Evidence: append(each(ps, deliveries), waiting(ps)),
+		Evidence: append(partitionEvidence(ps, deliveryEvidence), lagEvidence(ps)),
 		Hint:     "If that time does not decrease, add members. A share group can have more members than partitions.",
 	}
-	if ps[0].full() {
+	if ps[0].isAtInFlightLimit() {
 		f.Hint += " Raise the group's share.partition.max.record.locks first, or the new members get no records."
 	}
 	return f
 }
 
-func (p *Partition) full() bool { return p.Queue.EndOffset-p.Queue.StartOffset >= p.Queue.MaxInFlight }
+func (p *Partition) isAtInFlightLimit() bool {
+	return p.Queue.EndOffset-p.Queue.StartOffset >= p.Queue.MaxInFlight
+}
 
-func deliveries(p *Partition) string {
+func deliveryEvidence(p *Partition) string {
 	s := p.Queue
 	if s == nil {
 		return fmt.Sprintf("the start offset is %d; no member fetches from its leader", p.Committed)

@@ -115,7 +115,7 @@ func (c *Cluster) describe(ctx context.Context) error {
 func (c *Cluster) localPIDs() []int {
 	var pids []int
 	for _, b := range c.brokers {
-		if pid, ok := listener(b.addr); ok && !slices.Contains(pids, pid) {
+		if pid, ok := listenerPID(b.addr); ok && !slices.Contains(pids, pid) {
 			pids = append(pids, pid)
 		}
 	}
@@ -161,8 +161,8 @@ const (
 	fileDeleteDelay = time.Second
 )
 
-// prepare creates the topic if it does not exist, and waits until every partition is available.
-func (c *Cluster) prepare(ctx context.Context, scenario string, t Topic) (*topic, error) {
+// prepareTopic creates the topic if it does not exist, and waits until every partition is available.
+func (c *Cluster) prepareTopic(ctx context.Context, scenario string, t Topic) (*topic, error) {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
 	ready := &topic{name: t.Name}
@@ -189,13 +189,13 @@ func (c *Cluster) prepare(ctx context.Context, scenario string, t Topic) (*topic
 		return nil, fmt.Errorf("create topic %s: %w", ready.name, err)
 	}
 	if err := c.awaitTopic(ctx, ready); err != nil {
-		return nil, errors.Join(err, c.release(ctx, ready, t))
+		return nil, errors.Join(err, c.releaseTopic(ctx, ready, t))
 	}
 	return ready, nil
 }
 
-// release deletes the topic if this run created it and Topic.Keep is false.
-func (c *Cluster) release(ctx context.Context, ready *topic, t Topic) error {
+// releaseTopic deletes the topic if this run created it and Topic.Keep is false.
+func (c *Cluster) releaseTopic(ctx context.Context, ready *topic, t Topic) error {
 	if !ready.created || t.Keep {
 		return nil
 	}
@@ -259,8 +259,8 @@ func (c *Cluster) resolveLeaders(ctx context.Context, t *topic) error {
 	return nil
 }
 
-// freeShare is the fraction of the free disk space that a run may fill if no byte limit is configured.
-const freeShare = 0.5
+// freeSpaceFraction is the fraction of the free disk space that a run may fill if no byte limit is configured.
+const freeSpaceFraction = 0.5
 
 // maxDefaultBytes caps the default byte limit of a run. It applies if the disks are large or their free space is
 // unknown.
@@ -279,7 +279,7 @@ func (c *Cluster) byteLimit(ctx context.Context, configured int64) int64 {
 	}
 	dirs.Each(func(d kadm.DescribedLogDir) {
 		if d.Err == nil && d.UsableBytes >= 0 {
-			limit = min(limit, int64(freeShare*float64(d.UsableBytes)))
+			limit = min(limit, int64(freeSpaceFraction*float64(d.UsableBytes)))
 		}
 	})
 	return limit

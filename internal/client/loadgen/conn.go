@@ -20,8 +20,8 @@ const readBuffer = 16 << 10
 // Fetch responses of an end-to-end run.
 const maxResponseSize = 128 << 20
 
-// Conn is a raw connection to a broker. At most one goroutine may write and one may read at a time. Do both writes and
-// reads.
+// Conn is a raw connection to a broker. At most one goroutine may write and one may read at a time. A call of the
+// method Do counts as both a write and a read.
 type Conn struct {
 	net.Conn
 	r *bufio.Reader

@@ -36,11 +36,11 @@ const fetchWait = 500 * time.Millisecond
 
 // Consume runs a load of Fetch requests and returns the result. It creates and fills the topic if necessary.
 func (c *Cluster) Consume(ctx context.Context, o ConsumeOptions) (_ *Result, err error) {
-	t, err := c.prepare(ctx, ScenarioConsume, o.Topic)
+	t, err := c.prepareTopic(ctx, ScenarioConsume, o.Topic)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, c.release(ctx, t, o.Topic)) }()
+	defer func() { err = errors.Join(err, c.releaseTopic(ctx, t, o.Topic)) }()
 	if err := c.fill(ctx, t, o); err != nil {
 		return nil, fmt.Errorf("fill topic %s: %w", t.name, err)
 	}
@@ -116,14 +116,14 @@ func (f *fetcher) work(ctx context.Context) error {
 
 func (f *fetcher) loop() error {
 	empty := 0
-	for !f.run.stopped() {
+	for !f.run.isStopped() {
 		frame := f.frames[f.next%len(f.frames)]
 		f.next++
 		due := f.run.now()
 		if _, err := f.conn.Write(frame.encode()); err != nil {
 			return err
 		}
-		got, err := frame.skim(f.conn)
+		got, err := frame.discardResponse(f.conn)
 		if err != nil {
 			return err
 		}
@@ -224,8 +224,8 @@ func (f *fetchFrame) encode() []byte {
 	return f.request
 }
 
-// skim reads one Fetch response, counts and discards its records, and advances the fetch offset.
-func (f *fetchFrame) skim(c *Conn) (counts, error) {
+// discardResponse reads one Fetch response, counts and discards its records, and advances the fetch offset.
+func (f *fetchFrame) discardResponse(c *Conn) (counts, error) {
 	size, err := c.readResponseSize()
 	if err != nil {
 		return counts{}, err
@@ -254,7 +254,7 @@ func (f *fetchFrame) skim(c *Conn) (counts, error) {
 	if _, err := c.r.Discard(prefix + width); err != nil {
 		return counts{}, err
 	}
-	got, err := f.skip(c, length)
+	got, err := f.discardBatches(c, length)
 	if err != nil {
 		return counts{}, err
 	}
@@ -274,9 +274,9 @@ func (f *fetchFrame) recordsLength(b []byte) (length, width int) {
 	return max(int(u)-1, 0), width // The varint holds the length plus one, and 0 means null.
 }
 
-// skip counts and discards length bytes of record batches, reading only their headers. It does not count a truncated
+// discardBatches counts and discards length bytes of record batches, reading only their headers. It does not count a truncated
 // last batch, because the next fetch returns that batch in full.
-func (f *fetchFrame) skip(c *Conn, length int) (counts, error) {
+func (f *fetchFrame) discardBatches(c *Conn, length int) (counts, error) {
 	got := counts{requests: 1}
 	for length >= record.HeaderSize {
 		head, err := c.r.Peek(record.HeaderSize)

@@ -49,11 +49,11 @@ const deliveryTimeout = 10 * time.Second
 // EndToEnd measures the latency of records from their scheduled send time until a consumer receives them. It returns an
 // error if the topic already exists.
 func (c *Cluster) EndToEnd(ctx context.Context, o EndToEndOptions) (_ *Result, err error) {
-	t, err := c.prepare(ctx, ScenarioEndToEnd, o.Topic)
+	t, err := c.prepareTopic(ctx, ScenarioEndToEnd, o.Topic)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, c.release(ctx, t, o.Topic)) }()
+	defer func() { err = errors.Join(err, c.releaseTopic(ctx, t, o.Topic)) }()
 	if !t.created {
 		return nil, fmt.Errorf("topic %s already exists; an end-to-end run needs a topic of its own because it reads the timestamps that it writes", t.name)
 	}
@@ -76,7 +76,7 @@ func (c *Cluster) EndToEnd(ctx context.Context, o EndToEndOptions) (_ *Result, e
 	for i, conn := range consumers {
 		workers = append(workers, newE2EConsumer(e, conn, i, len(consumers)).work)
 	}
-	e.sending.Store(int64(len(producers)))
+	e.activeProducers.Store(int64(len(producers)))
 	for i, conn := range producers {
 		workers = append(workers, newE2EProducer(e, conn, i, len(producers)).work)
 	}
@@ -94,15 +94,15 @@ type endToEnd struct {
 	topic    *topic
 	options  EndToEndOptions
 	versions map[string]int16
-	// sending is the number of producers that are still running.
-	sending atomic.Int64
+	// activeProducers is the number of producers that are still running.
+	activeProducers atomic.Int64
 	// acked and received count the records of the whole run, including the warm-up.
 	acked, received atomic.Int64
 }
 
-// finished reports whether all producers have stopped and every acknowledged record has been received.
-func (e *endToEnd) finished() bool {
-	return e.sending.Load() == 0 && e.received.Load() >= e.acked.Load()
+// isFinished reports whether all producers have stopped and every acknowledged record has been received.
+func (e *endToEnd) isFinished() bool {
+	return e.activeProducers.Load() == 0 && e.received.Load() >= e.acked.Load()
 }
 
 // e2eProducer is a producer that writes each record's scheduled send time into the record's value.
@@ -144,7 +144,7 @@ const recordOverhead = 12
 
 func (s *e2eProducer) work(ctx context.Context) error {
 	defer s.conn.closeWith(ctx)()
-	defer s.sending.Add(-1)
+	defer s.activeProducers.Add(-1)
 	var err error
 	if s.pacer, err = newPacer(); err != nil {
 		return err
@@ -172,7 +172,7 @@ func (s *e2eProducer) work(ctx context.Context) error {
 }
 
 // write sends records at their scheduled times until the run stops. For each request, it sends the number of records to
-// the waiting channel.
+// the channel named waiting.
 func (s *e2eProducer) write(slots chan<- struct{}, waiting chan<- int) error {
 	defer close(waiting)
 	for {
@@ -180,7 +180,7 @@ func (s *e2eProducer) write(slots chan<- struct{}, waiting chan<- int) error {
 			return err
 		}
 		slots <- struct{}{}
-		records := s.request()
+		records := s.buildRequest()
 		if !s.run.spend(records * s.options.RecordSize) {
 			s.run.recordDelay(s.run.now() - s.due)
 			return nil
@@ -192,9 +192,9 @@ func (s *e2eProducer) write(slots chan<- struct{}, waiting chan<- int) error {
 	}
 }
 
-// request stores the records that are due in s.req, as one batch for the next partition. It returns the number of
+// buildRequest stores the records that are due in s.req, as one batch for the next partition. It returns the number of
 // records.
-func (s *e2eProducer) request() (records int) {
+func (s *e2eProducer) buildRequest() (records int) {
 	s.builder.Reset(record.NewOptions(0))
 	now, wall := s.run.now(), time.Now().UnixMilli()
 	for ; s.due <= now && records < s.maxRecords; s.due += s.interval {
@@ -273,8 +273,8 @@ func (f *e2eConsumer) assign(i, n int) {
 func (f *e2eConsumer) work(ctx context.Context) error {
 	defer f.conn.closeWith(ctx)()
 	var deadline time.Time
-	for !f.finished() {
-		if f.run.stopped() && f.sending.Load() == 0 {
+	for !f.isFinished() {
+		if f.run.isStopped() && f.activeProducers.Load() == 0 {
 			if deadline.IsZero() {
 				deadline = time.Now().Add(deliveryTimeout)
 			} else if time.Now().After(deadline) {
@@ -290,7 +290,7 @@ func (f *e2eConsumer) work(ctx context.Context) error {
 
 func (f *e2eConsumer) fetch() error {
 	resp := f.resp
-	if err := f.conn.Do(f.request(), resp); err != nil {
+	if err := f.conn.Do(f.buildRequest(), resp); err != nil {
 		return err
 	}
 	now := f.run.now()
@@ -310,7 +310,7 @@ func (f *e2eConsumer) fetch() error {
 	return nil
 }
 
-func (f *e2eConsumer) request() *kmsg.FetchRequest {
+func (f *e2eConsumer) buildRequest() *kmsg.FetchRequest {
 	f.req.SessionID, f.req.SessionEpoch = f.session, f.epoch
 	topics := f.req.Topics[:1]
 	t := &topics[0]

@@ -186,7 +186,7 @@ func TestFetchCountsOnlyCompleteBatches(t *testing.T) {
 		}
 		c := &Conn{r: bufio.NewReaderSize(bytes.NewReader(stream), 4096)}
 		for i := range 3 {
-			got, err := f.skim(c)
+			got, err := f.discardResponse(c)
 			if err != nil || got != (counts{requests: 1, records: 8, bytes: int64(len(complete))}) || f.offset != 8 {
 				t.Fatalf("version %d, response %d: got %+v, %v, next offset %d", version, i, got, err, f.offset)
 			}
@@ -195,7 +195,7 @@ func TestFetchCountsOnlyCompleteBatches(t *testing.T) {
 			}
 		}
 		for range 2 {
-			if got, err := f.skim(c); err != nil || got != (counts{requests: 1}) || f.offset != 0 {
+			if got, err := f.discardResponse(c); err != nil || got != (counts{requests: 1}) || f.offset != 0 {
 				t.Fatalf("version %d, response without records: got %+v, %v, next offset %d", version, got, err, f.offset)
 			}
 		}
@@ -205,7 +205,7 @@ func TestFetchCountsOnlyCompleteBatches(t *testing.T) {
 func TestFetchRestartsAtHighWatermark(t *testing.T) {
 	f := newFetchFrame(testTopic(), 3, 18, 2, 1<<20)
 	stream := encodeFetchResponse(18, func(r *kmsg.FetchResponse) { r.Topics[0].Partitions[0].RecordBatches = batchesAt(90, 10) })
-	if _, err := f.skim(&Conn{r: bufio.NewReader(bytes.NewReader(stream))}); err != nil || f.offset != 2 {
+	if _, err := f.discardResponse(&Conn{r: bufio.NewReader(bytes.NewReader(stream))}); err != nil || f.offset != 2 {
 		t.Errorf("next offset %d, %v; want the start, 2", f.offset, err)
 	}
 }
@@ -224,7 +224,7 @@ func TestFetchReturnsResponseErrors(t *testing.T) {
 		}
 		for name, change := range changes {
 			f := newFetchFrame(testTopic(), 3, version, 0, 1<<20)
-			_, err := f.skim(&Conn{r: bufio.NewReader(bytes.NewReader(encodeFetchResponse(version, change)))})
+			_, err := f.discardResponse(&Conn{r: bufio.NewReader(bytes.NewReader(encodeFetchResponse(version, change)))})
 			if !errors.Is(err, kerr.OffsetOutOfRange) {
 				t.Errorf("version %d, %s: got %v", version, name, err)
 			}
@@ -237,11 +237,11 @@ func TestFetchRejectsResponsesWithInvalidLength(t *testing.T) {
 	payload := encodeFetchResponse(18, func(r *kmsg.FetchResponse) { r.Topics[0].Partitions[0].RecordBatches = batchesAt(0, 5) })
 	at := 4 + f.header + f.recordsAt
 	payload[at], payload[at+1] = 0xff, 0x7f
-	if _, err := f.skim(&Conn{r: bufio.NewReader(bytes.NewReader(payload))}); err == nil || !strings.Contains(err.Error(), "wrong length") {
+	if _, err := f.discardResponse(&Conn{r: bufio.NewReader(bytes.NewReader(payload))}); err == nil || !strings.Contains(err.Error(), "wrong length") {
 		t.Errorf("got error %v, want an error about the length", err)
 	}
 	short := []byte{0, 0, 0, 6, 0, 0, 0, 1, 0, 0}
-	if _, err := f.skim(&Conn{r: bufio.NewReader(bytes.NewReader(short))}); err == nil {
+	if _, err := f.discardResponse(&Conn{r: bufio.NewReader(bytes.NewReader(short))}); err == nil {
 		t.Error("a truncated response was accepted")
 	}
 }

@@ -40,11 +40,11 @@ type ProduceOptions struct {
 
 // Produce runs a load of Produce requests and returns the result. scenario is copied to Result.Scenario.
 func (c *Cluster) Produce(ctx context.Context, scenario string, o ProduceOptions) (_ *Result, err error) {
-	t, err := c.prepare(ctx, scenario, o.Topic)
+	t, err := c.prepareTopic(ctx, scenario, o.Topic)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, c.release(ctx, t, o.Topic)) }()
+	defer func() { err = errors.Join(err, c.releaseTopic(ctx, t, o.Topic)) }()
 	return c.produce(ctx, scenario, t, o)
 }
 
@@ -112,8 +112,8 @@ type producer struct {
 	transactor    *transactor // transactor is nil if the producer does not use transactions.
 }
 
-// sent is a request whose response has not been read yet.
-type sent struct {
+// pendingRequest is a request whose response has not been read yet.
+type pendingRequest struct {
 	frame *frame
 	due   time.Duration
 }
@@ -185,13 +185,13 @@ func (p *producer) pingPong() error {
 		if f == nil {
 			return err
 		}
-		if err := p.exchange(sent{f, due}); err != nil {
+		if err := p.exchange(pendingRequest{f, due}); err != nil {
 			return err
 		}
 	}
 }
 
-func (p *producer) exchange(s sent) error {
+func (p *producer) exchange(s pendingRequest) error {
 	if _, err := p.conn.Write(s.frame.request); err != nil {
 		return err
 	}
@@ -200,7 +200,7 @@ func (p *producer) exchange(s sent) error {
 
 // pipeline sends requests while it reads responses, with at most p.inFlight requests outstanding.
 func (p *producer) pipeline() error {
-	slots, waiting := make(chan struct{}, p.inFlight), make(chan sent, p.inFlight)
+	slots, waiting := make(chan struct{}, p.inFlight), make(chan pendingRequest, p.inFlight)
 	read := make(chan error, 1)
 	go func() {
 		var readErr error
@@ -222,7 +222,7 @@ func (p *producer) pipeline() error {
 }
 
 // write sends requests until the run or the transaction ends. It acquires an in-flight slot before each request.
-func (p *producer) write(slots chan<- struct{}, waiting chan<- sent) error {
+func (p *producer) write(slots chan<- struct{}, waiting chan<- pendingRequest) error {
 	defer close(waiting)
 	for {
 		slots <- struct{}{}
@@ -230,7 +230,7 @@ func (p *producer) write(slots chan<- struct{}, waiting chan<- sent) error {
 		if f == nil {
 			return err
 		}
-		waiting <- sent{f, due}
+		waiting <- pendingRequest{f, due}
 		if _, err := p.conn.Write(f.request); err != nil {
 			return err
 		}
@@ -252,7 +252,7 @@ func (p *producer) sendOnly() error {
 }
 
 // readAck reads, checks and counts the response to a Produce request.
-func (p *producer) readAck(s sent) error {
+func (p *producer) readAck(s pendingRequest) error {
 	payload, err := p.conn.readResponse()
 	if err != nil {
 		return err

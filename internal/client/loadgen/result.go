@@ -150,8 +150,8 @@ func (c *Cluster) result(scenario string, r *run, parameters any, versions map[s
 		Latency: newLatency(r.meter.latency(), r.loop),
 	}
 	result.Load.CPUSeconds = r.used.own
-	result.Load.Late = newLatency(r.wakes.hist, openLoop)
-	result.BehindSeconds = max(time.Duration(r.late.Load()).Seconds(), 0)
+	result.Load.Late = newLatency(r.wakeDelays.hist, openLoop)
+	result.BehindSeconds = max(time.Duration(r.maxDelay.Load()).Seconds(), 0)
 	if len(c.pids) > 0 {
 		u := &Usage{PIDs: c.pids, CPUSeconds: r.used.cpu, RSS: r.used.rss}
 		if r.seconds > 0 {

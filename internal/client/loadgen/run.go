@@ -71,16 +71,16 @@ type run struct {
 	loop   loop
 	usage  func() usage
 	meter  *meter
-	// wakes records how late the senders of an open loop wake up from sleeping.
-	wakes shard
+	// wakeDelays records how late the senders of an open loop wake up from sleeping.
+	wakeDelays shard
 
 	phase atomic.Int32
-	// left is the number of bytes that the run may still transfer.
-	left atomic.Int64
-	// begun is the start of the measurement, in nanoseconds since epoch. late is the largest delay of an open-loop
-	// sender at the end of the run, in nanoseconds.
-	begun, late atomic.Int64
-	epoch       time.Time
+	// bytesLeft is the number of bytes that the run may still transfer.
+	bytesLeft atomic.Int64
+	// measureStart is the start of the measurement, in nanoseconds since the run was created. maxDelay is the largest
+	// delay of an open-loop sender at the end of the run, in nanoseconds.
+	measureStart, maxDelay atomic.Int64
+	epoch                  time.Time
 
 	// The remaining fields hold the results that the meter does not track.
 	seconds   float64
@@ -95,10 +95,10 @@ const unlimited = 1 << 62
 
 // newRun returns a run that transfers at most limit bytes, including the warm-up. A limit of 0 means no limit.
 func newRun(w Window, limit int64, l loop, used func() usage) *run {
-	r := &run{window: w, loop: l, usage: used, meter: newMeter(), wakes: shard{hist: newHistogram()}, epoch: time.Now()}
-	r.left.Store(unlimited)
+	r := &run{window: w, loop: l, usage: used, meter: newMeter(), wakeDelays: shard{hist: newHistogram()}, epoch: time.Now()}
+	r.bytesLeft.Store(unlimited)
 	if limit > 0 {
-		r.left.Store(limit)
+		r.bytesLeft.Store(limit)
 	}
 	return r
 }
@@ -106,18 +106,18 @@ func newRun(w Window, limit int64, l loop, used func() usage) *run {
 // now returns the time since the run was created.
 func (r *run) now() time.Duration { return time.Since(r.epoch) }
 
-// stopped reports whether the run has ended or has used up its byte limit.
-func (r *run) stopped() bool { return r.phase.Load() == ended || r.left.Load() <= 0 }
+// isStopped reports whether the run has ended or has used up its byte limit.
+func (r *run) isStopped() bool { return r.phase.Load() == ended || r.bytesLeft.Load() <= 0 }
 
 // spend deducts n bytes from the run's byte limit. It returns false if the sender must stop.
 func (r *run) spend(n int) bool {
-	return r.phase.Load() != ended && r.left.Add(-int64(n)) > -int64(n)
+	return r.phase.Load() != ended && r.bytesLeft.Add(-int64(n)) > -int64(n)
 }
 
 // inWindow reports whether a request scheduled at due belongs to the measurement. An open loop counts such a request
 // even if its response arrives after the end, because omitting late responses would hide the worst latencies.
 func (r *run) inWindow(due time.Duration) bool {
-	return r.phase.Load() != warming && due >= time.Duration(r.begun.Load())
+	return r.phase.Load() != warming && due >= time.Duration(r.measureStart.Load())
 }
 
 // sleep waits until the scheduled time due. It records the wake-up delay separately, because that delay is caused by
@@ -128,7 +128,7 @@ func (r *run) sleep(p *pacer, due time.Duration) error {
 		return err
 	}
 	if d > 0 && r.inWindow(due) {
-		r.wakes.observe(r.now() - due)
+		r.wakeDelays.observe(r.now() - due)
 	}
 	return nil
 }
@@ -151,8 +151,8 @@ func (r *run) complete(s *shard, due time.Duration, c counts) {
 // recordDelay records how far an open-loop sender was behind its schedule at the end. The run keeps the maximum.
 func (r *run) recordDelay(late time.Duration) {
 	for {
-		longest := r.late.Load()
-		if int64(late) <= longest || r.late.CompareAndSwap(longest, int64(late)) {
+		longest := r.maxDelay.Load()
+		if int64(late) <= longest || r.maxDelay.CompareAndSwap(longest, int64(late)) {
 			return
 		}
 	}
@@ -226,19 +226,19 @@ func wait(ctx context.Context, finished <-chan struct{}, d time.Duration) bool {
 // measurement.
 func (r *run) begin() {
 	runtime.GC()
-	if left := r.left.Load(); r.window.Bytes > 0 && left > 0 {
-		r.left.Store(min(r.window.Bytes, left))
+	if left := r.bytesLeft.Load(); r.window.Bytes > 0 && left > 0 {
+		r.bytesLeft.Store(min(r.window.Bytes, left))
 	}
 	r.usedFrom = r.usage()
-	r.begun.Store(int64(r.now()))
+	r.measureStart.Store(int64(r.now()))
 	r.phase.CompareAndSwap(warming, measuring)
 }
 
 // end stops the measurement and records its duration, its resource usage and the reason for stopping.
 func (r *run) end(interrupted bool) {
-	exhausted := r.left.Load() <= 0
+	exhausted := r.bytesLeft.Load() <= 0
 	r.phase.Store(ended)
-	r.seconds = (r.now() - time.Duration(r.begun.Load())).Seconds()
+	r.seconds = (r.now() - time.Duration(r.measureStart.Load())).Seconds()
 	r.used = r.usage().since(r.usedFrom)
 	switch {
 	case interrupted:
@@ -270,7 +270,7 @@ func (r *run) watch(ctx context.Context) {
 		} else {
 			r.perSecond = append(r.perSecond, sum.bytes-before.bytes)
 			seconds := (now - last).Seconds()
-			p.Elapsed, p.Total = now-time.Duration(r.begun.Load()), r.window.Duration
+			p.Elapsed, p.Total = now-time.Duration(r.measureStart.Load()), r.window.Duration
 			p.Requests = float64(sum.requests-before.requests) / seconds
 			p.Records = float64(sum.records-before.records) / seconds
 			p.Bytes = float64(sum.bytes-before.bytes) / seconds

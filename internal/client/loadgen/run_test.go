@@ -17,7 +17,7 @@ func TestWarmupIsNotCounted(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRun(Window{Warmup: 2 * time.Second, Duration: 3 * time.Second}, 0, closedLoop, noUsage)
 		worker := func(context.Context) error {
-			for !r.stopped() {
+			for !r.isStopped() {
 				due := r.now()
 				time.Sleep(100 * time.Millisecond)
 				r.complete(r.meter.shard(0), due, counts{requests: 1, records: 2, bytes: 3})
@@ -155,7 +155,7 @@ func TestProgressIsReportedEverySecond(t *testing.T) {
 		w := Window{Warmup: 1500 * time.Millisecond, Duration: 3 * time.Second, Progress: func(p Progress) { reports = append(reports, p) }}
 		r := newRun(w, 0, closedLoop, noUsage)
 		err := r.execute(t.Context(), []func(context.Context) error{func(context.Context) error {
-			for !r.stopped() {
+			for !r.isStopped() {
 				due := r.now()
 				time.Sleep(10 * time.Millisecond)
 				r.complete(r.meter.shard(0), due, counts{requests: 1, bytes: 1000})

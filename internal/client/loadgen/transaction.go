@@ -86,7 +86,7 @@ func (p *producer) transact() error {
 		t.until = due + t.length
 		// Do not pipeline the first request. The broker may reject it while it writes the markers of the previous
 		// transaction.
-		if err := retryConcurrent(func() error { return p.exchange(sent{first, due}) }); err != nil {
+		if err := retryConcurrent(func() error { return p.exchange(pendingRequest{first, due}) }); err != nil {
 			return err
 		}
 		if t.length > 0 {

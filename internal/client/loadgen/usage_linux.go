@@ -53,8 +53,8 @@ func ownCPUSeconds() float64 {
 	return (time.Duration(u.Utime.Nano()) + time.Duration(u.Stime.Nano())).Seconds()
 }
 
-// listener returns the ID of the local process that listens on addr.
-func listener(addr string) (pid int, ok bool) {
+// listenerPID returns the ID of the local process that listens on addr.
+func listenerPID(addr string) (pid int, ok bool) {
 	host, service, err := net.SplitHostPort(addr)
 	if err != nil || !isLocal(host) {
 		return 0, false
@@ -65,7 +65,7 @@ func listener(addr string) (pid int, ok bool) {
 	}
 	for _, table := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
 		if inode, err := listeningInode(table, uint16(port)); err == nil {
-			return ownerOf(inode)
+			return socketOwner(inode)
 		}
 	}
 	return 0, false
@@ -118,8 +118,8 @@ func listeningInode(table string, port uint16) (string, error) {
 	return "", errNotListening
 }
 
-// ownerOf returns the ID of a process that has the socket with the given inode open.
-func ownerOf(inode string) (pid int, ok bool) {
+// socketOwner returns the ID of a process that has the socket with the given inode open.
+func socketOwner(inode string) (pid int, ok bool) {
 	want := "socket:[" + inode + "]"
 	files, err := filepath.Glob("/proc/[0-9]*/fd/*")
 	if err != nil {

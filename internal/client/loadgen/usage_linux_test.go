@@ -19,14 +19,14 @@ func TestListenerFindsProcessByPort(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if pid, ok := listener("localhost:" + port); !ok || pid != os.Getpid() {
+		if pid, ok := listenerPID("localhost:" + port); !ok || pid != os.Getpid() {
 			t.Errorf("%s: got PID %d, %v; want %d", addr, pid, ok, os.Getpid())
 		}
 	}
-	if _, ok := listener("localhost:1"); ok {
+	if _, ok := listenerPID("localhost:1"); ok {
 		t.Error("found a listener on port 1, want none")
 	}
-	if _, ok := listener("192.0.2.1:9092"); ok {
+	if _, ok := listenerPID("192.0.2.1:9092"); ok {
 		t.Error("a remote address was treated as local")
 	}
 }

@@ -15,7 +15,7 @@ func ReadProcess(int) (Process, error) { return Process{}, errNoProcesses }
 
 func ownCPUSeconds() float64 { return 0 }
 
-func listener(string) (pid int, ok bool) { return 0, false }
+func listenerPID(string) (pid int, ok bool) { return 0, false }
 
 func cpuModel() string { return "" }
 

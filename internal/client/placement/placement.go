@@ -86,13 +86,13 @@ type plan struct {
 	eligible   []int32 // eligible lists the brokers that may receive replicas, sorted by ID.
 	draining   map[int32]bool
 	replicas   load
-	ofTopic    map[string]load // ofTopic holds the replica counts of each topic.
+	topicLoad  map[string]load // topicLoad holds the replica counts of each topic.
 }
 
 func newPlan(c Cluster) *plan {
 	p := &plan{
 		before: slices.Clone(c.Partitions), partitions: slices.Clone(c.Partitions),
-		racks: map[int32]string{}, draining: map[int32]bool{}, replicas: load{}, ofTopic: map[string]load{},
+		racks: map[int32]string{}, draining: map[int32]bool{}, replicas: load{}, topicLoad: map[string]load{},
 	}
 	slices.SortFunc(p.before, compare)
 	slices.SortFunc(p.partitions, compare)
@@ -106,11 +106,11 @@ func newPlan(c Cluster) *plan {
 	for i := range p.partitions {
 		partition := &p.partitions[i]
 		partition.Replicas = slices.Clone(partition.Replicas)
-		if p.ofTopic[partition.Topic] == nil {
-			p.ofTopic[partition.Topic] = load{}
+		if p.topicLoad[partition.Topic] == nil {
+			p.topicLoad[partition.Topic] = load{}
 		}
 		for _, id := range partition.Replicas {
-			p.count(i, id, 1)
+			p.adjustLoad(i, id, 1)
 		}
 	}
 	return p
@@ -120,21 +120,21 @@ func compare(a, b Partition) int {
 	return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.ID, b.ID))
 }
 
-func (p *plan) count(i int, broker int32, n int) {
+func (p *plan) adjustLoad(i int, broker int32, n int) {
 	p.replicas[broker] += n
-	p.ofTopic[p.partitions[i].Topic][broker] += n
+	p.topicLoad[p.partitions[i].Topic][broker] += n
 }
 
 // replace assigns the replica at index slot of partition i to broker.
 func (p *plan) replace(i, slot int, broker int32) {
-	p.count(i, p.partitions[i].Replicas[slot], -1)
+	p.adjustLoad(i, p.partitions[i].Replicas[slot], -1)
 	p.partitions[i].Replicas[slot] = broker
-	p.count(i, broker, 1)
+	p.adjustLoad(i, broker, 1)
 }
 
-// sameRack counts the replicas of partition i that are in the rack of broker, excluding the replica at index slot. A
+// countInRack counts the replicas of partition i that are in the rack of broker, excluding the replica at index slot. A
 // slot of -1 excludes none.
-func (p *plan) sameRack(i, slot int, broker int32) int {
+func (p *plan) countInRack(i, slot int, broker int32) int {
 	count := 0
 	for other, id := range p.partitions[i].Replicas {
 		if other != slot && p.racks[id] != "" && p.racks[id] == p.racks[broker] {
@@ -144,17 +144,17 @@ func (p *plan) sameRack(i, slot int, broker int32) int {
 	return count
 }
 
-// best returns the best broker for the replica at index slot of partition i. It prefers a rack without other replicas
+// bestBroker returns the best broker for the replica at index slot of partition i. It prefers a rack without other replicas
 // of the partition, and then the broker with the fewest replicas.
-func (p *plan) best(i, slot int) (int32, bool) {
-	topic := p.ofTopic[p.partitions[i].Topic]
+func (p *plan) bestBroker(i, slot int) (int32, bool) {
+	topic := p.topicLoad[p.partitions[i].Topic]
 	best, found := int32(0), false
 	for _, id := range p.eligible {
 		if slices.Contains(p.partitions[i].Replicas, id) {
 			continue
 		}
 		if !found || cmp.Or(
-			cmp.Compare(p.sameRack(i, slot, id), p.sameRack(i, slot, best)),
+			cmp.Compare(p.countInRack(i, slot, id), p.countInRack(i, slot, best)),
 			cmp.Compare(topic[id], topic[best]), cmp.Compare(p.replicas[id], p.replicas[best]),
 		) < 0 {
 			best, found = id, true
@@ -169,43 +169,43 @@ func (p *plan) move(i, replicas int) error {
 		replicas = len(partition.Replicas)
 	}
 	for len(partition.Replicas) > replicas {
-		slot := p.leastNeeded(i)
-		p.count(i, partition.Replicas[slot], -1)
+		slot := p.replicaToRemove(i)
+		p.adjustLoad(i, partition.Replicas[slot], -1)
 		partition.Replicas = slices.Delete(partition.Replicas, slot, slot+1)
 	}
 	for slot, id := range partition.Replicas {
 		if !p.draining[id] {
 			continue
 		}
-		other, ok := p.best(i, slot)
+		other, ok := p.bestBroker(i, slot)
 		if !ok {
-			return p.tooFew(replicas)
+			return p.errTooFewBrokers(replicas)
 		}
 		p.replace(i, slot, other)
 	}
 	for len(partition.Replicas) < replicas {
-		other, ok := p.best(i, -1)
+		other, ok := p.bestBroker(i, -1)
 		if !ok {
-			return p.tooFew(replicas)
+			return p.errTooFewBrokers(replicas)
 		}
 		partition.Replicas = append(partition.Replicas, other)
-		p.count(i, other, 1)
+		p.adjustLoad(i, other, 1)
 	}
 	return nil
 }
 
-func (p *plan) tooFew(replicas int) error {
-	return fmt.Errorf("%d replicas need as many brokers, but only %d are eligible", replicas, len(p.eligible))
+func (p *plan) errTooFewBrokers(replicas int) error {
+	return fmt.Errorf("the replication factor %d exceeds the number of eligible brokers (%d)", replicas, len(p.eligible))
 }
 
-// leastNeeded returns the index of the replica to remove first. It prefers a replica on a draining broker, then one
+// replicaToRemove returns the index of the replica to remove first. It prefers a replica on a draining broker, then one
 // that shares its rack, and then one on the most loaded broker. The preferred leader is removed last.
-func (p *plan) leastNeeded(i int) int {
+func (p *plan) replicaToRemove(i int) int {
 	replicas, least := p.partitions[i].Replicas, 0
 	for slot, id := range replicas {
 		if slot > 0 && (least == 0 && !p.draining[replicas[0]] || cmp.Or(
 			compareBool(p.draining[id], p.draining[replicas[least]]),
-			cmp.Compare(p.sameRack(i, slot, id), p.sameRack(i, least, replicas[least])),
+			cmp.Compare(p.countInRack(i, slot, id), p.countInRack(i, least, replicas[least])),
 			cmp.Compare(p.replicas[id], p.replicas[replicas[least]]),
 		) > 0) {
 			least = slot
@@ -239,10 +239,10 @@ func (p *plan) separateRacks() {
 func (p *plan) separate(i int) bool {
 	replicas, crowded := p.partitions[i].Replicas, -1
 	for slot, id := range replicas {
-		if !slices.Contains(p.eligible, id) || p.sameRack(i, slot, id) == 0 {
+		if !slices.Contains(p.eligible, id) || p.countInRack(i, slot, id) == 0 {
 			continue // Leave replicas on offline brokers in place, because those brokers are expected to return.
 		}
-		if crowded < 0 || cmp.Or(cmp.Compare(p.sameRack(i, slot, id), p.sameRack(i, crowded, replicas[crowded])),
+		if crowded < 0 || cmp.Or(cmp.Compare(p.countInRack(i, slot, id), p.countInRack(i, crowded, replicas[crowded])),
 			cmp.Compare(p.replicas[id], p.replicas[replicas[crowded]])) > 0 {
 			crowded = slot
 		}
@@ -250,8 +250,8 @@ func (p *plan) separate(i int) bool {
 	if crowded < 0 {
 		return false
 	}
-	other, ok := p.best(i, crowded)
-	if !ok || p.sameRack(i, crowded, other) >= p.sameRack(i, crowded, replicas[crowded]) {
+	other, ok := p.bestBroker(i, crowded)
+	if !ok || p.countInRack(i, crowded, other) >= p.countInRack(i, crowded, replicas[crowded]) {
 		return false
 	}
 	p.replace(i, crowded, other)
@@ -266,13 +266,13 @@ func (p *plan) spreadReplicas() {
 		for end < len(p.partitions) && p.partitions[end].Topic == p.partitions[first].Topic {
 			end++
 		}
-		topic := p.ofTopic[p.partitions[first].Topic]
+		topic := p.topicLoad[p.partitions[first].Topic]
 		for p.shiftReplica(first, end, topic, func(int, int32, int32) bool { return true }) {
 		}
 		first = end
 	}
 	for p.shiftReplica(0, len(p.partitions), p.replicas, func(i int, from, to int32) bool {
-		topic := p.ofTopic[p.partitions[i].Topic]
+		topic := p.topicLoad[p.partitions[i].Topic]
 		return topic[from] > topic[to]
 	}) {
 	}
@@ -293,7 +293,7 @@ func (p *plan) shiftReplica(first, end int, counts load, allowed func(i int, fro
 			for i := first; i < end; i++ {
 				slot := slices.Index(p.partitions[i].Replicas, from)
 				if slot >= 0 && !p.partitions[i].Fixed && !slices.Contains(p.partitions[i].Replicas, to) && allowed(i, from, to) &&
-					p.sameRack(i, slot, to) <= p.sameRack(i, slot, from) {
+					p.countInRack(i, slot, to) <= p.countInRack(i, slot, from) {
 					p.replace(i, slot, to)
 					return true
 				}

@@ -49,7 +49,7 @@ func describe(changes []Change) string {
 	return strings.Join(all, " ")
 }
 
-func TestMove(t *testing.T) {
+func TestMoveDrainsBrokersAndChangesReplicationFactor(t *testing.T) {
 	for name, test := range map[string]struct {
 		brokers, partitions string
 		replicas            int
@@ -63,11 +63,11 @@ func TestMove(t *testing.T) {
 		"a broker that is down keeps its replicas":         {"-1 2! 3", "a:1,2", 0, "a0:3,2"},
 		"racks are kept apart":                             {"-1/x 2/y 3/y 4/x", "a:1,2 b:3,1", 0, "a0:4,2 b0:3,4"},
 		"a rack is shared if there is no alternative":      {"-1/x 2/y 3/y", "a:1,2", 0, "a0:3,2"},
-		"too few brokers remain":                           {"-1 2", "a:1,2", 0, "a-0: 2 replicas need as many brokers, but only 1 are eligible"},
+		"too few brokers remain":                           {"-1 2", "a:1,2", 0, "a-0: the replication factor 2 exceeds the number of eligible brokers (1)"},
 		"more replicas":                                    {"1/x 2/x 3/y", "a:1 a:3", 2, "a0:1,3 a1:3,2"},
 		"fewer replicas, and the same leaders":             {"1 2 3", "a:1,2,3 a:1,2,3 a:3,2,1", 2, "a0:1,3 a1:1,2 a2:3,2"},
 		"replicas on draining brokers are removed first":   {"-1 2 3", "a:1,2,3 a:2,1,3", 2, "a0:2,3 a1:2,3"},
-		"more replicas than brokers":                       {"1 2", "a:1", 3, "a-0: 3 replicas need as many brokers, but only 2 are eligible"},
+		"more replicas than brokers":                       {"1 2", "a:1", 3, "a-0: the replication factor 3 exceeds the number of eligible brokers (2)"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			changes, err := Move(Cluster{brokers(test.brokers), partitions(test.partitions)}, test.replicas)
@@ -82,7 +82,7 @@ func TestMove(t *testing.T) {
 	}
 }
 
-func TestBalance(t *testing.T) {
+func TestBalanceSpreadsReplicasAndLeaders(t *testing.T) {
 	for name, test := range map[string]struct{ brokers, partitions, want string }{
 		"balanced already":                             {"1 2 3", "a:1,2 a:2,3 a:3,1", ""},
 		"a difference of one is balanced":              {"1 2", "a:1 a:2 a:1", ""},

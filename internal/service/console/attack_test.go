@@ -30,7 +30,7 @@ func TestNoRouteLetsOneClientLockOthersOut(t *testing.T) {
 	node.AttackService(t, service.Services{Definition()}, service.Console, "/api/v1/overview", routes)
 }
 
-// An algorithm that is quadratic in the size of these assignments exceeds the timeout of the request.
+// The test uses assignments so large that a quadratic algorithm would exceed the timeout of the request.
 func TestHugeAssignmentsDoNotBlockTheConsole(t *testing.T) {
 	t.Parallel()
 	node := servicetest.Start(t, service.Services{Definition()}, 1, "group.initial.rebalance.delay.ms=0")[0]

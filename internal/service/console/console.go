@@ -53,16 +53,16 @@ func Open(h *service.Host) (service.Handler, error) {
 	c.HandleFunc("GET /api/v1/brokers", c.fromSnapshot((*view).brokersPage))
 	c.HandleFunc("GET /api/v1/topics", c.fromSnapshot((*view).topicsPage))
 	c.HandleFunc("GET /api/v1/groups", c.fromSnapshot((*view).groupsPage))
-	c.HandleFunc("GET /api/v1/{noun}/{verb}", api(c.serveOperation))
-	c.HandleFunc("POST /api/v1/{noun}/{verb}", api(c.serveOperation))
+	c.HandleFunc("GET /api/v1/{noun}/{verb}", apiHandler(c.serveOperation))
+	c.HandleFunc("POST /api/v1/{noun}/{verb}", apiHandler(c.serveOperation))
 	return c, nil
 }
 
 // Close implements service.Handler.
 func (c *console) Close() { c.snapshots.running.Wait() }
 
-// api returns a handler that requires a login and responds with the result of serve as JSON.
-func api(serve func(*http.Request, *service.Identity) (any, error)) http.HandlerFunc {
+// apiHandler returns a handler that requires a login and responds with the result of serve as JSON.
+func apiHandler(serve func(*http.Request, *service.Identity) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
 		id := service.IdentityOf(r)
@@ -80,15 +80,15 @@ func api(serve func(*http.Request, *service.Identity) (any, error)) http.Handler
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
-		if len(body) > onePacket && useGzip(w, r) {
+		if len(body) > onePacketBytes && useGzip(w, r) {
 			body = compress(body, gzip.BestSpeed)
 		}
 		_, _ = w.Write(body) // A write error means that the client has disconnected.
 	}
 }
 
-// onePacket is the response size in bytes that fits into one network packet, so that compression gains nothing.
-const onePacket = 1400
+// onePacketBytes is the response size in bytes that fits into one network packet, so that compression gains nothing.
+const onePacketBytes = 1400
 
 // useGzip reports whether the client accepts gzip, and sets the response headers accordingly.
 func useGzip(w http.ResponseWriter, r *http.Request) bool {

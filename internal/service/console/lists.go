@@ -39,12 +39,12 @@ type page[R any] struct {
 	Problem string `json:"problem,omitempty"`
 }
 
-// orders maps each value of the sort parameter to the sort key of a row. Rows are sorted by descending key, then by
+// sortOrders maps each value of the sort parameter to the sort key of a row. Rows are sorted by descending key, then by
 // name.
-type orders[R any] map[string]func(R) float64
+type sortOrders[R any] map[string]func(R) float64
 
-func topicOrders() orders[*topicRow] {
-	return orders[*topicRow]{
+func topicOrders() sortOrders[*topicRow] {
+	return sortOrders[*topicRow]{
 		"name":       func(*topicRow) float64 { return 0 },
 		"partitions": func(t *topicRow) float64 { return float64(t.Partitions) },
 		"records":    func(t *topicRow) float64 { return float64(orZero(t.Records)) },
@@ -57,8 +57,8 @@ func topicOrders() orders[*topicRow] {
 	}
 }
 
-func groupOrders() orders[*groupRow] {
-	return orders[*groupRow]{
+func groupOrders() sortOrders[*groupRow] {
+	return sortOrders[*groupRow]{
 		"name":    func(*groupRow) float64 { return 0 },
 		"members": func(g *groupRow) float64 { return float64(g.Members) },
 		"out":     func(g *groupRow) float64 { return orZero(g.Out) },
@@ -69,7 +69,7 @@ func groupOrders() orders[*groupRow] {
 
 // fromSnapshot returns a handler that responds from the user's cached view of the cluster.
 func (c *console) fromSnapshot(respond func(*view, url.Values) (any, error)) http.HandlerFunc {
-	return api(func(r *http.Request, id *service.Identity) (any, error) {
+	return apiHandler(func(r *http.Request, id *service.Identity) (any, error) {
 		v, err := c.snapshots.get(r.Context(), id)
 		if err != nil {
 			return nil, err
@@ -117,7 +117,7 @@ func (v *view) groupsPage(query url.Values) (any, error) {
 
 // pageOf returns the page that the query selects. The parameter q is a substring of the name, sort is a key of by, and
 // page counts from 1. A page number beyond the end selects the last page.
-func pageOf[R named](all []R, query url.Values, by orders[R], keep func(R) bool) (page[R], error) {
+func pageOf[R named](all []R, query url.Values, by sortOrders[R], keep func(R) bool) (page[R], error) {
 	order, wanted := by[cmp.Or(query.Get("sort"), "name")], strings.ToLower(query.Get("q"))
 	number, err := strconv.Atoi(cmp.Or(query.Get("page"), "1"))
 	if order == nil || err != nil || number < 1 {

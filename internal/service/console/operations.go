@@ -31,8 +31,8 @@ type operation struct {
 	minArgs, maxArgs int
 	// params lists the other accepted query parameters. An entry of the form name=value accepts only that value.
 	params []string
-	// needs is the ACL to name in the response if the cluster denies the operation.
-	needs permission
+	// requiredACL is the ACL to name in the response if the cluster denies the operation.
+	requiredACL permission
 }
 
 // permission is an ACL operation on the resource that the first argument names, or on the cluster. It is used only for
@@ -60,48 +60,48 @@ func operations() map[string]operation {
 	return map[string]operation{
 		"cluster log-dirs": {
 			handle: listLogDirs, params: []string{"broker"},
-			needs: permission{kmsg.ACLOperationDescribe, cluster},
+			requiredACL: permission{kmsg.ACLOperationDescribe, cluster},
 		},
 		"topics describe": {
 			handle: describeTopics, minArgs: 1, maxArgs: maxArgs,
-			needs: permission{kmsg.ACLOperationDescribe, topic},
+			requiredACL: permission{kmsg.ACLOperationDescribe, topic},
 		},
 		"topics create": {
 			handle: createTopics, mutates: true, minArgs: 1, maxArgs: maxArgs,
-			params: []string{"partitions", "replicas", "config"},
-			needs:  permission{kmsg.ACLOperationCreate, topic},
+			params:      []string{"partitions", "replicas", "config"},
+			requiredACL: permission{kmsg.ACLOperationCreate, topic},
 		},
 		"topics add-partitions": {
 			handle: addPartitions, mutates: true, minArgs: 1, maxArgs: maxArgs, params: []string{"to"},
-			needs: permission{kmsg.ACLOperationAlter, topic},
+			requiredACL: permission{kmsg.ACLOperationAlter, topic},
 		},
 		"topics delete-records": {
 			handle: deleteAllRecords, mutates: true, minArgs: 1, maxArgs: maxArgs, params: []string{"all"},
-			needs: permission{kmsg.ACLOperationDelete, topic},
+			requiredACL: permission{kmsg.ACLOperationDelete, topic},
 		},
 		"topics delete": {
 			handle: deleteTopics, mutates: true, minArgs: 1, maxArgs: maxArgs,
-			needs: permission{kmsg.ACLOperationDelete, topic},
+			requiredACL: permission{kmsg.ACLOperationDelete, topic},
 		},
 		"configs describe": {
 			handle: describeConfigs, minArgs: 2, maxArgs: maxArgs, params: []string{"all", "doc"},
-			needs: permission{kmsg.ACLOperationDescribeConfigs, configResource},
+			requiredACL: permission{kmsg.ACLOperationDescribeConfigs, configResource},
 		},
 		"configs set": {
 			handle: setConfigs, mutates: true, minArgs: 3, maxArgs: maxArgs,
-			needs: permission{kmsg.ACLOperationAlterConfigs, configResource},
+			requiredACL: permission{kmsg.ACLOperationAlterConfigs, configResource},
 		},
 		"configs unset": {
 			handle: unsetConfigs, mutates: true, minArgs: 3, maxArgs: maxArgs,
-			needs: permission{kmsg.ACLOperationAlterConfigs, configResource},
+			requiredACL: permission{kmsg.ACLOperationAlterConfigs, configResource},
 		},
 		"groups describe": {
 			handle: describeGroups, minArgs: 1, maxArgs: maxArgs,
-			needs: permission{kmsg.ACLOperationDescribe, group},
+			requiredACL: permission{kmsg.ACLOperationDescribe, group},
 		},
 		"groups explain": {
 			handle: explainGroups, minArgs: 1, maxArgs: maxArgs, params: []string{"tolerance"},
-			needs: permission{kmsg.ACLOperationDescribe, group},
+			requiredACL: permission{kmsg.ACLOperationDescribe, group},
 		},
 		"groups reset": {
 			handle: resetOffsets, mutates: true, minArgs: 1, maxArgs: 1,
@@ -109,71 +109,71 @@ func operations() map[string]operation {
 				"dry-run=true", "topic",
 				"to-earliest", "to-latest", "to-time", "to-offset", "shift-by", "to-group", "from-file=-",
 			},
-			needs: permission{kmsg.ACLOperationRead, group},
+			requiredACL: permission{kmsg.ACLOperationRead, group},
 		},
 		"groups delete": {
 			handle: deleteGroups, mutates: true, minArgs: 1, maxArgs: maxArgs,
-			needs: permission{kmsg.ACLOperationDelete, group},
+			requiredACL: permission{kmsg.ACLOperationDelete, group},
 		},
 		"transactions list": {
 			handle: listTransactions, maxArgs: maxArgs,
-			needs: permission{kmsg.ACLOperationDescribe, transaction},
+			requiredACL: permission{kmsg.ACLOperationDescribe, transaction},
 		},
 		"transactions describe": {
 			handle: describeTransaction, minArgs: 1, maxArgs: 1,
-			needs: permission{kmsg.ACLOperationDescribe, transaction},
+			requiredACL: permission{kmsg.ACLOperationDescribe, transaction},
 		},
 		"transactions find-hanging": {
 			handle: findHangingTransactions, maxArgs: maxArgs,
-			needs: permission{kmsg.ACLOperationRead, topic},
+			requiredACL: permission{kmsg.ACLOperationRead, topic},
 		},
 		"transactions abort": {
 			handle: abortTransaction, mutates: true, maxArgs: 1, params: []string{"topic", "partition", "start-offset"},
-			needs: permission{kmsg.ACLOperationWrite, transaction},
+			requiredACL: permission{kmsg.ACLOperationWrite, transaction},
 		},
 		"acls list": {
 			handle: listACLs, maxArgs: 1,
-			needs: permission{kmsg.ACLOperationDescribe, cluster},
+			requiredACL: permission{kmsg.ACLOperationDescribe, cluster},
 		},
 		"acls explain": {
 			handle: explainACL, minArgs: 2, maxArgs: 2, params: aclParams(),
-			needs: permission{kmsg.ACLOperationDescribe, cluster},
+			requiredACL: permission{kmsg.ACLOperationDescribe, cluster},
 		},
 		"acls allow": {
 			handle: createACLs(acl.Allow), mutates: true, minArgs: 2, maxArgs: 2, params: aclParams("prefixed"),
-			needs: permission{kmsg.ACLOperationAlter, cluster},
+			requiredACL: permission{kmsg.ACLOperationAlter, cluster},
 		},
 		"acls deny": {
 			handle: createACLs(acl.Deny), mutates: true, minArgs: 2, maxArgs: 2, params: aclParams("prefixed"),
-			needs: permission{kmsg.ACLOperationAlter, cluster},
+			requiredACL: permission{kmsg.ACLOperationAlter, cluster},
 		},
 		"acls remove": {
 			handle: deleteACLs, mutates: true, maxArgs: 2, params: aclParams("prefixed", "deny"),
-			needs: permission{kmsg.ACLOperationAlter, cluster},
+			requiredACL: permission{kmsg.ACLOperationAlter, cluster},
 		},
 		"users list": {
-			handle: listUsers,
-			needs:  permission{kmsg.ACLOperationDescribe, cluster},
+			handle:      listUsers,
+			requiredACL: permission{kmsg.ACLOperationDescribe, cluster},
 		},
 		"users set": {
 			handle: setPassword, mutates: true, minArgs: 1, maxArgs: 1,
-			needs: permission{kmsg.ACLOperationAlter, cluster},
+			requiredACL: permission{kmsg.ACLOperationAlter, cluster},
 		},
 		"users delete": {
 			handle: deleteUsers, mutates: true, minArgs: 1, maxArgs: maxArgs,
-			needs: permission{kmsg.ACLOperationAlter, cluster},
+			requiredACL: permission{kmsg.ACLOperationAlter, cluster},
 		},
 		"quotas list": {
-			handle: listQuotas,
-			needs:  permission{kmsg.ACLOperationDescribeConfigs, cluster},
+			handle:      listQuotas,
+			requiredACL: permission{kmsg.ACLOperationDescribeConfigs, cluster},
 		},
 		"quotas set": {
 			handle: setQuotas, mutates: true, minArgs: 1, maxArgs: maxArgs, params: quotaParams,
-			needs: permission{kmsg.ACLOperationAlterConfigs, cluster},
+			requiredACL: permission{kmsg.ACLOperationAlterConfigs, cluster},
 		},
 		"quotas delete": {
 			handle: deleteQuotas, mutates: true, maxArgs: maxArgs, params: quotaParams,
-			needs: permission{kmsg.ACLOperationAlterConfigs, cluster},
+			requiredACL: permission{kmsg.ACLOperationAlterConfigs, cluster},
 		},
 	}
 }
@@ -232,7 +232,7 @@ func (c *console) serveOperation(r *http.Request, id *service.Identity) (any, er
 		return operationResponse{Result: result}, nil
 	}
 	problem := errorText(id, err)
-	if denied := c.missingACL(ctx, call, op.needs, err, problem); denied != nil {
+	if denied := c.missingACLError(ctx, call, op.requiredACL, err, problem); denied != nil {
 		return nil, denied
 	}
 	if result != nil {

@@ -31,14 +31,14 @@ type snapshotCache struct {
 	slots   *fair.Pool
 	running sync.WaitGroup
 
-	mu sync.Mutex // mu guards the fields below and the fields of each viewer.
-	// viewers is ordered from least to most recently used.
-	viewers []*viewer
-	// changed is the time of the last change made through this console. Snapshots that began earlier are not served.
-	changed time.Time
+	mu sync.Mutex // mu guards the fields below and the fields of each userCache.
+	// users is ordered from least to most recently used.
+	users []*userCache
+	// lastChange is the time of the last change made through this console. Snapshots that began earlier are not served.
+	lastChange time.Time
 }
 
-type viewer struct {
+type userCache struct {
 	id   *service.Identity
 	last *view
 	next *refresh // next is the refresh in progress, or nil.
@@ -77,19 +77,19 @@ func (s *snapshotCache) get(ctx context.Context, id *service.Identity) (*view, e
 func (s *snapshotCache) lookup(id *service.Identity) (usable *view, next *refresh) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	v := &viewer{id: id}
-	if i := slices.IndexFunc(s.viewers, func(v *viewer) bool { return v.id == id }); i >= 0 {
-		v = s.viewers[i]
+	v := &userCache{id: id}
+	if i := slices.IndexFunc(s.users, func(v *userCache) bool { return v.id == id }); i >= 0 {
+		v = s.users[i]
 	}
-	s.viewers = slices.DeleteFunc(s.viewers, func(other *viewer) bool { return other == v || other.id.Context().Err() != nil })
-	s.viewers = append(slices.Delete(s.viewers, 0, len(s.viewers)/maxCachedUsers), v)
+	s.users = slices.DeleteFunc(s.users, func(other *userCache) bool { return other == v || other.id.Context().Err() != nil })
+	s.users = append(slices.Delete(s.users, 0, len(s.users)/maxCachedUsers), v)
 
-	if last := v.last; last != nil && last.began.After(s.changed) && time.Since(last.began) < maxSnapshotAge {
+	if last := v.last; last != nil && last.began.After(s.lastChange) && time.Since(last.began) < maxSnapshotAge {
 		if usable = last; time.Since(last.began) < min(max(minRefreshInterval, refreshFactor*last.took), maxSnapshotAge/2) {
 			return usable, nil
 		}
 	}
-	if v.next == nil || !v.next.began.After(s.changed) {
+	if v.next == nil || !v.next.began.After(s.lastChange) {
 		a, previous := &refresh{began: time.Now(), done: make(chan struct{})}, v.last
 		v.next = a
 		id.Hold()
@@ -130,5 +130,5 @@ func (s *snapshotCache) read(id *service.Identity, previous *view) (*view, error
 func (s *snapshotCache) invalidate() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.changed = time.Now()
+	s.lastChange = time.Now()
 }

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// smoothing is the period over which rates are averaged. Averaging is needed because groups commit in bursts.
-	smoothing = 15 * time.Second
+	// smoothingPeriod is the period over which rates are averaged. Averaging is needed because groups commit in bursts.
+	smoothingPeriod = 15 * time.Second
 	// trafficHistory is the period that the overview's chart covers. The chart has at most one point per
 	// minRefreshInterval.
 	trafficHistory = 10 * time.Minute
@@ -85,7 +85,7 @@ func newView(snapshot *admin.Snapshot, began time.Time, took time.Duration, prev
 
 func (v *view) addRates(previous *view) {
 	elapsed := v.began.Sub(previous.began).Seconds()
-	weight := min(1, elapsed/smoothing.Seconds())
+	weight := min(1, elapsed/smoothingPeriod.Seconds())
 	smooth := func(old *float64, records int64) *float64 {
 		rate := float64(records) / elapsed
 		if old != nil {
